@@ -21,7 +21,8 @@ export * as reader from "./client/read/reader.ts";
 /** A client that discovers the servers of a cluster and collects their status. */
 export * as survey from "./client/survey/survey.ts";
 
-// A `disk` effect carries a request. Its routine is a generator of file-system calls, which the interpreter runs.
+// To perform a `disk` effect, `routineFor` turns its request into a generator of file-system calls, and `runRoutine`
+// executes that generator.
 export { routineFor } from "./storage/request-table.ts";
 export { runRoutine } from "./storage/io/interpreter.ts";
 

@@ -64,7 +64,6 @@ export type DaemonSettings = {
   readonly diskThreads: number;
   readonly connectionsMax: number;
   readonly cantal: boolean;
-  /** Returns the wall-clock time in milliseconds since the Unix epoch. */
   readonly wall: () => number;
   readonly version: string;
   readonly logMachineId: boolean;

@@ -24,7 +24,7 @@ export type ClosableHookRunner = HookRunner & {
   close(): void;
 };
 
-/** Creates the runner. `stallTimeoutMs` is the grace period between SIGTERM and SIGKILL. */
+/** Creates the hook runner. `killGraceMs` is the time between sending SIGTERM and SIGKILL to a hook. */
 export function createHookRunner(killGraceMs = KILL_GRACE_MS): ClosableHookRunner {
   const running = new Map<OpId, AbortController>();
   let isClosed = false;

@@ -155,7 +155,9 @@ function failWithProblems(problems: readonly ConfigProblem[]): number {
   return EXIT_CONFIG;
 }
 
-/** Requires the directory to exist, so that a mistyped path is not taken for an empty configuration. */
+/**
+ * Returns a problem if the directory does not exist, so that a mistyped path is not taken for an empty configuration.
+ */
 function directoryProblems(path: string, option: string): readonly ConfigProblem[] {
   try {
     if (statSync(path).isDirectory()) return [];
@@ -178,7 +180,7 @@ function print(fd: number, text: string): void {
   try {
     writeSync(fd, text);
   } catch {
-    // The reader has closed the pipe. The exit status still reports the result.
+    // The process that reads our output has closed the pipe. The exit status still reports the result.
   }
 }
 

@@ -101,7 +101,10 @@ export type ServeOptions = {
    * Authorisation rules for authenticated connections. If absent, cluster members may do everything and users nothing.
    */
   readonly access?: Pick<AccessOptions, "mayOpen" | "pageFor">;
-  /** Returns the query that peers must answer before a user may see a status page, or null if none is needed. */
+  /**
+   * Returns the request to send to peers to find out whether a user may see a status page, or null if this server can
+   * decide alone.
+   */
   readonly remoteQueryFor?: (proof: AuthProof, target: string) => Parameters<RemoteAccessQuery>[0] | null;
   /** If absent, the server does not relay status pages for clients. */
   readonly statusRelay?: Pick<StatusRelayOptions, "plan"> & { readonly machine: MachineId };
@@ -270,7 +273,8 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
 
   function applyConfigChanges({ events, peers: entries }: ConfigChanges): void {
     for (const event of events) feed(event);
-    // Measure free space now, because uploads to a new directory are not limited until it is known.
+    // Measure free disk space now, because uploads to a newly configured directory have no space limit until the first
+    // measurement.
     if (events.some(({ kind }) => kind === "config_changed")) space.measure();
     if (entries !== null) {
       peers?.replace(entries);
@@ -340,7 +344,8 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
     const forward = createStatusRelay({
       plan,
       anonymous: createPageClient(limits),
-      // Always use TLS: a delegated request must not fall back to plaintext if the key is removed meanwhile.
+      // Always use TLS for a request made on a user's behalf. It must not fall back to plaintext if the cluster key is
+      // removed in the meantime.
       authenticated: createPageClient({ ...limits, dialler: { ...dialler, wantsTls: () => true } }),
       ownAddress: () => http?.address ?? formatAddress(host, options.port),
     });

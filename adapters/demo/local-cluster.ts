@@ -47,7 +47,8 @@ export async function createDemoCluster(servers: number): Promise<DemoCluster> {
     for (const each of [join(config, "configs"), join(serverDirectory, "db"), siteOf(number)])
       mkdirSync(each, { recursive: true });
     writeFileSync(join(config, "master.key"), `${keys.public}\n`);
-    // No server lists the fourth one. It catches up anyway, because it lists the others.
+    // `peers.txt` lists only the first three servers. The fourth still catches up, because it contacts those three
+    // itself.
     const peers = Array.from({ length: 3 }, (_, at) => addressOf(at + 1)).join("\n");
     writeFileSync(join(config, "peers.txt"), `${peers}\n`);
     writeFileSync(

@@ -49,7 +49,7 @@ export function createSharedIndexCache(recentBytesMax = RECENT_INDEX_BYTES_MAX):
     add(parsed) {
       for (const [image, each] of cached) if (each.index.deref() === undefined) cached.delete(image);
       cached.set(parsed.index.image, { ...parsed, index: new WeakRef(parsed.index) });
-      // The previous version's index is needed until this version is committed, but the index before that can be
+      // The previous version's index is needed until this version is committed. The index from two versions ago can be
       // evicted.
       const obsolete = parsed.since === undefined ? undefined : cached.get(parsed.since.image)?.since?.image;
       if (obsolete !== undefined) recent.delete(obsolete);

@@ -21,7 +21,7 @@ export type StorageRoutineModule = {
 export type StorageThreadOptions = {
   /** URL of a JavaScript `StorageRoutineModule` to use instead of the kernel's. */
   readonly program?: string;
-  /** Passed to every storage routine. It must be plain data. */
+  /** The context argument for every storage routine. It must be plain data, because it is copied between threads. */
   readonly context: unknown;
 };
 
@@ -42,7 +42,7 @@ export type StorageRequestBatch = readonly {
 /** A batch of results from a storage thread. The first message is empty and signals that the thread is ready. */
 export type StorageResultBatch = readonly {
   readonly op: OpId;
-  /** Null for a progress notification, which means that the request is still running. */
+  /** The request's result. Null means that the request is still running and this message only reports progress. */
   readonly result: DiskResult | null;
   /** Large indexes that were parsed while handling the request. */
   readonly parsed: readonly CachedIndex[];
@@ -106,13 +106,14 @@ function detachField(field: unknown, transferList: Set<ArrayBuffer>): unknown {
 
 function detachView(view: ArrayBufferView, transferList: Set<ArrayBuffer>): ArrayBufferView {
   const backing = view.buffer;
-  // Routines return a shared constant for empty results, which a transfer would make unusable.
+  // Never transfer an empty buffer. Storage routines share one constant for empty results, and transferring it would
+  // detach it.
   if (backing instanceof SharedArrayBuffer || backing.byteLength === 0) return view;
   if (backing instanceof ArrayBuffer && view.byteLength * 2 >= backing.byteLength) {
     transferList.add(backing);
     return view;
   }
-  // The view is part of a pool or slab that others use, so send a copy of only its bytes.
+  // Other code uses the rest of the underlying buffer, so send a copy of just this view's bytes.
   if (view instanceof Uint8Array) return Uint8Array.from(view);
   return view;
 }

@@ -48,7 +48,7 @@ const kernelRoutines: StorageRoutineModule = {
 type RunningRequest = {
   readonly op: OpId;
   readonly routine: FlattenedRoutine<DiskResult>;
-  /** The request's own buffer, which is freed when the request completes. */
+  /** A buffer that only this request uses, or null if it has none. It is freed when the request completes. */
   readonly exclusiveBuffer: ArrayBuffer | null;
   readonly sharedIndexes: readonly CachedIndex[];
   /** Large indexes that this routine has parsed. */

@@ -44,7 +44,10 @@ import {
 import { SYNC_WATCH_TABLE_BYTES } from "./port/sync-watches.ts";
 
 const QUICK_PER_THREAD_MAX = 16; // About 0.5 ms of block writes, which is enough to hide the latency of a message.
-/** Twice the bytes that one image can have in flight. The pool uses no physical memory on an idle server. */
+/**
+ * Size of the shared buffer pool: twice the bytes that one download can have in flight. The pool uses no physical
+ * memory on an idle server.
+ */
 const BUFFER_POOL_BYTES = 4 * 1024 * 1024;
 /**
  * Size of V8's young generation. Node's default of 48 MiB keeps 25 MiB more resident per thread and is no faster,
@@ -123,7 +126,8 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
       let isReady = false;
       let failed = false;
       const fail = (error: Error) => {
-        // Report only the first event, because the exit that follows an error carries no cause.
+        // Report only a thread's first failure event. An `error` event is followed by an `exit` event, which does not
+        // give the cause.
         if (closing || failed) return;
         failed = true;
         if (isReady) return died(error);
@@ -141,8 +145,8 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
           }
           for (const each of parsed) {
             indexes.add(each);
-            // Count the index towards the next garbage collection: its text was as large, and an older index may now be
-            // unreachable.
+            // Count the index's size towards triggering a garbage collection. Parsing it left text of a similar size
+            // behind, and it may have made an older index unreachable.
             releaser.trackShared(each.index.image, indexSizeBytes(each.index));
           }
           completeRequest(op, result);
@@ -197,7 +201,8 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
       if (thread.slow + thread.quick > 0) growPool();
       if (slow) thread.slow += 1;
       else thread.quick += 1;
-      // Blocks that share a buffer with other frames are copied into the shared pool. Other buffers are transferred.
+      // If a block shares its buffer with other WebSocket frames, copy it into the shared pool. Otherwise its buffer is
+      // transferred to the thread.
       const slot =
         isQuick && "bytes" in original && transferableBufferOf(original) === null
           ? bufferPool.put(original.bytes)
@@ -210,13 +215,13 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
   }
 
   function growPool(): void {
-    // A thread is already starting, or the pool is at its limit.
+    // Do not start another thread if one is already starting or the pool has reached its maximum size.
     if (workers.length > threads.length || workers.length === options.threads) return;
     if (performance.now() < startAllowedAt) return;
     starting = startThread().then(
       (thread) => threads.push(thread),
-      // The first thread loaded the same code, so the cause is a resource shortage or a disk error. Carry on with the
-      // existing threads.
+      // An additional thread failed to start. The first thread loaded the same code, so the cause must be a resource
+      // shortage or a disk error. Continue with the existing threads and retry later.
       () => (startAllowedAt = performance.now() + START_RETRY_MS),
     );
   }

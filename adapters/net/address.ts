@@ -63,7 +63,10 @@ export function networkOf(host: string): string {
   return `${[...leading, ...zeros, ...trailing].slice(0, 4).join(":")}::/64`;
 }
 
-/** Returns true if traffic can be sent to this port. DNS records and other servers may supply any number. */
+/**
+ * Returns true if `port` is a valid destination port. Ports from DNS records and other servers are untrusted and may be
+ * any number.
+ */
 export function isUsablePort(port: number): boolean {
   return Number.isInteger(port) && port >= 1 && port <= 65_535;
 }

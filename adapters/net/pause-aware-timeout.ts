@@ -6,9 +6,14 @@
  */
 
 const STEP_MS = 250;
-/** A step whose timer fires more than this late does not count towards the timeout. */
+/**
+ * The timeout runs as a series of short timers. If one fires more than this late, we assume that the process was paused
+ * and repeat it.
+ */
 const LATE_MS = 100;
-/** Ensures that the timeout still expires in a process whose timers are always late. */
+/**
+ * Maximum number of late timers to repeat, so that the timeout still expires in a process whose timers are always late.
+ */
 const REPEATS_MAX = 8;
 
 /** Calls `expired` after `ms` of running time. Returns a function that cancels the timeout. */

@@ -20,7 +20,10 @@ const LARGE_BUFFER_BYTES = 1024 * 1024;
  */
 const IDLE_COLLECT_DELAY_MS = 8_000;
 
-/** A tracked buffer. `collections` is the number of collections that the thread had run when the buffer was allocated. */
+/**
+ * A large buffer that we track. `collections` is the number of garbage collections that the thread had run when the
+ * buffer was allocated.
+ */
 export type TrackedBuffer = {
   readonly buffer: WeakRef<ArrayBuffer>;
   readonly bytes: number;
@@ -32,14 +35,17 @@ export type BufferReleaser = {
   readonly track: (buffer: ArrayBuffer) => readonly TrackedBuffer[];
   /** Frees the buffers of a finished routine, except those that were transferred to another thread. */
   readonly free: (buffers: readonly TrackedBuffer[]) => void;
-  /** Accounts for shared memory that this thread references. Each name is counted once per collection. */
+  /**
+   * Counts shared memory that this thread references towards triggering a garbage collection. The same `name` is
+   * counted only once between collections.
+   */
   readonly trackShared: (name: string, bytes: number) => void;
   /**
    * Call when a routine yields. Collects if enough has accumulated, since the routine may have dropped its input while
    * it still holds the parsed result.
    */
   readonly onYield: () => void;
-  /** Call when no storage routine is running. Runs or schedules a collection if one is needed. */
+  /** Call when no storage routine is running. Runs or schedules a garbage collection if one is needed. */
   readonly onIdle: () => void;
 };
 

@@ -14,7 +14,10 @@ import { closeQuietly, removeQuietly } from "./io/os-error.ts";
 const DISABLE_VARIABLE = "CIRUELA_NO_CODE_CACHE";
 const CHECKSUM_BYTES = 4;
 const OTHERS_WRITE = 0o022;
-/** Each file is 1 to 2 MiB. For each version and set of flags, a server needs three files and a client one. */
+/**
+ * Maximum number of code cache files, each 1 to 2 MiB. For each V8 version and set of flags, a server needs three files
+ * and a client one.
+ */
 const FILES_MAX = 16;
 
 /** A candidate cache directory with its required owner. The directory is only created if `ancestor` already exists. */
@@ -96,7 +99,7 @@ function cacheLocationsOf(program: string, user: number, environment: Environmen
   return home ? [nextToProgram, userLocation(home, ".cache", "ciruela")] : [nextToProgram];
 }
 
-/** Returns -1, which matches no user, if the directory cannot be examined. */
+/** Returns the user ID of a directory's owner, or -1, which matches no user, if the directory cannot be examined. */
 function ownerOf(directory: string): number {
   try {
     return fs.statSync(directory).uid;

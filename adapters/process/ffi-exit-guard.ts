@@ -11,7 +11,10 @@ import { osErrorName } from "./io/os-error.ts";
 
 const STDERR = 2;
 
-/** Skips the native exit handlers if stderr cannot be synced. They run otherwise, because one of them restores the terminal. */
+/**
+ * Makes the process skip native exit handlers if fsync on stderr fails. Otherwise the handlers must run, because one of
+ * them restores the terminal.
+ */
 export function guardExit(libc: ReturnType<typeof koffi.load>): void {
   if (!isMainThread) return;
   process.once("exit", () => {

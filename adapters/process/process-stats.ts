@@ -22,7 +22,7 @@ export type ThreadUsage = {
 };
 
 export type ProcessStats = {
-  /** Returns the process statistics, or null during the first two seconds. */
+  /** Returns the process statistics, or null during the first two seconds after start-up. */
   process(): Readonly<Record<string, number>> | null;
   threads(): Readonly<Record<string, ThreadUsage>>;
   close(): void;

@@ -56,7 +56,8 @@ export function checkExecutable(
 ): string | null {
   const resolveCandidate = (file: string): readonly string[] => {
     if (isAbsolute(file)) return [file];
-    // Do not normalise the path, because a trailing slash is significant.
+    // Do not normalise the program's path, because removing a trailing slash would change the error that the operating
+    // system returns for it.
     return directory === null ? [] : [`${directory}/${file}`];
   };
   if (program.includes("/")) return resolveCandidate(program).map(checkFile)[0] ?? null;

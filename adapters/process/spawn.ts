@@ -17,7 +17,10 @@ export type SpawnResult = Result<RunningProcess, string>;
 export type RunningProcess = ChildProcess & { readonly pid: number };
 
 const RETRY_INTERVAL_MS = 100;
-/** Retry period for transient conditions, such as a large executable being copied or a burst of other processes. */
+/**
+ * How long to retry starting a program after a transient error, such as its executable still being copied or too many
+ * processes running.
+ */
 const SHORTAGE_RETRY_MS = 10_000;
 /** Retry period for a missing or non-executable program, which may be in the middle of being reinstalled. */
 const REINSTALL_RETRY_MS = 1_000;

@@ -16,7 +16,10 @@ const V8_WITH_INTERRUPT_BUDGET = /^11\./;
 /** Bytes of bytecode that a function executes before V8 considers optimising it. The default is 67,584. */
 const INTERRUPT_BUDGET_BYTES = 1_500_000;
 
-/** Heap growth allowed, relative to the live size after the last collection. V8's default is at most 300. */
+/**
+ * Percentage by which the heap may grow beyond its live size before the next garbage collection. V8's default is at
+ * most 300.
+ */
 const HEAP_GROWTH_PERCENT = 900;
 
 /** Sets the V8 flags. Call this before starting any thread. */

@@ -2,7 +2,10 @@
 import type { MonoMs, Now, UnixMs } from "../../kernel/core/model/ids.ts";
 import type { Clock } from "./ports.ts";
 
-/** Node fires longer timers immediately. A more distant alarm therefore fires early and is set again. */
+/**
+ * The longest delay that Node's timers support; a longer one fires immediately. A more distant alarm fires after this
+ * delay and is then set again.
+ */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
 export type SystemClock = Clock & { close(): void };

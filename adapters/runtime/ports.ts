@@ -54,7 +54,7 @@ export type Verifier = {
 };
 
 export type NameResolver = {
-  /** @param port  the port for a name that has none; defaults to the configured port */
+  /** @param port  the port to use if `name` does not include one; defaults to the configured port */
   resolve(name: string, done: (addresses: readonly Address[]) => void, port?: number): void;
 };
 
@@ -82,7 +82,7 @@ export type Signer = {
 
 export type ReportSink = { report(report: UploaderReport): void };
 
-/** Receives the blocks that were requested from a reader. */
+/** Receives the blocks that a mount has requested from its reader state machine. */
 export type BlockSink = { take(block: number, result: Extract<Effect, { kind: "block" }>["given"]): void };
 
 export type Tracer = { trace(event: TraceEventName, fields: TraceFields): void };
@@ -99,24 +99,26 @@ export type Ports = {
   readonly tracer: Tracer;
   /** Only servers have this port. */
   readonly hooks?: HookRunner;
-  /** Only uploaders have this port and the next: a server holds no private key and has no user to report to. */
+  /**
+   * Only uploaders have `signer` and `reporter`, because a server holds no private key and has no user to report to.
+   */
   readonly signer?: Signer;
   readonly reporter?: ReportSink;
-  /** Only long-lived readers have this port. */
+  /** Receives fetched blocks. Only long-lived readers, such as a mount's, have this port. */
   readonly taker?: BlockSink;
   /** Called once, when a server can accept connections or a reader can accept block requests. */
   ready?(): void;
-  /** Called on a new server to persist the mode that it will use from now on. */
+  /** Called on a new server to persist the security mode that it has adopted from its peers. */
   settleMode?(mode: KeyedMode): void;
   /** Servers only: measures free disk space now, and delivers the result as a `space` event. */
   measureSpace?(): void;
   /** Servers only: called if the server cannot start. */
   failed?(code: string, detail: string): void;
-  /** Called once, for the `stopped` effect. */
+  /** Called once, when the state machine emits the `stopped` effect. */
   stopped(): void;
 };
 
-/** A state machine on the kernel side of the boundary, such as a node or an uploader. */
+/** A state machine of the kernel, such as a server node or an uploader. */
 export type Machine = {
   step(event: Event, now: Now): readonly Effect[];
   wakeAt(): MonoMs;

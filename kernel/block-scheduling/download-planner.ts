@@ -58,7 +58,7 @@ export const SMALL_DOWNLOAD_BLOCKS = 64;
 const PROBE_MS = 200;
 export const MASK_SLICES = MASK_WHOLE & ~MASK_INDEX;
 
-/** The list of sources is rebuilt when it is this old, even if no change was reported. */
+/** A download rebuilds its list of sources after this time, even if it was not notified of any change. */
 export const SOURCES_FRESH_MS = 1_000;
 
 /**
@@ -179,7 +179,10 @@ export function startEarlyFetch(
   requestNeighbours(download, view, out);
 }
 
-/** Prepares the stage a second time, now that space is reserved for the copies that the first preparation deferred. */
+/**
+ * Prepares the stage a second time, to copy the local files that the first preparation skipped because disk space had
+ * not been reserved for them yet.
+ */
 export function repeatStagePreparation(download: Download, view: DownloadContext): readonly DownloadOutput[] {
   const out: DownloadOutput[] = [];
   if (download.early !== null) download.early.isPreparing = false;
@@ -203,7 +206,10 @@ export function countReusedData(download: Download, stage: PreparedStageSummary)
   };
 }
 
-/** Returns false if the download has failed or released its index since it requested preparation of the stage. */
+/**
+ * Returns true if the download is still waiting for its stage to be prepared. This is false if it has since failed or
+ * dropped its index from memory.
+ */
 export function awaitsStage({ phase, early }: Download): boolean {
   return phase.kind === "preparing" || (phase.kind === "blocks" && early !== null);
 }
@@ -244,8 +250,8 @@ function requestNeighbours(download: Download, view: DownloadContext, out: Downl
 
 /** Creates a slot for each block to fetch, and enters the `blocks` phase. */
 export function openSlots(download: Download, index: PackedIndex, view: DownloadContext): void {
-  // A download that started from scratch keeps a slot for every block, because peers identify its slices by slot
-  // number.
+  // A download that started with an empty stage keeps a slot for every block, so that its slices, which are defined by
+  // slot number, match those of its peers.
   const { isFromScratch } = download;
   const isWanted = (block: number): boolean => isFromScratch || !hasStored(download, block);
   let count = 0;

@@ -10,7 +10,7 @@ import { CREDIT_UNIT_BYTES } from "../core/wire/limits.ts";
 import { countSlots, UNLIMITED_IN_FLIGHT_BYTES } from "./blocks/block-states.ts";
 import type { Download } from "./download-state.ts";
 
-/** Throttle a download that has this many times more bytes left than the smallest active one. */
+/** A download is throttled if its remaining bytes exceed those of the smallest active download by this factor. */
 const THROTTLE_SIZE_RATIO = 8;
 /**
  * Bytes in flight allowed for a throttled download. It therefore never stalls, and loses little time on a fast link.

@@ -32,11 +32,17 @@ import type { CrossZoneState } from "./sources/zones.ts";
 export const SOURCE_FALLBACK_MS = 300;
 
 type DownloadPhase =
-  /** Loading the index from the local disk. `mask` is the progress mask reported to peers in the meantime. */
+  /**
+   * Loading the index from the local disk. Meanwhile we gossip `mask`, the bit mask of the slices that the download has
+   * completed.
+   */
   | { readonly kind: "loading"; readonly mask: number }
   /** Waiting until the index memory budget allows reloading the index. */
   | { readonly kind: "waiting"; readonly mask: number }
-  /** Requesting the index. The first response is accepted; after `until`, another source is tried as well. */
+  /**
+   * Requesting the index from a source. If it has not arrived by `until`, another source is tried as well, and the
+   * first response wins.
+   */
   | { readonly kind: "asking"; readonly holder: BlockSourceId | null; readonly until: MonoMs }
   /**
    * Verifying the index. If it was built from a delta (`isFromDelta`), a mismatch is not necessarily the source's fault.
@@ -79,15 +85,15 @@ export type DeltaTransferState = {
    * deferred.
    */
   files: DeltaCandidate[];
-  /** Cached weak checksums, keyed by the first block of each range. */
+  /** Cached weak checksums for ranges of blocks, keyed by the number of the first block in each range. */
   readonly sums: Map<number, Uint8Array>;
-  /** Checksum ranges that other servers have requested and that we have not fetched yet. */
+  /** Block ranges whose weak checksums other servers have requested from us, and which we have not fetched yet. */
   peerRanges: number[];
   pendingRequest: { readonly holder: BlockSourceId; readonly range: number } | null;
   searching: OpId | null;
   /** For each source in backoff, the earliest time at which we request checksums from it again. */
   readonly backoffUntil: Map<BlockSourceId, MonoMs>;
-  /** The time when checksums last arrived or a search last finished. */
+  /** The time when weak checksums last arrived or a search for shifted blocks last finished. */
   since: MonoMs;
   /** True once we have given up on obtaining weak checksums for this download. */
   isAbandoned: boolean;
@@ -95,7 +101,9 @@ export type DeltaTransferState = {
 
 /** Throughput estimate of the link, derived from block responses (`sources/request-sizing.ts`). */
 export type ThroughputEstimate = {
-  /** Estimated number of full-size blocks that the link carries in `longRequestMs`. May be fractional. */
+  /**
+   * Estimated number of full-size blocks that the link can transfer in `longRequestMs` milliseconds. May be fractional.
+   */
   blocks: number;
   /** Total bytes received from all sources in the current sampling interval, which began at `since`. */
   bytes: number;
@@ -117,7 +125,7 @@ export type Download = {
   index: PackedIndex | null;
   /** The index text as received, kept to serve peers. Null if the index is large or contains non-UTF-8 file names. */
   text: Uint8Array | null;
-  /** The index that a client sent with its upload, held while we check whether the disk already has it. */
+  /** The index text that a client sent with its upload, kept while we check whether that index is already on disk. */
   uploadedIndex: { readonly holder: BlockSourceId; readonly text: Uint8Array } | null;
   /**
    * A large local index to use as the base for an index delta. Its checksums are sent with each index request until a
@@ -155,12 +163,15 @@ export type Download = {
   unannounced: number[];
   /** Blocks from the uploader that have been announced to only some of the followers. */
   partlyAnnounced: number[];
-  /** The last time at which no block was left partly announced. */
+  /** The last time at which `partlyAnnounced` was empty. */
   fullyAnnouncedAt: MonoMs;
   announcedAt: MonoMs;
   sourcesAt: MonoMs;
   lastProgressAt: MonoMs;
-  /** Total time spent without receiving a block, accumulated each time the download yielded its index memory. */
+  /**
+   * Total time that this download has spent without receiving a block. It is updated whenever the download drops its
+   * index from memory to let another download run.
+   */
   idleMs: number;
   /**
    * Progress counter, incremented when the index arrives or blocks are written. Requests without a result do not count.
@@ -171,12 +182,18 @@ export type Download = {
    * block has arrived. Null while the download has a source.
    */
   sourceLostSince: MonoMs | null;
-  /** Evidence that no source has the missing data. Null until an uploader declines a block or the index. */
+  /**
+   * Evidence that no source can supply the missing blocks or index. Null until an uploading client first declines a
+   * request for them.
+   */
   shortage: MissingDataEvidence | null;
   writes: number;
   fetchedBytes: number;
   linkedBytes: number;
-  /** Hard links that the commit will replace with copies. They are counted as reused data once the commit succeeds. */
+  /**
+   * The amount of hard-linked data in the stage that the commit will replace with copies. It is added to the reuse
+   * statistics once the commit succeeds.
+   */
   pendingCopies: DataAmount | null;
   failures: number;
   /**
@@ -184,25 +201,28 @@ export type Download = {
    * because it occurs before the atomic switch.
    */
   mayBePublished: boolean;
-  /** Number of commits that found the stage incomplete. */
+  /** Number of commit attempts that failed because the stage was incomplete. */
   incomplete: number;
-  /** True if the stage must be recreated from scratch, because syncing it has failed. */
+  /** True if the stage must be recreated from scratch, because flushing it to disk has failed. */
   afresh: boolean;
   /** Number of index requests that have timed out. */
   indexTimeouts: number;
-  /** The progress mask last announced to peers, or null before the first announcement. */
+  /** The bit mask of completed slices that we last announced to peers, or null before the first announcement. */
   announcedMask: number | null;
-  /** The earliest time at which we may probe a source that is not known to have any blocks. */
+  /**
+   * The earliest time at which we may send a speculative block request to a source that is not known to have any
+   * blocks.
+   */
   probeAt: MonoMs;
 };
 
-/** Evidence that no source has the missing data: `downloads/unavailable-blocks.ts`. */
+/** Evidence that no source can supply a download's missing blocks or index (see `downloads/unavailable-blocks.ts`). */
 export type MissingDataEvidence = {
   /** Uploaders that have declined a request for a block or the index. */
   readonly clients: Set<BlockSourceId>;
-  /** Missing blocks that an uploader does not have. */
+  /** Numbers of the blocks that we still need and that an uploading client has declined to send. */
   readonly declined: Set<number>;
-  /** Peers that have refused one of the declined blocks since the time in `since`. */
+  /** Peers that have also refused to send a block in `declined`, counted from the time `since`. */
   readonly exhausted: Set<BlockSourceId>;
   /** The time when new data last arrived. `arrivals` is the value of `Download.arrivals` at that time. */
   since: MonoMs;
@@ -215,7 +235,10 @@ export type MissingDataEvidence = {
 export type BlockSchedulerState = {
   readonly clients: readonly DownloadSource[];
   readonly followed: readonly { readonly source: DownloadSource; readonly neighbour: Neighbour }[];
-  /** True if every source is a client or announces its blocks, so that the scheduler handles all of them. */
+  /**
+   * True if every source either is a client or announces its blocks. `scheduler.ts` then issues all block requests of
+   * the download.
+   */
   readonly coversAllSources: boolean;
   /** Cached number of full-size blocks per request to a server. It is recomputed at `batchSizeValidUntil`. */
   batchSize: number;
@@ -251,7 +274,10 @@ export type DownloadDiskPurpose =
 export type DownloadRequestPurpose =
   | { readonly kind: "index"; readonly holder: BlockSourceId; readonly hasSums?: true }
   | { readonly kind: "sums"; readonly holder: BlockSourceId; readonly range: number }
-  /** A block request. It holds block numbers instead of slots, because slots are renumbered after a disk error. */
+  /**
+   * A request for blocks. It stores block numbers instead of slot numbers, because slots are renumbered after a disk
+   * error.
+   */
   | {
       readonly kind: "blocks";
       readonly holder: BlockSourceId;
@@ -286,7 +312,7 @@ export type DownloadOutput =
   | { readonly kind: "stored_many"; readonly download: Download }
   /** The download's index is now available. */
   | { readonly kind: "indexed"; readonly download: Download }
-  /** The download's progress mask or its disk space requirement has changed. */
+  /** The download's set of completed slices, or the disk space that it needs, has changed. */
   | { readonly kind: "progress"; readonly download: Download }
   | { readonly kind: "moved"; readonly amount: Partial<TransferCounters> }
   | LogLine

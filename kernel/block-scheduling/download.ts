@@ -71,7 +71,10 @@ import {
  * disk.
  */
 const CACHED_TEXT_BYTES_MAX = 8 * 1024 * 1024;
-/** For this long, an early-started download requests the index only from servers that have announced it. */
+/**
+ * For this long after an early start, a download requests the index only from servers that have announced that they
+ * have it.
+ */
 const EARLY_PROBE_MS = 200;
 /** Backoff after the first disk error of a download. It doubles with each further error. */
 const BACKOFF_MS = 1_000;
@@ -101,7 +104,10 @@ export const UNSTORABLE_NAME_CODES: readonly string[] = [
   "index_name_too_long",
   "name_too_long",
 ];
-/** Disk errors, by operation, that retrying cannot fix until an operator intervenes. */
+/**
+ * For each kind of disk operation, the error codes that persist until an operator intervenes, so that retrying is
+ * pointless.
+ */
 const PERMANENT_ERROR_CODES: { readonly [purpose in DownloadDiskPurpose["kind"]]?: readonly string[] } = {
   prepare: UNSTORABLE_NAME_CODES,
   commit: ["exchange_unsupported", "already_exists"],
@@ -204,8 +210,8 @@ function announceStart(download: Download, out: DownloadOutput[]): void {
 /** Enters the `loading` phase, and requests the index from the local disk. */
 export function startLoadingIndex(download: Download, view: DownloadContext, out: DownloadOutput[]): void {
   download.phase = { kind: "loading", mask: progressMask(download) };
-  // The index of the previous version, or of the newest sibling image, probably shares most lines and makes a good
-  // delta base.
+  // Request the index as a delta against that of the previous version, or of the newest image in the same base
+  // directory, which probably shares most of its lines.
   const like = download.reuse[0]?.image;
   const orSumsOf = like === undefined ? {} : { orSumsOf: { like, bytesMin: view.limits.differenceBytesMin } };
   const request: DiskRequest = { kind: "load_index", image: download.pending.image, ...orSumsOf };
@@ -294,8 +300,9 @@ export function handleDownloadDiskResult(
       if (result.ok && download.pendingCopies !== null)
         out.push({ kind: "moved", amount: { reused: download.pendingCopies } });
       if (result.ok) out.push({ kind: "done", download });
-      // A commit that failed late may already have made the image visible, so we retry the commit instead of the
-      // download. If the stage has lost data, however, only reloading will find the missing blocks.
+      // A commit that failed near its end may already have made the image visible, so retry the commit instead of the
+      // download. If the error shows that the stage has lost data, restart from loading the index to find the missing
+      // blocks.
       else backOff(download, result, view, out, RELOAD_CODES.includes(result.code) ? "load" : "commit");
   }
   planDownload(download, view, out);
@@ -406,7 +413,8 @@ function rejectIndex(download: Download, detail: string, view: DownloadContext, 
     logLine(isFromDelta ? "difference_refused" : "index_refused", { path: download.path, holder, detail }),
   );
   if (!isFromDelta) recordSourceFailure(download.sources, holder, view, "lie");
-  // The delta may be wrong only because two sections have the same checksum, so request the full index next.
+  // An index built from a delta can be wrong because of a checksum collision between two of its sections, so request
+  // the full index next time.
   else if (download.deltaBase !== null) download.deltaBase.sums = null;
   download.phase = { kind: "asking", holder: null, until: view.now };
 }
@@ -537,8 +545,8 @@ export function handleRequestFailure(
   if (purpose.kind === "blocks" && cause === "refused")
     for (const block of purpose.blocks) retractBlock(download.neighbours, purpose.holder, block);
   const isMany = purpose.kind === "blocks" && purpose.blocks.length > 1;
-  // A server with another version of the path cannot find blocks by number, but it may still find this block by its
-  // hash.
+  // A server that has a different version of the path cannot look up our blocks by number, but it may still find this
+  // block by its hash.
   const hasOtherVersion =
     source?.mask === null && !source.needsSingleRequests && purpose.kind === "blocks" && purpose.isNumbered;
   if (source !== undefined && cause === "refused" && (source.client ? isMany : hasOtherVersion))
@@ -577,7 +585,7 @@ function backOff(
   download.phase = { kind: "resting", until: (view.now + ms) as MonoMs, again };
 }
 
-/** Ends the backoff of a source, so that the next call to `plan` may send it a request. */
+/** Ends the backoff of a source, so that the next call to `planDownload` may send it a request. */
 export function retrySource(source: DownloadSource, now: MonoMs): void {
   source.notBefore = now;
 }
@@ -596,7 +604,8 @@ export function probeSource(
 ): readonly DownloadOutput[] {
   const slot = slotOf(download, block);
   if (slot === null) return [];
-  // The slot is not marked as requested, so the scheduler could otherwise send the same request in this step.
+  // Back the source off for 1 ms. This probe does not mark the slot as requested, so the scheduler could otherwise send
+  // the same request again in this step.
   source.notBefore = Math.max(source.notBefore, view.now + 1) as MonoMs;
   return [buildBlockRequest(download, [slot], source, view)];
 }
@@ -627,7 +636,7 @@ export function handleBlockAnnouncement(
   const isFirst = download.neighbours.all.get(holder)?.hasIndex === false;
   recordAnnouncement(download.neighbours, holder, have);
   if (isFirst) download.sourcesAt = (view.now - SOURCES_FRESH_MS) as MonoMs;
-  // The request window is full, so the next response will trigger planning.
+  // Skip planning while the request window is full, because the next response will trigger it.
   else if (download.peerBlocksInFlight >= download.scheduler.windowBlocks) return [];
   const out: DownloadOutput[] = [];
   planDownload(download, view, out);

@@ -41,18 +41,29 @@ import { isCrossZoneUnrestricted, crossZonePiecesOf } from "./sources/zones.ts";
  */
 const BASE_WINDOW_BLOCKS = 16;
 const WINDOW_BLOCKS_PER_BATCH_BLOCK = 4;
-/** Request window for a client, in full-size blocks. It is widened if necessary to hold two requests. */
+/**
+ * Maximum number of full-size blocks in flight from one client. The limit is raised if two requests would not fit in
+ * it.
+ */
 const CLIENT_WINDOW_BLOCKS = 16;
-/** Sample sizes: the number of random neighbours compared by speed, and of random blocks compared by rarity. */
+/**
+ * To choose a request, the scheduler picks the fastest of `NEIGHBOUR_SAMPLES` random neighbours, and the rarest of
+ * `BLOCK_SAMPLES` random blocks.
+ */
 const NEIGHBOUR_SAMPLES = 4;
 const BLOCK_SAMPLES = 10;
-/** Maximum number of bitmap bytes (eight blocks each) that one search for a wanted block scans. */
+/**
+ * Maximum number of bytes of a block bitmap that one search for a wanted block scans. Each byte covers eight blocks.
+ */
 const SCAN_STEPS_MAX = 64;
 /** With at most this many wanted blocks, the scheduler examines all of them instead of sampling. */
 const EXHAUSTIVE_SEARCH_BLOCKS_MAX = 128;
-/** Blocks up to this size count as small, and are batched in larger numbers. */
+/** Blocks up to this size count as small, and one request may carry more of them than of full-size blocks. */
 const SMALL_BLOCK_BYTES = CREDIT_UNIT_BYTES / 2;
-/** How long the batch size for neighbours is cached. Recomputing it on every event would scan all neighbours. */
+/**
+ * How long the number of blocks per request to a neighbour is cached. Recomputing it on every event would scan all
+ * neighbours.
+ */
 const BATCH_SIZE_CACHE_MS = 10;
 /**
  * After finishing its own share, a server waits this many response times before it requests other servers' shares from
@@ -110,7 +121,10 @@ function requestOwnShare(
   }
 }
 
-/** Returns the number of full-size blocks for the next request to this source, which is at least `usual`. */
+/**
+ * Returns the size of the next request to this source, in full-size blocks. The result is at least the default size
+ * `usual`.
+ */
 function batchSizeForSource(
   download: Download,
   slots: BlockSlots,
@@ -130,7 +144,10 @@ function isFull(download: Download, slots: BlockSlots, view: DownloadContext): b
   return slots.inFlightBytes >= inFlightLimitOf(download, slots, view);
 }
 
-/** Returns the slot of the next wanted block in this server's share that no neighbour has, or null if none is left. */
+/**
+ * Returns the slot of the next block to request from the uploader: a wanted block in this server's share that no
+ * neighbour has. Returns null if none is left.
+ */
 function nextInOwnShare(
   download: Download,
   slots: BlockSlots,
@@ -234,7 +251,10 @@ function requestFromNeighbours(
   return download.peerBlocksInFlight >= windowBlocks ? "enough" : "little";
 }
 
-/** Requests blocks in this server's cross-zone share from a neighbour in another zone. */
+/**
+ * Requests blocks from a neighbour in another zone, limited to the share that this server fetches on behalf of its own
+ * zone.
+ */
 function requestFromOtherZone(
   download: Download,
   slots: BlockSlots,
@@ -269,7 +289,7 @@ function requestFromOtherZone(
   neighbour.isExhausted = true;
 }
 
-/** Samples a few neighbours, and returns the position of the one with the shortest expected wait. */
+/** Samples a few neighbours, and returns the index in `free` of the one that is expected to respond soonest. */
 function pickFastestNeighbour(free: readonly FollowedSource[], prng: Prng): number {
   let best = 0;
   let bestMs = Infinity;
@@ -312,7 +332,7 @@ function pickRarestBlock(
   }
   for (let draw = 0; draw < BLOCK_SAMPLES; draw++) {
     const slot = sampleWantedBlock(download, slots, neighbour, prng);
-    // The image is small enough that this search has scanned every block.
+    // Stop if the search found nothing and the image is so small that it covered every block.
     if (slot === null && copies.length <= SCAN_STEPS_MAX * 8) break;
     if (slot !== null) consider(slot, download.blocks[slot] ?? 0);
   }

@@ -11,7 +11,7 @@ import { digestOfSettings } from "../core/wire/files/state-file.ts";
 export type KeyRing = {
   readonly master: readonly PublicKey[];
   readonly named: ReadonlyMap<string, readonly PublicKey[]>;
-  /** The keys that have an expiry date. */
+  /** The upload and master keys that have an expiry date. */
   readonly ending: readonly ExpiringKey[];
   /** The comment of each key in its key file, which usually names the owner. Used for logging. */
   readonly comments?: ReadonlyMap<PublicKey, string>;
@@ -43,14 +43,20 @@ export type DirectoryConfig = {
   /** Number of path components after the key, from 1 to 16. */
   readonly numLevels: number;
   readonly uploadKeys: readonly string[];
-  /** The only keys that may read this directory in a closed cluster, if `server.yaml` enables enforcement. */
+  /**
+   * Names of the SSH keys that may read this directory. Only applies in a closed cluster whose `server.yaml` enables
+   * enforcement.
+   */
   readonly downloadKeys?: readonly string[];
   readonly autoClean: boolean;
   readonly keepListFile: string | null;
   readonly keepMin: number;
   readonly keepMax: number;
   readonly keepRecentMs: number;
-  /** Hash of the settings. The listing response of ciruela 0.6.12 requires it, although no receiver uses it. */
+  /**
+   * Hash of this directory's settings. We compute it only because the listing response of ciruela 0.6.12 requires the
+   * field; no receiver uses it.
+   */
   readonly configHash: Digest;
 };
 
@@ -149,7 +155,8 @@ export type Limits = { readonly [Name in keyof typeof DEFAULT_LIMITS]: number };
 export const DEFAULT_LIMITS = {
   gossipIntervalMs: 1_000, // time between gossip rounds, as in ciruela 0.6.12
   gossipFanout: 4, // random peers contacted per round while a server has updates
-  // Random peers contacted per round after `quietAfterMs` without updates, if more than `gossipFanout` peers are known.
+  // Number of random peers contacted per gossip round once there has been no update for `quietAfterMs`. Only applies if
+  // more than `gossipFanout` peers are known.
   quietFanout: 1,
   quietAfterMs: 5_000, // lets each server gossip an update for five rounds
   packetBytesMax: 1_400, // fits one Ethernet frame, including IPv6 and tunnel headers
@@ -157,10 +164,12 @@ export const DEFAULT_LIMITS = {
   configListMax: 1_000, // maximum directories recorded per peer that are not configured here
   recordPathsMax: 1_000, // maximum downloads, watches and deletions recorded per peer
   recordExpiryMs: 60_000, // a peer's gossiped state expires after this much silence
-  // Minimum interval between identity checks of an address whose packets carry an unexpected machine ID.
+  // When packets from an address carry an unexpected machine ID, we check which server is there. This is the minimum
+  // interval between such checks of one address.
   identityAskMs: 10_000,
   identityAsksMax: 8, // maximum identity checks in flight
-  // Minimum interval between sending our config list to a peer that has a stale digest of it.
+  // Minimum interval between two sends of our list of configured directories to a peer whose digest of that list is out
+  // of date.
   configSyncIntervalMs: 1_000,
   containedMs: 300_000, // how long a reconciled digest is cached, to avoid refetching its listing
   listingIntervalMs: 600_000, // interval of the fallback poll of peers' listings
@@ -172,16 +181,19 @@ export const DEFAULT_LIMITS = {
   blocksInflightMax: 64, // request window per image: 2 MiB in flight
   blocksOfAllMax: 1_024, // request window for all images (32 MiB); divided evenly when full
   blocksPerSourceMax: 64, // maximum blocks in flight from a single fast source
-  // Wait for this many free window slots before requesting, so that socket reads and writes are fewer and larger.
+  // A download waits until its request window has space for this many blocks before it requests more, so that socket
+  // reads and writes are fewer and larger.
   blocksTogether: 16,
   longRequestMs: 8, // target transfer time of one request: 32 blocks at 1 Gbit/s
   longInflightMax: 320, // request window per image when requests are large: 10 MiB
-  // Minimum requests per download for each server in the swarm. Keeps the last server less than 10% behind.
+  // A download is split into at least this many requests per participating server, which keeps the slowest server less
+  // than 10% behind.
   longRequestsMin: 30,
   followBlocksMin: 64, // smaller downloads are not worth connecting to neighbours
   differenceBytesMin: 64 * 1024, // minimum size of the previous index for a delta transfer to pay off
   movedBytesMin: 4 * 1024 * 1024, // Minimum missing bytes in a file before we search its old version for moved blocks.
-  // Switch from a byte-by-byte search for moved blocks to sampling after this many bytes without a match.
+  // When searching an older file for moved blocks, stop trying every byte offset after this many bytes without a match,
+  // and only try samples.
   sampledAfterBytes: 2 * 1024 * 1024,
   sourcesMax: 16, // maximum sources used concurrently for one image
   requestMs: 10_000, // request timeout, after which another source is tried
@@ -192,31 +204,35 @@ export const DEFAULT_LIMITS = {
   dialsPerSecond: 100,
   futureSkewMs: 300_000, // uploads signed further in the future than this are rejected
   indexCollectMs: 86_400_000, // unused indexes are garbage collected daily, as in ciruela 0.6.12
-  // Collect unused indexes early after storing this many bytes of new ones (16 versions of 50,000 files).
+  // Garbage collection of unused indexes runs early once this many bytes of new indexes have been stored (about 16
+  // versions of 50,000 files).
   indexCollectBytes: 64 * 1024 * 1024,
   // Delay before the first scrub after start-up, and before an image suspected of damage is checked again.
   scrubAfterMs: 3_600_000,
   scrubEveryMs: 604_800_000, // a scrub pass starts every week, or later if the last is still running
   scrubBlocks: 256, // blocks scrubbed per round: at most 8 MiB/s and a few percent of a CPU
-  // Maximum blocks verified while the client waits when an image is re-uploaded: 64 MiB, which takes under a second.
+  // When an image that we already have is uploaded again, we verify at most this many of its blocks while the client
+  // waits. That is 64 MiB, which takes under a second.
   readAtOnceBlocks: 2_048,
   // Grace period before a replaced tree is deleted, for readers that still have it open. Set by `--keep-replaced`.
   oldTreeGraceMs: 2_000,
   stillMs: 300_000, // Report a stall after this long without progress. Most network and disk outages end sooner.
   abandonMs: 120_000, // Abandon a download after this long without a block or a source, as ciruela 0.6.12 does.
-  // How long a download without any source waits for its uploader to return before another version may replace it.
+  // If no client or server can supply a download, it waits this long for its uploader to reconnect. After that, another
+  // version may replace it.
   sourceLostMs: 10_000,
   pendingUploadsMax: 256, // maximum uploads being verified or recorded at once
   watchesPerConnMax: 256, // maximum paths that one connection may watch
   requestsPerConnMax: 256, // maximum outstanding requests per connection
   indexCacheBytesMax: 64 * 1024 * 1024, // memory budget for parsed indexes cached for serving
-  // Memory budget for the indexes of running downloads, excluding the largest. Downloads over budget wait without an
-  // index.
+  // Memory budget for the indexes of all running downloads; the largest index is not counted. A download that would
+  // exceed the budget waits, without keeping its index in memory.
   downloadIndexBytesMax: 64 * 1024 * 1024,
   baseDirsInPacketMax: 10, // maximum digests per gossip packet; ciruela 0.6.12 may accept no more
-  // Minimum entries for a replaced tree to be reused as the next stage. Smaller images are linked and read within 0.1
-  // s.
+  // A replaced tree is only recycled as the next stage if it has at least this many entries. For a smaller image,
+  // linking and reading all files takes under 0.1 s.
   spareEntriesMin: 1_000,
-  // Listings of at least this length are cached in encoded form, and are fetched from peers newest entries first.
+  // A listing with at least this many entries counts as long. Long listings are cached in encoded form, and their
+  // newest entries are fetched from peers first.
   longListingEntries: 128,
 } as const;

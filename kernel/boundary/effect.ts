@@ -37,7 +37,10 @@ export type Effect =
   | { readonly kind: "verify"; readonly op: OpId; readonly checks: readonly SignatureCheck[] }
   /** Computes the BLAKE2b-256 hash of data that is too large to hash within a kernel step. */
   | { readonly kind: "digest"; readonly op: OpId; readonly bytes: Uint8Array }
-  /** Resolves a host name. `port` applies if the name has none, and defaults to the port that the user configured. */
+  /**
+   * Resolves a host name. `port` is used if `name` does not include a port. If both are absent, the port that the user
+   * configured is used.
+   */
   | { readonly kind: "resolve"; readonly op: OpId; readonly name: string; readonly port?: number }
   /** Fetches a peer's status page. This is how a server that no peer lists yet discovers the base directories. */
   | {
@@ -46,7 +49,7 @@ export type Effect =
       readonly address: Address;
       readonly path: string;
       readonly tls?: true;
-      /** Waits twice as long as usual for the response. */
+      /** If set, the HTTP request's timeout is twice as long as usual. */
       readonly extendedTimeout?: true;
     }
   /** Runs a hook command. Completes with `hook_done`. */
@@ -55,7 +58,7 @@ export type Effect =
   | { readonly kind: "end_hook"; readonly op: OpId }
   /** Emits a structured log event, which the simulator also observes. It has no effect on the protocol. */
   | LogLine
-  /** Emits a trace event, named by `mark`. Used by simulated clients, which have no log. */
+  /** Emits a trace event whose name is in the `mark` field. Simulated clients use this because they have no log. */
   | {
       readonly kind: "trace";
       readonly mark:
@@ -82,9 +85,15 @@ export type Effect =
    * block requests.
    */
   | { readonly kind: "ready" }
-  /** Adopts the security mode that a new server has learnt from its peers. Completes with `security_changed`. */
+  /**
+   * Switches a new server to the security mode that it has learnt from its peers. Completes with a `security_changed`
+   * event.
+   */
   | { readonly kind: "settle_mode"; readonly mode: KeyedMode }
-  /** Requests a `space` event before the next periodic one. */
+  /**
+   * Asks the adapter to measure free disk space now and deliver a `space` event, instead of waiting for the next
+   * periodic measurement.
+   */
   | { readonly kind: "measure_space" }
   /** Responds to `want_blocks`, once per block, with either the verified bytes or an error code. */
   | {
@@ -94,7 +103,7 @@ export type Effect =
     }
   /** Reports a fatal start-up error. No further effects follow. */
   | { readonly kind: "failed"; readonly code: string; readonly detail: string }
-  /** Confirms a `stop` event after all required disk writes have completed. */
+  /** Responds to a `stop` event: all required disk writes have completed. */
   | { readonly kind: "stopped" };
 
 /** The reason why a long-lived reader, such as a mount, failed to fetch a block. */

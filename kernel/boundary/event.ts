@@ -96,7 +96,10 @@ export type Event =
     }
   /** Reports the free space and writability of each directory that the server stores data in. */
   | { readonly kind: "space"; readonly places: readonly DiskSpace[] }
-  /** Requests blocks from a long-lived reader. `isAhead` marks read-ahead, which has lower priority. */
+  /**
+   * Asks a long-lived reader, such as that of a mount, to fetch blocks. `isAhead` marks read-ahead, which has lower
+   * priority.
+   */
   | {
       readonly kind: "want_blocks";
       readonly first: number;
@@ -128,7 +131,10 @@ export type OperatorFiles =
   | "page tokens"
   | "certificate";
 export type ConnSide = "dialled" | "accepted";
-/** An entry of the peer list. `left` is set during the grace period after the address was removed from the list. */
+/**
+ * An entry of the peer list. An address that is removed from the list stays for a grace period, during which `left` is
+ * set.
+ */
 export type ListedPeer = { readonly address: Address; readonly name: string; readonly left?: true };
 export type NameResolutionError = { readonly name: string; readonly what: string };
 

@@ -12,9 +12,12 @@ type Level = "debug" | "info" | "warn" | "error";
 type LogEventSpec = {
   readonly level: Level;
   readonly members: readonly string[];
-  /** Fields that only some lines of this event have. */
+  /** Names of the fields that a log line of this event may omit. */
   readonly optional?: readonly string[];
-  /** The level to use if the line has a `peer` field, because anti-entropy retries a rejected image repeatedly. */
+  /**
+   * The log level that replaces the usual one when the line has a `peer` field. Anti-entropy retries a rejected image
+   * from a peer repeatedly, so such lines recur.
+   */
   readonly levelOfPeers?: Level;
 };
 
@@ -37,8 +40,8 @@ export const LOG_EVENTS = {
   // Events about problems reported to the operator.
   problem: { level: "warn", members: ["about", "what"] },
   problem_over: { level: "info", members: ["about", "since", "lasted_s"] },
-  // Events about the configuration. A `_kept` suffix means that a file was invalid, so its previous contents stay
-  // active.
+  // Events about the configuration. An event whose name ends in `_kept` means that a configuration file was invalid, so
+  // its previous contents stay in effect.
   config_warning: { level: "warn", members: ["warning"] },
   configuration_kept: { level: "info", members: ["problem"] },
   keys_kept: { level: "info", members: ["problem"] },
@@ -117,7 +120,7 @@ export function logLine<Event extends LogEvent>(eventName: Event, fields: LogFie
   return { kind: "trace", mark: eventName, fields };
 }
 
-/** Returns the definition of a log event, or null if `mark` is a trace event that servers do not log. */
+/** Returns the definition of a log event, or null if `eventName` is a trace event that servers do not log. */
 export function logEventSpecOf(eventName: string): LogEventSpec | null {
   return Object.hasOwn(LOG_EVENTS, eventName) ? LOG_EVENTS[eventName as LogEvent] : null;
 }

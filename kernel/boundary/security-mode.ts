@@ -37,9 +37,15 @@ export const OPEN_SECURITY: Security = { mode: "open", keys: [] };
 /** Metadata of an encrypted (sealed) datagram: the key, the sender's incarnation and a sequence number. */
 export type DatagramSeal = {
   readonly key: KeyId;
-  /** The sender's incarnation: a random salt of 32 hex digits that it chose at start-up. */
+  /**
+   * Identifies the sender's incarnation (one run of its process): a random salt of 32 hex digits that it chose at
+   * start-up.
+   */
   readonly run: string;
-  /** The sequence number within the incarnation. It starts at 1 and increases with each datagram. */
+  /**
+   * The datagram's sequence number. It starts at 1 in each run of the sender's process, and increases with each
+   * datagram.
+   */
   readonly count: number;
 };
 

@@ -46,13 +46,16 @@ export type UploaderReport =
   /** Download progress of a client that is reading a directory. */
   | { readonly type: "fetching"; readonly path: VPath; readonly bytes: number; readonly bytesTotal: number }
   | ({ readonly type: "progress" } & UploadSubject & UploadProgress)
-  /** The reason why the upload is waiting for some servers has become known or has changed. */
+  /** Reports why the upload is waiting for some servers. Sent when a reason becomes known or changes. */
   | ({
       readonly type: "waiting";
       readonly servers: readonly OutstandingServer[];
-      /** The subset of `servers` whose cause has not been reported yet. */
+      /** The entries of `servers` whose reason for being late has not been reported to the user yet. */
       readonly changed: readonly OutstandingServer[];
-      /** Set once when every known server has confirmed, and `--confirm` requires more. */
+      /**
+       * Non-null if every known server has confirmed the image, but `--confirm` requires more servers than that. It is
+       * reported only once.
+       */
       readonly shortfall: { readonly required: number; readonly confirmed: number } | null;
     } & UploadSubject)
   /** The set of servers that the uploads to a cluster wait for has changed. */
@@ -93,7 +96,10 @@ export type UploaderReport =
       /** The server's own explanation. */
       readonly detail?: string;
     } & UploadSubject)
-  /** A server's hook results arrived after its receipt, which another server had forwarded without them. */
+  /**
+   * Reports a server's hook results separately from its receipt. This happens when another server forwarded the receipt
+   * without them.
+   */
   | ({ readonly type: "hooks"; readonly machine: MachineId; readonly hooks: HookReport } & UploadSubject)
   /** At least one server has the whole image, so the uploader may safely exit. Repeated as more servers get it. */
   | ({ readonly type: "safe"; readonly servers: number } & UploadSubject)
@@ -114,12 +120,15 @@ export type UploaderReport =
       readonly type: "clocks";
       readonly host: Address;
       readonly hostname: string | null;
-      /** How far the server's clock is ahead of ours. `wall` is our own current time. */
+      /** How far the server's clock is ahead of the client's, in milliseconds. `wall` is the client's current time. */
       readonly aheadMs: number;
       readonly wall: UnixMs;
       /** Whose clock is wrong according to the other servers, or null if they are inconclusive. */
       readonly wrong: "server" | "client" | null;
-      /** Number of other servers whose clocks agree with the correct side. */
+      /**
+       * Number of other servers whose clocks agree with the clock (the client's or this server's) that is judged to be
+       * correct.
+       */
       readonly agreeing: number;
     } & UploadSubject)
   /**
@@ -196,7 +205,7 @@ export type UploadProgress = {
   readonly missing?: readonly OutstandingServer[];
   /** The servers that have the image but have not yet confirmed it for `--confirm`. */
   readonly unconfirmed?: readonly OutstandingServer[];
-  /** The `--early-*` conditions that the servers that currently have the image do not yet satisfy. */
+  /** The conditions for early success (the `--early-*` options) that are not met yet. */
   readonly unmet?: readonly EarlyRule[];
   /** Percentage of the new data that the servers collectively have, or null while that is unknown. */
   readonly held?: number | null;

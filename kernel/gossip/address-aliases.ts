@@ -62,7 +62,10 @@ function newNonce(entry: PeerListEntry, now: MonoMs, prng: Prng): string {
   return entry.nonce;
 }
 
-/** Sends the digest of our config list with a nonce. A peer that echoes the nonce has understood the digest. */
+/**
+ * Sends a peer the hash of our config list (the directories that we serve), together with a nonce. The peer
+ * acknowledges the hash by echoing the nonce.
+ */
 export function sendConfigDigest(
   view: PeerTable,
   entry: PeerListEntry,
@@ -74,12 +77,18 @@ export function sendConfigDigest(
   send(view, entry, { ask: entry.nonce ?? newNonce(entry, now, prng), config }, out);
 }
 
-/** Handles nonces echoed by a known peer. A match acknowledges the config digest that we sent. */
+/**
+ * Handles the nonces that a known peer has echoed. If they include ours, the peer has received the hash of our config
+ * list.
+ */
 export function handleEchoedNonces(entry: PeerListEntry, answers: readonly string[]): void {
   if (entry.nonce !== null && answers.includes(entry.nonce)) entry.awaitsNonceEcho = false;
 }
 
-/** Echoes a nonce that came from a listed address or its alias, unless this round's budget is used up. */
+/**
+ * Echoes a nonce back to the listed peer that sent it, unless this gossip round's limit on such replies
+ * (`unlistedBudget`) has been reached.
+ */
 export function echoNonce(view: PeerTable, entry: PeerListEntry, nonce: string, out: Effect[]): void {
   if (view.unlistedBudget === 0) return;
   view.unlistedBudget -= 1;
@@ -97,7 +106,10 @@ function send(
   out.push({ kind: "send_datagram", to, bytes });
 }
 
-/** Records a nonce from an unlisted address, so that we echo it to the listed addresses that have not responded. */
+/**
+ * Records a nonce from an unlisted address. The sender may be a listed peer that uses another address, so we echo the
+ * nonce to the listed addresses that have not responded.
+ */
 export function recordUnlistedNonce({ unlistedNonces }: PeerTable, nonce: string, now: MonoMs): void {
   setNewest(unlistedNonces, nonce, now, ECHOED_NONCES_MAX);
 }

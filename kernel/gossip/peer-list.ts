@@ -33,9 +33,12 @@ export type AddressExpiryMap = Map<Address, MonoMs | null>;
 export type PeerList = {
   /** The resolution state of each entry, keyed by its text and in file order. */
   resolutions: ReadonlyMap<string, NameResolution>;
-  /** When the file became empty, if the previous entries are still in their grace period. Otherwise null. */
+  /**
+   * The time when the peer list file became empty. Its previous entries stay in use for a grace period. Null if no such
+   * period is running.
+   */
   emptyAt: MonoMs | null;
-  /** The last reported update as JSON, for detecting changes. */
+  /** The result of the last `takePeerListUpdate` as JSON, used to detect whether the peer list has changed. */
   lastReported: string | null;
 };
 
@@ -118,7 +121,10 @@ export function recordResolution(
   );
 }
 
-/** Merges a DNS response of distinct addresses into `known`. Returns how many were dropped for exceeding `max`. */
+/**
+ * Merges the distinct addresses of a DNS response into `known`, which holds at most `max`. Returns the number of
+ * addresses that did not fit.
+ */
 export function mergeResolvedAddresses(
   known: AddressExpiryMap,
   addresses: readonly Address[],
@@ -137,7 +143,10 @@ export function mergeResolvedAddresses(
   return sorted.length - current.size;
 }
 
-/** Returns the current addresses and those still in their grace period, sorted. Deletes expired ones. */
+/**
+ * Returns the addresses that a name resolves to, plus those that disappeared from DNS only recently, sorted. Deletes
+ * the expired ones from `known`.
+ */
 export function unexpiredAddresses(
   known: AddressExpiryMap,
   now: MonoMs,

@@ -66,16 +66,28 @@ export type PeerListEntry = {
   lastMachine: MachineId | null;
   /** When we last received a packet from this address. */
   lastSeenAt: MonoMs | null;
-  /** The outstanding challenge nonce for this address, and (in `nonceSentAt`) when it was sent. */
+  /**
+   * The nonce that we sent to this address and expect it to echo, or null if there is none. `nonceSentAt` is when it
+   * was sent.
+   */
   nonce: string | null;
   nonceSentAt: MonoMs | null;
-  /** State of the TCP probes while this address is silent. Null for healthy addresses. */
+  /** State of the TCP probes that diagnose why this address is not responding. Null while it is healthy. */
   probes: ProbeState | null;
-  /** True if we have sent our config list before any server responded at this address, so it may not have arrived. */
+  /**
+   * True if we sent our config list (the directories that we serve) before any server had responded at this address, so
+   * that it may not have arrived.
+   */
   greeted: boolean;
-  /** True if we sent this live peer our config digest with a nonce, and it has not echoed the nonce yet. */
+  /**
+   * True if we sent this peer the hash of our config list with a nonce, and it has not yet acknowledged it by echoing
+   * the nonce.
+   */
   awaitsNonceEcho: boolean;
-  /** When we last sent our config list to this address because a packet from it had a stale digest. */
+  /**
+   * When we last sent our config list (the directories that we serve) to this address because its packet carried an
+   * outdated hash of that list.
+   */
   configSentAt: MonoMs | null;
   /** When we last requested this address's identity because a packet from it carried an unexpected machine ID. */
   identityRequestedAt: MonoMs | null;
@@ -83,18 +95,24 @@ export type PeerListEntry = {
 
 /** State of the TCP probes that diagnose why an address is silent. */
 export type ProbeState = {
-  /** The protocol that is failing: `udp` if no packets arrive, or `tcp` if they do but a TCP request failed. */
+  /**
+   * The protocol that is failing: `udp` if no gossip packets arrive from this address, or `tcp` if gossip arrives but a
+   * TCP request failed.
+   */
   readonly of: "udp" | "tcp";
   /** When probing began. An address that has never sent a packet counts as silent since this time. */
   readonly since: MonoMs;
-  /** Numbers of consecutive failed probes and of successful probes. */
+  /** The number of consecutive failed probes. `successes` counts the successful ones. */
   failures: number;
   successes: number;
   isInFlight: boolean;
   nextProbeAt: MonoMs;
   /** When the most recent probe failed. */
   failedAt: MonoMs;
-  /** The connectivity error that the probes diagnosed, and (in `reported`) the one last reported to the operator. */
+  /**
+   * The connectivity error that the probes have diagnosed, or null. `reported` is the last one that was reported to the
+   * operator.
+   */
   diagnosis: ConnectivityError | null;
   reported: ConnectivityError | null;
 };
@@ -107,10 +125,13 @@ export type PeerTable = {
   listed: ReadonlyMap<Address, PeerListEntry>;
   /** Verified address aliases of listed servers (see `address-aliases.ts`). */
   readonly aliases: Map<Address, PeerListEntry>;
-  /** Nonces received from unlisted addresses, and (in `unlistedSenders`) those addresses, each with its arrival time. */
+  /**
+   * Nonces received from unlisted addresses, each with its arrival time. `unlistedSenders` records the addresses in the
+   * same way.
+   */
   readonly unlistedNonces: Map<string, MonoMs>;
   readonly unlistedSenders: Map<Address, MonoMs>;
-  /** Remaining budget in this round for decoding datagrams from unlisted hosts and for echoing nonces. */
+  /** How many more datagrams from unlisted hosts we may decode, or nonces we may echo, in this gossip round. */
   unlistedBudget: number;
   /** The IP addresses of all peers without ports, for recognising their incoming connections. Computed lazily. */
   hosts: ReadonlySet<string> | null;
@@ -118,7 +139,10 @@ export type PeerTable = {
    * Listed addresses that turned out to be this server, and when. Entries expire, because any sender can claim our ID.
    */
   readonly selfAt: Map<Address, MonoMs>;
-  /** Our own addresses that have already been logged, so that periodic rechecks do not log them again. */
+  /**
+   * Entries of the peer list that turned out to be this server itself and have been logged, so that periodic rechecks
+   * do not log them again.
+   */
   readonly loggedOwnAddresses: Set<Address>;
   /**
    * Listed addresses of servers that have a duplicate machine ID, each mapped to a string that identifies its server
@@ -127,17 +151,23 @@ export type PeerTable = {
   readonly duplicateIds: Map<Address, string>;
   /** All known peers by machine ID. Only `recordPeerSeen` and `setPeerList` may change this map. */
   readonly peers: Map<MachineId, Peer>;
-  /** The peers sorted by machine ID, except for new ones in `attachPeer`, which `peersOf` merges in lazily. */
+  /** The peers sorted by machine ID. New peers wait in `arrived` until `peersOf` merges them into this list. */
   sorted: readonly Peer[];
   arrived: Peer[];
   /** Cached list of the listed addresses that have not responded yet, sorted. Null if it must be recomputed. */
   unidentified: readonly PeerListEntry[] | null;
-  /** Number of identity requests in flight. */
+  /** Number of requests in flight that query which machine is at an address. */
   identityRequests: number;
-  /** Peers that may have unexpired gossiped state. Iterating over this set skips the idle peers of a large cluster. */
+  /**
+   * The peers whose gossiped downloads, watches, completions or deletions may not have expired yet. Iterating over this
+   * set skips the idle peers of a large cluster.
+   */
   readonly activePeers: Set<Peer>;
   lastPacketAt: MonoMs | null;
-  /** Counts of dropped datagrams: those from unlisted addresses, and those that failed to decode. */
+  /**
+   * The number of datagrams dropped because they came from unlisted addresses. `undecodable` counts those dropped
+   * because they failed to decode.
+   */
   unlisted: number;
   undecodable: number;
 };
@@ -152,7 +182,7 @@ export const EMPTY_PEER_STATE = {
 
 const NO_CONFIGS: ReadonlySet<VPath> = new Set();
 
-/** Budget per round for decoding datagrams from unlisted hosts and for echoing nonces. */
+/** Maximum number of datagrams from unlisted hosts that we decode, plus nonces that we echo, in one gossip round. */
 export const UNLISTED_BUDGET_PER_ROUND = 64;
 
 export function createPeerTable(self: MachineId, limits: Limits): PeerTable {
@@ -251,7 +281,10 @@ export function recordOwnPacket(view: PeerTable, from: Address, now: MonoMs): bo
   return true;
 }
 
-/** Rate-limits sending our config list to an address. Returns true, and records the send, if it is allowed now. */
+/**
+ * Returns true if the rate limit allows sending our config list (the directories that we serve) to this address now,
+ * and records the send.
+ */
 export function tryReserveConfigSync({ limits }: PeerTable, entry: PeerListEntry, now: MonoMs): boolean {
   const sentAt = entry.configSentAt;
   if (sentAt !== null && now - sentAt < limits.configSyncIntervalMs) return false;
@@ -266,7 +299,10 @@ export function belongsToOtherMachine({ currentPeer }: PeerListEntry, machine: M
   return currentPeer !== null && currentPeer.machine !== machine;
 }
 
-/** Rate-limits identity requests. If this returns true, the caller must send one and later call `handleIdentityResponse`. */
+/**
+ * Returns true if the rate limit allows a request for the identity of the server at this address. The caller must then
+ * send it, and later call `handleIdentityResponse`.
+ */
 export function tryReserveIdentityRequest(view: PeerTable, entry: PeerListEntry, now: MonoMs): boolean {
   const { identityAskMs, identityAsksMax } = view.limits;
   const requestedAt = entry.identityRequestedAt;
@@ -297,7 +333,10 @@ export function handleIdentityResponse(
   return peer.machine;
 }
 
-/** Records a packet and returns its sender, adding or moving the peer if necessary. Check `belongsToOtherMachine` first. */
+/**
+ * Records that a packet arrived from a machine, and returns that peer, adding it or updating its address if necessary.
+ * The caller must check `belongsToOtherMachine` first.
+ */
 export function recordPeerSeen(view: PeerTable, machine: MachineId, entry: PeerListEntry, now: MonoMs): Peer {
   const peer = entry.currentPeer ?? attachPeer(view, machine, entry, now);
   if (view.loggedOwnAddresses.size > 0) view.loggedOwnAddresses.delete(entry.address);
@@ -478,7 +517,10 @@ export function mayServePath(path: VPath): (peer: Peer) => boolean {
   return (peer) => peer.configDigest === null || isConfigured(peer);
 }
 
-/** Requests truncated config lists again after our configuration has changed, because the truncation depended on it. */
+/**
+ * After our own configuration changes, requests again the peers' lists of served directories that we stored only in
+ * part, because the part that we kept depended on our configuration.
+ */
 export function invalidateTruncatedConfigs(view: PeerTable): void {
   for (const peer of view.peers.values())
     if (peer.configs.size >= view.limits.configListMax) peer.configDigest = null;
@@ -502,7 +544,10 @@ export function unresponsiveAddressesOf(view: PeerTable): readonly PeerListEntry
   return view.unidentified;
 }
 
-/** Returns our successor on the ring of servers that serve the directory of `path`, ordered by machine ID. */
+/**
+ * Returns the next server after this one in machine ID order, wrapping around, among those that serve the directory of
+ * `path`.
+ */
 export function successorOf(view: PeerTable, path: VPath): Peer | null {
   const peers = peersOf(view);
   const fits = servesPath(path);
@@ -536,7 +581,8 @@ export function downloadersOf(view: PeerTable, path: VPath, image: ImageId): rea
 export function pathsWantedByPeers(view: PeerTable): readonly VPath[] {
   const paths = new Set<VPath>();
   for (const { watching, inProgress } of view.activePeers) {
-    // Skip empty collections cheaply: most of these peers have only advertised complete images.
+    // Check the size first to avoid iterating over empty collections: most active peers have only advertised complete
+    // images.
     if (watching.size > 0) for (const path of watching) paths.add(path);
     if (inProgress.size > 0)
       for (const [path, { mask }] of inProgress) if (mask !== MASK_WHOLE) paths.add(path);

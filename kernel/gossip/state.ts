@@ -8,9 +8,15 @@ import { createPeerTable, UNLISTED_BUDGET_PER_ROUND, type PeerTable } from "./pe
 export type GossipState = {
   readonly view: PeerTable;
   readonly rounds: RoundState;
-  /** The last message from an idle peer whose digests all matched ours, cached so that repeats can be skipped. */
+  /**
+   * The last gossip message in which an idle peer's digests all matched ours. It is cached so that identical messages
+   * need not be processed again.
+   */
   lastMatchingMessage: GossipMessage | null;
-  /** Images that were recently abandoned or removed here, and until when we advertise that. */
+  /**
+   * Images whose download this server recently abandoned, or that it removed. We gossip each as deleted until the time
+   * `until`.
+   */
   readonly deleted: { readonly path: VPath; readonly image: ImageId; readonly until: MonoMs }[];
 };
 

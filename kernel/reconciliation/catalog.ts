@@ -46,7 +46,10 @@ export type CatalogEntry = {
   readonly pending: PendingUpload | null;
   readonly work: PathActivity;
 };
-/** The single operation in progress at a path. `unsure` means that a commit failed, so either image may be on disk. */
+/**
+ * The operation in progress at a path; there is at most one. `unsure` means that a commit failed, so either the old or
+ * the new image may be on disk.
+ */
 export type PathActivity = "none" | "fetching" | "committing" | "unsure" | "removing";
 
 /** Maximum number of base directories: about as many as gossip can cycle through in an hour. */
@@ -59,7 +62,10 @@ export const IMAGES_MAX = 1_000_000;
 export type BaseDir = {
   readonly entries: Map<string, CatalogEntry>;
   revision: number;
-  /** Upper bound on the encoded size of this directory's listing, whether its downloads commit or abort. */
+  /**
+   * Upper bound on the encoded size of this directory's listing, in bytes. It holds regardless of whether pending
+   * uploads are committed or aborted.
+   */
   listedBytes: number;
   /** Cache for long listings: the encoded bytes as of `revision`, and the names that have changed since. */
   encoded: { readonly listing: IncrementalListing; revision: number; readonly changed: Set<string> } | null;
@@ -69,9 +75,12 @@ export type Catalog = {
   readonly dirty: Set<VPath>;
   /** Base directories that have lost a version since `takeRegressed` was last called for them. */
   readonly regressed: Set<VPath>;
-  /** Revision of the latest change. The counter is global, so a base directory never reuses a revision. */
+  /**
+   * Revision number of the latest change to the catalog. All base directories share this counter, so none of them ever
+   * gets the same revision twice.
+   */
   revision: number;
-  /** Number of entries, including new paths whose first version is still downloading. */
+  /** Number of paths in the catalog, including new paths whose first version is still downloading. */
   images: number;
   /** Number of entries that have a committed version. */
   committed: number;
@@ -165,7 +174,8 @@ export function commitPendingUpload(catalog: Catalog, path: VPath, stage: string
   if (pending === null || pending.stage !== stage) return false;
   const { stage: _, mode: __, ...committed } = pending;
   const { published } = sparseMetadataAt(catalog.sparse, path);
-  // Drop the separate high-water mark, because the newly committed version is at least as new and now serves as one.
+  // The newly committed version is at least as new as the stored high-water mark (`published`), so it now acts as the
+  // mark and the stored one can be dropped.
   if (published !== null && compareVersions(pending, published) >= 0)
     updateSparseMetadata(catalog.sparse, path, { published: null });
   store(catalog, path, { committed, pending: null, work: "none" });
@@ -203,7 +213,8 @@ export function dropDirectoryEntries(catalog: Catalog, key: string): boolean {
     }
   }
   for (const path of catalog.sparse.keys()) if (keyOf(path) === key) catalog.sparse.delete(path);
-  // We no longer compare digests for this directory, so nothing would ever clear these flags.
+  // Clear the `regressed` flags under this directory now. Its digests are no longer compared, so nothing else would
+  // ever clear them.
   for (const base of catalog.regressed) if (keyOf(base) === key) catalog.regressed.delete(base);
   return hadEntries;
 }
@@ -238,7 +249,10 @@ export function setHidden(catalog: Catalog, path: VPath, isHidden: boolean): voi
   markChanged(catalog, baseOf(path), nameOf(path));
 }
 
-/** Clears the missing flag after an image has been restored or abandoned. Returns false if the flag was not set. */
+/**
+ * Clears the flag that marks a committed image as missing from disk, after the image has been restored or abandoned.
+ * Returns false if the flag was not set.
+ */
 export function clearMissing(catalog: Catalog, path: VPath): boolean {
   if (!sparseMetadataAt(catalog.sparse, path).isMissing) return false;
   updateSparseMetadata(catalog.sparse, path, { isMissing: false });
@@ -357,7 +371,10 @@ export function checkCatalogCapacity(
   return okResult(true);
 }
 
-/** Worst-case size of a listing entry. Reserved for each new image whose real size is not counted yet. */
+/**
+ * Maximum size of one listing entry, in bytes. This much is reserved in the listing for each new image until its real
+ * size is counted.
+ */
 const ENTRY_BYTES_MAX = listedBytes("n".repeat(255), VERSION_SIGNATURES_MAX);
 
 /** Returns the encoded size of an entry in the listing, using the larger of its committed and pending versions. */
@@ -371,7 +388,9 @@ function signatureCountOf({ committed, pending }: CatalogEntry): number | null {
   return Math.max(committed?.signatures.length ?? 0, pending?.signatures.length ?? 0);
 }
 
-/** Stores an entry. Capacity is only checked for new paths, so updating a known path never fails. */
+/**
+ * Stores a catalog entry. It can only fail with `catalog_full` for a new path, never when it updates an existing one.
+ */
 function put(catalog: Catalog, path: VPath, entry: CatalogEntry): Result<CatalogEntry, "catalog_full"> {
   const isNew = catalog.bases.get(baseOf(path))?.entries.has(nameOf(path)) !== true;
   const capacity = isNew

@@ -42,9 +42,12 @@ export type ListingDecision =
       readonly present: boolean;
       readonly isAcceptable: boolean;
     }
-  /** We are ahead, or the peer has no image with this name, so it should be notified. */
+  /** Our version is newer than the peer's, or the peer has no image with this name, so we should notify the peer. */
   | { readonly kind: "yield"; readonly name: string; readonly ours: Version; readonly theirs: Version | null }
-  /** The timestamp is beyond the allowed clock skew. The version is reconsidered when that time arrives. */
+  /**
+   * The peer's version is signed further in the future than the allowed clock skew. It is reconsidered when that time
+   * arrives.
+   */
   | { readonly kind: "future"; readonly name: string; readonly theirs: Version };
 
 /**

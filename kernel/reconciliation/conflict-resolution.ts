@@ -21,9 +21,12 @@ export type ResolutionRules = {
 };
 
 export type ConflictResolution =
-  /** We already have this image, and the candidate's timestamp is equal or later. */
+  /** The candidate is the same image as our version, signed at the same time or later. */
   | { readonly kind: "same"; readonly ours: Version }
-  /** The candidate wins. If `isCommitted`, it is already on disk and only a competing download must be cancelled. */
+  /**
+   * The candidate version wins. If `isCommitted` is true, it is already on disk, and we only need to cancel the
+   * download of a competing version.
+   */
   | { readonly kind: "newer"; readonly ours: Version | null; readonly isCommitted: boolean }
   | { readonly kind: "older"; readonly ours: Version }
   /** The directory is append-only and already has a different image at this path. */

@@ -29,14 +29,17 @@ import { stateOf } from "./version.ts";
 /** Maximum total number of entries in all cached listings: enough for one listing of maximum size. */
 const CACHED_ENTRIES_MAX = BASE_ENTRIES_MAX;
 
-/** Maximum number of entries in a response to a request for the newest entries. */
+/** Maximum number of entries that we return when a peer requests only the newest entries of a listing. */
 const NEWEST_MAX = 256;
 /**
  * Re-encode the listing after more changes than this, because each in-place update moves half of its bytes on average.
  */
 const CHANGES_MAX = 256;
 
-/** An encoded listing. `sameSince` is an earlier revision known to have had identical bytes, or null. */
+/**
+ * An encoded listing. `sameSince` is an earlier catalog revision at which the listing had the same bytes, or null if
+ * none is known.
+ */
 export type ListingBytes = { readonly bytes: Uint8Array; readonly sameSince: number | null };
 
 /**

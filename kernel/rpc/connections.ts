@@ -64,7 +64,7 @@ export type ConnectionTable<Tag> = {
   dialSecond: number;
 };
 
-/** Maximum number of addresses whose backoff we remember. The oldest is evicted first. */
+/** Maximum number of addresses for which we remember a reconnection backoff. The oldest is evicted first. */
 const FAILURES_MAX = 4_096;
 /** A connection is closed after this many malformed frames. */
 export const MALFORMED_FRAMES_MAX = 8;
@@ -197,7 +197,10 @@ export function sendRpcMessage<Tag>(
   return isTracked(bytes) ? bytes.length : 0;
 }
 
-/** Turns a delta request into a request for the whole index if the remote side does not support `index-differences`. */
+/**
+ * If the remote side does not support the `index-differences` feature, turns a request for an index delta into a
+ * request for the whole index.
+ */
 function downgradeForPeer<Tag>(conn: Conn<Tag>, message: Message): Message {
   if (message.kind !== "request" || supportsFeature(conn, "index-differences")) return message;
   const { request } = message;
@@ -244,7 +247,10 @@ export function expireRpcRequests<Tag>(table: ConnectionTable<Tag>, now: MonoMs)
   return tags;
 }
 
-/** Extends all deadlines on a connection while a large response is arriving, because it blocks all other responses. */
+/**
+ * Extends the deadlines of all outstanding requests on a connection. Called while a large response is arriving, because
+ * their responses are queued behind it.
+ */
 export function extendRequestDeadlines<Tag>(table: ConnectionTable<Tag>, id: ConnId, until: MonoMs): void {
   for (const call of table.conns.get(id)?.calls.values() ?? []) call.until = until;
 }
@@ -253,7 +259,9 @@ export function hasOutstandingRequests<Tag>(table: ConnectionTable<Tag>): boolea
   return table.calls > 0;
 }
 
-/** Counts an incoming request. Returns false if the remote side already has too many outstanding. */
+/**
+ * Counts an incoming request. Returns false if the remote side already has too many requests waiting for our response.
+ */
 export function beginIncomingRequest<Tag>(table: ConnectionTable<Tag>, id: ConnId): boolean {
   const conn = table.conns.get(id);
   if (conn === undefined || conn.incomingRequests >= table.limits.requestsPerConnMax) return false;

@@ -16,20 +16,35 @@ import { assert } from "../core/base/assert.ts";
 import type { ConnId, MonoMs } from "../core/model/ids.ts";
 import { CREDIT_UNIT_BYTES } from "../core/wire/limits.ts";
 
-/** Maximum responses per connection that are being read or are unsent. Ciruela 0.6.12 requests ten blocks at a time. */
+/**
+ * Maximum number of responses per connection that are being read from disk or waiting to be sent. Ciruela 0.6.12
+ * requests ten blocks at a time.
+ */
 export const RESPONSES_PER_CONN_MAX = 10;
-/** Size of each of the two pools (peers and unlisted hosts): the maximum bytes that are being read or are unsent. */
+/**
+ * Maximum total bytes of responses that are being read from disk or waiting to be sent. Peers share one allowance of
+ * this size, and unlisted hosts share another.
+ */
 export const CREDIT_BYTES_MAX = 32 * 1024 * 1024;
 /**
  * Maximum responses in progress for all followers (servers that download from our announcements) together. A low limit
  * lets each response arrive quickly, so that its latency shows how busy this server is.
  */
 export const CREDIT_SHARED_MAX = 3;
-/** Maximum parked requests from all unlisted hosts together. Each one is small, but hundreds of thousands are not. */
+/**
+ * Maximum number of parked requests from all unlisted hosts together. Each is small, but hundreds of thousands would
+ * use too much memory.
+ */
 export const PARKED_MAX = 16_384;
-/** Requests that a connection may park even beyond `PARKED_MAX`, so that a modest client is still served. */
+/**
+ * Every connection may park this many requests even when `PARKED_MAX` has been reached, so that a client with few
+ * requests is still served.
+ */
 export const PARKED_PER_CONN_MIN = RESPONSES_PER_CONN_MAX;
-/** Credit reserved while an index is being read. Its real size is unknown until then, and may be large. */
+/**
+ * Bytes of credit reserved for an index response while the index is read from disk. Its real size is unknown until
+ * then, and may be large.
+ */
 export const INDEX_CREDIT_BYTES_MAX = 8 * 1024 * 1024;
 /** Frames of at least this size hold credit until they are sent. Smaller frames are not tracked. */
 export const TRACKED_FRAME_BYTES_MIN = 4_096;
@@ -40,7 +55,10 @@ const UNSENT_RATE_MIN = 32;
 
 type Account<Parked> = {
   readonly isPeer: boolean;
-  /** True if this connection's responses count towards `CREDIT_SHARED_MAX`. */
+  /**
+   * True if this connection's responses count towards `CREDIT_SHARED_MAX`, the limit on responses in progress to all
+   * followers together.
+   */
   readonly isShared: boolean;
   reading: number;
   /** Estimated bytes reserved for the responses that are still being read. */
@@ -49,7 +67,7 @@ type Account<Parked> = {
   readonly unsent: number[];
   /** When the oldest unsent frame reached the front of the queue. */
   since: MonoMs;
-  /** Requests waiting for credit, ordered by image size and then by arrival. */
+  /** Requests waiting for credit. Those for smaller images come first, and ties are in order of arrival. */
   readonly parked: ParkedRequest<Parked>[];
 };
 
@@ -65,13 +83,19 @@ export type FlowControl<Parked> = {
   readonly waiting: Set<ConnId>;
   unlistedBytes: number;
   peerBytes: number;
-  /** Number of responses in progress that count towards `CREDIT_SHARED_MAX`. */
+  /** Number of responses in progress to followers, which `CREDIT_SHARED_MAX` limits. */
   shared: number;
   /** Number of parked requests from unlisted hosts. */
   parked: number;
-  /** Number of parked requests that have been resumed so far. Drives the round-robin schedule. */
+  /**
+   * Total number of parked requests resumed so far. Used to give every `ROUND_ROBIN_PERIOD`-th turn to the next
+   * connection in round-robin order.
+   */
   resumed: number;
-  /** Number of small-image responses allowed beyond `CREDIT_SHARED_MAX` since the last response for a large image. */
+  /**
+   * Number of responses for small images that were allowed to exceed the `CREDIT_SHARED_MAX` limit since the last
+   * response for a large image.
+   */
   overtakes: number;
 };
 
@@ -91,11 +115,17 @@ export function createFlowControl<Parked>(): FlowControl<Parked> {
   };
 }
 
-/** Images up to this size count as small, and their blocks may use twice `CREDIT_SHARED_MAX`. */
+/**
+ * An image of up to this many bytes counts as small. For its blocks, the limit on responses in progress to followers
+ * (`CREDIT_SHARED_MAX`) is doubled.
+ */
 export const SMALL_IMAGE_BYTES = 1024 * 1024;
-/** One in this many resumed requests goes to the next connection's largest image, to prevent starvation. */
+/**
+ * Parked requests for small images are normally resumed first. So that large images do not starve, one turn in this
+ * many goes to the largest image of the next connection in round-robin order.
+ */
 const ROUND_ROBIN_PERIOD = 4;
-/** Maximum number of connections to compare when looking for the smallest image. */
+/** Maximum number of connections that are examined to find the parked request for the smallest image. */
 const COMPARED_MAX = 64;
 
 export type CreditRequest = {
@@ -183,7 +213,10 @@ function queuePositionFor<Parked>(parked: readonly ParkedRequest<Parked>[], imag
   return position;
 }
 
-/** Acquires credit for the next parked request and returns it, or null. Ties in image size are broken round-robin. */
+/**
+ * Acquires credit for the next parked request and returns that request, or null if none can resume. Connections whose
+ * requests are for equally large images take turns.
+ */
 export function resumeNextParked<Parked>(credit: FlowControl<Parked>): Parked | null {
   const isRoundRobinTurn = credit.resumed % ROUND_ROBIN_PERIOD === ROUND_ROBIN_PERIOD - 1;
   let chosen: { readonly conn: ConnId; readonly place: number; readonly imageBytes: number } | null = null;

@@ -13,14 +13,20 @@ import type { MonoMs } from "../core/model/ids.ts";
  * throughput.
  */
 export const MAX_DEBT_MS = 150;
-/** Maximum reserved bytes, as time at the configured rate. Enough to fill a link with this round-trip time. */
+/**
+ * Limits the reserved bytes to the amount that the configured rate transfers in this many milliseconds. That is enough
+ * to saturate a link with this round-trip time.
+ */
 export const MAX_RESERVED_MS = 250;
 
-/** Debt is counted in thousandths of a byte, so that the amount drained per millisecond is an integer. */
+/**
+ * The limiter counts its debt (the level of the leaky bucket) in thousandths of a byte, so that the amount drained per
+ * millisecond is an integer.
+ */
 const UNITS_PER_BYTE = 1_000;
 
 export type RateLimiter = {
-  /** The debt as of time `at`, in thousandths of a byte. */
+  /** Transferred data that has not yet drained from the leaky bucket at time `at`, in thousandths of a byte. */
   debt: number;
   at: MonoMs;
   /** Bytes reserved for transfers that have started but not finished. */
@@ -44,7 +50,10 @@ export function availableBytesAt(limiter: RateLimiter, rate: RateLimit, now: Mon
   );
 }
 
-/** Returns when enough debt will have drained to start a transfer, or null if a running transfer must finish first. */
+/**
+ * Returns the time at which the rate limit allows the next transfer to start, or null if a running transfer must finish
+ * first.
+ */
 export function nextAvailableAt(limiter: RateLimiter, rate: number): MonoMs | null {
   if (limiter.reserved >= Math.ceil((rate * MAX_RESERVED_MS) / UNITS_PER_BYTE)) return null;
   const over = limiter.debt - rate * MAX_DEBT_MS;

@@ -15,7 +15,7 @@ export type TrustedSigners = {
   readonly ends?: ReadonlyMap<PublicKey, number>;
 };
 
-/** Returns a check for every combination of key and signature, grouped by key. */
+/** Returns one signature check for every combination of trusted key and signature, grouped by key. */
 export function signatureChecksFor(
   { keys }: TrustedSigners,
   payload: Uint8Array,

@@ -37,7 +37,10 @@ import type { CheckedProblem, StartCheck } from "./recovery/startup-checks.ts";
 /** The location of an image: its virtual path, and the configured directory that contains it. */
 export type ImageLocation = { readonly path: VPath; readonly root: RootName };
 
-/** Describes a restore: the stage ID of the retained tree, and the stage IDs of all hidden trees of the same path. */
+/**
+ * Where a rollback gets its files from. `kept` is the stage ID of the retained tree, and `hidden` lists the stage IDs
+ * of all earlier trees of that path that are still on disk.
+ */
 export type RestoreSource = { readonly kept: string; readonly hidden: readonly string[] };
 
 export type DiskRequestKind = keyof DiskRequestFields;
@@ -76,7 +79,10 @@ type DiskRequestFields = {
     state: SignedState;
     stage: string;
     mode: UploadMode;
-    /** The canary plan, which is stored with the version until another state file replaces it. */
+    /**
+     * The canary plan, which is stored on disk with the version until a later state file replaces the one that holds
+     * it.
+     */
     canary?: CanaryPlan;
   };
   /**
@@ -101,7 +107,10 @@ type DiskRequestFields = {
     published: VersionRef | null;
     /** The stage IDs of refused uploads, whose upload records are deleted. */
     refusedStages: readonly string[];
-    /** Images whose signatures are reset if they are later than those in the catalog. */
+    /**
+     * Images that the failed write may have re-signed. If their signatures on disk are newer than those in the catalog,
+     * the catalog's are restored.
+     */
     resignedImages: readonly ImageId[];
   };
   /**
@@ -119,11 +128,17 @@ type DiskRequestFields = {
    * Given the peer's section checksums in `sums`, it returns a delta if that is shorter.
    */
   read_index: { image: ImageId; textOnly?: true; sums?: Uint8Array };
-  /** Computes the delta of an in-memory index text against the receiver's section checksums. */
+  /**
+   * Computes an index delta: the parts of `text` that the receiver is missing, according to the section checksums
+   * (`sums`) of its older index.
+   */
   cut_index: { text: Uint8Array; sums: Uint8Array };
   /** Computes the section checksums of an index text. */
   sum_index: { text: Uint8Array };
-  /** Applies a delta to a stored index or to an index text. The result is not verified. */
+  /**
+   * Rebuilds an index text by applying a delta (`difference`) to an older index (`like`), given as an image ID or as
+   * text. The result is not verified.
+   */
   join_index: { like: ImageId | Uint8Array; difference: Uint8Array };
   /** Lists the index subdirectories that exist, from `00` to `ff`. */
   list_index_folders: object;
@@ -144,9 +159,15 @@ type DiskRequestFields = {
     kept?: string;
     /** Set if the retained version is large, in which case its files are linked without being verified. */
     isKeptTrusted?: true;
-    /** When restoring a retained version: the stage IDs of all hidden trees of this path. */
+    /**
+     * When restoring a retained version: the stage IDs of all earlier trees of this path that are still on disk under
+     * temporary names.
+     */
     hidden?: RestoreSource["hidden"];
-    /** The current wall-clock time, used to predict which hard links the commit will have to copy. */
+    /**
+     * The current wall-clock time. Used to predict which hard links the commit must replace with copies in order to
+     * give them a new modification time.
+     */
     wall?: UnixMs;
     /**
      * For a large image: the version being replaced, and a spare tree whose unchanged parts are moved into the new
@@ -201,7 +222,10 @@ type DiskRequestFields = {
      */
     sums: Uint8Array;
     wanted: Uint8Array;
-    /** After this many bytes of the older file without a match, only samples of it are searched. */
+    /**
+     * Once this many bytes of the older file have been searched without a match, the search only tries samples instead
+     * of every offset.
+     */
     sampledAfterBytes: number;
   };
   /** Computes the weak checksums of up to `CHECKSUMS_PER_RESPONSE` blocks of a committed file, starting at `block`. */
@@ -226,9 +250,12 @@ type DiskRequestFields = {
   /** Finalises, syncs and verifies a stage, switches it into place, and renames the upload record to the state file. */
   commit: StagedImage & {
     mode: UploadMode;
-    /** True for a retry. The image may already be at its path, with the replaced tree under the stage's name. */
+    /**
+     * True if this commit is a retry. The earlier attempt may already have moved the image to its path, leaving the
+     * replaced tree under the stage's name.
+     */
     again: boolean;
-    /** The current wall-clock time. Files are never dated far ahead of it. */
+    /** The current wall-clock time. The commit never sets a file's modification time far beyond it. */
     wall: UnixMs;
     comeback?: RestoreSource;
     /**
@@ -275,9 +302,15 @@ type DiskRequestFields = {
    * version, and its retained-version record.
    */
   trim_spare: { place: ImageLocation; spare: SpareTree; present: CurrentVersionAges };
-  /** Removes an expired image and writes its tombstone. Its tree stays under the name of `stage` until `delete_old`. */
+  /**
+   * Removes an expired image and writes its tombstone. The tree is only renamed to a temporary name derived from
+   * `stage`; a later `delete_old` request deletes it.
+   */
   remove: { place: ImageLocation; floor: VersionRef; stage: string };
-  /** Aborts an upload: deletes its upload record, and then its stage unless that is retained (`isKept`). */
+  /**
+   * Aborts an upload by deleting its upload record and then its stage. If `isKept` is set, the stage stays on disk as a
+   * retained version.
+   */
   abort: { place: ImageLocation; stage: string; isKept?: true };
   read_block: FileRange & {
     place: ImageLocation;
@@ -304,7 +337,10 @@ type DiskRequestFields = {
    * (`shelf`).
    */
   walk: { root: RootName; shelf?: ScanCacheLocation };
-  /** Saves a fully hashed tree and its index text to the scan cache, for the next walk. */
+  /**
+   * Saves a fully hashed tree and its index text to the scan cache, to speed up the next scan of the same source
+   * directory.
+   */
   keep_digests: { known: DigestCacheLookup; tree: IndexBody; text: Uint8Array };
   /**
    * Hashes the blocks of the entries [`from`, `to`) of a walked tree, skipping entries that are set to 1 in `found`.
@@ -315,7 +351,10 @@ type DiskRequestFields = {
     from: number;
     to: number;
     found?: Uint8Array;
-    /** The stat fingerprints from the walk. A file whose inode or mtime differs is rejected. */
+    /**
+     * The stat fingerprints recorded when the directory was listed. Hashing fails for a file whose inode or mtime has
+     * changed since then.
+     */
     stamps?: Uint32Array;
   };
   /** Fails with `source_changed` unless the source directory still matches this hashed tree. */
@@ -324,7 +363,7 @@ type DiskRequestFields = {
     tree: IndexBody;
     observed: Observations;
     skipped: readonly ByteString[];
-    /** If true, entries that matched the digest cache are not checked again. */
+    /** If true, files whose hashes were taken from the scan cache are not checked for changes again. */
     skipsCached: boolean;
   };
   /** Parses an index received from a client or server, and verifies it against the image ID in its own footer. */
@@ -434,7 +473,10 @@ export type DiskValue =
   | {
       readonly kind: "stage";
       readonly stored: Uint8Array;
-      /** The circular lists of identical blocks, from `duplicateBlockRings`. If absent, all blocks are treated as distinct. */
+      /**
+       * Groups the image's identical blocks into circular linked lists (see `duplicateBlockRings`). If absent, all
+       * blocks are treated as distinct.
+       */
       readonly rings?: Uint32Array;
       /** The files worth searching for shifted blocks, if the request set `movedBytesMin`. */
       readonly movable?: readonly DeltaCandidate[];
@@ -442,7 +484,10 @@ export type DiskValue =
       readonly linkedBytes: number;
       readonly reusedBlocks: number;
       readonly reusedBytes: number;
-      /** The size of the image currently at this path, if it was among the sources. */
+      /**
+       * The size in bytes of the image that this stage will replace. Only set if that image was among the request's
+       * `sources`.
+       */
       readonly replacedBytes?: number;
       /**
        * The ages and recycled entries to pass to the commit. Set only for a new stage that was prepared with a
@@ -456,7 +501,10 @@ export type DiskValue =
       readonly pendingCopies?: DataAmount & { readonly diskBytes: number };
       /** Disk space needed for the directories that the stage did not have before this preparation. */
       readonly directoryBytes?: number;
-      /** Other trees may have some of the missing blocks, but `copyBytesMax` was too low to copy them. */
+      /**
+       * Set if other local images may have some of the stage's missing blocks, but the request's `copyBytesMax` did not
+       * allow copying them.
+       */
       readonly hasDeferredCopies?: true;
     };
 
@@ -485,7 +533,7 @@ export type PreviousRunState = {
   readonly listed: readonly string[];
 } & Pick<DirectoryInventory, "problems" | "complete" | "checks">;
 
-/** A retained version, whose tree is stored under the name of this stage. */
+/** A retained version. Its tree is stored under the temporary name derived from `stage`. */
 export type RetainedTree = {
   readonly path: VPath;
   readonly state: SignedState;
@@ -509,7 +557,7 @@ export type DirectoryInventory = {
    * inventory is incomplete.
    */
   readonly unread: readonly { readonly key: string; readonly what: string }[];
-  /** For the entries of `problems` and `unread`, the checks that detect when their cause is gone. */
+  /** Checks that the server repeats to detect when a problem listed in `problems` or `unread` has been resolved. */
   readonly checks?: readonly CheckedProblem[];
   /**
    * True if recovery has accounted for every state file, apart from `unread`, so that unreferenced indexes are safe to

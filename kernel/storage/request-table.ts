@@ -144,7 +144,10 @@ type WorkClass = {
   readonly isUrgent: boolean;
   /** True if the request touches only a few blocks, and neither syncs nor lists a directory. */
   readonly isQuick: boolean;
-  /** True if the request operates on the database, even though it names an image path. */
+  /**
+   * True if the request only touches files in the database, not the image's tree, even though it has an image path as
+   * an argument.
+   */
   readonly isInDatabase: boolean;
 };
 

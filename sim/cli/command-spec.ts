@@ -28,7 +28,9 @@ export type SimOption<Value> = {
   readonly placeholder: string | null;
   readonly about: string;
   readonly isRequired?: true;
-  /** @param text the option's value, or undefined if the option was not given */
+  /**
+   * Returns the option's value. `text` is its argument on the command line, or undefined if the option was not given.
+   */
   readonly read: (option: string, text: string | undefined) => Value;
 };
 

@@ -14,7 +14,10 @@ export type ScriptFile = {
   readonly hasCast?: true;
 };
 export type RunTarget = SeedRange | ScriptFile;
-/** One of `of` shards. It takes the seeds at offsets `at`, `at + of`, `at + 2 * of` and so on. */
+/**
+ * One part of a range of seeds that is split into `of` parts. Part number `at` takes the seeds at offsets `at`,
+ * `at + of`, `at + 2 * of` and so on.
+ */
 export type Shard = { readonly at: number; readonly of: number };
 
 export const SINGLE_SHARD: Shard = { at: 0, of: 1 };

@@ -94,7 +94,9 @@ function checksumOf(text: string): string {
   return String(sum);
 }
 
-/** @param roundMs the interval at which a server sends its state to its peers */
+/**
+ * Creates the example protocol with the given bug. A server sends its state to its peers every `roundMs` milliseconds.
+ */
 export function toyCast(bug: ToyBug, roundMs = 1_000): ProtocolUnderTest {
   return {
     node: (spec) => ({

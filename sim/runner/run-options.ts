@@ -16,6 +16,9 @@ export type RunOptions = {
   readonly mishap?: (fault: NetworkFault, cause: number) => void;
   /** A positive seed that shuffles the order of servers and peer files. The shuffle must not change the run. */
   readonly shuffle?: number;
-  /** True to count events without hashing them, which speeds up benchmarks but produces no digest. */
+  /**
+   * If true, events are counted but not hashed. That speeds up benchmarks, but leaves no trace hash with which to
+   * compare runs.
+   */
   readonly counted?: boolean;
 };

@@ -62,12 +62,15 @@ export type RunOutcome = {
   readonly cells: CoverageCounts;
   /** True if there was enough traffic before the first fault. A run without traffic tests nothing. */
   readonly isValid: boolean;
-  /** Number of occurrences of each rare event that a search should cover. */
+  /** How often each rare situation that a hunt should cover occurred in this run. */
   readonly sights: CoverageCounts;
   /** Script lines that had no effect. The list is empty if the run failed. */
   readonly idle: readonly string[];
   readonly traffic: TrafficTotals;
-  /** Transfer efficiency of each upload that all servers confirmed over bandwidth-limited links. */
+  /**
+   * For each upload that all servers confirmed over bandwidth-limited links, its theoretical minimum time divided by
+   * its actual time.
+   */
   readonly efficiencies: readonly number[];
   readonly world: World;
 };
@@ -121,13 +124,15 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       const spec = clientOf(id);
       if (spec === undefined || world.host(spec.name)?.state() === "down") return true;
       if (cluster.spuriouslyRejected.has(spec.name)) return true;
-      // A rollback's client has no files, and the copies on the servers may be damaged.
+      // A client that performs a rollback has no files, so it cannot supply the image if the servers' copies are
+      // damaged.
       if (spec.known !== null && cluster.hasDataLoss) return true;
-      // The client may have missed the end of its upload, because that message was corrupted.
+      // The client may not know that a server aborted or superseded its upload, because the notification was corrupted.
       if (cluster.damaged.has(spec.name) && cluster.abandonedClients.has(spec.name)) return true;
       // A client cannot discover other servers if each of its entry points is Byzantine or has rejected it.
       const hasNotRejected = (name: string): boolean => cluster.hostile.size === 0 || !hasRefused(name, id);
-      // A closed server drops the connections of a client whose key has expired, or whose directory was removed.
+      // A server in closed mode drops a client's connections if the client's key has expired or its directory is no
+      // longer configured.
       const admits = (name: string): boolean => {
         const server = cluster.checkedServers.get(name);
         if (server === undefined || nodes.get(name)?.security?.mode !== "closed") return true;
@@ -144,7 +149,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       abandoned,
       time: world.timeline.now(),
       textOnly: [...nodes.values()].some(({ isOld: isLegacy }) => isLegacy === true),
-      // A version may be unobtainable for the core servers if only other servers have held it.
+      // The core servers may be unable to obtain a version that only servers outside the core have held.
       hasExcludedServers:
         cluster.hostile.size > 0 || script.cluster.core !== undefined || isReconfigured || hasMixedHooks,
     });
@@ -155,7 +160,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
     const order =
       options.shuffle === undefined ? names : shuffle(keyedPrng("order", String(options.shuffle)), names);
     for (const name of order) addNode(cluster, protocol, name, order);
-    // Restore the name order, so that later actions on all servers are independent of the shuffle.
+    // Undo the shuffle by sorting the servers by name, so that later actions on all servers run in a fixed order.
     sortByName(nodes, names);
     sortByName(cluster.checkedServers, names);
     for (const name of names) world.host(name)?.start();
@@ -194,15 +199,16 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       const { missing, exemptions, isOffered } = evaluateConvergence();
       hasExemptions = exemptions.length > 0;
       convergedSince = missing === null ? (convergedSince ?? now) : null;
-      // Extend the deadline when a blocking download has just been aborted, because the next version only starts to
-      // spread now. Such a download either had no source, or was rejected by the other servers' check hooks.
+      // Extend the convergence deadline if a download that blocked its path has just been aborted, because the next
+      // version only starts to spread now. Such a download either had no source, or was rejected by the other servers'
+      // check hooks.
       const isRefused = script.cluster.hooks !== undefined && oracle.isFetchingRefused(coreServers(cluster));
       const hasGone = (wasOffered && !isOffered) || (wasRefused && !isRefused);
       if (hasGone) deadline = Math.max(deadline, now + rounds + transfer);
       wasOffered = isOffered;
       wasRefused = isRefused;
-      // An unobtainable image is advertised like any other. Until it is aborted, it displaces other images under
-      // auto-clean. Until it has been idle for a while, its index also occupies memory that other downloads need.
+      // An image that no source can supply still affects others. Auto-clean counts it until its download is aborted,
+      // and its index occupies memory that other downloads need until it has been idle for a while.
       const displacesOthers = isOffered && script.cluster.clean !== undefined;
       const holdsIndexMemory = isOffered && script.cluster.limits?.downloadIndexBytesMax !== undefined;
       const end =
@@ -228,8 +234,8 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       cluster.hostile.size === 0 &&
       !allowances.isNeverQuiet()
     ) {
-      // Wait until delayed duplicates have arrived, and until servers that crashed have verified and repaired their
-      // images.
+      // Before requiring the cluster to be idle, wait until delayed duplicate packets have arrived and crashed servers
+      // have verified and repaired their images.
       const quietAt = healAt + Math.max(allowances.latest(), cluster.hasDataLoss ? REPAIR_MICROS : 0);
       // A version whose check hook timed out is retried later, and the other servers may hold it back until then.
       const checkedAt =
@@ -239,8 +245,8 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       const before = pathsAwaited();
       oracle.beginQuiescence(checkedServers, world.timeline.now());
       world.runUntil(world.timeline.now() + QUIESCENCE_MICROS);
-      // Wait for running disk requests, because they create temporary files. The last-run time, for example, is written
-      // once a minute.
+      // Wait for running disk requests, because they create temporary files. Even an idle server saves the current time
+      // to disk once a minute.
       const until = world.timeline.now() + QUIESCENCE_MICROS;
       while (world.timeline.now() < until && isWriting(checkedServers))
         world.runUntil(world.timeline.now() + POLL_MICROS);
@@ -327,7 +333,8 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
     world.runUntil(
       world.timeline.now() + wait + AUTO_CLEAN_MICROS + (cluster.hasDataLoss ? ABANDON_MICROS : 0),
     );
-    // Removal also waits for a download to the same path whose image all peers have removed in the meantime.
+    // Auto-clean cannot remove an image while a download to the same path is running. If all peers have removed that
+    // download's image, wait for it to be aborted.
     if (oracle.isCleaningHeld(cleaned))
       world.runUntil(world.timeline.now() + ABANDON_MICROS + AUTO_CLEAN_MICROS);
     oracle.checkAutoCleanDone(cleaned);
@@ -350,7 +357,8 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
         .filter(({ name }) => world.host(name)?.state() === "running" && !cluster.damaged.has(name))
         // Exempt clients with `--confirm`, which poll each server only twice a minute.
         .filter(({ upload }) => upload.confirm === undefined)
-        // Exempt backdated uploads, because servers do not download an image that auto-clean would remove immediately.
+        // Exempt uploads signed with a past timestamp, because servers do not download an image that auto-clean would
+        // remove immediately.
         .filter(({ upload }) => script.cluster.clean === undefined || upload.skew >= 0)
         .map(({ id }) => id)
     );

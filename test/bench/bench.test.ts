@@ -30,7 +30,7 @@ const optionsOf = (...args: readonly string[]) => {
   return parsed.kind === "run" ? parsed.options : parsed;
 };
 
-test("computes a ratio for each round and reports the median of the ratios", () => {
+test("the benchmark harness compares two tools by the median of their per-round time ratios", () => {
   const costs = new CostsByTool();
   for (const seconds of [2, 40, 9]) costs.add("ours", cost(seconds));
   for (const seconds of [1, 10, 3]) costs.add("peer", cost(seconds));
@@ -41,7 +41,7 @@ test("computes a ratio for each round and reports the median of the ratios", () 
   expect(meetsTarget({ ...check, most: 2.9 })).toBe(false);
 });
 
-test("reports the maximum of all rounds for a memory check", () => {
+test("the benchmark harness judges memory use by the highest value of all rounds", () => {
   expect(aggregateValue({ what: "memory", unit: "MiB", most: 150, values: [90, 160, 80] })).toBe(160);
 });
 
@@ -81,7 +81,7 @@ test.each([
   ["--write-docs", "--quick"],
   ["--write-docs", "--only", "small"],
   ["more"],
-])("rejects the invalid arguments %s %s", (...args) => {
+])("the benchmark option parser rejects the invalid arguments %s %s", (...args) => {
   expect(optionsOf(...args)).toMatchObject({ kind: "wrong" });
 });
 
@@ -116,7 +116,7 @@ test("the headline table compares Ciruela with rsync only, including the time to
   ]);
 });
 
-test("replaces the text between the markers in docs/performance.md, and throws if a marker is missing", () => {
+test("replaceResultsSection replaces the text between the markers in docs/performance.md, and throws if a marker is missing", () => {
   const page = readFileSync("docs/performance.md", "utf8");
   const once = replaceResultsSection(page, "first");
   expect(once).toContain("\nfirst\n");
@@ -124,14 +124,14 @@ test("replaces the text between the markers in docs/performance.md, and throws i
   expect(() => replaceResultsSection("no marks", "x")).toThrow("docs/performance.md is missing the line");
 });
 
-test("prints neither a target nor a verdict for a measurement that has no target", () => {
+test("the benchmark targets table leaves the target and verdict cells empty for a measurement that has no target", () => {
   const check: TargetCheck = { what: "time of aria2c", unit: "x", most: null, values: [2] };
   expect(meetsTarget(check)).toBeNull();
   const row: BenchmarkResult = { id: "x", title: "work", costs: new CostsByTool(), checks: [check] };
   expect(formatTargetsTable([row])).toMatch(/\| work +\| time of aria2c +\| +\| 2\.00 x +\| +\|/);
 });
 
-test("builds a torrent whose pieces are hashed over the concatenation of all files", () => {
+test("buildTorrent hashes pieces over the concatenated content of all files", () => {
   const directory = mkdtempSync(join(tmpdir(), "ciruela-torrent-"));
   try {
     writeFileSync(join(directory, "b"), "world");

@@ -20,7 +20,7 @@ const pages = [
   ...readdirSync("docs", { recursive: true, encoding: "utf8" }).map((path) => `docs/${path}`),
 ];
 
-test("the repository follows all conventions", () => {
+test("no file in the repository violates a rule of the convention checker", () => {
   expect(tree.filter((source) => source.path.startsWith("kernel/")).length).toBeGreaterThan(5);
   expect(violations(tree, pages)).toEqual([]);
 });
@@ -86,9 +86,12 @@ const planted: readonly (readonly [rule: string, path: string, text: string])[] 
   ["a comment names a page that exists", "test/x.ts", "// as wire.md 4 says"],
 ];
 
-test.each(planted)("detects a violation of the rule '%s' in %s: %s", (rule, path, text) => {
-  expect(violations([{ path, text }]).map((found) => found.rule)).toContain(rule);
-});
+test.each(planted)(
+  "the convention checker detects a violation of the rule '%s' in %s: %s",
+  (rule, path, text) => {
+    expect(violations([{ path, text }]).map((found) => found.rule)).toContain(rule);
+  },
+);
 
 test("detects an import cycle", () => {
   const found = violations([
@@ -98,7 +101,7 @@ test("detects an import cycle", () => {
   expect(found.map((each) => each.rule)).toEqual(["import cycle"]);
 });
 
-test("detects a loopback subnet that two test files share, but allows repeated use in one file", () => {
+test("the convention checker reports a loopback subnet that two test files share, but allows repeated use in one file", () => {
   const text = 'const rig = await Rig.create("127.0.99"); // and "127.0.99.1"';
   const found = violations([
     { path: "test/a.test.ts", text },
@@ -110,7 +113,7 @@ test("detects a loopback subnet that two test files share, but allows repeated u
   expect(violations([{ path: "test/a.test.ts", text: text.repeat(2) }])).toEqual([]);
 });
 
-test("ignores banned words in comments and string literals", () => {
+test("the convention checker ignores banned identifiers such as Date in comments and string literals", () => {
   expect(codeOf('// a Date\nconst x = "Math.random()"; /* any */')).not.toMatch(/Date|random|any/);
 });
 
@@ -122,7 +125,7 @@ test("no test is disabled with skip, only or todo", () => {
 });
 
 test.each(UPWARD_IMPORTS)(
-  "the exception for $from importing $to is still needed and documented",
+  "the allowed layering violation in which $from imports $to still exists and is documented in the architecture guide",
   ({ from, to }) => {
     const imports = importsOf(readFileSync(from, "utf8")).map((name) => resolveImport(from, name));
     expect(imports).toContain(to);

@@ -102,7 +102,7 @@ describe("detection of nondeterminism", { timeout: 240_000 }, () => {
     expect(trouble.failure.detail).toMatch(/Date\.now inside a simulated run\n\d+ [\d.]+ms n\d < datagram/);
   });
 
-  test("reports a clock function captured before the run, with the state field that differs", async () => {
+  test("reports which state field differs between two runs when the kernel reads the real clock through a saved function reference", async () => {
     const { trouble } = await runWithBug(BUGS.clockTaken);
     if (trouble?.kind !== "nondeterminism") throw new Error("not found");
     expect(trouble.where).toMatch(
@@ -111,7 +111,7 @@ describe("detection of nondeterminism", { timeout: 240_000 }, () => {
   });
 
   test.each(["addresses", "peers"] as const)(
-    "reports unsorted map iteration in gossip, with the effect field that differs: %s",
+    "reports which effect differs between two runs when gossip iterates over its %s in unsorted order",
     async (name) => {
       const { trouble } = await runWithBug(BUGS[name]);
       if (trouble?.kind !== "nondeterminism") throw new Error("not found");
@@ -124,11 +124,14 @@ describe("detection of nondeterminism", { timeout: 240_000 }, () => {
   test.each([
     ["before the effects", BUGS.effectsLater, /effects were left for later\n\d+ [\d.]+ms n\d < /],
     ["after the effects", BUGS.alarmLater, /the alarm was left for later\n\d+ [\d.]+ms n\d < /],
-  ])("reports a driver that awaits during a step, with the current event: %s", async (_, bug, where) => {
-    const { trouble } = await runWithBug(bug);
-    if (trouble?.kind !== "violation") throw new Error("not found");
-    expect(trouble.failure.detail).toMatch(where);
-  });
+  ])(
+    "reports the event being processed when a driver uses `await` in the middle of a step: %s",
+    async (_, bug, where) => {
+      const { trouble } = await runWithBug(bug);
+      if (trouble?.kind !== "violation") throw new Error("not found");
+      expect(trouble.failure.detail).toMatch(where);
+    },
+  );
 });
 
 test.each<[string, () => unknown]>([
@@ -154,7 +157,7 @@ test.each<[string, () => unknown]>([
   if (name === "setTimeout") clearTimeout(timer as NodeJS.Timeout);
 });
 
-test("the ban on Math.random stays in force after a nested run ends, until the outer run ends", () => {
+test("Math.random still throws after a nested determinism guard ends, until the outer guard ends", () => {
   withDeterminismGuard(() => {
     withDeterminismGuard(() => {});
     expect(() => Math.random()).toThrow("Math.random");

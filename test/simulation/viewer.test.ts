@@ -48,7 +48,7 @@ describe("recording a run for the viewer", () => {
     }
   });
 
-  test("recording selected hosts stores only their states and disks, and is otherwise identical", () => {
+  test("a recording limited to selected hosts omits the state and disk snapshots of the other hosts, and nothing else", () => {
     const { states, disks, whole, ...rest } = recordRun(SMALL, kernelCast, { crypto, states: ["n2", "n9"] });
     const all = record(SMALL);
     expect(states).toEqual({ n2: all.states["n2"], n9: [] });
@@ -147,7 +147,7 @@ test("applying the difference between two snapshots to the first yields the seco
   );
 });
 
-test("flattens state into fields, showing shared objects once and omitting secrets and long lists", () => {
+test("the viewer flattens a server's state into a list of fields, showing shared objects once and omitting secrets and long lists", () => {
   const shared = { x: 1 };
   const state = {
     config: { secret: "no" },
@@ -204,7 +204,7 @@ const fault = (text: string, host: string | null = null): RecordingEntry => ({
   text,
 });
 
-test("shows each fault as a span from its start to its end, in a lane for its kind", () => {
+test("the viewer's timeline shows each fault from its start to its end, with one row for each kind of fault", () => {
   const entries: readonly RecordingEntry[] = [
     fault("link *>* loss=1/10"),
     fault("cut n1 n2"),
@@ -341,7 +341,7 @@ describe("plain-text sequence diagram", () => {
   });
 });
 
-test("gives lanes to explicitly requested hosts, or else to the hosts involved in the failure", () => {
+test("the sequence diagram shows the requested hosts, or by default the hosts involved in the failure", () => {
   const hosts = Array.from({ length: 120 }, (_, at) => `n${at + 1}`);
   const recording = { ...FAILED, hosts: [...hosts, "c1"] };
   const rows = buildDiagramRows(recording, "story");

@@ -2,10 +2,12 @@
 import { InvalidArgumentError } from "commander";
 
 export type CanaryStep =
-  /** A cumulative number of servers, which includes the servers of earlier steps. */
+  /**
+   * The total number of servers that have the version after this canary step, including the servers of earlier steps.
+   */
   | { readonly kind: "count"; readonly servers: number }
   | { readonly kind: "share"; readonly percent: number }
-  /** A single server, identified by host name or address. */
+  /** A canary step that names a single server by host name or address. */
   | { readonly kind: "name"; readonly name: string };
 
 const STEPS_MAX = 16;

@@ -29,8 +29,8 @@ export async function parseCommandLine(
   version: string,
 ): Promise<Result<CommandLine, ErrorClass>> {
   const args = expandHelpCommand(rawArgs);
-  // Hide everything from the first `--` from commander, which would drop the separators. The rest is hosts or a command
-  // to run.
+  // The arguments after the first `--` are hosts or a command to run. Do not pass them to the commander library,
+  // because it would drop the `--` separators.
   const end = args.includes("--") ? args.indexOf("--") : args.length;
   const hint = `Ciruela ${version}: no command given; run \`ciruela --help\` to list the commands\n`;
   let result: Result<CommandLine, ErrorClass> = okResult({ kind: "hint", text: hint });
@@ -64,7 +64,10 @@ function expandHelpCommand(args: readonly string[]): readonly string[] {
   return Object.hasOwn(COMMANDS, topic) ? [topic, "--help"] : [topic];
 }
 
-/** Loads every command, for completions and manual pages. Returns a function that builds the full commander program. */
+/**
+ * Imports the module of every command, as shell completions and manual pages require. Returns a function that builds
+ * the commander program with all commands.
+ */
 export async function loadAllCommands(): Promise<(version: string, write: Write) => Command> {
   const commands = await Promise.all(Object.keys(COMMANDS).map(loadCommand));
   return (version, write) => {
@@ -139,7 +142,8 @@ async function formatParseError(
   const message = first.replace(/'([^']*)'/g, (_, word: string) => quoted(word));
   const name = findCommandName(args);
   const { options } = name === undefined ? program : describeCommand(new Command(), await loadCommand(name));
-  // Prefer options that start with the typed text, because by edit distance the closest match for `--rep` is `--help`.
+  // When suggesting a replacement for an unknown option, prefer options that start with the typed text. Edit distance
+  // alone would suggest `--help` for `--rep`.
   const typedPrefix = /^unknown option '(--[^'=]+)/.exec(first)?.[1];
   const candidates = options.filter(
     ({ long, hidden }) => typedPrefix !== undefined && long?.startsWith(typedPrefix) && !hidden,

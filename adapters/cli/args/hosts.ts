@@ -102,7 +102,10 @@ export function formatHostArguments(clusters: readonly ClusterJob[]): readonly s
   return single ? args : ["-m", ...args];
 }
 
-/** Returns a cluster's label as 0.6.12 prints it: the host itself, or "(N hosts)". */
+/**
+ * Returns the label that ciruela 0.6.12 prints for a cluster: the host name if there is one host, and otherwise "(N
+ * hosts)".
+ */
 export function clusterLabelOf(clusterName: string): string {
   const hosts = clusterName.split(" ").length;
   return hosts === 1 ? clusterName : `(${hosts} hosts)`;

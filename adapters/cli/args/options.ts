@@ -8,7 +8,10 @@ import type { ClusterJob, ConfirmRequirement } from "../../../kernel/client/uplo
 import type { Features } from "../../../kernel/core/features/feature.ts";
 import { parseDuration } from "../../daemon/config/values/duration.ts";
 
-/** Declares one value and the flags that set it. `absent` is the value if no flag is given and there is no default. */
+/**
+ * Declares one command-line setting and the flags that set it. `absent` is its value when the user gives none of the
+ * flags and they have no default.
+ */
 export type OptionSpec<Value> = { readonly options: readonly Option[]; readonly absent?: Value };
 export type OptionSpecs = Readonly<Record<string, OptionSpec<unknown>>>;
 export type OptionValues<OwnOptions extends OptionSpecs> = {
@@ -133,7 +136,10 @@ export const DEFAULT_PORT = 24_783;
 const THREADS_MAX = 64;
 const HOSTS_MAX = 1_000_000;
 const REDO_MAX = 100; // Upper limit for `--redo`. Each attempt downloads the index and uploads again.
-/** Help text that lists where keys are searched without `-i` and `-k`. It must match `ssh-keys/private-keys.ts`. */
+/**
+ * Help text that lists where the client looks for SSH keys when neither `-i` nor `-k` is given. It must match
+ * `ssh-keys/private-keys.ts`.
+ */
 const DEFAULT_KEY_LOCATIONS =
   "$CIRUELA_KEY, ~/.ssh/id_ed25519, ~/.ssh/id_ciruela, ~/.ciruela/id_ed25519; if none exists, the keys in ssh-agent";
 
@@ -179,7 +185,10 @@ export function accessOptions(keyUse: string) {
 }
 export type AccessOptions = OptionValues<ReturnType<typeof accessOptions>>;
 
-/** A command with this option uses the concise format in a terminal. */
+/**
+ * The `--plain` option, which turns off the concise terminal output. Only commands that have this option use the
+ * concise output.
+ */
 export const PLAIN_OPTION = flag(
   "--plain",
   "print the line-based output that scripts parse, even in a terminal",
@@ -269,9 +278,15 @@ export type ClusterOptions = GlobalOptions &
   AccessOptions &
   OptionValues<typeof SUCCESS_CRITERIA_OPTIONS> & {
     readonly clusters: readonly ClusterJob[];
-    /** The `--trusted-keys` file. If set, the command builds only on versions signed by a key in that file. */
+    /**
+     * The path given with `--trusted-keys`, or null. If it is set, the command modifies a version only if a key in that
+     * file has signed it.
+     */
     readonly trustedKeys: string | null;
-    /** If true, reuse the block hashes cached by the previous upload of the source, and cache the new ones. */
+    /**
+     * If true, reuse the block hashes that the previous upload of this source directory cached, and cache the new
+     * hashes.
+     */
     readonly cache?: boolean;
   };
 
@@ -293,7 +308,10 @@ export const REDO_OPTION = withDefault(
   "if another change is deployed first, reapply yours on top of it, up to N times",
   integerParser(0, REDO_MAX),
 );
-/** The `--old-image` option, for changes that were prepared from a version that an earlier command downloaded. */
+/**
+ * The `--old-image` option, which names the version that a change is based on when an earlier command downloaded that
+ * version.
+ */
 export const OLD_IMAGE_OPTION = optional(
   "--old-image <VERSION>",
   "fail if the server reports a current version other than this image ID or ID prefix",

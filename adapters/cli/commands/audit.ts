@@ -52,7 +52,10 @@ import {
 import type { TrustPolicy } from "../workflows/trust/trusted-keys.ts";
 
 const CONCURRENT_SERVERS_MAX = 8; // Maximum number of servers to read from concurrently. Each may send an index of several megabytes.
-/** Time limit for reading one server. A server that still sends a different image than it lists is then reported. */
+/**
+ * Timeout for reading one server's index. If the index and the server's listing still name different images after this
+ * time, the audit reports the mismatch.
+ */
 const SERVER_TIMEOUT_MS = 10_000;
 /** Delays before repeating the audit when servers differ, since they may be about to converge. */
 const RETRY_DELAYS_MS = [2_000, 4_000];
@@ -179,7 +182,9 @@ async function audit(command: AuditCommand, reporter: Reporter, trust: TrustPoli
   return isCausedByUserKeys ? SYSEXIT.refused : SYSEXIT.again;
 }
 
-/** Returns true if the read failed without revealing anything about the server's version. */
+/**
+ * Returns true if reading a server's index failed because the server did not respond, so that its version is unknown.
+ */
 function isUnreachable(reading: ReadResult): boolean {
   return auditServerIndex(NO_EXPECTATION, reading)?.kind === "silent";
 }
@@ -254,7 +259,10 @@ async function readAllIndexes(command: AuditCommand, trust: TrustPolicy): Promis
   return out.toSorted((a, b) => (a.server.address < b.server.address ? -1 : 1));
 }
 
-/** Returns a failed read result if the server denied access, or null if its index should be requested. */
+/**
+ * Returns a failed read result for a server that denied the user access. Returns null if the audit should request the
+ * server's index.
+ */
 function deniedReadResult({ denial, isConfigured }: SurveyedServerAccess): ReadResult | null {
   if (denial === null) return null;
   return {

@@ -37,7 +37,10 @@ import {
   isInteractive,
 } from "../workflows/local/editor-and-prompts.ts";
 
-/** If the editor exits this quickly without changes, it has probably opened a window and not waited for it to close. */
+/**
+ * If the editor exits within this time and the file is unchanged, it is probably a GUI editor that returned while its
+ * window was still open.
+ */
 const QUICK_EXIT_MS = 3_000;
 const GUI_EDITOR_HINT = " If the editor opens its own window, make it wait, as in `EDITOR='code --wait'`.";
 
@@ -160,7 +163,7 @@ function formatRecoveryHint(command: FileCommand, paths: StagingPaths): string {
   const file = editorCopyPath(paths);
   const { port, identityFiles, identityVariables, path, confirm, clusters, trustedKeys } = command;
   const options = [
-    // A pipe cannot be read a second time.
+    // Omit key files that are pipes from the suggested command, because a pipe cannot be read a second time.
     ...identityFiles.filter((each) => !isPipe(each)).flatMap((each) => ["-i", each]),
     ...identityVariables.flatMap((each) => ["-k", each]),
     ...(trustedKeys === null || isPipe(trustedKeys) ? [] : ["--trusted-keys", trustedKeys]),

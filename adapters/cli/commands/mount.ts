@@ -96,7 +96,8 @@ export default defineCommand({
   parse,
   async run(command, context) {
     const { wanted } = command;
-    // A signal unmounts the directory and may still upload its changes, so the command determines the exit status.
+    // On a signal, this command unmounts the directory and may still upload its changes, so it exits with its own
+    // status instead of the signal's.
     context.behaviour.keepsStatusOnSignal = true;
     context.behaviour.reportsUploads = wanted.kind === "commit" || wanted.kind === "end";
     if (wanted.kind === "begin")

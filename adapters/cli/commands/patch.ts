@@ -261,8 +261,8 @@ async function patch(
             winner: result.by,
           },
         );
-      // The winning version already contains our edits, so retry only to get confirmations. A rename must not be
-      // applied twice.
+      // A competing deployment won but already contains our edits. Drop the edits, so that a rename is not applied
+      // twice, and retry only to collect the servers' confirmations.
       if (result.isIn === true) expanded = { ...expanded, edits: [], entries: new Map() };
       redosLeft -= 1;
       reporter.note(

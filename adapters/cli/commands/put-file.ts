@@ -73,7 +73,7 @@ export default defineCommand({
     return changeFile(command, reporter, keys, {
       mustExist: false,
       canPrompt: false,
-      // Copy the source only on the first attempt, because it may be a pipe that cannot be read again.
+      // Copy the local file only on the first upload attempt, because it may be a pipe that cannot be read again.
       prepare: async ({ staged }, before) =>
         before === null ? stageLocalFile(local, staged, reporter) : null,
       rewriteReport: (report) => withPrivateFileWarning(report, local),
@@ -106,7 +106,10 @@ async function stageLocalFile(
   }
 }
 
-/** If the user's file is not world-readable, adds it to the scan report so that the private-file warning names it. */
+/**
+ * If the local file is not world-readable, adds it to the scan report, so that the user is warned that it will be
+ * readable on the servers.
+ */
 function withPrivateFileWarning(report: UploaderReport, local: string): UploaderReport {
   if (report.type !== "scanned") return report;
   try {

@@ -155,8 +155,8 @@ async function rollback(
   announcePlan(reporter, { message, operation });
   if (isStop)
     return resignVersion(command, target.image, { signedAt: rollbackTimestampOf(newest) }, reporter, keys);
-  // The target is already being deployed. Reuse its timestamp, so that we only wait for it and any version it cancels
-  // stays cancelled.
+  // The rollback target is already being deployed. Sign it with the same timestamp, so that this command only waits for
+  // that deployment. Any version that the deployment cancels then stays cancelled.
   if (isSame && isInFlight)
     return resignVersion(command, target.image, { signedAt: newest.timestamp }, reporter, keys);
   const precondition = { oldImage: newest.image, newest: newest.timestamp };
@@ -177,12 +177,16 @@ function defaultTargetOf(state: ReleaseState): HistoryVersion | null {
   return (
     findUnfinishedRollback(state, Date.now()) ??
     findRollbackTarget(state, newest, filterTrustedVersions(state.versions, state.trust)) ??
-    // Fall back to an untrusted version, so that the caller can reject it and name its signing key.
+    // If no trusted version is available to roll back to, return an untrusted one, so that the caller can reject it
+    // with an error that names its signing key.
     findRollbackTarget(state, newest)
   );
 }
 
-/** Explains why there is no default target. Retained versions that were skipped remain available through `--to`. */
+/**
+ * Explains why `rollback` found no version to roll back to. The user can still select a skipped retained version with
+ * `--to`.
+ */
 function noTargetMessage(path: VPath, state: ReleaseState, reporter: Reporter): string {
   const newest = newestReleaseIn(state);
   const skipped = state.versions.filter(

@@ -30,8 +30,8 @@ const OPTIONS = {
     "-x, --no-fail-on-conflict",
     "if the destination already has a different version, keep it and succeed",
   ),
-  // These two entries only appear in `--help`. The top-level parser handles global options, even after the command
-  // name.
+  // These two options are declared here only so that `--help` lists them. The top-level parser parses global options,
+  // even when they follow the command name.
   shownPort: optional("--port <N>", "same as --port before the command"),
   shownThreads: optional("--disk-threads <N>", "same as --disk-threads before the command"),
 };

@@ -113,8 +113,8 @@ function parseWatchTarget(dir: string, hosts: readonly string[]): Result<WatchTa
 /** Watches until stopped, waits for any running command to finish, and returns the exit status. */
 function watch(command: WatchCommand, reporter: Reporter, stop: AbortSignal): Promise<number> {
   const { watched } = command;
-  // A command that cannot be started is fatal only the first time. Later, no user is watching and the error may be
-  // temporary.
+  // Exit if the user's command cannot be started on its first run. On later runs keep watching, because nobody may be
+  // at the terminal and the error may be temporary.
   let isFirst = !command.onlyNew;
   const handleVersion: VersionHandler = (event) => {
     const isFatalOnError = isFirst;

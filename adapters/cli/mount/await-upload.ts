@@ -7,7 +7,10 @@ import { type VersionPollOptions, createVersionPoller } from "../workflows/read/
 import { surveyCluster } from "../workflows/read/read-image.ts";
 
 const POLL_INTERVAL_MS = 1_000;
-/** How long to poll. A server that has received every block will have committed the image by then. */
+/**
+ * How long to poll the servers for the uploaded image. A server that has received every block will have committed the
+ * image within this time.
+ */
 const POLL_TIMEOUT_MS = 120_000;
 const NO_RESPONSE = { kind: "silent" } as const;
 

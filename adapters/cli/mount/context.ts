@@ -55,7 +55,7 @@ export type StartMountRequest = Extract<MountRequest, { kind: "begin" }>;
 /** The state of a running mount. */
 export type ActiveMount = {
   readonly command: MountCommand;
-  /** Fallback servers of the same cluster, which the user did not specify. */
+  /** Other servers of the same cluster, used as fallbacks when the hosts on the command line do not respond. */
   readonly others: readonly string[];
   /** The mount command with the fallback servers added to its hosts. */
   readonly uploadCommand: MountCommand;

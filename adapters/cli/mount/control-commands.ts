@@ -137,8 +137,8 @@ async function attempt(
       return context.reporter.fail("no_mount", `${quoted(directory)}: ${error}`, SYSEXIT.local);
     await control.closed;
     if (!isWritable) return status;
-    // The mount process uploads any changes made since our commit. It has no terminal to report a failure, so wait and
-    // check here.
+    // After unmounting, the background mount process uploads any changes made since our commit. It has no terminal on
+    // which to report a failure, so wait for that upload and check its result here.
     if ((await waitForUpload(stateDirectory, mountPoint, context)) === "mounted") {
       context.reporter.note(`${quoted(mountPoint)} was mounted again in the meantime`);
       return status;
@@ -244,7 +244,8 @@ async function commit(
     accessMs: BLOCK_TIMEOUT_MS,
     cacheBytes,
   });
-  // Open the base version, which supplies the rest of any block that was only partly overwritten.
+  // Open the version that the local changes are based on. If a write changed only part of a block, the remaining bytes
+  // come from that version.
   const opened = await versions.byImageId(index.image, text);
   if (!opened.ok) return failRead(context.reporter, record.path, opened);
   const version = opened.value;
@@ -263,8 +264,8 @@ async function commit(
     return status;
   }
   const { trouble: error } = await control.request({ ask: "settle", image: image ?? index.image });
-  // The mount process was killed. Unless it had already switched to the new version, nothing was written since we
-  // blocked writes, so clean up here.
+  // If the mount process died before switching to the new version, clean up the committed changes on its behalf. This
+  // is safe because writes have been blocked since the commit began.
   if (
     error === MOUNT_EXITED_MESSAGE &&
     sharesLock &&

@@ -22,7 +22,10 @@ export type FollowOptions = {
 };
 
 export type VersionFollower = {
-  /** Polls immediately. Resolves once the mount serves the newer version, or once it is clear that there is none. */
+  /**
+   * Polls the cluster for a newer version immediately. Resolves once the mount has switched to that version, or once
+   * the poll has found none.
+   */
   catchUp(): Promise<void>;
 };
 

@@ -5,7 +5,7 @@ import type { ClusterOptions } from "../args/options.ts";
 export const MOUNT_SUBCOMMANDS = ["status", "commit", "discard", "end"] as const;
 
 export type MountCommand = ClusterOptions & {
-  /** Maximum number of times to reapply the changes if another deployment comes first. */
+  /** Maximum number of times to reapply the mount's changes on top of a competing version that was deployed first. */
   readonly redo: number;
   /** Allows a commit that leaves the image without any files. */
   readonly allowEmpty: boolean;

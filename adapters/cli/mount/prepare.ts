@@ -30,7 +30,10 @@ import { createMountVersionSource } from "./versions.ts";
 import { loadTrustPolicy } from "../workflows/trust/trusted-keys.ts";
 import { findFallbackServers } from "../workflows/cluster/fallback-servers.ts";
 
-/** How long to wait for the lock, which a mount that was just unmounted holds until it has uploaded its changes. */
+/**
+ * How long to wait for the lock on the mount's state directory. A previous mount process keeps the lock after
+ * unmounting, until it has uploaded its changes.
+ */
 const LOCK_TIMEOUT_MS = 10_000;
 const LOCK_RETRY_MS = 100;
 

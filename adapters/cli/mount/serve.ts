@@ -63,7 +63,8 @@ export async function serveMount(
     try {
       reserve?.reset(version.text.length);
     } catch {
-      // The disk is full, so the reserved space cannot be restored. Writes will succeed again once space is freed.
+      // The disk is full, so the mount cannot reserve its disk space again. Writes will succeed again once space is
+      // freed.
     }
   };
   const settle = async (image: ImageId): Promise<StaleEntries> => {
@@ -81,7 +82,8 @@ export async function serveMount(
   const discard = async (isAwaited: () => boolean): Promise<DiscardResult | null> => {
     const found = await openNewestWithTimeout(versions);
     const next = found.ok ? { ...found, times: await versions.times.timesOf(found.value) } : found;
-    // The discard command was interrupted, for example by Ctrl-C, so the user still expects the changes to exist.
+    // If `ciruela mount discard` was interrupted, for example by Ctrl-C, keep the local changes, because the user
+    // expects them to still exist.
     if (!isAwaited()) {
       if (next.ok) next.value.close();
       return null;
@@ -109,7 +111,8 @@ export async function serveMount(
     const pollOptions = { port: command.port, entryPoints: command.clusters[0]?.entryPoints ?? [] };
     recordUploadArrival(path, pollOptions, stateDirectory.uploadLog, image, unmounted.signal).catch(
       (error: unknown) => {
-        // An OS error is harmless here, because the next commit queries the servers itself.
+        // Ignore operating system errors while tracking the pending upload, because the next commit queries the servers
+        // about it again.
         if (osErrorName(error) === null) throw error;
       },
     );
@@ -160,7 +163,8 @@ export async function serveMount(
       try {
         prepareRemoteRecord(version)();
       } catch {
-        // If the disk is full, the record is not updated and `ciruela mount list` shows the previous version.
+        // Ignore a failure to update the mount record, as on a full disk. `ciruela mount list` then shows the previous
+        // version.
       }
       await invalidateCaches(tree.switchTo({ version: opened, times }));
     };

@@ -39,8 +39,8 @@ export async function readUncommittedChanges(
       return (readJournal(stateDirectory.changes)?.changes.length ?? 0) > 0 ? "damaged" : null;
     const index = await parseTrustedIndex(found.text);
     const draft = readDraft(index, stateDirectory.changes);
-    // Even an unchanged tree needs a commit if changes were uploaded and then undone locally, since the servers may
-    // have them.
+    // A tree that equals the mounted version still needs a commit if an earlier upload was attempted, because the
+    // servers may have changes that the user has since undone locally.
     return draft.isChanged || stateDirectory.uploadLog.hasAttempts(index.image)
       ? { ...found, index, draft }
       : null;

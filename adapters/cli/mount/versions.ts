@@ -86,7 +86,8 @@ export async function rebaseTree(
   const writeRecord = prepareRecord(version);
   const times = await versions.times.timesOf(version, Date.now());
   const outdated = tree.settle({ version, times }, sentRecord?.index ?? version.index);
-  // Switch the record last, because the local changes must always be read together with the version they are based on.
+  // Write the new version to the mount record last, because the local changes must always be read together with the
+  // version they are based on.
   writeRecord();
   uploadLog.clear();
   versions.times.store(version, tree.times);

@@ -429,7 +429,7 @@ export const UPLOAD_OUTCOME_TEXTS = {
   rejected: "some hosts rejected the download",
   deadline: "deadline reached",
   unreachable: "no host can be reached",
-  // The remaining outcomes do not exist in 0.6.12.
+  // ciruela 0.6.12 does not have the upload outcomes below.
   source: "the source no longer has all blocks",
   hook: "the servers have the version, but the `after` hook failed on at least one",
   may_not_read:

@@ -24,7 +24,10 @@ export type TerminalReporterMethods = {
   clearProgress(): void;
   /** Announces a rollback, stop or redeployment, which also determines the wording of the final message. */
   begin(operation: ReleaseOperation): void;
-  /** Appends lines to the result of a command that uploads nothing. The result is printed last, after any warnings. */
+  /**
+   * Adds lines to the final message of a command that uploads nothing. That message is printed last, after any
+   * warnings.
+   */
   conclude(lines: readonly string[]): void;
   /**
    * Queries the servers for details that an upload does not report, such as the live version after a failure. Call it
@@ -34,7 +37,7 @@ export type TerminalReporterMethods = {
 };
 
 export type Reporter = {
-  /** Terminal-only methods, which are present only in the concise format. */
+  /** Extra methods of the concise terminal reporter. Undefined for the plain and JSON reporters. */
   readonly terminal?: TerminalReporterMethods;
   /** The interval between progress reports. */
   readonly progressMs: number;
@@ -49,7 +52,10 @@ export type Reporter = {
    * existing version.
    */
   report(report: UploaderReport & { readonly isSignedAgain?: true }): void;
-  /** Prints the command's primary output, as text or as JSON. Pass null for a format that should print nothing. */
+  /**
+   * Prints the command's primary output: `line` in text mode, or `object` in JSON mode. A null argument prints nothing
+   * in that mode.
+   */
   data(line: string | null, object: JsonObject | null): void;
   /** Writes raw bytes to stdout. In JSON mode, prints the given object instead. */
   bytes(bytes: Uint8Array, object?: () => JsonObject): void;

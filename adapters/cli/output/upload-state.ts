@@ -18,7 +18,7 @@ export type UploadStatus = {
   readonly image: ImageId;
   bytes: number;
   bytesTotal: number;
-  /** Percentage of the new data that the servers have between them, or null if that is not known yet. */
+  /** Percentage of the image's new data that has reached at least one server, or null if that is not known yet. */
   held: number | null;
   bytesPerSecond: number;
   remainingMs: number | null;
@@ -39,11 +39,11 @@ export type UploadStatus = {
   missing: readonly OutstandingServer[];
   /** Servers that have the image, but whose confirmation `--confirm` is still waiting for. */
   unconfirmed: readonly OutstandingServer[];
-  /** The early-success rules that the servers with the image do not satisfy yet. */
+  /** The rules for early success (finishing before every server has the image) that the upload does not satisfy yet. */
   unmet: readonly EarlyRule[];
   /** Addresses of the servers that confirmed, when queried, that they have the image. */
   readonly confirmed: string[];
-  /** The server that relayed each indirect confirmation, keyed by the address of the confirming server. */
+  /** For each server whose confirmation arrived through a relay, maps its address to that relay. */
   readonly relayed: Map<string, string>;
   /** Addresses of the servers that have all blocks, whether or not the version is live on them yet. */
   readonly whole: Set<Address>;
@@ -67,7 +67,10 @@ export type OutputState = {
    * Keys of the messages that were already printed and must not repeat, such as a scan result or an unreachable host.
    */
   readonly printedKeys: Set<string>;
-  /** The size in bytes of each scanned image, which is the upload's total until the first progress report arrives. */
+  /**
+   * The size in bytes of each scanned image. It serves as the number of bytes to upload until the first progress report
+   * arrives.
+   */
   readonly sizes: Map<ImageId, number>;
 };
 

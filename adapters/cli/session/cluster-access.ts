@@ -41,7 +41,10 @@ export type ClusterAccessOptions = KeySelection & {
   /** The value of the `--cluster` option: the expected cluster key fingerprints, or a file that contains them. */
   readonly cluster: string | null;
   readonly isOneCluster: boolean;
-  /** The user's private keys if they are already loaded, or null to load them when a server requires authentication. */
+  /**
+   * The user's private keys if they are already loaded. If null, they are loaded when a server first requires
+   * authentication.
+   */
   readonly keys: readonly SigningKey[] | null;
   readonly notify: (notice: TrustNotice, file: string | null) => void;
   readonly warn: (warning: AgentWarning) => void;

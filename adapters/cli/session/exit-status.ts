@@ -4,7 +4,7 @@ import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
 /** Exit statuses that are compatible with ciruela 0.6.12. */
 export const EXIT = {
   ok: 0,
-  /** The source cannot be read, or the destination is invalid. */
+  /** The local source directory cannot be read, or the destination path is invalid. */
   destination: 1,
   /** An option, host name or key is invalid. */
   usage: 2,
@@ -78,7 +78,9 @@ export const EXIT_BY_READ_ERROR: Readonly<Record<ReadErrorCode, number>> = {
   local_disk: SYSEXIT.local,
 };
 
-/** The help text for each exit status. The entry for SIGHUP covers all signals. */
+/**
+ * Maps each exit status to its description in `--help`. The description for the SIGHUP status is used for all signals.
+ */
 export type StatusDescriptions = Readonly<Record<number, string>>;
 
 const SIGNAL_STATUSES = [EXIT.hungUp, EXIT.interrupted, EXIT.terminated];

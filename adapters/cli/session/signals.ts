@@ -17,8 +17,8 @@ export function onTerminationSignal(handler: (signal: string, status: number) =>
     if (signal === "SIGHUP" && isUnderNohup()) process.on(signal, () => {});
     else process.once(signal, () => handler(signal, status));
   }
-  // On exit, Node restores the settings of its original terminals, and crashes if one has hung up but is still open.
-  // Close those first.
+  // On exit, Node restores the settings of each stdio terminal, and crashes if one has hung up but is still open.
+  // Remember the terminals, so that we can close them before exiting.
   const terminals = STDIO.filter(isatty);
   process.once("exit", () => {
     for (const fd of terminals) if (!isatty(fd)) closeQuietly(fd);

@@ -40,7 +40,10 @@ export type ClusterKeys = {
 const KEY_TYPE = "ciruela-cluster-key-1";
 const SECRET_BYTES = 32;
 const KEY_LINE = /^([^\s]+)[ \t]+([A-Za-z0-9+/]{43}=)(?:[ \t].*)?$/;
-/** The current key, the next one, and two spare slots for an operator who has lost track of a rotation. */
+/**
+ * Maximum number of keys in `cluster.key`: the current key, the next one, and two more in case an operator loses track
+ * of a key rotation.
+ */
 export const CLUSTER_KEYS_MAX = 4;
 /** The order of the P-256 group (FIPS 186-5). */
 const P256_ORDER = 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n;
@@ -57,7 +60,10 @@ export function newClusterKey(): { readonly line: string; readonly id: KeyId } {
   return { line: formatClusterKey(secret, id), id };
 }
 
-/** Parses the file. Any invalid line yields no keys at all, because a partial list could partition the cluster. */
+/**
+ * Parses `cluster.key`. If any line is invalid, no keys are returned, because using only some of them could partition
+ * the cluster.
+ */
 export function parseClusterKeys(file: string, bytes: Uint8Array): ClusterKeys {
   const text = decodeText(file, bytes);
   if (typeof text !== "string") return { keys: [], problems: [text] };
@@ -102,7 +108,10 @@ export function clusterFingerprintOf(publicKeyDer: Uint8Array): KeyId {
   return `SHA256:${createHash("sha256").update(publicKeyDer).digest("base64").replace("=", "")}` as KeyId;
 }
 
-/** Derives a key for one purpose with HKDF. It reveals nothing about the secret or the keys for other purposes. */
+/**
+ * Derives a key for one purpose from a cluster secret with HKDF. The derived key reveals neither the secret nor the
+ * keys for other purposes.
+ */
 export function deriveKey(secret: Buffer, purpose: string, salt: Uint8Array = Buffer.alloc(0)): Buffer {
   return Buffer.from(hkdfSync("sha256", secret, salt, `ciruela ${purpose} 1`, SECRET_BYTES));
 }

@@ -19,7 +19,10 @@ const HEADER_BYTES = 1 + SALT_BYTES + COUNT_BYTES;
 const TAG_BYTES = 16;
 const NONCE_BYTES = 12;
 const CIPHER = "aes-256-gcm";
-/** Size of the derived-key cache: two incarnations of every server in the largest supported cluster. */
+/**
+ * Maximum number of cached per-sender decryption keys. It allows two keys (before and after a restart) for every server
+ * in the largest supported cluster.
+ */
 const CACHED_KEYS_MAX = 20_000;
 
 type SenderKey = { readonly id: KeyId; readonly derived: Buffer };

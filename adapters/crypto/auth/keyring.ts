@@ -11,7 +11,9 @@ export type ServerCredentials = {
   readonly mode: SecurityMode;
   /** Set while a new server waits to adopt the security mode of its peers. See `Security`. */
   readonly follows?: true;
-  /** All these keys are accepted, and the first is used for sending. Empty only in `open` mode. */
+  /**
+   * The cluster keys. The server accepts all of them and sends with the first. The list is empty only in `open` mode.
+   */
   readonly keys: readonly ClusterKey[];
   /** The named tokens that grant access to the status pages. */
   readonly tokens?: readonly NamedToken[];
@@ -27,7 +29,7 @@ export const OPEN_MODE_CREDENTIALS: ServerCredentials = { mode: "open", keys: []
 export type Keyring = {
   now(): ServerCredentials;
   replace(next: ServerCredentials): void;
-  /** Registers a listener that is called after each change. */
+  /** Registers a listener that is called whenever the server's credentials change. */
   onChange(listener: () => void): void;
 };
 

@@ -23,17 +23,23 @@ import { errnoOf, removeQuietly } from "../../process/io/os-error.ts";
 import { writeUtf8 } from "../../process/io/utf8-file.ts";
 
 export type KnownClusters = {
-  /** Path of the file, or null if there is no home directory. */
+  /** Path of the `known_clusters` file, or null if the user has no home directory. */
   readonly file: string | null;
-  /** Set if the file has a fingerprint with an unreadable host, which could be meant for any host that has no line. */
+  /**
+   * Set if a line has a fingerprint but its host cannot be parsed. That line could be meant for any host that seems
+   * unknown.
+   */
   readonly problem: ConfigProblem | null;
-  /** Returns the keys on each line for a host. A corrupt line has none. */
+  /**
+   * Returns one list of cluster keys for each `known_clusters` line that matches the host. The list of a corrupt line
+   * is empty.
+   */
   linesOf(host: string): readonly (readonly KeyId[])[];
   /** Returns the keys on all lines for a host, or null if the host is unknown. */
   keysOf(host: string): readonly KeyId[] | null;
   /** Returns true if any known host has this key. */
   has(key: KeyId): boolean;
-  /** Returns the given keys and all other keys of the same clusters. */
+  /** Returns the given cluster keys, plus every other known key that belongs to the same cluster as one of them. */
   withSameCluster(keys: Iterable<KeyId>): ReadonlySet<KeyId>;
   /**
    * Returns the given keys and their successors, so that a script with a pinned key follows a rotation but never goes
@@ -114,7 +120,8 @@ export function readKnownClusters(file: string | null): KnownClusters {
     isReplaced: (key) => replaced().some(([old]) => old === key),
     save(host, accepted, before = []) {
       const keys = [...new Set([...before.filter((key) => accepted.includes(key)), ...accepted])];
-      // Only keys older than the server's first key are retired. A server that is missing a later key is merely behind.
+      // Retire only the saved keys that are older than the oldest key the server still accepts. If the server is
+      // missing a newer key, it has just not received that key yet.
       const [next] = keys;
       const retired = next === undefined ? [] : before.slice(0, Math.max(0, before.indexOf(next)));
       const withNew = (known: readonly KeyId[]): readonly KeyId[] =>
@@ -153,7 +160,10 @@ type KnownClustersLine = {
 };
 type KnownClustersContent = {
   readonly lines: readonly KnownClustersLine[];
-  /** The error from reading the file, if any. An unreadable file must not be overwritten. */
+  /**
+   * The error from reading `known_clusters`, or null if there was none. We must not overwrite a file that we could not
+   * read.
+   */
   readonly unreadable: string | null;
   readonly problem: ConfigProblem | null;
 };
@@ -206,7 +216,10 @@ function isShared({ hosts }: KnownClustersLine): boolean {
   return hosts.length > 1 || hosts[0]?.port === 0;
 }
 
-/** Formats a line with new keys. If the keys are unchanged, the original text is preserved. */
+/**
+ * Formats a `known_clusters` line with an updated list of keys. If the keys are unchanged, returns the line's original
+ * text.
+ */
 function withKeys(
   { text, hosts, keys: before, isMalformed }: KnownClustersLine,
   keys: readonly KeyId[],

@@ -17,7 +17,10 @@ import { type ClusterKey, deriveKey } from "./cluster-key.ts";
 export const PROOF_HEADER = "ciruela-proof";
 const EXPORTER_LABEL = "EXPORTER-ciruela-proof";
 const MATERIAL_BYTES = 32;
-/** Domain separation: every signed proof starts with this prefix, and no upload payload does. */
+/**
+ * Every signed proof starts with this prefix and no signed upload does, so a signature for one cannot be reused as the
+ * other.
+ */
 const PREFIX = Buffer.from("ciruela proof of a client 1\n");
 export const PROOF_SIGNATURES_MAX = 16;
 const HEADER_LENGTH_MAX = 4_096;
@@ -37,7 +40,7 @@ export function clusterProof(key: ClusterKey, material: Uint8Array): string {
   return `cluster ${key.id} ${macOf(key, material).toString("base64")}`;
 }
 
-/** Returns the bytes that a user's keys sign for one session. */
+/** Returns the bytes that a client signs with the user's SSH keys to authenticate one TLS session. */
 export function proofPayload(material: Uint8Array): Uint8Array {
   return Buffer.concat([PREFIX, material]);
 }
@@ -54,7 +57,7 @@ export function userProof(
     .join(", ");
 }
 
-/** Parses the header without verifying it. Returns null if it is missing or malformed. */
+/** Parses the `ciruela-proof` header without verifying it. Returns null if the header is missing or malformed. */
 export function parseProof(text: string | undefined): ClaimedProof | null {
   if (text === undefined || text.length > HEADER_LENGTH_MAX) return null;
   const [, key, mac] = CLUSTER_PROOF.exec(text) ?? [];

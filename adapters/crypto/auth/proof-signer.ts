@@ -13,7 +13,10 @@ import { keyingMaterialOf, proofPayload, PROOF_SIGNATURES_MAX, userProof } from 
 
 /** How long a server waits for the first request in a session. */
 const PROOF_TIMEOUT_MS = 5_000;
-/** A session that has been queued for longer is replaced, so that the user has most of `PROOF_TIMEOUT_MS` to confirm. */
+/**
+ * A TLS session that has waited longer than this for its turn to be signed is reopened. This leaves the user most of
+ * `PROOF_TIMEOUT_MS` to confirm the ssh-agent's prompt.
+ */
 const QUEUED_MS_MAX = 500;
 const LATE_SIGNATURES_MAX = 2;
 const TIMEOUT_MESSAGE = `a closed cluster waits only ${PROOF_TIMEOUT_MS / 1_000} s for it`;
@@ -21,13 +24,18 @@ const TIMEOUT_MESSAGE = `a closed cluster waits only ${PROOF_TIMEOUT_MS / 1_000}
 export type ProvedSession = { readonly connected: TlsConnection; readonly proof: string | null };
 
 export type SessionProver = {
-  /** Signs a proof, and takes ownership of the session: it is closed if this rejects or if `reconnect` replaces it. */
+  /**
+   * Signs the proof for a TLS session. The session is closed if signing fails, or if `reconnect` opens a new one in its
+   * place.
+   */
   prove(
     connected: TlsConnection,
     keys: readonly SigningKey[],
     reconnect: () => Promise<TlsConnection>,
   ): Promise<ProvedSession>;
-  /** Called when a server rejects a proof. Keys that were skipped are tried again next time. */
+  /**
+   * Called when a server rejects a proof. The next proof then retries the keys that the ssh-agent refused to sign with.
+   */
   proofRefused(): void;
 };
 
@@ -42,7 +50,10 @@ export function createSessionProver(
   const signer = createKeySigner(warn);
   let queue: Promise<unknown> = Promise.resolve();
   let lateSignatures = 0;
-  /** The last key error. Queued sessions fail with it instead of prompting the user again. */
+  /**
+   * The most recent signing error, or null. TLS sessions that are waiting to be signed fail with it instead of
+   * prompting the user again.
+   */
   let failure: { readonly error: unknown } | null = null;
 
   function fail({ socket }: TlsConnection, error: unknown): never {
@@ -65,7 +76,10 @@ export function createSessionProver(
     }
   }
 
-  /** Signs a proof. If the signature comes too late, closes the session and returns null. */
+  /**
+   * Signs the proof for a TLS session. If signing takes longer than the server waits, closes the session and returns
+   * null.
+   */
   async function signInTime(
     connected: TlsConnection,
     keys: readonly SigningKey[],

@@ -34,7 +34,7 @@ import { errnoOf } from "../../process/io/os-error.ts";
 import { writeUtf8 } from "../../process/io/utf8-file.ts";
 import { type KnownClusters, knownClustersFile } from "./known-clusters.ts";
 
-/** A virtual path in a cluster, both as the user specified them. */
+/** The cluster and virtual path for which a signing key is trusted, exactly as the user specified them. */
 export type TrustScope = {
   readonly entryPoints: readonly string[];
   /** The default port for entry points that do not specify one. */
@@ -130,7 +130,10 @@ function hostsOf({ entryPoints }: TrustScope): readonly HostPattern[] {
   return entryPoints.flatMap((text) => parseHost(text) ?? []);
 }
 
-/** Returns a predicate for the hosts that belong to the scope's cluster. A host without a port matches every port. */
+/**
+ * Returns a predicate that tests whether a host belongs to the cluster named in `scope`. A host without a port matches
+ * every port.
+ */
 function clusterHostMatcher(scope: TrustScope, known: KnownClusters): (host: HostPattern) => boolean {
   const named = hostsOf(scope);
   const keysOf = (host: HostPattern) => known.keysOf(printHost(host, scope.port)) ?? [];

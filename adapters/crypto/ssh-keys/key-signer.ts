@@ -13,7 +13,7 @@ export type AgentWarning = { readonly reason: "key_skipped" | "signature_late"; 
 export type KeySigner = {
   /** Signs with one key at a time, because the agent may prompt its user for each. Stops after `limit` signatures. */
   sign(keys: readonly SigningKey[], payload: Uint8Array, limit?: number): Promise<readonly Signature[]>;
-  /** Clears the set of skipped keys, so that the next `sign` tries them again. */
+  /** Makes the next `sign` retry the keys that the ssh-agent refused earlier. */
   retrySkipped(): void;
 };
 

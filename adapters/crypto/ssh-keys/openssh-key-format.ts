@@ -42,7 +42,7 @@ const CIPHERS: Readonly<Record<string, Cipher>> = {
   "aes256-ctr": unauthenticatedCipher("aes-256-ctr", 32, 16),
   "aes128-gcm@openssh.com": { name: "aes-128-gcm", keyBytes: 16, ivBytes: 12, tagBytes: GCM_TAG_BYTES },
   "aes256-gcm@openssh.com": { name: "aes-256-gcm", keyBytes: 32, ivBytes: 12, tagBytes: GCM_TAG_BYTES },
-  // The second half of the key only encrypts packet lengths, so we do not use it.
+  // The second half of this cipher's 64-byte key only encrypts SSH packet lengths, so we do not use that half.
   "chacha20-poly1305@openssh.com": { name: "chacha20", keyBytes: 64, ivBytes: 0, tagBytes: 16 },
 };
 /** ChaCha20 IV with the block counter set to 1, because block 0 generates the Poly1305 key. */
@@ -100,7 +100,8 @@ export function extractSeed(
   const bytes = passphrase === null ? key.secret : decrypt(key, passphrase);
   if (bytes === null) return "locked";
   const reader = createSshReader(bytes);
-  // The two check integers are equal if the passphrase was correct.
+  // The private section starts with the same integer twice. If the two differ, the passphrase was wrong or the key is
+  // damaged.
   if (reader.uint32() !== reader.uint32()) return passphrase === null ? "damaged" : "locked";
   reader.string(); // Skip the key type.
   reader.string(); // Skip the public key.
@@ -135,8 +136,8 @@ function decrypt({ cipher, salt, rounds, secret, tag }: OpenSshKey, passphrase: 
       gcm.setAuthTag(tag);
       return Buffer.concat([gcm.update(secret), gcm.final()]);
     }
-    // We skip the Poly1305 tag. Most other ciphers have none, and the caller checks anyway that the private key matches
-    // the public key.
+    // We do not verify the Poly1305 authentication tag. Most other ciphers have no tag, and the caller checks anyway
+    // that the private key matches the public key.
     const isChacha = name === "chacha20";
     const stream = createDecipheriv(name, isChacha ? key.subarray(0, 32) : key, isChacha ? CHACHA_IV : iv);
     stream.setAutoPadding(false);

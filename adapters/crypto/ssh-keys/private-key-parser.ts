@@ -23,7 +23,7 @@ export type PrivateKey = {
 
 /** A private key that is encrypted with a passphrase. */
 export type LockedKey = {
-  /** Null if the format also encrypts the public key. */
+  /** The public key, or null if this file format encrypts the public key as well. */
   readonly publicKey: PublicKey | null;
   /** Number of key derivation rounds, or 0 if unknown. */
   readonly rounds: number;
@@ -33,7 +33,7 @@ export type LockedKey = {
   readonly open: (passphrase: string) => PrivateKey | string | null;
 };
 
-/** Matches ordinary PEM labels. Any other label is quoted in error messages. */
+/** Matches an ordinary PEM label, such as `RSA PRIVATE KEY`. Error messages put any other label in quotes. */
 const PLAIN_LABEL = /^[A-Z0-9 ]{1,40}$/;
 const PEM_BLOCKS = /-----BEGIN [^\n]*?-----[\s\S]*?(?:-----END [^\n]*?-----|$(?![\s\S]))/g;
 /** Base64 of the OpenSSH magic string. It identifies a key whose BEGIN and END lines are missing. */

@@ -41,7 +41,9 @@ const VALID_KEY_REMEDY = "use the line from a .pub file created by `ssh-keygen -
 /** Matches the start of a public key of any type, as written in a .pub file. */
 const KEY_START_PATTERN =
   /(?:(?:sk-)?(?:ssh-(?:ed25519|rsa|dss)|ecdsa-sha2-nistp\d{3})(?:@openssh\.com)?)[ \t]+AAAA[\w+/]{16}/g;
-/** The sshd options that restrict a key but that we ignore, each with the consequence that the warning states. */
+/**
+ * Maps each `authorized_keys` restriction that we ignore to the warning text that explains the effect of ignoring it.
+ */
 const IGNORED_RESTRICTIONS: ReadonlyMap<string, string> = new Map([
   ["from", "is accepted from any address"],
   ["command", "can deploy without that restriction"],
@@ -214,7 +216,7 @@ function parseLine(line: string): ParsedLine {
   return { kind: "wrong", offset: 0, what: "expiry-time is not a valid date", remedy };
 }
 
-/** Extracts a key's comment. The text is user input and is not sanitised here, but where it is displayed. */
+/** Extracts a key's comment. The result is unsanitised user input, so code that displays it must escape it. */
 function commentIn(rest: string): string {
   return Buffer.from(rest.slice(0, 4 * COMMENT_CHARACTERS_MAX), "latin1")
     .toString()
@@ -314,7 +316,10 @@ function fieldAt(line: string, offset: number): string {
   return /^[^ \t]*/.exec(line.slice(offset))?.[0] ?? "";
 }
 
-/** Returns the offset of the field after the options, which end at the first blank outside double quotes. */
+/**
+ * Returns the offset at which the key type starts in an `authorized_keys` line with options. The options end at the
+ * first blank outside double quotes.
+ */
 function afterOptions(line: string): number {
   const end = endOfOption(line, 0, " \t");
   return end + (/^[ \t]*/.exec(line.slice(end))?.[0].length ?? 0);

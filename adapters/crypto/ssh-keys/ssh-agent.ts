@@ -98,7 +98,7 @@ function sendRequest(
     let received = Buffer.alloc(0);
     const fail = (reason: string): void => void connection.destroy(new Error(reason));
     connection.on("error", reject);
-    // This has no effect once the promise is resolved.
+    // If the agent has already responded, the promise is resolved and this rejection has no effect.
     connection.on("close", () => reject(new Error("the agent closed the connection")));
     connection.on("data", (bytes: Buffer) => {
       received = Buffer.concat([received, bytes]);

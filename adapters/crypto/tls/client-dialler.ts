@@ -18,7 +18,10 @@ import { FIRST_KEY_NAME, serverNameOf } from "./sni-name.ts";
 import { createSessionProver } from "../auth/proof-signer.ts";
 
 export type TrustNotice =
-  /** The first connection to a cluster. `why` is the reason its key could not be saved, or null. */
+  /**
+   * The client has connected to this cluster for the first time. `why` explains why the cluster's key could not be
+   * saved, and is null if it was saved.
+   */
   | { readonly kind: "new_cluster"; readonly host: string; readonly key: KeyId; readonly why: string | null }
   /**
    * The server's key is not trusted. `expected` names the source of our keys: `--cluster`, `known_clusters`, or this
@@ -39,13 +42,16 @@ export type ClientTrustOptions = {
   readonly known: KnownClusters;
   /** The keys given with `--cluster`, or null without that option. */
   readonly named: readonly KeyId[] | null;
-  /** True if all hosts that this command contacts, including those that servers name, must belong to one cluster. */
+  /**
+   * True if every host that this command contacts must belong to the same cluster. This includes hosts that it learns
+   * about from servers.
+   */
   readonly isOneCluster: boolean;
   /** Returns the host name of an address as the user or a server wrote it. */
   readonly hostOf: (address: Address) => string;
   /** Loads the user's keys. If `mayPrompt` is false, keys that need a passphrase are skipped. */
   readonly keys: (mayPrompt: boolean) => Promise<readonly SigningKey[]>;
-  /** Receives each kind of notice at most once per host. */
+  /** Notifies the user about a host's trust status. Called at most once per host for each kind of notice. */
   readonly notify: (notice: TrustNotice) => void;
   /**
    * Called on each attempt, with the reason why a running server cannot be used. Null if it can be used or did not
@@ -63,9 +69,15 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
   const seenKeys = new Set<KeyId>();
   const presentedKeys = new Map<Address, KeyId>();
   const closed = new Set<Address>();
-  /** Servers that require a proof with all of the user's keys, including those that need a passphrase. */
+  /**
+   * Servers that rejected an earlier proof. For them we sign with all of the user's keys, even those that need a
+   * passphrase.
+   */
   const wantProof = new Set<Address>();
-  /** Number of sessions per server that were opened without the full proof and have not been rejected yet. */
+  /**
+   * For each server, the number of TLS sessions that we opened without using all of the user's keys, minus those that
+   * the server has rejected.
+   */
   const unproved = new Map<Address, number>();
   const notified = new Set<string>();
 
@@ -75,7 +87,10 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
     notified.add(about);
   }
 
-  /** Returns the keys that a host may present and their source, or null on the first connection to a cluster. */
+  /**
+   * Returns the cluster keys that we accept from a host, and where we learnt them. Returns null on the first connection
+   * to a cluster.
+   */
   function expectedAt(host: string): readonly ["named" | "known" | "met", readonly KeyId[]] | null {
     if (named !== null) return ["named", named];
     const before = known.keysOf(host);
@@ -92,7 +107,8 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
     const expected = expectedAt(host);
     if (expected === null && known.problem !== null)
       return failCommandOnError(Promise.reject(new KeysWrong(formatConfigProblem(known.problem))));
-    // A server presents the key that we request if it has it, so try each of the host's `known_clusters` lines in turn.
+    // A host may have several `known_clusters` lines. Request a key from each line in turn, because a server presents
+    // the requested key if it has it.
     const firsts =
       expected?.[0] === "known"
         ? known.linesOf(host).flatMap((keys) => keys[0] ?? [])
@@ -126,7 +142,7 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
     return connected;
   }
 
-  /** Awaits an operation on the user's keys, and reports any error as fatal to the command. */
+  /** Awaits an operation that loads or signs with the user's keys. If it fails, the whole command fails. */
   async function failCommandOnError<T>(work: Promise<T>): Promise<T> {
     try {
       return await work;
@@ -160,7 +176,8 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
     acceptsKeys(address, fingerprints) {
       onAttempt(address, null);
       const host = hostOf(address);
-      // Use only lines that match the presented key, since the host's other lines may belong to other clusters.
+      // Use only the `known_clusters` lines that match the key this server presented. The host's other lines may belong
+      // to other clusters.
       const own = known.withSameCluster([presentedKeys.get(address) ?? []].flat());
       const matching = known.linesOf(host).filter((line) => line.some((key) => own.has(key)));
       const before = [...new Set(matching.flat())];
@@ -169,7 +186,8 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
       const keys = (parseFingerprints(fingerprints) ?? []).filter(
         (key) => cluster.has(key) || !(known.has(key) || known.isReplaced(key)),
       );
-      // Update the saved keys only for a trusted server. Keys that it no longer accepts are forgotten.
+      // Update `known_clusters` only if we already trust this server. Saved keys that the server no longer accepts are
+      // removed.
       const isTrusted = keys.some((key) => cluster.has(key) && seenKeys.has(key));
       const isSame = keys.length === before.length && keys.every((key) => before.includes(key));
       if (isTrusted && !isSame) known.save(host, keys, before);

@@ -11,7 +11,7 @@ import { splitAddress } from "../../net/address.ts";
 import { startTimeout } from "../../net/pause-aware-timeout.ts";
 import { clusterFingerprintOf } from "../auth/cluster-key.ts";
 
-/** Covers both the TCP and TLS handshakes, and allows for two retransmissions of a lost SYN. */
+/** Time limit for the TCP and TLS handshakes together. It allows for two retransmissions of a lost SYN. */
 const HANDSHAKE_TIMEOUT_MS = 3_000;
 export const TLS_VERSION: SecureVersion = "TLSv1.3";
 /** Cipher suites, fastest first on a CPU with AES instructions. */
@@ -39,11 +39,17 @@ export type TlsConnection = {
 export type TlsConnectOptions = {
   readonly address: Address;
   readonly localAddress: string | undefined;
-  /** The SNI name of the key whose certificate we want. If absent, the server chooses. */
+  /**
+   * The SNI name that selects the cluster key whose certificate the server should present. If absent, the server
+   * chooses.
+   */
   readonly serverName?: string | undefined;
 };
 
-/** Connects, or rejects if the handshake fails or times out. The caller must check `server` before sending anything. */
+/**
+ * Opens a TLS connection, and rejects if the handshake fails or times out. Before sending anything, the caller must
+ * check the key fingerprint in the result's `server` field.
+ */
 export async function connectTls({
   address,
   localAddress,

@@ -22,7 +22,10 @@ export type TlsSession = {
 };
 
 export type Dialler = {
-  /** Returns true if a connection to this address should use TLS. `requested` is true if the kernel has requested it. */
+  /**
+   * Returns true if a connection to this address should use TLS. `requested` is true if the state machine has requested
+   * TLS for it.
+   */
   wantsTls(address: Address, requested: boolean): boolean;
   /** Called when a server rejects a plaintext request because it requires TLS. Returns true to retry with TLS. */
   plainRefused(address: Address): boolean;

@@ -11,7 +11,8 @@ export function createPeerDialler(keyring: Keyring): Dialler {
   const watch = createSessionWatch(keyring);
   return {
     wantsTls: (_, requested) => hasKey() && (requested || keyring.now().mode === "closed"),
-    // A new server must not fetch anything from a closed peer until it has switched to closed mode itself.
+    // Retry with TLS, unless this server is new and has yet to adopt its peers' security mode. It must not fetch from a
+    // closed peer before it is closed itself.
     plainRefused: () => hasKey() && keyring.now().follows !== true,
     async open(address, localAddress) {
       const [first] = keyring.now().keys;

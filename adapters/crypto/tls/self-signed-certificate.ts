@@ -45,8 +45,8 @@ export async function generateCertificate(key: ClusterKey, wall = Date.now()): P
   // Start the validity period at midnight yesterday, in case a browser's clock is behind.
   const from = (Math.floor(wall / DAY_MS) - 1) * DAY_MS;
   const certificate = await X509CertificateGenerator.createSelfSigned({
-    // Use a unique name. Browsers look up issuers by name, and would mistake another cluster's certificate for this
-    // one's issuer.
+    // Give each certificate a unique subject name. Browsers look up issuers by name, and would otherwise take another
+    // cluster's certificate for the issuer of this one.
     name: `CN=${DNS_NAME}, OU=${serial}`,
     serialNumber: serial,
     notBefore: new Date(from),

@@ -17,7 +17,10 @@ export function serverNameOf(key: KeyId): string {
   return digest.slice(0, HEX_DIGITS) + SUFFIX;
 }
 
-/** Returns true if the SNI name comes from ciruela, which checks only the public key and not names or dates. */
+/**
+ * Returns true if the SNI name requests a cluster key. Only ciruela sends such names, and it checks only a
+ * certificate's public key, not its names or dates.
+ */
 export function isKeyName(serverName: string): boolean {
   return serverName.endsWith(SUFFIX);
 }

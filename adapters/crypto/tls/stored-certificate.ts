@@ -9,13 +9,13 @@ import { type TlsCertificate, generateCertificate, attachPrivateKey } from "./se
 import type { ClusterKey } from "../auth/cluster-key.ts";
 
 const FILE_NAME = "certificate.pem";
-/** Renew this long before expiry, in case a browser's clock is ahead. */
+/** The certificate is renewed this long before it expires, in case a browser's clock is ahead. */
 const RENEW_EARLY_MS = 3_600_000;
 
 export type CertificateStore = {
   /** Returns the certificate for a key. The same object is returned until it is renewed. */
   certificateFor(key: ClusterKey): Promise<TlsCertificate>;
-  /** Returns the PEM of the most recently returned certificate. */
+  /** Returns the PEM text of the certificate that `certificateFor` last returned, or null if there is none yet. */
   currentPem(): string | null;
 };
 

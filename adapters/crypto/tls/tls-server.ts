@@ -15,7 +15,10 @@ import { isKeyName, serverNameOf } from "./sni-name.ts";
 const HANDSHAKE_TIMEOUT_MS = 5_000; // Longer than the handshake timeout of our own clients.
 
 export type TlsServer = {
-  /** Starts a TLS handshake on a connection whose bytes are still unread, or closes it if we have no key. */
+  /**
+   * Starts the TLS handshake on a new connection from which nothing has been read. Closes the connection if this server
+   * has no cluster key.
+   */
   accept(raw: Socket): void;
 };
 

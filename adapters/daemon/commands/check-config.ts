@@ -40,7 +40,7 @@ export type ConfigCheckOptions = {
   readonly trusted: ServerCredentials;
 };
 
-/** Builds the report. `problems` are the warnings that loading the files has already produced. */
+/** Builds the `--check-config` report. `problems` are the warnings found while loading the configuration files. */
 export function checkConfig(
   path: string,
   { directories, keys, peers, settings }: LoadedConfig,
@@ -174,7 +174,7 @@ function formatDuration(ms: number): string {
   const [size, unit] = UNITS.find(([each]) => ms >= each && ms % each === 0) ?? [1, "ms"];
   const count = ms / size;
   const [larger = size] = UNITS.find(([each]) => ms >= each) ?? [];
-  // Prefer two units, such as "1 month 2 d", to a large number of seconds.
+  // Format a long duration with two units, such as "1 month 2 d", instead of as a large number of seconds.
   if (count >= 1_000 && size < DAY_MS && larger > size)
     return `${formatDuration(ms - (ms % larger))} ${formatDuration(ms % larger)}`;
   return `${count} ${unit.replace("(s)", count === 1 ? "" : "s")}`;
@@ -214,7 +214,7 @@ function describeInvalidKeyFiles(path: string): readonly string[] {
   );
 }
 
-/** Returns the keys that may upload now from `keys/NAME.key`, or from `master.key` if `name` is null. */
+/** Returns the unexpired upload keys in `keys/NAME.key`, or in `master.key` if `name` is null. */
 function validUploadKeys(
   { master, named, ending: expiring }: KeyRing,
   name: string | null,

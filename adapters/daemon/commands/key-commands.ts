@@ -53,7 +53,10 @@ function showToken(directory: string): KeyCommandResult {
   );
 }
 
-/** Creates a named token. The line is appended in a single write, so concurrent commands cannot lose a line. */
+/**
+ * Creates a named token for the status pages. Its line is appended to the tokens file in a single write, so concurrent
+ * commands cannot lose a line.
+ */
 function addToken({
   configBaseDir,
   name,
@@ -97,7 +100,10 @@ function generateKey(file: string): KeyCommandResult {
   return { out: `${id}\n`, err: NEW_KEY_INSTRUCTIONS, exit: 0 };
 }
 
-/** Adds a second key. Writes a temporary file and renames it, because a server may read the key file at any moment. */
+/**
+ * Adds another cluster key to an existing key file. The file is replaced atomically, because a server may read it at
+ * any moment.
+ */
 function addKey(link: string): KeyCommandResult {
   const read = readTextFile(link);
   if (read.kind !== "read") {

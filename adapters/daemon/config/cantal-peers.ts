@@ -12,7 +12,10 @@ import { utf8Decode } from "../../../kernel/core/base/text.ts";
 import { splitAddress, normaliseAddress } from "../../net/address.ts";
 import { PEER_ENTRIES_MAX } from "./peers-file.ts";
 
-/** Returns null if the response is malformed, in which case the caller keeps its previous peer list. */
+/**
+ * Parses the peer list from the cantal monitoring agent. Returns null if it is malformed, and the caller then keeps its
+ * previous list.
+ */
 export function parseCantalPeers(body: Uint8Array, port: number): readonly ListedPeer[] | null {
   const text = utf8Decode(body);
   let response: unknown = null;

@@ -63,7 +63,7 @@ const DEFAULT_KEEP_MIN = 2; // These defaults match ciruela 0.6.12.
 const DEFAULT_KEEP_MAX = 100;
 const DEFAULT_KEEP_RECENT_MS = 2 * 24 * 3_600_000;
 
-/** Parses the file. `key` is the file name without `.yaml`. */
+/** Parses one `configs/NAME.yaml`. `key` is NAME, the first component of the directory's virtual paths. */
 export function parseDirectoryFile(file: string, key: string, bytes: Uint8Array): ParsedDirectoryFile {
   const read = readOptions(file, bytes, OPTION_SPELLINGS, "directory: /srv/images");
   const { problems, warnings } = read;

@@ -86,7 +86,10 @@ function resolveSettings({
   return { ...byHookEvent((event) => hookOf(commands[event])), keepVersions };
 }
 
-/** Parses one level of settings, and falls back to `inherited` for each option that is not set. */
+/**
+ * Parses either the server-wide settings or one directory's overrides. An option that is not set takes its value from
+ * `inherited`.
+ */
 function readRawSettings<Other extends string>(
   values: OptionValues<ImageOption | Other>,
   baseDirectory: string,
@@ -108,8 +111,8 @@ function readRawSettings<Other extends string>(
     const argv = items.length > 0 ? items.map(argumentAt) : splitCommand(event, textAt(event), report);
     const [program] = argv;
     if (program === undefined || program === "none") return null;
-    // Words such as `off` disable the hook. The list `[false]` is an exception: it runs `false`, which rejects every
-    // version.
+    // A word such as `off` or `false` disables the hook. The list `[false]` does not: it runs the program `false`,
+    // which rejects every version.
     if (argv.length === 1 && isDisablingWord(program) && (items.length === 0 || program !== "false"))
       return null;
     if (program === "" || argv.some((word) => word.includes("\0")))

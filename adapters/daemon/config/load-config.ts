@@ -34,7 +34,10 @@ export type LoadedConfig = {
   readonly keys: KeyRing;
   readonly peers: readonly PeerEntry[];
   readonly settings: ServerSettings;
-  /** Warnings about suspicious options, which we interpret as 0.6.12 and our earlier releases do. */
+  /**
+   * Warnings about options that are probably mistakes. We still accept them, with the meaning that they have in 0.6.12
+   * and our earlier releases.
+   */
   readonly optionWarnings: readonly ConfigProblem[];
   /** Finds the line and column of an option in `server.yaml` or a file in `configs/`. Keyed by file path. */
   readonly locators: ReadonlyMap<string, OptionLocator>;
@@ -62,7 +65,10 @@ export type ConfigLoadResult = {
 
 type ProblemCollector = { readonly problems: ConfigProblem[]; readonly warnings: ConfigProblem[] };
 
-/** Returns the position of the first option in `paths` that `file` sets, or line 1 if it sets none. */
+/**
+ * Returns the position in `file` of the first of the options in `paths` that the file sets. Returns line 1 if it sets
+ * none of them.
+ */
 export function locateOption(
   locators: LoadedConfig["locators"],
   file: string,
@@ -102,10 +108,12 @@ export function loadConfigDirectory(path: string, db: string): ConfigLoadResult 
     return exists ? [] : [{ file, line, col, what: `key ${quoteForMessage(name)} not found`, remedy }];
   });
   const { problems, warnings } = collector;
-  // Errors in retired keys can be fatal without breaking compatibility, because 0.6.12 has no retired keys.
+  // An error in `retired-keys/` prevents start-up. This cannot break a configuration written for 0.6.12, which has no
+  // such directory.
   const isRetired = ({ file }: ConfigProblem): boolean => file.startsWith(join(path, RETIRED_KEYS_DIRECTORY));
   problems.push(...ring.problems.filter(isRetired));
-  // If a directory's file is invalid we do not know which keys it uses, so we cannot report unused keys.
+  // If any `configs/NAME.yaml` is invalid, we do not know which upload keys it refers to, so we cannot report key files
+  // as unused.
   const ignoredFiles = [
     ...misnamedFileWarnings(path, directories),
     ...(invalidKeys.size > 0 ? [] : misnamedKeyWarnings(path, directories)),
@@ -274,7 +282,7 @@ function readDirectories(
   locators: Map<string, OptionLocator>,
 ): {
   readonly directories: readonly DirectoryConfig[];
-  /** Keys of the base directories whose files are invalid. */
+  /** The NAME of each `configs/NAME.yaml` that is invalid. */
   readonly invalidKeys: ReadonlySet<string>;
   readonly keyNames: readonly (KeyReference & { file: string })[];
   readonly optionWarnings: readonly ConfigProblem[];

@@ -15,7 +15,7 @@ export type PeerEntry = {
   readonly text: string;
   /** The host to resolve: in lower case, and without brackets if it is an IPv6 address. */
   readonly host: string;
-  /** Null means the same port that this server listens on. */
+  /** The peer's port, or null if it uses the same port as this server. */
   readonly port: number | null;
 };
 
@@ -62,7 +62,10 @@ export function parsePeers(
   return { peers, warnings };
 }
 
-/** Splits a line into hosts, usually just one. This is safe because a host never contains a comma, a quote or `#`. */
+/**
+ * Returns the hosts on one line of `peers.txt`, usually just one. Commas, quotes and `#` can be treated as syntax
+ * because no host contains them.
+ */
 function hostsOf(line: string): readonly string[] {
   const bare = line.replace(ANSI_COLOURS, "").replace(/#.*/s, "");
   const items = bare.split(/[,;]/).map((item) => item.trim().replace(/^-\s+/, ""));

@@ -38,13 +38,19 @@ const OPTION_SPELLINGS = optionSpellings(SERVER_OPTIONS);
 
 /** The TLS and HTTP settings of `server.yaml`. The cluster key is in a file of its own. */
 export type SecurityOptions = {
-  /** If null, the mode is derived from the cluster key and the server's previous mode. */
+  /**
+   * The configured security mode. If null, the mode depends on whether there is a cluster key and on the server's
+   * previous mode.
+   */
   readonly mode: ConfiguredMode | null;
   readonly certificate: CertificateFiles | null;
   /** Extra host names, such as proxies and aliases, under which the status pages may be requested. */
   readonly pageNames: readonly string[];
 };
-/** Paths as written in the file. Relative paths are resolved against the configuration directory. */
+/**
+ * The paths of the TLS certificate files, as written in `server.yaml`. Relative paths are resolved against the
+ * configuration directory.
+ */
 export type CertificateFiles = {
   readonly certificate: string;
   readonly key: string;

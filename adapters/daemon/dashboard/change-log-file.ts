@@ -45,7 +45,10 @@ export function openChangeLog(db: string, wall: () => number): SavedChangeLog {
     saved = last;
   }
 
-  /** Saves run one at a time, since a disk may be slow. After a failure, the next save retries the same changes. */
+  /**
+   * Writes the unsaved changes to the change log file. Only one save runs at a time, since a disk may be slow. After a
+   * failure, the next save retries.
+   */
   function save(): Promise<void> {
     waiting += 1;
     saving = saving

@@ -36,7 +36,7 @@ export type ChangeLogEntry = {
 };
 
 export type ChangeLog = Tracer & {
-  /** Returns the changes with a greater sequence number, oldest first. */
+  /** Returns the changes whose sequence number is greater than `number`, oldest first. */
   after(number: number): readonly ChangeLogEntry[];
   /** Returns the latest sequence number, or 0 if the log is empty. */
   last(): number;
@@ -73,7 +73,7 @@ export function createChangeLog(
     const { image, timestamp } = fields;
     const signed = typeof timestamp === "number" ? { signed: timestamp } : {};
     changes.push({ number: last, at: wall(), path, what, image: String(image), ...signed, ...more });
-    // Trim only at twice the limit, to amortise the cost of the copy.
+    // Drop old changes only when there are twice as many as we keep, so that the array is rarely copied.
     if (changes.length >= 2 * maxEntries) changes = changes.slice(-maxEntries);
   }
 

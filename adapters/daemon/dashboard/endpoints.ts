@@ -24,7 +24,7 @@ export type DashboardEndpointsOptions = {
   readonly version: string;
   /** Returns this server's summary, including its versions of the given paths. */
   readonly overview: (paths: readonly string[]) => Readonly<Record<string, unknown>>;
-  /** Returns this server's committed images by path, starting after the given path. */
+  /** Returns one page of this server's paths and their committed images, starting after the path `after`. */
   readonly paths: (after: string) => unknown;
 };
 

@@ -46,7 +46,7 @@ export function createPeerListingCache(options: {
       if (page?.isInFlight === true) return pending;
       if (page !== undefined && options.mono() - page.at < FRESH_MS)
         return page.text === null ? null : parseJson(page.text);
-      // The cache is full. Its entries expire on their own.
+      // If the cache is full, make the browser retry later. Expiring entries will free up space.
       if (page === undefined && cached.size >= CACHED_MAX) return pending;
       if (page?.timer != null) clearTimeout(page.timer);
       fetchPage(key, address, target);

@@ -14,9 +14,15 @@ import type { HttpPort } from "../../runtime/ports.ts";
 
 /** Interval between requests to peers. Four per second cost less than 1% of a CPU. */
 const REQUEST_INTERVAL_MS = 250;
-/** The shorter interval while some peer has never been polled. A thousand peers take half a minute. */
+/**
+ * Replaces `REQUEST_INTERVAL_MS` while some peer has never been polled. At this rate, polling a thousand peers takes
+ * half a minute.
+ */
 const FAST_REQUEST_INTERVAL_MS = 30;
-/** Token bucket for fast polls when a browser displays different paths. One token is added every `BURST_REFILL_MS`. */
+/**
+ * Size of the token bucket that permits extra, immediate polls when a browser starts to display other paths. One token
+ * is added every `BURST_REFILL_MS`.
+ */
 const BURST_TOKENS_MAX = 30;
 const BURST_REFILL_MS = 1_000;
 /** Minimum interval between two regular requests to the same peer. */
@@ -27,11 +33,17 @@ const VISIBLE_PRIORITY_FACTOR = 40;
 const UNPOLLED_AGE_MS = 300_000;
 const IN_FLIGHT_MAX = 8;
 const FAILURES_MAX = 2;
-/** Maximum number of tracked browsers. Each one adds `VIEWER_MS` to the poll interval of all. */
+/**
+ * Maximum number of browsers that we track. Every connected browser lengthens the poll interval of all browsers by
+ * `VIEWER_MS`.
+ */
 const VIEWERS_MAX = 200;
 const VIEWER_MS = 100;
 const VIEWER_MS_MIN = 1_000;
-/** The browser's poll interval while we are refreshing a small cluster for a newly displayed view. */
+/**
+ * A shorter poll interval for browsers. It applies in a small cluster while we fetch data for a view that the user has
+ * just opened.
+ */
 const VIEWER_CATCH_UP_MS = 200;
 /** A browser is forgotten after this many poll intervals without a request. */
 const VIEWER_TIMEOUT_INTERVALS = 4;
@@ -73,7 +85,7 @@ type PolledPeer = {
   readonly address: Address;
   name: string;
   state: PeerPollState;
-  /** The last response as JSON, or null before the first one. */
+  /** The peer's last response as JSON text, or null if it has not responded yet. */
   text: string | null;
   /** Time of the last response, by this server's clock. */
   lastResponseAt: number | null;
@@ -86,7 +98,10 @@ type PolledPeer = {
   run: string | null;
   /** True if the next request should use `/status/`. Set after a failure, since other releases have no `/overview/`. */
   useStatusPage: boolean;
-  /** Value of the change counter when this peer's state or response last changed. */
+  /**
+   * The value of the poller's change counter when this peer's data last changed. It lets us send a browser only the
+   * peers that changed since its last request.
+   */
   changed: number;
 };
 
@@ -99,7 +114,10 @@ type Viewer = {
 export type DashboardQuery = {
   /** A random ID that the browser has chosen for itself. */
   readonly viewer: string;
-  /** The epoch of the browser's last response. If it does not match ours, the browser gets the full state. */
+  /**
+   * Identifies this server's incarnation and peer list as the browser last saw them. If either has changed, the browser
+   * gets the full state instead of only the changes.
+   */
   readonly epoch: string;
   readonly after: number;
   readonly sees: readonly string[];
@@ -110,7 +128,9 @@ export type PeerPoller = {
   /** Replaces the list of peers to poll. */
   replace(peers: readonly { readonly address: Address; readonly name: string }[]): void;
   isListed(address: string): boolean;
-  /** Responds at once from cached data, and schedules a refresh of stale entries. */
+  /**
+   * Builds the response to a browser's request from cached data, and schedules polls of the peers whose data is stale.
+   */
   respond(request: DashboardQuery): Readonly<Record<string, unknown>>;
   close(): void;
 };
@@ -120,7 +140,7 @@ export type PeerPollerOptions = {
   /** Returns milliseconds since the Unix epoch. `mono` is the monotonic clock. */
   readonly wall: () => number;
   readonly mono: () => number;
-  /** This server's incarnation ID, by which it recognises its own response. */
+  /** This server's incarnation ID. A polled address that responds with the same ID is this server itself. */
   readonly run: string;
   /**
    * Returns the wall-clock time of the last gossip from an address. Unlike polling, gossip continues without a browser.
@@ -137,7 +157,9 @@ export function createPeerPoller({ pages, wall, mono, run, lastHeard }: PeerPoll
   let timer: NodeJS.Timeout | null = null;
   /** When the next regular request is due. */
   let dueAt = Number.NEGATIVE_INFINITY;
-  /** Tokens for fast polls have been accumulating since this time. */
+  /**
+   * The state of the token bucket for immediate polls: it holds one token for every `BURST_REFILL_MS` since this time.
+   */
   let tokensSince = Number.NEGATIVE_INFINITY;
 
   function pollNext(): void {
@@ -223,7 +245,8 @@ export function createPeerPoller({ pages, wall, mono, run, lastHeard }: PeerPoll
   }
 
   function onResponse(server: PolledPeer, response: PeerResponse, isStatus: boolean): void {
-    // If a peer that has not restarted was merely busy, keep its last overview, which has more detail than `/status/`.
+    // A busy peer can make us fall back to `/status/`. Unless the peer has restarted, keep its last `/overview/`
+    // response, which has more detail.
     const hasLessDetail = isStatus && response.run !== null && response.run === server.run;
     server.failures = 0;
     server.useStatusPage = false;

@@ -4,9 +4,15 @@ import { parseJsonPage } from "../../../kernel/boundary/status/status-page-parse
 import { BoundedMap } from "../../net/bounded-map.ts";
 import type { HttpPort } from "../../runtime/ports.ts";
 
-/** A client waits only two seconds for a page. A later response is cached for the client's next request. */
+/**
+ * How long to wait for other servers, given that the client waits only two seconds for its page. A response that
+ * arrives later is cached for the client's next request.
+ */
 const WAIT_MS = 1_000;
-/** Cache lifetime. A revoked key can still see the names on another server for this long. */
+/**
+ * How long another server's response is cached. A user whose key was revoked there can still see its directory names
+ * for this long.
+ */
 const FRESH_MS = 5_000;
 const CACHED_RESPONSES_MAX = 1_000;
 

@@ -8,7 +8,10 @@ import { type ConfigProblem, fileProblem } from "../config/values/config-problem
 import { openat } from "../../disk/linux/libc.ts";
 import { closeQuietly, errnoOf, osErrorName } from "../../process/io/os-error.ts";
 
-/** The subdirectories to check. We list them by name because a dedicated file system also has a `lost+found`. */
+/**
+ * The database subdirectories whose permissions we check. They are named explicitly so that we skip `lost+found` on a
+ * dedicated file system.
+ */
 const SUBDIRECTORIES = ["indexes", "signatures"];
 const LOCK_FILE = "lock"; // The only file that is opened for writing in place; others are replaced.
 const LOCK_MODE = 0o600;
@@ -73,7 +76,10 @@ function findUnwritableSubdirectory(top: number, name: string): string | null {
   );
 }
 
-/** Calls `use` with an open descriptor. Returns null on any operating system error, which start-up reports later. */
+/**
+ * Opens a directory and calls `use` with its descriptor. Returns null on an operating system error, because a later
+ * start-up step reports that error.
+ */
 function withDescriptor(open: () => number, use: (directory: number) => string | null): string | null {
   let directory: number | null = null;
   try {

@@ -7,9 +7,15 @@ import { setMallocThresholds, releaseMemory } from "../../disk/linux/libc.ts";
 
 const FIRST_RELEASE_MS = 2_000; // By then, all modules have been loaded.
 const RELEASE_INTERVAL_MS = 60_000; // Each release takes 1 to 5 ms.
-/** Larger than any message except an index, so that block buffers reuse heap memory that the allocator retains. */
+/**
+ * malloc serves allocations up to this size from its heap, where freed memory is reused. The size covers every message
+ * except an index.
+ */
 const BUFFER_BYTES = LONG_RESPONSE_BYTES_MAX + 64 * 1024;
-/** Free heap to retain for download responses. Faulting a released page back in costs more than copying it. */
+/**
+ * Amount of free memory that malloc keeps for the buffers of later downloads. Releasing a page and faulting it back in
+ * costs more than copying it.
+ */
 const RETAINED_HEAP_BYTES = 16 * 1024 * 1024;
 
 export function createMemoryRelease(): { close(): void } {

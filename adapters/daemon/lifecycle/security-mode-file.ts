@@ -55,7 +55,8 @@ export function hasNoImages(db: string): boolean {
 export function writeSavedMode(db: string, mode: SavedMode): ConfigProblem | null {
   const word = mode === "following" ? "mixed" : mode;
   try {
-    // Write `follows` first, so that a power failure cannot leave `mixed` without its marker.
+    // Write the `follows` file before the `mode` file. Otherwise a power failure could leave the server in mixed mode
+    // with no record that it must still adopt its peers' mode.
     if (mode === "following") storeDatabaseFile(db, FOLLOWS_FILE, "");
     storeDatabaseFile(db, MODE_FILE, mode === "open" ? null : `${word}\n`);
     if (mode !== "following") storeDatabaseFile(db, FOLLOWS_FILE, null);

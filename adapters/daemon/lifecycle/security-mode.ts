@@ -39,7 +39,10 @@ export type LoadedSecurity = {
   readonly certificate: LoadResult<TlsCertificate | null>;
 };
 
-/** The persisted mode. `following` means mixed until the server has learnt the mode of its peers. */
+/**
+ * The security mode saved in the database. `following` means that the server runs in mixed mode until it has learnt the
+ * mode of its peers.
+ */
 export type SavedMode = SecurityMode | "following";
 /**
  * The previous mode. `new` is open with no images. `unreadable` is a damaged mode file, which shows only that it was

@@ -13,7 +13,7 @@ export type ServiceState = "ready" | "reloading" | "stopping";
 
 export type ServiceNotifier = (state: ServiceState) => void;
 
-/** Interval between heartbeats and status updates. It is shortened if the watchdog requires that. */
+/** Interval between the heartbeats and status updates that we send to systemd. A short watchdog timeout reduces it. */
 const HEARTBEAT_MS = 10_000;
 /**
  * Each heartbeat during start-up extends systemd's timeout by this much, since recovering many images can exceed the

@@ -12,7 +12,9 @@ export function metricsPage(metrics: readonly Metric[]): TextPage {
   return new TextPage(TEXT_FORMAT, printMetrics(metrics));
 }
 
-/** Returns the process metrics. A value that the operating system does not provide has no sample. */
+/**
+ * Returns this process's Prometheus metrics. A metric has no sample if the operating system does not provide its value.
+ */
 export function processMetrics(version: string): readonly Metric[] {
   const { user, system } = process.cpuUsage();
   const memory = memoryBytes();

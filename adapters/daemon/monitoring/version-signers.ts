@@ -15,7 +15,10 @@ import {
 import { BoundedMap } from "../../net/bounded-map.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 
-/** Size of the signature-to-key cache. A page with a hundred versions may be requested repeatedly. */
+/**
+ * Maximum size of the cache that maps a signature to the key that made it. Without the cache, each request for a
+ * history page could verify a hundred signatures.
+ */
 const CACHED_SIGNERS_MAX = 10_000;
 
 /** Wraps `page`, which renders status pages, so that history pages also name each version's signer. */
@@ -24,7 +27,10 @@ export function withVersionSigners(
   keyring: () => KeyRing,
 ): (path: string) => Json | null {
   const signerCache = new BoundedMap<PublicKey>(CACHED_SIGNERS_MAX);
-  /** The previous signer is tried first, because the versions of a path usually share one. */
+  /**
+   * The key that signed the previous version. We try it first, because the versions of a path usually have the same
+   * signer.
+   */
   let last: PublicKey | null = null;
   return (target) => {
     const rendered = page(target);

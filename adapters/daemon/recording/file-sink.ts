@@ -45,7 +45,10 @@ export function openRecordingFile(
   let isBusy = false;
   let isOpen = true;
 
-  /** Defers the close while a write is in flight, because the descriptor number could be reused for another file. */
+  /**
+   * Closes the file, but only after any write in flight has finished. Otherwise that write could go to another file
+   * that reuses the descriptor number.
+   */
   function close(): void {
     isOpen = false;
     waiting = [];

@@ -57,7 +57,10 @@ export function createRecorder({ machine, node, sink }: RecorderOptions): Record
   let failure: string | null = null;
   let retryAt = Number.NEGATIVE_INFINITY;
   const writer = createItemWriter(onIndex);
-  /** Indexes that have been queued for the sink. It needs each one up front, since it cannot look them up later. */
+  /**
+   * The IDs of the image indexes that are already queued for the recording sink. Each index is sent before it is
+   * needed, because the sink cannot look it up later.
+   */
   const indexesInSink = new Set<string>();
   const pendingIndexes: PackedIndex[] = [];
 
@@ -68,7 +71,7 @@ export function createRecorder({ machine, node, sink }: RecorderOptions): Record
     pendingIndexes.push(index);
   }
 
-  /** Moves the buffered items into a new part, and compresses it. */
+  /** Moves the buffered items into a new `RecordingPart`, and compresses it. */
   function flushPart(): void {
     if (writer.size() === 0) return;
     const part: RecordingPart = { bytes: writer.take(), isCompressed: false };
@@ -89,7 +92,10 @@ export function createRecorder({ machine, node, sink }: RecorderOptions): Record
     into.part(part.bytes);
   }
 
-  /** Returns true if a segment's events exceed the limit. The first part is the snapshot, which does not count. */
+  /**
+   * Returns true if the events recorded since a snapshot exceed `EVENTS_BYTES_MAX`. The first part holds the snapshot
+   * itself and is not counted.
+   */
   function isFull({ parts }: Segment): boolean {
     return parts.slice(1).reduce((sum, { bytes }) => sum + bytes.length, 0) > EVENTS_BYTES_MAX;
   }

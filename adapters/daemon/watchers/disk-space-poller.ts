@@ -45,8 +45,8 @@ export function createSpaceWatch({
 
   async function poll(): Promise<void> {
     if (isPolling) {
-      // The previous poll is still blocked, for example on a lost network disk. Report any frozen disk from its last
-      // result.
+      // The previous poll is still blocked, for example on a lost network disk. Report the last measurements again, and
+      // mark any disk that is now frozen.
       const volumes = last.map(withFrozen);
       return volumes.some(({ isFrozen }) => isFrozen) ? onMeasured(volumes) : undefined;
     }

@@ -31,7 +31,7 @@ export function createFileWatch(directories: readonly string[], onChange: () => 
       watcher.on("error", () => watcher.close());
       watchers.push(watcher);
     } catch {
-      // The directory is missing or the inotify limit is reached. Polling still covers it.
+      // The directory is missing or the inotify limit is reached. The periodic poll still detects changes in it.
     }
   }
 

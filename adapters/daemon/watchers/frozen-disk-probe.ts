@@ -8,10 +8,13 @@
  */
 import { spawn } from "node:child_process";
 
-/** A name that never exists, because a real stage has a tag after its name (`.tmp.NAME.TAG`). */
+/** The name that the `rmdir` probe tries to remove. It never exists, because real stages are named `.tmp.NAME.TAG`. */
 const NONEXISTENT_DIRECTORY = ".tmp.none";
 const PROBE_INTERVAL_MS = 30_000;
-/** Longer than the brief freeze that taking a snapshot causes. */
+/**
+ * A disk counts as frozen once a probe has blocked for this long. Taking a file system snapshot causes a shorter
+ * freeze.
+ */
 const FROZEN_MS = 60_000;
 
 export type FreezeWatch = {

@@ -22,7 +22,10 @@ export type FileErrorTracker = {
     warnings?: readonly ConfigProblem[],
     consequences?: ErrorConsequences,
   ): void;
-  /** Returns an event with the current problem if it has changed since the last call. */
+  /**
+   * Returns a kernel event that describes the current file error, or no events if the error is unchanged since the last
+   * call.
+   */
   takeEvents(): readonly Event[];
 };
 
@@ -79,7 +82,10 @@ export function createFileErrorTracker(files: OperatorFiles): FileErrorTracker {
 }
 
 export type LastKnownGood<T> = {
-  /** Submits a freshly read value. Returns the value to use from now on, or null if it has not changed. */
+  /**
+   * Takes a value that was just read from the configuration files. Returns the value to use from now on, or null if the
+   * active value stays the same.
+   */
   update(
     value: T,
     problems: readonly ConfigProblem[],

@@ -38,7 +38,10 @@ import { createLiveKeys } from "./live-keys.ts";
 import type { LiveSecurity } from "./live-security.ts";
 
 export type LiveConfig = {
-  /** Returns the changes since the last poll as kernel events. The first poll returns everything. */
+  /**
+   * Returns the configuration changes since the last poll as kernel events. The first poll returns the whole
+   * configuration.
+   */
   readonly poll: (log: Log) => ConfigChanges;
   /**
    * Like `poll`, but also reloads `configs/` and `server.yaml`, changed or not. If any file is invalid, nothing is
@@ -88,12 +91,18 @@ export function createLiveConfig({ path, db, start, host, security }: LiveConfig
     ...active.optionWarnings,
   ];
 
-  /** Call this after reading the files, so that it catches a directory that disappeared during the read. */
+  /**
+   * Returns a problem if the configuration directory is missing. Call this after reading the files, to catch a
+   * directory that disappeared during the read.
+   */
   const checkDirectoryExists = (): readonly ConfigProblem[] =>
     missingDirectoryProblems(roots.length > 0 ? join(path, "configs") : path);
   const keys = createLiveKeys(path, checkDirectoryExists);
 
-  /** Reloads all files. This is stricter than start-up, which has no previous configuration to lose. */
+  /**
+   * Reloads all configuration files. It rejects more than start-up does, because a bad reload would replace a working
+   * configuration.
+   */
   function reloadFiles(): ConfigLoadResult {
     const read = loadConfigDirectory(path, db);
     const problems = [
@@ -104,7 +113,10 @@ export function createLiveConfig({ path, db, start, host, security }: LiveConfig
     return problems.length > 0 ? { ...read, ok: false, problems } : read;
   }
 
-  /** An invalid line could stand for any server, so until it is fixed we add new peers but remove none. */
+  /**
+   * Keeps all previous peers while `peers.txt` has an invalid line, because that line could be any of them. New peers
+   * are still added.
+   */
   function keepPreviousPeers({ peers: now, skipped }: ReturnType<typeof readPeers>): {
     readonly wanted: readonly PeerEntry[];
     readonly skipped: readonly ConfigProblem[];
@@ -135,7 +147,8 @@ export function createLiveConfig({ path, db, start, host, security }: LiveConfig
     const isHeldBack = isReloadPending && !recheckAfterFailedReload(log);
     const { ring, problems, warnings, lingering } = keys.poll(!isHeldBack);
     const keyEvents = ring === null ? [] : [{ kind: "keys_changed", keys: ring } as const];
-    // A failed reload has already reported these errors. Repeat them only if they keep a revoked key active.
+    // Do not repeat key file errors that a failed reload has already reported, unless they are preventing a key from
+    // being revoked.
     const isAlreadyReported = isHeldBack && lingering.size === 0;
     keyErrors.update(isAlreadyReported ? [] : problems, log, warnings, lingering);
     if (isHeldBack) {

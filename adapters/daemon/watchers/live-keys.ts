@@ -17,9 +17,9 @@ import { type ConfigProblem, quoteForMessage } from "../config/values/config-pro
 import { MISSING_NEWLINE_WARNING, printFingerprint } from "../../crypto/ssh-keys/public-keys.ts";
 
 export type LiveKeys = {
-  /** Returns the errors that have appeared since start-up. */
+  /** Returns the errors in key files that have appeared since start-up. */
   problems(): readonly ConfigProblem[];
-  /** Re-reads the key files. If `mayAdd` is false, revocations take effect but new keys are held back. */
+  /** Re-reads the key files. If `mayAdd` is false, removed keys are revoked but added keys are not accepted yet. */
   poll(mayAdd: boolean): KeyPollResult;
   /** Returns a counter that increases whenever a poll may have found changed files. */
   generation(): number;
@@ -33,7 +33,10 @@ export type KeyPollResult = {
    * Lines that were already invalid at start-up, or are missing a line break. They do not block other keys in the file.
    */
   readonly warnings: readonly ConfigProblem[];
-  /** For each invalid file or directory, a message naming the keys that stay active only because of the error. */
+  /**
+   * For each invalid key file or directory, a message that names the keys which cannot be revoked until the error is
+   * fixed.
+   */
   readonly lingering: ReadonlyMap<string, string>;
 };
 
@@ -45,10 +48,16 @@ export function createLiveKeys(path: string, checkDirectoryExists: () => readonl
   const isNew = (problem: ConfigProblem): boolean => !startupProblems.has(problemIdentity(problem));
   /** The last valid content of each key file. */
   let lastValid = start.files;
-  /** The last valid content at the most recent poll that was allowed to add keys. */
+  /**
+   * A snapshot of `lastValid` from the last poll that was allowed to add keys. Keys that are not in it stay inactive
+   * until the next such poll.
+   */
   let granted = start.files;
   let activeRingText: string | null = null;
-  /** Cached result of the last poll, if it could add keys. It is reused while the files are unchanged. */
+  /**
+   * The result of the last poll, reused while the key files are unchanged. Null if that poll was not allowed to add
+   * keys.
+   */
   let last: { readonly found: LoadedKeyFiles; readonly look: KeyPollResult } | null = null;
   let generation = 0;
 
@@ -98,7 +107,10 @@ export function createLiveKeys(path: string, checkDirectoryExists: () => readonl
 
 const NAMED_KEYS_MAX = 10; // Most keys to name in the message for one invalid file.
 
-/** Finds the active keys that an invalid file's valid lines no longer list, or list with an earlier expiry. */
+/**
+ * Finds the keys that stay active only because their file is invalid: the file's valid lines omit them or give them an
+ * earlier expiry.
+ */
 function findLingeringKeys(
   active: KeyFiles,
   written: KeyFiles,

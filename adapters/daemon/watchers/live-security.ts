@@ -59,7 +59,10 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
     return loadSecurity({ path, options: requested, isForcedOpen, wall: wall() }, before);
   }
 
-  /** Persists the mode if it has changed. After a failure, the next poll tries again and reports the error. */
+  /**
+   * Saves the security mode in the database if it has changed. After a failure, the next poll tries again and reports
+   * the error.
+   */
   function save(): readonly ConfigProblem[] {
     const mode = savedModeOf(keyring.now());
     const problem =

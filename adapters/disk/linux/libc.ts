@@ -163,7 +163,10 @@ export function syncfs(fd: number): void {
   checkResult(syncfsC(fd));
 }
 const SYNC_FILE_RANGE_WAIT_BEFORE = 1;
-/** Waits for the file's write-back in progress without starting any more, and throws if the write-back failed. */
+/**
+ * Waits until Linux has finished the write-back that it already started for this file, and throws if it failed. Does
+ * not start any new write-back.
+ */
 export function waitForWriteBack(fd: number): void {
   checkResult(syncFileRangeC(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE));
 }

@@ -71,7 +71,10 @@ export function loadStatFollowingLinks(path: Buffer): void {
 /** Accessors for the result of the most recent stat call on this thread. */
 export const lastStat = {
   status: decodeStat,
-  /** Returns null if the attribute is unsupported: before Linux 5.8, or when the C library emulates `statx`. */
+  /**
+   * Returns true if the file is the root of a mount. Returns null if that is unknown: before Linux 5.8, or when the C
+   * library emulates `statx`.
+   */
   isMountRoot: (): boolean | null =>
     (word(SUPPORTED_ATTRIBUTES) & STATX_ATTR_MOUNT_ROOT) === 0
       ? null

@@ -21,7 +21,10 @@ const RELIABLE_SYNCFS_TYPES: ReadonlySet<number> = new Set([
   0x01021994, // tmpfs, which has no disk
 ]);
 
-/** Throws `ErrnoError` with ENOTSUP where files have to be synced one by one. */
+/**
+ * Syncs the whole file system that holds `dir`. Throws `ErrnoError` with ENOTSUP if syncfs is unreliable there, and the
+ * caller must then sync each file.
+ */
 export function syncFileSystem(dir: number): void {
   if (!syncfsReportsErrors(release()) || !RELIABLE_SYNCFS_TYPES.has(statfsSync(`/proc/self/fd/${dir}`).type))
     throw new ErrnoError("ENOTSUP");

@@ -93,7 +93,7 @@ export function createBatchCallHandler(
     { dir, names, offsets, lengths, hashes }: BatchCallOf<"read_names">,
     isConfined: boolean,
   ): Uint8Array {
-    // Safe, because every byte is overwritten.
+    // Uninitialised memory is safe here, because the reads overwrite every byte.
     const allocation = Buffer.allocUnsafeSlow(lengths.reduce((sum, length) => sum + length, 0));
     const all = new Uint8Array(allocation.buffer, allocation.byteOffset, allocation.length);
     let end = 0;
@@ -164,7 +164,8 @@ function statNames({ dir, names }: BatchCallOf<"stat_names">): BatchStat {
       isLocal &&
         lastStat.device() === device && // A different device means a mount of unknown type.
         !(type === OVERLAYFS_MAGIC && kind === "directory") &&
-        // Reproducible images, such as squashfs layers, give all releases the same whole-second timestamps.
+        // Do not cache a file whose ctime is a whole second. Reproducibly built file systems, such as squashfs layers,
+        // use the same such time in every release.
         hasFraction(changedMs) &&
         nowMs - changedMs >= COARSE_TICK_MS,
     );
@@ -215,7 +216,10 @@ function readExactly(fd: number, into: Uint8Array, start: number, length: number
   }
 }
 
-/** Fails the whole batch. The caller finds the file and the cause by retrying each file individually. */
+/**
+ * Fails the whole batch with a generic error. The caller then retries each file individually to find out which one
+ * failed and why.
+ */
 function failBatch(): never {
   throw new ErrnoError("EIO");
 }

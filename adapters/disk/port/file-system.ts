@@ -158,7 +158,8 @@ export async function createFileSystem(
   }
 
   function perform(call: FsCall): FsValue {
-    // Most opens are followed by a `stat`. It reuses the status that the mount guard has read, so the guard adds no system call.
+    // Opening a file already runs `stat` to detect mount points. If this call is a `stat` of the file just opened, as
+    // it usually is, reuse that result.
     if (call.call !== "check_written" && files.takeFreshStatus(call.call === "stat" ? call.handle : null))
       return lastStat.status();
     switch (call.call) {

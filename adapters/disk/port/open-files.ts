@@ -27,9 +27,15 @@ export type OpenFiles = {
   add(fd: number, dir: number, name: FileName): void;
   forget(fd: number): void;
   isConfined(dir: number): boolean;
-  /** Opens a name. Throws `mountPointFailure` if it is a mount point that the call's policy forbids crossing. */
+  /**
+   * Opens a directory entry. Throws `mountPointFailure` if the entry is a mount point and the call's `MountPolicy`
+   * forbids crossing it.
+   */
   open(call: OpenCall, flags: number): number;
-  /** Returns true if the previous call opened `fd`, so that `last` still holds its status. Clears that flag. */
+  /**
+   * Returns true if the previous call opened `fd`, in which case `lastStat` still holds its status. It returns true at
+   * most once per open.
+   */
   takeFreshStatus(fd: number | null): boolean;
   locationOf(call: FsCall): PathNode | null;
 };
@@ -55,7 +61,8 @@ export function createOpenFiles(guard: MountGuard): OpenFiles {
       if (guard.hasCrossed(dir, name, fd, isStrict)) throw mountPointFailure(call.call, locationOf(call));
     } catch (error) {
       if (fd >= 0) closeQuietly(fd);
-      // The open may have failed because the name is an unreadable or read-only file mount.
+      // The open may have failed because an unreadable or read-only file is mounted on this name. If so, report the
+      // mount point as the cause.
       else if (!isDirectory && osErrorName(error) !== "ENOENT" && guard.isMountPoint(dir, name))
         throw mountPointFailure(call.call, locationOf(call));
       throw error;

@@ -10,9 +10,12 @@ import type { Handle } from "../../../kernel/storage/io/syscall-types.ts";
 import { closeQuietly } from "../../process/io/os-error.ts";
 import { openat } from "../linux/libc.ts";
 
-/** The last flag is O_CLOEXEC, which Node's `fs.constants` does not include. */
+/** Flags for opening a directory. 0o2000000 is O_CLOEXEC, which Node's `fs.constants` does not include. */
 const FLAGS = constants.O_RDONLY | constants.O_DIRECTORY | 0o2000000;
-/** Table size, chosen to exceed the number of stages that a server fills concurrently. */
+/**
+ * Maximum number of directory descriptors to keep open. It exceeds the number of stages that a server downloads into at
+ * once.
+ */
 const WATCHES_MAX = 64;
 export const SYNC_WATCH_TABLE_BYTES = WATCHES_MAX * Int32Array.BYTES_PER_ELEMENT;
 
@@ -27,7 +30,7 @@ export type SyncWatches = {
   closeAll(): void;
 };
 
-/** @param list  `SYNC_WATCH_TABLE_BYTES` of zeroed memory */
+/** @param list  `SYNC_WATCH_TABLE_BYTES` of zeroed memory, in which the table of descriptors is stored */
 export function createSyncWatches(list: ArrayBuffer | SharedArrayBuffer): SyncWatches {
   const slots = new Int32Array(list);
 
@@ -53,7 +56,8 @@ export function createSyncWatches(list: ArrayBuffer | SharedArrayBuffer): SyncWa
   return {
     add(dir) {
       closeWhere(isRemoved); // Close the descriptors of abandoned stages.
-      // Keep the older descriptor, which reports all errors since it was opened.
+      // If we already hold a descriptor for this directory, keep it: a syncfs on it reports all write errors since it
+      // was opened.
       if (slots.some((_, at) => isWatchOf(at, dir))) return;
       const fd = openat(dir, ".", FLAGS, 0);
       for (let at = 0; at < slots.length; at++) if (Atomics.compareExchange(slots, at, 0, fd) === 0) return;

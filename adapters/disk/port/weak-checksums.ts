@@ -49,7 +49,8 @@ function computeChecksum(bytes: DataView, start: number, end: number): void {
   let plain = 0;
   let weighted = 0;
   let at = start;
-  // Process eight bytes per step. Each word packs two bytes, and the upper half of a product yields their weighted sum.
+  // Process eight bytes per step. `a` to `d` each hold two bytes, 16 bits apart, so one multiplication leaves the
+  // weighted sum of both in the product's upper 16 bits.
   for (; at + 8 <= end; at += 8) {
     const first = bytes.getInt32(at, true);
     const second = bytes.getInt32(at + 4, true);
@@ -117,7 +118,10 @@ function hashOf(plain: number, weighted: number): number {
   return (weighted ^ (plain << 12)) | 0;
 }
 
-/** Returns the first wanted block whose checksum matches a window of `size` bytes at any offset, or null. */
+/**
+ * Slides a window of `size` bytes over `bytes`, and returns the first match with the checksum of a wanted block, or
+ * null if there is none.
+ */
 function find(
   bytes: Uint8Array,
   size: number,

@@ -68,7 +68,8 @@ export async function openBlockCache(
     try {
       mkdirSync(each, { mode: 0o700 }); // Not recursive, so that a missing home directory is not created.
     } catch {
-      // Either the directory already exists, or the check below disables the cache.
+      // Ignore the error. Either the directory already exists, or the check below finds it unusable and disables the
+      // cache.
     }
   }
   if (!existsSync(directory)) return null;

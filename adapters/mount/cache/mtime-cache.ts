@@ -26,9 +26,12 @@ export type MtimeCache = {
    * @param signedMs  fallback time for files that are not in the cache and for which no server reports a time
    */
   timesOf(version: VersionReader, signedMs?: number | null): Promise<BigInt64Array>;
-  /** The times to request from a server: always (`true`), or only if its version differs from this cached one. */
+  /**
+   * Specifies when a server should send file mtimes: always (`true`), or only if its version differs from the cached
+   * version given here.
+   */
   readonly wanted: true | VersionRank;
-  /** Stores the times with which a version is being served. */
+  /** Saves the mtimes that the mount reports for a version's entries, so that later mounts can reuse them. */
   store(version: VersionReader, times: BigInt64Array): void;
 };
 
@@ -47,7 +50,10 @@ type MtimeCacheRecord = {
 };
 
 const NAME_DIGITS = 16;
-/** Margin for versions that are published faster than one per second, whose timestamps run ahead of the clock. */
+/**
+ * How far a version's timestamp may be ahead of the clock. This happens when versions are published more often than
+ * once per second.
+ */
 const CLOCK_AHEAD_MS = 2_000;
 
 export function openMtimeCache(path: VPath, entryPoints: readonly string[]): MtimeCache {
@@ -91,8 +97,8 @@ export function openMtimeCache(path: VPath, entryPoints: readonly string[]): Mti
         const cachedTimes = new BigInt64Array(new Uint8Array(bytes).buffer);
         if (cachedTimes.length !== cachedIndex.entryCount) return times;
         if (serverTimes === null && cachedIndex.image === index.image) return cachedTimes;
-        // A server that joined later gives all its initial files a later time, which does not mean that any of them
-        // changed.
+        // A server that joined the cluster late reports a late mtime for all the files it started with. Do not treat
+        // those files as changed.
         const until =
           serverTimes === null
             ? Infinity
@@ -104,7 +110,7 @@ export function openMtimeCache(path: VPath, entryPoints: readonly string[]): Mti
           isSame,
         );
       } catch {
-        // Fall back to the servers' times, which are also valid.
+        // The cached mtimes could not be read. Use the mtimes from the servers, which are also valid.
       }
       return times;
     },
@@ -137,7 +143,7 @@ export function openMtimeCache(path: VPath, entryPoints: readonly string[]): Mti
           renameSync(`${file}.new`, file);
         }
       } catch {
-        // Later mounts will use the servers' times instead.
+        // The mtimes could not be saved. Later mounts will use the mtimes from the servers instead.
       }
     },
   };

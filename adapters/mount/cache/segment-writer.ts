@@ -135,7 +135,7 @@ export function createCacheWriter({ directory, segmentBytes, evict }: CacheWrite
           writeSync(segment.list, recordsOf(blocks, segment.dataBytes), 0, null, segment.listBytes);
         }
       } catch {
-        // The next mount will fetch these blocks from the servers.
+        // Ignore the failed cache write. The next mount will fetch these blocks from the servers.
       }
       closeSegment();
       return writing;

@@ -27,12 +27,12 @@ import { type CacheLocation, createCacheTable, HASH_BYTES } from "./block-locati
 export type CachedBlockCallback = (bytes: Uint8Array | null) => void;
 
 export type CacheSegments = {
-  /** Loads the records that have been added to any segment since the last scan. */
+  /** Scans all segments for blocks that have been added since the last scan. */
   rescan(): void;
   has(hashes: Uint8Array, at: number): boolean;
   /** Reads a cached block. Reads of adjacent blocks are merged into one system call. */
   read(hashes: Uint8Array, at: number, callback: CachedBlockCallback): void;
-  /** Deletes the least recently used segments until `bytes` more fit within `bytesMax`. */
+  /** Deletes the least recently used segments until the cache can grow by `bytes` without exceeding `bytesMax`. */
   evict(bytes: number, bytesMax: number): void;
   close(): void;
 };
@@ -177,7 +177,8 @@ export function createCacheSegments(directory: string, blake2b: Blake2b): CacheS
           loadNewRecords(known < 0 ? segments.length - 1 : known, segment);
         }
       } catch {
-        // Another mount is deleting segments, or the directory is gone. The servers still have every block.
+        // Another mount is deleting segments, or the cache directory is gone. That is harmless, because the servers
+        // still have every block.
       }
     },
     has: (hashes, at) => table.find(hashes, at) !== null,

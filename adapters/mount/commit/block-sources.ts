@@ -89,7 +89,10 @@ export function localBlocks(ranges: readonly SourceBlockRange[]): ReadonlySet<nu
   return local;
 }
 
-/** Updates the ranges after `blocks`, in ascending order, have been downloaded consecutively into the local `file`. */
+/**
+ * Returns the block ranges updated so that `blocks` are read from the local `file`, into which they were downloaded
+ * back to back in ascending order.
+ */
 export function withDownloadedBlocks(
   ranges: readonly SourceBlockRange[],
   blocks: readonly number[],
@@ -111,7 +114,10 @@ export function withDownloadedBlocks(
   return sortByBlock([...others, ...added]);
 }
 
-/** Wraps a storage port so that reads of the virtual `VIRTUAL_VERSION_FILE` file come from the mounted version. */
+/**
+ * Wraps a storage port so that reads of the placeholder path `VIRTUAL_VERSION_FILE` return blocks of the mounted
+ * version.
+ */
 export function withVersionReads(storage: Storage, version: VersionReader): Storage {
   const readBlock = async (offset: number): Promise<DiskResult> => {
     const block = offset / version.index.blockBytes;
@@ -130,7 +136,8 @@ export function withVersionReads(storage: Storage, version: VersionReader): Stor
       const isChecksumRequest = request.kind === "sum_source" && request.file === VIRTUAL_VERSION_FILE;
       if (request.kind === "read_source" && request.file === VIRTUAL_VERSION_FILE)
         void readBlock(request.offset).then(done);
-      // After this error, the server requests blocks individually and does not search for moved data.
+      // Batched reads and checksums are not supported for the mounted version. On this error, the server requests
+      // blocks one by one and does not search for shifted blocks.
       else if (isMixed || isChecksumRequest)
         setImmediate(done, { ok: false, code: "unsupported", detail: "" });
       else storage.run(request, done);

@@ -21,7 +21,7 @@ import { createBlake2b } from "../../crypto/primitives/blake2b.ts";
 import type { Draft, DraftEntry, DataRange } from "./draft.ts";
 import type { VersionReader } from "../reader/version-reader.ts";
 
-/** A range of blocks that is contiguous both in a file of the tree and in a local data file. */
+/** A run of consecutive blocks of a changed file that are also stored consecutively in one local data file. */
 export type LocalBlockRange = {
   readonly path: ByteString;
   /** Number of the first block, counted from the start of the file in the tree. */
@@ -34,7 +34,7 @@ export type LocalBlockRange = {
 export type ChangedTree = {
   readonly tree: IndexBody;
   readonly localRanges: readonly LocalBlockRange[];
-  /** Renamed files, whose unchanged blocks come from a file at another path in the version. */
+  /** Renamed files. Their unchanged blocks come from `base`, the original file in the mounted version. */
   readonly moved: readonly { readonly path: ByteString; readonly base: number }[];
 };
 
@@ -53,7 +53,7 @@ export type ChangedTreeOptions = {
 type ReadableVersion = Pick<VersionReader, "index" | "read">;
 type FileEntry = Extract<DraftEntry, { kind: "file" }>;
 type ChangedFile = { readonly entry: FileEntry; readonly first: number };
-/** A block that no single source holds in full, so it must be assembled before it is hashed. */
+/** A partly modified block. It must be assembled from local data and the mounted version before it can be hashed. */
 type PartialBlock = { readonly changed: ChangedFile; readonly block: number };
 
 const BLOCKS_AT_ONCE = 32;
@@ -273,7 +273,7 @@ async function readZeroPadded(handle: FileHandle, from: number, length: number):
   return bytes;
 }
 
-/** Returns the path of `file` relative to `folder`, in the form that the uploader expects. */
+/** Returns the path of `file` relative to `directory`, with the leading slash that the uploader expects. */
 function uploaderPathOf(directory: string, file: string): ByteString {
   return byteString(Buffer.from(`/${relative(directory, file)}`));
 }

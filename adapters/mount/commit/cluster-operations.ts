@@ -77,7 +77,10 @@ export type CommitCluster = {
    * @param ahead  if not empty, the servers to query instead of the entry points
    */
   newest(ahead: readonly string[]): Promise<CurrentVersion | CommitError>;
-  /** Returns the servers that have a different image, or an empty list if they are fewer than half. */
+  /**
+   * Returns the servers that have an image other than `image` at this path. Returns an empty list if fewer than half of
+   * the servers do.
+   */
   replacedAt(image: ImageId): Promise<readonly string[]>;
   /** Returns true if one of these images reached half of the servers and was not rolled back. */
   wasCommitted(images: readonly ImageId[]): Promise<boolean>;
@@ -97,7 +100,7 @@ export type CommitClusterContext = {
   readonly keys: readonly SigningKey[];
   /** Wraps the storage port from which the upload reads its blocks. */
   readonly storage: (disk: Storage) => Storage;
-  /** Adapts a report before it is displayed to the user. */
+  /** Rewrites an uploader's report for the mount command before it is displayed to the user. */
   readonly adaptReport: (report: UploaderReport) => UploaderReport;
 };
 

@@ -31,7 +31,7 @@ export type CommitSource = {
   readonly directory: string;
   /** A sentence for messages that tells the user where the changes are kept until they are uploaded. */
   readonly keptMessage: string;
-  /** The mounted version, which supplies the rest of partly modified blocks. */
+  /** The mounted version, which supplies the unmodified bytes of partly modified blocks. */
   readonly version: VersionReader;
   /** The directory that stores the mount's local changes. */
   readonly changes: string;
@@ -41,7 +41,10 @@ export type CommitSource = {
   readonly cacheBytes: number;
 };
 
-/** The outcome of a commit. With `made`, the changes are in `image` on the servers; otherwise they remain local. */
+/**
+ * The outcome of a commit. `made` means that the servers have the changes as `image`. Otherwise the changes remain
+ * local.
+ */
 export type CommitOutcome =
   | { readonly kind: "made"; readonly status: 0; readonly image: ImageId }
   /** There was nothing to upload. */
@@ -68,8 +71,8 @@ export async function uploadWithRetries(
   const earlierAttempts = await source.uploadLog.read(image);
   const attempt = source.uploadLog.begin(image, changed.printed);
   const ownImages = new Set([image, ...earlierAttempts.flatMap(({ images }) => images)]);
-  // Check whether most servers have moved on. A lagging server would accept our upload, which would undo the newer
-  // version.
+  // Check whether at least half of the servers already have another version. If so, a lagging server would still accept
+  // our upload, and it would overwrite that version.
   let aheadServers = await servers.replacedAt(image);
   // Also merge if an earlier upload attempt may have reached the servers.
   let needsMerge = earlierAttempts.length > 0 || aheadServers.length > 0;
@@ -109,7 +112,8 @@ export async function uploadWithRetries(
       const ranges = withMovedBlocks(tree, version.index, changed, localRangesIn(tree, changed));
       if (isAlreadyUploaded)
         reporter.note("fewer than half of the servers have the changes: uploading them again");
-      // The other servers still have the mounted version, so the conditional replace must name that version.
+      // If our earlier upload reached only a minority, the remaining servers still have the mounted version, so the
+      // conditional replace must expect that version.
       const target = isAlreadyUploaded ? { ...current, index: version.index } : current;
       next = { tree, printed: await serialiseTree(tree), runs: ranges, there: target };
     }

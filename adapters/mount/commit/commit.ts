@@ -45,7 +45,8 @@ export async function commitChanges(
 ): Promise<CommitOutcome> {
   const { directory, version, changes, draft } = mounted;
   const { index } = version;
-  // An earlier upload may have reached the servers, so undoing its changes locally is itself a change to upload.
+  // A tree without changes may still need an upload: an earlier attempt may have reached the servers before the user
+  // reverted its changes locally.
   const wasSent = mounted.uploadLog.hasAttempts(index.image);
   if (!draft.isChanged && !wasSent) return reportUnchanged(reporter, directory);
   if (index.hashName !== "blake2b/256" || index.blockBytes !== BLOCK_BYTES)
@@ -114,7 +115,10 @@ function reportUnchanged(reporter: Reporter, directory: string): CommitOutcome {
   return { kind: "unchanged", status: SYSEXIT.ok };
 }
 
-/** Maps the errno of a failed read from the version to the reason code that other commands report. */
+/**
+ * Maps the errno of a failed read of the mounted version to the reason code that other commands report for the same
+ * failure.
+ */
 const REASON_BY_ERRNO = new Map([
   ["ESTALE", "gone"],
   ["ETIMEDOUT", "deadline"],

@@ -4,7 +4,10 @@
  */
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 
-/** Entries are in index order, which `kernel/core/index/packed.ts` defines. */
+/**
+ * A snapshot of the changed tree. Its entries are sorted in the same order as an index (see
+ * `kernel/core/index/packed.ts`).
+ */
 export type Draft = {
   readonly entries: readonly DraftEntry[];
   readonly isChanged: boolean;
@@ -28,7 +31,10 @@ export type DraftEntry =
        * `size` bytes apply: the file was truncated to that size at some point, so later bytes are zeros.
        */
       readonly base: { readonly entry: number; readonly size: number } | null;
-      /** The local data file and the ranges of it that are valid, sorted and disjoint. */
+      /**
+       * The file's local data file and the byte ranges written to it, sorted and disjoint. Null if the file has no
+       * local data.
+       */
       readonly local: { readonly file: string; readonly pieces: readonly DataRange[] } | null;
     };
 

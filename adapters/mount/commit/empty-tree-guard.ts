@@ -9,12 +9,18 @@ import { printable, quoted } from "../../cli/output/text-formatting.ts";
 import { pluralise } from "../../plural.ts";
 import type { Draft } from "./draft.ts";
 
-/** File counts for the error message. `hidden` counts the remaining dotfiles, which `rm -rf ./site/*` leaves behind. */
+/**
+ * File counts for the error about an emptied directory: the files it had `before`, and the `hidden` dotfiles that
+ * remain, as after `rm -rf ./site/*`.
+ */
 export type EmptiedTree = { readonly before: number; readonly hidden: number };
 
 type FileCounts = { readonly all: number; readonly visible: number };
 
-/** Returns the file counts if the changes empty the directory, or null if it still has files or never had any. */
+/**
+ * Returns the file counts if the changes delete every file in the mounted directory. Returns null if files remain or
+ * there never were any.
+ */
 export function detectEmptiedTree(index: PackedIndex, { entries }: Draft): EmptiedTree | null {
   const remaining = countFiles(entries.filter(({ kind }) => kind !== "directory").map(({ path }) => path));
   if (remaining.visible > 0) return null;

@@ -21,11 +21,17 @@ export type SpaceReservation = {
 
 const RESERVATION_FILE = "room";
 const STEP_BYTES = 262_144;
-/** Space needed besides the index, for partly modified blocks, the mount record and the journal. */
+/**
+ * Disk space that an upload needs in addition to the index: for partly modified blocks, the mount record and the
+ * journal.
+ */
 const BASE_RESERVATION_BYTES = 262_144;
 /** Space to reserve for each new entry, in addition to its name. */
 const ENTRY_BYTES = 256;
-/** Reserve one byte per this many bytes written. Each of the two index copies takes 65 bytes per 32 KiB of data. */
+/**
+ * For every this many bytes written to the mount, reserve one byte for the index. An upload stores two copies of the
+ * index, each with 65 bytes per 32 KiB block.
+ */
 const DATA_BYTES_PER_RESERVED_BYTE = 250;
 
 export function openSpaceReservation(stateDirectory: string, indexBytes: number): SpaceReservation {
@@ -73,12 +79,12 @@ export function openSpaceReservation(stateDirectory: string, indexBytes: number)
   };
 }
 
-/** Releases the reserved space to an upload that is about to start. */
+/** Frees the reserved disk space so that the upload that is about to start can use it. */
 export function releaseReservedSpace(stateDirectory: string): void {
   try {
     truncateSync(join(stateDirectory, RESERVATION_FILE), 0);
   } catch {
-    // Older releases create no reservation file.
+    // The reservation file is missing if an older release created the mount.
   }
 }
 

@@ -15,7 +15,10 @@ import { readUtf8, writeUtf8 } from "../../process/io/utf8-file.ts";
 import { fsyncDirectory } from "../tree/journal/journal.ts";
 
 export type UploadAttempt = SerialisedIndex & {
-  /** The images uploaded for this tree. There are several if it was merged with other people's changes. */
+  /**
+   * The images that this attempt uploaded. There are several if the local changes had to be merged with other people's
+   * versions.
+   */
   readonly images: readonly ImageId[];
   /** True if one of the images reached at least half of the servers. */
   readonly hasArrived: boolean;
@@ -26,7 +29,10 @@ export type UploadLog = {
   hasAttempts(base: ImageId): boolean;
   /** Returns the attempts for version `base`, newest first. */
   read(base: ImageId): Promise<readonly UploadAttempt[]>;
-  /** Logs the tree of a new attempt, and returns a handle for adding its images. */
+  /**
+   * Records a new upload attempt of the local tree `own`. Returns a handle with which to record each image that the
+   * attempt sends.
+   */
   begin(base: ImageId, own: SerialisedIndex): UploadLogEntry;
   has(base: ImageId, image: ImageId): boolean;
   /** Records that at least half of the servers have this image. */
@@ -36,9 +42,11 @@ export type UploadLog = {
 };
 
 export type UploadLogEntry = {
-  /** Durably records an image. Call this before sending it. */
+  /** Durably records an image as part of this attempt. Call this before uploading the image. */
   add(image: ImageId): void;
-  /** Removes an image that the servers will no longer accept, because they have agreed on another. */
+  /**
+   * Removes an image from this attempt once it can no longer be committed, because the servers have agreed on another.
+   */
   drop(image: ImageId): void;
 };
 
@@ -52,7 +60,7 @@ type UploadLogRecord = {
   readonly hasArrived?: true;
 };
 
-/** Maximum number of attempts to keep. Each commit with an unknown outcome leaves one. */
+/** Maximum number of upload attempts in the log. An attempt stays in the log if its outcome is unknown. */
 const RECORDS_MAX = 3;
 
 /** @param directory  the log's directory, which is created on first use */
@@ -124,7 +132,7 @@ export function openUploadLog(directory: string): UploadLog {
       try {
         removeRecursively(directory);
       } catch {
-        // Leftover records are harmless, because they belong to another version.
+        // Records that could not be deleted are harmless, because they refer to a version that is no longer mounted.
       }
     },
   };

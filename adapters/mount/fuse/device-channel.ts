@@ -120,7 +120,8 @@ export function openFuseChannel(
       new Promise((done) => void write.async(fd, notification, notification.length, () => done())),
     respond(requestId, errno, buffers) {
       if (isUnmounted) return; // The descriptor is closed, and its number may now belong to another file.
-      // The caller stays blocked until it gets a response, so if Linux rejects ours, send an error instead.
+      // The application stays blocked until its request gets a response, so if Linux rejects our response, send EIO
+      // instead.
       if (!send(requestId, errno, buffers)) send(requestId, EIO, []);
     },
   };

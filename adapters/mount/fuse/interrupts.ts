@@ -10,7 +10,10 @@
 import { readFileSync, readlinkSync } from "node:fs";
 import { constants } from "node:os";
 
-/** The effect of a blocked thread's pending signals. `quit` is a SIGINT or SIGTERM whose handler cannot run yet. */
+/**
+ * What the pending signals of a blocked application thread will do to it. `quit` means a SIGINT or SIGTERM whose
+ * handler cannot run until our response arrives.
+ */
 export type SignalIntent = "fatal" | "quit" | "continue" | "unknown";
 
 export type InterruptMonitor = {
@@ -24,7 +27,10 @@ export type InterruptMonitorOptions = {
 };
 
 const POLL_MS = 100;
-/** How long a request may delay a handler of SIGINT or SIGTERM, or a signal that we cannot identify. */
+/**
+ * How long a FUSE request may keep running after its caller gets a handled SIGINT or SIGTERM, or a signal that we
+ * cannot identify.
+ */
 const QUIT_GRACE_MS = 2_000;
 
 function maskOf(...names: readonly NodeJS.Signals[]): bigint {

@@ -98,7 +98,10 @@ function prepareMountPoint(directory: string): string | null {
   }
 }
 
-/** Unmounts a stale mount whose process and watchdog were both killed. Returns true if there was one. */
+/**
+ * Unmounts a stale mount, which is left behind if both the mount process and its unmount watchdog are killed. Returns
+ * true if there was one.
+ */
 export function unmountIfStale(directory: string): boolean {
   try {
     statSync(directory);
@@ -231,7 +234,8 @@ async function startWatchdog(fd: number, directory: string, isRoot: boolean): Pr
     cwd: "/",
     detached: true,
   });
-  // Without a shell there is no watchdog, so killing this process leaves a stale mount.
+  // The watchdog is a shell that unmounts if this process is killed. If it could not be started, killing this process
+  // leaves a stale mount.
   const watchdog = started.ok ? started.value : null;
   const input = watchdog?.stdin as (Writable & { unref(): void }) | null | undefined;
   input?.on("error", () => {});

@@ -9,7 +9,10 @@ export type HostSecurity = {
   readonly restrictsNamespaces: boolean;
 };
 
-/** Hint for containers. It disables AppArmor because Docker's profile denies mounts regardless of capabilities. */
+/**
+ * Advice for mounting inside a container. It includes disabling AppArmor, because Docker's profile denies mounts
+ * regardless of capabilities.
+ */
 export const CONTAINER_HINT =
   "if this is a container, start it with `--device /dev/fuse --cap-add SYS_ADMIN --security-opt apparmor=unconfined`";
 /**

@@ -116,7 +116,7 @@ function putAttributes(
     into.writeUInt32LE(isBeforeEpoch ? remainderNs + 1e9 : remainderNs, at + 48 + time * 4);
   }
   into.writeUInt32LE(TYPE[kind] | attributes.mode, at + 60);
-  // For a directory, a link count of 1 means that subdirectories are not counted.
+  // The link count. Directories report 1, which by convention means that the number of subdirectories is unknown.
   into.writeUInt32LE(attributes.names, at + 64);
   into.writeUInt32LE(defaults.uid, at + 68);
   into.writeUInt32LE(defaults.gid, at + 72);

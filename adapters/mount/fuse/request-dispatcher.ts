@@ -58,7 +58,10 @@ export type FuseDispatcherOptions = {
   readonly usage: () => FileSystemUsage;
   /** A request fails after it has been pending for this long, whatever the cause. */
   readonly deadlineMs: number;
-  /** Switches to a newer version immediately, if there is one. If null, we disable OPEN requests. */
+  /**
+   * Switches the mount to a newer version immediately, if there is one. If this is null, we make Linux stop sending
+   * OPEN requests.
+   */
   readonly catchUp: (() => Promise<void>) | null;
   /** Called after a request has failed with an unexpected exception, which indicates a bug. */
   readonly crashed: (error: unknown) => void;
@@ -230,7 +233,8 @@ export function createFuseDispatcher(channel: FuseChannel, options: FuseDispatch
       readUint64(bytes, REQUEST_HEADER_BYTES + 8),
     ];
     const limit = Math.min(bytes.readUInt32LE(REQUEST_HEADER_BYTES + 16), into.length);
-    // Linux caches listings and requests only the missing part, so a handle's first request may start in the middle.
+    // Linux caches directory listings and requests only the part that it is missing, so the first read of an open
+    // directory may not start at offset 0.
     const snapshot = from === 0 ? undefined : openDirectories.get(handle);
     const names = snapshot ?? files.list(directory);
     if (snapshot === undefined) openDirectories.set(handle, names);

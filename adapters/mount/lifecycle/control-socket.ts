@@ -14,7 +14,7 @@ import { closeQuietly, removeQuietly } from "../../process/io/os-error.ts";
 
 /** A control request. On the wire, the field `ask` holds the request type. */
 export type ControlRequest =
-  /** Blocks writes to the mount until the connection closes or another request follows. */
+  /** Blocks writes to the mount until the command closes its control connection or sends its next request. */
   | { readonly ask: "hold" }
   /** Notifies the mount that its changes were uploaded as this image. */
   | { readonly ask: "settle"; readonly image: ImageId }

@@ -37,7 +37,10 @@ export type MountSessionOptions = {
   readonly accessMs: number;
   /** Returns the total size of the version in bytes. */
   readonly totalBytes: () => number;
-  /** Switches to the version that contains the uploaded changes, and drops the local copy of them. */
+  /**
+   * After a commit, switches to the image that contains the uploaded changes and deletes the local copy of those
+   * changes.
+   */
   readonly settle: (image: ImageId) => Promise<StaleEntries>;
   /**
    * Discards the changes. Returns null if the command disconnects before the servers respond. `note` explains why the
@@ -50,7 +53,7 @@ export type MountSessionOptions = {
 };
 
 export type MountSession = {
-  /** Unmounts the directory, after which `gone` resolves. */
+  /** Unmounts the directory, after which `unmounted` resolves. */
   readonly detach: () => void;
   /** Resolves once the directory is unmounted and no command is uploading or discarding its changes. */
   readonly unmounted: Promise<void>;
@@ -58,7 +61,10 @@ export type MountSession = {
   readonly invalidateCaches: (stale: StaleEntries) => Promise<void>;
 };
 
-/** Margin added to the tree's own timeout, so that the tree fails first with a more specific error. */
+/**
+ * The FUSE request timeout exceeds the timeout for reading blocks by this much, so that the read fails first with a
+ * more specific error.
+ */
 const TIMEOUT_MARGIN_MS = 10_000;
 const PINNED_CACHE_TIMEOUT_MS = 86_400_000;
 const CACHE_TIMEOUT_MS = 1_000;
@@ -113,12 +119,12 @@ export async function mountTree(
     crashed,
   });
   const invalidateCaches = async ({ names, directories }: StaleEntries): Promise<void> => {
-    // Too many to notify. Linux's caches expire after `CACHE_TIMEOUT_MS` anyway.
+    // Skip the invalidations if there are too many. Linux's cached entries expire after `CACHE_TIMEOUT_MS` anyway.
     if (names.length + directories.length > INVALIDATIONS_MAX) return;
     const entryInvalidations = names.map(({ directory: parent, name }) =>
       encodeEntryInvalidation(parent, name),
     );
-    // After an unmount, the descriptor number may belong to another file.
+    // Stop sending after an unmount, because the FUSE descriptor's number may have been reused for another file.
     for (const notification of [...entryInvalidations, ...directories.map(encodeDirectoryInvalidation)])
       if (isOpen) await channel.notify(notification);
   };

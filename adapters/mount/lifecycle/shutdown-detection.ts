@@ -1,7 +1,7 @@
 /** Detects that the host is shutting down, in which case an unmount was not requested by the user. */
 import { execFile } from "node:child_process";
 
-/** Commands that report a shutdown, each with a pattern for its output in that case. */
+/** Commands that query the init system. The host is shutting down if a command's output matches its `pattern`. */
 const SHUTDOWN_PROBES = [
   { program: "systemctl", args: ["is-system-running"], pattern: /^stopping$/m },
   { program: "runlevel", args: [], pattern: / [06]$/m }, // System V init.

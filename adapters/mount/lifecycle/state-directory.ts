@@ -47,7 +47,7 @@ export type MountRecord = {
   /** Servers that host the directory, besides the entry points. */
   readonly others?: readonly string[] | undefined;
   readonly port: number;
-  /** The value of `--redo`. */
+  /** The value of `--redo`: how many times the changes may be reapplied on top of a newer version. */
   readonly redo?: number | undefined;
   /**
    * This and the next three fields hold the values of `--cluster`, `-i`, `-k` and `--trusted-keys`. File paths are
@@ -189,11 +189,12 @@ function openStateDirectory(path: string): MountStateDirectory {
       writeUtf8(join(path, `${RECORD_FILE}${NEW_SUFFIX}`), `${JSON.stringify(record)}\n`, { flush: true });
       return () => {
         try {
-          // Rename the record last, so that its presence implies that the index is in place.
+          // Rename the mount record last, so that the new record never exists without its index file.
           for (const name of [INDEX_FILE, RECORD_FILE])
             renameSync(join(path, `${name}${NEW_SUFFIX}`), join(path, name));
         } catch {
-          // Some file systems need free space for a rename. `readPrepared` then reads the temporary files.
+          // On some file systems a rename fails when the disk is full. The temporary files then stay, and
+          // `readPrepared` reads them instead.
         }
       };
     },
@@ -203,7 +204,7 @@ function openStateDirectory(path: string): MountStateDirectory {
         if (reason === null) rmSync(file, { force: true });
         else writeUtf8(file, `${JSON.stringify(reason)}\n`);
       } catch {
-        // If the disk is full, the next command reports the reason again.
+        // Ignore a failure to save the reason, for example on a full disk. The next command reports the reason again.
       }
     },
     readKeepReason() {

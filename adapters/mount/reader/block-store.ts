@@ -12,7 +12,7 @@ import type { MaybePromise } from "../file-system-interface.ts";
 import { createReadAhead } from "./read-ahead.ts";
 
 export type BlockStore = {
-  /** Reads a range of blocks, with the same contract as `Version.read`. */
+  /** Reads a range of blocks, with the same contract as `VersionReader.read`. */
   read(first: number, count: number, end: number): MaybePromise<readonly Uint8Array[]>;
   /** Delivers the result of a request to the servers: the block, or the reason why none could supply it. */
   deliver(block: number, result: Result<Uint8Array, BlockErrorCode>): void;
@@ -48,7 +48,7 @@ const ERRNO: Readonly<Record<BlockErrorCode, string>> = {
   stopped: "EIO",
 };
 
-/** Returns how many of the servers that had the version now reject all of the user's keys. */
+/** Reports whether none, some or all of the servers that had this version now reject the user's keys. */
 export type KeyRejectionQuery = () => "none" | "some" | "all";
 
 export function createBlockStore(

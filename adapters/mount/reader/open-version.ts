@@ -103,8 +103,8 @@ export async function openVersion(
             const known = state.blockSources?.known ?? [];
             const refusing = known.filter((address) => authFailureAt(address) === "key_not_allowed");
             if (refusing.length > 0 && refusing.length === known.length) return "all";
-            // Only the first server is known to have accepted our key, because it sent the index. The others may never
-            // have known it.
+            // Return "some" only if the first server rejects our key. It accepted the key when it sent the index,
+            // whereas the other servers may never have listed that key.
             return refusing.length > 0 && refusing[0] === known[0] ? "some" : "none";
           });
           store = blocks;

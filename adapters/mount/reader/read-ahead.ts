@@ -27,7 +27,7 @@ const FILES_MIN = 4;
 
 /** @param blocks  the number of blocks in the whole version */
 export function createReadAhead(blocks: number): ReadAhead {
-  /** Streams in LRU order, with the most recently read last. */
+  /** The sequential reads that we are tracking, with the most recently active last. */
   const streams: ReadStream[] = [];
   return {
     next(first, count, end) {

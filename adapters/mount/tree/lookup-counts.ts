@@ -11,7 +11,10 @@ export function incrementLookupCount(nodes: NodeTable, ino: Ino): void {
   else adjustEntryCount(nodes, ino, 1);
 }
 
-/** Decrements a lookup count. Returns the node if this frees a node that was already unlinked. */
+/**
+ * Decrements an inode's FUSE lookup count. Returns the node if it was already unlinked and is now freed, and null
+ * otherwise.
+ */
 export function decrementLookupCount(nodes: NodeTable, ino: Ino, times: number): TreeNode | null {
   const node = nodes.all.get(ino);
   if (node === undefined) {
@@ -61,7 +64,7 @@ export function matchesVersion(
   return hasOriginalContent && local === null && isExecutable(mode) === (kind === KIND_EXECUTABLE);
 }
 
-/** Returns true if the node differs in no way from the version's entry, so it can be dropped. */
+/** Returns true if the node is identical to its entry in the mounted version, so that it need not be kept in memory. */
 function isUnmodified(mounted: MountedVersion, node: TreeNode): boolean {
   if (node.kind === "directory" && node.overrides.size > 0) return false;
   if (node.otherLinks.length > 0) return false;

@@ -6,11 +6,11 @@ const SLASH = 0x2f;
 
 /** Per-directory access to an index. Directories are numbered in index order, starting with 0 for the root. */
 export type NameTable = {
-  /** Returns the entry with this name in a directory, or -1. */
+  /** Returns the number of the index entry with this name in a directory, or -1 if there is none. */
   find(directory: number, name: ByteString): number;
   /** Lists a directory's entries in byte order of their names. */
   list(directory: number): readonly NamedEntry[];
-  /** Returns the range of entries that are a directory's files and links, which are sorted by name. */
+  /** Returns the range of index entries that holds a directory's files and symbolic links, sorted by name. */
   leavesOf(directory: number): { readonly from: number; readonly to: number };
   nameOf(entry: number): ByteString;
   /** Returns the parent of a directory other than the root. */
@@ -113,7 +113,10 @@ export function createNameTable(index: IndexBody): NameTable {
   };
 }
 
-/** Returns the entry number of each directory, followed by the total entry count as a sentinel. */
+/**
+ * Returns an array that maps each directory number to its index entry number. An extra last element holds the total
+ * number of entries.
+ */
 function entriesOfDirectories({ directoryOf, entryCount }: IndexBody, count: number): Uint32Array {
   const entries = new Uint32Array(count + 1).fill(entryCount);
   let next = 0;

@@ -17,7 +17,7 @@ import { DIRECTORY_MODE, modeOfKind } from "./file-modes.ts";
 import { createNameTable, type NameTable } from "./name-table.ts";
 import { totalRangeBytes } from "./byte-ranges.ts";
 
-/** A version as the tree serves it, with the inode numbers and mtimes of its entries. */
+/** The version that is mounted, together with the inode numbers and mtimes that we assign to its entries. */
 export type MountedVersion = {
   readonly index: PackedIndex;
   readonly names: NameTable;
@@ -36,12 +36,12 @@ type NodeBase = {
   readonly ino: Ino;
   /** The FUSE lookup count. */
   lookupCount: number;
-  /** Null for the root, and for a node that has been unlinked. */
+  /** The parent directory. Null for the root, and for a node that has been unlinked. */
   parent: DirectoryNode | null;
   name: ByteString;
   /** The node's other hard links, besides `parent` and `name`. */
   otherLinks: readonly NodeLink[];
-  /** Permission bits. They last only until the changes are uploaded. */
+  /** Permission bits. An upload resets them, because an image stores only the executable bit. */
   mode: number;
   modifiedNs: bigint;
   /** True if a newer version has replaced this node, so further writes to it could never be uploaded. */
@@ -49,7 +49,10 @@ type NodeBase = {
 };
 export type DirectoryNode = NodeBase & {
   readonly kind: "directory";
-  /** The directory in the mounted version whose entries this directory inherits, or -1 for none. */
+  /**
+   * The number of the directory in the mounted version whose entries this directory inherits, or -1 if it inherits
+   * none.
+   */
   base: number;
   /** Child nodes, which override the inherited entries. A null value hides an inherited entry that was removed. */
   readonly overrides: Map<ByteString, TreeNode | null>;
@@ -73,7 +76,7 @@ export type NodeTable = {
   mounted: MountedVersion;
   root: DirectoryNode;
   readonly all: Map<Ino, TreeNode>;
-  /** Directory nodes, keyed by their `base` directory in the mounted version. */
+  /** Maps the number of a directory in the mounted version to the node that inherits its entries. */
   byBase: Map<number, DirectoryNode>;
   /** The FUSE lookup count of each index entry that has no node. */
   lookupCounts: Uint32Array;
@@ -193,7 +196,7 @@ export function ensureNode(nodes: NodeTable, target: TreeNode | number): TreeNod
   const parent = nodes.byBase.get(parentDirectory) ?? ensureNode(nodes, names.entryOf(parentDirectory));
   assert(parent.kind === "directory", "a parent node is a directory");
   const name = names.nameOf(target);
-  // The entry was removed, and Linux has already forgotten it.
+  // The entry has been removed or replaced locally, and Linux has already dropped its reference to the inode.
   if (parent.overrides.has(name)) throw new ErrnoError("ENOENT");
   const node = newNode(mounted, target, parent, name, nodes.lookupCounts[target] ?? 0);
   nodes.lookupCounts[target] = 0;

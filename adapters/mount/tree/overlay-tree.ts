@@ -48,7 +48,7 @@ export type OverlayTree = MountFileSystem & {
    * @param uploaded  the tree as we uploaded it, before any merge
    */
   settle(next: DatedVersion, uploaded: IndexBody): StaleEntries;
-  /** Discards the local changes, and serves either their base version or `nextIno`. */
+  /** Discards the local changes. If `next` is given, also switches to that version. */
   discard(next?: DatedVersion): StaleEntries;
   /**
    * The mtimes of the mounted version, excluding local changes. Files that are unchanged from an earlier version keep

@@ -19,7 +19,8 @@ export function readFileNode(
 ): MaybePromise<Buffers> {
   const end = Math.min(offset + length, size);
   const parts = splitByLocality(local?.pieces ?? [], offset, end);
-  // Read local bytes first. Otherwise a disk error could abandon a fetch, whose rejection would then be unhandled.
+  // Read the local bytes before fetching from servers. If a local read threw during a fetch, a failure of that fetch
+  // would be an unhandled rejection.
   const localBytes = parts.map(({ from, to, isLocal }) =>
     isLocal && local !== null ? readLocal(local.data, from, to) : null,
   );

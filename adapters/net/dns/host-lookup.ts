@@ -94,7 +94,7 @@ export function createHostResolver(options: HostResolverOptions): HostResolver {
         ...new Set(found.slice(0, ADDRESSES_MAX).map((each) => normaliseAddress(each, port))),
       ];
       if (isIP(host) !== 0) return done(addresses([host]));
-      // Older servers pass on even invalid lines of their `peers.txt`.
+      // The name may be invalid, because older servers send us the lines of their `peers.txt` without validating them.
       if (host === "" || isMalformedIPv4(host)) return done([]);
       if (host.startsWith("_")) return void findService(host, port).then(done);
       void find(host).then((found) => done(addresses(found)));

@@ -30,7 +30,10 @@ export type AccessOptions = {
     target: string,
     remoteDirectories: readonly string[],
   ) => string | null;
-  /** Asks other servers which base directories this client may read, as far as the target needs that. */
+  /**
+   * Queries other servers for the base directories that this client may read there, if the requested page needs that
+   * information.
+   */
   readonly readElsewhere?: (
     proof: AuthProof,
     target: string,

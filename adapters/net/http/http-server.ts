@@ -66,7 +66,10 @@ export type HttpOptions = {
   readonly isPeer?: (address: string) => boolean;
   /** Returns the lower-case names allowed in the `Host` header, besides IP addresses and names without a dot. */
   readonly ownNames: () => ReadonlySet<string>;
-  /** Returns a JSON value or a `TextPage` for exactly this request target, or null if there is no such page. */
+  /**
+   * Returns the status page for this exact URL path and query, as a JSON value or a `TextPage`. Returns null if there
+   * is no such page.
+   */
   readonly page: (path: string) => unknown;
   /** Returns the health check response for this target, or null if it is not a health endpoint. */
   readonly health?: (path: string) => Health | null;
@@ -324,7 +327,7 @@ function relayRequest(
     response.writeHead(200, { "Content-Type": "application/json", "X-Content-Type-Options": "nosniff" });
     response.end(body);
   });
-  // A slow reader must not hold the relay's buffer for long.
+  // Disconnect a client that reads too slowly, so that the relayed page does not stay in the shared buffer for long.
   const timer = setTimeout(() => response.destroy(), STALLED_MS).unref();
   response.once("close", () => {
     clearTimeout(timer);

@@ -17,7 +17,10 @@ import { PROOF_HEADER } from "../../crypto/auth/proof-header.ts";
 export const PAGE_TIMEOUT_MS = 2_000;
 /** Extended timeout for a large page, if at least `SHORT_PAGE_BYTES` have arrived within the normal timeout. */
 const LONG_PAGE_TIMEOUT_MS = 20_000;
-/** Larger pages share one buffer limit. A page that exceeds it fails, and is fetched again at the next poll. */
+/**
+ * Pages larger than this share one limit on total buffered bytes. If they exceed that limit, the request fails and is
+ * repeated at the next poll.
+ */
 const SHORT_PAGE_BYTES = 1024 * 1024;
 const HEADER_BYTES_MAX = 8 * 1024;
 /** An idle keep-alive connection is closed after this time. */
@@ -50,7 +53,10 @@ export type PageClientOptions = {
   readonly onForbidden?: (address: Address, path: string) => void;
 };
 
-/** TLS sessions per server. Each needs a signature, for which an SSH agent may prompt the user. */
+/**
+ * Maximum number of TLS sessions to one server. Each session needs a signature, for which an SSH agent may prompt the
+ * user.
+ */
 const SESSIONS_MAX = 2;
 
 /**

@@ -10,7 +10,10 @@
 import type { ServerResponse } from "node:http";
 import { jsonLine } from "../../process/io/terminal-escaping.ts";
 
-/** The pause after a page, as a multiple of its rendering time. Rendering gets at most a third of the CPU time. */
+/**
+ * After rendering a page, we pause for this multiple of the time that it took. Rendering therefore uses at most a third
+ * of the CPU time.
+ */
 const PAUSE_FACTOR = 2;
 /** Maximum total size of pages that are still being sent. Beyond it, the next page waits. */
 const UNSENT_BYTES_MAX = 16 * 1024 * 1024;
@@ -40,7 +43,10 @@ export class TextPage {
 type QueuedPageRequest = { readonly response: ServerResponse; readonly respond: PageCallback };
 
 export type PageQueueOptions = {
-  /** Returns a JSON value or a `TextPage` for exactly this request target, or null if there is no such page. */
+  /**
+   * Returns the status page for this exact URL path and query, as a JSON value or a `TextPage`. Returns null if there
+   * is no such page.
+   */
   readonly page: (path: string) => unknown;
   readonly pageFailed: (path: string, error: unknown) => void;
 };
@@ -82,7 +88,10 @@ export function createPageQueue({ page, pageFailed }: PageQueueOptions): PageQue
     processQueue();
   }
 
-  /** Counts a page's bytes as unsent until the last client that shares them has finished or timed out. */
+  /**
+   * Counts a page's size against `UNSENT_BYTES_MAX` until every client that requested it has finished reading or timed
+   * out.
+   */
   function trackUnsent(bytes: number, requests: readonly QueuedPageRequest[]): void {
     let readers = requests.length;
     unsentBytes += bytes;

@@ -24,9 +24,15 @@ export type ConnectionSlot = {
   release(): void;
 };
 
-/** Reserved per peer, which dials one connection, and another while the old one is silent. */
+/**
+ * Number of connections reserved for each peer. A peer normally opens one, and opens another if the first stops
+ * responding.
+ */
 const RESERVED_PEER_CONNECTIONS = 8;
-/** Gives a new client time to send its request, and slows down clients that reconnect in a loop. */
+/**
+ * A connection must be idle for this long before it can be evicted. This gives a new client time to send its request,
+ * and slows down clients that reconnect in a loop.
+ */
 const IDLE_MS_MIN = 500;
 
 export type ConnectionLimiterOptions = {

@@ -6,7 +6,10 @@ import { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { TLSSocket } from "node:tls";
 
-/** Returns null if the stream is not a socket, or if Node's internals have changed. */
+/**
+ * Returns the TCP socket underneath a stream. Returns null if the stream is not a socket, or if Node's internals have
+ * changed.
+ */
 export function rawSocketOf(stream: Duplex): Socket | null {
   if (!(stream instanceof Socket)) return null;
   if (!(stream instanceof TLSSocket)) return stream;

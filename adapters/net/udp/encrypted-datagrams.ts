@@ -41,7 +41,7 @@ export function createSealedDatagrams(keyring: Keyring, port: DatagramPort): Sea
     },
     send(to, bytes, sealed = false) {
       if (!sealed) port.send(to, bytes);
-      // If the keys have just been removed, drop the datagram.
+      // If the cluster keys have just been removed, we cannot encrypt the datagram, so it is dropped.
       else if (keys().length > 0) port.send(to, sealer.seal(bytes));
     },
   };

@@ -37,7 +37,10 @@ export type UdpOptions = {
   readonly isIPv6Only?: boolean;
 };
 
-/** Binds, or rejects with the operating system's error (EADDRINUSE, EACCES, ...). As with TCP, `::` includes IPv4. */
+/**
+ * Binds the UDP socket, or rejects with the operating system's error (EADDRINUSE, EACCES, ...). As with TCP, binding to
+ * `::` also receives IPv4.
+ */
 export async function openUdp(options: UdpOptions): Promise<UdpPort> {
   if (options.host !== "::" || !(options.isIPv6Only ?? systemIsIPv6Only())) return openSocket(options);
   const six = await openSocket(options);
@@ -89,7 +92,8 @@ async function openSocket(options: UdpOptions): Promise<UdpPort> {
   try {
     socket.setRecvBufferSize(RECEIVE_BUFFER_BYTES);
   } catch {
-    // The default buffer loses more datagrams in a burst, but gossip resends them.
+    // If the socket buffer cannot be enlarged, keep the default size. More datagrams are then lost in a burst, but
+    // gossip resends them.
   }
   const own = socket.address();
   return {

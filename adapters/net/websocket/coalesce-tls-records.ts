@@ -6,7 +6,10 @@
 import type { Readable } from "node:stream";
 import { markBufferShared } from "./frame-transfer.ts";
 
-/** Larger than one read of a plaintext socket, which gives fewer chunks and fewer frames that span two chunks. */
+/**
+ * Maximum size of a coalesced chunk. It is larger than one read of a plaintext socket, so there are fewer chunks and
+ * fewer frames that span two of them.
+ */
 export const COALESCED_BYTES_MAX = 256 * 1024;
 
 export function coalesceTlsRecords(session: Readable): void {

@@ -21,7 +21,10 @@ export type DialOptions = {
   readonly session: (() => Promise<TlsSession>) | null;
 };
 
-/** Returns null if the address cannot be written as a URL: an IPv6 address with a zone, or a port above 65535. */
+/**
+ * Starts opening a WebSocket connection. Returns null if the address cannot be written as a URL: an IPv6 address with a
+ * zone, or a port above 65535.
+ */
 export function dialSocket({
   address,
   localAddress,

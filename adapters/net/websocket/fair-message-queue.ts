@@ -13,7 +13,7 @@ export type MessageQueue<Link> = {
   put(link: Link, message: Buffer): void;
   /** Returns true if the connection has queued messages, in which case the caller should stop reading from it. */
   has(link: Link): boolean;
-  /** Resumes connections that were waiting for their responses to be sent. */
+  /** Resumes processing messages from connections that were paused because their send buffers were full. */
   resume(): void;
   /** Handles a closed connection: processes its queued messages unless the queue is too full, and then calls `onDrained`. */
   finish(link: Link, onDrained: () => void): void;
@@ -26,14 +26,17 @@ export type MessageQueueOptions<Link extends { readonly host: string }> = {
   isReady(link: Link): boolean;
   /** Called when a connection's queue becomes empty, so that reading can resume. */
   onEmpty(link: Link): void;
-  /** Called when the queue is full and this connection's host has exceeded its share. */
+  /** Called when the queue is full and this connection's host holds more than its fair share of the queued bytes. */
   onOverflow(link: Link): void;
 };
 
 const TIME_SLICE_MS = 2; // Time slice per event loop iteration.
-/** Across all connections. Beyond it, hosts over their share are disconnected. */
+/**
+ * Limit on queued bytes across all connections. When it is exceeded, hosts that hold more than their fair share are
+ * disconnected.
+ */
 const QUEUED_BYTES_MAX = 16 * 1024 * 1024;
-const SHARES_MIN = 8; // Ensures that a single host never gets the whole queue.
+const SHARES_MIN = 8; // One host's share is at most 1/8 of the queue.
 const MESSAGE_OVERHEAD_BYTES = 256; // Estimated memory overhead per queued message.
 const LONG_MESSAGE_BYTES = 64 * 1024; // Longer messages (indexes) took several reads to arrive, and ignore the time slice.
 

@@ -32,7 +32,10 @@ function maskBytes(bytes: Buffer, key: Buffer, from: number, to: number): void {
   for (let at = from; at < to; at++) bytes[at] = (bytes[at] as number) ^ (key[at % WORD_BYTES] as number);
 }
 
-/** A separate function, so that V8 compiles this loop once for all frames, whatever kind of buffer they arrive in. */
+/**
+ * XORs each word with the mask. This is a separate function so that V8 compiles the loop once, whatever kind of buffer
+ * a frame arrives in.
+ */
 function maskWords(words: Int32Array, word: number): void {
   for (let at = 0; at < words.length; at++) words[at] = (words[at] as number) ^ word;
 }

@@ -133,9 +133,9 @@ type WebSocketConnection = {
   /** The remote host. Incoming IPv6 addresses are grouped by /64 prefix, since one machine may own the whole prefix. */
   readonly host: string;
   lastSeenAt: number;
-  /** Total bytes sent as of the last ping interval. */
+  /** Total bytes sent on this connection when the ping timer last fired. */
   sentBytes: number;
-  /** Bytes received of the current, incomplete message, not counting pings and pongs. */
+  /** Number of bytes received so far of the current, incomplete message, not counting pings and pongs. */
   partialBytes: number;
   /** The shared memory budget that this connection's partial message is charged to. */
   budget: MemoryBudget;
@@ -185,10 +185,10 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       if (link.socket.readyState !== WebSocket.OPEN) continue;
       if (link.partialBytes > PARTIAL_ALLOWANCE_BYTES && now - link.lastSeenAt < PING_MS)
         events.arriving?.(link.conn);
-      // The delay is ours, so the peer does not count as silent.
+      // The peer's messages are still waiting in our own queue, so do not count it as silent.
       if (messageQueue.has(link) && isReady(link)) link.lastSeenAt = now;
       const sentBytes = link.raw === null ? 0 : bytesSentOf(link.raw);
-      // We have paused reading, but the peer is reading and so is alive.
+      // We have paused reading from this peer, but it is still consuming what we send, so it is alive.
       if (link.socket.isPaused && sentBytes > link.sentBytes) link.lastSeenAt = now;
       link.sentBytes = sentBytes;
       if (now - link.lastSeenAt > SILENCE_TIMEOUT_MS) {
@@ -216,7 +216,10 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     return isSendQueueWithin(link, link.socket.isPaused ? 1 / 2 : 1);
   }
 
-  /** Queues requests under backpressure, because they take less memory than their responses would. */
+  /**
+   * Holds incoming requests while a connection's send queue is full, because requests take less memory than their
+   * responses would.
+   */
   const messageQueue = createMessageQueue<WebSocketConnection>({
     process: ({ conn }, message) => events.frame(conn, plainBytes(message)),
     isReady,
@@ -258,7 +261,8 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     corked = [];
   }
 
-  // Budgets for partial messages beyond the per-connection allowance. Unsolicited messages get the small one.
+  // Shared memory budgets for incomplete messages that exceed the per-connection allowance: a small one for unsolicited
+  // messages, and a large one for indexes.
   const unsolicitedBudget: MemoryBudget = { bytes: 0, bytesMax: PARTIAL_BYTES_MAX };
   const indexBudget: MemoryBudget = { bytes: 0, bytesMax: INDEX_BYTES_MAX };
   function setPartialBytes(link: WebSocketConnection, bytes: number): void {
@@ -277,7 +281,8 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     link.wire = wire;
     link.raw = rawSocketOf(wire);
     if (wire instanceof TLSSocket) coalesceTlsRecords(wire);
-    // Count the bytes before `ws` parses them, so that a message which they complete resets the counter.
+    // Count received bytes before `ws` parses them. If they complete a message, the counter is then correctly reset to
+    // zero afterwards.
     wire.prependListener("data", (bytes: Buffer) => {
       link.lastSeenAt = performance.now();
       setPartialBytes(link, link.partialBytes + bytes.length);

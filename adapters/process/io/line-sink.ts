@@ -30,8 +30,8 @@ export function createLineSink(fd: number): LineSink {
       } catch (error) {
         const code = osErrorName(error);
         if (code === "EAGAIN") return remaining;
-        // A logging failure must not stop the server. A closed descriptor is permanent, but after a disk error the next
-        // line tries again.
+        // A logging failure must not stop the server. If the descriptor is closed, stop writing for good. After a disk
+        // error, try again with the next line.
         if (code === "EPIPE" || code === "EBADF") isClosed = true;
         return Buffer.alloc(0);
       }

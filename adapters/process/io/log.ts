@@ -17,7 +17,10 @@ import { fingerprintOf } from "../../crypto/ssh-keys/public-keys.ts";
 import type { Tracer } from "../../runtime/ports.ts";
 
 const VALUE_CHARACTERS_MAX = 256;
-/** Limit for the server's own messages. It is higher because they end with the remedy. */
+/**
+ * Length limit for log fields that hold the server's own messages. It is higher than for other fields, because
+ * truncation would cut off the suggested fix at the end.
+ */
 const MESSAGE_CHARACTERS_MAX = 4_096;
 const MESSAGE_FIELDS: ReadonlySet<string> = new Set(["what", "problem", "warning"]);
 const WINDOW_MS = 10_000;

@@ -17,13 +17,16 @@ import { type Prng, shuffle } from "../../core/base/prng.ts";
 import { CREDIT_UNIT_BYTES } from "../../core/wire/limits.ts";
 import { MASK_WHOLE } from "../../core/wire/packets/packet.ts";
 
-/** Limits the memory of a download. This is five times the number of blocks that an index can list. */
+/**
+ * Maximum number of slots (blocks to fetch) in one download, which limits its memory. This is five times the number of
+ * blocks that an index can list.
+ */
 export const SLOTS_MAX = 8_388_608;
 export const SLICES = 15;
 const SLICE_CHUNK = 100;
-/** An effectively unlimited value for the bytes that a download may have in flight. */
+/** The value of `inFlightBytesMax` for a download that is not throttled. It is too large to be reached. */
 export const UNLIMITED_IN_FLIGHT_BYTES = 2 ** 40;
-/** Bytes of memory per slot: its state, its two list links, its in-flight size and its block number. */
+/** Bytes of memory per slot: its state, its two linked-list pointers, its in-flight byte count and its block number. */
 export const SLOT_BYTES = 17;
 
 const WANTED = 0;
@@ -161,7 +164,10 @@ export function deferSlot(slots: BlockSlots, slot: number): boolean {
   return true;
 }
 
-/** Makes a deferred block wanted again. Returns false, and changes nothing, if the block is not deferred. */
+/**
+ * Moves a deferred block (one that was expected to be copied locally) back to the wanted state. Returns false, and
+ * changes nothing, if the block is not deferred.
+ */
 export function undeferSlot(slots: BlockSlots, slot: number): boolean {
   if (kindAt(slots, slot) !== DEFERRED) return false;
   slots.cost[slot] = CREDIT_UNIT_BYTES;
@@ -169,7 +175,10 @@ export function undeferSlot(slots: BlockSlots, slot: number): boolean {
   return true;
 }
 
-/** Marks a block as requested from a source. By default it counts as a full-size block in flight. */
+/**
+ * Marks a block as requested from a source. Unless a size is given, the size of a full block is added to the bytes in
+ * flight.
+ */
 export function markRequested(
   slots: BlockSlots,
   slot: number,

@@ -73,8 +73,8 @@ export function requestBlockBatch(
   const { window, inflight } = source;
   const long = acceptsLongRequests(source, view) ? longRequestBlocks(download, slots, view) : 0;
   const usual = Math.min((window - inflight) * CREDIT_UNIT_BYTES, BLOCKS_RESPONSE_BYTES_MAX);
-  // A long request may exceed the window. Otherwise each request could only be as large as the response that freed
-  // space for it.
+  // A long multi-block request may exceed the free part of the source's window. Otherwise a request could never be
+  // larger than the response that made room for it.
   const batchBytesMax = Math.min(bytesMax, Math.max(usual, Math.min(long, window) * CREDIT_UNIT_BYTES));
   const batch = [first];
   let bytes = locateBlock(index, blockOf(first)).length;
@@ -161,7 +161,7 @@ function singleBlockRequest(index: PackedIndex, path: Download["path"], block: n
   return { type: "GetBlock", hash: hashOfBlock(index, block), hint };
 }
 
-/** Releases a request's part of the source's window after the request has completed or failed. */
+/** Frees the capacity that a completed or failed request occupied in its source's request window. */
 export function releaseWindow(download: Download, source: DownloadSource, creditUnits: number): void {
   const before = source.inflight;
   source.inflight = Math.max(0, before - creditUnits);
@@ -206,8 +206,8 @@ export function handleBlockResponse(
     parts.push({ block, location, start: end });
     end += location.length;
   }
-  // Reject data of the wrong length. A signed index can list the hash of a block that does not fit its position in the
-  // file, so the stage would never be complete.
+  // Reject a response whose length differs from the expected size of its blocks. Checking hashes is not enough: a
+  // signed index can list the hash of a block of the wrong size, and the stage would then never be complete.
   if (end !== data.length) {
     if (requeueBlocks(download, slots, purpose.blocks, holder) > 0)
       penaliseWrongBlock(download, holder, view, out);
@@ -400,7 +400,8 @@ export function recordStoredBlocks(
   download.lastProgressAt = view.now;
   download.idleMs = 0;
   download.arrivals += 1;
-  // Restart the source-lost timer, because the servers may still be able to complete the image among themselves.
+  // A block arrived, so restart the timer that runs after the download loses its source. The servers may still be able
+  // to complete the image among themselves.
   if (download.sourceLostSince !== null) download.sourceLostSince = view.now;
   if (isSliceDone) out.push({ kind: "progress", download });
   return blocks;

@@ -34,7 +34,10 @@ export function createDeduplication(): DeduplicationState {
   return { rings: new Uint32Array(0), due: [], at: 0, next: null, running: new Set() };
 }
 
-/** Defers every block that can be copied from an identical block. Must be called whenever the slots are recreated. */
+/**
+ * Marks every block that can be copied from an identical block as deferred, so that it is not downloaded. Must be
+ * called whenever the slots are recreated.
+ */
 export function deferDuplicateBlocks(download: Download, slots: BlockSlots): void {
   const { duplicates, blocks } = download;
   const { rings } = duplicates;
@@ -151,7 +154,7 @@ export function handleDuplicateCopyResult(
   const requeued = ownSlots.filter((slot) => markWriteFailed(slots, slot, op));
   if (requeued.length === 0) return true;
   for (const slot of requeued) rewindScheduler(download, download.blocks[slot] ?? 0);
-  // A hash mismatch means that the original block is corrupt. Its duplicates are downloaded instead, and the commit
-  // detects the corrupt block.
+  // A hash mismatch is not a disk failure: the block that we copied from is corrupt. Its duplicates are downloaded
+  // instead, and the commit will detect the corrupt block.
   return result.code === "block_hash_mismatch";
 }

@@ -42,18 +42,26 @@ import {
  * in under a second.
  */
 const CHECKSUM_TIMEOUT_MS = 10_000;
-/** The shorter timeout for weak checksums that applies while no connected source could supply them. */
+/**
+ * How long to wait for weak checksums while no connected source can supply them. This is shorter than the normal
+ * timeout.
+ */
 const NO_SOURCE_TIMEOUT_MS = 1_000;
 /** Delay before we request weak checksums again from a source that did not have them yet. */
 const RETRY_MS = 100;
-/** Maximum number of checksum ranges that we queue to fetch on behalf of other servers. */
+/**
+ * Maximum number of block ranges whose weak checksums we queue to fetch because other servers requested them from us.
+ */
 const PEER_RANGES_MAX = 64;
 /**
  * Maximum number of checksum ranges (64 KiB each) that a download caches. This is enough for an image with a few large
  * files.
  */
 const CACHED_RANGES_MAX = 512;
-/** If a search finds more blocks than this, followers receive a bitmap instead of a list of block numbers. */
+/**
+ * If a search for shifted blocks finds more than this many, they are announced to followers as a bitmap instead of a
+ * list of block numbers.
+ */
 const ANNOUNCED_BLOCKS_MAX = 1_024;
 
 export function createDeltaTransfer(): DeltaTransferState {

@@ -18,7 +18,10 @@ const REQUESTS_MIN = 1_500;
 /** Minimum and maximum number of full-size blocks in one request. */
 const BATCH_BLOCKS_MIN = 2;
 const BATCH_BLOCKS_MAX = 8;
-/** Minimum number of pieces per server. A small image is cut into smaller pieces, so that every server gets some. */
+/**
+ * Minimum number of pieces (runs of consecutive blocks) in each server's share. A small image is cut into smaller
+ * pieces, so that every server gets some.
+ */
 const PIECES_MIN = 16;
 const GOLDEN_RATIO_FRACTION = 0.618_034;
 const WHOLE_IMAGE: UploadShare = { part: 0, parts: 1 };
@@ -29,7 +32,7 @@ export function batchSizeOf({ totalBytes }: PackedIndex): number {
   return Math.min(BATCH_BLOCKS_MAX, Math.max(BATCH_BLOCKS_MIN, limit));
 }
 
-/** A request may contain one full-size block for every this many milliseconds of the source's response time. */
+/** Request size grows with the source's response time: one full-size block is allowed per this many milliseconds. */
 const RESPONSE_MS_PER_BLOCK = 16;
 
 /**
@@ -45,9 +48,9 @@ export function batchSizeForLatency(index: PackedIndex, responseMs: number): num
 
 export type PieceLayout = {
   readonly count: number;
-  /** Number of blocks in each piece. The last piece may be shorter. */
+  /** Number of consecutive blocks in each piece of the image. The last piece may be shorter. */
   readonly blocks: number;
-  /** The stride between consecutively visited pieces, modulo `count`. `inverseStride` is its modular inverse. */
+  /** Pieces are visited in steps of `stride`, modulo `count`. `inverseStride` is the modular inverse of `stride`. */
   readonly stride: number;
   readonly inverseStride: number;
   readonly part: UploadShare;

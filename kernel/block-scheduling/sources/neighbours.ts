@@ -139,7 +139,9 @@ export function hasBlock({ have }: Neighbour, block: number): boolean {
   return ((have[block >> 3] ?? 0) & (1 << (block & 7))) !== 0;
 }
 
-/** Retracts a neighbour's announcement of a block that it failed to deliver. */
+/**
+ * Records that a neighbour does not have a block after all, because it announced the block but failed to deliver it.
+ */
 export function retractBlock({ all, copies }: Neighbours, holder: BlockSourceId, block: number): void {
   const neighbour = all.get(holder);
   if (neighbour === undefined || !hasBlock(neighbour, block)) return;

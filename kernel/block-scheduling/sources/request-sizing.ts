@@ -19,7 +19,10 @@ import type { Download, DownloadContext, ThroughputEstimate } from "../download-
 const BLOCKS_MAX = LONG_RESPONSE_BYTES_MAX / CREDIT_UNIT_BYTES;
 /** Maximum factor by which one response can increase the request size. */
 const GROWTH_FACTOR_MAX = 2;
-/** Decay time of the request size. Unless a fast response confirms the size, it shrinks by 5 % per second. */
+/**
+ * Time constant with which the size of block requests decays. The size shrinks by 5 % per second unless fast responses
+ * keep it up.
+ */
 const DECAY_MS = 20_000;
 /** Interval over which the responses of all sources are summed for one throughput sample. */
 const SAMPLE_INTERVAL_MS = 32;
@@ -33,7 +36,9 @@ const IN_FLIGHT_REQUESTS = 10;
  * additional servers in parallel.
  */
 const SERVERS_COUNTED_MAX = 8;
-/** A source that takes longer than this to respond gets no long requests, because its own link is slow. */
+/**
+ * A source whose response time exceeds this is assumed to have a slow link, and is not sent long multi-block requests.
+ */
 const SLOW_SOURCE_MS = 500;
 
 export function createThroughputEstimate(now: MonoMs): ThroughputEstimate {
@@ -82,7 +87,9 @@ export function longRequestBlocks(
   );
 }
 
-/** Returns true if the source may receive long requests (see `longRequestBlocks`). */
+/**
+ * Returns true if the source is fast enough for long multi-block requests and supports them (see `longRequestBlocks`).
+ */
 export function acceptsLongRequests({ holder, responseMs }: DownloadSource, view: DownloadContext): boolean {
   return responseMs < SLOW_SOURCE_MS && view.supportsLongResponses(holder);
 }

@@ -12,7 +12,7 @@ import type { UploadShare } from "../../core/wire/messages/message.ts";
 import type { PieceLayout } from "./image-shares.ts";
 import type { BlockSourceId } from "../blocks/block-states.ts";
 
-/** A client or server that may have the image, as reported by `dispatch/step.ts`. */
+/** A client or server that may have the image being downloaded. `dispatch/step.ts` supplies these candidates. */
 export type SourceCandidate = {
   readonly holder: BlockSourceId;
   /** True if the source is a client. Peers are preferred, so that clients mostly serve blocks that no peer has. */
@@ -59,7 +59,10 @@ export type DownloadSource = SourceCandidate & {
    * arrived.
    */
   busySince: MonoMs;
-  /** The piece layout of the share that we request from this client. Null until it is first needed. */
+  /**
+   * How the image is divided into pieces (runs of blocks) for the share that we request from this client. Null until it
+   * is first needed.
+   */
   pieces: PieceLayout | null;
   /**
    * Scan position in our share of the image: earlier pieces have no wanted blocks. `shareDoneAt` is the time when the
@@ -72,11 +75,16 @@ export type DownloadSource = SourceCandidate & {
 export type DownloadSources = Map<BlockSourceId, DownloadSource>;
 export type SourceView = { readonly limits: Limits; readonly now: MonoMs; readonly prng: Prng };
 
-/** Backoff after a peer that is still downloading did not have a block. It may have the block soon. */
+/**
+ * Backoff for a peer that refused a block because it is still downloading the image itself. It may have the block soon.
+ */
 const NOT_YET_MS = 300;
-/** Backoff after a local limit prevented sending a request. Responses from the same source will soon free capacity. */
+/**
+ * Backoff for a source when one of our own limits prevented sending it a request. Its pending responses will soon free
+ * capacity.
+ */
 const UNSENT_MS = 20;
-/** After this many wrong blocks, a source always gets the maximum backoff. */
+/** A source that has sent this many corrupt blocks always gets the maximum backoff. */
 const WRONG_BLOCKS_MAX = 3;
 /** After this many backoffs without a valid block, a source no longer counts as having the image. */
 const BACKOFFS_MAX = 3;
@@ -117,7 +125,7 @@ export function recordSourceFailure(
   }
   const { retryMs, retryMsMax } = view.limits;
   source.proven = false;
-  // Concurrent requests tend to fail together, so they count as one backoff.
+  // Count a backoff only if the source is not already in one, because concurrent requests tend to fail together.
   if (view.now >= source.notBefore) source.backoffs += 1;
   if (failureKind === "not_yet") {
     source.notBefore = (view.now + NOT_YET_MS + randomBelow(view.prng, NOT_YET_MS)) as MonoMs;
@@ -152,7 +160,10 @@ export function recordValidBlocks(
 }
 
 export type SelectionCriteria = {
-  /** True if our slices cover the same blocks as those of peers, so that their progress masks are meaningful to us. */
+  /**
+   * True if our slices cover the same blocks as those of our peers, so that the completed slices that they gossip show
+   * which of our blocks they have.
+   */
   readonly aligned: boolean;
   /** True if only a few blocks are missing, so that opening a new connection for each is not worthwhile. */
   readonly isSmall: boolean;
@@ -181,8 +192,8 @@ export function bestSource(
     if (!has && (!probing || source.client || source.inflight >= PROBES_MAX)) continue;
     const busy = isSmall ? Math.floor(source.inflight / SMALL_DOWNLOAD_BATCH_BLOCKS) : source.inflight;
     const isNew = isSmall && !source.connected && source.inflight === 0;
-    // Lower is better. Outstanding requests weigh most; on a tie we avoid loading a client's link, and then avoid
-    // opening a new connection.
+    // The source with the lowest score wins. The number of outstanding requests matters most. Ties go to servers over
+    // clients, and then to sources that are already connected.
     const score =
       busy * 4 + (source.client ? 3 : isNew ? 2 : 0) + (has ? 0 : view.limits.blocksPerSourceMax * 8);
     ties = score === bestScore ? ties + 1 : 1;
@@ -236,7 +247,7 @@ export function updateSources(
       sources.set(candidate.holder, createSource(candidate));
       continue;
     }
-    // A changed progress mask means that the source has new blocks, so end its backoff.
+    // If the source reports a different set of completed slices, it has new blocks, so end its backoff.
     if (known.mask !== candidate.mask && known.wrongBlocks < WRONG_BLOCKS_MAX) known.notBefore = now;
     const [before, part] = [known.part, candidate.part];
     if (before?.part !== part?.part || before?.parts !== part?.parts)

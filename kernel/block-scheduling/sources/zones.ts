@@ -19,7 +19,10 @@ const UNRESTRICTED_MS = 5_000;
 export type CrossZoneState = {
   /** The share of the image that this server fetches from other zones, or null if there is only one zone. */
   part: UploadShare | null;
-  /** Scan position in the cross-zone share: earlier pieces have no wanted blocks. */
+  /**
+   * The position in `part` at which the search for wanted blocks resumes. All blocks before it are already requested or
+   * stored.
+   */
   scanPosition: number;
   unrestrictedUntil: MonoMs;
 };
@@ -28,7 +31,10 @@ export function createCrossZoneState(): CrossZoneState {
   return { part: null, scanPosition: 0, unrestrictedUntil: 0 as MonoMs };
 }
 
-/** Updates this server's cross-zone share after another server has joined or left the zone. */
+/**
+ * Updates the share of the image that this server fetches from other zones, after another server has joined or left its
+ * zone.
+ */
 export function setCrossZoneShare(crossZone: CrossZoneState, part: UploadShare | null): void {
   if (crossZone.part?.part === part?.part && crossZone.part?.parts === part?.parts) return;
   crossZone.part = part;

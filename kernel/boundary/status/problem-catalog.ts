@@ -131,7 +131,9 @@ export const PROBLEMS = {
   "listing of PATH": ["A peer sent an invalid listing for this path.", "Upgrade or restart that peer."],
 } as const satisfies Readonly<Record<string, readonly [happened: string, remedy: string]>>;
 
-/** A key of `PROBLEMS`. A word in capitals, such as PATH or ADDRESS, is a placeholder. */
+/**
+ * A kind of problem, as a key of `PROBLEMS`. In a kind such as `damage of PATH`, the word in capitals is a placeholder.
+ */
 export type ProblemKind = keyof typeof PROBLEMS;
 /** Replaces the placeholder in a problem kind (KEY, PATH, PLACE or ADDRESS) with any string. */
 type WithPlaceholderFilled<Text extends string> =

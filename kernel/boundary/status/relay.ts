@@ -30,11 +30,17 @@ export const MACHINE_HEADER = "ciruela-machine";
 
 const RELAY_ROUTE = "/relay/?";
 const AS_USER_ROUTE = "/as-user/?";
-/** Route of the page on which a server reports which image it would confirm for a path. */
+/**
+ * URL path of the status page on which a server reports the image that it would confirm (for `--confirm`) at a virtual
+ * path.
+ */
 export const CONFIRMATION_ROUTE = "/confirmation/";
 
 const PAGES_PER_REQUEST_MAX = 16;
-/** A server accepts 8 KiB of request headers, including the proof of the user's keys. */
+/**
+ * Maximum length of a relay URL's query string. A server accepts only 8 KiB of request headers, which must also hold
+ * the proof of the user's keys.
+ */
 const QUERY_LENGTH_MAX = 4_000;
 /**
  * How long a relay waits for the target, on first and on repeated attempts. Both are below the client's extended
@@ -53,7 +59,10 @@ const RELAYABLE_PAGES = [
 ];
 const RELAYABLE_PREFIXES = ["/list-dir/", HISTORY_ROUTE, CONFIRMATION_ROUTE];
 
-/** The server to relay to. The relay uses `address` if its peer list has it, and otherwise looks `machine` up. */
+/**
+ * The server whose pages the relay should fetch. The relay connects to `address` if that is in its peer list, and
+ * otherwise finds the server by its machine ID.
+ */
 export type RelayTarget = { readonly address: Address | null; readonly machine: MachineId | null };
 
 export type RelayRequest = RelayTarget & {
@@ -62,7 +71,7 @@ export type RelayRequest = RelayTarget & {
   readonly isRetry: boolean;
 };
 
-/** Metadata of an HTTP exchange. Without `status`, no response arrived. */
+/** Metadata of an HTTP response. `status` is the HTTP status code, and is absent if no response arrived. */
 export type ResponseInfo = {
   readonly status?: number;
   /** The responder's machine ID, from `MACHINE_HEADER`. Older servers do not send it. */
@@ -85,7 +94,7 @@ export function confirmationPagePath(path: VPath): string {
   return `${CONFIRMATION_ROUTE}${encodeValue(path).slice(1)}/`;
 }
 
-/** Returns as many leading pages as fit into one relay request, and always at least one. */
+/** Returns the longest prefix of `pages` that fits into one relay request. The result always has at least one page. */
 export function firstBatch(pages: readonly string[]): readonly string[] {
   let length = 0;
   return pages.slice(0, PAGES_PER_REQUEST_MAX).filter((page, at) => {
@@ -108,7 +117,10 @@ export function isRelayRequest(url: string): boolean {
   return url.startsWith(RELAY_ROUTE);
 }
 
-/** Parses a relay URL. Returns null unless it names from 1 to `PAGES_PER_REQUEST_MAX` pages that may all be relayed. */
+/**
+ * Parses a relay URL. Returns null if it names no page, more than `PAGES_PER_REQUEST_MAX` pages, or a page that may not
+ * be relayed.
+ */
 export function parseRelayRequest(url: string): RelayRequest | null {
   const pages = isRelayRequest(url) ? valuesOf(url, "page") : [];
   if (pages.length === 0 || pages.length > PAGES_PER_REQUEST_MAX || !pages.every(isRelayable)) return null;
@@ -124,7 +136,10 @@ export function relayTimeoutMs({ isRetry }: RelayRequest): number {
   return isRetry ? RELAY_RETRY_TIMEOUT_MS : RELAY_TIMEOUT_MS;
 }
 
-/** A request for a status page that a server makes on behalf of a user, with the keys that the user has proved. */
+/**
+ * A request for a status page that a server makes on behalf of a user. `keys` are the SSH keys that the user has
+ * authenticated with.
+ */
 export type DelegatedRequest = { readonly keys: readonly PublicKey[]; readonly page: string };
 
 export function printDelegatedRequest({ keys, page }: DelegatedRequest): string {

@@ -11,7 +11,7 @@ export function isSecondaryProblem(about: string): boolean {
   return SECONDARY_PROBLEM.test(about);
 }
 
-/** Moves secondary problems to the end of the list, preserving the order otherwise. */
+/** Moves problems that are consequences of other problems to the end of the list, and otherwise preserves the order. */
 export function rootCausesFirst<Each extends { readonly about: string }>(
   all: readonly Each[],
 ): readonly Each[] {

@@ -38,7 +38,7 @@ export type DuplicateIdPeer = {
 export type SilenceReport = {
   /** The server's entry in `peers.txt`, as the operator wrote it. */
   readonly name: string;
-  /** When any peer last saw the server, in RFC 3339. Null if none has seen it since starting. */
+  /** When any peer last saw the server, in RFC 3339. Null if no peer has seen it since that peer started. */
   readonly since: string | null;
   readonly contact: ConnectivityError;
   /** The name of a peer that receives no gossip from the server, although the server responds to this client. */
@@ -70,7 +70,9 @@ export type ServerStatus = {
   readonly hostname: string | null;
   /** A random ID that changes at each restart of the server. Null for 0.6.12. */
   readonly run: string | null;
-  /** The start time by the server's own clock, followed by its uptime. Both are null if it does not report them. */
+  /**
+   * When the server started, by its own clock; `upMs` is its uptime. Both are null if the server does not report them.
+   */
   readonly startedAt: number | null;
   readonly upMs: number | null;
   readonly problems: readonly ReportedProblem[];
@@ -90,7 +92,9 @@ export type ServerStatus = {
   readonly features: readonly string[];
 };
 
-/** Maximum number of rows read from each list on the page. It matches the most that our own servers write. */
+/**
+ * Maximum number of rows that we read from each list on the status page. Our own servers never write more than this.
+ */
 const ROWS_MAX = 1_000;
 const FEATURES_MAX = 64; // the most that a handshake can offer
 

@@ -10,9 +10,15 @@ import { asArray, asObject, isJsonObject, type JsonPage } from "./json-values.ts
 
 export { isJsonObject, type JsonPage };
 
-/** Size limit for the page that lists all base directories: 100,000 of them, with paths of 250 characters. */
+/**
+ * Maximum size in bytes of the status page that lists all base directories. It allows for 100,000 directories with
+ * paths of 250 characters.
+ */
 export const BASES_PAGE_BYTES_MAX = BASES_MAX * 400;
-/** Size limit for the page of one base directory. A listing in JSON is less than twice its size on the wire. */
+/**
+ * Maximum size in bytes of the status page that lists one base directory. A listing takes less than twice as many bytes
+ * in JSON as in CBOR.
+ */
 export const LIST_PAGE_BYTES_MAX = 2 * LISTING_BYTES_MAX;
 
 export function parseJsonPage(body: Uint8Array | null): JsonPage | null {
@@ -97,7 +103,10 @@ export function newestPagePaths(paths: readonly VPath[]): readonly string[] {
   return queries.map((query) => `${NEWEST_ROUTE}?${query}`);
 }
 export const NEWEST_ROUTE = "/newest/";
-/** A server accepts 8 KiB of request headers, which must also hold the proof of the user's keys. */
+/**
+ * Maximum length of a status page URL's query string. A server accepts only 8 KiB of request headers, which must also
+ * hold the proof of the user's keys.
+ */
 const QUERY_LENGTH_MAX = 4_000;
 
 /** Returns the valid virtual paths in the `path` query parameters of a request URL. */

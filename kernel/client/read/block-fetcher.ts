@@ -85,7 +85,8 @@ export function beginBlockFetch(state: ReaderState, found: VerifiedIndex, now: N
   const { index } = found;
   const isSameImage = state.found?.index.image === index.image;
   if (state.fetching !== null && !isSameImage && wanted.kind === "tree") {
-    // Keep the partly downloaded tree while an untried server may still have the rest of that version.
+    // This server has a different version. Keep the partly downloaded tree and switch servers, because an untried one
+    // may still have the version that we started with.
     if (state.untried.length > 0)
       return abandonCurrentServer(state, "gone", "the server now has a different version", out);
     state.current = true;
@@ -185,7 +186,7 @@ function chooseConnection(state: ReaderState, slot: ReadSlot, now: Now, out: Eff
   return current && conn !== null && (links.conns.get(conn)?.calls.size ?? 0) < READ_WINDOW ? conn : "busy";
 }
 
-/** Returns true if the current server can be sent batched requests by block number. */
+/** Returns true if the current server supports requests for several blocks at once, identified by block number. */
 function supportsBatchRequests(
   { conn, links }: ReaderState,
   { byHash: refusing }: ReaderFetchState,
@@ -235,7 +236,7 @@ function buildHashRequest({ config }: ReaderState, index: PackedIndex, block: nu
   return { type: "GetBlock", hash: hashOfBlock(index, block), hint };
 }
 
-/** Queues the blocks that the driver of a long-lived reader has requested. */
+/** Queues the blocks that a mount has requested from its reader. */
 export function queueDriverBlocks(
   state: ReaderState,
   { first, count, isAhead }: Extract<Event, { kind: "want_blocks" }>,
@@ -250,7 +251,10 @@ export function queueDriverBlocks(
   state.tickAt = Math.min(state.tickAt, mono + READER_TICK_MS) as MonoMs;
 }
 
-/** Repeats stalled block requests at other servers. Sleeps for longer when no block is outstanding. */
+/**
+ * Sends stalled block requests again to other servers. If no block is outstanding, schedules the next check after a
+ * longer delay.
+ */
 export function retryStalledBlocks(
   state: ReaderState,
   blockSources: ReaderBlockSources,
@@ -267,7 +271,7 @@ export function retryStalledBlocks(
     state.tickAt = (now.mono + IDLE_TICK_MS) as MonoMs;
 }
 
-/** Handles the response to a block request of a long-lived reader. */
+/** Handles the response to a block request that was made for a mount. */
 export function handleSourceResponse(
   state: ReaderState,
   blockSources: ReaderBlockSources,
@@ -319,8 +323,8 @@ export function handleBatchResponse(
     return adjustBatchSize(fetching, responseBytesMaxOf(state.links, conn), now.mono);
   if (response.type === "Error" && isTransientError(response.text))
     return deferBlockRequests(state, conn, blocks, now);
-  // The server may have switched versions. It can still find the blocks of unchanged files by hash, so fall back on
-  // that.
+  // The server may have switched to another version, which invalidates our block numbers. Request blocks by hash
+  // instead, which still works for unchanged files.
   fetching.byHash = conn;
   fetching.batchBytes = CREDIT_UNIT_BYTES;
   requeueBlocks(fetching, conn, blocks);
@@ -387,7 +391,10 @@ export function deferBlockRequests(
 }
 const BUSY_BACKOFF_MS = 500;
 
-/** Starts verifying a received block. For a tree the disk write checks the hash; otherwise we request a digest. */
+/**
+ * Starts verifying the hash of a received block. When downloading a tree, the disk write verifies it; otherwise we ask
+ * the driver to compute the hash.
+ */
 export function handleReceivedBlock(
   state: ReaderState,
   conn: ConnId,

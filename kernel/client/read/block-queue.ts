@@ -11,7 +11,7 @@ import { CREDIT_UNIT_BYTES } from "../../core/wire/limits.ts";
 
 export type ReadSlot = {
   readonly block: number;
-  /** When the request for this block fails with a timeout. Null if only the reader's overall deadline applies. */
+  /** The deadline for fetching this block. Null if only the reader's overall deadline applies. */
   readonly until: MonoMs | null;
   /** Connections on which a request for this block is in flight. */
   requestedOn: readonly ConnId[];
@@ -21,7 +21,7 @@ export type ReadSlot = {
   refusals: readonly BlockRefusal[];
   /** When the backoff ends and the block may be requested again. */
   backoffUntil: MonoMs | null;
-  /** When the block is reported as gone, if all servers still refuse it. */
+  /** The time at which the reader gives up and reports the block as `gone`, if all servers are still refusing it. */
   goneAt: MonoMs | null;
 };
 
@@ -51,15 +51,21 @@ export type ReaderFetchState = {
   readonly readAhead: ReadSlot[];
   inBackoff: ReadSlot[];
   readonly first: number;
-  /** The first block of the file or tree that has not been queued yet, followed by the end of its block range. */
+  /**
+   * `next` is the first block of the file or tree that has not been queued yet, and `end` is the end of its block
+   * range.
+   */
   next: number;
   readonly end: number;
-  /** The verified blocks of a single file. The blocks of a tree are written to disk instead. */
+  /**
+   * When reading a single file, its verified blocks by block number. When downloading a tree, blocks are written to
+   * disk instead.
+   */
   readonly blocks: Map<number, Uint8Array>;
-  /** Bytes received so far, followed by the count in the last progress report. */
+  /** `bytes` counts the bytes received so far, and `reportedBytes` is its value at the last progress report. */
   bytes: number;
   reportedBytes: number;
-  /** Current size limit of a batched request for a file or tree, followed by the time of the last response. */
+  /** The current limit on the bytes in one multi-block request for a file or tree. */
   batchBytes: number;
   lastResponseAt: MonoMs | null;
   /** A connection whose server refused a request by block number, so that we request blocks by hash instead. */
@@ -84,7 +90,10 @@ export function createReaderFetchState(first: number, count: number): ReaderFetc
   };
 }
 
-/** Queues a block. A repeated request keeps the original deadline, or an application could wait forever. */
+/**
+ * Queues a block for fetching. If it is already queued, it keeps its original deadline, so that repeated requests
+ * cannot make an application wait forever.
+ */
 export function queueBlock(
   { slots, queue, readAhead }: ReaderFetchState,
   block: number,
@@ -147,7 +156,10 @@ export function deferSlot(
   if (!inBackoff.includes(slot)) inBackoff.push(slot);
 }
 
-/** Requeues the slots whose backoff has ended, and forgets their refusals except for corrupt data. */
+/**
+ * Requeues the slots whose backoff has ended. Servers that refused those blocks may be tried again, unless they sent
+ * corrupt data.
+ */
 export function requeueAfterBackoff(fetching: ReaderFetchState, now: MonoMs): void {
   const { inBackoff } = fetching;
   const isDue = ({ backoffUntil }: ReadSlot): boolean => backoffUntil === null || now >= backoffUntil;
@@ -170,7 +182,7 @@ export function requeueConnectionBlocks(fetching: ReaderFetchState, conn: ConnId
   fetching.queue.unshift(...unrequested);
 }
 
-/** Requeues a block that did not fit into the response on `conn`. */
+/** Requeues a block that the server on `conn` left out of a multi-block response because it did not fit. */
 export function requeueOmittedSlot({ queue }: ReaderFetchState, slot: ReadSlot, conn: ConnId): void {
   slot.requestedOn = slot.requestedOn.filter((each) => each !== conn);
   if (needsRequest(slot)) queue.unshift(slot);

@@ -131,7 +131,8 @@ export function chooseBlockSource(
   for (const address of blockSources.known) {
     if (isRefused(slot, address)) continue;
     const rank = rankOf(state, blockSources, address, mono);
-    // A server that has been down for a long time must not delay reporting the block as gone.
+    // An unreachable server might have the block, so it delays reporting the block as gone. Ignore servers that have
+    // been down for a long time.
     isAnyUnreachable ||= rank === null && (links.failures.get(address)?.count ?? 0) < DOWN_AFTER_FAILURES;
     if (rank === null || rank >= bestRank) continue;
     const conn = links.dialled.get(address);
@@ -300,7 +301,10 @@ export function checkBlockTimeouts(
   return stalled;
 }
 
-/** Fails a block that all servers have kept refusing until its `goneAt` time. Returns true if it did. */
+/**
+ * Reports a block as `gone` if all servers are still refusing it at its `goneAt` deadline. Returns true if the block
+ * was reported.
+ */
 export function failIfGone(
   fetching: ReaderFetchState,
   slot: ReadSlot,

@@ -17,7 +17,10 @@ import type { ReaderState } from "./state.ts";
  */
 const DISCOVERED_MAX = 4;
 
-/** Queues a random sample of the peers that a server has reported. */
+/**
+ * Queues a random sample of the peer names that a server has reported, so that they can be resolved and used as
+ * fallbacks.
+ */
 export function queueReportedPeers(state: ReaderState, sender: Address, { hosts, details }: HostList): void {
   const { config, discovered, prng } = state;
   if (!config.asksOthers) return;

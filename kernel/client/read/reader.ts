@@ -111,7 +111,7 @@ export {
   type ReadTarget,
 } from "./state.ts";
 
-/** Delay before we retry servers that failed because they may have been switching versions. */
+/** Delay before retrying a server whose error suggests that it was in the middle of switching versions. */
 const RETRY_DELAY_MS = 500;
 
 const CLOSE_MESSAGES: Readonly<Record<Exclude<CloseReason, "silent">, string>> = {
@@ -128,7 +128,7 @@ export function readResultOf(state: ReaderState): ReadResult | null {
 
 export type OpenedIndex = Pick<VerifiedIndex, "index" | "text" | "origin"> & Pick<ReaderState, "times">;
 
-/** Returns the version that a long-lived reader has opened, or null until it has emitted the `ready` effect. */
+/** Returns the version that a mount's reader has opened, or null until the reader has emitted the `ready` effect. */
 export function openedIndexOf({ blockSources, found, times }: ReaderState): OpenedIndex | null {
   if (blockSources === null || found === null) return null;
   const { index, text, origin } = found;
@@ -371,7 +371,8 @@ function handleResponse(
 ): void {
   if (blocks !== undefined) return handleBatchResponse(state, conn, blocks, response, now, out);
   if (what === "listing") {
-    // A server that cannot send a listing may still have sent a usable index.
+    // Use the listing if the server sent one. Otherwise continue without signatures, because the index may still be
+    // usable.
     if (response.type === "GetBaseDir") return handleListing(state, conn, response.listing, now, out);
     return acceptIndex(state, conn, UNLISTED, [], now, out);
   }
@@ -467,7 +468,8 @@ function handleDiskResult(state: ReaderState, op: OpId, result: DiskResult, now:
   if (version !== null) return acceptIndex(state, pending.conn, UNLISTED, [], now, out);
   const parent = parentOf(state.config.path);
   if (parent === null) return acceptIndex(state, pending.conn, UNLISTED, [], now, out);
-  // The path has an image, so its parent is a base directory. Requesting any other listing would crash a 0.6.12 server.
+  // Request the listing only now that we know the path has an image, and hence that its parent is a base directory. A
+  // 0.6.12 server crashes on a listing request for any other directory.
   sendReaderRequest(state, pending.conn, listingRequest(state, pending.conn, parent), "listing", now, out);
 }
 
@@ -521,7 +523,8 @@ function handleDownloadingPage(
   const download = page === null ? null : parseReportedDownload(page, state.config.path);
   const isCommitted =
     download?.image === rank.image &&
-    // A 0.6.12 server does not report the committed image, so we accept its index only if no signature is required.
+    // A 0.6.12 server does not report which image is committed while it downloads another, so we accept its index only
+    // if no signature is required.
     (download.committed === undefined
       ? !state.config.mustBeSigned
       : download.committed?.image === state.candidate?.index.image);
@@ -602,8 +605,8 @@ function failureOf(state: ReaderState, late: "deadline" | null): ReadResult {
   const { failures } = state;
   const bestCode =
     ERROR_PRIORITY.find((code) => failures.some((each) => each.code === code)) ?? "unreachable";
-  // Discovered servers are tried only after all entry points, so `nothing_there` is conclusive once we have reached
-  // them.
+  // Once the reader has moved on to discovered peers, it has tried every entry point, so a `nothing_there` error (no
+  // image at the path) is final.
   const isConclusive =
     bestCode === "not_as_listed" ||
     bestCode === "gone" ||

@@ -11,9 +11,15 @@ import { locateBlock } from "../../core/index/accessors.ts";
 import { BLOCKS_PER_REQUEST_MAX, CREDIT_UNIT_BYTES } from "../../core/wire/limits.ts";
 import { type ReaderFetchState, fillBlockWindow, nextSlotToRequest, type ReadSlot } from "./block-queue.ts";
 
-/** Maximum number of requests in flight to the server, which is also the block window when requests are not batched. */
+/**
+ * Maximum number of block requests in flight to the server. Without batching, this is also the maximum number of
+ * outstanding blocks.
+ */
 export const READ_WINDOW = 32;
-/** Number of large batches in flight: one each being requested, read by the server, transferred, and written here. */
+/**
+ * Number of large multi-block requests in flight. Four keep every step busy: sending the request, reading on the
+ * server, the transfer, and writing to the local disk.
+ */
 const BATCHES_IN_FLIGHT = 4;
 /**
  * The batch size doubles if responses are at most `FAST_RESPONSE_MS` apart, and halves if they are more than `SLOW_RESPONSE_MS` apart.

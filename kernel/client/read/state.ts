@@ -38,9 +38,9 @@ export type ReadTarget =
   | { readonly kind: "index" }
   /** Reads one file. If `mustExist` is false, only checks whether the file exists or could be created. */
   | { readonly kind: "file"; readonly file: ByteString; readonly mustExist: boolean }
-  /** Downloads the whole image to the directory `name` in `root`, which must not exist yet. */
+  /** Downloads the whole image into a new directory `name` inside `root`. That directory must not exist yet. */
   | { readonly kind: "tree"; readonly root: RootName; readonly name: string; readonly stage: string }
-  /** A long-lived reader, which fetches blocks on `want_blocks` events until it receives `stop`. */
+  /** Keeps the reader running for a mount: it fetches blocks on `want_blocks` events until it receives `stop`. */
   | {
       readonly kind: "blocks";
       /** Timeout for each block, after which the reader delivers an error instead. */
@@ -69,7 +69,7 @@ export type ReadResult =
       readonly ok: false;
       readonly code: ReadErrorCode;
       readonly detail: string;
-      /** For `index_invalid`, the text that the server sent, if that text caused the failure. */
+      /** For the error `index_invalid`, the invalid index text that the server sent, if there was any. */
       readonly text?: Uint8Array;
     };
 
@@ -79,9 +79,9 @@ export type IndexOrigin = {
   readonly address: Address | null;
   /** Time of the newest signature in Unix milliseconds, or null if the server does not list the image. */
   readonly timestamp: number | null;
-  /** The signatures that the server lists for that timestamp. They may be invalid. */
+  /** The signatures that the server lists for `timestamp`. They may be invalid. */
   readonly signatures: readonly Uint8Array[];
-  /** The trusted keys that have a valid signature for that timestamp. */
+  /** The trusted keys that made a valid signature of the image at `timestamp`. */
   readonly signers: readonly PublicKey[];
   /** The peers that the server reports as configured for the path. */
   readonly hosts: Hosts;
@@ -116,7 +116,10 @@ export type ReadErrorCode =
  */
 export type ReaderRequestTag = {
   readonly conn: ConnId;
-  /** For a block request, the lookup method. If the request is batched, `blocks` lists all of its blocks. */
+  /**
+   * For a block request, whether the server looks blocks up by number or by hash. For a multi-block request, `blocks`
+   * lists the block numbers.
+   */
   readonly way?: BlockLookupMethod;
   readonly blocks?: readonly number[];
   readonly what: "index" | "listing" | "times" | number | { readonly refusal: string };
@@ -138,7 +141,10 @@ export type ReaderOperation =
     }
   /** Verifies the index that the caller supplied. */
   | { readonly kind: "check_own"; readonly text: Uint8Array }
-  /** Fetches `/downloading/` because the server lists a version other than the one that it sent. */
+  /**
+   * A request for the `/downloading/` status page, sent when a server's listing names a different version than the
+   * index that it returned.
+   */
   | { readonly kind: "arriving"; readonly conn: ConnId; readonly listed: VersionRank }
   | {
       readonly kind: "verify";
@@ -164,7 +170,7 @@ export type MtimeFetch = {
   readonly conn: ConnId;
   readonly image: ImageId;
   readonly times: Float64Array;
-  /** The first entry whose modification time has not arrived yet. */
+  /** The number of the first index entry whose modification time has not arrived yet. */
   from: number;
   /** The deadline after which the reader continues without modification times. */
   readonly until: MonoMs;
@@ -185,9 +191,12 @@ export type ReaderBlockSources = {
 
 export type BlockSourceConnection = {
   readonly address: Address;
-  /** The lookup method of the last successful block request on this connection. */
+  /** Whether the last successful block request on this connection identified its block by number or by hash. */
   method: BlockLookupMethod;
-  /** When data last arrived, or when a request was sent on the idle connection, whichever is later. */
+  /**
+   * The start of the current wait on this connection: when data last arrived, or when we last sent a request while it
+   * was idle.
+   */
   lastActiveAt: MonoMs;
 };
 
@@ -232,10 +241,15 @@ export type ReaderState = {
   mtimeFetch: MtimeFetch | null;
   /** The modification time of each entry in Unix milliseconds, or null if no server has supplied them. */
   times: Float64Array | null;
-  /** The block sources of a long-lived reader. Null until it is ready, and for other readers. */
+  /**
+   * The servers from which a mount's reader fetches blocks. Null until the reader is ready, and for readers that do not
+   * serve a mount.
+   */
   blockSources: ReaderBlockSources | null;
   finishing: boolean;
-  /** True while the partial copy of a replaced version is being deleted. */
+  /**
+   * True while the partly downloaded tree is being deleted, so that the download can restart with a different version.
+   */
   isRestarting: boolean;
   readonly failures: { readonly code: ReadErrorCode; readonly detail: string; readonly text?: Uint8Array }[];
   deadline: MonoMs;

@@ -111,7 +111,7 @@ export function adjustFinding(
   return { kind: "arriving", detail: `other servers are downloading ${otherDownload.image}` };
 }
 
-/** Returns the image of a download for which the server reports a problem, or null if there is none. */
+/** Returns the image that the server is downloading if it reports a problem with that download, and otherwise null. */
 export function stalledImageOf({ holdings, problems }: SurveyedServer): ImageId | null {
   const isStalled = ({ path, state }: ServerHolding): boolean =>
     state === "downloading" && problems.some(({ about }) => about === `download ${path}`);

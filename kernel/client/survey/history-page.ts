@@ -21,7 +21,7 @@ export type ListedSigning = {
   readonly signatures: readonly Uint8Array[];
   /** The bytes that the signatures cover. */
   readonly payload: Uint8Array;
-  /** The signing key in key file format, followed by its comment. Both are reported by the server and unverified. */
+  /** The signing key, in key file format. This field and `comment` come from the server and have not been verified. */
   readonly key: string | null;
   readonly comment: string | null;
 };

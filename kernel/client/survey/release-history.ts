@@ -183,8 +183,8 @@ export function findUnfinishedRollback<Version extends SignedVersionSummary>(
   const target = versions.find(({ image }) => image === newest?.image);
   if (newest === null || target === undefined || now - newest.timestamp >= ROLLBACK_WINDOW_MS) return null;
   const start = { image: target.image, timestamp: target.first?.timestamp ?? target.timestamp };
-  // Releasing a rolled-back version again is not a rollback: the only version in between is its own pre-signed
-  // rollback.
+  // Redeploying a version that was rolled back does not count as a rollback: the only version between its two
+  // deployments is its own pre-signed rollback.
   const isRollback = versions.some(
     (each) =>
       each !== target &&
@@ -200,7 +200,7 @@ export function findUnfinishedRollback<Version extends SignedVersionSummary>(
 }
 const ROLLBACK_WINDOW_MS = 1_800_000; // the client's default upload deadline
 
-/** Returns the version that `newest` rolls back, or null if `newest` is not a rollback. */
+/** If deploying `newest` was a rollback, returns the version that it undid. Otherwise returns null. */
 export function findVersionRolledBackBy<Version extends VersionSummary>(
   { versions }: { readonly versions: readonly Version[] },
   newest: VersionRank,
@@ -222,7 +222,10 @@ export function rollbackTimestampOf({ timestamp }: VersionRank): number {
  */
 export const RELEASE_END_OFFSET_MS = 2 * ROLLBACK_OFFSET_MS + 1;
 
-/** Merges the histories into one entry per image, with its latest signature and all of its holders, newest first. */
+/**
+ * Merges the servers' version histories into one list, newest first. Each image appears once, with its latest signature
+ * and all servers that have it.
+ */
 function mergeVersions(servers: readonly SurveyedServer[]): readonly Omit<ClusterVersion, "shownBy">[] {
   const byImage = new Map<ImageId, Omit<ClusterVersion, "shownBy">>();
   for (const { address, versions } of servers)

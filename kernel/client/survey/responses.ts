@@ -19,7 +19,10 @@ import type { SurveyPageRequest, SurveyRoute, SurveyTarget, SurveyState } from "
 
 export type HttpResponseEvent = Extract<Event, { kind: "http_got" }>;
 
-/** A page whose sender has been verified. If the page is a listing, `base` is its base directory. */
+/**
+ * A status page that is verified to come from the expected machine. If the page is a listing, `base` is its base
+ * directory.
+ */
 export type AcceptedPage = {
   readonly path: string;
   readonly base: VPath | null;
@@ -31,7 +34,7 @@ const RELAYS_MAX = 8;
 const RELAY_BUSY_STATUS = 503;
 const BUSY_BACKOFF_MS = 250;
 const BUSY_RETRIES_MAX = 20;
-/** The pages that identify other servers. No other page is fetched from a load balancer. */
+/** The status pages that reveal other servers. Only these pages are fetched from an address that is a load balancer. */
 const DISCOVERY_PAGES = ["/status/", "/peers/", "/cluster/configs/"];
 
 export function receiveSurveyResponse(
@@ -117,7 +120,8 @@ function receiveRelayed(
 ): readonly AcceptedPage[] {
   const [machine] = responses.flatMap((response, at) => senderOf(paths[at] ?? "", response) ?? []);
   if (machine !== undefined && server.responder === null && machine === server.unexpectedResponder) {
-    // The relay reaches the same machine, so the gossiped ID was outdated and the direct route is correct after all.
+    // The relay reached the same machine as the direct connection. So the address is correct, and the machine ID that
+    // we expected from gossip was outdated.
     server.responder = machine;
     server.unexpectedResponder = null;
     server.direct.state = "unused";
@@ -141,7 +145,10 @@ function receiveRelayed(
   return accepted;
 }
 
-/** Handles a page that was fetched a second time. If `/status/` now fails, the server has stopped in the meantime. */
+/**
+ * Handles the response to a repeated request for a status page. If `/status/` now fails, the server has stopped since
+ * it first responded.
+ */
 function receiveRecheck(
   server: SurveyTarget,
   path: string,
@@ -153,7 +160,9 @@ function receiveRecheck(
   return page === null || isOtherMachine ? [] : [{ path, base: null, page, date: response?.date }];
 }
 
-/** Accepts each page once, from the route that delivers it first. */
+/**
+ * Records a status page the first time that it arrives, whether directly or through a relay, and ignores later copies.
+ */
 function recordPage(
   server: SurveyTarget,
   route: SurveyRoute,

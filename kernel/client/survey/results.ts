@@ -53,8 +53,8 @@ export function buildSurveyResults(state: SurveyState, path: VPath | null): read
     if (row === undefined || !counted.has(server)) return [];
     const hasDuplicateId = (machines.get(row.machine ?? "")?.length ?? 0) > 1;
     if (!hasDuplicateId || row.relayRoute === undefined) return [{ ...row, isCopy: hasDuplicateId }];
-    // A relay falls back on the machine ID if it does not list the address, and could then reach the other server with
-    // that ID.
+    // A relay that does not have the target's address in its peer list looks the target up by machine ID, and could
+    // then reach a different server that has the same ID.
     const { relay, target } = row.relayRoute;
     return [{ ...row, isCopy: hasDuplicateId, relayRoute: { relay, target: { ...target, machine: null } } }];
   });
@@ -159,7 +159,8 @@ function routeOf(
   server: SurveyTarget,
 ): Pick<SurveyedServer, "relayedBy" | "relayedErrors" | "relayRoute" | "isMisrouted"> {
   const { relayedBy, relayedErrors } = server;
-  // An entry point can serve as its own relay: if it is a load balancer, the next connection may reach another server.
+  // An entry point can be used as the relay to itself, because behind a load balancer the next connection may reach a
+  // different server.
   const itself = server.canRelay && state.initial.has(server.address) ? server.address : undefined;
   const relay = relayedBy ?? relaysFor(state, server)[0]?.address ?? itself;
   return {
@@ -188,7 +189,8 @@ function silenceOf(state: SurveyState, server: SurveyTarget): SilenceReport | nu
   const sighting = sightingOf(state, server);
   const answered = server.phase === "done";
   const reporters = silentPeer?.by ?? [];
-  // Prefer a report about a cluster key, which rules out a firewall. Next, prefer a peer that is not isolated itself.
+  // Choose which peer's report explains why the server is unreachable. Prefer one about a cluster key problem, which
+  // rules out a firewall, and then one from a peer that is not isolated itself.
   const keyReporter = reporters.find((each) => keyProblemBetween(each, server) !== null);
   const reporter =
     keyReporter ??
@@ -226,7 +228,10 @@ function silenceOf(state: SurveyState, server: SurveyTarget): SilenceReport | nu
   };
 }
 
-/** Returns the problem that either server reports with the other's cluster key, or null if there is none. */
+/**
+ * Returns the problem that one of the two servers reports about the other's cluster key, or null if neither reports
+ * one.
+ */
 function keyProblemBetween(one: SurveyTarget, other: SurveyTarget): string | null {
   return keyProblemReportedBy(one, other) ?? keyProblemReportedBy(other, one);
 }
@@ -265,7 +270,8 @@ function nameOf({ page, address }: SurveyTarget): string {
 function isSeenByMostPeers(state: SurveyState, server: SurveyTarget): boolean {
   const [silentPeer] = [...server.names].flatMap((name) => state.silent.get(name) ?? []);
   const sighting = sightingOf(state, server);
-  // Ignore reports from an isolated server, whose own row already shows the `network` problem.
+  // Ignore reports of unreachable peers from a server that is itself cut off from the network. Its own result already
+  // shows the `network` problem.
   const isIgnored = (reporter: SurveyTarget): boolean =>
     reporter.page?.problems.some(isIsolationProblem) === true &&
     isReporterIsolated(reporter, server, sighting);
@@ -287,12 +293,12 @@ function holdingsOf(
       const image = parseImageId(stringFieldOf(entry, "image") ?? "");
       if (image === null) continue;
       const download = parseReportedDownload(downloading, path);
-      // The listing is fetched after the downloads. If it names the committed image again, the download was aborted in
-      // between.
+      // The listing is fetched after `/downloading/`. If the listing names the committed image instead of the one being
+      // downloaded, the download was aborted between the two requests.
       const isAborted = download?.committed?.image === image && download.image !== image;
       const activeDownload = isAborted ? null : download;
       const committed = activeDownload?.committed ? versionOf(activeDownload.committed) : null;
-      // Also list the committed image, unless the download is a repair of that same image, which is then incomplete.
+      // Also report the committed image as complete, unless the download is repairing that same image.
       if (committed !== null && committed.image !== image)
         out.push({ path, image: committed.image, since: rfc3339(committed.timestamp), state: "complete" });
       out.push({

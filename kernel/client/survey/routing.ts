@@ -37,15 +37,18 @@ export function isOptionalPage(page: string): boolean {
   return page === "/configs/" || page === "/cluster/configs/" || page.startsWith(HISTORY_ROUTE);
 }
 
-/** Sends the requests that are due for a server that is being queried, or marks the server as done or silent. */
+/**
+ * Sends the status page requests that are due for one server. If none remain, marks the server as `done`, or as
+ * `silent` if it did not respond.
+ */
 export function advanceSurveyRequests(
   state: SurveyState,
   server: SurveyTarget,
   now: Now,
   out: Effect[],
 ): void {
-  // Compare sizes before scanning the pages, because this runs on every event and a server may have thousands of
-  // listings.
+  // Compare the set sizes before calling `missingPages`, which is slow: this runs on every event, and a server may have
+  // thousands of listings.
   if (server.needed.size <= server.unavailable.size && missingPages(server).length === 0)
     return finish(state, server, "done");
   if (hasUsedHeadStart(state, server, now) && isAlias(state, server)) return finish(state, server, "silent");
@@ -57,7 +60,7 @@ export function advanceSurveyRequests(
   finish(state, server, isComplete ? "done" : "silent");
 }
 
-/** Fetches a page from a server again, over the route that worked before. */
+/** Fetches a status page from a server again, the same way as before: directly or through the same relay. */
 export function refetchPage(state: SurveyState, server: SurveyTarget, page: string, out: Effect[]): void {
   if (!server.isBalancer) sendPageRequest(state, server, [page], server.relayedBy, true, out);
 }
@@ -89,7 +92,7 @@ function advanceDirect(state: SurveyState, server: SurveyTarget, out: Effect[]):
       sendPageRequest(state, server, [page], null, false, out);
 }
 
-/** Sends the next relayed request if one is due. Returns true if the relayed route may still succeed. */
+/** Sends the next request to a server through a relay, if one is due. Returns true if relaying may still succeed. */
 function advanceRelayed(state: SurveyState, server: SurveyTarget, now: Now, out: Effect[]): boolean {
   const { relayed } = server;
   if (relayed.inFlight.size > 0) return true;
@@ -137,7 +140,8 @@ function beginAttempt(state: SurveyState, server: SurveyTarget, route: SurveyRou
   route.state = "working";
   route.hasTimedOut = false;
   server.unavailable.clear();
-  // Fetch the downloads again: a listing also names incomplete images, so it must not be paired with an outdated list.
+  // Fetch `/downloading/` again. A listing also names images that are still downloading, so an outdated list of
+  // downloads could make them look complete.
   if (state.config.holdings !== false && !server.isBalancer) server.needed.set("/downloading/", null);
 }
 
@@ -162,7 +166,7 @@ function sendPageRequest(
   out.push({ kind: "http_get", op, address: server.address, path: pages[0] ?? "/", ...timeout });
 }
 
-/** Marks a server as done or silent, and cancels its remaining requests. */
+/** Ends the survey of one server as `done` or `silent` (unresponsive), and cancels its remaining requests. */
 function finish(state: SurveyState, server: SurveyTarget, phase: "done" | "silent"): void {
   server.phase = phase;
   if (server.direct.inFlight.size + server.relayed.inFlight.size === 0) return;
@@ -184,7 +188,7 @@ function hasFailed({ state, inFlight }: SurveyRoute): boolean {
  */
 export function relaysFor(state: SurveyState, server: SurveyTarget): readonly SurveyTarget[] {
   const witness = sightingOf(state, server)?.by;
-  // If that peer responds at several addresses, prefer the first, which is the one that the user gave.
+  // If the relay responds at several addresses, prefer the first, which is the one that the user gave.
   const first =
     state.relays.find(({ responder, isBalancer }) => !isBalancer && responder === witness?.responder) ??
     witness;

@@ -16,7 +16,7 @@ export type SurveyConfig = {
   readonly path: VPath | null;
   readonly entryPoints: readonly string[];
   readonly deadlineMs: number;
-  /** Set to false to discover the servers without fetching their images. */
+  /** Set to false to only discover the servers, without fetching the list of images that each one has. */
   readonly holdings?: boolean;
   /** Set to true to also fetch each server's version history for `path`. */
   readonly history?: boolean;
@@ -48,7 +48,10 @@ export type SurveyedServer = {
   readonly machine: string | null;
   readonly hostname: string | null;
   readonly answered: boolean;
-  /** Whether the server is configured for the path, or null if that is unknown. Callers ignore servers that are not. */
+  /**
+   * Whether the server is configured for the surveyed path, or null if that is unknown. Callers ignore a server for
+   * which this is false.
+   */
   readonly isConfigured: boolean | null;
   readonly holdings: readonly ServerHolding[];
   /** The server's version history for the path. Null if it was not requested, or the server does not report one. */
@@ -57,13 +60,19 @@ export type SurveyedServer = {
   readonly refused: RefusedVersion | null;
   /** The problems on the server's status page that could explain why it is missing the image. */
   readonly problems: readonly ReportedProblem[];
-  /** How far the server's clock is ahead of ours, or null if it did not report its time. */
+  /** How many milliseconds the server's clock is ahead of ours, or null if it did not report its time. */
   readonly aheadMs: number | null;
-  /** True if the server reports its silent peers, so that the survey can discover them too. */
+  /**
+   * True if the server's status page lists the peers from which it receives no gossip, so that the survey can discover
+   * those too.
+   */
   readonly reportsSilentPeers: boolean;
   /** The protocol extensions beyond 0.6.12 that the server supports. */
   readonly features: readonly string[];
-  /** Peers' reports about this server if it did not respond or some of them cannot see it. Otherwise null. */
+  /**
+   * What peers report about this server when it did not respond to us, or when some of them receive no gossip from it.
+   * Otherwise null.
+   */
   readonly silence: SilenceReport | null;
   /** True if at least half of the peers that report on this server have seen it recently. */
   readonly isHeard: boolean;
@@ -83,13 +92,16 @@ export type SurveyedServer = {
 
 export type RelayRoute = { readonly relay: Address; readonly target: RelayTarget };
 
-/** The state of the requests to a server over one route, either direct or relayed. */
+/** The state of the requests to a server over one route. A route is either a direct connection or a relay. */
 export type SurveyRoute = {
   /** The pages for which a request is in flight. */
   readonly inFlight: Set<string>;
-  /** The number of attempts started. An attempt ends once it has failed and none of its requests is in flight. */
+  /** The number of attempts made over this route. A failed attempt ends only once none of its requests is in flight. */
   attempts: number;
-  /** `retryable` and `failed` describe the latest attempt. After `failed`, the route is not tried again. */
+  /**
+   * The state of this route. `retryable` means that the latest attempt failed and may be repeated, and `failed` that
+   * the route is not tried again.
+   */
   state: "unused" | "working" | "retryable" | "failed";
   /** True if a request of the latest attempt timed out, as opposed to failing immediately. */
   hasTimedOut: boolean;
@@ -102,15 +114,22 @@ export type SurveyTarget = {
   phase: "waiting" | "asked" | "done" | "silent";
   /** When the first request to this server was sent. */
   firstRequestAt: MonoMs;
-  /** The pages that are still needed. A listing page maps to its base directory, any other page to null. */
+  /**
+   * The status pages that we still need from this server. The value is the base directory for a listing page, and null
+   * for any other page.
+   */
   readonly needed: Map<string, VPath | null>;
-  /** Optional pages for which the current route has returned an error status. */
+  /**
+   * Optional status pages that we no longer wait for, because requesting them over the current route returned an error.
+   */
   readonly unavailable: Set<string>;
   /** True if the latest request for the server's version history timed out. */
   isHistoryLate: boolean;
   readonly direct: SurveyRoute;
   readonly relayed: SurveyRoute;
-  /** The machine that responded directly, once its identity has been accepted. */
+  /**
+   * The ID of the machine that responded on a direct connection, or null until we have accepted it as the expected one.
+   */
   responder: MachineId | null;
   /** A machine that responded directly although the cluster reports a different one at this address. */
   unexpectedResponder: MachineId | null;
@@ -133,7 +152,10 @@ export type SurveyTarget = {
   isRechecked: boolean;
   page: ServerStatus | null;
   aheadMs: number | null;
-  /** The top-level virtual paths (`/key`) that the server is configured for, or null until it reports them. */
+  /**
+   * The configured directories that the server serves, as virtual paths of the form `/key`, or null until it reports
+   * them.
+   */
   keys: ReadonlySet<string> | null;
   /** The machines on the server's `/peers/` page. */
   readonly peers: Set<MachineId>;
@@ -144,7 +166,7 @@ export type SurveyTarget = {
   readonly listings: Map<VPath, JsonPage>;
 };
 
-/** The merged reports of the servers that have received gossip from a peer. */
+/** What is known about one peer, merged from the reports of the servers that receive its gossip. */
 export type PeerSighting = {
   readonly machine: MachineId | null;
   readonly hostname: string | null;
@@ -155,17 +177,26 @@ export type PeerSighting = {
   readonly witnessCount: number;
   /** The server that saw this peer most recently. */
   readonly by: SurveyTarget;
-  /** True if that server received more gossip from the peer during the survey. */
+  /**
+   * True if the server in `by` received further gossip from this peer during the survey, which shows that the peer is
+   * running.
+   */
   readonly isSpeaking: boolean;
 };
 
-/** The merged reports of the servers that list an address but receive no gossip from it. */
+/**
+ * What is known about one silent peer, merged from the reports of the servers that list it but receive no gossip from
+ * it.
+ */
 export type SilentPeerReport = {
   /** This peer's entry in `peers.txt`, as the operator wrote it. */
   readonly name: string;
-  /** When any reporting server last saw the peer, in RFC 3339. Null if none has seen it since starting. */
+  /**
+   * When any reporting server last saw the peer, as an RFC 3339 time. Null if no reporting server has seen it since
+   * that server started.
+   */
   readonly since: string | null;
-  /** The earliest time since which a reporting server has not seen the peer, in Unix milliseconds. */
+  /** The start of the longest period for which a reporting server has not seen the peer, in Unix milliseconds. */
   readonly from: number;
   /** The servers that report the peer as silent, except for those that have only just started. */
   readonly by: readonly SurveyTarget[];
@@ -178,11 +209,11 @@ export type SurveyOperation =
 export type SurveyPageRequest = {
   readonly kind: "pages";
   readonly server: SurveyTarget;
-  /** The requested pages. A direct request always has exactly one. */
+  /** The status pages that this request fetches. Only a relayed request can have more than one. */
   readonly pages: readonly string[];
   /** The relay's address, or null for a direct request. */
   readonly relay: Address | null;
-  /** True if the request fetches a page again from a server that is already done. */
+  /** True if the request fetches a status page again from a server whose survey has already finished. */
   readonly isRecheck: boolean;
 };
 
@@ -191,7 +222,7 @@ export type SurveyState = {
   readonly servers: Map<Address, SurveyTarget>;
   /** The addresses of the entry points that the user gave. */
   readonly initial: Set<Address>;
-  /** The peer addresses that servers have reported, in their own notation. */
+  /** The peer addresses that servers have reported, exactly as those servers wrote them. */
   readonly reportedAddresses: Set<string>;
   readonly sightings: Map<string, PeerSighting>;
   /** The addresses that at least one server reports as silent. */
@@ -200,16 +231,16 @@ export type SurveyState = {
   readonly duplicateIdAddresses: Set<string>;
   /** For each machine ID, the server that most recently responded with it. */
   readonly byMachine: Map<MachineId, SurveyTarget>;
-  /** True once the final recheck of the peer lists has started. */
+  /** True once the survey has started its last step, which fetches the peer lists of a few servers again. */
   hasRecheckedPeers: boolean;
-  /** The top-level virtual paths (`/key`) that each machine is configured for, according to its peers. */
+  /** The directories that each machine serves according to its peers, as virtual paths of the form `/key`. */
   readonly configured: Map<string, ReadonlySet<unknown>>;
   /** The number of servers from which `/cluster/configs/` has been requested. */
   configRequests: number;
   readonly waiting: Map<OpId, SurveyOperation>;
-  /** Some of the servers that can relay, in the order in which they responded. */
+  /** A subset of the servers that can act as relays, in the order in which they responded. */
   readonly relays: SurveyTarget[];
-  /** Whether any discovered server has responded directly, and whether any server has needed a relay. */
+  /** True once a server that we discovered through a peer list has responded on a direct connection. */
   hasDirectPeer: boolean;
   hasRelayedPeer: boolean;
   deadline: MonoMs;

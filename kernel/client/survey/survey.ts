@@ -70,7 +70,10 @@ const CONCURRENT_SERVERS_MAX = 32;
 /** Number of servers from which we fetch `/cluster/configs/`. The page is large, with one entry per server. */
 const CONFIG_REQUESTS_MAX = 3;
 const TICK_MS = 250;
-/** A tick this late means that the client process was paused. The deadline is then extended by the same amount. */
+/**
+ * If a timer tick is this late, we assume that the client process was suspended, and extend the survey's deadline by
+ * the length of the delay.
+ */
 const PAUSE_MS = 1_000;
 /**
  * A peer counts as recently seen within this time. Even in a large cluster, a live server reaches every peer that
@@ -81,7 +84,10 @@ const RECENTLY_SEEN_MS = 90_000;
 const PEER_RECHECKS_MAX = 3;
 /** Grace period after a server starts, during which it is not expected to have seen all of its peers. */
 const STARTUP_GRACE_MS = 10_000;
-/** A server derives `last_heard` from two clocks, so the time of one packet varies slightly between requests. */
+/**
+ * Tolerance when comparing `last_heard` times. A server computes them from two clocks, so the time that it reports for
+ * the same packet varies slightly between requests.
+ */
 const LAST_SEEN_JITTER_MS = 5;
 
 export function createSurvey(config: SurveyConfig, now: Now): SurveyState {
@@ -175,7 +181,10 @@ function isIdle({ waiting, servers }: SurveyState): boolean {
   return waiting.size === 0 && ![...servers.values()].some(({ phase }) => phase === "asked");
 }
 
-/** Returns true if only retries remain, so that the results so far are a usable preview. */
+/**
+ * Returns true if the survey's only remaining work is retrying failed requests, so that its results so far can be shown
+ * as preliminary.
+ */
 export function isRetrying(state: SurveyState): boolean {
   const isResolving = [...state.waiting.values()].some(({ kind }) => kind === "resolve");
   return !isResolving && [...state.servers.values()].every((server) => isPastFirstAttempts(state, server));
@@ -284,7 +293,8 @@ function applyPage(
         const configs: unknown = isJsonObject(each) ? each["configs"] : null;
         // An empty list means that the machine has not announced its configuration yet.
         if (!Array.isArray(configs) || configs.length === 0) continue;
-        // Merge the lists, because a server in closed mode omits the paths that this user may not read there.
+        // Merge this list of configured directories with those from other servers, because a server in closed mode
+        // omits the directories that this user may not read.
         state.configured.set(machine, new Set([...(state.configured.get(machine) ?? []), ...configs]));
       }
       return;

@@ -14,7 +14,7 @@ import { readableAddressesOf, type SurveyedServer } from "../survey/survey.ts";
 export type ReplaceConvergence =
   | { readonly kind: "open" } // the servers disagree, or still have the old image
   | { readonly kind: "ours" }
-  /** Another image won. `isIn` is set if it was built on top of our change, so that the change is not lost. */
+  /** A competing image won. `isIn` is true if that image was built on top of ours and so contains our change. */
   | { readonly kind: "superseded"; readonly by: ImageId; readonly isIn?: true };
 
 /**
@@ -163,7 +163,10 @@ export type ReplacePollContext = {
   readonly mustSay: boolean;
 };
 
-/** Evaluates a poll of the servers. While the upload is running, we win only once every holder has sent a receipt. */
+/**
+ * Decides from a poll of the servers whether our replace has won. While the upload is running, it has won only once
+ * every server that has our image has sent a receipt.
+ */
 export function evaluateReplacePoll(
   attempt: ReplaceAttempt,
   servers: readonly SurveyedServer[],

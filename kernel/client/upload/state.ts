@@ -42,7 +42,10 @@ export type UploadJob = {
   readonly oldImage: ImageId | null;
   /** If true, a source without any file or symlink is an error, because it suggests a failed build. */
   readonly mustHaveFiles?: boolean;
-  /** A tree on which the source is overlaid. We do not serve its blocks. If absent, the source is the whole image. */
+  /**
+   * An existing tree to which the source's files are added to form the image. The client does not serve this tree's
+   * blocks. If absent, the source is the whole image.
+   */
   readonly base?: IndexBody;
   /**
    * The index text that `base` was derived from, if available, so that unchanged lines need not be serialised again.
@@ -53,7 +56,7 @@ export type UploadJob = {
    * names.
    */
   readonly prepared?: PreparedTree;
-  /** An image that the servers retain at the path. It is signed again, and no source is read. */
+  /** For a re-signing, the ID of an image that the servers already retain at the path. No source directory is read. */
   readonly known?: ImageId;
   /**
    * The exact timestamp to sign with, in Unix milliseconds. A rollback uses the one just after the version that it
@@ -91,7 +94,7 @@ export type ClusterJob = {
   readonly entryPoints: readonly string[];
 };
 
-/** How many servers must confirm an image to the client. */
+/** How many servers must confirm to the client that they have the image (`--confirm`). */
 export type ConfirmRequirement = "all" | number;
 
 export type UploaderConfig = {
@@ -101,14 +104,23 @@ export type UploaderConfig = {
   /** Maximum number of uploads that are sent to a cluster in one batch. */
   readonly turnUploads: number;
   readonly earlyMs: number;
-  /** The fraction of servers required for early success, in thousandths. */
+  /**
+   * The fraction of servers that must have the image for the upload to succeed without waiting for the rest, in
+   * thousandths.
+   */
   readonly earlyShare: number;
   readonly earlyHosts: number;
   readonly deadlineMs: number;
-  /** The confirmations required, which replace the rules for early success. Null if receipts are enough. */
+  /**
+   * How many servers must confirm the image (`--confirm`). If set, it overrides the early-success options. If null,
+   * receipts are enough.
+   */
   readonly confirm: ConfirmRequirement | null;
   readonly progressMs: number;
-  /** How long to wait for servers to report the latest timestamps before signing. Zero disables the query. */
+  /**
+   * How long to wait, before signing, for servers to report the timestamp of their newest version of each path. Zero
+   * disables this query.
+   */
   readonly lookMs: number;
   /** The protocol extensions beyond 0.6.12 that this client offers. */
   readonly features: Features;
@@ -124,7 +136,7 @@ export type UploadSource = {
   readonly scan: SourceScan;
   /** The scanned tree, held from the end of the scan until the index is sealed. */
   tree: IndexBody | null;
-  /** The digest cache left by an earlier upload, or null if no cache is used. */
+  /** The block hashes that an earlier upload of this source cached, or null if no cache is used. */
   digestCache: DigestCacheLookup | null;
   skipped: readonly string[];
   closed: readonly string[];
@@ -151,13 +163,16 @@ export type ClusterSurveys = {
   nextAt: MonoMs;
   /** True if the running survey was started early, to confirm that a server has been removed. */
   isFollowUp: boolean;
-  /** True if no entry point responded to the last survey. The next one then also starts from the accepting servers. */
+  /**
+   * True if no entry point responded to the last survey. The next survey then also contacts the servers that accepted
+   * the upload.
+   */
   areEntryPointsDown: boolean;
   /** The results of the latest survey, for each path that is being uploaded. */
   readonly seen: Map<VPath, PathSurveyResult>;
 };
 export type PathSurveyResult = {
-  /** The machines that are or may be configured for the path. */
+  /** The surveyed machines, excluding those known not to be configured for the path. */
   readonly machines: readonly SurveyedServer[];
   readonly byMachine: ReadonlyMap<string, SurveyedServer>;
 };
@@ -174,7 +189,7 @@ export type UploadCluster = {
   readonly named: Set<Address>;
   /** The peer names for which a DNS lookup is in flight. */
   readonly resolvingNames: Set<ReportedPeerName>;
-  /** The timestamp query to each server, followed by the time at which the first one completed. */
+  /** The state of the query for the latest timestamps, for each server address. */
   readonly timestampQueries: Map<Address, TimestampQuery>;
   firstResponseAt: MonoMs | null;
   readonly surveys: ClusterSurveys;
@@ -192,7 +207,10 @@ export type UploadBatch = {
   waiting: UploadTransfer[];
   /** The connections of the previous batch, which must close before the next batch starts. */
   closing: readonly ConnId[];
-  /** True if the previous batch reached no server, so that the next one does not wait for the full timeout again. */
+  /**
+   * True if the previous batch of uploads could not reach any server. The next batch then does not wait for the full
+   * connection timeout.
+   */
   isUnreachable: boolean;
 };
 
@@ -200,7 +218,7 @@ export type UploadBatch = {
 export type TimestampQuery = {
   phase: "asked" | "done" | "failed";
   open: number;
-  /** True if the server has no page for individual paths, so that we fetch its listings instead. */
+  /** True if the server is too old to have a status page for a single path, so that we fetch its listings instead. */
   isOlder: boolean;
   /** The latest timestamp that the server reports for each of our paths. It is unverified. */
   readonly newest: Map<VPath, number>;
@@ -213,9 +231,9 @@ export type TimestampQuery = {
 export type ConfirmPoll = {
   open: boolean;
   until: MonoMs;
-  /** True if the server's receipt had already arrived when the last request was sent. */
+  /** True if the server's receipt had already arrived when we sent the last confirmation request. */
   reported: boolean;
-  /** The number of requests sent. It restarts when the server's receipt arrives. */
+  /** The number of confirmation requests sent to the server. The count is reset when the server's receipt arrives. */
   tries: number;
 };
 
@@ -224,7 +242,7 @@ export type RelayedPoll = {
   isInFlight: boolean;
   nextAt: MonoMs;
   attempts: number;
-  /** True if the server's receipt had already arrived when the last request was sent. */
+  /** True if the server's receipt had already arrived when we sent the last confirmation request. */
   hadReceipt: boolean;
   /** True if the server is too old to have the `/confirmation/` page. */
   isOlderServer: boolean;
@@ -235,7 +253,10 @@ export type UploadTransfer = {
   readonly job: UploadJob;
   readonly cluster: UploadCluster;
   readonly source: UploadSource;
-  /** The latest far-future timestamp that a trusted key has signed for the path, or 0 if there is none. */
+  /**
+   * The latest far-future timestamp that a server reported for the path and that we verified as signed by a trusted
+   * key, or 0 if there is none.
+   */
   verifiedTimestamp: number;
   signed: {
     readonly timestamp: number;
@@ -252,9 +273,14 @@ export type UploadTransfer = {
   >;
   /** The servers that are known to be configured for the path, with their reported names. */
   readonly discovered: Map<MachineId, ReportedPeerName>;
-  /** The number of machines in `discovered` that have each name. Only `cluster/discovery.ts` modifies either map. */
+  /**
+   * For each peer name, the number of machines in `discovered` that have it. Only `cluster/discovery.ts` modifies this
+   * map and `discovered`.
+   */
   readonly nameUses: Map<ReportedPeerName, number>;
-  /** Servers that were busy downloading another image, each with the time at which the offer is repeated. */
+  /**
+   * Servers that were busy downloading another image, each with the time at which we send it the upload request again.
+   */
   readonly busyUntil: Map<Address, MonoMs>;
   /** True if more servers were reported than we can track. */
   hasTooManyServers: boolean;
@@ -280,9 +306,12 @@ export type UploadTransfer = {
   readonly relayedPolls: Map<Address, RelayedPoll>;
   /** Servers in closed mode that refuse to confirm, because none of the user's keys may read the path. */
   readonly unreadable: Set<Address>;
-  /** Clock skew diagnosis: "wanted" after a signature is rejected as future-dated, "told" once we have reported it. */
+  /**
+   * The state of the clock skew diagnosis. "alike" means that no skew is suspected, "wanted" that a server rejected our
+   * signature as dated in the future, and "told" that we have reported the skew.
+   */
   clocks: "alike" | "wanted" | "told";
-  /** True if a weak append found another image at the path, which counts as success. */
+  /** True if an `--append-weak` upload found that the path already has another image, which counts as success. */
   foundExistingImage: boolean;
   /** The download progress of each server from 0 to 1, counting only the blocks that it has to fetch. */
   readonly serverProgress: Map<Address, number>;
@@ -294,15 +323,21 @@ export type UploadTransfer = {
   servedBytes: number;
   readonly meter: ThroughputMeter;
   safe: boolean;
-  /** True if a server requested a block that the source no longer has, before any server had the whole image. */
+  /**
+   * True if a server requested a block that is no longer in the source directory, at a time when no server had the
+   * whole image.
+   */
   hasLostBlock: boolean;
   /** The connections that have been assigned a share of the image, and the total number of shares. */
   sharing: { readonly conns: readonly ConnId[]; readonly parts: number };
   /** True once the upload has been offered to any server, which may have accepted it even if the response was lost. */
   announced: boolean;
-  /** Since when no connection has carried the transfer, or null while one does. */
+  /** The time when this transfer lost its last connection to a server, or null while it has one. */
   disconnectedSince: MonoMs | null;
-  /** When the only accepting server was found to have the image. Null if there are other servers. */
+  /**
+   * If only one server accepted the upload, the time when we learnt that it has the image. Null if there are other
+   * servers.
+   */
   receivedAt: MonoMs | null;
   /** When the upload was signed. The deadline counts from this time. */
   startedAt: MonoMs;
@@ -313,9 +348,15 @@ export type UploadTransfer = {
   begunAt: MonoMs | null;
   batchStartedAt: MonoMs;
   finished: { readonly ok: boolean; readonly why: UploadEndReason } | null;
-  /** When the transfer finished, as long as that has not been reported. Otherwise null. */
+  /**
+   * The time when the transfer finished, if its result has not been reported yet. Null while it is running and after
+   * the report.
+   */
   unreportedSince: MonoMs | null;
-  /** When the outcome became known. All delays for gathering explanations count from this time. */
+  /**
+   * The time when the transfer's success or failure became known. The timeouts for collecting details that explain the
+   * outcome start at this time.
+   */
   decidedAt: MonoMs | null;
 };
 
@@ -354,10 +395,13 @@ export type UploaderOperation =
       readonly kind: "survey";
       readonly cluster: UploadCluster;
       readonly survey: SurveyState;
-      /** The operation ID within the nested survey. */
+      /** The ID that the survey state machine, which runs inside the uploader, assigned to this operation. */
       readonly op: OpId;
     }
-  /** Polls a server's download progress. `taken` holds the uploads that it had accepted when the poll was sent. */
+  /**
+   * A poll of a server's download progress. `taken` lists the uploads that the server had accepted when the poll was
+   * sent.
+   */
   | {
       readonly kind: "share";
       readonly cluster: UploadCluster;
@@ -392,7 +436,7 @@ export type UploaderOperation =
       readonly conn: ConnId;
       readonly request: number;
       readonly hash: BlockHash;
-      /** The sources that have been tried for this block. The last one is being read now. */
+      /** The local source directories that we have tried to read this block from. The last one is being read now. */
       readonly tried: readonly UploadSource[];
     };
 

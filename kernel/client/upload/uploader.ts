@@ -109,7 +109,10 @@ export const UPLOADER_DEFAULTS = {
   limits: DEFAULT_LIMITS,
 } as const;
 const TICK_MS = 250;
-/** Maximum interval between progress polls, so that an interrupted client can report which servers have all blocks. */
+/**
+ * Maximum interval between polls of the servers' download progress. Frequent polls let an interrupted client report
+ * which servers already have all blocks.
+ */
 const PROGRESS_POLL_MS = 1_000;
 
 export function createUploader(config: UploaderConfig, seed: string, now: Now): UploaderState {
@@ -340,7 +343,7 @@ function plan(state: UploaderState, now: Now, out: Effect[]): void {
     advanceScan(state, source, now, out);
     if (!awaitingTimestamps.has(source)) requestSignatures(state, source, now, out);
   }
-  // Announce nothing until every source is signed, because one unreadable source fails the whole command.
+  // Send no upload request until every source is signed, because one unreadable source fails the whole command.
   if (state.transfers.some((transfer) => transfer.signed === null)) return connectEarly(state, now, out);
   for (const cluster of state.clusters) surveyWhenDue(state, cluster, now, out);
   for (const batch of state.batches) beginBatch(state, batch, now);
@@ -392,7 +395,7 @@ function handleDiskResult(state: UploaderState, op: OpId, result: DiskResult, no
     failSource(state, pending.source, SOURCE_EMPTY, "not a regular file or symbolic link", out);
 }
 
-/** Fails all uploads because a source cannot be read. Nothing has been announced at this point. */
+/** Fails all uploads because a source directory cannot be read. No upload request has been sent at this point. */
 function failSource(
   state: UploaderState,
   source: UploadSource,
@@ -423,7 +426,8 @@ function handleMalformedFrame(
     );
     return;
   }
-  // Leave the request outstanding, so that closing the connection counts as a failure and the address backs off.
+  // Close the connection with the request still outstanding, so that the close counts as a failure and we back off
+  // before dialling this address again.
   if (about?.kind === "response" && state.links.conns.get(conn)?.calls.has(about.id) === true)
     out.push({ kind: "close", conn });
 }

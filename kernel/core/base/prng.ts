@@ -15,7 +15,10 @@ const TWO_32 = 2 ** 32;
 const SPARSE_SAMPLE_RATIO = 16; // Sample without copying the list if it has more than this many items per sampled item.
 const LANES = [0x9e3779b9, 0x243f6a88, 0xb7e15162, 0x6a09e667] as const;
 
-/** A seed and an identity prefix, hashed once so that many streams can be derived from them cheaply. */
+/**
+ * A hash of a seed and of the leading parts of a stream's identity. It is computed once, so that many random streams
+ * can be derived from it cheaply.
+ */
 export type PrngKey = Readonly<Prng>;
 
 /**
@@ -30,7 +33,10 @@ export function prngKeyOf(seed: number | string, ...identity: readonly string[])
   return hashIdentity(seed, identity);
 }
 
-/** Derives a stream from a key. Equivalent to calling `keyedPrng` with the key's seed and identity, followed by `last`. */
+/**
+ * Derives a random stream from a precomputed key. The result equals that of `keyedPrng` called with the key's seed and
+ * identity parts, followed by `last`.
+ */
 export function derivePrng(key: PrngKey, last: string): Prng {
   const words = { a: key.a, b: key.b, c: key.c, d: key.d };
   absorb(words, last);
@@ -137,7 +143,10 @@ function rotate(word: number, by: number): number {
   return (word << by) | (word >>> (32 - by));
 }
 
-/** Mixes `text` into all four state words. Its length is mixed in last, to separate it from the next part. */
+/**
+ * Mixes `text` into all four words of the generator state. The text's length is mixed in last, to separate it from the
+ * next text that is mixed in.
+ */
 function absorb(words: Prng, text: string): void {
   for (let at = 0; at < text.length; at++) round(words, text.charCodeAt(at));
   round(words, text.length + 256);

@@ -46,6 +46,6 @@ export function parseRfc3339(text: string): number | null {
   const days = shiftedYear * 365 + leaps + dayOfYear - 719_468; // days from 0000-03-01 to 1970-01-01
   const fraction = Number((parts[7] ?? "").padEnd(3, "0").slice(0, 3));
   const ms = days * DAY_MS + ((hours * 60 + minutes) * 60 + seconds) * 1000 + fraction;
-  // Reject impossible dates such as 30 February, which would format back as a different day.
+  // Format the result again and compare it with the input, to reject impossible dates such as 30 February.
   return ms >= 0 && rfc3339(ms).slice(0, 19) === text.slice(0, 19) ? ms : null;
 }

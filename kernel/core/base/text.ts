@@ -136,7 +136,7 @@ export function fromBase64(text: string): Uint8Array | null {
 }
 
 const BASE64_CHUNK_BYTES = 66; // input bytes per call: a 64-byte signature, rounded up to a multiple of three
-/** 0x3d is the padding character "=" */
+/** A buffer filled with the Base64 padding character "=" (0x3d), as long as one encoded chunk. */
 const PADDING: readonly number[] = Array.from({ length: (BASE64_CHUNK_BYTES / 3) * 4 }, () => 0x3d);
 const BASE64 = Uint8Array.from("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/", (digit) =>
   digit.charCodeAt(0),

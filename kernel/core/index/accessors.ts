@@ -157,7 +157,10 @@ export function findDirectory(index: IndexBody, path: string): number {
   return -1;
 }
 
-/** Converts a directory number to its entry number. Returns `entryCount` for the number after the last directory. */
+/**
+ * Converts a directory number to that directory's entry number. If `directory` is one past the last directory, returns
+ * `entryCount`.
+ */
 export function entryOfDirectory({ directoryOf, entryCount }: IndexBody, directory: number): number {
   let [low, high] = [0, entryCount];
   while (low < high) {
@@ -175,7 +178,8 @@ export function entryOfDirectory({ directoryOf, entryCount }: IndexBody, directo
  */
 export function subtreeEnd(index: IndexBody, directory: number, from: number): number {
   let [low, high] = [from, index.entryCount];
-  // Probe `from` first, which ends the search at once for a directory that has no subdirectories.
+  // Start the binary search at `from` instead of the midpoint. For a directory without subdirectories, that ends the
+  // search in one step.
   for (let middle = from; low < high; middle = (low + high) >> 1) {
     if (isWithin(index, directory, index.directoryOf[middle] ?? 0)) low = middle + 1;
     else high = middle;

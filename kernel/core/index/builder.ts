@@ -20,7 +20,10 @@ export type IndexBody = Omit<PackedIndex, "image" | "textBytes">;
 const EMPTY_NAME = "" as ByteString;
 
 export type IndexBuilder = {
-  /** If true, the hash array is only allocated by `build`, which avoids copying it as it grows. */
+  /**
+   * If true, the array of block hashes is allocated once, by `build`, instead of being grown (and copied) as files are
+   * added.
+   */
   readonly hashesLater: boolean;
   readonly hashName: HashName;
   readonly blockBytes: number;
@@ -41,7 +44,10 @@ export type IndexBuilder = {
   hashes: Uint8Array<ArrayBuffer>;
 };
 
-/** Expected sizes for preallocation. Growing an array briefly needs memory for both the old and the new copy. */
+/**
+ * Expected sizes of an index, used to preallocate the builder's arrays. Growing an array later briefly needs memory for
+ * both the old and the new copy.
+ */
 export type CapacityHint = {
   readonly entries: number;
   readonly directories: number;
@@ -278,7 +284,7 @@ function put(into: Uint8Array, start: number, text: ByteString): void {
 
 type NumericArray = Uint8Array<ArrayBuffer> | Uint32Array<ArrayBuffer> | Float64Array<ArrayBuffer>;
 
-/** Returns `array` if it holds `length` elements, and otherwise a copy that is at least twice as long. */
+/** Returns `array` if it has capacity for `length` elements, and otherwise a copy that is at least twice as long. */
 export function ensureCapacity<A extends NumericArray>(array: A, length: number): A {
   return length <= array.length ? array : resizeArray(array, Math.max(length, array.length * 2));
 }

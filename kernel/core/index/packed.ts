@@ -43,7 +43,10 @@ export type PackedIndex = {
   readonly directories: Uint8Array<ArrayBuffer>;
   /** Start offset of each path in `directories`, plus a final end offset. */
   readonly directoryStarts: Uint32Array<ArrayBuffer>;
-  /** The number of each entry's parent directory. For a directory entry, its own number. */
+  /**
+   * For each entry, the directory number of the directory that contains it. For an entry that is itself a directory,
+   * its own directory number.
+   */
   readonly directoryOf: Uint32Array<ArrayBuffer>;
   /** The unescaped base names of all files and links, concatenated. */
   readonly names: Uint8Array<ArrayBuffer>;

@@ -5,7 +5,7 @@
 import type { ImageId, MachineId } from "./ids.ts";
 
 export type CanaryPlan = {
-  /** The servers in each canary step. All unlisted servers form an implicit last step. */
+  /** The servers in each canary step. Servers that appear in no step form an implicit last step. */
   readonly steps: readonly (readonly MachineId[])[];
   /**
    * The pre-signed rollback to the previous image, or null if the path was empty. The wire format calls it `retreat`.

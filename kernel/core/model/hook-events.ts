@@ -15,7 +15,10 @@ const EVENTS = {
 export type HookEvent = keyof typeof EVENTS;
 export const HOOK_EVENTS = Object.keys(EVENTS) as readonly HookEvent[];
 
-/** A hook event's labels: `succeeded` and `failed` name its outcomes in reports, and `--check-config` prints `when`. */
+/**
+ * The text labels of a hook event. `succeeded` and `failed` are the names of its outcomes in reports, and `when` is the
+ * description that `--check-config` prints.
+ */
 export type HookEventLabels<Event extends HookEvent> = (typeof EVENTS)[Event];
 
 export function hookEventLabels<Event extends HookEvent>(event: Event): HookEventLabels<Event> {

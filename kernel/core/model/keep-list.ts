@@ -40,7 +40,7 @@ export type KeepLine = {
   /** The line number, starting at 1. */
   readonly line: number;
   readonly text: string;
-  /** The paths that the line may refer to, starting with the most literal interpretation. */
+  /** The virtual paths that this keep list line may refer to, starting with the most literal interpretation. */
   readonly candidates: readonly VPath[];
   /**
    * True if some interpretation is an ordinary name, so the line does not block removal even if no such image exists.
@@ -54,7 +54,10 @@ export type KeepList = {
   /** The paths named by unambiguous lines. */
   readonly plain: ReadonlySet<VPath>;
   readonly ambiguous: readonly KeepLine[];
-  /** The last line if it has no trailing newline, in which case the writer may have stopped in the middle of a name. */
+  /**
+   * The file's last line if it has no trailing newline, and otherwise null. Such a line may be a name that was only
+   * partly written.
+   */
   readonly unterminated: KeepLine | null;
 };
 
@@ -78,7 +81,10 @@ const BRACKETS = /^[[\](){},;]+$/;
 /** Matches terminal escape sequences, such as the colours and hyperlinks of `ls`, and invisible format characters. */
 const ESCAPES = /\p{Cc}(?:\[[0-9;:?]*[ -/]*[@-~]|\][^\p{Cc}]*\p{Cc}\\?|[()][A-Z0-9])|\p{Cf}/gu;
 
-/** Functions that each strip one kind of decoration, such as quotes or a comment. They are applied repeatedly. */
+/**
+ * Functions that each remove one kind of extra text from a keep list line, such as quotes or a comment. They are
+ * applied repeatedly.
+ */
 const STRIPPERS: readonly ((text: string) => string)[] = [
   (text) => text.replace(ESCAPES, ""),
   (text) => text.replace(/\s#.*$/u, ""),
@@ -132,7 +138,8 @@ export function resolveKeepList({ plain, ambiguous }: KeepList, images: ImageLoo
     const existing = each.candidates.find((path) => images.has(path));
     if (existing !== undefined) paths.add(existing);
     else if (!each.isWellFormed || each.parts.some((path) => images.has(path))) unread.push(each);
-    // Protect every candidate, as any of them may be uploaded later.
+    // The line matches no existing image. Protect every path that it could mean, because any of them may be uploaded
+    // later.
     else for (const path of each.candidates) paths.add(path);
   }
   return { paths, unread };
@@ -165,7 +172,10 @@ export function describeLineFormat(numLevels: number): string {
   return numLevels === 1 ? "one name" : `${numLevels} names separated by /`;
 }
 
-/** Finds all interpretations of a line. `variants` holds the line and its Unicode-normalised variants. */
+/**
+ * Finds all the virtual paths that a keep list line could mean. `variants` holds the line's text and its
+ * Unicode-normalised forms.
+ */
 function readLine(line: number, variants: readonly string[], directory: KeepListDirectory): KeepLine {
   const [text = ""] = variants;
   const texts = new Set(variants.map((each) => each.trim()));

@@ -34,7 +34,8 @@ function unseenForName<Each extends NamedAddress>(all: readonly Each[]): readonl
   const ipv4 = all.filter((each) => !isIpv6(each));
   const [largerFamily, smallerFamily] = ipv4.length >= ipv6.length ? [ipv4, ipv6] : [ipv6, ipv4];
   const seen = new Set(largerFamily.map(({ server }) => server));
-  // A server seen only in the other address family accounts for one of the unseen addresses in this family.
+  // A server may have both an IPv4 and an IPv6 address. If it was seen only in the family with fewer addresses, assume
+  // that it also owns one of the other family's addresses at which no server was seen.
   const seenOnlyInOther = new Set(smallerFamily.flatMap(({ server }) => (seen.has(server) ? [] : [server])));
   seenOnlyInOther.delete(null);
   return largerFamily.filter(({ server }) => server === null).slice(seenOnlyInOther.size);

@@ -11,9 +11,15 @@ export const INDEX_FRAME_BYTES_MAX = FRAME_BYTES_MAX - 1024;
 export const PACKET_RECEIVE_BYTES_MAX = 65_507;
 /** Maximum CBOR nesting depth. The deepest valid message, a gossip packet with download progress, has 6 levels. */
 export const CBOR_DEPTH_MAX = 16;
-/** Maximum CBOR items per message, which take 20 ms to validate. Listings have their own decoder and are exempt. */
+/**
+ * Maximum number of CBOR items per message. Validating this many takes 20 ms. The limit does not apply to listings,
+ * which have their own decoder.
+ */
 export const CBOR_ITEMS_MAX = 100_000;
-/** Maximum CBOR items in a request or notification, which any client can send. The largest valid upload has 60. */
+/**
+ * Maximum number of CBOR items in a request or notification. It is low because any client can send these, and the
+ * largest valid upload request has only 60 items.
+ */
 export const REQUEST_ITEMS_MAX = 1_000;
 /** Maximum CBOR items in a datagram, whose sender may be spoofed. Enough for a datagram full of 8-byte paths. */
 export const PACKET_ITEMS_MAX = 8_192;
@@ -23,15 +29,24 @@ export const SIGNATURES_MAX = 16;
  * The nominal block size in which windows, credit and requests are counted. An image's real block size is in its index.
  */
 export const CREDIT_UNIT_BYTES = 32 * 1024;
-/** Maximum blocks per request. They are written by a single disk request, which delays all others. */
+/**
+ * Maximum number of blocks per request. The received blocks are written by a single disk request, which delays all
+ * other disk requests.
+ */
 export const BLOCKS_PER_REQUEST_MAX = 64;
 /** Maximum block data per response: eight full blocks, which take two seconds on a 1 Mbit/s link. */
 export const BLOCKS_RESPONSE_BYTES_MAX = 256 * 1024;
 /** Maximum block data per response with the `long-answers` feature: 32 full blocks, or 8 ms at 1 Gbit/s. */
 export const LONG_RESPONSE_BYTES_MAX = 1024 * 1024;
-/** Blocks per `GetSums` response (64 KiB). This covers 256 MiB of a file, which a client reads in under a second. */
+/**
+ * Maximum number of weak block checksums in one `GetSums` response (64 KiB). They cover 256 MiB of a file, which a
+ * client reads in under a second.
+ */
 export const CHECKSUMS_PER_RESPONSE = 8_192;
-/** Entries per `GetTimes` response (256 KiB). A server can stat this many files in about a quarter of a second. */
+/**
+ * Maximum number of modification times in one `GetTimes` response (256 KiB). A server can stat this many files in about
+ * a quarter of a second.
+ */
 export const MTIMES_PER_RESPONSE = 32_768;
 /** Maximum size of an index that a client pushes with its upload. Servers request larger ones themselves. */
 export const PUSHED_INDEX_BYTES_MAX = 64 * 1024;
@@ -41,13 +56,16 @@ export const PARTS_MAX = 64;
 export const ENTRIES_MAX = 10_000;
 /** Maximum number of images in a listing, and so in a base directory, because a listing is sent as one message. */
 export const LISTING_ENTRIES_MAX = 100_000;
-/** Maximum size of a listing: enough for maximum-length names with one signature each, or typical names with three. */
+/**
+ * Maximum size of a listing in bytes, at 400 bytes per entry. That fits a name of maximum length with one signature, or
+ * a typical name with three.
+ */
 export const LISTING_BYTES_MAX = LISTING_ENTRIES_MAX * 400;
 /** Maximum length of untrusted free text that we keep for logging. */
 export const TEXT_LENGTH_MAX = 256;
 /** Maximum length of the explanation in an `AbortedImage`, which may name a file. */
 export const DETAIL_LENGTH_MAX = 1_024;
-/** Maximum length of the end of a hook's output that is included in a report. */
+/** A hook report includes at most this many characters from the end of the hook's output. */
 export const HOOK_OUTPUT_LENGTH_MAX = 1_000;
 /** Maximum timestamp: the largest exact JavaScript integer, which is about 285,000 years in milliseconds. */
 export const TIMESTAMP_MAX = Number.MAX_SAFE_INTEGER;

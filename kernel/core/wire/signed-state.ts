@@ -12,7 +12,10 @@ export type Signature = { readonly timestamp: number; readonly bytes: Uint8Array
 export type SignedState = {
   readonly image: ImageId;
   readonly signatures: readonly Signature[];
-  /** The original signing of a re-signed image. Only stored locally, because other servers have not verified it. */
+  /**
+   * For a re-signed image, its original timestamp and signatures. They are only stored locally and never sent, because
+   * other servers have not verified them.
+   */
   readonly first?: Signing;
 };
 export type Signing = { readonly timestamp: number; readonly signatures: readonly Uint8Array[] };

@@ -57,7 +57,8 @@ export function handleConnectionClosed(node: NodeState, conn: ConnId): void {
   for (const tag of tags) handleRequestFailure(node, tag, "lost");
   for (const download of node.downloads.running.values()) {
     if (images.includes(download.pending.image)) {
-      // Force a progress message, which also tells peers whether a client is still supplying blocks.
+      // Force a new gossip message about this download's progress, because it also tells peers whether a client is
+      // still supplying blocks.
       download.announcedMask = null;
       applyDownloadActions(node, [{ kind: "progress", download }]);
       applyDownloadActions(node, handleSourcesChanged(download, schedulerView(node)));
@@ -69,7 +70,8 @@ export function handleConnectionClosed(node: NodeState, conn: ConnId): void {
 export function handleFrame(node: NodeState, conn: ConnId, bytes: Uint8Array): void {
   // Ignore frames during shutdown, because the server may already have reported that no work is in flight.
   if (node.runtime.phase !== "running" || !isConnOpen(node.connections, conn)) return;
-  if (isResponse(bytes) && !awaitsResponse(node.connections, conn)) return; // decoding it could cost as much as an index
+  // Drop unsolicited responses without decoding them, which could be as expensive as decoding an index.
+  if (isResponse(bytes) && !awaitsResponse(node.connections, conn)) return;
   const decoded = decodeFrame(bytes);
   if (!decoded.ok) {
     logEvent(node, "frame_refused", { code: decoded.code, detail: decoded.detail });

@@ -139,8 +139,8 @@ function handlePacket(node: NodeState, from: Address, bytes: Uint8Array): void {
     peer.zone = packet.zone ?? null;
   }
   handleGossipMessage(node, packet.message, address, peer);
-  // The sender has an outdated digest of our configuration, so send it ours (rate-limited). This comes last, to reflect
-  // the packet just processed.
+  // If the sender has an outdated digest of our configured directories, send it the current list (rate-limited). Do
+  // this last, so that the check includes the packet just processed.
   if (
     entry !== null &&
     packet.yourConfig !== node.directories.digest &&
@@ -190,7 +190,8 @@ function handleGossipMessage(
 ): void {
   switch (message.type) {
     case "BaseDirs": {
-      // Fast path: the usual case in an idle cluster.
+      // Fast path for an idle cluster: the message is identical to the last one that matched our own state, so there is
+      // nothing to do.
       if (peer !== null && message === node.gossip.lastMatchingMessage && hasNoGossipState(peer)) return;
       let agrees = isIdleMessage(message);
       for (const [base, digest] of message.baseDirs) {
@@ -213,8 +214,8 @@ function handleGossipMessage(
         // no hooks ran.
         const isEarly = known.get(path) !== image && supportsFeature(peer, "hooks");
         if (isEarly && !isLargeCluster(node.gossip.view)) continue;
-        // Peers repeat this in every round. In a large cluster, acknowledge it only if the peer may think that a client
-        // is waiting here.
+        // Peers repeat their completed images in every gossip round. In a large cluster, send an acknowledgement only
+        // if the peer may think that a client is waiting here.
         if (!isLargeCluster(node.gossip.view) || mayBeAwaited(node.receipts, path, node.now.mono))
           handleComplete(node, peer, path, image, {});
         else forwardReceipt(node, peer, path, image, {});
@@ -312,7 +313,8 @@ function handleComplete(
   hookResults: PeerHookResults,
 ): void {
   if (levelOf(path) < 1) return;
-  // Acknowledge only a forwarded receipt. Otherwise the peer repeats its message, by which time it has rerun the hook.
+  // Acknowledge the peer's `Complete` message only if we forwarded it as a receipt. Without an acknowledgement the peer
+  // sends it again, by which time it has rerun its hook.
   if (!forwardReceipt(node, peer, path, image, hookResults)) return;
   sendTo(node.gossip.view, peer, { type: "CompleteAck", path }, node.effects);
 }

@@ -218,8 +218,8 @@ function dropDownload(node: NodeState, download: Download): void {
   endRecycling(node, download, false);
   endSubscriptions(node, download, false);
   setProblem(node, `download ${path}`, null);
-  // Keep the stage if a commit is running or has failed. It may have stopped at any step, which the next recovery will
-  // sort out.
+  // Do not delete the stage if its commit is running or has failed. The commit may have stopped at any step, and the
+  // next crash recovery will sort that out.
   const request = { kind: "abort", place: downloadLocationOf(download), stage: pending.stage } as const;
   if (commitStatusOf(download) === null) requestCleanup(node, "abort", request);
   logEvent(node, "download_aborted", { path, image: pending.image, reason: NO_CONFIG });
@@ -238,8 +238,8 @@ function updateHistory(
     case "committed":
       return retainReplaced(node, event.download);
     case "given_up":
-      // These failures may be temporary. Retain the complete tree, so that it can be released again without its
-      // uploader.
+      // A canary or `check` failure may be temporary. Retain the downloaded tree, so that the version can be released
+      // again without its uploader.
       if (event.reason === CANARY_FAILED) retainUnreleased(node, event.download);
       if (event.reason === CHECK_REFUSED || event.reason === CHECK_FAILED)
         retainAfterFailedCheck(node, event.download);
@@ -366,7 +366,8 @@ function updateGc(
   }
   if (event.kind === "directory_gone") {
     discardLineages(node, ({ key }) => key === event.directory.key);
-    // Delete the old trees now, because the directory cannot be scanned again until they are gone.
+    // Delete the directory's replaced trees without waiting for their grace period, because it cannot be scanned again
+    // until they are gone.
     endGracePeriod(node, ({ path }) => keyOf(path) === event.directory.key);
     return;
   }

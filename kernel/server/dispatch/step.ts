@@ -371,7 +371,7 @@ function stop(node: NodeState): void {
   const { phase } = node.runtime;
   node.runtime.phase = "stopping";
   for (const conn of node.connections.conns.keys()) node.effects.push({ kind: "close", conn });
-  // Do not save the counters if start-up has not loaded them yet, because that would reset them to zero.
+  // Do not save the transfer counters if start-up has not loaded them yet, because that would reset them to zero.
   if (phase === "running" || node.directories.wasClean !== null) saveOnShutdown(node, phase === "running");
   else node.effects.push({ kind: "stopped" });
 }

@@ -44,7 +44,7 @@ import { checkPeerKeys } from "../cluster/auth/key-problems.ts";
 import { closeExpiredConnections } from "../cluster/auth/revocation.ts";
 import { handleRequestFailure } from "./connections.ts";
 
-/** Returns the earliest time at which the server has timed work to do and needs a `handleWake` event. */
+/** Returns the earliest time at which the server has timed work to do and needs a `wake` event. */
 export function wakeAt(node: NodeState): MonoMs {
   if (!node.runtime.isStarted) return node.runtime.startedAt;
   if (node.runtime.phase === "starting" && !isScanning(node))

@@ -20,7 +20,8 @@ export function outdatedPaths(node: NodeState): ReadonlySet<VPath> {
   for (const [path, { isMissing }] of node.catalog.sparse) if (isMissing) paths.add(path);
   for (const path of node.hooks.persisted.keys())
     if (newerRejectedVersionAt(node, path) !== null) paths.add(path);
-  // Between retries of a download that failed on a disk error, only the problem list records that the path is outdated.
+  // Also include paths with a download problem. A download that failed on a disk error leaves no other trace while it
+  // waits for its retry.
   for (const about of node.problems.list.keys())
     if (about.startsWith(DOWNLOAD_PROBLEM_PREFIX))
       paths.add(about.slice(DOWNLOAD_PROBLEM_PREFIX.length) as VPath);

@@ -19,7 +19,7 @@ export type RecordingDecoder = {
   byte(): number;
   varint(): number;
   bytes(): Uint8Array<ArrayBuffer>;
-  /** Reads the length of an omitted payload. */
+  /** Reads the length in bytes of a payload (file contents or index text) that the recording omits. */
   zeros(): number;
   isAtEnd(): boolean;
 };

@@ -22,9 +22,9 @@ export type RecordingEncoderOptions = {
   readonly constants: readonly object[];
   /** Maps each string before it is written, so that public keys can be replaced with placeholders. */
   readonly rename: (text: string) => string;
-  /** Returns true if an array holds a payload, in which case only its length is written. */
+  /** Returns true if a byte array holds file contents or index text, in which case only its length is recorded. */
   readonly isContent: (value: object) => boolean;
-  /** Called for each index that the encoder meets. Only its image ID is written in place. */
+  /** Called for each index in the encoded value. The encoder itself writes only the index's image ID. */
   readonly index: (index: PackedIndex) => void;
 };
 
@@ -56,7 +56,9 @@ export function createRecordingEncoder(options: RecordingEncoderOptions): Record
   let end = Number.POSITIVE_INFINITY;
   const texts = new Map<string, number>();
   const objects = new Map<object, number>();
-  /** The known shapes, keyed by their first field name, which usually identifies a single shape. */
+  /**
+   * The object shapes (lists of field names) encoded so far, keyed by their first field name, which is usually unique.
+   */
   const shapes = new Map<string, { readonly names: readonly string[]; readonly number: number }[]>();
   let shapeCount = 0;
 

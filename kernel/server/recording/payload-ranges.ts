@@ -7,9 +7,9 @@ const PAYLOAD_RESPONSES = ["GetBlock", "GetBlocks", "GetIndex", "GetIndexAt"].ma
   Uint8Array.of(0x60 + name.length, ...utf8Encode(name)),
 );
 const DATA_KEY = Uint8Array.of(0x64, ...utf8Encode("data"));
-/** Size of a CBOR length field, by header value. */
+/** Maps the low five bits of a CBOR header byte to the size in bytes of the length field that follows it. */
 const LENGTH_BYTES: Readonly<Record<number, number>> = { 0x18: 1, 0x19: 2, 0x1a: 4, 0x1b: 8 };
-const NAME_OFFSET = 2; // after the array header and the message kind
+const NAME_OFFSET = 2; // the message name follows the one-byte array header and the one-byte message kind
 const SEARCH_BYTES_MAX = 64 * 1024; // `given` and `hosts` may precede the payload
 
 /**

@@ -36,7 +36,10 @@ export const RECORDING_FORMAT_VERSION = 5;
 
 const ITEM = { index: 1, snapshot: 2, event: 3, outcome: 4, ended: 5 } as const;
 const KEY_TEXT_LENGTH = 64;
-/** The initial value of both clocks, from which a snapshot's times are delta-encoded. */
+/**
+ * Time zero on the monotonic and wall clocks. Times are recorded as deltas, and a snapshot's times are relative to
+ * this.
+ */
 const ZERO_TIME = { mono: 0, wall: 0 } as Now;
 const CONSTANTS: readonly object[] = Object.values(EMPTY_PEER_STATE);
 
@@ -68,7 +71,10 @@ export type ItemWriter = {
   take(): Uint8Array<ArrayBuffer>;
 };
 
-/** Creates a writer. It calls `onIndex` for each index that an item refers to, before `take` returns that item. */
+/**
+ * Creates a writer for the items of a recording. It calls `onIndex` for each index that an item refers to, before
+ * `take` returns that item.
+ */
 export function createItemWriter(onIndex: (index: PackedIndex) => void): ItemWriter {
   const pseudonyms = new Map<string, string>();
   let last = ZERO_TIME;
@@ -87,7 +93,10 @@ export function createItemWriter(onIndex: (index: PackedIndex) => void): ItemWri
     return { master, named, ending };
   }
 
-  /** Writes both clocks as deltas. The wall clock can go backwards, so its offset is zigzag-encoded. */
+  /**
+   * Writes the monotonic and wall clocks as deltas from the previous item. The wall clock can go backwards, so its
+   * delta is zigzag-encoded.
+   */
   function writeClocks(now: Now): void {
     const elapsed = now.mono - last.mono;
     const jump = now.wall - last.wall - elapsed;
@@ -152,7 +161,10 @@ export function createItemWriter(onIndex: (index: PackedIndex) => void): ItemWri
   }
 }
 
-/** Returns the memory used by those `indexes` that only the recording still keeps alive. */
+/**
+ * Returns the total size in bytes of those `indexes` that the server no longer uses, and that stay in memory only for
+ * the recording.
+ */
 export function recordingOnlyIndexBytes(node: NodeState, indexes: Iterable<PackedIndex>): number {
   const inUse = new Set<PackedIndex | null | undefined>(node.serving.indexes.indexes.values());
   for (const { index } of node.downloads.running.values()) inUse.add(index);

@@ -17,7 +17,7 @@ export const TYPE_TAG = {
   textRef: 10,
   list: 11,
   map: 12,
-  /** A `ProblemMap` map, which also counts its entries per kind of problem. */
+  /** A `ProblemMap`: a map of problems that also counts its entries per kind of problem. */
   byAbout: 13,
   set: 14,
   newShape: 15,
@@ -26,7 +26,7 @@ export const TYPE_TAG = {
   numbers: 18,
   /** A reference to an index by its image ID. The index itself is stored only once per recording. */
   index: 19,
-  /** An omitted payload, of which only the length is stored. */
+  /** File contents or index text that the recording omits. Only the length is stored. */
   zeros: 20,
 } as const;
 

@@ -116,7 +116,7 @@ export function createRuntimeState(prng: Prng, now: Now): RuntimeState {
   };
 }
 
-/** Schedules a poll of peers' base directories for the next gossip round. */
+/** Makes the next gossip round poll peers for the digests of their base directories. */
 export function schedulePoll(runtime: RuntimeState, now: Now): void {
   runtime.pollAt = now.mono;
 }
@@ -130,7 +130,7 @@ export function enterPhase(runtime: RuntimeState, phase: RuntimeState["phase"]):
   runtime.phase = phase;
 }
 
-/** Issues a disk request. `waiting` is handed back with its result. */
+/** Issues a disk request. `waiting` is the context that is passed to the handler together with the result. */
 export function requestDisk(node: NodeState, waiting: PendingOperation, request: DiskRequest): void {
   const op = registerOperation(node.runtime.operations, waiting);
   trackDiskRequest(node.stalls.disks, op, request);

@@ -101,7 +101,7 @@ export function* finishInterruptedCommit(
   try {
     yield* usingPath(yield* root(db), statePathOf(place.path), finishIn);
   } catch (failure) {
-    // This step is best-effort: the newer upload is accepted even if it fails.
+    // Finishing the earlier upload's commit is best-effort: the newer upload is accepted even if that fails.
     if (!(failure instanceof FsFailure || failure instanceof StorageRefusal)) throw failure;
   }
 }
@@ -128,7 +128,8 @@ export function* finaliseWithoutCommit(
     return yield* usingBase(place, function* (base) {
       const finalised = yield* finaliseNamedStage(base, name, request, index, timesAfter, largeBytes);
       if (finalised === null) return { isThere: true };
-      // Setting the stage directory's mtime was the last change, so its ctime is the time when the tree was complete.
+      // Setting the stage directory's mtime was the last change to the stage, so that directory's ctime tells us when
+      // the tree became complete.
       return { isThere: false, at: (yield* statName(base, stageName(name, stage))).changedMs, ...finalised };
     });
   }
@@ -189,7 +190,8 @@ function* commitIn(
   const finalise = finaliseNamedStage(base, name, request, index, timesAfter, largeBytes);
   const finalised: FinalisedStage | null = isInPlace ? null : isReady === true ? {} : yield* finalise;
   if (finalised !== null) yield* switchIntoPlace(base, name, stage, mode, hasStateFile, index);
-  // An earlier attempt may have stopped just after the exchange.
+  // The image is already in place, but an earlier attempt may have stopped before it preserved the foreign tree that
+  // the image replaced.
   else if (!hasStateFile) yield* preserveForeignTree(base, name, stage);
   yield* recordCommit(base, states, name, state);
   return finalised?.descent ?? null;
@@ -290,8 +292,8 @@ function* switchIntoPlace(
   try {
     yield* preserveForeignTree(base, name, stage);
   } catch (failure) {
-    // Undo the exchange. Under the stage's name, the foreign tree would be deleted as soon as a newer upload replaces
-    // this one.
+    // The replaced foreign tree could not be preserved, so swap it back into place. If it stayed under the stage's
+    // name, it would be deleted as soon as a newer upload replaces this one.
     yield* orElse(undefined, rename(base, stageDirectory, base, to, "exchange"));
     throw failure;
   }

@@ -59,7 +59,10 @@ const COPY_BYTES = 1024 * 1024;
 export type FileTimes = {
   /** The time at which the image was signed, in milliseconds. */
   readonly signedMs: number;
-  /** The latest modification time that readers of this path have seen, or 0 if the path is new. */
+  /**
+   * The latest modification time that applications can have seen in earlier versions of this image, in seconds, or 0 if
+   * this is the first version.
+   */
   readonly seen: number;
   /** The modification time to give files with new content. */
   readonly fresh: number;
@@ -67,7 +70,10 @@ export type FileTimes = {
   readonly limit: number;
   /** The latest modification time of any file in the stage so far. */
   latest: number;
-  /** The latest modification time among hard-linked files, which keep the milliseconds of an earlier signature. */
+  /**
+   * The latest modification time among the stage's hard-linked files, in milliseconds. Their sub-second part comes from
+   * the signing time of an earlier version.
+   */
   linkedMs: number;
 };
 
@@ -151,7 +157,10 @@ export function canStayLinked(times: TimeBounds, file: FileStat, before: FileSta
   return isSame || (isLater && file.modified <= times.limit);
 }
 
-/** Like `canStayLinked`, but also records the time of a file that remains linked. */
+/**
+ * Returns true if the file can remain a hard link (see `canStayLinked`), and in that case records its modification time
+ * in `times`.
+ */
 export function acceptSharedFile(times: FileTimes, file: FileStat, before: FileStat | null): boolean {
   if (!canStayLinked(times, file, before)) return false;
   if (recordTime(times, file.modified) === file.modified)

@@ -61,7 +61,10 @@ type FinaliseOptions = {
    * A stage with at least this many new bytes is synced with `syncfs`, and re-read only where data may have been lost.
    */
   readonly largeBytes: number;
-  /** The path's hidden trees if a retained version is being restored, and null otherwise. */
+  /**
+   * When restoring a retained version, the earlier trees of this path that are still on disk under temporary names.
+   * Otherwise null.
+   */
   readonly hidden: HiddenTrees | null;
   /**
    * The ages and recycled entries from the preparation, or null if this tree will never be recycled for a later
@@ -105,7 +108,8 @@ export function* finaliseStage(
   }
   yield* createSymlinks(dir, index, top, state.settled);
   if (options !== null) yield* setTimes(dir, rootDirectoryTimeOf(options.times));
-  // Take the directory fingerprints before verifying the names, so that any entry added later changes a fingerprint.
+  // Record the directories' stat fingerprints before checking the names in them, so that an entry added after the check
+  // is certain to change a fingerprint.
   const descent = inherited === null ? null : yield* computeGenerations(dir, index, inherited, state.renewed);
   const difference =
     options === null
@@ -185,7 +189,7 @@ type StagedFile = {
   readonly name: FileName;
   readonly path: string;
   readonly mode: number;
-  /** The status of the file that this one replaces, or null if there is none. */
+  /** The stat result of the file that this one replaces, or null if there is none. */
   readonly old: FileStat | null;
 };
 
@@ -256,7 +260,10 @@ function* createEmptyFile(
   if (created !== null) yield* close(created);
 }
 
-/** Creates the symbolic links. They come last, so that no write can ever follow one. */
+/**
+ * Creates the stage's symbolic links. They are created after all files, so that no write can be redirected through a
+ * link.
+ */
 function* createSymlinks(
   dir: Handle,
   index: PackedIndex,

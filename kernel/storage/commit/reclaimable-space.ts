@@ -47,7 +47,7 @@ export function* countReclaimable({ root, trees }: DiskRequest<"count_reclaimabl
 function* countDirectory(dir: Handle, tally: SpaceTally): StorageRoutine<void> {
   for (const [at, name] of (yield* list(dir)).entries()) {
     if (at % NAMES_PER_CHECKPOINT === 0) yield* checkpoint();
-    // Skip mount points, because deletion does not enter them either.
+    // Do not count files under mount points, because deleting the tree would not delete them.
     yield* unless("missing", unlessMounted(countEntry(dir, name, tally)));
   }
 }

@@ -53,11 +53,11 @@ function* removeFrom(
     yield* finishRemoval(base, states, nameOf(path), floor, stage);
   } catch (failure) {
     if (!(failure instanceof FsFailure)) throw failure;
-    // Check whether the tree is still visible. If even this stat fails, the image may be gone, so the removal is
-    // retried.
+    // The removal failed partway, so check whether the tree is still under its visible name. If this stat fails too,
+    // the image may be gone, so the removal is retried.
     if ((yield* orElse(null, statName(base, imageName(nameOf(path))))) !== null) {
-      // The image is untouched, so withdraw the tombstone: a keep list may name the image before the next attempt. If
-      // this write fails too, the next startup completes the removal.
+      // The image is still in place, so undo the tombstone, because a keep list may name the image before the next
+      // removal attempt. If this write fails too, the next startup completes the removal.
       yield* orElse(undefined, putFloor(states, nameOf(path), floorToRestore(before, floor)));
       throw failure;
     }

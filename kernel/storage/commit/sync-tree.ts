@@ -59,7 +59,7 @@ export type UnsyncedEntries = {
   readonly files: Set<number>;
   folders: number;
   readonly settled: Uint8Array | null;
-  /** Mount points to skip. Only a tree that is not a stage can contain any. */
+  /** Mount points inside the tree, which are not synced. A stage never contains any. */
   readonly mounts?: MountPoints;
 };
 

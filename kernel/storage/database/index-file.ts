@@ -51,8 +51,8 @@ function* parseText(
   before: ParsedIndexText | VerifiedIndexText | null = null,
 ): StorageRoutine<Result<PackedIndex, IndexParseError>> {
   const found = bodyOf(text);
-  // Compute the digest first, because the parser needs it synchronously. A text without a body is rejected before the
-  // digest is used.
+  // Hash the index body in advance, because the parser is synchronous and cannot wait for the hash. If the text has no
+  // body, the parser rejects it without using the `NO_DIGEST` placeholder.
   const bodyDigest = found === null ? NO_DIGEST : yield* digest(found.hashName, found.body);
   // The image ID covers only the body, so the cache lookup also compares the header and the footer.
   const headerAndFooter =

@@ -102,7 +102,8 @@ function* usingAncestors<T>(
 ): StorageRoutine<T> {
   if (name === undefined) return yield* use(dir);
   const path = `${base}/${name}`;
-  // An old directory's name may be too long for the state file suffixes, in which case it cannot be an image.
+  // A directory left by an earlier `num-levels` setting may have a name that is too long to append `.state` to. Such a
+  // directory cannot be an image.
   if (yield* unless("name_too_long", hasStateOrUploadRecord(dir, name))) rejectLevelConflict(path);
   return yield* usingMadePath(dir, [imageName(name)], (inner) => usingAncestors(inner, path, rest, use));
 }

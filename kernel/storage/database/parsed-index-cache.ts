@@ -25,13 +25,19 @@ export type CachedIndex = {
   readonly index: PackedIndex;
   /** The header and footer of the index text, which the image ID does not cover. */
   readonly around: string;
-  /** For an incrementally parsed index: the base index, and the ranges of entries that are equal in both. */
+  /**
+   * Set if this index was parsed incrementally from an older one: that older index's image ID, and the ranges of
+   * entries that are equal in both.
+   */
   readonly since?: { readonly image: ImageId; readonly runs: readonly CommonRange[] };
 };
 
 /** This thread's parsed indexes, ordered from oldest to newest. */
 const parsed = new Map<ImageId, CachedIndex>();
-/** The shared indexes currently lent to this thread, each with the number of routines that have borrowed it. */
+/**
+ * The parsed indexes that this thread has borrowed from the cache shared between threads, each with the number of
+ * routines that are using it.
+ */
 const lent = new Map<ImageId, { readonly from: CachedIndex; count: number }>();
 let share: ((large: CachedIndex) => CachedIndex) | null = null;
 
@@ -52,7 +58,10 @@ export function findParsedIndex(image: ImageId, around: string): PackedIndex | n
   return known?.around === around ? known.index : null;
 }
 
-/** Returns an index that the shared cache has lent to a running routine, or null. Nothing is lent in a simulation. */
+/**
+ * Returns the index of `image` if this thread has borrowed it from the cache shared between threads, or null. Always
+ * null in the simulator.
+ */
 export function lentIndex(image: ImageId): PackedIndex | null {
   return lent.get(image)?.from.index ?? null;
 }

@@ -58,7 +58,8 @@ export function* retainVersion(db: RootName, request: DiskRequest<"keep_version"
   const { path } = place;
   if (!(yield* hasTree(place, stageName(nameOf(path), stage))))
     refuse("stage_incomplete", `${path} has no replaced version with the stage ID ${stage}`);
-  // A tree that was rolled back before its commit has never had its directory entry synced.
+  // If this version was rolled back before it was committed, its tree's name has never been synced, so sync the base
+  // directory now.
   if (isTakenBack) yield* usingBase(place, sync);
   const mode = isTakenBack ? ROLLED_BACK : hasFailed === true ? AFTER_FAILED : "replace";
   const bytes = encodeState(path, state, { stage, mode });

@@ -31,10 +31,12 @@ export function* revertRecords(db: RootName, request: RevertRequest): StorageRou
     yield* revertUploadRecord(states, path, stored, request);
     yield* revertState(states, path, stored, request);
     yield* revertFloor(states, nameOf(path), request);
-    // Sync even if nothing changed here, because the failed write may have renamed the old record back without a sync.
+    // Sync the directory even if we changed nothing, because the failed write may have restored the old upload record
+    // with a rename that it did not sync.
     yield* sync(states);
   });
-  // The failed write cannot have created files in a directory that is missing, or under a name that is too long.
+  // If the directory is missing or the name is too long, the failed write cannot have created any files, so there is
+  // nothing to undo.
   yield* unless("name_too_long", unless("missing", revert));
 }
 

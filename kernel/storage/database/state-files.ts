@@ -56,7 +56,7 @@ export const STATE_BYTES_MAX = 4 * 1024 * 1024;
  * writers.
  */
 const STATE_TAG = "state";
-/** Tag for the backup link to an upload record while it is being replaced. */
+/** Tag in the name of the backup (a hard link) that preserves the old upload record while it is being replaced. */
 const BACKUP_TAG = "before";
 
 export type StoredUploadRecord = {
@@ -130,7 +130,8 @@ function* restoreOnFailure(dir: Handle, file: FileName, routine: StorageRoutine<
     if (hasBackup) yield* orElse(undefined, rename(dir, backup, dir, file, "replace"));
     throw failure;
   } finally {
-    // Renaming one hard link of a file over another leaves both names, so always remove the backup.
+    // Always remove the backup, even after renaming it back: rename(2) leaves both names in place if they are hard
+    // links to the same file.
     if (hasBackup) yield* orElse(undefined, unlink(dir, backup));
   }
 }
@@ -146,7 +147,10 @@ function* linkBackup(dir: Handle, file: FileName, name: FileName): StorageRoutin
   return true;
 }
 
-/** Rejects the upload if the existing tree at its path is newer, or is foreign and the upload is an append. */
+/**
+ * Called when a tree already exists at the upload's path. Rejects an append if that tree has no state file, and rejects
+ * any upload that is older than the committed version.
+ */
 function* rejectConflictingTree(
   dir: Handle,
   path: VPath,

@@ -67,7 +67,7 @@ export function* moveToBackup(dir: Handle, name: FileName, tag: string): Storage
 export type BoundedFileRead =
   | { readonly kind: "bytes"; readonly bytes: Uint8Array }
   | { readonly kind: "missing" }
-  /** The name is a symbolic link, a directory, a device, or a file larger than any that we write. */
+  /** The file is not one that we could have written: it is a symbolic link, a directory, a device, or too large. */
   | { readonly kind: "strange" };
 
 /** Reads one of the server's own files, tolerating a missing name, a wrong file type or an excessive size. */

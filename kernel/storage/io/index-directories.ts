@@ -14,10 +14,13 @@ export type IndexDirectory = {
   readonly index: PackedIndex;
   /** The directory's absolute path within the image, with a trailing slash. */
   readonly prefix: ByteString;
-  /** The directory's files and symbolic links are the entries [`first`, `end`). Its own entry is `first - 1`. */
+  /**
+   * The directory's files and symbolic links have the entry numbers from `first` up to but excluding `end`. The
+   * directory's own entry number is `first - 1`.
+   */
   readonly first: number;
   readonly end: number;
-  /** The subdirectories and all of their contents are the entries [`end`, `subtreeEnd`). */
+  /** The subdirectories and all of their contents have the entry numbers from `end` up to but excluding `endBelow`. */
   readonly endBelow: number;
 };
 

@@ -36,7 +36,8 @@ export function* compareOutsideMounts(
   try {
     outcome = yield* compare(NO_MOUNTS);
   } catch (failure) {
-    // Only retry failed lookups. A failed sync reports its data loss only once, so a second run would hide it.
+    // Only retry if opening or statting a name failed. Linux reports the data loss behind a failed sync only once, so a
+    // retry would succeed and hide it.
     if (!(failure instanceof FsFailure) || !LOOKUP_CALLS.includes(failure.call)) throw failure;
     outcome = failure;
   }
@@ -47,5 +48,5 @@ export function* compareOutsideMounts(
   return outcome;
 }
 
-/** The calls that can be the first to encounter a mount point. */
+/** The file-system calls that look up a name, and can therefore fail because that name is a mount point. */
 const LOOKUP_CALLS: readonly FsFailure["call"][] = ["open_directory", "open_file", "stat_name"];

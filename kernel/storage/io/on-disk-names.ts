@@ -87,7 +87,10 @@ export function indexFile(image: ImageId): FileName {
   return component(`${image}${INDEX_SUFFIX}`);
 }
 
-/** Returns the path to the records of retained versions. All paths under one key share this directory. */
+/**
+ * Returns the path from the database root to the directory that holds the retained-version records of all images in one
+ * configured directory (`key`).
+ */
 export function retainedRecordsPathOf(key: string): readonly FileName[] {
   return ["history", key].map(component);
 }
@@ -120,7 +123,9 @@ export function trashName(name: string, tag: string): FileName {
   return affixName(TRASH_PREFIX, byteStringOfText(name), `.${tag}`);
 }
 
-/** Returns the name under which a replace preserves a tree that this server did not create. */
+/**
+ * Returns the name to which a foreign tree (one that this server did not create) is moved when an upload replaces it.
+ */
 export function foreignName(name: string, tag: string): FileName {
   return affixName(FOREIGN_PREFIX, byteStringOfText(name), `.${tag}`);
 }

@@ -21,7 +21,10 @@ const NAMES_PER_CHECKPOINT = 256;
 /** Maximum number of failures that the error message lists individually. */
 const NAMED_FAILURES_MAX = 3;
 
-/** The first failure in each directory, up to the limit, and the total number of entries that could not be removed. */
+/**
+ * The failures of one recursive deletion. `named` holds the first failure in each directory, up to `NAMED_FAILURES_MAX`
+ * in total, and `count` is the number of entries that could not be removed.
+ */
 type RemovalFailures = { readonly named: FsFailure[]; count: number };
 
 /** An open directory on the path from the root of the tree to the current entry. */
@@ -75,8 +78,8 @@ function* removeOrEnter(walk: RemovalWalk, name: FileName): StorageRoutine<void>
   const dir = currentDirectory(walk);
   const unlinking = yield* failureOf(unlink(dir, name));
   if (unlinking === null) return;
-  // Linux checks permissions before the file type, so after any unlink error the name may still be a directory whose
-  // contents we can remove.
+  // Try the name as a directory whatever error unlink returned. Linux checks permissions before the file type, so even
+  // after a permission error it may be a directory whose contents we can remove.
   const entering = yield* failureOf(enter(walk, name));
   if (entering === null) return;
   if (isMountPoint(entering)) recordFailure(walk, name, entering);

@@ -202,7 +202,10 @@ export type BatchCall =
       readonly names: readonly FileName[];
       readonly sizes: readonly number[];
       readonly executable: readonly boolean[];
-      /** If present, each file must also match the stat fingerprint of its entry, ignoring the ctime. */
+      /**
+       * If present, each file must also match the stat fingerprint in `stamps` for its entry number in `entries`. The
+       * ctime is not compared.
+       */
       readonly expected?: { readonly stamps: Uint32Array; readonly entries: readonly number[] };
       readonly blockBytes: number;
     }
@@ -233,11 +236,14 @@ export type FingerprintQuery = {
   readonly bytes: Uint8Array;
   /** The expected stat fingerprints, in the layout of `BatchStat`. An all-zero fingerprint matches no file. */
   readonly stamps: Uint32Array;
-  /** The mode check: a file matches if it has all permission bits in `set` and none in `clear`. */
+  /** The expected permissions: a file matches if it has all the mode bits in `set` and none of those in `clear`. */
   readonly plain: { readonly set: number; readonly clear: number };
 };
 
-/** A weak checksum match: the file offset, and the position of the matching block in `sums`. */
+/**
+ * A match found by the rolling checksum search: its byte offset in the searched file, and the position of the matching
+ * checksum in the request's `sums`.
+ */
 export type ChecksumMatch = { readonly offset: number; readonly block: number };
 
 export const BATCH_FILES_MAX = 64;
@@ -255,7 +261,10 @@ export type BatchStat = {
   readonly stamps: Uint32Array;
   /** For each entry, the time after which any modification is certain to change its fingerprint (see `source/stat-fingerprints.ts`). */
   readonly settledAtMs: readonly number[];
-  /** For each entry, true if an unchanged fingerprint implies unchanged contents, even for a later process. */
+  /**
+   * For each entry, true if its hashes may be cached between runs, because even a later process can rely on an
+   * unchanged stat fingerprint to mean unchanged contents.
+   */
   readonly cacheable: readonly boolean[];
   /** The current time, read before the first stat call. */
   readonly nowMs: number;
@@ -311,7 +320,10 @@ export class FsFailure {
   }
 }
 
-/** A path as a linked list. Most failures are expected and never printed, so the text is built on demand. */
+/**
+ * A file path for error messages, as a linked list of components. Most failures are expected and never printed, so the
+ * path's text is only built on demand.
+ */
 export type PathNode = { readonly parent: PathNode | null; readonly name: ByteString };
 
 export function describeLocation(location: PathNode): string {
@@ -353,7 +365,10 @@ export type StorageRoutine<T> = Generator<FsCall | SubroutineCall, T, FsValue>;
  * its calls through every enclosing `yield*`.
  */
 export type SubroutineCall = { readonly call: "apart"; readonly program: StorageRoutine<unknown> };
-/** A routine that yields only file-system calls, because `driven` in `interpreter.ts` has flattened its subroutines. */
+/**
+ * A storage routine that yields only file-system calls, because the interpreter (`interpreter.ts`) already runs its
+ * nested routines.
+ */
 export type FlattenedRoutine<T> = Generator<FsCall, T, FsValue>;
 
 /** Performs one call, or throws FsFailure. Implemented by the real file system and by the simulator's disk. */

@@ -59,7 +59,10 @@ function* statOf(call: FsCall): StorageRoutine<FileStat> {
 export function root(name: RootName): StorageRoutine<Handle> {
   return handleOf({ call: "root", root: name, isPinned: true });
 }
-/** Resolves the root's path again and pins the result, so that `root` returns that directory from now on. */
+/**
+ * Opens a root directory by its path again, in case it was replaced. Later calls to `root` return this newly opened
+ * directory.
+ */
 export function repinRoot(name: RootName): StorageRoutine<Handle> {
   return handleOf({ call: "root", root: name, isPinned: true, repins: true });
 }

@@ -26,7 +26,10 @@ import type { DiskRequest, ModifiedPaths } from "../disk-requests.ts";
 import { entryDiffersFromIndex } from "./verify-tree.ts";
 
 const FILES_PER_CHECKPOINT = 64;
-/** Maximum number of modified files, and of extra names, to report. A message needs only a few examples. */
+/**
+ * Maximum number of modified files to report, and separately of files that are not in the image. An error message needs
+ * only a few examples.
+ */
 const REPORTED_PATHS_MAX = 10;
 
 type CollectedPaths = { readonly [Kind in keyof ModifiedPaths]: ByteString[] };
@@ -81,7 +84,8 @@ function* scanDirectory(
       yield* close(handle);
     }
   }
-  // We stopped early, so the remaining names may still belong to the image.
+  // If the scan stopped early at the reporting limit, the names that it did not reach may belong to the image, so do
+  // not report them as extra files.
   if (found.files.length >= REPORTED_PATHS_MAX) return;
   for (const name of [...names]
     .filter((each) => !leadsToMount(mounts, directory, each))

@@ -42,8 +42,8 @@ export function* deleteLeftovers(
   const isLeftover = (name: FileName): boolean =>
     name.startsWith(TEMPORARY_PREFIX) && !name.startsWith(FOREIGN_PREFIX) && !live.has(name);
   const leftovers = (yield* list(dir)).filter(isLeftover);
-  // Sync any recent rename first. Otherwise a power failure could bring the tree back under its previous name, without
-  // its files.
+  // Sync the directory before deleting, so that any recent rename is durable. Otherwise a power failure could bring a
+  // tree back under its previous name with its files deleted.
   if (leftovers.length > 0) yield* sync(dir);
   const immediate: FileName[] = [];
   for (const name of leftovers)
@@ -73,8 +73,8 @@ function* tryDeferDeletion(
   live: ReadonlySet<FileName>,
   { base, entriesMin, left }: DeferredDeletion,
 ): StorageRoutine<boolean> {
-  // The name `.tmp.old.a.1` could also be a stage of `old.a`. Cleaning up `a` deletes it in either case, without
-  // renaming it again.
+  // A name such as `.tmp.old.a.1` is ambiguous: it could be a replaced tree of image `a`, or a stage of image `old.a`.
+  // We assume the former, because cleaning up `a` deletes it either way, without renaming it again.
   const tree =
     parseTree(base, name, TRASH_PREFIX, trashName) ?? parseTree(base, name, TEMPORARY_PREFIX, stageName);
   if (tree === null || live.has(stageName(nameOf(tree.path), tree.stage))) return false;

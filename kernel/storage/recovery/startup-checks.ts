@@ -25,7 +25,7 @@ export type StartCheck =
   | { readonly kind: "writable"; readonly root: RootName }
   /** Checks that all records and base directories of a configured directory can be read. */
   | ({ readonly kind: "readable" } & ConfiguredDirectoryRef)
-  /** Checks that a configured directory has no state files from another `num-levels`. */
+  /** Checks that a configured directory has no state files that were written under a different `num-levels` setting. */
   | ({ readonly kind: "levels" } & ConfiguredDirectoryRef)
   /** Checks that the server's own files in the database can be read. */
   | { readonly kind: "database" };

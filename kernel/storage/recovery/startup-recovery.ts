@@ -123,7 +123,7 @@ type RecoveryContext = {
   failureCheck: StartCheck;
   /** The key of the configured directory being recovered, or null until its state files are read. */
   key: string | null;
-  /** The retained versions of that directory, or null if their records could not be read. */
+  /** The retained versions of the configured directory being recovered, or null if their records could not be read. */
   records: readonly RetainedTree[] | null;
   /** The first image found whose path depth does not match the configured `num-levels`. */
   otherDepthImage: VPath | null;
@@ -453,7 +453,8 @@ function* recoverLevel(
   const names = yield* list(dir);
   const recordedImages = new Set(names.map((name) => recordedImageOf(path, name)));
   for (const name of names) {
-    // Include names with a leading dot. New uploads may not use them, but existing images are preserved.
+    // Do not skip names with a leading dot. New uploads may not use such names, but existing images that have them are
+    // preserved.
     const { kind } = yield* statName(dir, name);
     if (kind === "file") recovery.otherDepthImage ??= recordedImageOf(path, name);
     if (kind !== "directory") continue;
@@ -546,7 +547,8 @@ function* recoverImages(
   const { leftovers, leftEntriesMin: entriesMin } = recovery;
   const deferral = entriesMin === null ? undefined : { base: path, entriesMin, left: leftovers };
   const directory = { root: images, names: directoriesBelowRoot(path) };
-  // Cleanup is skipped if a record was unreadable, because that record may own any of the stages.
+  // Do not delete leftovers if any record was unreadable, because that record could refer to any of the stages in this
+  // directory.
   const preserved = new Set([...live, ...otherDepthNames]);
   if (!unreadable && !isInsideImage)
     yield* attemptSweep(recovery, path, directory, base, preserved, deferral);
@@ -574,7 +576,8 @@ function* recoverImage(
 ): StorageRoutine<void> {
   const { path, pending } = record;
   const name = nameOf(path);
-  // With an upload record, either image may be at the path, so treat the committed one as missing until we know which.
+  // If there is also an upload record, the tree on disk may be either the committed or the pending image. Treat the
+  // committed image as missing until we know which.
   let missing = record.committed !== null && pending !== null;
   let isOther = false;
   try {
@@ -602,7 +605,10 @@ function* recoverImage(
   yield* checkpoint();
 }
 
-/** Returns true if the tree at the path has a different mtime from the tree that the last commit put there. */
+/**
+ * Returns true if the image's directory seems to have been replaced, because its mtime differs from the one that the
+ * last commit recorded.
+ */
 function isOtherTree({ committed, treeTime }: PathRecords, status: FileStat | null): boolean {
   return committed !== null && treeTime !== null && status !== null && status.modified !== treeTime;
 }
@@ -627,7 +633,7 @@ function* isCommitted(
       yield* loadIndex(recovery.db, pending.state.image),
     );
   } catch (failure) {
-    // The index was never stored, so the commit cannot have happened.
+    // The pending image's index was never stored, so that image cannot have been committed.
     if (failure instanceof StorageRefusal) return false;
     throw failure;
   }
@@ -640,13 +646,14 @@ function addToInventory(
   isOther: boolean,
 ): void {
   const { path, committed, pending, floor, published } = record;
-  // Omit paths with unreadable records. Fetching such an image again could resurrect a removed version and hide its
-  // tombstone from later startups.
+  // Leave a path out of the inventory if its records are unreadable. Fetching its image again could bring back a
+  // removed version, and hide that version's tombstone from later startups.
   const nothing = committed === null && pending === null && floor === null && published === null;
   if ((record.floorUnread || record.stateUnread) && nothing) return;
   if (record.floorUnread && missing && pending === null) return;
   if (missing && pending === null && path.includes("/.")) {
-    // This may be an operator's backup copy of a state directory, so do not fetch its images.
+    // A path component starts with a dot and the tree is missing. The state file may be in an operator's backup copy of
+    // a state directory, so report it instead of fetching its image.
     reportUnusable(recovery, `${path}: ${DOT_NAME_MESSAGE}`, statePathOf(path), stateFile(nameOf(path)));
     recovery.complete = false;
     return;
@@ -684,7 +691,8 @@ function* readRecords(
   const otherDepthNames = new Set<FileName>();
   for (const file of files) {
     if (stateFileRoleOf(file) !== null) continue;
-    // A directory that could not be searched is also preserved.
+    // Preserve a directory that contains images from a larger `num-levels`, and also one that could not be searched for
+    // them.
     if ((yield* attempt(recovery, path, containsDeeperImages(recovery, states, path, file))) !== false)
       otherDepthNames.add(file);
   }
@@ -776,8 +784,8 @@ function decodeInto(record: PathRecords, of: StateFileRole["of"], bytes: Uint8Ar
   const file = decodeStateFile(bytes);
   if (!file.ok) return describeUnreadable(of);
   const { state, path } = file.value;
-  // Reject a file that was signed for another path, because here it could replace an image without its owner's
-  // signature.
+  // Reject a state file that was signed for another path. If we accepted it here, it could replace this path's image
+  // without a signature from that image's owner.
   if (path !== null && path !== record.path) return `belongs to ${path}`;
   if (of === "state") {
     record.committed = state;

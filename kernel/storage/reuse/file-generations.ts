@@ -30,7 +30,10 @@ import { runsBetween } from "../database/parsed-index-cache.ts";
  */
 export type DirectoryFingerprints = Float64Array;
 
-/** The age of each entry of a complete tree, and the fingerprints of its directories. */
+/**
+ * The age of each entry of a complete tree (the number of earlier versions in which it was unchanged), and the stat
+ * fingerprints of the tree's directories.
+ */
 export type FileGenerations = { readonly ages: Uint8Array; readonly stamps: DirectoryFingerprints };
 
 /**
@@ -43,7 +46,10 @@ export type SpareTree = {
   readonly stamps: DirectoryFingerprints;
 };
 
-/** The current version of a path, with the ages of its entries. */
+/**
+ * The current image at a path, and for each of its entries the number of earlier versions in which it was unchanged
+ * (`ages`).
+ */
 export type CurrentVersionAges = { readonly image: ImageId; readonly ages: Uint8Array };
 
 /** The trees from which a new stage can be built: the current version, and a spare tree if there is one. */
@@ -76,7 +82,7 @@ export function agesAfter(current: PackedIndex, currentAges: Uint8Array, index: 
   for (const { before, after, count } of runs)
     for (let nth = 0; nth < count; nth++)
       ages[after + nth] = Math.min(AGE_MAX, (currentAges[before + nth] ?? 0) + 1);
-  // Reset the age of each directory that has gained or lost an entry.
+  // A directory that has gained or lost an entry counts as changed, so reset its age (versions without a change) to 0.
   for (const [tree, side] of [
     [index, "after"],
     [current, "before"],

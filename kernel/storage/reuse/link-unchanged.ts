@@ -37,7 +37,10 @@ type LinkContext = {
    * after it is restored.
    */
   readonly isTrusted?: boolean;
-  /** Output: marks each linked entry, if the commit may have to replace it with a copy (`staging/copy-prediction.ts`). */
+  /**
+   * Output, with one byte per entry: marks the hard-linked files that the commit may have to replace with copies (see
+   * `staging/copy-prediction.ts`).
+   */
   readonly copyCandidates: Uint8Array | null;
 };
 

@@ -70,7 +70,10 @@ import type { DiskRequest, ImageLocation } from "../disk-requests.ts";
 /** Number of names processed between checkpoints, at which other routines may run. */
 const NAMES_PER_CHECKPOINT = 256;
 
-/** Relates a spare tree to a version: the two share exactly the entries whose age is at least `ageMin`. */
+/**
+ * The data needed to compare a spare tree with a newer version. An entry is the same in both exactly if it has been
+ * unchanged for at least `ageMin` versions, according to `ages`.
+ */
 type SpareComparison = {
   readonly index: PackedIndex;
   readonly ages: Uint8Array;
@@ -100,7 +103,8 @@ export function* trimSpare(
     newFingerprints: [],
   };
   const top = rootDirectoryOf(index);
-  // Delete the record first, or a restart would mistake the trimmed tree for a retained version.
+  // Delete the tree's retained-version record before trimming it, or a restart would mistake the trimmed tree for a
+  // complete retained version.
   yield* deleteRetainedRecord(db, place.path, spare.stage);
   yield* usingTree(place, spare.stage, (dir) => trimTree(dir, top, comparison));
   return mergeFingerprints(stamps, comparison.newFingerprints);
@@ -149,7 +153,10 @@ function* trimDirectory(
   yield* checkpoint();
 }
 
-/** Trims one subdirectory. Returns false if the spare tree has no such directory. */
+/**
+ * Deletes the changed entries from one subdirectory of the spare tree. Returns false if the spare tree has no such
+ * directory.
+ */
 function* trimSubdirectory(
   dir: Handle,
   directory: IndexSubdirectory,
@@ -165,7 +172,10 @@ function* trimSubdirectory(
   }
 }
 
-/** The new stage that a spare tree is moved into. `ages` holds the entry ages of the stage's version. */
+/**
+ * The new stage that a spare tree is moved into. For each entry of the stage's image, `ages` gives the number of
+ * earlier versions in which it was unchanged.
+ */
 export type RecyclingTarget = {
   readonly place: ImageLocation;
   readonly dir: Handle;

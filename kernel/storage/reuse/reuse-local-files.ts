@@ -51,7 +51,7 @@ const FILES_PER_CHECKPOINT = 64;
 
 export type SourceImage = { readonly path: VPath; readonly image: ImageId };
 export type ReusedImage = { readonly name: FileName; readonly path: VPath; readonly index: PackedIndex };
-/** A file in a source image that may supply data for the stage. */
+/** A file in an already committed image that may supply data for the stage. */
 type SourceFile = { readonly source: ReusedImage; readonly entry: number };
 
 /**
@@ -188,7 +188,10 @@ function hashPrefixOf({ hashes, firstBlocks }: PackedIndex, entry: number): numb
   return (hashes[at] ?? 0) | ((hashes[at + 1] ?? 0) << 8) | ((hashes[at + 2] ?? 0) << 16);
 }
 
-/** Finds the source files with the same content as each wanted file, regardless of name, best source first. */
+/**
+ * For each file that the stage needs, finds the files in committed images that have the same content under any name.
+ * Files from the best-matching image come first.
+ */
 function filesByContent(
   index: PackedIndex,
   wanted: readonly number[],
@@ -213,7 +216,9 @@ function filesByContent(
 /** Maximum number of local candidates to try for one file. If the first few all fail, more are unlikely to help. */
 const CANDIDATES_MAX = 4;
 
-/** Finds the multi-block source files that start with the same block as each wanted file. */
+/**
+ * For each file that the stage needs, finds the multi-block files in committed images that start with the same block.
+ */
 function filesByFirstBlock(
   index: PackedIndex,
   wanted: readonly number[],
@@ -273,7 +278,10 @@ function* linkIfValid(
   return true;
 }
 
-/** Copies the missing blocks of a file from its candidates, wherever they occur in those files. */
+/**
+ * Fills in a staged file's missing blocks by copying them from similar local files, at whatever position those files
+ * have them.
+ */
 function* copyBlocks(
   base: Handle,
   stage: Handle,
@@ -298,7 +306,7 @@ function* copyBlocks(
         if (bytes === null) break;
         const hash = yield* digest(index.hashName, bytes);
         if (!sameHash(hash, 0, index.hashes, block)) continue;
-        // Errors in reading the source are ignored, but an error in writing our own stage must propagate.
+        // Errors in reading the existing image are ignored, but an error in writing the stage must fail the request.
         yield* usingStageDirectory(stage, index, entry, (dir, name) =>
           writeStagedFile(dir, name, offset, bytes),
         );

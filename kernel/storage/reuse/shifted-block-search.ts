@@ -179,7 +179,8 @@ function* searchFile(old: Handle, into: Handle, search: BlockSearch): StorageRou
   const count = firstBlockOf(index, entry + 1) - firstBlockOf(index, entry);
   let first = 0;
   while (first < count && !isStored(wanted, first)) first++;
-  // Start at the first wanted block, because all earlier blocks are at their old offsets.
+  // Start searching the older file at the offset of the first missing block, because the blocks before it have not
+  // moved.
   let at = first * blockBytes;
   let foundAt = at;
   let sampledFrom = at + sampledAfterBytes;
@@ -189,8 +190,8 @@ function* searchFile(old: Handle, into: Handle, search: BlockSearch): StorageRou
   while (at + blockBytes <= size && at - foundAt < UNMATCHED_BYTES_MAX && falseMatches < FALSE_MATCHES_MAX) {
     yield* checkpoint();
     const isSample = at >= sampledFrom;
-    // Within a shifted region, a block starts every `blockBytes` bytes, so a sample of that many offsets is enough to
-    // hit one.
+    // A sample only needs to try `blockBytes` consecutive offsets: if it lies within data that has moved, one of them
+    // is the start of a block.
     const most = isSample ? blockBytes : Math.min(OFFSETS_PER_CALL, sampledFrom - at);
     const length = Math.min(most, size - blockBytes - at + 1);
     const call = { handle: old, offset: at, length, blockBytes, sums, wanted };
@@ -199,13 +200,14 @@ function* searchFile(old: Handle, into: Handle, search: BlockSearch): StorageRou
     if (match === null) {
       searchedTo = at + length;
       const stride = Math.max(strideMin, Math.floor((at - foundAt) / SAMPLE_GAP_DIVISOR));
-      // Always take a sample at the end of the file, because the region after a long insertion or deletion may be
-      // short.
+      // When skipping ahead, never skip the end of the file, because only a little matching data may follow a long
+      // insertion or deletion.
       at = isSample ? Math.max(searchedTo, Math.min(at + stride, size - 2 * blockBytes + 1)) : searchedTo;
       continue;
     }
     if (isSample) {
-      // A sample matched, so go back: the shifted region may start in the stretch that we skipped.
+      // A sample found a block, so go back and search the bytes that we skipped, because the moved data may start
+      // there.
       at = Math.max(sampledFrom, searchedTo);
       sampledFrom = match.offset + 1;
       continue;

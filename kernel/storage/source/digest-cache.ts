@@ -22,7 +22,10 @@ export { type ScanCacheLocation, SCAN_CACHE_SUFFIX } from "./scan-cache-file.ts"
 export type DigestCacheLookup = {
   readonly shelf: ScanCacheLocation;
   readonly observed: Observations;
-  /** 1 for each entry whose hashes are already in the tree, or that needs none. */
+  /**
+   * One byte per entry: 1 if its hashes were found in the cache or it has no blocks to hash, and 0 if it still has to
+   * be hashed.
+   */
   readonly found: Uint8Array;
   /** True if the cache is so out of date that rewriting it is worthwhile. */
   readonly isStale: boolean;
@@ -30,7 +33,10 @@ export type DigestCacheLookup = {
   readonly older?: ReusableIndexText;
 };
 
-/** A source below both of these sizes is not cached, because hashing it is as fast as reading a cache. */
+/**
+ * A source directory is not cached if it has both fewer than `FILES_MIN` files and fewer than `BYTES_MIN` bytes,
+ * because hashing it is as fast as reading a cache.
+ */
 const FILES_MIN = 256;
 const BYTES_MIN = 8 * 1024 * 1024;
 /**
@@ -46,7 +52,10 @@ export function isWorthCaching({ entryCount, totalBytes }: IndexBody): boolean {
   return entryCount >= FILES_MIN || totalBytes >= BYTES_MIN;
 }
 
-/** The inputs of a cache lookup. `listed` counts the names in cacheable directories that the walk had to list. */
+/**
+ * The inputs of a digest cache lookup. `listed` is the number of names that the walk had to read from disk in
+ * directories whose listing could have been cached.
+ */
 export type CacheLookupInput = {
   readonly shelf: ScanCacheLocation;
   readonly cached: CachedScan | null;
@@ -153,7 +162,8 @@ function buildInodeTable(stamps: Uint32Array, among: readonly IndexRange[]): Uin
     for (let nth = first; nth < end; nth++) {
       if (!hasFingerprint(stamps, nth)) continue;
       const slot = slotOf(table, stamps, stamps, nth);
-      // Hard links overwrite each other's slot, which is harmless because their hashes are equal.
+      // Hard links to one file have the same fingerprint, so they overwrite each other's table slot. That is harmless,
+      // because their hashes are equal.
       table[slot] = nth + 1;
     }
   return table;

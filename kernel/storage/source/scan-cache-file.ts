@@ -61,7 +61,10 @@ export const SCAN_CACHE_SUFFIX = ".digests";
 const TEMPORARY_SUFFIX = ".new";
 /** The file header: the magic number "cird", the format version, a byte-order marker and the block size. */
 const HEADER = [0x64726963, 3, 0x01020304, BLOCK_BYTES] as const;
-/** The arrays in file order. The widest element types come first, so that every array is aligned. */
+/**
+ * The typed arrays in a scan cache file, in the order in which they are stored. The widest element types come first, so
+ * that every array is aligned.
+ */
 const ARRAYS = {
   sizes: Float64Array,
   stamps: Uint32Array,
@@ -117,7 +120,8 @@ function* parse(bytes: Uint8Array): StorageRoutine<CachedScan | null> {
   }
   const { stamps, text, ...arrays } = found as Arrays;
   const counts = { entryCount: arrays.kinds.length, blockCount: arrays.hashes.length / HASH_BYTES };
-  // `totalBytes` is left at 0, because the walk adds up the sizes of the entries that it copies.
+  // The cached tree's `totalBytes` is left at 0, because the source walk computes the total from the entries that it
+  // copies out of the cache.
   return {
     stamps,
     text,

@@ -44,7 +44,7 @@ export type CacheMerge = {
   flags: Uint8Array<ArrayBuffer>;
   /** The ranges of entries that have been copied from the cache. */
   readonly runs: CommonRange[];
-  /** The range of cached entries [`next`, `nextEnd`) that is queued for copying to the builder. */
+  /** The cached entries from `next` up to but excluding `nextEnd` are waiting to be copied into the index builder. */
   next: number;
   nextEnd: number;
 };
@@ -210,7 +210,10 @@ function addFingerprints(merge: CacheMerge, entry: number, stamps: Uint32Array):
   merge.stamps.set(stamps, entry * FINGERPRINT_WORDS);
 }
 
-/** Records the `nth` result of a stat call for an entry that is not copied from the cache. */
+/**
+ * Records the stat fingerprint of an entry that is not copied from the scan cache. `nth` is the entry's position in the
+ * batch of stat results, `found`.
+ */
 export function recordObservation(merge: CacheMerge, entry: number, found: BatchStat, nth: number): void {
   merge.stamps = ensureCapacity(merge.stamps, (entry + 1) * FINGERPRINT_WORDS);
   for (let word = 0; word < FINGERPRINT_WORDS; word++)

@@ -54,15 +54,24 @@ type DigestPass = {
   readonly walked: ScannedTree;
   /** The earliest time at which the verification pass may start. */
   readonly verifyAt: MonoMs;
-  /** 1 for each entry that is already hashed or needs no hash. Null if every file has to be read. */
+  /**
+   * One byte per entry: 1 if it is already hashed or has no blocks to hash, and otherwise 0. Null if every file has to
+   * be read.
+   */
   readonly found: Uint8Array | null;
   /** Hashing has been requested for all entries before this entry number. */
   requested: number;
   running: number;
   digestedBytes: number;
-  /** The estimated cost of hashing the files, in bytes, including a fixed overhead per file. */
+  /**
+   * The estimated work of hashing the files, measured as their bytes plus a fixed number of bytes per file for
+   * overhead.
+   */
   cost: number;
-  /** The ranges in which a file changed. The other ranges are still hashed, so that the rescan is short. */
+  /**
+   * The ranges of entries in which a file changed while it was being hashed. We still hash the other ranges, so that
+   * the rescan can reuse their hashes.
+   */
   readonly failed: (DigestRange & { readonly file: string })[];
 };
 
@@ -215,8 +224,8 @@ function changedPath(
   { code, detail }: Extract<DiskResult, { ok: false }>,
 ): string | null {
   if (code === "source_changed") return textOfByteString(detail as ByteString) ?? detail;
-  // The root is briefly missing while it is swapped by two renames, so rescan. If it stays missing, the last attempt
-  // reports the error.
+  // The source directory is briefly missing while another process replaces it with two renames, so rescan if it has
+  // existed before. If it stays missing, the last attempt reports the error.
   const hasExisted = scan.attempt > 1 || step.kind !== "walk";
   return code === "missing" && hasExisted && scan.attempt < SCANS_MAX ? "/" : null;
 }

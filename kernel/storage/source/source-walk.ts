@@ -91,7 +91,10 @@ type ReadSourceRequest = DiskRequest<"read_source">;
 export type SourceWalkResult = {
   readonly tree: IndexBody;
   readonly skipped: readonly ByteString[];
-  /** Files and directories that are not world-readable in the source. Entries below a listed directory are omitted. */
+  /**
+   * Files and directories in the source that are not world-readable. If a directory is in this list, its contents are
+   * not added too.
+   */
   readonly closed: readonly ByteString[];
   /** Executables with the setuid or setgid bit in the source, which an index cannot represent. */
   readonly privileged: readonly ByteString[];
@@ -154,7 +157,10 @@ type WalkState = {
   readonly startedAtMs: number;
   /** True while every entry seen so far was last changed before the walk began. */
   predatesWalk: boolean;
-  /** Number of names in cacheable directories that had to be listed. It helps decide whether to rewrite the cache. */
+  /**
+   * Number of names that had to be read from disk in directories whose listing could have been cached. It helps decide
+   * whether to rewrite the scan cache.
+   */
   listed: number;
   /** Number of entries examined since the last checkpoint. */
   statsSinceCheckpoint: number;
@@ -192,7 +198,8 @@ function* walkDirectory(dir: Handle, visit: DirectoryVisit, state: WalkState): S
     );
     if (status.cacheable[0] === true && state.skipped.length === skipped) state.listed += 1 + names.length;
   }
-  // The tree omits skipped names, so their directory has to be listed by every walk.
+  // Special files that we skip are not recorded in the cached tree, so mark their directory as uncacheable to make
+  // every walk list it again.
   if (state.skipped.length > skipped) addEntryFlags(merge, entry, UNCACHEABLE);
   if (directories.length > 0 && depth >= DEPTH_MAX) throw new FsFailure("name_too_long", "list", prefix);
   for (const inner of directories) {

@@ -9,7 +9,9 @@
 import type { CommonRange } from "../../core/index/trees/common-ranges.ts";
 import { FINGERPRINT_WORDS } from "../io/syscall-types.ts";
 
-/** The file status that a walk recorded for each entry, so that a later pass can detect changes. */
+/**
+ * The stat fingerprint and flags that the source walk recorded for each entry, so that a later pass can detect changes.
+ */
 export type Observations = {
   readonly stamps: Uint32Array;
   /** One byte of flags per entry, with the bits `RACY`, `UNCACHEABLE` and `REMOTE`. */

@@ -185,7 +185,10 @@ export function* writeWithSentinelTime(
  */
 export const SENTINEL_MTIME_SECONDS = 31_415_926;
 
-/** Writes verified blocks into one open file, and then sets the sentinel mtime. */
+/**
+ * Writes verified blocks into one open file. It then sets the file's mtime to `SENTINEL_MTIME_SECONDS`, which shows
+ * that the last write was a verified block.
+ */
 export function* writeVerifiedRanges(
   file: Handle,
   parts: readonly { readonly offset: number; readonly bytes: Uint8Array }[],

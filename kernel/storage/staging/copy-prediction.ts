@@ -31,7 +31,10 @@ import { allocatedBytes } from "./stage-size.ts";
 /** Number of files examined between checkpoints, at which other routines may run. */
 const FILES_PER_CHECKPOINT = 64;
 
-/** Marks a file that this preparation hard-linked, and therefore counted in `linkedBytes`. */
+/**
+ * Marks a file that was hard-linked during the current `prepare_stage` request, and is therefore counted in
+ * `linkedBytes`.
+ */
 export const LINKED_NOW = 1;
 /** Marks a file that was already a hard link when the stage was resumed. */
 export const LINKED_EARLIER = 2;
@@ -43,7 +46,10 @@ export type CopyPrediction = {
    */
   readonly candidates: Uint8Array;
   readonly times: TimeBounds;
-  /** The path's hidden trees if a retained version is being restored, and null otherwise. */
+  /**
+   * When restoring a retained version, the earlier trees of this path that are still on disk under temporary names.
+   * Otherwise null.
+   */
   readonly hidden: HiddenTrees | null;
   readonly prepared: PreparedStage;
 };

@@ -37,7 +37,7 @@ import { refuse } from "../io/storage-error.ts";
 import { removeTree } from "../io/remove-tree.ts";
 import type { ImageLocation } from "../disk-requests.ts";
 
-/** Name length that every supported file system accepts. eCryptfs has the lowest limit. */
+/** The longest file name, in bytes, that every supported file system accepts. eCryptfs has the lowest limit. */
 const SHORT_NAME_BYTES = 143;
 /** Number of names tested between checkpoints, at which other routines may run. */
 const NAMES_PER_CHECKPOINT = 64;
@@ -60,7 +60,8 @@ export function* probeFileNames(
   top: IndexDirectory,
   ages: Uint8Array | null,
 ): StorageRoutine<void> {
-  // This is the longest temporary name that is derived from the image's name.
+  // Of all the temporary names derived from an image's name, the one for a foreign tree is the longest, so it is the
+  // one to test.
   const longestTemporary = foreignName(nameOf(path), stage);
   const { longest, collisions } = findSuspectNames(index, top, ages);
   if (longestTemporary.length > SHORT_NAME_BYTES && !(yield* acceptsNameLength(base, longestTemporary)))
@@ -105,7 +106,10 @@ function* probeGroups(dir: Handle, groups: Iterable<CollisionGroup>): StorageRou
   for (const group of groups) yield* probeGroup(dir, group);
 }
 
-/** Creates all names of a group in the same directory, and fails if any of them already exists. */
+/**
+ * Tests a group of similar names by creating them all in one directory. Fails if the file system treats two of them as
+ * the same name.
+ */
 function* probeGroup(dir: Handle, { prefix, names }: CollisionGroup): StorageRoutine<void> {
   yield* checkpoint();
   for (const [at, name] of names.entries()) {
@@ -137,7 +141,10 @@ function formatPath(prefix: ByteString, name: FileName): string {
 }
 
 type SuspectNames = {
-  /** The longest name, if it exceeds `SHORT_NAME_BYTES`. A file system that accepts it accepts all the others. */
+  /**
+   * The longest file name in the image, or null if none exceeds `SHORT_NAME_BYTES`. If the file system accepts this
+   * name, no other name is too long.
+   */
   longest: { readonly prefix: ByteString; readonly name: FileName } | null;
   /** The groups of names that may collide. A group that occurs in several directories is listed once. */
   readonly collisions: Map<string, CollisionGroup>;

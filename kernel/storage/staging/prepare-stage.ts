@@ -149,7 +149,10 @@ type Preparation = {
   readonly copyBytesMax: number;
 };
 
-/** The version that the stage replaces, the ages of the new version's entries, and the spare tree if there is one. */
+/**
+ * The version that the stage will replace, the number of versions for which each new entry has been unchanged (its
+ * age), and the spare tree if there is one.
+ */
 type PredecessorInfo = {
   readonly present: ReusedImage;
   readonly ages: Uint8Array;
@@ -213,7 +216,8 @@ function* isAlreadyInPlace(
     unless("missing", statName(states, stateFile(imageBaseName))),
   );
   if (state === null) yield* preserveForeignTree(base, imageBaseName, stage);
-  // Errors are ignored here, because the cleanup after the commit retries and reports them.
+  // Ignore errors in deleting the replaced tree, because the cleanup after the commit retries the deletion and reports
+  // them.
   else yield* orElse(undefined, discardTree(base, name, imageBaseName, stage));
   return true;
 }
@@ -230,7 +234,7 @@ function* fillStage(
   const { db, place, index, prepared, predecessor } = preparation;
   const copyCandidates = new Uint8Array(index.entryCount);
   const resumed: ResumeFindings = { copyCandidates, directories: 0 };
-  // Only a new stage is watched for write-back errors, because a resumed one may already have lost data.
+  // Only watch a new stage for write-back errors. A resumed stage may have lost data before we could start watching it.
   if (before === null) yield* orElse(undefined, watch(dir));
   const isSynced = (yield* stat(dir)).mode !== FILLING_MODE;
   if (before !== null) yield* resumeDirectory(dir, index, before, prepared, isSynced, resumed);
@@ -248,7 +252,8 @@ function* fillStage(
   const current = imageName(nameOf(place.path));
   const target: ReuseTarget = { base, stage: dir, current, index, prepared, copyCandidates };
   const copies = yield* linkSources(target, preparation);
-  // A failed prediction is harmless: the commit then refuses to copy, and the stage is prepared again.
+  // Predict which hard links the commit will have to copy. A failure here is harmless: the commit then refuses to make
+  // the copies, and the stage is prepared again.
   if (hasCandidates(copyCandidates)) yield* orElse(undefined, predict(target, preparation, before === null));
   if (copies.length === 0) return;
   if (remainingBytes(index, prepared) <= preparation.copyBytesMax) yield* copyFromSources(target, copies);
@@ -303,8 +308,8 @@ function* predict(target: ReuseTarget, preparation: Preparation, isNewStage: boo
   const current = yield* openPreviousDirectory(base, target.current);
   try {
     const seen = Math.max(floor?.treeTime ?? 0, current === null ? 0 : (yield* stat(current)).modified);
-    // The first version of a path only copies files that are dated in the future, which is too rare to justify
-    // examining each link.
+    // Skip the prediction for the first version at a path. Its commit only copies linked files whose mtime is in the
+    // future, which is too rare to justify examining every link.
     if (seen === 0 && isNewStage) return;
     const hidden = restore === null ? null : hiddenTreesOf(base, name, restore);
     const times = timeBoundsOf(wall, seen);
@@ -349,7 +354,8 @@ function* resumeDirectory(
       continue;
     }
     const entry = files.get(name);
-    // Symbolic links and empty files are deleted too, because the commit creates them after all writes are done.
+    // In a resumed stage, symbolic links and empty files count as invalid and are deleted, because the commit creates
+    // them only after all blocks are written.
     const isValid =
       entry !== undefined &&
       sizeOf(index, entry) > 0 &&

@@ -13,7 +13,7 @@ export function allocatedBytes(size: number): number {
   return Math.ceil(size / PAGE_BYTES) * PAGE_BYTES;
 }
 
-/** Returns the most disk space that a stage can need, which is when it shares nothing with other images. */
+/** Returns the disk space that a stage needs in the worst case, when it shares no files with other images. */
 export function stageBytesMax(index: PackedIndex): number {
   return index.totalBytes + index.entryCount * PAGE_BYTES;
 }

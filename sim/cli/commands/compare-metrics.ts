@@ -39,7 +39,10 @@ export const FAILURE_METRIC: ComparisonMetric = {
 
 export type MetricsRow = Readonly<Record<string, number>>;
 
-/** Returns one row per seed: `seed`, then each metric for both variants, prefixed with `a_` and `b_`. */
+/**
+ * Returns one row per seed. Its columns are `seed`, then each metric of the two compared variants, prefixed with `a_`
+ * and `b_`.
+ */
 export function toMetricsRows(
   [left, right]: readonly [readonly RunReport[], readonly RunReport[]],
   firstSeed: number,

@@ -50,7 +50,8 @@ checkout) or cast=FILE (another protocol).`,
   },
   async run({ a, b, seeds, marks, rows, jobs }) {
     const variants = [a ?? parseVariant("--a", ""), b] as const;
-    // Bundle both variants before running any seed, so that an invalid variant is rejected immediately.
+    // Running an empty task list only builds the bundle. Do that for both compared variants first, so that an invalid
+    // one is rejected before any seed runs.
     for (const variant of variants) await runTasks(variant, []);
     const reports = [await runVariant(variants[0], seeds, jobs), await runVariant(b, seeds, jobs)] as const;
     const measures = comparisonMetrics(marks ?? []);

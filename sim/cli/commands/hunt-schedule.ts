@@ -43,7 +43,8 @@ export async function scheduleSeedsAndScripts(seeds: SeedRange, part: Shard | nu
   const [seedRuns, all] = [await createWorkload(seeds, shard), await readRegressionScripts()];
   const runAt = (at: number): RegressionScript => {
     const position = shard.at + at * shard.of;
-    // Offset by the first seed, so that short hunts with different seeds start at different scripts.
+    // Offset the script index by the hunt's first seed, so that short hunts with different seeds start at different
+    // regression scripts.
     const found = all[(seeds.from + position) % all.length];
     assert(found !== undefined, "regression scripts are scheduled only if at least one exists");
     const { file, script } = found;

@@ -70,7 +70,7 @@ rate, and lists the marks, faults, phases and kernel functions that the search d
   },
   async run(args) {
     const { json, out, keepGoing } = args;
-    // Regression scripts target the kernel, so they are not run against a custom protocol.
+    // Regression scripts are written for Ciruela's kernel, so a hunt on a custom protocol (`--cast`) runs only seeds.
     const work = await (args.seeds !== null || args.cast !== null ? scheduleSeeds : scheduleSeedsAndScripts)(
       args.range,
       args.shard,

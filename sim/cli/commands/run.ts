@@ -88,7 +88,10 @@ runs twice to check determinism. You can omit the word \`run\` before an option.
   },
 });
 
-/** Returns the digest of a single run, or a hash of all digests in order if there are several runs. */
+/**
+ * Returns the hash that identifies a run's events (its `digest`). For several runs, returns a hash of their digests in
+ * order.
+ */
 function combinedDigest(reports: readonly RunReport[]): string {
   const [first, ...more] = reports.map(({ digest }) => digest);
   if (first !== undefined && more.length === 0) return first;

@@ -15,7 +15,10 @@ const DEFAULT_RUNS = 60;
 const DEFAULT_TOTAL_SERVERS = 1_000; // Default total number of servers across all scenarios of one cluster size.
 const REPETITIONS_MAX = 100;
 const DEFAULT_REPETITIONS = 3;
-/** From this cluster size, a scenario runs only once by default: it takes minutes, so JIT warm-up is negligible. */
+/**
+ * Clusters of at least this many servers are measured only once by default. Such a run takes minutes, so JIT warm-up is
+ * negligible.
+ */
 const LARGE_CLUSTER_MIN = 500;
 
 /** Simulated microseconds (`time`), CPU microseconds (`cpu`) and number of events (`steps`) of a run. */

@@ -46,7 +46,10 @@ type SwarmRow = SwarmResult & {
   /** CPU time that the simulation took, in microseconds. */
   readonly cpu: number;
   readonly how: string;
-  /** Replication time in seconds of the same swarm when simulated with the full kernel. */
+  /**
+   * Seconds that the same upload takes to reach every server when simulated with the full kernel instead of the
+   * simplified swarm model.
+   */
   readonly byKernel: number | null;
 };
 

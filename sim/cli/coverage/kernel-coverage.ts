@@ -50,7 +50,8 @@ export function createCoverageAccumulator(text: string, map: string): CoverageAc
         if (functionRange === undefined) continue;
         const { startOffset: start, endOffset: end } = functionRange;
         if (start > 0) spans.set(start, { name: functionName, start, end });
-        // Nested ranges come later and are more precise, so they overwrite the enclosing ones.
+        // V8 lists a nested source range after the range that encloses it, so the more precise execution count
+        // overwrites the outer one.
         for (const range of ranges)
           executedByWorker.fill(range.count > 0 ? 1 : 0, range.startOffset, range.endOffset);
       }

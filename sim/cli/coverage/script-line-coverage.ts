@@ -21,7 +21,10 @@ export function countLineKinds({ script, idle, trouble }: RunReport): ScriptLine
   };
 }
 
-/** Returns the kinds of a script line. A `when` line has two: the phase that it waits for, and its action. */
+/**
+ * Returns the coverage categories of a script line, such as `pause`. A `when` line has two: the phase that it waits
+ * for, and its action.
+ */
 export function lineKindsOf(line: string): readonly string[] {
   const text = line.replace(/^at \S+ /, "");
   const whenMatch = /^when \S+ (\S+)(?: (?:(?:nth|call)=|[+-]\d)\S+)* (.+)$/.exec(text);

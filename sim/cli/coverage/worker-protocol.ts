@@ -1,7 +1,10 @@
 /** The flags and messages with which the parent process requests code coverage from a worker. */
 import type { Profiler } from "node:inspector";
 
-/** Worker flags that enable coverage: of functions only, which has no overhead, or also of branches. */
+/**
+ * Command-line flags that make a worker collect code coverage. Function coverage has no overhead; the second flag adds
+ * branch coverage.
+ */
 export const COVERAGE_FLAGS = { functions: "--count-functions", branches: "--count-branches" } as const;
 /** The message that requests a worker's coverage. It is sent once, after the last task. */
 export const COVERAGE_REQUEST = "coverage";

@@ -3,12 +3,15 @@
  * and `memos` by name, so they must not be renamed.
  */
 
-/** Index of the active variant of each mutated function. Zero or a missing entry selects the original. */
+/**
+ * For each mutated function, the index of the copy that currently runs. Zero or a missing entry selects the unmodified
+ * function.
+ */
 export const versions: number[] = [];
 /** Kernel caches that persist from one run to the next. */
 export const memos: { clear(): void }[] = [];
 
-/** Activates the given function variants. Returns true if the selection changed. */
+/** Selects which copy of each mutated function runs. Returns true if the selection changed. */
 export function setActiveMutants(wanted: readonly number[]): boolean {
   if (wanted.join() === versions.join()) return false;
   versions.splice(0, versions.length, ...wanted);

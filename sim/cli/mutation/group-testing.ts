@@ -22,7 +22,10 @@ export type GroupSearchCallbacks<Bug> = {
   readonly failsAnyway: (seed: number, oracle: string) => void;
 };
 
-/** Runs the group search. Returns the surviving mutants and the last seed that was tried with them. */
+/**
+ * Runs seeds with all the mutants active at once. Returns the mutants that no seed detected, and the last seed that was
+ * tried with them.
+ */
 export async function findByGroupTesting<Bug>(
   bugs: readonly Bug[],
   { from, to }: { readonly from: number; readonly to: number },

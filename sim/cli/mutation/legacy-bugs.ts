@@ -13,7 +13,7 @@ import {
 
 export type LegacyBug = {
   readonly id: string;
-  /** Description of the faulty behaviour of 0.6.12. */
+  /** Describes the bug as it occurs in Ciruela 0.6.12. */
   readonly description: string;
   readonly bugs: readonly string[];
   readonly tests: readonly NamedTest[];

@@ -25,7 +25,10 @@ export type MutantSwitches = {
   };
 };
 
-/** A mutated function, with the mutants in each of its variants. The first variant is the original. */
+/**
+ * A function that mutants modify. The bundle holds several copies (variants) of it, each with different mutants
+ * applied; the first is unmodified.
+ */
 type MutationSite = {
   readonly file: string;
   readonly name: string;
@@ -35,7 +38,9 @@ type MutationSite = {
 const STATE_MODULE_PATH = JSON.stringify(fileURLToPath(new URL("./active-mutants.ts", import.meta.url)));
 /** Matches a top-level function. It relies on the formatter, which indents every closing brace except the last. */
 const FUNCTION_PATTERN = /^(export )?function\*? (\w+)[^]*?^\}$/gm;
-/** Maximum number of mutants in one function for which every combination gets a variant. */
+/**
+ * If a function has at most this many mutants, the bundle gets a copy of the function for every combination of them.
+ */
 const COMBINED_MUTANTS_MAX = 6;
 /** Variable names of the kernel caches that outlive a run, by source file. */
 const KERNEL_CACHES: Readonly<Record<string, string>> = {

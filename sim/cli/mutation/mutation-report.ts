@@ -4,7 +4,7 @@ import type { LegacyBug } from "./legacy-bugs.ts";
 
 /** The outcome of the search for one mutant. */
 export type MutantSearchResult = {
-  /** The first seed that found the mutant. */
+  /** The first seed whose run detected the mutant, or null if no seed did. */
   readonly seed: number | null;
   /** Number of seeds tried. */
   readonly tried: number;
@@ -12,7 +12,7 @@ export type MutantSearchResult = {
   readonly kept: string | null;
   /** Code of the violated invariant, or null if the mutant was not found. */
   readonly oracle: string | null;
-  /** Length of the reduced script, if it was reduced. */
+  /** Number of lines in the failing script after shrinking, or null if it was not shrunk. */
   readonly lines: number | null;
 };
 

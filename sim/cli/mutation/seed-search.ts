@@ -17,7 +17,10 @@ import { findByGroupTesting, groupCompatibleMutants, type SeedSearch } from "./g
 
 export type MutantSearchOptions = {
   readonly first: number;
-  /** Maximum number of seeds. If null, 2,000 for a single mutant and 1,000 for a group. */
+  /**
+   * Maximum number of seeds to try. Null selects the default: 2,000 when searching for one mutant, and 1,000 for
+   * several at once.
+   */
   readonly seeds: number | null;
   /** CPU time limit for each pass over the seeds. */
   readonly minutes: number;
@@ -92,7 +95,7 @@ async function searchMutantGroup(group: readonly Mutant[], options: MutantSearch
   for (const bug of last.left) options.ended(bug, notFound);
 }
 
-/** Runs one pass over the seeds. Returns the surviving mutants and the number of seeds tried. */
+/** Runs the seeds once with these mutants. Returns the mutants that no seed detected, and the number of seeds tried. */
 async function runSeedPass(
   bugs: readonly Mutant[],
   seeds: number,
@@ -128,7 +131,10 @@ function canReach(seed: number, bugs: readonly Mutant[]): boolean {
   return bugs.some(({ needs }) => needs?.test(script));
 }
 
-/** @param taskAt returns the task for a seed or script index, or null to count it as passed without running it */
+/**
+ * `taskAt` returns the simulation task for a seed or script index, or null to count that run as passed without running
+ * it.
+ */
 function createSearch(
   { minutes, jobs }: MutantSearchOptions,
   taskAt: (at: number, bugs: readonly Mutant[]) => SimTask | null,
@@ -145,7 +151,8 @@ function createSearch(
         reached?.(tried);
         if (task === null) continue;
         indices.push(tried);
-        // An unhashed run is repeated if it fails. A single run is likely to fail, so hash it from the start.
+        // A run that skips hashing its trace must be repeated with hashing if it fails. A range of just one run is
+        // likely to fail, so hash it the first time.
         yield { ...task, hashed: from === to };
       }
     }

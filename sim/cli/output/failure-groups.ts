@@ -30,7 +30,7 @@ export function groupFailures(results: readonly SeedResult[]): readonly FailureG
     .toSorted((a, b) => b.runs.length - a.runs.length || (a.code < b.code ? -1 : 1));
 }
 
-/** @param shrinkCommandOf  returns the command that reduces a run to a minimal script */
+/** Formats the groups of failed runs. `shrinkCommandOf` returns the command that reduces a run to a minimal script. */
 export function describeFailureGroups(
   groups: readonly FailureGroup[],
   shrinkCommandOf: (run: SeedResult) => string,

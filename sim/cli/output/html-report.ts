@@ -14,7 +14,9 @@ import { bundleToText } from "../workers/bundle.ts";
 export type HtmlReportInput = {
   readonly name: string;
   readonly recording: RunRecording;
-  /** The digest of the same run without recording, against which a rerun can be checked. */
+  /**
+   * The trace hash of this run when it was executed without recording. A rerun in the browser is checked against it.
+   */
   readonly digest: string;
   readonly mutant: string | null;
   /** Path of the custom protocol that was run instead of the kernel, if any. */

@@ -48,7 +48,10 @@ const RAREST_SHOWN = 8;
 /** The rule of three: if n seeds all pass, the failure rate is below 3/n with 95 % confidence. */
 const RULE_OF_THREE = 3;
 
-/** The trace events, faults and fault-phase combinations (`cells`) that complete coverage requires. */
+/**
+ * What a hunt must encounter for its coverage to be complete: trace events, faults, and pairs of a fault and the server
+ * phase that it hits (`cells`).
+ */
 const REQUIRED_COVERAGE = {
   marks: REQUIRED_TRACE_EVENTS,
   faults: FAULT_NAMES,
@@ -66,7 +69,7 @@ function neverSeen(results: readonly SeedResult[], kind: CoverageKind): readonly
   return REQUIRED_COVERAGE[kind].filter((name) => seen[name] === undefined);
 }
 
-/** @param coverage the kernel coverage, or null if it was not collected */
+/** Formats the summary of a hunt. `coverage` is the kernel's code coverage, or null if it was not collected. */
 export function describeHunt(
   results: readonly SeedResult[],
   seconds: number | null,
@@ -211,7 +214,10 @@ function ineffectiveLineKinds(results: readonly SeedResult[]): readonly string[]
   return kinds.toSorted((a, b) => (a < b ? -1 : 1));
 }
 
-/** Lists the rarest fault-phase combinations, which indicate how likely the next hunt is to reach full coverage too. */
+/**
+ * Lists the least frequent pairs of a fault and the server phase that it hit. Low counts mean that the next hunt may
+ * miss them.
+ */
 function describeRarest(cells: CoverageCounts): string {
   const seen = FAULT_PHASE_CELLS.filter((cell) => cells[cell] !== undefined);
   const rarest = seen.toSorted((a, b) => (cells[a] ?? 0) - (cells[b] ?? 0)).slice(0, RAREST_SHOWN);

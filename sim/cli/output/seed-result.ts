@@ -21,7 +21,10 @@ export type SeedResult = CopiedFields & {
   readonly trouble: string | null;
   /** The violated invariant, or `nondeterminism`. Absent if the run passed, and in files of earlier releases. */
   readonly code?: string;
-  /** Script line counts by kind. Absent in files of earlier releases. */
+  /**
+   * How often each kind of script line occurred, and how often it had no effect. Absent in result files of earlier
+   * releases.
+   */
   readonly lines?: ScriptLineCounts;
   /** True if the run was a regression script rather than a generated scenario. */
   readonly isKept?: true;

@@ -101,7 +101,7 @@ export async function createCoverageBundle(
       stdin: { contents, resolveDir: PROJECT_ROOT },
       treeShaking: false,
       sourcemap: "external",
-      // Nothing is written to this path. It only makes the source map's paths relative to the project root.
+      // Nothing is written to `outfile`. Setting it only makes the source map's paths relative to the project root.
       outfile: join(PROJECT_ROOT, "program.mjs"),
     },
   );
@@ -181,7 +181,8 @@ function createSourcePlugin(
 ): Plugin {
   const otherKernel = kernel === null ? null : findKernelDirectory(kernel);
   const bugs = mutant === null ? [] : [mutant].flat();
-  // Load only these files through the plugin. esbuild reads the others natively, which is five times faster.
+  // Load only the files in `changed` through our esbuild plugin. esbuild reads all other files itself, which is five
+  // times faster.
   const changed = [
     "sim/cli/.*",
     "adapters/.*",

@@ -26,7 +26,10 @@ export const MOVED_MODULES: ReadonlyMap<string, string> = new Map([
   ["sim/world/host-types.ts", "sim/world/hosts/host-types.ts"],
 ]);
 
-/** Exports that a former path must provide in addition to those of its current module: a clause and its source. */
+/**
+ * Extra exports for each old module path, beyond those of the module that replaced it. Each is an export clause and the
+ * module to re-export it from.
+ */
 const FORMER_EXPORTS: Readonly<Record<string, readonly [clause: string, module: string]>> = {
   "kernel/prng.ts": [
     "keyedPrng as keyed, prngKeyOf as keyOf, derivePrng as streamOf, nextUint32 as next, randomBelow as below, sampleMatching as sampleOf",
@@ -39,7 +42,9 @@ const FORMER_EXPORTS: Readonly<Record<string, readonly [clause: string, module: 
 
 const NAMESPACE = "moved-module";
 
-/** Resolves each import of a former path to a generated module that re-exports the current one. */
+/**
+ * Makes esbuild resolve an import of a moved module's old path to a generated module that re-exports from the new path.
+ */
 export function redirectLegacyImports(build: PluginBuild, projectRoot: string): void {
   build.onResolve({ filter: /^[./].*\.ts$/ }, ({ path, resolveDir }) => {
     const former = relative(projectRoot, resolve(resolveDir, path));

@@ -1,7 +1,7 @@
 /** Processes items concurrently with a fixed number of lanes. Each lane takes the next item as soon as it is free. */
 import { availableParallelism } from "node:os";
 
-/** @param jobs the number of concurrent lanes, or null for one per CPU */
+/** Processes up to `jobs` items concurrently, or one per CPU if `jobs` is null. */
 export async function forEachInParallel<Item>(
   items: Iterable<Item>,
   jobs: number | null,

@@ -42,7 +42,9 @@ export type RunTasksOptions = {
 };
 
 const WORKER_ENTRY = new URL("./worker.ts", import.meta.url);
-/** Maximum number of bundles whose idle workers stay alive. Each worker uses a few hundred megabytes. */
+/**
+ * Maximum number of worker pools, one per bundle, that stay alive for reuse. Each worker uses a few hundred megabytes.
+ */
 const WARM_POOLS_MAX = 3;
 
 /** Reusable worker pools, keyed by the mutants compiled into their bundle, with the most recently used last. */
@@ -132,7 +134,8 @@ async function acquirePool(
   { reached, branches }: RunTasksOptions,
 ): Promise<AcquiredPool> {
   const bugs = typeof mutant === "string" ? mutant.split(",").map(readMutant) : (mutant ?? []);
-  // Kernel coverage and warm workers apply only to the kernel of this checkout.
+  // Collect coverage and reuse idle workers only when testing this checkout's kernel, not a custom protocol or another
+  // checkout.
   const isOwnKernel = cast === null && kernel === null;
   if (isOwnKernel && reached !== undefined) {
     const bundle = await createCoverageBundle(WORKER_ENTRY, bugs);

@@ -29,14 +29,17 @@ export type SimTask = {
   readonly twice?: boolean;
   readonly hashed?: boolean;
   readonly shrinkRunsMax?: number;
-  /** The active variant of each mutated function (see `mutation/active-mutants.ts`). */
+  /** For each mutated function, the index of the copy to run (see `mutation/active-mutants.ts`). */
   readonly versions?: readonly number[];
   /** Overrides of the servers' default limits. */
   readonly limits?: Partial<Limits>;
   readonly nodes?: number | null;
   readonly sent?: boolean;
   readonly past?: number;
-  /** Requests every event as a JSON line. `story` requests the causal trace of a failure. */
+  /**
+   * If true, the run's report includes every event as a JSON line. If `story` is true, it includes the causal trace of
+   * a failure.
+   */
   readonly trace?: boolean;
   readonly story?: boolean;
   /** Requests a recording for display: `all` includes the state of each host, and `events` omits it. */
@@ -45,7 +48,10 @@ export type SimTask = {
 export type SimTaskResponse =
   /** The task completed, using `seconds` of CPU time. */
   | { readonly ok: true; readonly finding: RunReport; readonly seconds: number }
-  /** The simulator itself failed or, if `isMistake` is set, the `--cast` file misuses the API. */
+  /**
+   * The task failed with an error in the simulator itself. If `isMistake` is set, the error is instead a misuse of the
+   * API by the `--cast` file.
+   */
   | { readonly ok: false; readonly error: string; readonly isMistake?: true };
 
 const FULL_RECORDING_STEPS_MAX = 20_000; // about 2 MB of HTML report

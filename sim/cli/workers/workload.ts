@@ -26,7 +26,7 @@ export async function createWorkload(target: RunTarget, part: Shard | null = nul
   return target.kind === "seeds" ? seedWorkload(target, shard) : await scriptWorkload(target, shard);
 }
 
-/** @param optionsAt returns the task options for the run at each index */
+/** Yields one simulation task per run of the workload. `optionsAt` returns the task options for the run at an index. */
 export function* generateTasks(
   workload: SimWorkload,
   optionsAt: (at: number) => Omit<SimTask, "of"> = () => ({}),

@@ -163,9 +163,9 @@ export type FixtureUpload = {
   /** The signature timestamp. The default depends on the mode (see `SIGNATURE_TIMESTAMPS`). */
   readonly timestamp?: number;
   readonly heritage?: RecyclingInput;
-  /** The stage name of a retained version of this image, from which it is restored. */
+  /** If the image is restored from a retained version, the stage name of that version. */
   readonly kept?: string;
-  /** Receives the file generations that the commit of a large image returns. */
+  /** Called with the ages of the tree's files, which the commit of a large image returns. */
   readonly descended?: (descent: FileGenerations) => void;
 };
 
@@ -260,7 +260,7 @@ export function fixtureBlockAt(
   return { file, offset, hash: hashOfBlock(index, block), bytes };
 }
 
-/** @param onRequest called before each request runs */
+/** Runs a sequence of disk requests on `disk`, calling `onRequest` before each one. */
 export function runDiskRequests(
   disk: FileSystem,
   requests: DiskRequestSequence,

@@ -33,10 +33,10 @@ import {
  * disk.
  */
 export type AcknowledgedResults = {
-  /** The upload record was acknowledged as durable. */
+  /** True if the upload record was acknowledged as durable before the power cut. */
   readonly promised: boolean;
   readonly done: boolean;
-  /** A recovery has completed within the scenario. */
+  /** True if the scenario completed a start-up recovery before the power cut. */
   readonly started: boolean;
 };
 

@@ -258,7 +258,7 @@ const DEFAULT_EXPECTATIONS: SweepExpectations = {
 /** The requests of a scenario, and the expectations that differ from `DEFAULT_EXPECTATIONS`. */
 type ScenarioSetup = Partial<SweepExpectations> & { readonly requests: () => DiskRequestSequence };
 
-/** @param uploads the uploads that are already durable when `setUp` receives the disk */
+/** Defines a crash scenario. `uploads` are already durable on the disk when `setUp` receives it. */
 function defineScenario(
   name: string,
   setUp: (disk: SimDisk) => ScenarioSetup,
@@ -293,7 +293,10 @@ function halfRemoved(disk: SimDisk): ScenarioSetup {
   return { after: null, requests: startupRequests };
 }
 
-/** Defines a scenario that starts after image B has replaced A, whose tree is to become the spare tree. */
+/**
+ * Defines a crash scenario that starts after image B has replaced image A, so that A's tree can be recycled as the
+ * spare tree.
+ */
 function defineSpareScenario(
   name: string,
   setUp: (disk: SimDisk, present: CurrentVersionAges, spare: SpareTree) => ScenarioSetup,
@@ -459,8 +462,8 @@ export const SWEEP_SCENARIOS: readonly SweepScenario[] = [
       requests: () => uploadFromSpareRequests(IMAGE_C, { present, spare: { ...spare, stamps } }),
     };
   }),
-  // An application has added a file to the spare tree's unchanged directory, and the spare's copy of the changed file
-  // is corrupted.
+  // In this scenario the spare tree is damaged in two ways: an application has added a file to a directory that the new
+  // image leaves unchanged, and the file that the new image changes is corrupted.
   defineSpareScenario("made of a spoilt spare", (disk, present, spare) => {
     createStrayFile(disk, IMAGES_ROOT, DB_ROOT, 1);
     disk.damage(IMAGES_ROOT, 0, () => 0, "rot", `group/.tmp.app.${spare.stage}/new/file`);
@@ -475,7 +478,7 @@ export const SWEEP_SCENARIOS: readonly SweepScenario[] = [
       requests: () => uploadFromSpareRequests(IMAGE_A, { present, spare: null }, { kept: NEXT_UPLOAD.stage }),
     };
   }),
-  // The spare tree has not been trimmed, and its record as a retained version still exists.
+  // In this scenario the spare tree still has all its files, and is still recorded as a retained version.
   defineSpareScenario("from A to B to A", (disk, present, spare) => {
     retainVersionA(disk);
     return {

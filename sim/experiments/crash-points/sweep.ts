@@ -29,7 +29,10 @@ import {
 export type SweepResult = {
   readonly story: string;
   readonly how: CrashModel;
-  /** Number of crash points, two per modifying call or sync. `covered` counts those that were actually tested. */
+  /**
+   * Number of points at which power can be cut: before and after each call that modifies or syncs the disk. `covered`
+   * is how many were tested.
+   */
   readonly points: number;
   readonly covered: number;
   /**
@@ -42,7 +45,7 @@ export type SweepResult = {
    * operation.
    */
   readonly unanswered: number;
-  /** The same counts for second power cuts, during recovery. */
+  /** Numbers of crash points and disk states for a second power cut, which interrupts the recovery from the first. */
   readonly again: { readonly points: number; readonly subsets: number; readonly states: number };
   /** Descriptions of the first few violations. */
   readonly wrong: readonly string[];
@@ -77,11 +80,16 @@ const MODIFYING_CALLS: ReadonlySet<FsCall["call"]> = new Set([
   "remove_directory",
 ]);
 const VIOLATIONS_MAX = 5;
-/** When crash states are sampled, recovery is swept for only one in this many. */
+/**
+ * If disk states are chosen at random, only one in this many is also tested with a second power cut during recovery.
+ */
 const RECOVERY_SWEEP_INTERVAL = 64;
 const QUICK_RECOVERY_SWEEP_INTERVAL = 8;
 
-/** The requests whose response acknowledges a scenario's operation as complete. */
+/**
+ * The kinds of disk request that end a scenario's operation: once one has returned, the operation counts as
+ * acknowledged.
+ */
 const COMPLETING_REQUESTS: ReadonlySet<DiskRequest["kind"]> = new Set([
   "commit",
   "remove",
@@ -239,7 +247,7 @@ function restoreDisk(image: DiskImage, crashModel: CrashModel): SimDisk {
   return disk;
 }
 
-/** Counts the results of a recovery as acknowledged, because the server reports them to clients and peers. */
+/** Marks the state that recovery found as acknowledged, because a real server would report it to clients and peers. */
 function acknowledgeRecovery(
   acknowledged: AcknowledgedResults,
   { before, after }: SweepExpectations,

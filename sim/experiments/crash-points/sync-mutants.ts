@@ -15,7 +15,10 @@ import { isModifyingCall, type FileSystemMutant, type SweepOptions, sweepScenari
 
 export type SyncMutantResult = {
   readonly story: string;
-  /** Describes the mutation and the step. It is the same in every scenario and request that runs that step. */
+  /**
+   * Names the planted bug and the file-system call that it affects. The text is the same in every scenario that makes
+   * that call.
+   */
   readonly bug: string;
   /** The violation that exposed the mutant, or null if this scenario passes with it. */
   readonly found: string | null;
@@ -78,7 +81,7 @@ function isOrdered(first: DiskStep["kind"], second: DiskStep["kind"]): boolean {
 
 type SyncedGroup = { readonly request: string; readonly text: string; readonly calls: readonly number[] };
 
-/** Groups the visible changes with the sync of their directory that makes them durable. */
+/** Groups each rename or unlink that readers can see with the directory sync that makes it durable. */
 function groupBySync(steps: readonly DiskStep[]): readonly SyncedGroup[] {
   const groups: SyncedGroup[] = [];
   let calls: number[] = [];

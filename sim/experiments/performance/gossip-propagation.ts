@@ -21,10 +21,16 @@ export type PropagationOptions = {
 
 /** Propagation delays, in gossip rounds since the first server accepted the image. */
 export type PropagationDelays = {
-  /** Delay until a server starts downloading (`knows`) and finishes (`has`), with one value per server and image. */
+  /**
+   * Gossip rounds until a server starts downloading an image (`knows`) and until it finishes (`has`), with one value
+   * per server and image.
+   */
   readonly knows: readonly number[];
   readonly has: readonly number[];
-  /** Delay until the last server starts downloading (`allKnow`) and finishes (`allHave`), with one value per image. */
+  /**
+   * Gossip rounds until the last server starts downloading an image (`allKnow`) and until it finishes (`allHave`), with
+   * one value per image.
+   */
   readonly allKnow: readonly number[];
   readonly allHave: readonly number[];
   /** Number of times that a server did not get an image before the timeout. */

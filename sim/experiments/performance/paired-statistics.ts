@@ -6,10 +6,16 @@ export type PairedComparison = {
   readonly runs: number;
   readonly meanA: number;
   readonly meanB: number;
-  /** Mean of B minus A. `margin` is the half-width of its 95 % confidence interval. */
+  /**
+   * Mean over all runs of variant B's measurement minus variant A's. `margin` is the half-width of its 95 % confidence
+   * interval.
+   */
   readonly difference: number;
   readonly margin: number;
-  /** Number of runs in which B is less than A. `same` and `more` count the other runs. */
+  /**
+   * Number of runs in which variant B measured less than variant A. `same` and `more` count those in which it measured
+   * the same or more.
+   */
   readonly less: number;
   readonly same: number;
   readonly more: number;
@@ -19,7 +25,7 @@ export type PairedComparison = {
 
 const NORMAL_95 = 1.959_964;
 
-/** @param pairs the measurements A and B of each run; must not be empty */
+/** Compares two variants statistically. `pairs` holds their two measurements for each run, and must not be empty. */
 export function comparePairs(pairs: readonly (readonly [a: number, b: number])[]): PairedComparison {
   const runs = pairs.length;
   const mean = (values: readonly number[]): number => values.reduce((sum, each) => sum + each, 0) / runs;

@@ -43,9 +43,12 @@ export type SwarmResult = {
   /** Seconds from the client's signature to the last commit, or null if some server did not finish in time. */
   readonly seconds: number | null;
   readonly leastSeconds: number;
-  /** The measured and minimum times for the fast servers only, or null if there are no slow servers. */
+  /**
+   * Measured and theoretical minimum replication times for the servers with full-rate links, or null if no server has a
+   * slow link.
+   */
   readonly fast: { readonly seconds: number | null; readonly leastSeconds: number } | null;
-  /** Bytes sent since the signature, including all headers. */
+  /** Bytes sent since the client signed the upload, including all headers. */
   readonly traffic: TrafficTotals;
   /**
    * Mean number of times that a block enters a zone from outside. Null without zones, and for runs of the full kernel.
@@ -103,7 +106,10 @@ export function fastServerTimes(
   };
 }
 
-/** Returns the timeout in microseconds for a swarm whose theoretical minimum is `minSeconds` seconds. */
+/**
+ * Returns how many microseconds to wait for an upload to reach every server, given that it needs at least `minSeconds`
+ * seconds.
+ */
 export function swarmTimeoutMicros(minSeconds: number): number {
   return Math.ceil((BASE_TIMEOUT_SECONDS + TIMEOUT_FACTOR * minSeconds) * SECOND);
 }

@@ -152,8 +152,8 @@ export function measureSwarmStartup(
     },
   });
   const end = now() + STARTUP_TIMEOUT_MICROS;
-  // Also wait for all part assignments, because a server may learn of the upload from a peer before the client reaches
-  // it.
+  // Also wait until the client has assigned every share of the image, because a server may learn of the upload from a
+  // peer before the client reaches it.
   const hasParts = (): boolean => new Set(parts.map(({ to }) => to)).size >= (parts.at(-1)?.part.parts ?? 1);
   while ((starts.size < options.servers || !hasParts()) && now() < end) world.runUntil(now() + MILLISECOND);
   assert(

@@ -14,11 +14,17 @@ import type { SwarmStartup, FollowSubscription, ServerStartup } from "./initial-
 
 /** Measured delays of the start-up steps, in microseconds. */
 type StartupDelays = {
-  /** Delays between a server's first follower subscribing and the server sending its own first `FollowSubscription`. */
+  /**
+   * Delays from a server gaining its first follower to it sending its own first `Follow` message (a subscription to a
+   * neighbour).
+   */
   readonly hops: readonly number[];
-  /** Delays between a server's first `FollowSubscription` and each `FollowSubscription` that it sends. */
+  /**
+   * Delays from a server's first `Follow` message (a subscription to a neighbour) to each `Follow` message that it
+   * sends.
+   */
   readonly follows: readonly number[];
-  /** Delays between a server's first `FollowSubscription` and its first block request. */
+  /** Delays from a server's first `Follow` message (a subscription to a neighbour) to its first block request. */
   readonly starts: readonly number[];
 };
 

@@ -17,9 +17,9 @@ export type ServerStartup = {
   /** The time from which the server can request blocks: its stage is ready, or it has sent its first request. */
   readonly at: number;
 };
-/** The client assigns a part of the image to a server. */
+/** At time `at`, the client tells server `to` which share of the image's blocks to fetch from it. */
 export type PartAssignment = { readonly to: Address; readonly part: UploadShare; readonly at: number };
-/** The start-up phase of an upload, from which the model continues. */
+/** The start-up phase of an upload, which is the initial state of the simplified block distribution model. */
 export type SwarmStartup = {
   readonly index: PackedIndex;
   readonly starts: readonly ServerStartup[];

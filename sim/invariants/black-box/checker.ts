@@ -58,7 +58,6 @@ export type ObservedStep = {
   readonly time: number;
   /** True if messages may have been corrupted, or may come from a Byzantine server. */
   readonly mayBeCorrupt: boolean;
-  /** True if this server is Byzantine. */
   readonly isHostile: boolean;
 };
 

@@ -110,7 +110,10 @@ export type Oracle = Checker<"onStart" | "onClockStep" | "onDiskFault" | "onFsCa
   expectUpload(upload: LedgerUpload): void;
   /** Registers the canary plan of an upload: the servers of each step, in order. */
   expectCanary(upload: number, steps: readonly (readonly string[])[], isFirst: boolean): void;
-  /** Returns true if some server leaves a path empty because the canary release of its first version failed. */
+  /**
+   * Returns true if some server leaves a path empty because the first version ever uploaded to it failed its canary
+   * plan.
+   */
   hasAbandonedFirstRelease(): boolean;
   observe(observation: UploadObservation): void;
   /**
@@ -120,7 +123,7 @@ export type Oracle = Checker<"onStart" | "onClockStep" | "onDiskFault" | "onFsCa
   checkNotFromFuture(upload: number, host: string, latest: number): void;
   /** Relaxes the checks from now on, because messages may be corrupted or may come from a Byzantine server. */
   allowCorruptMessages(): void;
-  /** Returns the microseconds until no image is recent enough for auto-clean to retain it on these servers. */
+  /** Returns the microseconds until every image on these servers is too old for auto-clean to keep it for its age. */
   timeUntilExpiry(servers: readonly CheckedServer[]): number;
   /** Returns true if the removal of an expired image is delayed by a download to the same path. */
   isCleaningHeld(servers: readonly CheckedServer[]): boolean;
@@ -174,7 +177,7 @@ export type Oracle = Checker<"onStart" | "onClockStep" | "onDiskFault" | "onFsCa
    * request.
    */
   scrubRequestsOf(servers: readonly CheckedServer[], blocks: number): number;
-  /** Starts the quiescence check. The servers must stay idle until `endQuiescence` is called. */
+  /** Starts checking that the converged cluster is idle. The servers must stay idle until `endQuiescence` is called. */
   beginQuiescence(servers: readonly CheckedServer[], time: number): void;
   endQuiescence(end: QuiescenceReport): void;
   /**
@@ -194,7 +197,7 @@ export type Oracle = Checker<"onStart" | "onClockStep" | "onDiskFault" | "onFsCa
    * not allow.
    */
   hasImagesOfOtherLevels(server: CheckedServer, others: readonly CheckedServer[]): boolean;
-  /** Returns the problems that have left a server's status page, but are not yet logged as resolved. */
+  /** Returns the problems that a server no longer shows on its status page, but has not yet logged as resolved. */
   unresolvedProblems(host: string, page: readonly string[]): readonly string[];
   /**
    * Fails if the client of a winning version is still running well after convergence. `waiting` lists the uploads of
@@ -343,7 +346,10 @@ export function createOracle(options: OracleOptions): Oracle {
     if (mark === "directory_added") ages.invalidate(host); // the server rescans the directory, as it does at startup
   }
 
-  /** Runs before the admission checker, so `admission.downloadingAt` still returns the state before this trace event. */
+  /**
+   * Handles a trace event before the admission checker does, so `admission.downloadingAt` still returns the state
+   * before the event.
+   */
   function beforeAdmission({ host, server, mark, fields, path, image, time }: ObservedTraceEvent): void {
     checkAccusation(host, mark, fields, {
       hasCorruption: mayBeCorrupt || hasCorruptedFile || traffic.hasSentReplaced(path),
@@ -386,7 +392,10 @@ export function createOracle(options: OracleOptions): Oracle {
       trees.review(server, false);
   }
 
-  /** Releases a server from its receipts and pending uploads at a path, after the image was removed. */
+  /**
+   * After an image is removed, stops requiring the server to honour its earlier receipts and pending uploads at that
+   * path.
+   */
   function releasePath(host: string, path: string): void {
     ledger.releaseReports(host, path);
     database.onDataLoss(host, path);
@@ -518,8 +527,8 @@ export function createOracle(options: OracleOptions): Oracle {
         for (const each of directoriesInUse(server, ledger)) database.crashed(each);
     },
     convergence(context) {
-      // Signing an image again changes nothing in the file tree and so triggers no check. Refresh any stale results
-      // first.
+      // Re-signing an image leaves the files unchanged, so it does not trigger a check of the trees. Check any server
+      // with outdated results now.
       for (const server of context.servers) if (!trees.isCurrent(server.host)) trees.review(server, false);
       return checkConvergence(ledger, trees, retention, database, {
         ...context,

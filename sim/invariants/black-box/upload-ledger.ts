@@ -19,7 +19,7 @@ export type LedgerUpload = {
   readonly old: string | null;
 };
 
-/** An observed step of an upload. `signed` must be recorded before the other kinds. */
+/** An event in the life of an upload. The `signed` event must be recorded before any other. */
 export type UploadObservation =
   | { readonly kind: "signed"; readonly upload: number; readonly timestamp: number; readonly image: string }
   /** A server accepted the upload. `fresh` is true if it has just sent the acceptance response to the client. */
@@ -51,7 +51,7 @@ export type UploadLedger = {
   readonly accepted: ReadonlyMap<number, ReadonlySet<string>>;
   expect(upload: LedgerUpload): void;
   note(observation: UploadObservation): void;
-  /** Returns the uploads that a server has confirmed at a path. */
+  /** Returns the IDs of the uploads to a path for which a server has sent a receipt. */
   reportedAt(host: string, path: string): ReadonlySet<number>;
   /**
    * Returns true if the server confirmed the same image for another upload, so a late receipt may belong to that
@@ -60,7 +60,9 @@ export type UploadLedger = {
   hasReportedBefore(host: string, upload: number): boolean;
   /** Discards a server's receipts for a path, because the confirmed image is gone. */
   releaseReports(host: string, path: string): void;
-  /** Discards a server's acceptances. An upload that only this server had accepted then counts as not accepted. */
+  /**
+   * Forgets which uploads a server has accepted. An upload that no other server accepted then counts as never accepted.
+   */
   releaseAcceptance(host: string): void;
   /** Returns the uploaded paths in the directory with this key. */
   pathsBelow(key: string): readonly string[];
@@ -78,14 +80,20 @@ export type UploadLedger = {
 
 const NO_UPLOADS: ReadonlySet<number> = new Set();
 
-/** @param reportsAcceptance  true if servers report the uploads that they accept, and not only those that they have committed */
+/**
+ * Creates the upload ledger. `reportsAcceptance` is true if servers report when they accept an upload, and false if
+ * they report only commits.
+ */
 export function createUploadLedger(reportsAcceptance = true): UploadLedger {
   const uploads = new Map<number, LedgerUpload>();
   const signed = new Map<number, LedgerVersion>();
   const accepted = new Map<number, Set<string>>();
   const images = new Map<number, string>();
   const reported = new Map<string, Set<number>>();
-  /** Like `reported`, but including discarded receipts, because a packet that carries one may still arrive. */
+  /**
+   * All receipts that servers have ever sent. Unlike `reported`, it keeps those for removed images, because a packet
+   * that carries one may still arrive.
+   */
   const everReported = new Map<string, Set<number>>();
   /**
    * Discarded receipts, by server, path and image. A repeated receipt does not identify the signature that it confirms.
@@ -198,7 +206,8 @@ export function createUploadLedger(reportsAcceptance = true): UploadLedger {
 
   function versionOf(ids: readonly number[]): LedgerVersion | null {
     let newest: LedgerVersion | null = null;
-    // An upload that no server has accepted cannot be on any server, even if its content is.
+    // Another upload may have the same content, so do not attribute a server's tree to an upload that no server has
+    // accepted.
     const anyAccepted = reportsAcceptance && ids.some((id) => accepted.has(id));
     for (const id of ids) {
       if (anyAccepted && !accepted.has(id)) continue;

@@ -16,7 +16,7 @@ type RequestTag = ValueOf<ValueOf<NodeState["connections"]["conns"]>["calls"]>["
 type CatalogEntry = ValueOf<ValueOf<NodeState["catalog"]["bases"]>["entries"]>;
 type Download = ValueOf<NodeState["downloads"]["running"]>;
 
-/** A server's state, with flattened lists that several rules share. */
+/** A server's state, plus flat lists derived from it that several consistency checks use. */
 type AccountingView = NodeState & {
   readonly waiting: readonly PendingOperation[];
   readonly calls: readonly RequestTag[];

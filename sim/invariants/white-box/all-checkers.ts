@@ -57,7 +57,10 @@ export type WhiteBoxCheckers = Required<
   settle(hosts: readonly Host[], check: FinalCheck): void;
 };
 
-/** @param runsKernel  true if the servers run Ciruela's kernel */
+/**
+ * Creates all white-box checkers. `runsKernel` is true if the servers run Ciruela's kernel rather than a custom
+ * protocol.
+ */
 export function createWhiteBoxCheckers(cluster: InspectedCluster, runsKernel: boolean): WhiteBoxCheckers {
   const { script, world, nodes, hostile } = cluster;
   const has = indexFaultCauses(script);

@@ -20,7 +20,7 @@ import {
  * Time allowed to notice a departure: two surveys of a small cluster, with their timeouts and the pause between them.
  */
 const DEPARTURE_LIMIT_MICROS = 40 * SECOND;
-/** Time allowed to notice that a server is down: one poll and its timeout. */
+/** Time within which a client must notice that a server is down: one status poll and its timeout. */
 const OUTAGE_LIMIT_MICROS = 10 * SECOND;
 
 type Progress = Extract<UploaderReport, { type: "progress" }>;
@@ -39,12 +39,15 @@ export function createMembershipChecker(cluster: InspectedCluster, has: HasFault
     "secure",
     "run",
   ]);
-  /** By server and client address: the peers that the server named when it accepted the upload, and has listed ever since. */
+  /**
+   * The peers that a server named to a client when it accepted the upload, and that are still in its peer file. Keyed
+   * by server and client address.
+   */
   const named = new Map<string, Map<string, Set<string>>>();
   /** By client: the servers that accepted its upload, and the servers that it has reported as departed. */
   const accepting = new Map<string, Set<string>>();
   const departed = new Map<string, Set<string>>();
-  /** By client: the time at which each condition that must be temporary was first observed. */
+  /** For each client, when the checker first saw each incorrect state that is tolerated only for a limited time. */
   const firstSeen = new Map<string, Map<string, number>>();
 
   const isRunning = (name: string): boolean => world.host(name)?.state() === "running";
@@ -110,7 +113,8 @@ export function createMembershipChecker(cluster: InspectedCluster, has: HasFault
       const peers = new Set<string>(configured.map(({ address }) => address));
       const byClient = named.get(host.name) ?? new Map<string, Set<string>>();
       const client = fields["client"].replace(/:\d+$/, "");
-      // Intersect the peer sets, because the client may have received only one of several acceptances.
+      // Keep only the peers named in every acceptance, because the server may have sent several and the client received
+      // only one.
       const earlier = byClient.get(client) ?? peers;
       named.set(host.name, byClient.set(client, new Set([...peers].filter((each) => earlier.has(each)))));
     },
@@ -123,8 +127,8 @@ export function createMembershipChecker(cluster: InspectedCluster, has: HasFault
     onClientReport(client, report) {
       const add = (sets: Map<string, Set<string>>, address: string): void =>
         void sets.set(client.name, (sets.get(client.name) ?? new Set<string>()).add(address));
-      // Servers that leave together are reported one at a time, so defer the check until the next report of another
-      // type.
+      // The client reports departed servers one at a time, so check the departures only when a report of another type
+      // follows.
       if (report.type !== "membership") checkDepartures(client);
       else if (report.change === "left" && report.server.address !== null)
         add(departed, report.server.address);

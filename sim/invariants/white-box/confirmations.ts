@@ -103,7 +103,8 @@ export function createConfirmationChecker(
     onStart({ name }) {
       const checkedServer = checkedServers.get(name);
       if (checkedServer === undefined) return;
-      // Skip servers whose recovery may miss part of a failing disk, or may finish a removal later.
+      // Skip servers whose state after recovery is uncertain: a failing disk may hide some images, and a removal may
+      // finish later.
       const isCertain = !has(name, "fail") && !has("*", "config") && script.cluster.clean === undefined;
       const paths = isCertain ? Array.from(clients.values(), ({ upload }) => upload.path) : [];
       const emptyPaths = new Set(paths.filter((path) => treeAt(checkedServer, path) === null));

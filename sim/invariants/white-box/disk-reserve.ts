@@ -41,11 +41,14 @@ type DiskUsage = {
   freeBytes: number;
   /** Free bytes beyond the reserve on the image disk alone. */
   images: number;
-  /** Bytes written by the downloads that started and finished since the last measurement. */
+  /** Bytes written by the downloads that both started and finished since the server last measured its free space. */
   written: number;
-  /** Inodes already charged to a download. Another download may link them at no cost. */
+  /**
+   * Inodes whose size has already been counted against a download. Another download may hard-link them without using
+   * more space.
+   */
   readonly charged: Set<number>;
-  /** By path: space that downloads may have reserved, and that the last measurement does not reflect. */
+  /** For each path, the bytes that downloads may have reserved since the server last measured its free space. */
   readonly reserved: Map<string, number>;
   readonly downloads: Map<string, TrackedDownload>;
 };

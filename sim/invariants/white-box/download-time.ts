@@ -22,7 +22,10 @@ const FAULT_ALLOWANCE_MICROS: Readonly<Partial<Record<Verb["kind"], number>>> = 
 };
 /** Fixed allowance for fetching the index, creating the stage and committing. */
 const FIXED_COST_MICROS = 1.5 * SECOND;
-/** Factor for framing, retransmissions, and blocks that were in flight when a connection broke. */
+/**
+ * Multiplier on the minimum transfer time. It allows for framing, retransmissions, and blocks in flight when a
+ * connection broke.
+ */
 const OVERHEAD_FACTOR = 1.3;
 
 export function createDownloadTimeChecker(cluster: InspectedCluster): WhiteBoxChecker {
@@ -32,7 +35,7 @@ export function createDownloadTimeChecker(cluster: InspectedCluster): WhiteBoxCh
   const uploads = actions.filter((action) => action.kind === "upload");
   const isApplicable =
     usesOnlyVerbs(script, ["upload", "rate", "run", "look", "disable", "reset", "halve", "restart", "cut"]) &&
-    // Allow cuts only between the client and servers that are not its entry points.
+    // The only partitions that this check tolerates are between the client and servers that are not its entry points.
     actions.every(
       (action) =>
         action.kind !== "cut" ||

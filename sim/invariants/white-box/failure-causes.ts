@@ -41,7 +41,7 @@ const UNCONFIRMABLE_CAUSES: readonly FaultCause[] = [
   "clone",
   ...DISK_FAULT_CAUSES,
 ];
-/** Fraction of a timeout that the checker relies on, because a server's clock may run fast. */
+/** The checker accepts an abort after this fraction of its timeout, because a server's clock may run fast. */
 const TIMEOUT_FRACTION = 0.9;
 const NO_SOURCE_REASONS: readonly string[] = ["cluster_abort_no_file_source", "cant_fetch_index"];
 /** Time within which a server must find that no source has the data, if all its peers respond. */
@@ -61,7 +61,7 @@ const HARMLESS_TO_NETWORK: readonly Verb["kind"][] = [
 
 /** The per-server results that a client has reported to its user. */
 type ClientResults = {
-  /** By server: the reason of each rejection that no later receipt has cancelled. */
+  /** For each server that rejected the upload, its reason. The entry is removed if the server later sends a receipt. */
   readonly rejections: Map<string, string>;
   /** Servers whose rejection or abort makes the upload fail, and (in `received`) servers that sent a receipt. */
   readonly fatal: Set<string>;

@@ -40,7 +40,10 @@ export function createReleaseChecker(cluster: InspectedCluster, has: HasFault): 
   if (has("*", ...FALSE_MESSAGE_CAUSES, "clone", "swap")) return {};
   const { nodes, script } = cluster;
   const hasAfter = script.cluster.hooks?.after != null && !has("*", ...DISK_FAULT_CAUSES, "config", "reload");
-  /** Versions that had a failure, and versions whose `after` hook passed, keyed by server, path and image. */
+  /**
+   * Versions that failed on a server (`failed`), and versions whose `after` hook succeeded (`passed`), keyed by server,
+   * path and image.
+   */
   const [failed, passed] = [new Set<string>(), new Set<string>()];
   /** The running hooks, by server and operation ID. */
   const running = new Map<string, HookRun>();
@@ -80,8 +83,8 @@ export function createReleaseChecker(cluster: InspectedCluster, has: HasFault): 
   function recordReplacement(location: string, image: string, old: string | null): void {
     const skipped = replaced.get(`${location} ${old}`);
     replaced.delete(`${location} ${old}`);
-    // The previous version's hook may still be pending from before a restart or for a new signature, so the expected
-    // value is unknown.
+    // The previous version's `after` hook may still be pending, from before a restart or for a new signature, so we
+    // cannot tell whether it should be reported as skipped.
     if (skipped === undefined && !startedHooks.has(`${location} ${old}`) && old !== null)
       replaced.delete(`${location} ${image}`);
     else replaced.set(`${location} ${image}`, skipped === undefined || skipped === image ? old : skipped);

@@ -23,7 +23,10 @@ import {
 } from "./checker.ts";
 import type { LoggedTraceEvent } from "../dispatch.ts";
 
-/** Bytes fetched and linked by the downloads that one process has completed. */
+/**
+ * Totals over the completed downloads of one server process: bytes fetched over the network, and bytes reused through
+ * hard links.
+ */
 type TransferTotals = { fetched: number; linked: number };
 
 export function createMetricsChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {

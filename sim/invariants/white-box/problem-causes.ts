@@ -25,7 +25,7 @@ import {
 
 /** State tracked for one server process. */
 type ProcessState = {
-  /** The server's clock error at the first poll, in milliseconds. */
+  /** The error of the server's wall clock in milliseconds when the checker first polled it, or null before then. */
   errorMs: number | null;
   /** Images detected as damaged or missing and not yet downloaded again, keyed by trace event and path. */
   readonly detected: Set<string>;
@@ -33,21 +33,26 @@ type ProcessState = {
   readonly failing: Set<string>;
   /** True once recovery has finished. Before that, the server may resume a repair without logging a reason. */
   isUp: boolean;
-  /** By problem kind: the time since which its cause has certainly been present. */
+  /** For each kind of problem, the time since which a fault that causes it has certainly been present. */
   readonly since: Map<string, number>;
 };
 type Server = { readonly host: Host; readonly spec: NodeSpec; readonly life: ProcessState };
 
 type ProblemRule = {
-  /** Returns true if the script gives this host a cause for the problem. If absent, the problem is always allowed. */
+  /**
+   * Returns true if the script contains a fault that justifies this problem on this host. If omitted, the server may
+   * always report the problem.
+   */
   readonly isAllowed?: (host: string) => boolean;
   /** A deadline and a condition: once the condition has held for that long, the problem must be reported. */
   readonly required?: readonly [micros: number, holds: (server: Server) => boolean];
-  /** Returns true if the cause may persist after the faults have ended. If absent, the problem must clear. */
+  /**
+   * Returns true if the problem may remain after the faults have ended. If omitted, the server must clear the problem.
+   */
   readonly mayPersist?: (server: Server, about: string) => boolean;
 };
 
-/** Clock errors safely above and safely below one minute, which is the threshold for reporting a problem. */
+/** Two clock errors, one well above and one well below the one-minute threshold at which a server reports a problem. */
 const [LARGE_SKEW_MS, SMALL_SKEW_MS] = [70_000, 50_000];
 const RESERVE_BYTES = 256 * 2 ** 20;
 /** Verbs that leave all servers reachable and their disks responsive. */
@@ -248,8 +253,8 @@ export function createProblemCauseChecker(cluster: InspectedCluster, has: HasFau
       if (mark === "recovered" && process !== undefined) process.isUp = true;
       const isRepair = mark === "download_started" && committedImageAt(cluster, name, path) === image;
       const isLogged = ["image_damaged", "image_missing"].some((each) => detected?.has(`${each} ${path}`));
-      // A commit that fails because of lost writes may have displaced the current image, so a rollback downloads that
-      // image again.
+      // After lost disk writes, a failed commit may already have moved the current image away, so a rollback has to
+      // download it again.
       const mayBeDisplaced = has(name, "lose") && process?.failing.has(path) === true;
       if (
         isRepair &&

@@ -29,12 +29,15 @@ type ReceivedConfig = {
   root: string | undefined;
   /** True if no user may read the directory. */
   isLocked: boolean;
-  /** Connections from users, and the read requests that they have sent since the directory was locked. */
+  /**
+   * Connections from users. `readRequests` holds the read requests that they have sent since all users lost read access
+   * to the directory.
+   */
   readonly users: Set<number>;
   readonly readRequests: Set<string>;
 };
 
-/** Tolerance for key expiry, because a server compares it with the time of its last gossip round. */
+/** A server may notice a key's expiry this late, because it uses the clock reading of its last gossip round. */
 const EXPIRY_TOLERANCE_MS = 3_000;
 
 export function createReconfigurationChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {
@@ -114,7 +117,7 @@ export function createReconfigurationChecker(cluster: InspectedCluster, has: Has
       );
   }
 
-  /** Checks that a server whose directory is locked responds to users' read requests only with errors. */
+  /** Checks that a server responds to users' read requests only with errors while no user may read the directory. */
   function checkReadsDenied(
     { name }: Host,
     { users, readRequests }: ReceivedConfig,

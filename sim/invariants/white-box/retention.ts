@@ -45,7 +45,9 @@ type ServerRetention = {
   /** The number of versions to retain per path, and (in `before`) its value before the last reload. */
   limit: number;
   before: { readonly limit: number; readonly until: number };
-  /** The images whose downloads ended in this step, or null if this step completes recovery. */
+  /**
+   * The images whose downloads ended in the server's current step, or null if that step completes start-up recovery.
+   */
   ended: string[] | null;
 };
 

@@ -119,7 +119,7 @@ export function createScriptPanel(store: ReportStore, runner: EmbeddedSimulator)
   }
 }
 
-/** Describes whether the digest computed in the browser matches the one computed by Node.js. */
+/** Describes whether the browser reproduced the run, by comparing its trace hash with the one that Node.js computed. */
 function describeDigestMatch({
   recording,
   ranHere,

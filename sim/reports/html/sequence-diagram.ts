@@ -106,7 +106,7 @@ export function createSequenceDiagram(store: ReportStore): HTMLElement {
     return Math.max(280, scroll.clientWidth);
   }
 
-  /** Returns the index of the entry's first row, or of the preceding row if the entry has none. */
+  /** Returns the index of the first diagram row of a recorded event, or of the preceding row if the event has none. */
   function rowIndexOf(entry: number): number {
     let [low, high] = [0, rows.length];
     while (low < high) {

@@ -6,7 +6,7 @@ export type EmbeddedSimulator = {
 };
 type RunFunction = (request: BrowserRunRequest, onMessage: (heard: BrowserRunMessage) => void) => void;
 
-/** @param source the JavaScript source of the bundled simulator */
+/** Starts the simulator inside the HTML report. `source` is its bundled JavaScript. */
 export function createEmbeddedSimulator(source: string): EmbeddedSimulator {
   const url = URL.createObjectURL(new Blob([source], { type: "text/javascript" }));
   let worker: Worker | null = null;

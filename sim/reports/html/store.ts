@@ -24,11 +24,17 @@ export type ReportState = {
   /** True if the displayed run was computed in this browser. */
   readonly ranHere: boolean;
   readonly running: BrowserRunStatus;
-  /** Index of the selected entry. `before` is the index of the previously selected one. */
+  /**
+   * Index in the recording of the event that the user has selected. `before` is the index of the previously selected
+   * one.
+   */
   readonly chosen: number;
   readonly before: number;
   readonly level: DetailLevel;
-  /** The host patterns that the user typed. If it is empty, hosts are chosen by their relevance to the run. */
+  /**
+   * The host name patterns that the user typed to choose which hosts to show. If empty, the hosts most relevant to the
+   * run are shown.
+   */
   readonly wanted: readonly string[];
   readonly host: string;
   readonly tab: ReportTab;
@@ -37,7 +43,7 @@ export type ReportState = {
 export type ReportStore = {
   get(): ReportState;
   set(change: Partial<ReportState>): void;
-  /** Selects an entry, and also the host at which it happened. */
+  /** Selects the recorded event at this index, and also the host at which it happened. */
   choose(entry: number): void;
   show(recording: RunRecording, ranHere: boolean): void;
   onChange(draw: (state: ReportState) => void): void;

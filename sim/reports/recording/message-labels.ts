@@ -33,7 +33,10 @@ export function isResponseFrame(frame: Uint8Array): boolean {
   return frame[1] === RESPONSE;
 }
 
-/** Like `sniffMessageType`, but distinguishes a response from its request. */
+/**
+ * Returns a message's type for display, such as `GetBlock`. Unlike `sniffMessageType`, it labels a response differently
+ * from its request.
+ */
 export function messageLabelOf(transport: "datagram" | "frame", bytes: Uint8Array): string {
   if (bytes.length === 0) return "connection"; // an empty payload stands for a fault on the connection itself
   const messageType = sniffMessageType(transport, bytes);

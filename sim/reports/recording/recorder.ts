@@ -318,7 +318,7 @@ export function createRunRecorder(
       hosts,
       entries,
       blocks,
-      // Give every requested host an entry, even if it did nothing, so that it counts as recorded.
+      // Add an empty state history for every selected host, so that a host that did nothing still counts as recorded.
       states: {
         ...Object.fromEntries((selectedHosts === "all" ? hosts : selectedHosts).map((host) => [host, []])),
         ...states.all(),

@@ -6,7 +6,7 @@ export type ReportPayload = {
   readonly recording: RunRecording;
   /** The name of the run: a seed such as `seed 7`, or the name of a script. */
   readonly name: string;
-  /** The digest that Node.js computed for this script in a separate run. */
+  /** The hash of the run's trace, as Node.js computed it in a separate run of this script. */
   readonly digest: string;
   /** The mutant that is applied to the report's kernel, or null if the kernel is unmodified. */
   readonly mutant: {

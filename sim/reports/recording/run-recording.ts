@@ -19,7 +19,7 @@ export type RecordingEntry = EntryBase &
   (
     | { readonly kind: "fault"; readonly text: string }
     | ({
-        /** `host` received a message. */
+        /** An entry for a message that `host` received. */
         readonly kind: "message";
         /** The sending host, or null if it is unknown. */
         readonly from: string | null;
@@ -49,7 +49,7 @@ type MessageFields = {
   readonly bytes: number;
 };
 type EffectSummary = {
-  /** The trace events and client reports that the host emitted in response. */
+  /** The trace events and client reports that the host emitted while handling this event. */
   readonly marks: readonly string[];
   /** Short descriptions of the event's other effects. */
   readonly effects: readonly string[];
@@ -57,7 +57,7 @@ type EffectSummary = {
 
 /** A change to a host's state or disk: at `entry`, `key` was set to `value`, or deleted if that is null. */
 export type SnapshotChange = readonly [entry: number, key: string, value: string | null];
-/** The changes of each host, in entry order. */
+/** For each host, the changes to its state or disk, in chronological order. */
 export type ChangesByHost = Readonly<Record<string, readonly SnapshotChange[]>>;
 
 /** The arrival of one block at a host. */

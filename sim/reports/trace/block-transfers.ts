@@ -14,7 +14,10 @@ export type TransferTotal = {
 
 export const UNKNOWN_IMAGE = "bytes that belong to no upload";
 
-/** Returns the totals up to and including `entry`, sorted by image and then by decreasing bytes. */
+/**
+ * Returns the block transfer totals per image and pair of hosts, up to and including the recording's `entry`. They are
+ * sorted by image, then by decreasing bytes.
+ */
 export function sumTransfersUntil(
   transfers: readonly BlockArrival[],
   entry: number,

@@ -98,7 +98,10 @@ export function formatCausalTrace(
   return [...collapseRepeats(sentences), `${printRoundedTime(time).padStart(8)}  ${verdict}`];
 }
 
-/** @param isKernelProtocol true if the trace events come from Ciruela's kernel, and false for a custom protocol */
+/**
+ * Creates a tracer that explains a run's failure. `isKernelProtocol` is true for Ciruela's kernel, and false for a
+ * custom protocol.
+ */
 export function createCausalTracer(isKernelProtocol = true): CausalTracer {
   const itemsById = new Map<number, TraceItem>();
   const previousAtHost = new Map<number, number>(); // maps an event to the previous one at its host
@@ -147,7 +150,10 @@ export function createCausalTracer(isKernelProtocol = true): CausalTracer {
   };
 }
 
-/** Returns true if a host's note of its own crash, start, pause or resume merely repeats the preceding script line. */
+/**
+ * Returns true if a trace item only logs a crash, start, pause or resume that the preceding script line already
+ * describes.
+ */
 function repeatsScriptLine(each: TraceItem | undefined, before: TraceItem | undefined): boolean {
   if (each?.kind !== "note" || before?.kind !== "note" || each.note.time !== before.note.time) return false;
   const [, action] = /^((?:crash|start|pause|resume) \w+)(?: \w+)?$/.exec(each.note.text) ?? [];

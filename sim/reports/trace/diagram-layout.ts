@@ -28,13 +28,16 @@ export type RowLayout = {
     readonly width: number;
     readonly height: number;
   };
-  /** The arrow of a message. If one of its hosts has no lane, that end is a short stub. */
+  /**
+   * The pixel coordinates of a message's arrow. If one of its hosts is not shown in the diagram, the arrow is a short
+   * stub.
+   */
   readonly arrow: { readonly from: number; readonly to: number; readonly y: number } | null;
   /** The dot that marks an event local to one host. */
   readonly dot: { readonly x: number; readonly y: number } | null;
 };
 
-/** Returns the number of lanes that fit into `width` pixels. */
+/** Returns how many lanes (one column per host) fit into `width` pixels. */
 export function lanesThatFit(width: number): number {
   return Math.max(2, Math.floor((width - TIME_WIDTH - MARGIN) / LANE_WIDTH_MIN));
 }
@@ -45,7 +48,7 @@ export function laneCentres(lanes: readonly string[], width: number): ReadonlyMa
   return new Map(lanes.map((host, at) => [host, Math.round(TIME_WIDTH + laneWidth * (at + 0.5))]));
 }
 
-/** @param window the viewport, in pixels from the top of the first row */
+/** Lays out the diagram rows that are inside `window`, the viewport in pixels from the top of the first row. */
 export function layOutRows(
   rows: readonly DiagramRow[],
   lanes: readonly string[],
@@ -104,7 +107,7 @@ function layOutRow(
   return { ...common, label: fitLabel(text, left, top + LABEL_TOP, width), arrow, dot: null };
 }
 
-/** Returns the x coordinate at which an arrow ends if its other host has no lane. */
+/** Returns the x coordinate at which a message's arrow ends if the other host is not shown in the diagram. */
 function stubEnd(from: number, width: number): number {
   return from + 60 < width ? from + 48 : from - 48;
 }
@@ -119,7 +122,7 @@ function labelBesideLane(text: string, lane: number, y: number, width: number): 
   return fitLabel(text, lane - LABEL_GAP - labelWidth, y, lane - LABEL_GAP + MARGIN);
 }
 
-/** @param edge the x coordinate that the label and its margin must not cross */
+/** Truncates a label so that it and its margin do not cross the x coordinate `edge`. */
 function fitLabel(text: string, x: number, y: number, edge: number): RowLayout["label"] {
   const maxChars = Math.max(1, Math.floor((edge - MARGIN - x + 0.5) / CHAR_WIDTH));
   const truncated = text.length <= maxChars ? text : `${text.slice(0, Math.max(0, maxChars - 1))}\u2026`;

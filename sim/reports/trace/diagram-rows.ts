@@ -9,7 +9,10 @@ export type DiagramRow = {
   readonly entry: number;
   /** Simulated time, in microseconds. */
   readonly time: number;
-  /** A `message` row comes from `peer`, and a `lost` row was addressed to it. `fault` and `end` rows span all lanes. */
+  /**
+   * The type of row. `peer` is the sender for `message`, and the intended receiver for `lost`. `fault` and `end` rows
+   * span the whole diagram.
+   */
   readonly kind: "message" | "lost" | "fault" | "mark" | "local" | "end";
   readonly host: string | null;
   readonly peer: string | null;

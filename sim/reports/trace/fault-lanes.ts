@@ -5,7 +5,7 @@
 import type { RecordingEntry } from "../recording/run-recording.ts";
 
 export type FaultSpan = {
-  /** Indices of the first and last entry of the span. They are equal for an instantaneous fault. */
+  /** Indices of the recording entries at which the fault begins and ends. They are equal for an instantaneous fault. */
   readonly from: number;
   readonly to: number;
   readonly text: string;
@@ -14,7 +14,7 @@ export type FaultLane = { readonly name: string; readonly spans: readonly FaultS
 
 type OpenSpan = { readonly lane: string; readonly from: number; readonly text: string };
 
-/** Display order of the lanes. Lanes that are not listed come last. */
+/** Display order of the timeline's lanes, one per kind of fault. Lanes that are not listed come last. */
 const LANE_ORDER = [
   "uploads",
   "readers",
@@ -29,7 +29,10 @@ const LANE_ORDER = [
   "lost messages",
 ];
 
-/** Maps each verb with a lasting effect to its lane. All of them except `betray` end at `heal all`. */
+/**
+ * Maps each script verb that starts a lasting fault to its lane in the timeline. `heal all` ends all of these faults
+ * except `betray`.
+ */
 const LASTING_FAULT_LANES: Readonly<Record<string, string>> = {
   link: "links",
   flap: "partitions",

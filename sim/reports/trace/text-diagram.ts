@@ -11,7 +11,7 @@ const LANE_WIDTH_MIN = 7;
 const LANE_WIDTH_MAX = 24;
 const OMITTED_HOSTS_LISTED_MAX = 6; // omitted hosts that are listed by name
 
-/** @param width the maximum line width in columns, at least 40 */
+/** Returns the lines of a run's sequence diagram. `width` is the maximum line width in columns, at least 40. */
 export function drawTextDiagram(recording: RunRecording, width: number): readonly string[] {
   const rows = buildDiagramRows(recording, defaultDetailLevel(recording));
   const availableWidth = width - TIME_WIDTH;

@@ -23,7 +23,7 @@ export type RunReport = {
   readonly time: number;
   /** Number of paths exempt from the convergence check because faults made their newest version unavailable. */
   readonly excused: number;
-  /** Number of exempt paths, by reason. */
+  /** Number of paths that were exempt from the convergence check, by reason. */
   readonly excuses: CoverageCounts;
   /** Simulated microseconds from the end of the faults to convergence, or null if the cluster never converged. */
   readonly convergedAfter: number | null;
@@ -32,7 +32,10 @@ export type RunReport = {
   /** Number of faults that took effect, by kind. `cells` breaks them down by the phase that the server was in. */
   readonly faults: CoverageCounts;
   readonly cells: CoverageCounts;
-  /** Bytes sent. `efficiencies` holds the ratio of minimum to actual time for each upload over rate-limited links. */
+  /**
+   * Bytes sent during the run. `efficiencies` holds, for each upload over rate-limited links, its theoretical minimum
+   * time divided by its actual time.
+   */
   readonly traffic: TrafficTotals;
   readonly efficiencies: readonly number[];
   /** True if there was enough traffic before the first fault for the run to count towards the failure rate. */
@@ -46,7 +49,7 @@ export type RunReport = {
   readonly own?: CustomProtocolChecks;
   /** Datagram and byte counts, present only if `CheckOptions.sent` was set. */
   readonly sent?: SentTotals;
-  /** Digest of the events before the time `CheckOptions.past`. */
+  /** Hash of the events before the simulated time given in `CheckOptions.past`. */
   readonly past?: string;
   readonly trace?: readonly string[];
   readonly story?: readonly string[];
@@ -55,7 +58,9 @@ export type RunReport = {
   readonly trouble: CheckFailure | null;
 };
 
-/** The checks that ran on a custom protocol. `promises` lists the names of the invariants that it exports. */
+/**
+ * Describes how a custom protocol (`--cast`) was checked. `promises` lists the names of the invariants that it exports.
+ */
 export type CustomProtocolChecks = { readonly promises: readonly string[]; readonly hasUploads: boolean };
 
 /** Number of datagrams sent, and total bytes of datagrams and frames, including those that were lost. */
@@ -85,7 +90,7 @@ export type CheckOptions = {
   /** Maximum number of runs to spend on shrinking a failing script. */
   readonly shrinkRunsMax: number;
   readonly sent?: boolean;
-  /** Requests the digest of all events before this simulated time, in microseconds. */
+  /** If set, the report includes a hash of all events before this simulated time, in microseconds. */
   readonly past?: number;
 };
 

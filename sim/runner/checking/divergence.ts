@@ -59,7 +59,7 @@ function recordSteps(script: Script, cast: ProtocolUnderTest, crypto: Crypto): r
   return steps;
 }
 
-/** Performs the second run, and records the first event that differs from the first run. */
+/** Runs the script a second time, and records the first event that differs from the first run. */
 function findDivergence(
   first: readonly RecordedStep[],
   script: Script,

@@ -24,7 +24,10 @@ const UNLISTED_POLL_MICROS = 10 * SECOND; // polling interval of a server that n
 const BYZANTINE_RETRY_MICROS = 40 * SECOND; // allows for repeated requests to a Byzantine server, with growing backoff
 export const ABANDON_MICROS = 125 * SECOND; // a download without a source is aborted after two minutes without a block
 const RETRY_BACKOFF_MICROS = 120 * SECOND; // backoff before retrying an image whose atomic switch failed
-/** Disk error codes after which a download backs off for at most as long as the error has persisted. */
+/**
+ * Disk error codes that block a download. After such an error ends, the download's backoff is at most as long as the
+ * error lasted.
+ */
 const BLOCKING_ERROR_CODES: readonly string[] = ["read_only", "not_permitted"];
 const STALE_PACKET_MICROS = 30 * SECOND; // duplicate packets delayed by more than this prevent quiescence
 const SATURATED_BITS_PER_SECOND = 100_000; // gossip alone saturates a link this slow
@@ -191,7 +194,8 @@ export function allowancesOf(cluster: SimulatedCluster): ConvergenceAllowances {
     const isEdited = has("edit");
     if (isEdited && script.cluster.hooks?.check != null) return true;
     if (cluster.oracle.hooks.wasMisled() || cluster.oracle.hasAbandonedFirstRelease()) return true;
-    // If a disk error blocks only a new signature, the listings differ for the whole of the maximum backoff.
+    // If a disk error prevents a server from storing a new signature of an existing image, its listing differs from its
+    // peers' for the maximum backoff.
     if (isSignedAgain() && script.lines.some(isBlockingDiskFault)) return true;
     // Listings keep differing if servers retain different images, or disagree about the age of an image.
     if (script.cluster.clean !== undefined && (isSignedAgain() || has("keep", "clock"))) return true;
@@ -244,7 +248,10 @@ export function allowancesOf(cluster: SimulatedCluster): ConvergenceAllowances {
     );
   }
 
-  /** Returns the number of peers that an unlisted server greets in every round, because none of them responds. */
+  /**
+   * Returns how many peers never respond to this server because it is not in their peer files. It greets each of them
+   * in every gossip round.
+   */
   function unresponsivePeers(host: string): number {
     return isListed(host) ? 0 : (nodes.get(host)?.peers.length ?? 0);
   }

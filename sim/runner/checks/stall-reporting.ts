@@ -36,9 +36,14 @@ export type StallChecker = {
 };
 
 const SUPPORTED_VERBS = ["cut", "heal", "freeze", "link", "restart", "run", "look"];
-/** Time allowed to learn of a version, suspect a connection and probe it three times. */
+/**
+ * Time that a server may take to report a stall: it must learn of the version, suspect a connection, and probe it three
+ * times.
+ */
 const DETECTION_MICROS = 25 * SECOND;
-/** A reported cause may have ended this long ago, because the report lags behind the detection. */
+/**
+ * A server may blame a stall on a fault that ended up to this long ago, because its report lags behind the detection.
+ */
 const GRACE_MICROS = 8 * SECOND;
 const DISABLED_CHECKER: StallChecker = { said: () => {}, started: () => {}, recordProgress: () => {} };
 
@@ -60,7 +65,10 @@ export function createStallChecker(cluster: Cluster): StallChecker {
   const { network, timeline } = world;
   const limit = stillMs * MILLISECOND + DETECTION_MICROS;
   const reported = new Map<string, Set<string>>();
-  /** The last time at which each server was up to date, by path, and the last time at which it made progress. */
+  /**
+   * When each server was last up to date at each path (`upToDateAt`), and when it last wrote part of an image
+   * (`progressAt`).
+   */
   const upToDateAt = new Map<string, number>();
   const progressAt = new Map<string, number>();
   /** The last time at which each link was cut or each disk was frozen. */

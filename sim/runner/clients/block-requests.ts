@@ -44,7 +44,7 @@ type OpenVersion = {
   readonly servers: readonly string[];
   /** Returns true if a server has been able to supply the block ever since `since`. */
   readonly canSupply: (server: string, expected: ExpectedBlock, since: number) => boolean;
-  /** Returns true if a server still has the open version as a retained version. */
+  /** Returns true if a server still retains the replaced version that the client is reading. */
   readonly retainsVersion: (server: string) => boolean;
   /** True if the deadline is too short for the client to try other servers. */
   readonly isDeadlineShort: boolean;

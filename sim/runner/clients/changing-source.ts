@@ -26,7 +26,7 @@ export type ChangingSource = {
   readonly final: Content;
   readonly other: Content;
   readonly switches: number;
-  /** Number of disk calls that the scan makes between switches. */
+  /** The source directory switches to the other tree each time the client's scan has made this many disk calls. */
   readonly every: number;
   /** Atomically replaces the tree on the client's disk. */
   readonly change: (from: Content, to: Content) => void;

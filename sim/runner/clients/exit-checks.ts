@@ -115,12 +115,12 @@ function isSuperseded(
 ): boolean {
   const own = signedBy(name);
   if (own === null || upload.path !== path) return false;
-  // If the image has several signatures, the trace event does not identify the one that lost.
+  // If several clients signed the same image, the trace event does not say whose version was superseded.
   const isOnlyUploader = [...clients.values()].every(
     (each) => each.name === name || each.upload.path !== path || signedBy(each.name)?.image !== image,
   );
   if (mark !== "download_done") return own.image === image && isOnlyUploader;
-  // Another image does not end an append, because each server keeps the image that it received first.
+  // An append is never superseded by another image, because each server keeps the image that it received first.
   if (upload.mode === "append") return false;
   return own.image !== image && isOlderVersion(own, { image: String(image), timestamp: Number(timestamp) });
 }

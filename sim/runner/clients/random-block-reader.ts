@@ -13,7 +13,7 @@ import type { ReaderNotification } from "../protocols/protocol-interface.ts";
 const PAUSE_MAX_MS = 300; // maximum pause between two reads
 const RANGE_BLOCKS_MAX = 6; // maximum number of consecutive blocks per read
 
-/** @param durationMs  how long the client keeps reading after it has opened the version */
+/** Creates a client that opens a version and then reads random blocks of it for `durationMs` milliseconds. */
 export function createRandomBlockReader(
   state: ReaderState,
   seed: string,

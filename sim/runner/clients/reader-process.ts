@@ -30,7 +30,10 @@ import { MILLISECOND } from "../../world/hosts/timeline.ts";
 export const COPY_DIRECTORY = "copy";
 const STAGE = "1";
 
-/** @param notify  called with the result, in the step in which the read ends */
+/**
+ * Wraps the kernel's image reader as a simulated process. `notify` is called with the result, in the step in which the
+ * read ends.
+ */
 export function readerProcess(
   spec: ReaderSpec,
   { seed, now }: Start,

@@ -37,7 +37,10 @@ import type { World } from "../../world/hosts/world.ts";
 const TARGET_ROOT = "/home/target" as RootName;
 /** Time allowed after the deadline for the client to delete its partial copy. */
 const CLEANUP_MICROS = 5 * SECOND;
-/** How long a reader waits for a first response, or for any response if it has only one server. */
+/**
+ * How long a reading client waits for the first response. If it has only one server, it waits this long for every
+ * response.
+ */
 const FIRST_RESPONSE_MICROS = 30 * SECOND;
 /** After this time, every request has either completed or timed out. */
 const REQUEST_TIMEOUT_MICROS = DEFAULT_LIMITS.requestMs * MILLISECOND + SECOND;
@@ -65,13 +68,16 @@ type ReadingClient = {
   readonly spec: ReaderSpec;
   readonly host: Host;
   readonly since: number;
-  /** The client's servers that have had an image, and no fault, since the read began. */
+  /**
+   * The servers that this client may read from, and that have held an image without suffering a fault since the read
+   * began.
+   */
   readonly steady: Set<string>;
   /** Servers that the client can reach only through a relay, and that have had no fault since the read began. */
   readonly behindRelay: Set<string>;
   /** The server that the client is connected to, and the time of the last message from it. */
   server: { readonly name: string; readonly conn: ConnId; lastSeenAt: number } | null;
-  /** A silent server that the client stayed connected to for too long. */
+  /** The name of an unresponsive server that the client stayed connected to for too long, or null if there is none. */
   silent: string | null;
   /** The tree that each of the client's servers had at the path when the read began. */
   readonly trees: ReadonlyMap<string, Subtree | null>;

@@ -42,7 +42,10 @@ function contentOfUpload({
   return isEmpty === true ? new Map() : contentOf(content, files, bytes);
 }
 
-/** Returns a client that uploaded the image from files. A rollback's client does not know the content. */
+/**
+ * Returns a client that uploaded this image from its own files. A client that only rolls back to the image does not
+ * know its content.
+ */
 function originalUploaderOf(
   { clients, signedBy }: SimulatedCluster,
   image: string | null | undefined,
@@ -143,7 +146,7 @@ export function startUpload(
   given?: Content,
 ): void {
   const rollback = protocol.speaks ? rollbackTargetOf(cluster, verb) : null;
-  // Custom protocols never get empty uploads, because they have no check for them.
+  // Ignore the `isEmpty` option for a custom protocol, because it has no check for empty uploads.
   const written = protocol.speaks ? (rollback?.upload ?? verb) : { ...verb, isEmpty: undefined };
   const content = given ?? contentOfUpload(written);
   const { world, clients, oracle } = cluster;

@@ -112,7 +112,7 @@ export type SimulatedCluster = {
   hasDataLoss: boolean;
   /** True once the fault phase of the run has ended. */
   healed: boolean;
-  /** The time until which some disk call hangs. */
+  /** The simulated time, in microseconds, until which an injected fault makes some disk call hang. */
   hangsUntil: number;
   /** Time of the last hook timeout, or -Infinity if there was none. */
   hookFailedAt: number;
@@ -231,8 +231,8 @@ export function createCluster(
       },
       settled(host, mode) {
         const spec = nodes.get(host.name);
-        // A second request in the same tick finds the mode already settled. The host still expects a step for each
-        // callback.
+        // If the security mode is already settled, as on a second request in one tick, feed a plain wake-up, because
+        // the host expects one step per callback.
         if (spec?.security?.follows !== true) return host.feed({ kind: "wake" });
         const security = { mode, keys: spec.security.keys };
         nodes.set(host.name, { ...spec, security }); // the mode is persisted, so later restarts use it too

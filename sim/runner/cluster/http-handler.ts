@@ -9,7 +9,10 @@ import type { AuthProof } from "../../../kernel/boundary/security-mode.ts";
 import { planRelay } from "../../../kernel/server/monitoring/status/status.ts";
 import type { HttpAction, HttpHandler } from "../../world/network/http-relay.ts";
 
-/** @param isLegacy  true to emulate 0.6.12, which sends no machine ID, does not relay, and has no confirmation endpoint */
+/**
+ * Creates the HTTP handler of a simulated server. With `isLegacy` it emulates 0.6.12, which sends no machine ID, does
+ * not relay, and has no confirmation endpoint.
+ */
 export function createHttpHandler(
   state: NodeState,
   isLegacy: boolean,

@@ -18,7 +18,10 @@ export function asLegacyStatusPage(page: Json): Json {
   );
 }
 
-/** Returns true if the endpoint is unavailable. A server without `short-listings` has no single-path query. */
+/**
+ * Returns true if the server does not serve this URL: the query for a path's newest version needs the `short-listings`
+ * feature.
+ */
 export function lacksEndpoint({ features }: { readonly features: Features }, path: string): boolean {
   return path.startsWith(`${NEWEST_ROUTE}?`) && !features.includes("short-listings");
 }

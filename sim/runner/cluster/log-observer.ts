@@ -54,7 +54,10 @@ export type LogObserver = {
   recordCorruptMessage(): void;
 };
 
-/** A client whose clock is behind the current version signs up to this many milliseconds after that version. */
+/**
+ * If a client's clock is behind the current version's timestamp, it signs with that timestamp plus at most this many
+ * milliseconds.
+ */
 const SUPERSEDE_GAP_MS = 2;
 
 /** Verbs that can change the membership that servers see, or the images that they accept. */
@@ -69,7 +72,10 @@ const MEMBERSHIP_VERBS: readonly string[] = [
   "start",
 ];
 
-/** @param nodes  the servers of the run by name, including those that join later */
+/**
+ * Creates the observer of server and client logs. `nodes` maps names to the run's servers, including those that join
+ * later.
+ */
 export function createLogObserver(
   protocol: ProtocolUnderTest,
   nodes: ReadonlyMap<string, NodeSpec>,
@@ -82,7 +88,7 @@ export function createLogObserver(
   /** The signature timestamps so far, by path and signing key. */
   const timestampsByKey = new Map<string, readonly number[]>();
   let isFlipped = false;
-  /** By server, path and timestamp: the image that the server accepted last. */
+  /** The image that each server most recently accepted for a path and signature timestamp, keyed by all three. */
   const acceptedImages = new Map<string, Map<string, string>>();
 
   const lookup: RunLookup = {
@@ -140,7 +146,8 @@ export function createLogObserver(
     if (spec?.id === observation.upload) signed.set(spec.name, observation);
     if (protocol.speaks && isEmptyReplace(spec))
       throw new Violation("empty_signed", `${spec?.name} signed an image without files`);
-    // A client trusts only its own key, so only its own earlier signatures justify a timestamp in the future.
+    // A client may sign with a future timestamp only to supersede an earlier signature by its own key, because it
+    // trusts no other key.
     const own = `${spec?.upload.path} ${spec?.upload.key}`;
     const before = timestampsByKey.get(own) ?? [];
     timestampsByKey.set(own, [...before, observation.timestamp]);
@@ -180,8 +187,8 @@ export function createLogObserver(
   function observe(cluster: Cluster, observation: UploadObservation, host: Host): void {
     const { clients, deliveries, hostile, oracle, checkedServers, clockSteppedAt, coverage, world } = cluster;
     if (observation.kind === "signed") recordSignature(cluster, observation, host.clock.now().wall);
-    // If the clock was stepped after the signature, the server may have validated the timestamp against the earlier
-    // time.
+    // If the server's clock was stepped after the client signed, the server may have validated the timestamp against
+    // its clock before the step.
     const isClockUnchanged = (clockSteppedAt.get(host.name) ?? 0) <= (signedAt.get(observation.upload) ?? 0);
     if (observation.kind === "accepted" && hasTimestampTie(observation.upload, observation.host))
       coverage.countRareEvent("equal_timestamps_met");

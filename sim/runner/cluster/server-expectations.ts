@@ -7,7 +7,10 @@ import type { Host } from "../../world/hosts/host-types.ts";
 import type { CheckedServer } from "../../invariants/black-box/oracle.ts";
 import type { NodeSpec } from "../protocols/protocol-interface.ts";
 
-/** @param before  the previous view of this server, or undefined when the server is created */
+/**
+ * Describes a server's configuration for the checkers. `before` is the previous description, or undefined for a new
+ * server.
+ */
 export function checkedServerOf(
   spec: NodeSpec,
   { disk, clock }: Host,
@@ -37,7 +40,7 @@ export function checkedServerOf(
     hooks: spec.hooks ?? null,
     wall: () => clock.now().wall,
   };
-  // The additional directories name no key group, so only master keys may write there.
+  // The server's additional configured directories have no upload keys, so only master keys may sign for them.
   const masters: Pick<CheckedServer, "keys" | "lasting" | "takes"> = {
     keys: server.keys.filter((key) => key !== "second"),
     lasting: server.lasting.filter((key) => key !== "second"),

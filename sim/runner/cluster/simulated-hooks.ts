@@ -58,7 +58,7 @@ export function simulateHook(
   };
 }
 
-/** Reads the content number from the file `number`, which identifies generated content. */
+/** Returns the content number of a generated tree, which is stored in the tree's file named `number`. */
 function contentNumberIn(files: ReadonlyMap<string, Uint8Array>): number | null {
   const bytes = files.get("number");
   return bytes === undefined ? null : Number(textOfByteString(byteString(bytes)));

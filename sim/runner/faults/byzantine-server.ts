@@ -213,7 +213,7 @@ function withIndefiniteKey(packet: Uint8Array): Uint8Array {
   return copy;
 }
 
-/** Selects the half of all addresses that receive stale gossip. */
+/** Returns true if the Byzantine server sends outdated gossip to this address, as it does to half of all addresses. */
 function receivesStaleGossip(to: Address): boolean {
   return /[13579]:/.test(to);
 }
@@ -241,7 +241,7 @@ function corruptIndex(text: Uint8Array, stream: Prng): Uint8Array {
     case 2:
       return new Uint8Array(0);
     default: {
-      // Duplicate every entry before the footer.
+      // Corrupt the index by duplicating all the entries that precede its footer.
       const twice = new Uint8Array(text.length + Math.max(0, lines));
       twice.set(text.subarray(0, Math.max(0, lines)));
       twice.set(text, Math.max(0, lines));

@@ -13,7 +13,10 @@ import { type ServerActivity, type Phase, phasesOf } from "../../scenarios/scrip
 export type CoverageCounts = Readonly<Record<string, number>>;
 
 export type FaultCoverage = {
-  /** Counts a fault. `host` is null if it hit no particular host. Phases are recorded only for servers. */
+  /**
+   * Counts an injected fault and, if it hit a server, the phase that the server was in. `host` is null if it hit no
+   * particular host.
+   */
   hit(kind: string, host: Host | null): void;
   countRareEvent(rareEvent: RareEvent): void;
   phasesAt(host: Host): ReadonlySet<Phase>;
@@ -21,7 +24,7 @@ export type FaultCoverage = {
   onTraceEvent(host: string, mark: string, path: string): void;
   /** Tracks the progress of a server's commits and removals through their file-system calls. */
   performed(host: string, call: FsCall, request: DiskRequest["kind"], op: OpId): void;
-  /** Sets the function that measures the traffic so far. */
+  /** Registers the function that returns how much traffic the run has had so far. */
   measure(traffic: () => number): void;
   /** Returns the amount of traffic before the first fault, or null if there has been no fault. */
   trafficBeforeFault(): number | null;
@@ -55,7 +58,7 @@ export const RARE_EVENTS = [
 ] as const;
 export type RareEvent = (typeof RARE_EVENTS)[number];
 
-/** Actions that are counted, but are not faults. */
+/** Script verbs that are counted like faults, although they inject none. */
 const NON_FAULT_VERBS = ["upload", "rate", "join"];
 const DOWNLOAD_END_EVENTS = ["download_done", "download_aborted", "download_superseded"];
 /**
@@ -67,7 +70,10 @@ const COMMIT_STEPS: readonly RareEvent[] = [
   "cut_between_U12_U13",
   "cut_between_U13_U14",
 ];
-/** The rare event for a power cut after each step of a removal: writing the tombstone, and hiding the tree. */
+/**
+ * Names of the coverage counters for a power cut during a removal: after the tombstone is written, and after the tree
+ * is hidden.
+ */
 const REMOVAL_STEPS: readonly RareEvent[] = ["cut_between_RM2_RM3", "cut_between_RM3_RM4"];
 
 export function createFaultCoverage(isServer: (host: string) => boolean): FaultCoverage {
@@ -165,7 +171,8 @@ export function createFaultCoverage(isServer: (host: string) => boolean): FaultC
       const done = running.get(op) ?? 0;
       if (call.call === "rename") {
         if (call.to.endsWith(".state")) running.set(op, 3);
-        // Count only the atomic switch, and not the renames that move an obstacle aside or replace the floor file.
+        // Only the rename that publishes the image counts as a commit step. Renames that move another entry aside or
+        // replace the floor file do not.
         else if (call.mode !== "replace" && !call.to.startsWith(".")) running.set(op, 1);
       } else if (call.call === "sync" && (done === 1 || done === 3)) {
         if (done === 3) running.delete(op);

@@ -70,7 +70,8 @@ export function performOperatorAction(
     case "space": {
       cluster.coverage.hit("space", host);
       const root = verb.place === "images" ? (spec.directories[0]?.root ?? IMAGES_ROOT) : null;
-      // A new identity tells the server that a different file system, with the same contents, is mounted there.
+      // Report a new file-system identity, so that the server treats the disk as a different file system with the same
+      // contents.
       const identity = `with ${verb.free} MiB`;
       const space = { root, totalBytes: DISK_BYTES, freeBytes: verb.free * MIB, identity };
       cluster.nodes.set(host.name, {
@@ -99,7 +100,7 @@ export function performOperatorAction(
     case "speak":
       host.station.sourceAddress =
         verb.address === 0 ? host.station.address : otherAddress(host, verb.address);
-      // The server also receives at its new source address.
+      // Make the server reachable at the address that it now sends from.
       cluster.world.network.addAddress(host.station, host.station.sourceAddress);
       cluster.coverage.hit("speak", host);
       return true;

@@ -69,7 +69,7 @@ export function performAction(
     case "disable":
       return disable(cluster, verb);
     case "fail": {
-      // Record the fault by name, because it may target a client that has not started yet.
+      // Store the disk fault under the host's name, because it may target a client whose host does not exist yet.
       const known = cluster.faults.get(verb.host) ?? [];
       const { call, code, count } = verb;
       cluster.faults.set(verb.host, [...known, { call, code, count, left: count }]);
@@ -332,7 +332,7 @@ function crash(cluster: SimulatedCluster, host: Host, how: string, only?: DiskLo
   return true;
 }
 
-/** Returns a copy of a disk image in which only one root is replaced. */
+/** Returns a copy of the disk contents `current` in which one root directory is taken from `from` instead. */
 function withRootReplaced(current: DiskImage, root: RootName, from: DiskImage | null): DiskImage {
   const disk = new Map(current);
   const other = from?.get(root);

@@ -14,15 +14,20 @@ import type { WhenPhase, WhenVerb } from "../../scenarios/script/script.ts";
 import type { Timeline } from "../../world/hosts/timeline.ts";
 
 export type PhaseTriggers = {
-  /** Arms a trigger. `text` identifies it in the list of triggers that never fired. */
+  /**
+   * Registers a `when` line, so that `act` runs when the server enters the line's phase. `text` identifies the line if
+   * it never fires.
+   */
   arm(verb: WhenVerb, text: string, act: () => void): void;
-  /** Re-evaluates a host's triggers, because its phase may have changed. */
+  /** Re-evaluates the `when` lines that wait for this host, because its phase may have changed. */
   changed(host: string): void;
   /** Counts a file-system call that a host made for a disk request of the given kind. */
   performed(host: string, call: FsCall["call"], request: DiskRequest["kind"]): void;
   /** Returns the number of triggers that have not fired yet. */
   waiting(): number;
-  /** Cancels the remaining triggers, and returns their texts in the order in which they were armed. */
+  /**
+   * Cancels the `when` lines that have not fired, and returns their texts in the order in which they were registered.
+   */
   disarm(): readonly string[];
 };
 
@@ -101,7 +106,10 @@ export function createTriggers(
   };
 }
 
-/** Phases in which only the calls of the phase's own disk requests count. In other phases, every call counts. */
+/**
+ * In these phases, a `when` line counts only the file-system calls of the phase's own disk requests. In other phases it
+ * counts every call.
+ */
 const PHASES_WITH_REQUESTS: ReadonlySet<string> = new Set<Phase>([
   "recovering",
   "promising",

@@ -14,7 +14,9 @@ import type { World } from "../../world/hosts/world.ts";
 const REPLAY_INTERVAL_MICROS = 50 * MILLISECOND;
 const CAPTURED_MAX = 200;
 
-/** @param isOver  returns true once the faults have ended */
+/**
+ * Starts capturing datagrams and replaying them to one server, until `isOver` reports that the run's faults have ended.
+ */
 export function startReplayAttack(
   { network, timeline, draws }: World,
   { name, station: endpoint }: Host,

@@ -38,7 +38,8 @@ export function healSecurity(cluster: SimulatedCluster): void {
   if (last === undefined) return;
   const all = [...cluster.nodes.values()].map(({ security = OPEN_SECURITY }) => security);
   if (all.every((a) => all.every((b) => isCompatible(a, b)))) return;
-  // The operator sets an explicit mode. Only a new server without one follows its peers.
+  // Drop the `follows` option, because an operator sets the security mode explicitly. Only a new server adopts the mode
+  // of its peers.
   const { follows: _, ...explicit } = last;
   changeSecurity(cluster, { ...explicit, host: "*" });
 }

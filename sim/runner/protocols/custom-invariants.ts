@@ -41,12 +41,15 @@ export class ProtocolApiError extends Error {}
 
 export type CustomInvariantChecker = { stepped(): void; checkAtEnd(): void };
 
-/** The trace event logged when a server's timer is repeatedly due immediately. */
+/** The trace event that is logged when a server keeps asking to be woken immediately, as in a busy loop. */
 export const ALWAYS_DUE = "always_due";
 
 const SETTLE_MICROS = 60 * SECOND;
 const VALUE_LENGTH_MAX = 200;
-/** Built-in JavaScript errors, which indicate a bug in the invariant's code instead of a violation. */
+/**
+ * If a custom protocol's invariant throws one of these JavaScript errors, its own code has a bug. That does not count
+ * as a violation.
+ */
 const BUILT_IN_ERRORS = [TypeError, ReferenceError, RangeError, SyntaxError];
 
 export function createCustomInvariantChecker(
@@ -103,7 +106,7 @@ export function throwApiError(message: string): never {
   throw new ProtocolApiError(message);
 }
 
-/** Runs user code, and reports any exception as an API error. */
+/** Runs a function from the `--cast` file, and reports any exception as a misuse of the simulator's API. */
 export function callUserCode<T>(name: string, run: () => T): T {
   try {
     return run();
@@ -112,7 +115,10 @@ export function callUserCode<T>(name: string, run: () => T): T {
   }
 }
 
-/** Runs user code in which an exception fails the run, and appends the source location to the error message. */
+/**
+ * Runs a function from the `--cast` file. If it throws, the run fails and the source location is appended to the error
+ * message.
+ */
 export function withErrorLocation<T>(run: () => T): T {
   try {
     return run();

@@ -66,7 +66,10 @@ export function kernelProtocolWith(limits: Partial<Limits>): ProtocolUnderTest {
 }
 
 const KEY_GROUP = "team"; // name of the key group that directories list in `upload-keys`
-/** The threshold for treating a stage as large, lowered so that simulated images can exceed it. */
+/**
+ * The size in bytes at which a server treats a stage as large. It is lower than in production, so that simulated images
+ * can exceed it.
+ */
 const LARGE_BYTES = 40_000;
 const SCAN_CACHE_FILE = "source.digests" as FileName;
 const VERSION_QUERY_MS = 2_000; // the same as in `ciruela upload`

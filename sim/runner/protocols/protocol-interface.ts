@@ -52,7 +52,9 @@ export type NodeSpec = {
   readonly folds?: boolean;
   /** The hooks that run for each version. */
   readonly hooks?: HookRules | null;
-  /** The free space that is reported to the server. If the list is empty, none is reported. */
+  /**
+   * The free disk space that the simulator reports to the server. If the list is empty, the server gets no such report.
+   */
   readonly space: readonly DiskSpace[];
   /** The protocol features that the server supports beyond 0.6.12. */
   readonly features: Features;
@@ -104,7 +106,10 @@ export type ClientSpec = {
    * whole image.
    */
   readonly part: PartialUpload | null;
-  /** True if the client first uploads to a path that no server accepts, so the real upload is in the second batch. */
+  /**
+   * True if the client first uploads to a dummy path that no server accepts, so that the real upload falls into the
+   * client's second batch of uploads.
+   */
   readonly isSecond?: boolean;
   readonly features: Features;
 };

@@ -46,7 +46,10 @@ const DISK_VERBS: VerbKinds = ["fail", "slow", "hang", "freeze", "lose", "save"]
 const UPLOAD_VERBS: VerbKinds = ["upload", "config", "rot", "edit", "remove"];
 const OPERATOR_VERBS: VerbKinds = ["reload", "keys", "put", "space"];
 const CLIENT_NAME = /\bc\d/;
-/** Matches uploads to additional directories. A custom protocol has only one directory. */
+/**
+ * Matches script lines that upload to one of the additional configured directories, which a custom protocol does not
+ * have.
+ */
 const OTHER_DIRECTORY_PATH = / \/beside-/;
 const GENERIC_PHASES: readonly WhenPhase[] = ["down", "running"];
 

@@ -33,7 +33,7 @@ const NO_DISK: Host["disk"] = { callCount: () => 0, roots: () => [], listDurabil
 
 const OWN_ADDRESS = "own:0"; // a placeholder, because a server does not know its own address
 
-/** @param wantsReport  true to collect the data for an HTML report as well */
+/** Replays and analyses a server's recording. If `wantsReport` is true, also collects the data for an HTML report. */
 export function analyseRecording(parts: RecordingChunks, wantsReport: boolean): RecordingAnalysis {
   const replayed = replay(parts);
   const { steps, first, failed } = replayed;

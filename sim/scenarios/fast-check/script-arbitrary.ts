@@ -104,8 +104,8 @@ function arbitraryVerb(nodesMax: number): fc.Arbitrary<Verb> {
     nth: integerBetween(1, 3),
     call: fc.option(fc.record({ name: anyCall, nth: integerBetween(1, 20) })),
     delay: arbitraryTime(2_000),
-    // Exclude `join`: a trigger fires at an unknown time, and later lines must not depend on whether the new server
-    // exists yet.
+    // A `when` line must not trigger `join`: it fires at an unknown time, so later lines could not know whether the new
+    // server exists yet.
     deed: action.filter((each) => each.kind !== "join"),
   });
   return fc.oneof({ weight: 5, arbitrary: action }, { weight: 1, arbitrary: when });

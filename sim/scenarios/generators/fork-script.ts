@@ -2,7 +2,10 @@
 import { generateScript } from "./generate-scenario.ts";
 import type { Line, Script } from "../script/script.ts";
 
-/** Verbs that are not taken from the other seed, because they define the workload and the servers' configuration. */
+/**
+ * Verbs that define the workload and the servers' configuration. A forked script never takes them from the seed that
+ * supplies its new faults.
+ */
 const FIXED_VERBS: ReadonlySet<Line["verb"]["kind"]> = new Set(["upload", "config"]);
 
 /** Returns the script's lines before `at` (in virtual microseconds), followed by `lines`. */

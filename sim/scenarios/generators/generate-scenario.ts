@@ -145,7 +145,8 @@ function generateGeneralScript(seed: number, nodeCount: number | null): Script {
     addMixedFeatures({ draw, servers, clients, isFaultFree, randomTime, add });
   }
   if (rules !== null) addAutoClean(scenario, rules);
-  // With auto-clean, all servers must recover. Images have so few copies that losing more would leave nothing to check.
+  // With auto-clean, every server must recover at the end. Images then have so few copies that a permanently broken
+  // server would leave nothing to check.
   const core = isFaultFree || hasAutoClean ? undefined : chooseCore(generatorFor(scenario, "core"));
   if (!isFaultFree) addRareFaults(scenario);
   addOperatorActions(scenario, core !== undefined);
@@ -188,11 +189,13 @@ function generateGeneralScript(seed: number, nodeCount: number | null): Script {
     !isFaultFree && chance(draw("knobs"), 1, LIMIT_OVERRIDES_ONE_IN)
       ? randomLimitOverrides(draw("knobs", "values"))
       : {};
-  // Runs have few base directories, so lower the limit per gossip packet to keep them from all fitting into one.
+  // Sometimes lower the number of base directories per gossip packet, because otherwise the few in a simulated run
+  // always fit into one.
   const hasSmallGossip = levels > 1 && chance(draw("narrow"), 1, SMALL_GOSSIP_ONE_IN);
   // Lower the memory limit for indexes, so that a few concurrent downloads exhaust it.
   const hasIndexMemoryLimit = uploads.length > 4 && chance(draw("full"), 1, INDEX_MEMORY_LIMIT_ONE_IN);
-  // Lower the size threshold of the search for moved blocks, because simulated files are normally too small for it.
+  // Sometimes lower the minimum file size for the shifted-block search, because simulated files are normally too small
+  // for it.
   const findsMovedBlocks = chance(draw("moved"), 1, 2);
   const isFollowing = nodes === LARGE_CLUSTER_NODES || chance(draw("following"), 1, ALWAYS_FOLLOW_ONE_IN);
   // Add a large upload, for which the client sends to more servers than usual.
@@ -214,8 +217,8 @@ function generateGeneralScript(seed: number, nodeCount: number | null): Script {
   const hasCorruption = lines.some(({ verb }) => ["rot", "edit"].includes(deedOf(verb).kind));
   // If the script corrupts files, usually scrub often enough to find the damage within seconds.
   const scrubLimits = hasCorruption && chance(draw("reading"), 2, 3) ? FREQUENT_SCRUB_LIMITS : {};
-  // If the script reloads the configuration, usually collect indexes often, so that orphaned indexes are deleted within
-  // the run.
+  // If the script reloads the configuration, usually make index garbage collection frequent, so that unused indexes are
+  // deleted within the run.
   const isReloaded = lines.some(({ verb }) => deedOf(verb).kind === "reload");
   const gcLimits = isReloaded && chance(draw("collecting"), 2, 3) ? FREQUENT_GC_LIMITS : {};
   const limits = { ...randomLimits, ...scrubLimits, ...gcLimits };
@@ -248,7 +251,10 @@ function generateGeneralScript(seed: number, nodeCount: number | null): Script {
   };
 }
 
-/** Returns random bandwidth limits, if any, at which a server needs a few seconds to transfer all uploaded data. */
+/**
+ * Returns either no bandwidth limits, or random limits low enough that a server needs a few seconds to transfer all
+ * uploaded data.
+ */
 function randomRateLimits(
   stream: Prng,
   lines: readonly Line[],

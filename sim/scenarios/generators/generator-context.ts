@@ -39,7 +39,7 @@ export type RandomHelpers = {
   readonly pick: <const T>(items: readonly T[]) => T;
   readonly pickMany: <T>(items: readonly T[], count: number) => readonly T[];
   readonly shuffled: <T>(items: readonly T[]) => readonly T[];
-  /** Returns a random duration of `minMs` to `least + more` milliseconds (exclusive), expressed in microseconds. */
+  /** Returns a random duration in microseconds: at least `minMs` milliseconds, and less than `minMs + spreadMs`. */
   readonly ms: (minMs: number, spreadMs: number) => number;
 };
 
@@ -58,7 +58,7 @@ export type TemplateRandom = {
   readonly pick: (...words: readonly string[]) => string;
 };
 
-/** An entry in a fault table. One in `oneIn` runs has the fault, with a random `host` and time `at`. */
+/** Generates one kind of fault in one of every `oneIn` runs, on a random `host` and at a random time `at`. */
 export type FaultGenerator<Extra = object> = {
   readonly oneIn: number;
   readonly lines: (dice: GeneratorContext & Extra & { readonly host: string; readonly at: number }) => void;

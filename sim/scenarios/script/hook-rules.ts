@@ -19,7 +19,7 @@ import {
 } from "./word-parsers.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 
-/** For each hook, the content numbers for which it fails, or null if the hook is not configured. */
+/** For each hook, the content numbers (generated trees) on which it fails, or null if the hook is not configured. */
 export type HookRules = ByHookEvent<readonly number[] | null> & {
   /** The hook timeout in microseconds, or null if no hook comes close to timing out. */
   readonly timeout: number | null;

@@ -49,7 +49,7 @@ export function formatKeepList(paths: readonly string[], format: KeepListFormat,
     case "cut": // The writer stopped in the middle of the last name.
       return lines((name) => name).slice(0, -2);
     case "place": {
-      // Append a path that stops above the image level, and so does not identify any image.
+      // Append the path of a parent directory of the images, which does not identify any image.
       const [first = "name"] = names;
       const prefix = root.split("/").slice(0, first.split("/").length + 1);
       return `${lines((name) => name)}${prefix.join("/")}\n`;
@@ -82,8 +82,8 @@ export function keepListEvents({
   return directories.map(({ key, root }) => ({
     kind: "keep_list",
     place: { key, numLevels: levels, roots: [root] },
-    // Lists with quotes or comments also supply `forms`, to exercise the handling of alternative Unicode
-    // normalisations.
+    // For a keep list with quotes or comments, also pass its Unicode-normalised variants (`forms`), to exercise the
+    // code that handles them.
     file:
       keepList === null
         ? { kind: "unread", why: "no such file" }

@@ -67,7 +67,7 @@ export function positional<const Key extends string, T>(
   };
 }
 
-/** Defines a fixed keyword. `errorMessage` is the error message if a different word appears. */
+/** Defines a keyword that must appear literally in a script line. Any other word there fails with `errorMessage`. */
 export function keyword(text: string, errorMessage: string): GrammarElement<object> {
   return {
     usage: text,

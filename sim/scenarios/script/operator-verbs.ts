@@ -39,7 +39,9 @@ export type DiskLocation = (typeof DISK_LOCATIONS)[number];
 export const SIGNING_KEYS = ["known", "second", "stranger"] as const;
 export type SigningKey = (typeof SIGNING_KEYS)[number];
 
-/** The validity of a key. A number is its expiry time, in microseconds since the start of the run. */
+/**
+ * Whether servers accept a signing key. A number is the key's expiry time, in microseconds since the start of the run.
+ */
 export type KeyValidity = "yes" | "no" | "retired" | number;
 
 /** How a host name resolves: to the server's address, to an IPv6 address as well, or to nothing. */

@@ -4,7 +4,7 @@ import { failSyntax, TIME, integerWord, type WordType } from "./word-parsers.ts"
 export type AutoCleanRules = {
   /** Number of newest images that are always kept. */
   readonly min: number;
-  /** Maximum number of images that are kept because they are at most `recent` microseconds old. */
+  /** Auto-clean also keeps up to `max` images that are at most `recent` microseconds old. */
   readonly max: number;
   readonly recent: number;
   /** True if the directory has a keep list. Images on that list are never removed. */

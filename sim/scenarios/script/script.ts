@@ -111,7 +111,7 @@ export const BYZANTINE_BEHAVIOURS = [
 ] as const;
 export type ByzantineBehaviour = (typeof BYZANTINE_BEHAVIOURS)[number];
 
-/** The file-system calls that the `failSyntax` verb can target, followed by the error codes that it can inject. */
+/** The file-system calls that the `fail` verb can make fail. The error codes that it can inject are listed next. */
 export const FAILING_CALLS = [
   "create_file",
   "open_file",

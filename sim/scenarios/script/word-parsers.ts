@@ -108,7 +108,9 @@ export function listOf<T>(base: WordType<T>, separator = ","): WordType<readonly
   };
 }
 
-/** Extends a word type with the keyword `text`, which stands for `value`. */
+/**
+ * Returns a word parser that accepts everything that `base` does, plus the keyword `text`, which it parses as `value`.
+ */
 export function orKeyword<T, const Value>(
   base: WordType<T>,
   text: string,
@@ -121,7 +123,7 @@ export function orKeyword<T, const Value>(
   };
 }
 
-/** Extends a list type with the keyword `text`, which stands for the empty list. */
+/** Returns a list parser that also accepts the keyword `text`, which it parses as the empty list. */
 export function orEmpty<T>(base: WordType<readonly T[]>, text: string): WordType<readonly T[]> {
   return {
     ...orKeyword(base, text, []),
@@ -129,7 +131,7 @@ export function orEmpty<T>(base: WordType<readonly T[]>, text: string): WordType
   };
 }
 
-/** Restricts a word type. `validate` returns an error message, or null if the value is valid. */
+/** Adds validation to a word parser. `validate` returns an error message, or null if the parsed value is valid. */
 export function restrictedWord<T>(
   base: WordType<T>,
   validate: (value: T, word: string) => string | null,

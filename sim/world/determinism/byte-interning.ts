@@ -37,7 +37,10 @@ export type ByteInterner = {
   shared(bytes: Uint8Array): Uint8Array;
   /** Returns the 32-byte hash of `bytes`, computing it only once for each content. */
   digest(name: HashName, bytes: Uint8Array): Uint8Array;
-  /** Interns the trailing byte string of a long message. Other messages are wrapped unchanged. */
+  /**
+   * Deduplicates the payload at the end of a long message, so that equal payloads share memory. Other messages are
+   * wrapped unchanged.
+   */
   pack(bytes: Uint8Array): PackedMessage;
   unpack(packed: PackedMessage): Uint8Array;
 };

@@ -89,7 +89,10 @@ export function stateDigest({ inspect, bags }: InspectableState): number {
   return digest(inspect(), "") >>> 0;
 }
 
-/** Shuffles every unordered map and set, unless an ordered field refers to the same collection. */
+/**
+ * Shuffles every map and set whose order must not matter. Skips one that is also reachable through a field whose order
+ * does matter.
+ */
 export function shuffleUnorderedCollections({ inspect, bags }: InspectableState, prng: Prng): void {
   const unordered = new Set<Map<unknown, unknown> | Set<unknown>>();
   const ordered = new Set<unknown>();

@@ -33,7 +33,7 @@ export type TraceNote = {
   readonly host: string | null;
 };
 
-/** Callbacks that receive every hashed entry in order. They must not modify anything. */
+/** Callbacks that receive every step and note of the trace, in order. They must not modify anything. */
 export type TraceListener = {
   readonly moment?: (moment: TraceStep, hash: number) => void;
   /**
@@ -45,7 +45,10 @@ export type TraceListener = {
 };
 
 export type Trace = {
-  /** Records a step. `state` is the state after the step, and is added to the digest only if `includeState` is true. */
+  /**
+   * Records a step of a state machine. Its `state` after the step is added to the trace hash only if `includeState` is
+   * true.
+   */
   record(
     host: string,
     event: Event,

@@ -80,7 +80,10 @@ type StorageJob = {
 type CallLatency = { readonly least: number; readonly spread: number; readonly source: StreamSource };
 
 const PROGRESS_INTERVAL_MICROS = 1_000_000; // Interval at which a long request reports progress.
-/** A placeholder that serialises requests in the queue, because all requests of this kind take the same lock. */
+/**
+ * A dummy disk request that makes queued requests run one at a time, because all `save_time` requests take the same
+ * lock.
+ */
 const SERIALISED_REQUEST = { kind: "save_time" } as DiskRequest;
 const THREADS = 4; // the default size of libuv's thread pool
 const RESULT_DELAY_MICROS_MAX = 60; // Maximum delay of a result from a storage thread to the main thread.
@@ -126,7 +129,10 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     return 1 + randomBelow(wakeDelays.next(), 40);
   }
 
-  /** Runs one virtual thread: resumes the job `current`, if any, then takes jobs until none is ready. */
+  /**
+   * Runs one simulated storage thread. It first resumes `current`, if given, and then runs queued disk requests until
+   * none is ready.
+   */
   function runThread(current: StorageJob | null = null): void {
     for (let job = current; ; job = null) {
       if (dead) return;

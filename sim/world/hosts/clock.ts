@@ -54,7 +54,7 @@ export function createHostClock(timeline: Timeline): HostClock {
     if (alarm === null || !Number.isFinite(alarm.at)) return;
     const soonest = timeline.now() + TIMER_MS_MIN * MILLISECOND;
     const due = Math.max(dueAt(alarm.at), soonest);
-    // Keep an earlier timer, because it re-arms itself if it fires too soon. A later one would miss the deadline.
+    // If the timer is already set for an earlier time, keep it: it re-arms itself if it fires before the alarm is due.
     if (armedFor !== null && armedFor <= due) return;
     armedFor = due;
     timeline.at(due, () => {

@@ -62,7 +62,7 @@ export type Process = {
   readonly sign?: (payload: Uint8Array) => readonly Uint8Array[];
   /** Returns true while the process is waiting for a directory listing from a peer. */
   readonly isReconciling?: () => boolean;
-  /** Whether the process accepts connections immediately, or only after it emits the `ready` effect. */
+  /** Whether the process accepts connections immediately, or only after its state machine emits the `ready` effect. */
   readonly listens: "at_once" | "when_ready";
 };
 
@@ -71,7 +71,10 @@ export type HostSpec = {
   readonly address: Address;
   /** True if the host accepts connections, which clients do not. */
   readonly listens: boolean;
-  /** The disk's crash model. `weak` allows every outcome that `ordered` allows, and more. */
+  /**
+   * Which unsynced changes a power cut may lose on this host's disk. The `weak` model allows every outcome that
+   * `ordered` allows, and more.
+   */
   readonly disk: CrashModel;
   readonly boot: (start: Start) => Process;
   /** Simulates the operator's hook commands on this host. If it is absent, processes cannot run hooks. */
@@ -131,7 +134,10 @@ export type Host = {
   machine(): Machine | null;
   /** Returns the state of the process, or null if no process is running. */
   inspect(): object | null;
-  /** Like `inspect`, but also identifies the collections in the state that are unordered. */
+  /**
+   * Returns the state of the process as `inspect` does, together with the names of the fields whose iteration order
+   * must not matter.
+   */
   known(): InspectableState | null;
   start(): void;
   crash(how: CrashKind): void;

@@ -53,7 +53,7 @@ type RunningProcess = {
   readonly commands: SimHookRunner | null;
 };
 
-// Number of events between hashes of a process's state. State grows with the cluster, so large clusters hash it less
+// A process's state is hashed once per this many events. State grows with the cluster, so large clusters hash it less
 // often.
 const STATE_HASH_INTERVAL_STEPS = 128;
 const STATE_HASH_STEPS_PER_SERVER = 8;
@@ -413,7 +413,8 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
     deferred = [];
     dialling.clear();
     clock.boot();
-    // Close the connections before changing the endpoint's state, which then decides whether peers learn of the exit.
+    // Drop the connections first. The endpoint's new state (`closed` or `off`) then determines whether the peers learn
+    // that the process has exited.
     links.drop(endpoint);
     network.setState(endpoint, how === "kept" ? "closed" : "off");
     observer.changed?.(host);

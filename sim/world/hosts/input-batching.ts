@@ -12,7 +12,10 @@ export type InputBatcher = {
   handledAt(time: number): number;
   /** Schedules the handling of input that arrives at `time`. */
   at(time: number, run: () => void): void;
-  /** Calls `Timeline.proceed` for a thread of this host, which may run ahead by up to one tick. */
+  /**
+   * Calls `Timeline.proceed` for a simulated thread of this host. The thread may run ahead of the other hosts by up to
+   * one polling interval.
+   */
   proceed(time: number): boolean;
 };
 

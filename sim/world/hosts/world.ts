@@ -26,7 +26,10 @@ export type World = {
   hosts(): readonly Host[];
   /** Runs the simulation up to `time`, in virtual microseconds. */
   runUntil(time: number): void;
-  /** Ends the run by hashing each host's final state into the trace, in order of name. Large clusters are sampled. */
+  /**
+   * Ends the run by adding each host's final state to the trace hash, in order of name. In a large cluster, only a
+   * sample of the hosts is hashed.
+   */
   close(): void;
   digest(): string;
 };
@@ -39,7 +42,7 @@ export type WorldOptions = {
   readonly crypto?: Crypto;
   /** If positive, seeds a shuffle of all unordered collections, which must not affect behaviour. */
   readonly shuffle?: number;
-  /** If true, events are counted but not hashed, so the run has no digest. */
+  /** If true, events are counted but not hashed, so the run has no trace hash (`digest`). */
   readonly counted?: boolean;
   /** Interval at which each host polls for input, in microseconds. With 0, input is handled immediately. */
   readonly turn?: number;

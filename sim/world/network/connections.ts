@@ -38,7 +38,10 @@ type ConnectionEnd = {
   readonly endpoint: NetworkEndpoint;
   readonly conn: ConnId;
   state: "dialling" | "open" | "ended";
-  /** Arrival time of the last frame sent to this end. `held` contains the frames that a partition is blocking. */
+  /**
+   * Arrival time of the last frame sent to this end of the connection. `held` contains the frames that a partition is
+   * blocking.
+   */
   lastArrival: number;
   held: Uint8Array[];
   /** Time at which the process reads the last frame that has arrived. */
@@ -46,9 +49,12 @@ type ConnectionEnd = {
   /** Number of frames that have arrived but have not been read yet. */
   unread: number;
   flushing: boolean;
-  /** True if a large frame is stuck at an MTU black hole, which also blocks all later frames. */
+  /**
+   * True if a large frame is stuck because the network silently drops packets above its MTU. That also blocks all later
+   * frames.
+   */
   isMtuBlocked: boolean;
-  /** Time since which nothing can arrive from the other end, or null if that end is responsive. */
+  /** The time at which the other end of the connection went silent, or null if it is responsive. */
   silentSince: number | null;
   /** The close reason that the other end sees after this end has closed. */
   closeReason: "closed" | "broken";

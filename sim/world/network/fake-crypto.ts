@@ -83,7 +83,8 @@ export function simulateHandshake(
   if (isClient) return mode === "closed" ? { ofDialler: { by: "user", keys: dialler.user } } : {};
   if (!tls && mode !== "closed") return {};
   if (!tls && dialler.security.follows === true) return null;
-  // The acceptor presents the requested key if it has that key, and otherwise its first key.
+  // The accepting server uses the cluster key that the connecting side requested if it has that key, and otherwise its
+  // own first key.
   const [requested] = dialler.security.keys;
   const key = requested !== undefined && keys.includes(requested) ? requested : keys[0];
   if (key === undefined || mode === "open" || !dialler.security.keys.includes(key)) return null;

@@ -92,7 +92,7 @@ export type NetworkEndpoint = {
   /** Random streams for outgoing datagrams and frames, indexed by destination. */
   readonly datagrams: StreamTable;
   readonly frames: StreamTable;
-  /** True if some link rule mentions this host by name. */
+  /** True if a `LinkRule` (latency and fault rates) names this host explicitly rather than through `*`. */
   hasRules: boolean;
   /**
    * Cache of the effective link rules, indexed by destination. Filled lazily, and only if a rule names one of the two
@@ -101,7 +101,7 @@ export type NetworkEndpoint = {
   readonly ruleCache: (CachedRule | undefined)[];
 };
 
-/** The cached effective rule for traffic from one host to another. */
+/** The cached result of merging all `LinkRule`s that apply to traffic from one host to another. */
 type CachedRule = {
   rule: LinkRule;
   /** Number of rules that existed when this entry was cached. */
@@ -127,7 +127,7 @@ export type LinkRule = {
   readonly late: number;
   readonly delayMin: number;
   readonly delayMax: number;
-  /** Probability of tail latency, which adds a delay of up to `long`. */
+  /** Probability that a message suffers tail latency: an extra delay of up to `long` microseconds. */
   readonly tail: Probability;
   readonly long: number;
 };
@@ -149,7 +149,7 @@ export const FAULT_FREE_LINK: LinkRule = {
 export const DATAGRAM_BYTES_MAX = 65_507;
 const HEADER_BYTES = 42; // Ethernet, IP and UDP headers
 const STALE_DUPLICATE_MICROS = 60 * SECOND; // A duplicate that is delayed this long is reported as `dup_old`.
-/** Datagrams that would wait longer than this in the send queue are dropped. */
+/** A datagram is dropped if it would wait longer than this in the sender's queue. */
 const SEND_QUEUE_MICROS = 200 * MILLISECOND;
 
 /** A datagram as an eavesdropper on the network sees it. */
@@ -199,7 +199,7 @@ export type NetworkCounts = {
  */
 export const TRAFFIC_KINDS = ["datagrams", "connections", "large"] as const;
 export type TrafficKind = (typeof TRAFFIC_KINDS)[number];
-/** Size of the largest packet that fits the MTU of every path. */
+/** A packet of at most this many bytes fits the MTU of every simulated link. */
 export const SAFE_PACKET_BYTES = 1_200;
 
 /** Directed pairs of host names. `*` matches any host. */
@@ -235,7 +235,10 @@ export type Network = {
   heal(pairs: HostPairs): number;
   /** Returns true if traffic of this kind can pass from `a` to `b`. The default kind is `connections`. */
   reaches(a: NetworkEndpoint, b: NetworkEndpoint, traffic?: TrafficKind): boolean;
-  /** Adds a link rule, whose fields override those of earlier rules. `*` matches any host. */
+  /**
+   * Sets latency or fault rates for traffic from one host to another, overriding the same fields of earlier rules. `*`
+   * matches any host.
+   */
   addRule(from: string, to: string, rule: Partial<LinkRule>): void;
   ruleOf(from: NetworkEndpoint, to: NetworkEndpoint): LinkRule;
   delay(rule: LinkRule, stream: Prng): number;
@@ -261,7 +264,7 @@ export function createNetwork(timeline: Timeline, draws: RandomStreams, pollMicr
   /** The active partitions: for each kind of traffic and each source host, the set of blocked destinations. */
   const cuts = new Map<TrafficKind | "all", Map<string, Set<string>>>();
   const rules: { readonly from: string; readonly to: string; readonly rule: Partial<LinkRule> }[] = [];
-  /** The effective rule between hosts that no rule mentions by name. */
+  /** The latency and fault rates between hosts that no `LinkRule` names explicitly. */
   let defaultRule = FAULT_FREE_LINK;
   /** End time of the current loss burst, for each directed pair of hosts. */
   const bursts = new Map<string, number>();
@@ -324,7 +327,10 @@ export function createNetwork(timeline: Timeline, draws: RandomStreams, pollMicr
     return rule.delayMin + randomBelow(stream, rule.delayMax - rule.delayMin + 1);
   }
 
-  /** Returns true if a loss burst is in progress. Otherwise, a lost datagram starts a new burst. */
+  /**
+   * Returns true if a burst of packet loss is in progress between these hosts. If none is and this datagram is `lost`,
+   * starts one.
+   */
   function isInBurst(from: NetworkEndpoint, to: NetworkEndpoint, length: number, lost: boolean): boolean {
     const direction = `${from.name} ${to.name}`;
     if (timeline.now() < (bursts.get(direction) ?? 0)) return true;
@@ -483,13 +489,14 @@ export function createNetwork(timeline: Timeline, draws: RandomStreams, pollMicr
         counts.dropped += 1;
         return;
       }
-      // Draw random values in a fixed order whatever the rule is, so that changing one probability does not affect the
-      // other outcomes.
+      // Always draw the random values in the same order, so that changing one fault probability of a link does not
+      // affect the other outcomes.
       const rule = ruleOf(from, target);
       const lost = chance(stream, rule.loss.hits, rule.loss.outOf);
       const isDuplicated = chance(stream, rule.dup.hits, rule.dup.outOf);
       const first = delay(rule, stream);
-      // If true, the next three random values would be unused, so we skip drawing them.
+      // If the datagram cannot be duplicated, corrupted or given tail latency, skip drawing the three random values for
+      // those faults.
       const isPlain = !isDuplicated && rule.corrupt.hits === 0 && rule.tail.hits === 0;
       const second = isPlain ? 0 : delay(rule, stream) + randomBelow(stream, rule.late + 1);
       const isCorrupted = !isPlain && chance(stream, rule.corrupt.hits, rule.corrupt.outOf);

@@ -8,7 +8,7 @@ import { mutantOf, parseOptions, search } from "./search.ts";
 const MAIN = ["--import", "tsx", "test/fuzz/conflicts/main.ts"];
 const defaults = { seed: 1, jobs: 1, mutant: null };
 
-test("every schedule converges on the expected winner on every server", async () => {
+test("all servers converge on the expected winning version in every random schedule of conflicting uploads", async () => {
   const { found, ...tally } = await search({ ...defaults, schedules: 60 });
   expect(found).toBe(null);
   expect(tally.schedules).toBe(60);
@@ -19,7 +19,7 @@ test("every schedule converges on the expected winner on every server", async ()
 });
 
 test.each(["winner_reversed", "tie_to_the_first", "older_accepted"])(
-  "detects the mutant %s",
+  "the conflict fuzzer finds a failing schedule when the bug %s is injected",
   async (name) => {
     const mutant = mutantOf(name);
     const { found } = await search({ ...defaults, schedules: 150, mutant });
@@ -31,7 +31,7 @@ test.each(["winner_reversed", "tie_to_the_first", "older_accepted"])(
   },
 );
 
-test("reports the range of seeds when a worker times out", async () => {
+test("the conflict fuzzer reports which seeds a worker was running when the worker times out", async () => {
   const { found, ...tally } = await search({ ...defaults, seed: 7, schedules: 60, timeoutMs: 1 });
   expect(found).toEqual({
     seed: 7,
@@ -48,7 +48,7 @@ test("reports the range of seeds when a worker times out", async () => {
 const FAST_TIMERS = `data:text/javascript,import timers from "node:timers"; import module from "node:module";
   const every = timers.setInterval; timers.setInterval = (act, ms) => every(act, ms / 10); module.syncBuiltinESMExports();`;
 
-test("prints progress lines to a pipe during a long search", async () => {
+test("`npm run conflicts` prints progress lines during a long search when stderr is a pipe", async () => {
   const args = ["--import", FAST_TIMERS, ...MAIN, "--schedules", "100000", "--jobs", "1"];
   const long = spawn(process.execPath, args, { stdio: ["ignore", "ignore", "pipe"] });
   const output = await new Promise((done) =>
@@ -60,7 +60,7 @@ test("prints progress lines to a pipe during a long search", async () => {
   expect(status).toBe(130);
 });
 
-test("exits with status 64 and an explanation for invalid options", () => {
+test("`npm run conflicts` exits with status 64 and an explanation when an option is invalid", () => {
   expect(() => parseOptions(["--mutant", "none"])).toThrow(/^--mutant must be one of .*winner_reversed/);
   expect(() => parseOptions(["--what"])).toThrow(/^Unknown option '--what'/);
   const { status, stderr } = spawnSync(process.execPath, [...MAIN, "--jobs", "0"], { encoding: "utf8" });

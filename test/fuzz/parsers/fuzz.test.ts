@@ -23,7 +23,7 @@ afterAll(() => rmSync(directory, { recursive: true }));
 const describeFinding = (finding: FuzzFinding | null) => finding && `${finding.kind}: ${finding.detail}`;
 
 describe.each(TARGET_NAMES)("fuzz target %s", (name) => {
-  test("accepts or rejects every input of its stored corpus without crashing or hanging", async () => {
+  test("the parser neither crashes nor hangs on any input in its stored fuzzing corpus", async () => {
     const target = await loadTarget(name);
     if (target === null) throw new Error("no such target");
     const corpus = corpusOf(name);
@@ -32,7 +32,7 @@ describe.each(TARGET_NAMES)("fuzz target %s", (name) => {
       expect([file, describeFinding(checkInput(target, input))]).toEqual([file, null]);
   });
 
-  test("survives a short fuzzing run that produces several distinct outcomes", async () => {
+  test("a short fuzzing run finds no bug in the parser and reaches more than three distinct parse outcomes", async () => {
     const target = await loadTarget(name);
     if (target === null) throw new Error("no such target");
     const fuzzer = createFuzzer(target, target.seeds(), 1);
@@ -43,7 +43,7 @@ describe.each(TARGET_NAMES)("fuzz target %s", (name) => {
   });
 });
 
-test("generates the same inputs for the same seed", () => {
+test("the fuzzer generates the same inputs for the same seed", () => {
   const generateInputs = () => {
     const inputs: string[] = [];
     const record = (input: Uint8Array) => void inputs.push(Buffer.from(input).toString("hex"));
@@ -54,7 +54,7 @@ test("generates the same inputs for the same seed", () => {
   expect(new Set(generateInputs()).size).toBeGreaterThan(200);
 });
 
-test("finds a crash and minimises its input", () => {
+test("the fuzzer finds a planted crash and minimises the input that triggers it", () => {
   const crashingTarget = { ...plantedCrash, run: crashAt(0x9f) };
   const fuzzer = createFuzzer(crashingTarget, crashingTarget.seeds(), 1);
   let finding: FuzzFinding | null = null;
@@ -71,7 +71,7 @@ function crashAt(byte: number): (input: Uint8Array) => string {
   };
 }
 
-test("the command exits with status 1 on a finding, saves the input, and prints a working replay command", () => {
+test("the fuzz command saves the failing input, prints a working replay command and exits with status 1 when it finds a bug", () => {
   const ended = spawnSync(
     process.execPath,
     [...FUZZ, "planted-crash", "--seed", "3", "--seconds", "40", "--out", directory],
@@ -90,7 +90,7 @@ test("the command exits with status 1 on a finding, saves the input, and prints 
   ]);
 });
 
-test("lists all targets in --help, and exits with status 64 for invalid usage", () => {
+test("the fuzz command lists all targets in --help, and exits with status 64 for invalid arguments", () => {
   const help = execFileSync(process.execPath, [...FUZZ, "--help"], { encoding: "utf8" });
   for (const name of TARGET_NAMES) expect(help).toContain(name);
   for (const [args, text] of [

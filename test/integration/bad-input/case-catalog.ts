@@ -41,14 +41,18 @@ export const TESTED_ELSEWHERE: readonly (readonly [id: string, file: string, tex
   [
     "BC17",
     "test/unit/kernel/signatures/verify.test.ts",
-    "rejects a signature of the wrong length or with a non-canonical S + L, without throwing",
+    "verifySignature` returns false for a signature of the wrong length, or whose scalar S has the group order added to it",
   ],
   [
     "BC26",
     "test/unit/kernel/server/monitoring/problems/disk-problems.story",
     "does not report a block hash mismatch as a disk problem",
   ],
-  ["BC28", SOCKET_TESTS, "drops a peer that never reads, and discards its queued messages"],
+  [
+    "BC28",
+    SOCKET_TESTS,
+    "disconnects a WebSocket peer that never reads, and discards the messages queued for it",
+  ],
   [
     "BH1",
     "test/unit/adapters/net/http/http-server.test.ts",
@@ -64,14 +68,22 @@ export const TESTED_ELSEWHERE: readonly (readonly [id: string, file: string, tex
   [
     "BY7",
     CONFIG_DIRECTORY_TESTS,
-    "warns about nested base directories in either order, but not about a shared name prefix",
+    "warns when one base directory is inside another, but not when their names only share a prefix",
   ],
   ["BY8", DIRECTORY_FILE_TESTS, "a misspelt option"],
   ["BY9", DIRECTORY_FILE_TESTS, "a key name that contains a slash"],
   ["BY10", DIRECTORY_FILE_TESTS, "a duplicate option"],
   ["BY11", DIRECTORY_FILE_TESTS, "rejects a YAML alias bomb quickly with at most ten errors"],
-  ["BY12", DIRECTORY_FILE_TESTS, "reports the line of invalid UTF-8, and accepts a BOM"],
-  ["BY13", CONFIG_DIRECTORY_TESTS, "reports the errors of all files in one pass"],
+  [
+    "BY12",
+    DIRECTORY_FILE_TESTS,
+    "the directory config parser reports which line is not valid UTF-8, and accepts a byte order mark",
+  ],
+  [
+    "BY13",
+    CONFIG_DIRECTORY_TESTS,
+    "loading the configuration reports the errors of all its files, not only the first error",
+  ],
   ["BY14", "test/integration/e2e/storage/auto-clean.test.ts", "keep list of old"],
   ["BY15", "test/unit/kernel/storage/recovery/exchange-unsupported.test.ts", "exchange"],
   ["BK1", PUBLIC_KEY_TESTS, "warns about RSA keys, and rejects other key types than Ed25519"],
@@ -79,21 +91,29 @@ export const TESTED_ELSEWHERE: readonly (readonly [id: string, file: string, tex
   [
     "BK3",
     PUBLIC_KEY_TESTS,
-    "tolerates comments, blank lines, CRLF, a BOM, non-UTF-8 comments, options and duplicates",
+    "parsePublicKeys accepts a file with harmless extras such as comments, CRLF, a BOM, options and duplicate keys",
   ],
   [
     "BK4",
     PUBLIC_KEY_TESTS,
-    "tolerates comments, blank lines, CRLF, a BOM, non-UTF-8 comments, options and duplicates",
+    "parsePublicKeys accepts a file with harmless extras such as comments, CRLF, a BOM, options and duplicate keys",
   ],
   ["BK5", PUBLIC_KEY_TESTS, "an unsafe key (small order)"],
-  ["BK7", PUBLIC_KEY_TESTS, "rejects a private key, and warns that it is compromised"],
-  ["BK8", PRIVATE_KEY_TESTS, "reports the exact error and remedy for %s"],
-  ["BK9", CONFIG_DIRECTORY_TESTS, "reports the errors of all files in one pass"],
+  [
+    "BK7",
+    PUBLIC_KEY_TESTS,
+    "parsePublicKeys rejects a private key, and tells the user to treat it as compromised",
+  ],
+  ["BK8", PRIVATE_KEY_TESTS, "the private key parser returns the expected error message and remedy for %s"],
+  [
+    "BK9",
+    CONFIG_DIRECTORY_TESTS,
+    "loading the configuration reports the errors of all its files, not only the first error",
+  ],
   [
     "BK9",
     PRIVATE_KEY_TESTS,
-    "warns about a key that other users can read, and rejects a directory or FIFO without blocking",
+    "findPrivateKeys warns about a key file that other users can read, and rejects a directory or FIFO without blocking",
   ],
   ["BL1", COMMAND_LINE_TESTS, "the destination is missing"],
   ["BL3", COMMAND_LINE_TESTS, "--early-fraction"],
@@ -103,20 +123,20 @@ export const TESTED_ELSEWHERE: readonly (readonly [id: string, file: string, tex
   [
     "BL7",
     "test/unit/adapters/cli/output/text-formatting.test.ts",
-    "removes all terminal control characters from printable and quoted text",
+    "printable() and quoted() never return terminal control characters",
   ],
-  ["BL8", CLIENT_TESTS, "completes the upload when the reader closes stdout"],
+  ["BL8", CLIENT_TESTS, "sync` completes the upload when the process reading its stdout closes the pipe"],
   [
     "BL9",
     SERVER_PROCESS_TESTS,
-    "exits with distinct statuses when the port or the database is in use, without disturbing the first server",
+    "a second server exits with distinct statuses when its port or its database is in use, and the first keeps running",
   ],
   ["BP1", VALUE_TESTS, "peers.txt: parses names, IPv4, IPv6 and ports among comments, blank lines and CRLF"],
   ["BP2", VALUE_TESTS, "peers.txt: skips the invalid line %j with a warning, and reads the next line"],
   [
     "BP3",
     "test/unit/kernel/server/dispatch/resource-limits.test.ts",
-    "resumes gossip to a peer some time after a forged packet from its address used our own machine ID",
+    "a server eventually resumes gossip to a peer after a forged packet made that peer's address look like its own",
   ],
   [
     "BP5",
@@ -150,7 +170,7 @@ export const TESTED_ELSEWHERE: readonly (readonly [id: string, file: string, tex
   [
     "BI19",
     "test/unit/kernel/server/dispatch/small-cluster.test.ts",
-    "aborts once, without retrying, on a server whose case-insensitive disk cannot store the image, while others commit it",
+    "a server whose case-insensitive disk cannot store an image aborts the download without retrying, while the other servers commit it",
   ],
   [
     "BI19",
@@ -162,7 +182,11 @@ export const TESTED_ELSEWHERE: readonly (readonly [id: string, file: string, tex
     NAME_SYSTEM_TESTS,
     "BF10 rejects and reports a name that is too long for the file system, while other servers store the image",
   ],
-  ["BF11", "test/simulation/experiments/crash-points/sweep.test.ts", "recovers from sampled power cuts"],
+  [
+    "BF11",
+    "test/simulation/experiments/crash-points/sweep.test.ts",
+    "the %s scenario recovers from a random sample of power cuts, including cuts during recovery",
+  ],
   ["BF11", "test/simulation/regressions/disk-refuses-once.sim", "disk"],
   [
     "BE1",
@@ -223,12 +247,12 @@ export const TESTED_ELSEWHERE: readonly (readonly [id: string, file: string, tex
   [
     "BL7",
     "test/unit/kernel/client/upload/server-responses.test.ts",
-    "with the entry point %s and peer names that resolve to %j, tries only %j",
+    "with the entry point %s and peer names that resolve to %j, the uploader connects only to %j",
   ],
   [
     "BF1",
     "test/integration/e2e/storage/scrub.test.ts",
-    "reports and repairs both images when a bit flips in a file that they share",
+    "a scrub reports and repairs two images when a bit flips in a file that is hard-linked into both",
   ],
   ["BF2", "test/unit/kernel/storage/recovery/scrub.test.ts", "is not in the index"],
   [

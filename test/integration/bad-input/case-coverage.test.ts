@@ -23,22 +23,22 @@ test("the catalogue lists 163 distinct bad-input cases", () => {
   expect(new Set(ALL_CASE_IDS).size).toBe(163);
 });
 
-test("every bad-input case is either tested or withdrawn", () => {
+test("every case in the bad-input catalogue has a test or is listed in WITHDRAWN_CASES", () => {
   expect(ALL_CASE_IDS.filter((id) => !tested.has(id) && WITHDRAWN_CASES[id] === undefined)).toEqual([]);
 });
 
-test("tests use only case IDs that are in the catalogue", () => {
+test("every case ID that a bad-input test uses is in the catalogue", () => {
   const known = new Set(ALL_CASE_IDS);
   const usedIds = [...tested, ...Object.keys(WITHDRAWN_CASES)];
   expect(usedIds.filter((id) => !known.has(id))).toEqual([]);
 });
 
-test("every reference to a test in another directory matches text in that file", () => {
+test("every TESTED_ELSEWHERE entry quotes text that exists in the test file that it names", () => {
   for (const [id, file, text] of TESTED_ELSEWHERE)
     expect([id, text, readFileSync(file, "utf8").includes(text)]).toEqual([id, text, true]);
 });
 
-test("the number of tested cases in each section does not drop", () => {
+test("each section of the bad-input catalogue still has the expected number of tested cases", () => {
   const counts = Object.keys(CASE_SECTIONS).map((section) => [
     section,
     ALL_CASE_IDS.filter((id) => id.startsWith(section) && tested.has(id)).length,

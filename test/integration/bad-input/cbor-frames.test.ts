@@ -247,10 +247,13 @@ function listing(dirs: Fields): Uint8Array {
   return response("GetBaseDir", { config_hash: hash, keep_list_hash: hash, dirs: mapOf(dirs) });
 }
 
-test.each(MALFORMED_FRAMES)("%s %s is rejected by the frame decoder", (_, __, frame, code) => {
-  const decoded = decodeFrame(frame);
-  expect(decoded.ok ? null : decoded.code).toBe(code);
-});
+test.each(MALFORMED_FRAMES)(
+  "%s the frame decoder rejects a malformed frame with the expected reason code: %s",
+  (_, __, frame, code) => {
+    const decoded = decodeFrame(frame);
+    expect(decoded.ok ? null : decoded.code).toBe(code);
+  },
+);
 
 describe.each(appendixF)("BC2 malformed CBOR from RFC 8949: $kind", ({ hex: items }) => {
   test.each(items)("rejects a message that contains the malformed CBOR item %s", (item) => {
@@ -340,7 +343,7 @@ test.each<readonly [id: string, what: string, changes: Fields, reason: string]>(
   ["BC14", "a name ending in .new.state", { path: "/site/x.new.state" }, "reserved_name"],
   ["BC14", "a 250-byte name", { path: `/site/${"x".repeat(250)}` }, "name_too_long"],
   ["BC15", "no signature", { signatures: [] }, "signature_mismatch"],
-])("%s rejects an upload with %s, without a disk request", (_, __, changes, reason) => {
+])("%s the server rejects an upload with %s before it accesses the disk", (_, __, changes, reason) => {
   const rig = createRig();
   rig.start();
   const before = rig.pending.length;
@@ -348,7 +351,7 @@ test.each<readonly [id: string, what: string, changes: Fields, reason: string]>(
   expect(rig.pending.length).toBe(before);
 });
 
-test("BC8 ignores fields that are named after properties of Object.prototype", () => {
+test("BC8 the server ignores request fields that are named after properties of Object.prototype", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -363,7 +366,7 @@ test("BC8 ignores fields that are named after properties of Object.prototype", (
   expect(effects.map(({ kind }) => kind)).toContain("verify");
 });
 
-test("BC19 ignores unsolicited responses, including duplicates", () => {
+test("BC19 the server ignores responses to requests that it never sent, including duplicates", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -373,7 +376,7 @@ test("BC19 ignores unsolicited responses, including duplicates", () => {
   expect(serializeState(rig)).toBe(before);
 });
 
-test("BC20 responds to both of two requests that use the same ID", () => {
+test("BC20 the server responds to both requests when two use the same request ID", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -388,19 +391,22 @@ test.each([
   ["BC21", "a path of one component", { path: "/site" as VPath, file: "file", offset: 0 }],
   ["BC21", "an unknown image", { path: pathOf("none"), file: "file", offset: 0 }],
   ["BC21", "an offset of 2^53 - 1", { path: pathOf("none"), file: "file", offset: Number.MAX_SAFE_INTEGER }],
-] as const)("%s a block request with %s gets an error without a disk request", (_, __, hint) => {
-  const rig = createRig();
-  rig.start();
-  rig.open(2);
-  const sent = sentFrames(rig.request(2, 1, { type: "GetBlock", hash: hashOfNumber(1), hint }));
-  expect(sent).toMatchObject([
-    { response: { type: "Error", text: expect.stringMatching(/block not found|Hint is/) } },
-  ]);
-  expect(rig.pending).toEqual([]);
-});
+] as const)(
+  "%s the server responds to a block request with %s with an error, and does not access the disk",
+  (_, __, hint) => {
+    const rig = createRig();
+    rig.start();
+    rig.open(2);
+    const sent = sentFrames(rig.request(2, 1, { type: "GetBlock", hash: hashOfNumber(1), hint }));
+    expect(sent).toMatchObject([
+      { response: { type: "Error", text: expect.stringMatching(/block not found|Hint is/) } },
+    ]);
+    expect(rig.pending).toEqual([]);
+  },
+);
 
 test.each([null, "/etc/keep"])(
-  "BC21 returns an empty listing for a single-component path when keep-list-file is %s",
+  "BC21 GetBaseDir returns an empty listing for a single-component path when keep-list-file is %s",
   (keepListFile) => {
     const rig = createRig({ settings: { numLevels: 3, keepListFile } });
     rig.start();
@@ -410,7 +416,7 @@ test.each([null, "/etc/keep"])(
   },
 );
 
-test("BC22 returns no index for an unknown path, without a disk request", () => {
+test("BC22 GetIndexAt returns no index for an unknown path, and does not access the disk", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -419,7 +425,7 @@ test("BC22 returns no index for an unknown path, without a disk request", () => 
   expect(rig.pending).toEqual([]);
 });
 
-test("BC23 limits the paths that a connection watches through unsigned uploads, and reports too_many_watches", () => {
+test("BC23 the server reports too_many_watches when one connection sends unsigned uploads for too many paths", () => {
   // As in 0.6.12, an upload request registers a watch on its path even if the upload is then rejected.
   const rig = createRig();
   rig.start();
@@ -453,7 +459,7 @@ test("BC24 disconnects a client that announces more images than the limit", () =
   ]);
 });
 
-test("BC25 verifies the signatures in a listing that does not match its gossiped digest, and drops invalid entries", () => {
+test("BC25 the server still verifies signatures and drops invalid entries when a peer's listing does not match its gossiped digest", () => {
   const rig = createRig();
   rig.start();
   rig.gossip(1, {

@@ -59,14 +59,14 @@ afterEach(() => {
 const source = (path: string) => `${world.roots.source}/${path}`;
 const walk = () => mustRun(world, "tree", { kind: "walk", root: world.roots.source });
 
-test("BL2 skips and reports a special file in the upload source", () => {
+test("BL2 scanning the upload source skips and reports a FIFO", () => {
   populateTree(world, world.roots.source, { file: "1" });
   execFileSync("mkfifo", [source("pipe")]);
   const { tree, skipped } = walk();
   expect([tree.entryCount, skipped]).toEqual([2, ["/pipe"]]);
 });
 
-test("BL2 accepts file names that contain a newline or invalid UTF-8", () => {
+test("BL2 scanning the upload source accepts file names that contain a newline or invalid UTF-8", () => {
   populateTree(world, world.roots.source, { "a\nb": "1", "\u00ff": "2" });
   expect(walk()).toMatchObject({ tree: { entryCount: 3 }, skipped: [] });
 });
@@ -113,7 +113,7 @@ test("BL2 rejects a file that is too large for an index before reading it, and r
 });
 
 const KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAOhB7/zzhC+HXDdGOdLwJln5NYwm6UNXx3chmQSVTG4";
-test("BK6 deduplicates a key that appears twice in one file or in two files", () => {
+test("BK6 a public key is loaded only once when it appears twice in one key file or in two key files", () => {
   const { keys } = parsePublicKeys("k", Buffer.from(`${KEY} one\n${KEY} two\n`));
   expect(keys).toHaveLength(1);
   const [key = "" as PublicKey] = keys;
@@ -175,7 +175,7 @@ const expectOutsideUntouched = () => {
   expect(readFileSync(`${outside()}/file`, "utf8")).toBe("theirs");
 };
 
-test("BF3 replaces a symlink at the image's path without touching its target", () => {
+test("BF3 an upload replaces a symlink at the image's path without touching the symlink's target", () => {
   makeOutside();
   populateTree(world, world.roots.source, { file: "1" });
   runUpload(world, { place: locationAt(world), sealed: sealSource(world), stage: "s1", mode: "append" });
@@ -197,22 +197,25 @@ test.each<readonly [what: string, make: (stage: string) => void]>([
       symlinkSync(`${outside()}/file`, `${stage}/file`);
     },
   ],
-])("BF8 never writes outside the image root when it finds %s at the staging path", (_, make) => {
-  makeOutside();
-  populateTree(world, world.roots.source, { file: "1" });
-  const sealed = sealSource(world);
-  mkdirSync(`${world.roots.images}/group`);
-  make(`${world.roots.images}/group/${stageName("app", "s1")}`);
-  try {
-    runUpload(world, { place: locationAt(world), sealed, stage: "s1", mode: "append" });
-    expect(readFileSync(`${app()}/file`, "utf8")).toBe("1");
-  } catch (error) {
-    expect(String(error)).toMatch(/not_a_directory|exists|is_a_link/);
-  }
-  expectOutsideUntouched();
-});
+])(
+  "BF8 an upload never writes outside the image root when it finds %s at the path of its stage",
+  (_, make) => {
+    makeOutside();
+    populateTree(world, world.roots.source, { file: "1" });
+    const sealed = sealSource(world);
+    mkdirSync(`${world.roots.images}/group`);
+    make(`${world.roots.images}/group/${stageName("app", "s1")}`);
+    try {
+      runUpload(world, { place: locationAt(world), sealed, stage: "s1", mode: "append" });
+      expect(readFileSync(`${app()}/file`, "utf8")).toBe("1");
+    } catch (error) {
+      expect(String(error)).toMatch(/not_a_directory|exists|is_a_link/);
+    }
+    expectOutsideUntouched();
+  },
+);
 
-test("BF9 removes a leftover stage of maximum depth at the next startup", () => {
+test("BF9 startup removes a leftover stage whose directories are nested to the maximum depth", () => {
   mkdirSync(`${world.roots.images}/group/.tmp.app.s1${"/d".repeat(DEPTH_MAX)}`, { recursive: true });
   populateTree(world, world.roots.source, { file: "1" });
   runUpload(world, { place: locationAt(world), sealed: sealSource(world), stage: "s2", mode: "append" });
@@ -248,7 +251,7 @@ function isHardLinkedAfter(change: (file: string) => void, uploadWorld: StorageW
   return statSync(file).nlink > 1;
 }
 
-test("BF5 hard-links an unmodified file into the next image", () => {
+test("BF5 a file that is unchanged on disk is hard-linked from the old image into the new one", () => {
   expect(isHardLinkedAfter(() => {})).toBe(true);
 });
 
@@ -275,7 +278,7 @@ test.each<readonly [what: string, change: (file: string) => void]>([
   expect(isHardLinkedAfter(change)).toBe(false);
 });
 
-test("BF6 does not hard-link a file that grows and shrinks while it is being verified", () => {
+test("BF6 a file of the old image is not hard-linked into the new one if it grows and shrinks during verification", () => {
   let file = "";
   let digests = 0;
   const racingWorld: StorageWorld = {
@@ -295,7 +298,7 @@ test("BF6 does not hard-link a file that grows and shrinks while it is being ver
   expect(digests).toBeGreaterThan(0);
 });
 
-test("BF14 applies the modes from the index even under a setgid directory", () => {
+test("BF14 an uploaded image gets the file modes from its index even when its parent directory is setgid", () => {
   populateTree(world, world.roots.source, { "in/file": "1", run: { run: "2" } });
   mkdirSync(`${world.roots.images}/group`);
   chmodSync(`${world.roots.images}/group`, 0o2775);

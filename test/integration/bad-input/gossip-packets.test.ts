@@ -119,7 +119,7 @@ test.each(UNLISTED)("BG2 BG17 drops a valid packet from the unlisted address %s"
   expect(serializeState(rig)).toBe(before);
 });
 
-test("BG3 logs a packet that carries this server's own machine ID once, and ignores its content", () => {
+test("BG3 the server ignores gossip packets that carry its own machine ID, and logs only the first", () => {
   const rig = startRig();
   const sendOwnId = () =>
     rig.gossip(1, { ...EMPTY_GOSSIP, complete: new Map([[pathOf("x"), imageOf(1)]]) }, SELF);
@@ -146,7 +146,7 @@ describe("BG3 identity check of a listed address that sends this server's own ma
       rig.feed({ kind: "http_got", op: requests.op, body: Buffer.from(JSON.stringify(page)) });
     return { rig, say: respond, problem: () => rig.node.problems.list.get("machine id") };
   };
-  test("reports no problem and never checks again if the address is this server itself", () => {
+  test("reports no duplicate machine ID and never checks again when the sender turns out to be this server itself", () => {
     const { rig, say: respond, problem } = receiveOwnId();
     respond({ machine_id: SELF, run: rig.node.membership.incarnationId });
     rig.wait(DEFAULT_LIMITS.recordExpiryMs);
@@ -154,7 +154,7 @@ describe("BG3 identity check of a listed address that sends this server's own ma
     expect(problem()).toBeUndefined();
   });
   test.each([{ machine_id: SELF, run: "another" }, legacyStatus({ machine_id: SELF })])(
-    "reports a cloned machine as a problem until the clone gets its own machine ID: %o",
+    "reports a duplicate machine ID until the cloned server gets its own ID (the clone's status page is %o)",
     (page) => {
       const { rig, say: respond, problem } = receiveOwnId();
       respond(page);
@@ -172,7 +172,7 @@ describe("BG3 identity check of a listed address that sends this server's own ma
     rig.wait(DEFAULT_LIMITS.gossipIntervalMs);
     expect(problem()).toBeUndefined();
   });
-  test("reports no problem if the status page shows that the packet's machine ID was forged", () => {
+  test("reports no duplicate machine ID when the sender's status page shows a different ID from its packet", () => {
     const { say: respond, problem } = receiveOwnId();
     respond({ machine_id: machineOf(1), run: "another" });
     expect(problem()).toBeUndefined();
@@ -194,7 +194,7 @@ describe("BG4 a new machine ID at a known peer's address", () => {
     return rig;
   }
 
-  test("ignores the new machine ID and checks it with a rate-limited status request over TCP", () => {
+  test("ignores gossip with a new machine ID from a known address, and checks the ID with a rate-limited status request", () => {
     const rig = rigWithKnownPeer();
     const before = serializeState(rig);
     const requests = rig.gossip(1, gossipWithImage, machineOf(9));
@@ -237,7 +237,7 @@ describe("BG4 a new machine ID at a known peer's address", () => {
     ["a list", "[]"],
     ["not JSON", "<html>"],
     ["empty", ""],
-  ])("keeps the known peer if the status response is %s", (_, body) => {
+  ])("keeps a peer's old machine ID when the response to the identity check is %s", (_, body) => {
     const rig = rigWithKnownPeer();
     const before = serializeState(rig);
     expect(respondToAll(rig, rig.gossip(1, gossipWithImage, machineOf(9)), body)).toEqual([]);
@@ -266,7 +266,7 @@ describe("BG4 a new machine ID at a known peer's address", () => {
   });
 });
 
-test("BG6 drops invalid watched paths individually, and limits the number of paths stored per peer", () => {
+test("BG6 the server drops only the invalid paths from a peer's gossiped watch list, and stores a limited number per peer", () => {
   const rig = startRig();
   const many = Array.from({ length: DEFAULT_LIMITS.recordPathsMax + 500 }, (_, at) => pathOf(`x${at}`));
   rig.gossip(1, { ...EMPTY_GOSSIP, watching: ["/a" as VPath, ...many] });
@@ -311,7 +311,7 @@ test.each<readonly [id: string, what: string, forged: Partial<BaseDirs>]>([
     { inProgress: new Map([[pathOf("x"), { image: imageOf(1), mask: 0, source: false, stalled: true }]]) },
   ],
 ])(
-  "%s a forged packet that reports %s does not complete or abort a download, or touch the disk",
+  "%s forged gossip that reports %s neither completes nor aborts a download, and causes no disk access",
   (_, __, forged) => {
     const rig = rigWithActiveDownload();
     const before = rig.pending.length;
@@ -333,7 +333,7 @@ test.each<readonly [id: string, what: string, forged: Partial<BaseDirs>]>([
   },
 );
 
-test("BG9 starts no reconciliation for digests of unconfigured directories or of the wrong length", () => {
+test("BG9 anti-entropy ignores a gossiped digest that has the wrong length or is for an unconfigured directory", () => {
   const rig = startRig();
   const digest = "ab".repeat(32) as Digest;
   const many = new Map(Array.from({ length: 1_000 }, (_, at) => [`/other${at}` as VPath, digest]));
@@ -351,7 +351,7 @@ function machineBytes(number: number): Uint8Array {
   return Uint8Array.from(Buffer.from(machineOf(number), "hex"));
 }
 
-test("BG10 truncates a ConfigSync of 5,000 directories, and applies an empty one only to its sender", () => {
+test("BG10 a ConfigSync packet with 5,000 directories is truncated, and an empty one clears only its sender's directory list", () => {
   const rig = startRig();
   rig.gossip(2, { type: "ConfigSync", paths: ["/site" as VPath] });
   rig.gossip(1, { type: "ConfigSync", paths: Array.from({ length: 5_000 }, (_, at) => `/k${at}` as VPath) });
@@ -376,7 +376,7 @@ test("BG14 a replayed packet changes no stored state, whether it arrives immedia
   expect(rig.node.gossip.view.peers.size).toBe(1);
 });
 
-test("BG16 drops 100,000 malformed or unlisted-sender packets without changing state, and continues to gossip", () => {
+test("BG16 the server keeps its state and continues to gossip after 100,000 packets that are malformed or from unlisted hosts", () => {
   const rig = startRig();
   const before = serializeState(rig);
   const garbage = hex("a1616281");

@@ -63,11 +63,14 @@ test.each([
   ["for another image", sign(PATH, imageOf(2), START_WALL_MS)],
   ["for another timestamp", sign(PATH, IMAGE, START_WALL_MS - 1)],
   ["of zeros", new Uint8Array(64)],
-])("BC16 rejects a signature %s as a mismatch, and writes no upload record", (_, signature) => {
-  expect(submitUpload([signature])).toEqual({ reason: "signature_mismatch", stored: null });
-});
+])(
+  "BC16 an upload with a signature %s is rejected with signature_mismatch and leaves no upload record",
+  (_, signature) => {
+    expect(submitUpload([signature])).toEqual({ reason: "signature_mismatch", stored: null });
+  },
+);
 
-test("BC16 keeps the valid signature even when invalid ones sort before it", () => {
+test("BC16 the server accepts an upload and stores its one valid signature even when 15 invalid ones sort before it", () => {
   const garbage = Array.from({ length: 15 }, (_, at) => new Uint8Array(64).fill(at));
   expect(submitUpload([...garbage, VALID_SIGNATURE])).toEqual({
     reason: null,
@@ -92,7 +95,7 @@ test.each([
     "a non-canonical R",
     (bytes: Uint8Array) => Uint8Array.from([...new Uint8Array(32).fill(0xff), ...bytes.subarray(32)]),
   ],
-])("BC17 rejects a signature with %s as a mismatch", (_, change) => {
+])("BC17 an upload is rejected with signature_mismatch when its signature has %s", (_, change) => {
   expect(submitUpload([change(VALID_SIGNATURE)])).toEqual({ reason: "signature_mismatch", stored: null });
   expect(submitUpload([VALID_SIGNATURE]).reason).toBeNull();
 });
@@ -111,7 +114,7 @@ const edges = JSON.parse(readFileSync("test/support/vectors/ed25519-edges.json",
 const bytesOf = (hex: string) => Uint8Array.from(Buffer.from(hex, "hex"));
 
 test.each(edges.cases)(
-  "BC17 gives a fixed result for an Ed25519 edge case on which implementations disagree: $note",
+  "BC17 the signature verifier returns the recorded verdict for an Ed25519 edge case on which implementations disagree: $note",
   async (edge) => {
     const [publicKey, payload, signature] = [edge.public, edge.message, edge.signature].map(bytesOf);
     if (publicKey === undefined || payload === undefined || signature === undefined) throw new Error("three");
@@ -134,7 +137,7 @@ const wycheproof = JSON.parse(
   readFileSync("test/support/vectors/ed25519-wycheproof.json", "utf8"),
 ) as WycheproofVectors;
 
-test("BC17 both verifiers match the Wycheproof vectors for valid signatures and for 20 with special values", async () => {
+test("BC17 both Ed25519 verifiers accept the valid Wycheproof signatures and reject the 20 made of special values", async () => {
   const { valid, special } = wycheproof;
   const cases = [
     ...valid.map((each) => ({ ...each, holds: true })),

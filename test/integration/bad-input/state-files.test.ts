@@ -127,7 +127,7 @@ test.each(CORRUPT_STATES)("%s quarantines a state file that contains %s", (_, __
   expectQuarantined(STATE_FILE);
 });
 
-test("BS2 fails to decode a state file that is truncated at any offset", () => {
+test("BS2 decodeState rejects a state file that is truncated at any offset", () => {
   const bytes = validState();
   for (let end = 0; end < bytes.length; end++) expect(decodeState(bytes.subarray(0, end)).ok).toBe(false);
 });
@@ -173,13 +173,16 @@ describe.each([
   ["state file", STATE_FILE],
   ["upload record", UPLOAD_RECORD],
 ])("unexpected file type in place of the %s", (_, path) => {
-  test.each(SPECIAL_FILES)("%s quarantines %s without blocking", (__, ___, make) => {
-    rmSync(dbPath(path), { force: true, recursive: true });
-    make(dbPath(path));
-    const startMs = performance.now();
-    expectQuarantined(path);
-    expect(performance.now() - startMs).toBeLessThan(2_000);
-  });
+  test.each(SPECIAL_FILES)(
+    "%s startup does not block on %s in place of a database file, and quarantines it",
+    (__, ___, make) => {
+      rmSync(dbPath(path), { force: true, recursive: true });
+      make(dbPath(path));
+      const startMs = performance.now();
+      expectQuarantined(path);
+      expect(performance.now() - startMs).toBeLessThan(2_000);
+    },
+  );
 });
 
 test.each<readonly [what: string, change: (image: string) => void, missing: boolean]>([
@@ -205,7 +208,7 @@ test.each<readonly [what: string, change: (image: string) => void, missing: bool
   expect(recover().found).toMatchObject([{ path: "/key/group/app", missing }]);
 });
 
-test("BS6 recovers an upload record with or without a state file, and deletes temporary files", () => {
+test("BS6 startup recovers a pending upload whether or not its path has a state file, and deletes temporary files", () => {
   writeFileSync(
     dbPath(UPLOAD_RECORD),
     encodeUploadRecord(PATH, signedStateOf(OTHER_IMAGE, 9), "s9", "replace"),
@@ -223,7 +226,7 @@ test("BS6 recovers an upload record with or without a state file, and deletes te
   expect(recover().found).toMatchObject([{ committed: null, promised: { stage: "s9" } }]);
 });
 
-test("BS7 leaves a directory without a state file untouched", () => {
+test("BS7 startup leaves a directory in the image root untouched when it has no state file", () => {
   mkdirSync(`${world.roots.images}/group/theirs/sub`, { recursive: true });
   const { found, problems } = recover();
   expect([found.map(({ path }) => path), problems]).toEqual([["/key/group/app"], []]);
@@ -237,7 +240,7 @@ test("BS8 quarantines an unreadable NAME.floor file and keeps the state file", (
   expect(problems).toEqual([expect.stringMatching(/app\.floor cannot be read as a floor; kept as \./)]);
 });
 
-test("BS9 reads foo.new.state as the upload record of foo, as 0.6.12 does", () => {
+test("BS9 startup reads foo.new.state as the upload record of the image foo, as 0.6.12 does", () => {
   writeFileSync(
     dbPath("signatures/key/group/foo.new.state"),
     encodeState("/key/group/foo" as VPath, signedStateOf(OTHER_IMAGE, 9)),
@@ -253,7 +256,7 @@ test("BS11 fails recovery with a lock error while another server uses the databa
   expect(runDiskRequest(world, recoverRequest("r2"))).toMatchObject({ ok: false, code: "locked" });
 });
 
-test("BS14 reports state files with invalid image names and loads the others", () => {
+test("BS14 startup reports state files whose names are not valid image names, and loads the other state files", () => {
   const directory = dbPath("signatures/key/group");
   writeFileSync(
     Buffer.concat([Buffer.from(`${directory}/`), Buffer.from([0xff]), Buffer.from(".state")]),
@@ -266,7 +269,7 @@ test("BS14 reports state files with invalid image names and loads the others", (
 });
 
 test.each(["a directory", "a link", "a socket"])(
-  "fails startup and names the lock file if it is %s",
+  "startup fails with an error that names the database lock file when that file is %s",
   (what) => {
     world.restart();
     rmSync(dbPath("lock"), { force: true });

@@ -36,20 +36,23 @@ describe("TLS connections to a server without TLS", () => {
     ["BH10 TLS 1.3 without SNI", { minVersion: "TLSv1.3" }],
     ["BH10 TLS 1.2 with SNI", { maxVersion: "TLSv1.2", servername: "cluster.example" }],
     ["BH10 TLS 1.0", { minVersion: "TLSv1", maxVersion: "TLSv1", ciphers: "DEFAULT@SECLEVEL=0" }],
-  ])("%s fails the handshake, and the server keeps running", async (_, options) => {
-    const socket = connect({
-      host: rig.addressOf(1),
-      port: rig.port,
-      rejectUnauthorized: false,
-      ...options,
-    });
-    const error = await new Promise<NodeJS.ErrnoException>((failed, secure) => {
-      socket.on("error", failed);
-      socket.on("secureConnect", () => secure(new Error("the TLS handshake succeeded")));
-    });
-    expect(error.code).toMatch(/WRONG_VERSION_NUMBER|PACKET_LENGTH|RECORD|ECONNRESET/);
-    await expectAlive();
-  });
+  ])(
+    "%s: the handshake fails against a server without TLS, and the server keeps running",
+    async (_, options) => {
+      const socket = connect({
+        host: rig.addressOf(1),
+        port: rig.port,
+        rejectUnauthorized: false,
+        ...options,
+      });
+      const error = await new Promise<NodeJS.ErrnoException>((failed, secure) => {
+        socket.on("error", failed);
+        socket.on("secureConnect", () => secure(new Error("the TLS handshake succeeded")));
+      });
+      expect(error.code).toMatch(/WRONG_VERSION_NUMBER|PACKET_LENGTH|RECORD|ECONNRESET/);
+      await expectAlive();
+    },
+  );
 
   test("BH10 closes a connection that sends 16 kB of TLS handshake bytes (0x16) and then stalls", async () => {
     const socket = connectPlain(rig.port, rig.addressOf(1));
@@ -78,7 +81,7 @@ test.each([
   ["BK11 a server started with --tls-pins", ["--tls-pins", "/dev/null"]],
   ["BG15 a server started with --verify-incoming", ["--verify-incoming"]],
   ["BG15 a server started with --cluster-key", ["--cluster-key", "/dev/null"]],
-])("%s exits with a usage error", async (_, options) => {
+])("%s makes the server exit with a usage error that names the option", async (_, options) => {
   const child = spawn(process.execPath, [SERVER_PROGRAM, "-c", rig.path("server-1/config"), ...options]);
   const { status, stderr } = await collectOutput(child);
   expect([status, stderr]).toEqual([64, expect.stringContaining(options[0] ?? "")]);
@@ -133,7 +136,7 @@ describe("encrypted gossip packets sent to a server without a cluster key", () =
     ["BG15 a packet encrypted with another key", encryptPacket(2)],
     ["BG15 a packet from another cluster", encryptPacket(1, "other")],
     ["BG15 a packet with a truncated tag", encryptPacket(1).subarray(0, -8)],
-  ])("%s is dropped without a response", (_, bytes) => {
+  ])("%s is dropped without a response by a server that has no cluster key", (_, bytes) => {
     expectDropped([bytes]);
   });
 

@@ -97,7 +97,7 @@ describe.each(worlds)("$world: batch calls", ({ make }) => {
     });
   });
 
-  test("a file's stat fingerprint changes with every modification, and only then", () => {
+  test("a file's stat fingerprint changes after every modification and stays the same otherwise", () => {
     // Advance the clock so that no change is too recent to get a fingerprint.
     vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 60_000 });
     const b = "b" as FileName;
@@ -153,7 +153,7 @@ describe.each(worlds)("$world: batch calls", ({ make }) => {
     });
   });
 
-  test("read_names concatenates the blocks, and fails the batch if any block is wrong or missing", () => {
+  test("read_names concatenates blocks from several files, and fails as a whole if any block is corrupted or missing", () => {
     inPopulatedDirectory(function* (dir) {
       const baseCall = { call: "read_names", dir } as const;
       const valid = {

@@ -7,7 +7,7 @@ import { expectCaseFolding, expectNameLengthLimit } from "./file-name-checks.ts"
 const ROOT = "/images" as RootName;
 
 test.each(["weak", "ordered"] as const)(
-  "the simulated disk (%s crash model) folds case and limits the length of names",
+  "the simulated disk (%s crash model) can be configured to ignore case in file names and to limit their length",
   (model) => {
     const disk = createSimDisk(model);
     disk.makeRoot(ROOT);

@@ -108,7 +108,7 @@ describe.each(worlds)("%s file system", (_w, make) => {
   );
 });
 const ROOT = "/r" as RootName;
-test("weak model: a synced file survives a crash after it is renamed over an unsynced file", () => {
+test("on the simulated disk (weak crash model), a synced file survives a crash after it is renamed over an unsynced file", () => {
   for (let bit = 0; bit < 2; bit++) {
     const d = createSimDisk("weak");
     d.makeRoot(ROOT);
@@ -136,7 +136,7 @@ test("weak model: a synced file survives a crash after it is renamed over an uns
     expect(e?.kind === "file" && Buffer.from(e.bytes).toString()).toBe("new");
   }
 });
-test("weak model: a directory that was renamed twice has exactly one name after a crash", () => {
+test("on the simulated disk (weak crash model), a directory that was renamed twice has exactly one name after a crash", () => {
   for (const bits of [
     [0, 1],
     [1, 0],
@@ -160,7 +160,7 @@ test("weak model: a directory that was renamed twice has exactly one name after 
     expect([...d.tree(ROOT).keys()]).toHaveLength(1);
   }
 });
-test("makes a path durable even if a killed process created it without syncing", () => {
+test("usingMadePath makes a directory durable even if a killed process had already created it without syncing", () => {
   const d = createSimDisk("weak");
   d.makeRoot(ROOT);
   const make = function* (): StorageRoutine<void> {
@@ -179,7 +179,7 @@ test("makes a path durable even if a killed process created it without syncing",
   d.crash(() => 1);
   expect(d.tree(ROOT).has("a/s")).toBe(true);
 });
-test("discards dirty pages when syncfs fails", () => {
+test("the simulated disk discards unsynced writes when syncfs fails", () => {
   const d = createSimDisk("weak");
   d.makeRoot(ROOT);
   runRoutine(

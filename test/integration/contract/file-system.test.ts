@@ -100,7 +100,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("lists arbitrary byte names in byte order, without . and ..", () => {
+  test("list returns names with arbitrary bytes in byte order, without . and ..", () => {
     const names = ["b", "a", "a b", "\n", "\\", "\xff\xfe", "\xc3\xa4", "a".repeat(255), ".hidden"];
     inNewDirectory(function* (dir) {
       for (const each of names) yield* createFileWith(dir, each, each);
@@ -110,7 +110,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("fails each invalid call with the expected error code", () => {
+  test("each invalid file-system call fails with the expected error code", () => {
     inNewDirectory(function* (dir) {
       yield* createFileWith(dir, "f", "x");
       yield* calls.makeDirectory(dir, name("d"));
@@ -153,7 +153,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("renames in replace, keep and exchange modes", () => {
+  test("rename overwrites, keeps or swaps an existing target according to its mode", () => {
     inNewDirectory(function* (dir) {
       yield* createFileWith(dir, "a", "A");
       yield* createFileWith(dir, "b", "B");
@@ -192,7 +192,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("keeps a handle on the same directory after it is moved and replaced by a symlink", () => {
+  test("an open directory handle still refers to the same directory after that is moved and replaced by a symlink", () => {
     inNewDirectory(function* (dir) {
       yield* calls.makeDirectory(dir, name("d"));
       yield* calls.makeDirectory(dir, name("elsewhere"));
@@ -210,7 +210,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("returns a directory's watch handle exactly once, even after the directory is renamed", () => {
+  test("takeWatch returns the handle of a watched directory exactly once, even after the directory is renamed", () => {
     inNewDirectory(function* (dir) {
       yield* calls.makeDirectory(dir, name("one"));
       yield* calls.makeDirectory(dir, name("two"));
@@ -252,7 +252,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("computes the same digests as an independent implementation", () => {
+  test("the block hashes of a file on disk match those of an independent implementation", () => {
     const content = Uint8Array.from({ length: 100_000 }, (_, at) => (at * 31) & 255);
     inNewDirectory(function* (dir) {
       yield* calls.using(calls.createFile(dir, name("f")), function* (handle) {
@@ -295,7 +295,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("a durable replace leaves no temporary file", () => {
+  test("durableReplace overwrites a file and leaves no temporary file", () => {
     inNewDirectory(function* (dir) {
       yield* calls.durableReplace(dir, name("s"), bytes("one"), "t1");
       yield* calls.durableReplace(dir, name("s"), bytes("two"), "t2");

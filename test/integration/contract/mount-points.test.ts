@@ -12,7 +12,7 @@ describeWithMounts((world) => {
     runRoutine(world.fs, failureCodeOf(program));
   const resultOf = <T>(program: StorageRoutine<T>): T => runRoutine(world.fs, program);
 
-  test("refuses to cross, move or remove a mount point, and lists mounts after a parent is renamed", () => {
+  test("the simulated disk and Linux both refuse to cross, move or remove a mount point, and still list it after its parent is renamed", () => {
     populateTree(world, world.roots.images, {
       "t/dir/covered": "x",
       "t/ro": null,

@@ -44,7 +44,7 @@ const handlesToMovedDirectory = () =>
     }
   });
 
-test("writes to the new directory at the configured path after a move", () => {
+test("writes go to the new image directory after the old one is moved away and recreated", () => {
   runRoutine(fs, makeDirectories(openImagesRoot(), "before"));
   moveAway();
   mkdirSync(images);
@@ -52,7 +52,7 @@ test("writes to the new directory at the configured path after a move", () => {
   expect([namesIn("moved"), namesIn("images")]).toEqual([["before"], ["after"]]);
 });
 
-test("a running routine finishes in the moved directory, whose handle is closed once the disk is idle", () => {
+test("a storage routine that is running when the image directory is moved finishes in the moved directory", () => {
   const routine = flattenRoutine(makeDirectories(openImagesRoot(), "first", "second"));
   expect(resumeRoutine(fs, routine).kind).toBe("paused");
   moveAway();
@@ -65,14 +65,14 @@ test("a running routine finishes in the moved directory, whose handle is closed 
   expect(handlesToMovedDirectory()).toHaveLength(0);
 });
 
-test("fails without writing when the configured path no longer exists", () => {
+test("a storage routine fails without writing when the image directory has been moved away and not recreated", () => {
   runRoutine(fs, makeDirectories(openImagesRoot(), "before"));
   moveAway();
   expect(runRoutine(fs, failureCodeOf(makeDirectories(openImagesRoot(), "after")))).toBe("missing");
   expect(namesIn("moved")).toEqual(["before"]);
 });
 
-test("keeps using the original directory for a database or source root that is moved", () => {
+test("writes still go to the original directory after a database or upload source directory is moved and recreated", () => {
   runRoutine(fs, makeDirectories(root(images), "before"));
   moveAway();
   mkdirSync(images);

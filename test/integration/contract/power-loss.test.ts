@@ -67,7 +67,7 @@ function contentOf(disk: SimDisk): string | null {
 const choices = fc.array(fc.nat(1000), { maxLength: 40 });
 
 describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (model) => {
-  test("a durable replace leaves the old or the new content, and always the new once it has returned", () => {
+  test("a power cut during durableReplace leaves the old or the new content, and one after it leaves the new content", () => {
     const oldContent = "old".repeat(3000);
     const newContent = "young".repeat(2500);
     const seen = new Set<string>();
@@ -86,7 +86,7 @@ describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (
     expect([...seen].toSorted()).toEqual(["false you", "true old", "true you"]);
   });
 
-  test("a file that was not synced can have the wrong content", () => {
+  test("a power cut can corrupt the content of a file that was not synced", () => {
     let torn = 0;
     fc.assert(
       fc.property(choices, (picks) => {
@@ -108,7 +108,7 @@ describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (
     expect(torn).toBeGreaterThan(10);
   });
 
-  test("a new entry can be lost unless its directory was synced", () => {
+  test("a power cut can lose a new directory entry unless its directory was synced", () => {
     const lost = { without: 0, with: 0 };
     fc.assert(
       fc.property(choices, fc.constantFrom("without" as const, "with" as const), (picks, sync) => {
@@ -129,7 +129,7 @@ describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (
     expect(lost.with).toBe(0);
   });
 
-  test("an exchange of two names is atomic", () => {
+  test("a power cut never leaves an exchange of two names half done", () => {
     const seen = new Set<string>();
     fc.assert(
       fc.property(choices, (picks) => {
@@ -154,7 +154,7 @@ describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (
     expect([...seen].toSorted()).toEqual(["AB", "BA"]);
   });
 
-  test("a failed sync discards the dirty pages, and a second sync does not restore them", () => {
+  test("a failed fsync discards the unsynced writes, and a second fsync does not restore them", () => {
     const disk = newDisk(model);
     const code = runRoutine(
       disk,

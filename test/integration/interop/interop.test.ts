@@ -20,7 +20,7 @@ function rowOf(id: string): InteropRow {
   return ROWS.find((row) => row.id === id) ?? failRow(`there is no row ${id}`);
 }
 
-test("gives every row a unique ID that is safe to use in scripts", () => {
+test("every interop test case has a unique ID made of lowercase letters, digits and hyphens", () => {
   expect(ROWS.length).toBeGreaterThanOrEqual(100);
   expect(new Set(ROWS.map(({ id }) => id)).size).toBe(ROWS.length);
   for (const { id } of ROWS) expect(id).toMatch(/^[a-z0-9-]{4,36}$/);
@@ -51,12 +51,16 @@ async function expectRowPasses(id: string): Promise<void> {
   expect(result?.outcome).toEqual({ kind: "green" });
 }
 
-test.each(SAMPLE_ROWS)("interop row %s passes with our build in every role", expectRowPasses, 180_000);
+test.each(SAMPLE_ROWS)(
+  "the interop test case %s passes when this build is both the client and the servers",
+  expectRowPasses,
+  180_000,
+);
 
 test("a server that is killed during a download resumes from the blocks it already has", () =>
   expectRowPasses("killed-in-download-other"));
 
-test("--plant passes a row that detects its injected fault, and fails a row that does not", async () => {
+test("with --plant, the interop runner passes a test case only if it detects its injected fault", async () => {
   const options = optionsOf("--plant");
   const row = rowOf("append-to-server");
   const [found] = await runRows([row], options, () => undefined);
@@ -67,7 +71,7 @@ test("--plant passes a row that detects its injected fault, and fails a row that
   expect(summaryOf(results, 1, true)).toMatchObject({ green: 0, red: 1, skipped: 0 });
 });
 
-test("fails a row and includes the server's output when the server exits at startup", async () => {
+test("the interop runner fails a test case and shows the server's output when the server exits at startup", async () => {
   const placeholders = "{config} {db} {ip} {port} {machine_id}";
   const options = optionsOf("--server", `sh -c 'echo no >&2; exit 7' ${placeholders}`);
   const [result] = await runRows([rowOf("append-to-server")], options, () => undefined);
@@ -78,7 +82,7 @@ test("fails a row and includes the server's output when the server exits at star
   });
 });
 
-test("skips and reports a row when an external command does not support a required feature", () => {
+test("the interop runner skips a test case, with a reason, when an external client does not support a feature that it needs", () => {
   const row = {
     ...ROWS[0],
     id: "needy",
@@ -100,14 +104,14 @@ test("skips and reports a row when an external command does not support a requir
   expect(summaryOf([result], 1, false)).toMatchObject({ rows: 1, green: 0, red: 0, skipped: 1 });
 });
 
-test("explains the missing commit when the checkout does not contain the first release", async () => {
+test("buildCommit returns an error that names the commit when the Git checkout does not contain it", async () => {
   expect(await buildCommit("0".repeat(40), process.cwd(), "/proc/none")).toEqual({
     ok: false,
     why: expect.stringMatching(/is built from commit 0{40}, which this checkout does not have/),
   });
 });
 
-test("splits a command template with shell quoting rules and preserves its placeholders", () => {
+test("the interop runner splits the --client command with shell quoting rules and preserves its {placeholders}", () => {
   const { commands } = optionsOf("--client", `env "A=b c" 'd e'f ci\\ ruela --port {port} {args} -- {hosts}`);
   expect(commands.client.words).toEqual([
     "env",
@@ -130,6 +134,6 @@ test.each([
   [["--client", " "], /empty/],
   [["--client", "ciruela {wings}"], /unknown placeholder \{wings\}/],
   [["--server", "x {config} {db} {ip} {port}"], /\{machine_id\} is missing/],
-])("rejects the options %j", (args, expectedError) => {
+])("the interop runner rejects the invalid options %j", (args, expectedError) => {
   expect(() => parseOptions(args)).toThrow(expectedError);
 });

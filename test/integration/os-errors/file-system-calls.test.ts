@@ -98,7 +98,7 @@ function isHarmless({ call }: FsCall, syscall: string, errno: number): boolean {
 }
 
 test.each(CALLS.map((make) => ({ name: make().call, make })))(
-  "$name reports every injected errno by its name",
+  "the file-system call $name fails with the errno's name for every errno injected into its system calls",
   ({ make }) => {
     expect(attempt(make(), 0, EDQUOT)).not.toBeNull();
     for (let position = 0; attempt(make(), position, EDQUOT) !== null; position++)
@@ -119,7 +119,7 @@ test("sync_file_system reports every injected errno by its name", () => {
     });
 });
 
-test("treats EDQUOT as a full disk", async () => {
+test("file-system calls report EDQUOT as no_space, like a full disk", async () => {
   const write: FsCall = { call: "write", handle, offset: 0, bytes: Buffer.from("c") };
   expect(attempt(write, 0, EDQUOT)?.thrown).toMatchObject({ code: "no_space", detail: "EDQUOT" });
   const refusal = withFault(
@@ -129,7 +129,7 @@ test("treats EDQUOT as a full disk", async () => {
   expect(await refusal).toEqual({ code: "no_space", detail: "EDQUOT" });
 });
 
-test("names errnos that libuv does not know, and does not mistake a TypeError for an OS error", () => {
+test("errnoOf returns the names of errnos that libuv does not know, and a TypeError is not treated as an OS error", () => {
   const unknown = (errno: number, code: string): Error =>
     Object.assign(new Error(code), { errno, code, syscall: "read" });
   const names = [122, 116, 117, 74, 524].map((errno) => errnoOf(unknown(-errno, "UNKNOWN")));

@@ -23,7 +23,7 @@ test("the log resumes when its disk has free space again", () => {
   expect(fs.readFileSync(join(top, "log"), "utf8")).toBe("kept\n");
 });
 
-test("the reader reports ESTALE from a replaced version as VersionGoneError", () => {
+test("readVersion throws VersionGoneError when a read fails with ESTALE because the version was removed", () => {
   const path = fs.mkdtempSync(join(top, "version-"));
   const read = (): never => {
     fs.rmdirSync(path);

@@ -54,7 +54,7 @@ function faultAt(position: number, errno: number): SyscallFault & { hasFired(): 
 }
 
 test.each(["open", "write", "read", "fstat", "ftruncate", "fsync", "fdatasync", "statfs"])(
-  "passes every errno from %s to the application, or maps it to EIO, without crashing",
+  "a mount returns the original errno or EIO to the application, without crashing, when %s fails with any errno",
   (failing) => {
     const directory = newDirectory();
     const tree = openTree(join(directory, "changes"));
@@ -109,7 +109,7 @@ test.each(["open", "write", "read", "fstat", "ftruncate", "fsync", "fdatasync", 
   },
 );
 
-test("loses no changes when any system call fails while a mount opens them", () => {
+test("a mount loses no saved changes when any system call fails while it loads them", () => {
   for (let position = 0; ; position++) {
     const changes = newDirectory();
     const first = openTree(changes);
@@ -129,7 +129,7 @@ test("loses no changes when any system call fails while a mount opens them", () 
 });
 
 test.each([EUCLEAN, EDQUOT])(
-  "the journal still matches the tree after errno %d in any system call of a journal rewrite",
+  "a mount's change journal still matches its tree when any system call fails with errno %d while the journal is rewritten",
   (errno) => {
     for (let position = 0; ; position++) {
       const changes = newDirectory();
@@ -152,7 +152,7 @@ test.each([EUCLEAN, EDQUOT])(
   },
 );
 
-test("does not mistake ENOLCK for a lock held by another process", () => {
+test("locking a mount's state directory throws on ENOLCK instead of assuming that another process holds the lock", () => {
   const lock = openStateLock(newDirectory());
   const refused: SyscallFault = (syscall) => (syscall === "flock" ? ENOLCK : null);
   expect(() => withFault(refused, () => lock.lock())).toThrow(expect.objectContaining({ errno: "ENOLCK" }));

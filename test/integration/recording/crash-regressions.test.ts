@@ -11,7 +11,7 @@ import { replay } from "../../../sim/runner/replay/replay.ts";
 const RECORDINGS_DIRECTORY = new URL("./regressions/", import.meta.url);
 
 test.each(readdirSync(RECORDINGS_DIRECTORY))(
-  "replays the saved crash recording %s without failing",
+  "the saved crash recording %s no longer crashes the server when replayed",
   (name) => {
     const { parts, isTruncated } = parseRecording(readFileSync(new URL(name, RECORDINGS_DIRECTORY)));
     expect(isTruncated).toBe(false);
@@ -24,7 +24,7 @@ test.each(readdirSync(RECORDINGS_DIRECTORY))(
   },
 );
 
-test("saves a recording unchanged as a regression test, and reports whether it still reproduces the crash", async () => {
+test("saveRegressionRecording copies a recording unchanged, and returns whether it still reproduces the crash", async () => {
   const directory = mkdtempSync(join(tmpdir(), "ciruela-kept-"));
   const first = fileURLToPath(new URL("answer-ended-twice.recording", RECORDINGS_DIRECTORY));
   const [healthyCopy, mutantCopy] = [join(directory, "sound"), join(directory, "planted")];

@@ -63,7 +63,7 @@ test("replays a complete recording, and replays a truncated one with a warning",
   expect(parseRecording(whole.subarray(0, -9)).isTruncated).toBe(true);
 });
 
-test("drops the oldest events of a long recording, and replays from a later snapshot", async () => {
+test("the recorder drops its oldest events in a long run, and the recording still replays from a later snapshot", async () => {
   const rig = createRig();
   const { node, now } = rig;
   const machine = { step: step.bind(null, node), wakeAt: () => wakeAt(node) };
@@ -124,7 +124,7 @@ test("rejects a recording in another format, and reports both format versions", 
   await expect(replay(other)).rejects.toThrow("the recording has format 9, but this version reads format 5");
 });
 
-test("names the release that replays a recording of an earlier format", async () => {
+test("replaying a recording in an older format fails with the name of the release that can replay it", async () => {
   const earlier = Buffer.concat([Buffer.from("ciruela recording 4\n"), makeRecording().subarray(20)]);
   await expect(replay(earlier)).rejects.toThrow("replay it with Ciruela 1.0.0-alpha.1 at commit 4c84d8d2");
 });

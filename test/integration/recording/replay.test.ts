@@ -38,7 +38,7 @@ function expectNoContents(state: NodeState, bytes: Uint8Array): number {
 }
 
 test.each(SEEDS)(
-  "seed %i: replaying each recorded segment reproduces the server's effects and final state",
+  "replaying a simulated server's recording from any snapshot reproduces its effects and final state (seed %i)",
   (seed) => {
     const indexes = new Map<string, PackedIndex>();
     let contents = 0;

@@ -12,13 +12,13 @@ import { readPages } from "./read-pages.ts";
 
 const pages = readPages();
 
-test("every quoted benchmark figure appears on a benchmark page", () => {
+test("every benchmark figure quoted in the documentation also appears on a page of benchmark results", () => {
   expect(pages.find(({ path }) => path === "README.md")?.sections.has("figures")).toBe(true);
   expect(findUnsupportedFigures(pages)).toEqual([]);
   expect(findUncitedRates(pages)).toEqual([]);
 });
 
-test("no benchmark command or result row is duplicated", () => {
+test("the documentation shows each benchmark command and each row of results only once", () => {
   expect(findDuplicateResults(pages)).toEqual([]);
 });
 
@@ -34,13 +34,18 @@ test.each([
   ["## Figures\n\n- 20,000 files take 2.5 s", ["2.5"]],
   ["It takes 2.59 s ([measured](docs/performance.md)).\n\nIt has 12 options.", []],
   ["It takes 3.1 s ([measured](docs/performance.md)).", ["3.1"]],
-])("compares quoted figures with the measured ones, allowing for rounding: %j", (readme, mismatches) => {
-  expect(findUnsupportedFigures(pagesWith(readme))).toEqual(
-    mismatches.map((number) => expect.stringContaining(`README.md: ${number} is not in ${PERFORMANCE_PAGE}`)),
-  );
-});
+])(
+  "the docs checker reports a quoted benchmark figure only if it differs from the measured one by more than rounding: %j",
+  (readme, mismatches) => {
+    expect(findUnsupportedFigures(pagesWith(readme))).toEqual(
+      mismatches.map((number) =>
+        expect.stringContaining(`README.md: ${number} is not in ${PERFORMANCE_PAGE}`),
+      ),
+    );
+  },
+);
 
-test("checks a figure against the page that its paragraph links to", () => {
+test("the docs checker compares a quoted benchmark figure with the results page that its paragraph links to", () => {
   const quoting = (text: string) => [
     parseMarkdown(PERFORMANCE_PAGE, text),
     parseMarkdown(BENCHMARKS_PAGE, performancePage),
@@ -52,7 +57,7 @@ test("checks a figure against the page that its paragraph links to", () => {
   expect(findDuplicateResults(quoting(table))).toEqual(["upload of 20,000 files | 2.59 s | 96 MiB"]);
 });
 
-test("reports a throughput figure that has no link to its source", () => {
+test("the docs checker reports a throughput figure that has no link to benchmark results", () => {
   expect(findUncitedRates(pagesWith("It reads 900 MB/s.\n\n## Figures\n\nIt reads 96 MB/s."))).toEqual([
     "README.md: It reads 900 MB/s.",
   ]);

@@ -74,12 +74,15 @@ test.each([
   "ciruela ls node1",
   "ciruela sync --replace ./build:/site/current --deadline soon node1",
   "ciruela-server --keep-replaced 1ms",
-])("reports a command line that uses known options but fails to parse: %s", async (line) => {
-  for (const text of [`\`${line}\``, `\`\`\`\n${line}\n\`\`\``])
-    expect(await findParseErrors([parseMarkdown("a.md", text)])).toHaveLength(1);
-});
+])(
+  "the docs checker reports a documented command that uses known options but fails to parse: %s",
+  async (line) => {
+    for (const text of [`\`${line}\``, `\`\`\`\n${line}\n\`\`\``])
+      expect(await findParseErrors([parseMarkdown("a.md", text)])).toHaveLength(1);
+  },
+);
 
-test("allows an incomplete command in inline code, but not in a fenced block", async () => {
+test("the docs checker allows an incomplete command in inline code, but not in a fenced block", async () => {
   expect(await findParseErrors([parseMarkdown("a.md", "`ciruela rollback`")])).toEqual([]);
   expect(await findParseErrors([parseMarkdown("a.md", "```\nciruela rollback\n```")])).toHaveLength(1);
 });

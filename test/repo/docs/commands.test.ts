@@ -93,9 +93,12 @@ test.each([
   "sudo -u ciruela ciruela-server --wrong",
   "cd /srv && CIRUELA_LOG=debug ciruela-server --wrong",
   "tar c x | ciruela-server -c /etc/ciruela \\\n  --wrong",
-])("finds an invalid command after a wrapper, pipe or other shell command: %s", (command) => {
-  expect(findErrors(`\`\`\`\n${command}\n\`\`\``)).toEqual([expect.stringMatching(/: no option --wrong$/)]);
-});
+])(
+  "the docs checker finds an unknown option in a command that follows a wrapper, a pipe or another command: %s",
+  (command) => {
+    expect(findErrors(`\`\`\`\n${command}\n\`\`\``)).toEqual([expect.stringMatching(/: no option --wrong$/)]);
+  },
+);
 
 test.each([
   "install -d -o ciruela -g ciruela /var/lib/ciruela",
@@ -106,7 +109,7 @@ test.each([
   "ciruela sync --replace=./build:/site/x -m host  # --wrong",
   "echo 'ciruela --wrong'",
   "npm ci && npm start",
-])("accepts a valid or unrelated command: %s", (command) => {
+])("the docs checker accepts a valid Ciruela command or a command of another program: %s", (command) => {
   expect(findErrors(`\`\`\`\n${command}\n\`\`\``)).toEqual([]);
 });
 

@@ -22,7 +22,7 @@ function findExample(page: string, option: string): string {
 test.each([
   ["docs/deploy.md", "keep-list-file"],
   ["docs/cluster.md", "keep-recent"],
-])("%s sets %s in a valid directory configuration", (page, option) => {
+])("the example in %s that sets %s is a valid directory configuration", (page, option) => {
   const text = PACKAGED_DIRECTORY + findExample(page, option);
   const parsed = parseDirectoryFile("site.yaml", "site", Buffer.from(text));
   expect((parsed.ok ? parsed.warnings : parsed.problems).map(formatConfigProblem)).toEqual([]);
@@ -32,7 +32,7 @@ test.each([
   ["docs/rollouts.md", "hook-directory"],
   ["docs/security.md", "tls-certificate"],
   ["docs/reference/behaviour.md", "directories"],
-])("%s sets %s in a valid server.yaml", (page, option) => {
+])("the example in %s that sets %s is a valid server.yaml", (page, option) => {
   const parsed = parseServerFile("server.yaml", Buffer.from(findExample(page, option)));
   expect((parsed.ok ? parsed.warnings : parsed.problems).map(formatConfigProblem)).toEqual([]);
 });

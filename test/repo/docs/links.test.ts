@@ -35,7 +35,7 @@ test.each([
   "`[code](missing.md)`",
   "```\n[code](missing.md)\n```",
   "[b][1]\n\n[1]: dev/b.md#same",
-])("accepts a valid or ignored link: %s", (text) => {
+])("the link checker reports no error for %s", (text) => {
   expect(checkLinks(text)).toEqual([]);
 });
 
@@ -54,7 +54,7 @@ test.each([
   expect(checkLinks(text)).toEqual([expect.stringMatching(new RegExp(`^docs/a\\.md:\\d+: .*: ${reason}$`))]);
 });
 
-test("reports a nonexistent path, but ignores placeholders and globs", () => {
+test("the docs checker reports a repository path that does not exist, but ignores placeholders and globs", () => {
   const checkPaths = (text: string) =>
     findMissingFiles([parseMarkdown("docs/a.md", text)], (path) => files.has(path));
   expect(checkPaths("`test/x.ts` `docs/NAME.md` `test/*.ts` `/docs/y` `npm run test/y.ts`")).toEqual([]);

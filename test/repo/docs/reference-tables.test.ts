@@ -40,7 +40,7 @@ function documentedFields(heading: string): FieldTypes {
   return Object.fromEntries(fields) as FieldTypes;
 }
 
-test("documents every object of --json, with the fields and types that the client prints", () => {
+test("the reference documents every object that --json prints, with the correct fields and types", () => {
   const headings = objectSections.map((text) => text.slice(0, text.indexOf("\n")));
   const described = headings.map((heading) => [heading, documentedFields(heading)] as const);
   const printed = [
@@ -69,7 +69,7 @@ function findFieldMismatches(value: object, table: FieldTypes, name: string): re
 }
 
 test.each(Object.entries<FieldTypes>(JSON_SCHEMAS))(
-  "the documented JSON example of %s has exactly the declared fields",
+  "the reference's example of the JSON object %s has exactly the fields in its schema",
   (name, table) => {
     const section = objectSections.find((text) => text.startsWith(`${headingOf(name)}\n`)) ?? "";
     const [, line = ""] = /```json\n(.*)\n```/.exec(section) ?? [];
@@ -100,7 +100,7 @@ test("documents every key of server.yaml, and no other", () => {
   expect(keys.toSorted()).toEqual(SERVER_OPTIONS.toSorted());
 });
 
-test("lists every command and protocol extension that 0.6.12 does not have", () => {
+test("the compatibility reference lists every command and protocol extension added since 0.6.12", () => {
   const original = ["sync", "edit", "put-file", "upload"];
   const added = Object.keys(COMMANDS).filter((name) => !original.includes(name));
   expect(firstColumn(COMPATIBILITY, "Commands")).toEqual(expect.arrayContaining(added));

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { limitsOf, printLimits, readLimits } from "./extract-limits.ts";
 
-test("prints one table row for each limit", () => {
+test("printLimits prints one Markdown table row for each limit constant", () => {
   const printed = printLimits(limitsOf("kernel/x.ts", "const WAIT_MS_MAX = 5_000; // a | b"));
   expect(printed.split("\n").slice(2)).toEqual([
     "| `WAIT_MS_MAX` | 5_000 | ms | a \\| b | kernel/x.ts |",
@@ -32,7 +32,7 @@ test("extracts each limit's value, unit and reason from a doc comment or a trail
   ]);
 });
 
-test("finds both the default node limits and the MAX constants in the real source", () => {
+test("readLimits finds both the server's default limits and the *_MAX constants in the repository's source code", () => {
   const names = new Set(readLimits().map(({ name }) => name));
   for (const name of ["packetBytesMax", "futureSkewMs", "FRAME_BYTES_MAX", "ENTRIES_MAX", "CONNECTIONS_MAX"])
     expect(names.has(name)).toBe(true);

@@ -19,14 +19,14 @@ test("packaging/man/ and its list in package.json match --help (run `npm run man
   expect(packageJson.man.toSorted()).toEqual(files.map((file) => `packaging/man/${file}`).toSorted());
 });
 
-test("has one source file per command, and --help lists each command by its bare name", () => {
+test("each client command has its own source file, and is listed in --help by name without its arguments", () => {
   const files = Object.keys(COMMANDS).map((name) => `${name}.ts`);
   expect(readdirSync("adapters/cli/commands").toSorted()).toEqual(files.toSorted());
   for (const command of describeClient("1.2.3", () => {}).commands)
     expect(command.createHelp().subcommandTerm(command)).toBe(command.name());
 });
 
-test("gives each command at least two unique examples of that command", () => {
+test("each command's --help has at least two distinct usage examples", () => {
   const all = new Set<string>();
   for (const { name, after } of buildHelpModel((write) => describeClient("1.2.3", write)).commands) {
     const [, lines = ""] = /^Examples?:\n((?: {2}.*\n)+)/m.exec(after) ?? [];

@@ -29,7 +29,7 @@ function installScripts(): readonly (readonly [name: string, script: string])[] 
 }
 
 test.each(installScripts())(
-  "the %s example installs a local file, and only if its checksum matches",
+  "the %s CI example installs Ciruela from a package file only if the file's checksum matches",
   (_, script) => {
     const directory = mkdtempSync(join(tmpdir(), "ciruela-pipeline-"));
     onTestFinished(() => rmSync(directory, { recursive: true }));
@@ -46,7 +46,7 @@ test.each(installScripts())(
   },
 );
 
-test("builds and runs the container image on Debian 13", () => {
+test("the Containerfile uses Debian 13 base images for both its build stage and its runtime stage", () => {
   const bases = Array.from(
     read("packaging/container/Containerfile").matchAll(/^FROM (\S+)/gm),
     ([, base]) => base,

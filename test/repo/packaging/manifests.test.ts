@@ -51,7 +51,7 @@ test("the namespace admits pods with hostPath volumes", () => {
   });
 });
 
-test("the closed-mode liveness probe is the container's health check with /livez as its path", () => {
+test("the Kubernetes liveness probe for closed mode runs the container's HEALTHCHECK command with /livez in place of /readyz", () => {
   const [, line = ""] =
     /^ *# (exec: .*)$/m.exec(readFileSync("packaging/kubernetes/ciruela.yaml", "utf8")) ?? [];
   const { command } = (parse(line) as { exec: { command: readonly string[] } }).exec;

@@ -28,7 +28,7 @@ beforeAll(async () => {
 });
 afterAll(() => rm(directory, { recursive: true }));
 
-test("--cast runs the protocol defined in a file, using the parts of a generated scenario that apply to it", async () => {
+test("the simulator runs a generated scenario against the custom protocol in a --cast file instead of Ciruela's kernel", async () => {
   const { code, out, err } = await sim("--seed", "1", ...TOY);
   expect(code, err).toBe(0);
   expect(out).toMatch(/^seed 1: passed/);
@@ -48,7 +48,7 @@ test("the replay command for a failing custom protocol includes the --cast optio
   expect(out).toContain(`npm run sim -- --script - --cast ${file} <<'END'`);
 });
 
-test("explains the error when a --cast file has no `cast` export or a checkout has no kernel", async () => {
+test("the simulator explains the error when a --cast file has no `cast` export, or a checkout to compare has no kernel", async () => {
   const file = join(directory, "empty.ts");
   await writeFile(file, "export const other = 1;\n");
   const without = await sim("--seed", "1", "--cast", file);
@@ -80,7 +80,7 @@ test("reports the file and line of an exception thrown by a custom server", asyn
   expect([code, out]).toEqual([1, expect.stringContaining("/my (slip).ts:2)")]);
 });
 
-test("rejects a missing --cast file, and a custom protocol's script that is run without --cast", async () => {
+test("the simulator rejects a --cast file that does not exist, and a script for a custom protocol when --cast is omitted", async () => {
   const file = join(directory, "found.sim");
   await expect(bundleToText(new URL(import.meta.url), null, {}, { cast: file })).rejects.toThrow(
     "no such file",
@@ -106,7 +106,7 @@ test("bundles the kernel of another checkout in place of the local one", async (
   expect(other).toContain("kernelProtocolWith"); // The simulator itself still comes from this checkout.
 });
 
-test("exports every metric of both compared variants as CSV or NDJSON", () => {
+test("the simulator's `compare` command exports every metric of both variants as CSV or NDJSON", () => {
   const parsed = parseScript("seed 1\ncluster 2\nat 500ms upload c1 /site/current #7 files=1 to n1\n");
   if (!parsed.ok) throw new Error(parsed.what);
   const found = checkScript(parsed.script, cast, {

@@ -7,7 +7,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { afterBuilds, bundleToText, createBundle, BUNDLE_V8_FLAGS } from "../../../sim/cli/workers/bundle.ts";
 import { formatDuration } from "../../../sim/cli/output/run-summary.ts";
 
-test("exits with status 141 and no stack trace when the reader closes the pipe", {
+test("the simulator exits with status 141 and no stack trace when its stdout pipe is closed", {
   timeout: 120_000,
 }, async () => {
   const { program, remove } = await createBundle(new URL("../../../sim/main.ts", import.meta.url), null);
@@ -18,7 +18,7 @@ test("exits with status 141 and no stack trace when the reader closes the pipe",
   expect({ status: child.exitCode, errors }).toEqual({ status: 141, errors: "" });
 });
 
-test("waits for a running build before it exits", { timeout: 120_000 }, async () => {
+test("the simulator waits for a bundle build in progress before it exits", { timeout: 120_000 }, async () => {
   const events: string[] = [];
   const building = bundleToText(
     new URL("../../../sim/cli/output/failure-code.ts", import.meta.url),

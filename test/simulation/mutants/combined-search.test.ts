@@ -6,7 +6,7 @@ import {
   type SeedSearch,
 } from "../../../sim/cli/mutation/group-testing.ts";
 
-test("attributes to each mutant the first seed that it fails on its own when mutants are combined", async () => {
+test("a search that runs several mutants together reports, for each mutant, the first seed that fails with that mutant alone", async () => {
   const failing: Readonly<Record<number, readonly (readonly string[])[]>> = {
     3: [["d"], ["b"]],
     4: [["a", "c"]], // Fails only with both mutants.
@@ -28,7 +28,7 @@ test("attributes to each mutant the first seed that it fails on its own when mut
   expect(last).toEqual({ left: ["a", "e"], last: 9 });
 });
 
-test("puts mutants that change overlapping text into separate groups", () => {
+test("groupCompatibleMutants separates mutants that change overlapping source text", () => {
   const bug = (before: string) => ({ file: "a.ts", before, after: "" });
   const [a, b, c] = [bug("one"), bug("one two"), bug("three")];
   expect(groupCompatibleMutants([a, b, c], () => "one two three")).toEqual([[a, c], [b]]);

@@ -22,13 +22,13 @@ const rows = table
       .slice(1, -1),
   );
 
-test("the table has a row for every guarantee in guarantees.md", () => {
+test("the guarantee table in the simulator's documentation has a row for every guarantee in guarantees.md", () => {
   const guarantees = Array.from(read("guarantees.md").matchAll(/^\| \*\*(.+?)\*\* \|/gm), ([, name]) => name);
   expect(guarantees.length).toBeGreaterThanOrEqual(7);
   expect(rows.map(([name]) => name).slice(0, guarantees.length)).toEqual(guarantees);
 });
 
-test("every row names two existing oracles and two existing mutants, and no mutant appears twice", () => {
+test("every row of the simulator's guarantee table names two invariants and two mutants that exist, and no mutant appears twice", () => {
   const names = mutantNames();
   for (const [guarantee, most, first, least, second] of rows) {
     for (const oracle of [most, least]) expect(Object.keys(INVARIANTS), guarantee).toContain(oracle);

@@ -32,31 +32,37 @@ const singleMutantGroups = BUGS.map((bug) => [bug]);
 aroundAll((tests) => withWarmWorkers(singleMutantGroups, tests));
 
 describe("mutant detection", { timeout: 240_000 }, () => {
-  test.each(SCRIPTS)("detects $name with its script", async ({ name, oracles, text }) => {
-    expect(failureCodeOf(await runTask({}, { of: { script: text }, hashed: false }))).toBeNull();
-    expect(oracles).toContain(failureCodeOf(await runTask({ mutant: name }, { of: { script: text } })));
-  });
+  test.each(SCRIPTS)(
+    "the simulator detects the mutant $name when it runs the script saved with that mutant",
+    async ({ name, oracles, text }) => {
+      expect(failureCodeOf(await runTask({}, { of: { script: text }, hashed: false }))).toBeNull();
+      expect(oracles).toContain(failureCodeOf(await runTask({ mutant: name }, { of: { script: text } })));
+    },
+  );
 
-  test.each(Object.entries(BY_SEEDS))("detects %s with a seed search", async (name, [broken, seeds]) => {
-    const { code, out, err } = await runSimulatorInProcess(
-      "--seeds",
-      seeds,
-      "--mutant",
-      name,
-      "--no-shrink",
-      "--jobs",
-      "1",
-    );
-    expect(code, err).toBe(1);
-    expect(out).toMatch(broken);
-    const [, command = ""] = /^to replay: npm run sim -- (.*)$/m.exec(out) ?? [];
-    expect(command).toMatch(new RegExp(`^--seed \\d+ --mutant ${name}$`));
-    // Without the mutant, the same seed passes and prints the run's digest.
-    const seed = command.split(" ")[1] ?? "";
-    const healthy = await runSimulatorInProcess("--seed", seed);
-    expect(healthy.code, healthy.out).toBe(0);
-    expect(healthy.out).toMatch(/\ndigest [0-9a-f]{32}\n$/);
-  });
+  test.each(Object.entries(BY_SEEDS))(
+    "the simulator detects the mutant %s within a given range of seeds",
+    async (name, [broken, seeds]) => {
+      const { code, out, err } = await runSimulatorInProcess(
+        "--seeds",
+        seeds,
+        "--mutant",
+        name,
+        "--no-shrink",
+        "--jobs",
+        "1",
+      );
+      expect(code, err).toBe(1);
+      expect(out).toMatch(broken);
+      const [, command = ""] = /^to replay: npm run sim -- (.*)$/m.exec(out) ?? [];
+      expect(command).toMatch(new RegExp(`^--seed \\d+ --mutant ${name}$`));
+      // Without the mutant, the same seed passes and prints the run's digest.
+      const seed = command.split(" ")[1] ?? "";
+      const healthy = await runSimulatorInProcess("--seed", seed);
+      expect(healthy.code, healthy.out).toBe(0);
+      expect(healthy.out).toMatch(/\ndigest [0-9a-f]{32}\n$/);
+    },
+  );
 });
 
 test("hunt --keep-going runs every seed after a failure and exits with status 1", {
@@ -77,7 +83,7 @@ test("hunt --keep-going runs every seed after a failure and exits with status 1"
   expect(err).toMatch(/^seed \d: false_success: /m);
 });
 
-test("explains a failure with `why`, and merges the results of sharded runs", {
+test("the simulator's `why` command explains a failing seed, and the results of sharded runs can be merged", {
   timeout: 120_000,
 }, async () => {
   const why = await runSimulatorInProcess("why", "--seed", "4", "--mutant", "reported_early");

@@ -59,7 +59,7 @@ test("every test that a mutant or a known 0.6.12 bug refers to exists", () => {
   expect(named.filter((each) => !testExists(each))).toEqual([]);
 });
 
-test("every known 0.6.12 bug is listed once, with a safeguard or a reason for accepting it", () => {
+test("mistakes.txt lists every known 0.6.12 bug once, with a safeguard against it or a reason for accepting it", () => {
   const ids = Object.entries(BUG_COUNTS).flatMap(([part, count]) =>
     Array.from({ length: count }, (_, at) => `${part}${at + 1}`),
   );
@@ -73,7 +73,7 @@ test("every known 0.6.12 bug is listed once, with a safeguard or a reason for ac
   }
 });
 
-test("the list of known bugs refers to every 0.6.12 mutant, and otherwise only to simulator mutants", () => {
+test("mistakes.txt names every mutant that recreates a 0.6.12 bug, and any other mutant that it names is one that the simulator detects", () => {
   const named = new Set(mistakes.flatMap((mistake) => mistake.bugs));
   const old = bugs.filter(({ origin }) => origin === "0.6.12").map(({ name }) => name);
   expect(old.filter((name) => !named.has(name))).toEqual([]);
@@ -92,7 +92,7 @@ test("prints a known 0.6.12 bug with the mutants and tests that guard against it
 
 const TEXT = "// why\nfile a.ts\n- one\n+ two\n";
 
-test("formats the search result for each mutant, and a summary", () => {
+test("the mutant report shows how each mutant was detected, followed by a summary", () => {
   const some = ["a", "b", "c", "d"].map((name) => parseMutant(name, `${TEXT}origin fix: 635d971\n`));
   const unfound = { seed: null, tried: 90, kept: null, oracle: null, lines: null };
   const results = new Map<string, MutantSearchResult>([
@@ -110,7 +110,7 @@ test("formats the search result for each mutant, and a summary", () => {
   );
 });
 
-test("parses the test and the script that detect a mutant", () => {
+test("parseMutant reads the `test` and `script` entries of a .mutant file", () => {
   const bug = parseMutant("x", `${TEXT}test b.test.ts > a > b\nscript x y\n> seed 1\n> run until 1s\n`);
   expect(bug).toMatchObject({ why: "why", origin: "simulator", test: { file: "b.test.ts", title: "a > b" } });
   expect(bug.scripts).toEqual([{ oracles: ["x", "y"], text: "seed 1\nrun until 1s\n" }]);
@@ -124,10 +124,13 @@ test.each([
   [`${TEXT}origin 0.6.12\n`, "test FILE > title"],
   [`${TEXT}script went_back\n`, "`>` lines"],
   [`${TEXT}+three\n`, "unrecognised line: +three"],
-])("rejects a malformed mutant file and names it: %j", (text, what) => {
-  expect(() => parseMutant("X1-x", text)).toThrow(what);
-  expect(() => parseMutant("X1-x", text)).toThrow("X1-x.mutant");
-});
+])(
+  "parseMutant rejects a malformed .mutant file with an error that includes the file name: %j",
+  (text, what) => {
+    expect(() => parseMutant("X1-x", text)).toThrow(what);
+    expect(() => parseMutant("X1-x", text)).toThrow("X1-x.mutant");
+  },
+);
 
 test.each([
   ["kernel/nowhere.ts", /x\.mutant does not apply: ENOENT/],

@@ -35,13 +35,13 @@ const mutant = (title: string, after = "a - b"): MutantWithTest => ({
   test: { file: "test/add.test.ts", title },
 });
 
-test("matches a test title with any text in place of its placeholders", () => {
+test("titlePattern matches a test title with any text in place of its placeholders", () => {
   const pattern = new RegExp(titlePattern("of $kind (%s) it is $1.5?"));
   for (const title of ["of a (b) it is $1.5?", "group of a (b) it is $1.5?"]) expect(title).toMatch(pattern);
   for (const title of ["of a (b) it is $1x5?", "of a (b) it is $1.5? no"]) expect(title).not.toMatch(pattern);
 });
 
-test("distinguishes killed and surviving mutants, missing tests, and tests that fail without the mutant", {
+test("the mutation runner gives distinct verdicts for a killed mutant, a survivor, a missing test and a test that already fails", {
   timeout: 120_000,
 }, async () => {
   const directory = await makeDirectory();
@@ -68,7 +68,7 @@ test.each([
   ["TIMED OUT", LOOP, 1_000],
   ["DIED", `(process.kill(process.ppid, "SIGKILL"), a + b)`, undefined],
 ])(
-  "reports %s instead of a kill when the test does not finish normally",
+  "the mutation runner reports %s, and does not count the mutant as killed, when the test does not finish normally",
   { timeout: 120_000 },
   async (expected, after, ms) => {
     const directory = await makeDirectory();
@@ -83,7 +83,7 @@ test.each([
   },
 );
 
-test("leaves no process running after an abort, even one in an infinite loop", {
+test("aborting the mutation runner leaves no process running, even one in an infinite loop", {
   timeout: 120_000,
 }, async () => {
   const directory = await makeDirectory();

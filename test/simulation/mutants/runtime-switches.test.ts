@@ -9,7 +9,7 @@ const plus: SourceChange = { file, before: "a + b", after: "a - b" };
 const twice: SourceChange = { file, before: "sum * FACTOR", after: "2 * sum * FACTOR" };
 const factor: SourceChange = { file, before: "FACTOR = 10", after: "FACTOR = 100" };
 
-test("switches any combination of a function's mutants in one bundle, but needs a separate bundle for a mutated constant", async () => {
+test("mutants inside a function can be switched at run time, but a mutant of a constant needs its own bundle", async () => {
   const switches = createMutantSwitches([[plus, twice, factor]]);
   expect(switches.settingOf([plus, twice]).fixed).toEqual([]);
   expect(switches.settingOf([plus, factor]).fixed).toEqual([factor]);
@@ -25,7 +25,7 @@ test("switches any combination of a function's mutants in one bundle, but needs 
   expect(results).toEqual([700, 300, 1_400, 600, 700]);
 });
 
-test("applies mutants to the source text when they are in one function but in different groups", () => {
+test("two mutants of one function are compiled in, not switched at run time, when they belong to different mutant groups", () => {
   expect(createMutantSwitches([[plus], [twice]]).settingOf([plus, twice]).fixed).toEqual([plus, twice]);
 });
 

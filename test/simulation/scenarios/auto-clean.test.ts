@@ -45,14 +45,14 @@ test("removes expired images on the second retention pass, and only on servers w
   expect(runOf("2,100,4s").removedAt).toHaveLength(3);
 });
 
-test("keeps recent images up to the keep-max limit", () => {
+test("auto-clean keeps at most keep-max images, even when more of them are recent", () => {
   expect(imageNames(runOf("1,2,4s"), "n1")).toBe("v3");
   const result = runOf("1,2,300s", "at 25s upload c4 /site/v4 #4 files=1 bytes=200 to n1");
   // Each server removes v1, because keep-max is 2 and there are two newer images.
   expect(result.removedAt.filter((at) => at < 30)).toHaveLength(3);
 });
 
-test("applies each server's own keep list before keep-min, and removes nothing if the list is unreadable", () => {
+test("auto-clean counts the images on a server's keep list towards keep-min, and removes nothing if the list is unreadable", () => {
   const result = runOf(
     "1,100,4s,list",
     "at 5s keep * /site/v1",
@@ -64,7 +64,7 @@ test("applies each server's own keep list before keep-min, and removes nothing i
   expect(runOf("1,100,4s", "at 5s keep n1 none").outcome.idle).toEqual(["at 5s keep n1 none"]);
 });
 
-test("a server whose clock has jumped removes nothing, while the other servers do", () => {
+test("auto-clean removes nothing on a server whose clock has jumped, but still runs on the other servers", () => {
   const result = runOf("1,100,4s", "at 12s clock n1 step=-90s drift=0");
   expect(["n1", "n2"].map((host) => imageNames(result, host))).toEqual(["v1 v2 v3", "v3"]);
 });
@@ -73,7 +73,7 @@ test.each([
   ["rename:1", "cut_between_RM2_RM3"],
   ["rename:2", "cut_between_RM3_RM4"],
 ])(
-  "a power cut after %s during a removal is recorded as %s, and recovery completes the removal",
+  "startup completes an image removal that a power cut interrupted after the call %s (counted as %s)",
   (call, situation) => {
     const result = runOf("1,100,4s", `when n2 removing call=${call} crash n2 disk=weak`, "at 26s start n2");
     expect(Object.keys(result.outcome.sights)).toContain(situation);

@@ -142,7 +142,7 @@ const yielding = (call: unknown): Exports =>
 const findingOf = (file: Exports, text = RESTART): RunReport =>
   checkScript(scriptOf(text), playedOf(file).cast, { crypto, twice: false, shrinkRunsMax: 0 });
 
-test("the manual's example server persists its start count, and the causal trace shows each fault once", () => {
+test("the example server in own-protocol.md persists its start count across crashes, and its failure trace shows each fault once", () => {
   const [node] =
     /^function node\(spec\) [^]*?^}/m.exec(readFileSync("docs/dev/own-protocol.md", "utf8")) ?? [];
   const imports = { calls, temporaryName, utf8Decode, utf8Encode, readWhole, mark };

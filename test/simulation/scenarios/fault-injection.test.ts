@@ -62,13 +62,13 @@ describe("membership changes", () => {
     expect(hasImage(rejoined, "n3")).toBe(true);
   });
 
-  test("a server that joins with a duplicate machine ID is counted as a clone, and is stopped at the end", () => {
+  test("the simulator counts a server that joins with a duplicate machine ID as a `clone` fault, and stops it before the run ends", () => {
     const result = runOf(UPLOAD, "at 1s join n4 peers=n1,n2 machine=n1", "at 4s heal");
     expect(result.outcome.faults).toMatchObject({ clone: 1 });
     expect(result.outcome.world.host("n4")?.state()).toBe("down");
   });
 
-  test("a server with an empty peer list gets its peers back when faults are healed, and catches up", () => {
+  test("a server whose peer list was emptied catches up once `heal` restores the list", () => {
     const result = runOf("at 100ms peers n2 peers=", UPLOAD, "at 2s heal");
     expect(result.received.filter(({ event }) => event.kind === "peers_resolved")).toHaveLength(5);
     expect(hasImage(result, "n2")).toBe(true);
@@ -200,12 +200,15 @@ describe("faults triggered by a server's phase", () => {
     ["preparing", "prepare_stage"],
     ["fetching", "write_block"],
     ["committing", "commit"],
-  ])("a crash triggered by the %s phase happens and is counted in that phase", (phase) => {
-    const result = runOf(`when n2 ${phase} crash n2 disk=weak`, UPLOAD, "at 4s heal");
-    expect(cells(result)).toContain(`crash_weak ${phase}`);
-    expect(result.outcome.idle).toEqual(["at 4s heal"]);
-    expect(hasImage(result, "n2")).toBe(true);
-  });
+  ])(
+    "a crash that is scheduled for the %s phase occurs in that phase, and the server still gets the image",
+    (phase) => {
+      const result = runOf(`when n2 ${phase} crash n2 disk=weak`, UPLOAD, "at 4s heal");
+      expect(cells(result)).toContain(`crash_weak ${phase}`);
+      expect(result.outcome.idle).toEqual(["at 4s heal"]);
+      expect(hasImage(result, "n2")).toBe(true);
+    },
+  );
 
   test("a server can be crashed during recovery, twice in a row", () => {
     const crashInRecovery = "when n2 recovering nth=1 crash n2 disk=weak";
@@ -215,7 +218,7 @@ describe("faults triggered by a server's phase", () => {
     expect(hasImage(result, "n2")).toBe(true);
   });
 
-  test("a trigger with nth=2 and a delay fires exactly once", () => {
+  test("a fault scheduled with a delay after a server's second commit (nth=2) fires exactly once", () => {
     const upload = "at 4s upload c2 /site/current #8 files=4 to n1";
     const result = runOf("when n2 committing nth=2 +7ms pause n2", UPLOAD, upload, "at 6s heal");
     expect(result.outcome.faults).toMatchObject({ pause: 1 });
@@ -227,11 +230,14 @@ describe("faults triggered by a server's phase", () => {
     ["rename:1", "cut_between_U11_U12"],
     ["rename:2", "cut_between_U12_U13"], // The second rename writes the NAME.floor file.
     ["rename:3", "cut_between_U13_U14"],
-  ])("a power cut after %s during a commit is recorded as %s", (call, situation) => {
-    const result = runOf(`when n2 committing call=${call} crash n2 disk=weak`, UPLOAD, "at 3s heal");
-    expect(Object.keys(result.outcome.sights)).toContain(situation);
-    expect(hasImage(result, "n2")).toBe(true);
-  });
+  ])(
+    "the simulator classifies a power cut after the call %s of a commit as %s, and the server still gets the image",
+    (call, situation) => {
+      const result = runOf(`when n2 committing call=${call} crash n2 disk=weak`, UPLOAD, "at 3s heal");
+      expect(Object.keys(result.outcome.sights)).toContain(situation);
+      expect(hasImage(result, "n2")).toBe(true);
+    },
+  );
 
   test("a crash can be triggered between any two file-system calls", () => {
     for (let nth = 1; nth <= 60; nth += 7) {
@@ -247,7 +253,7 @@ describe("faults triggered by a server's phase", () => {
     expect(result.outcome.faults["crash_weak"]).toBeUndefined();
   });
 
-  test("a fault is counted in every phase that it overlaps, and never in an impossible phase", () => {
+  test("fault coverage counts a lasting fault in every server phase that it overlaps, and in no combination listed as impossible", () => {
     const result = runOf("link *>* loss=30/100", UPLOAD, "at 1s crash n3 disk=weak", "at 4s heal");
     expect(cells(result)).toEqual(expect.arrayContaining(["loss down", "loss fetching", "loss idle"]));
     expect(cells(result).filter((cell) => !FAULT_PHASE_CELLS.includes(cell))).toEqual([]);
@@ -261,7 +267,7 @@ describe("network partitions", () => {
     expect(result.outcome.idle).toEqual(["at 5s heal"]); // The link was already up, so `heal` had no effect.
   });
 
-  test("a split separates two groups of servers, and counts as partial if a server is in neither", () => {
+  test("the `split` fault separates two groups of servers, and is counted as a partial partition if some server is in neither group", () => {
     const whole = runOf("at 100ms split n1 n2,n3", UPLOAD, "at 3s heal");
     expect(whole.outcome.faults).toMatchObject({ split: 1 });
     expect(whole.traceEvents.filter((mark) => mark.startsWith("n2")).length).toBeGreaterThan(0);

@@ -52,18 +52,18 @@ describe("kernel invariants", () => {
     [125, 12],
     [5, 20],
   ])(
-    "invariants hold for seed %i on %i servers, including after the cluster goes idle",
+    "the simulator finds no invariant violation in benchmark scenario %i on %i servers, even after the cluster goes idle",
     (seed, servers) => void runAndCheck(benchmarkScript(seed, servers, 25)),
   );
 
-  test("invariants hold for arbitrary generated scripts", () => {
+  test("the simulator finds no invariant violation in the kernel for random scripts from fast-check", () => {
     fc.assert(
       fc.property(arbitraryScript(), (script) => void runAndCheck(script)),
       { numRuns: 16 },
     );
   });
 
-  test("invariants hold when the cluster is partitioned during an upload", () => {
+  test("the simulator finds no invariant violation when the cluster is partitioned during an upload", () => {
     const sides = fc.uniqueArray(node, { minLength: 1, maxLength: 2 });
     const scenario = fc.record({
       disk,
@@ -89,7 +89,7 @@ describe("kernel invariants", () => {
     );
   });
 
-  test("invariants hold when a server joins and crashes during a replace", () => {
+  test("the simulator finds no invariant violation when a server joins and crashes while an image is being replaced", () => {
     const scenario = fc.record({
       disk,
       join: earlyDelayMs,
@@ -111,7 +111,7 @@ describe("kernel invariants", () => {
     );
   });
 
-  test("invariants hold when the power is cut during a commit", () => {
+  test("the simulator finds no invariant violation when the power is cut during a commit", () => {
     const scenario = fc.record({
       disk,
       cut: fc.integer({ min: 20_000, max: 250_000 }),
@@ -136,7 +136,7 @@ describe("kernel invariants", () => {
     );
   });
 
-  test("invariants hold for the first twelve seeds, and the digest does not depend on the order of the servers", {
+  test("the scenarios of seeds 1 to 12 violate no invariant, and give the same run digest when unordered collections are shuffled", {
     timeout: 240_000,
   }, () => {
     // Twelve consecutive seeds cover every kind of generated scenario.

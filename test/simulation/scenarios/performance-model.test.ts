@@ -85,7 +85,7 @@ describe("lower bound on the distribution time", () => {
       servers: Array.from({ length: servers }, () => ({ up: 100, down: 100 })),
     });
 
-  test("with equal links, the lower bound is one image transfer plus one block per doubling of the cluster", () => {
+  test("with equal links, the minimum distribution time is one image transfer plus one block transfer per doubling of the server count", () => {
     for (const [servers, blocks] of [
       [1, 50],
       [2, 50],
@@ -98,7 +98,7 @@ describe("lower bound on the distribution time", () => {
     }
   });
 
-  test("the lower bound is set by a slow client, a slow receiver, or the total upload bandwidth", () => {
+  test("the minimum distribution time is set by the bottleneck: the client, the slowest receiver or the total upload bandwidth", () => {
     expect(equal(8, 100, 10)).toBeCloseTo(10.03, 5);
     const uneven = [
       { up: 100, down: 20 },
@@ -112,7 +112,7 @@ describe("lower bound on the distribution time", () => {
     expect(minReplicationSeconds({ blocks: 5, client: Infinity, servers: free })).toBe(0);
   });
 
-  test("the lower bound never exceeds the time to upload to each server sequentially", () => {
+  test("the computed minimum distribution time never exceeds the time to upload to each server in turn", () => {
     const up = fc.integer({ min: 1, max: 50 });
     const servers = fc.array(fc.record({ up, down: up }), { minLength: 1, maxLength: 20 });
     fc.assert(
@@ -135,7 +135,7 @@ test("histogram quantiles are actual samples, and the buckets count every sample
   expect(createHistogram([]).between([1])).toEqual([0, 0]);
 });
 
-test("the swarm model matches the full kernel's distribution time and traffic", async () => {
+test("the simplified swarm model predicts about the same distribution time and traffic as a simulation of the full kernel", async () => {
   const crypto = createCrypto(await createFastCrypto());
   const options = { seed: 1, servers: 4, bytes: 8_000_000, bitsPerSecond: 1e8 };
   const [whole, model] = [runSwarm(options, kernelCast, crypto), runSwarmModel(options, kernelCast, crypto)];
@@ -147,7 +147,7 @@ test("the swarm model matches the full kernel's distribution time and traffic", 
   expect(Math.abs(model.traffic.clients / whole.traffic.clients - 1)).toBeLessThan(0.1);
 });
 
-test("the slowest receiver sets the lower bound, and servers with fast links finish earlier", async () => {
+test("in a swarm with mixed link speeds, the slowest server sets the minimum distribution time and faster servers finish earlier", async () => {
   const crypto = createCrypto(await createFastCrypto());
   const options = { seed: 1, servers: 6, bytes: 4_000_000, bitsPerSecond: 1e8, slowPercent: 20 };
   expect([0, 1, 2, 3, 4, 5].map((at) => linkRateAt(options, at))).toEqual([1e7, 1e8, 1e8, 1e8, 1e8, 1e7]);
@@ -161,7 +161,7 @@ test("the slowest receiver sets the lower bound, and servers with fast links fin
   }
 });
 
-test("a client spreads a large image over more entry points than a small one", async () => {
+test("a client sends a large image directly to more servers than a small one", async () => {
   const crypto = createCrypto(await createFastCrypto());
   const partsOf = (bytes: number): ReadonlySet<number> => {
     const options = { seed: 1, servers: 8, bytes, bitsPerSecond: 1e9 };
@@ -198,7 +198,7 @@ test("each block is transferred into a zone about once", async () => {
   expect(crossings).toBeLessThan(1.3);
 });
 
-test("swarm and gossip measurements of a small cluster stay within their theoretical bounds", () => {
+test("the simulated distribution time, traffic and gossip delay of a three-server cluster stay within their theoretical bounds", () => {
   const crypto = createCrypto();
   const swarm = runSwarm({ seed: 1, servers: 3, bytes: 300_000, bitsPerSecond: 1e8 }, kernelCast, crypto);
   expect(swarm.blocks).toBe(10);

@@ -11,7 +11,9 @@ at 2s upload c1 /site/large #5 files=8 bytes=1600000 to n1
 at 3s upload c2 /site/small #6 files=3 bytes=60000 to n1
 `;
 
-test("all servers have the small image before any has the large one", { timeout: 120_000 }, () => {
+test("a small image uploaded during a large upload reaches all servers before the large one reaches any", {
+  timeout: 120_000,
+}, () => {
   const parsed = parseScript(SCRIPT);
   if (!parsed.ok) throw new Error(parsed.what);
   const done: string[] = [];

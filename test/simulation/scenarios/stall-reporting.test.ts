@@ -52,7 +52,7 @@ test.each([
   ["cut *>n3 only=large", ["n3 connections of", "n3 download"]],
   ["freeze n3 for=46s", ["n3 frozen disk the"]],
 ])(
-  "during `%s` the servers report the cause of the stall, and the image arrives once the fault ends",
+  "servers report why a download is stalled during the fault `%s`, and finish the download once the fault ends",
   (fault, expected) => {
     const { reported, doneAt } = runOf(fault);
     expect(reported).toEqual(expected);
@@ -61,7 +61,7 @@ test.each([
 );
 
 test.each(["cut n3 * only=datagrams", "cut n3>* only=large"])(
-  "`%s` does not delay the image or cause a problem report",
+  "the network fault `%s` neither delays a download nor causes a problem report",
   (fault) => {
     const { reported, doneAt } = runOf(fault);
     expect(reported).toEqual([]);

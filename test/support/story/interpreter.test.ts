@@ -7,7 +7,7 @@ function runText(text: string): string {
   return runStory("x.story", preface!, story!).join("\n");
 }
 
-test("replaces the recorded output and preserves all other lines", () => {
+test("running a .story file replaces its recorded output and preserves all other lines", () => {
   expect(runText("begun; watch put_promise\nupload a A@5 // why\n----\n  old\n")).toBe(
     "# a title\nbegun; watch put_promise\nupload a A@5 // why\n----\n  disk put_promise /site/a A@5\n",
   );

@@ -23,7 +23,7 @@ const SEEDS = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10];
 
 describe("a fifteen-minute fault schedule", () => {
   test.each(SEEDS)(
-    "seed %i yields at least 200 faults, covers every kind, and affects at most two servers at a time",
+    "the chaos schedule for seed %i has at least 200 faults, covers every kind, and affects at most two servers at a time",
     (seed) => {
       const faults = planFaults(seed, MINUTE_MS, 15 * MINUTE_MS);
       expect(faults.length).toBeGreaterThanOrEqual(200);
@@ -127,11 +127,11 @@ describe("the disk checker", () => {
       "foreign: y",
     ],
     ["a corrupted state file", snapshot(has(NEWER), {}, ["x.state: short"]), "x.state: short"],
-  ])("detects %s", (_, seen, expected) => {
+  ])("the chaos disk checker reports a violation for %s", (_, seen, expected) => {
     expect(createChecker().check(seen)).toEqual([expect.stringContaining(expected)]);
   });
 
-  test("detects the rollback of an unconfirmed version, unless a power cut explains it", () => {
+  test("the chaos disk checker reports a server that returns to an older image, unless a power cut lost the newer, unconfirmed one", () => {
     const one = createChecker();
     expect(one.check(snapshot(has(NEWER), { server: 2 }))).toEqual([]);
     expect(one.check(snapshot(has(OLD), { server: 2 }))).toEqual([expect.stringContaining("rolled back")]);
@@ -141,7 +141,7 @@ describe("the disk checker", () => {
     expect(other.check(snapshot(has(OLD), { server: 2 }))).toEqual([]);
   });
 
-  test("orders versions by their signature timestamps when the disks show them", () => {
+  test("the chaos disk checker uses signature timestamps to decide which of two overlapping uploads is newer", () => {
     const one = createChecker();
     // This upload overlaps the second one by the clients' clocks, so only the signature timestamps can order them.
     one.addUpload({ path: PATH, image: OTHER, from: 190, to: 220, accepted: true, received: new Map() });
@@ -176,11 +176,11 @@ test.each([
   [["--seed", "x"], "--seed must be an integer"],
   [["--plant", "weeds"], "--plant must be one of content, lost, foreign, rollback"],
   [["--what"], "Unknown option '--what'"],
-])("rejects the command line %j", (line, expected) => {
+])("the chaos harness rejects the invalid command line %j", (line, expected) => {
   expect(() => parseOptions(line)).toThrow(expected);
 });
 
-test("fails an attack that never reached a running server, but excuses it if the server was down", () => {
+test("the chaos harness reports an error when its hostile traffic never reached the target server, unless that server was down", () => {
   const attacks = new AttackTally();
   const garbage = { attack: "garbage", target: "10.77.1.2", begun: 500, tries: 9, how: "" } as const;
   expect(attacks.add("peer", { ...garbage, seen: { undecodable: 8 }, outcome: "reached" }, 100)).toBe(null);

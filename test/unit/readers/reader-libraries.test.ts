@@ -107,7 +107,7 @@ function remove(path: string): void {
 }
 
 test.each(LANGUAGES)(
-  "%s reads all files of a request from the version that it opened, even after a replace",
+  "the %s reader library reads every file from the version that it opened, even after that version is replaced",
   (_, command) =>
     withApplication(command, "read", async ({ exchange }, { put }) => {
       put("1");
@@ -118,18 +118,20 @@ test.each(LANGUAGES)(
     }),
 );
 
-test.each(LANGUAGES)("%s gets ENOENT while the directory does not exist", (_, command) =>
-  withApplication(command, "read", async ({ exchange }, { path, put }) => {
-    expect(await exchange("open")).toEqual(["ENOENT"]);
-    put("1");
-    expect(await exchange("open", "a", "close")).toEqual(["opened", "1", "closed"]);
-    remove(path);
-    expect(await exchange("open")).toEqual(["ENOENT"]);
-  }),
+test.each(LANGUAGES)(
+  "the %s reader library reports ENOENT while the deployed directory does not exist",
+  (_, command) =>
+    withApplication(command, "read", async ({ exchange }, { path, put }) => {
+      expect(await exchange("open")).toEqual(["ENOENT"]);
+      put("1");
+      expect(await exchange("open", "a", "close")).toEqual(["opened", "1", "closed"]);
+      remove(path);
+      expect(await exchange("open")).toEqual(["ENOENT"]);
+    }),
 );
 
 test.each(LANGUAGES)(
-  "%s gets a version-gone error when its open version is deleted, and can then open the new version",
+  "the %s reader library reports a version-gone error when its open version is deleted, and can then open the new version",
   (_, command) =>
     withApplication(command, "read", async ({ exchange }, { path, put }) => {
       put("1");
@@ -142,7 +144,7 @@ test.each(LANGUAGES)(
 );
 
 test.each(LANGUAGES)(
-  "%s gets a plain ENOENT for a file that is missing from the current version",
+  "the %s reader library reports a plain ENOENT for a file that is missing from the current version",
   (_, command) =>
     withApplication(command, "read", async ({ exchange }, { put }) => {
       put("1");
@@ -151,7 +153,7 @@ test.each(LANGUAGES)(
 );
 
 test.each(LANGUAGES)(
-  "%s is notified of each new version, but only of the latest if several arrive while its callback is busy",
+  "the %s reader library reports each new version, but only the latest if several arrive while its callback is busy",
   (_, command) =>
     withApplication(command, "watch", async ({ next, send }, { path, put }) => {
       put("1");
@@ -170,24 +172,26 @@ test.each(LANGUAGES)(
     }),
 );
 
-test.each(LANGUAGES)("%s keeps watching after the parent directory is replaced", (_, command) =>
-  withApplication(command, "watch", async ({ next, send }, { path, put }) => {
-    put("1");
-    expect(await next()).toBe("1");
-    send("continue");
-    const parent = dirname(path);
-    renameSync(parent, `${parent}.old`);
-    mkdirSync(parent);
-    put("2");
-    expect(await next()).toBe("2");
-    send("continue");
-    put("3");
-    expect(await next()).toBe("3");
-  }),
+test.each(LANGUAGES)(
+  "the %s reader library keeps watching for new versions after the parent directory is replaced",
+  (_, command) =>
+    withApplication(command, "watch", async ({ next, send }, { path, put }) => {
+      put("1");
+      expect(await next()).toBe("1");
+      send("continue");
+      const parent = dirname(path);
+      renameSync(parent, `${parent}.old`);
+      mkdirSync(parent);
+      put("2");
+      expect(await next()).toBe("2");
+      send("continue");
+      put("3");
+      expect(await next()).toBe("3");
+    }),
 );
 
 test.each(LANGUAGES)(
-  "%s passes a load error to the error callback, and loads the next version",
+  "the %s reader library passes a load error to the error callback, and loads the next version",
   (_, command) =>
     withApplication(command, "load", async ({ next }, { put }) => {
       put("1");

@@ -74,8 +74,8 @@ export function createJsonReporter({ version, stdout, progressMs, uploads }: Jso
     error: reportError,
     interrupted: (signal) => reportError("interrupted", formatInterruption(state, signal).join("\n")),
     result(status, elapsedMs) {
-      // Omit recorded errors if the command succeeded, for example because other servers responded or accepted the
-      // upload.
+      // If the command succeeded, leave earlier errors out of the result object. It can succeed despite them, for
+      // example when other servers accepted the upload.
       const errorFields = status === EXIT.ok ? null : failure;
       if (uploads)
         emit(jsonObject("result", { version, ...buildResult(status, elapsedMs, state), ...errorFields }));

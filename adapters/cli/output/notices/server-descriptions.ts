@@ -184,7 +184,7 @@ export function formatServerProblems(problems: readonly ReportedProblem[]): stri
 export function noteIncompleteServerList(servers: readonly SurveyedServer[], reporter: Reporter): void {
   const responding = servers.filter(({ answered }) => answered);
   const older = responding.filter(({ reportsSilentPeers }) => !reportsSilentPeers);
-  // One server that reports unreachable peers is enough.
+  // Skip the warning if at least one responding server reports its unreachable peers.
   if (older.length === 0 || older.length < responding.length) return;
   const names = older.slice(0, NAMES_MAX).map(formatServerName).join(", ");
   const all = older.length > NAMES_MAX ? `${names}, ...` : names;

@@ -32,7 +32,10 @@ export function originToJson({
   };
 }
 
-/** Returns the timestamp that a change's signature must exceed, in milliseconds since the Unix epoch. */
+/**
+ * Returns the timestamp of the server's newest version, including one that it is still downloading, in Unix
+ * milliseconds. A change must be signed with a later timestamp.
+ */
 export function newestTimestampOf({ timestamp, arriving }: IndexOrigin): number {
   return Math.max(timestamp ?? 0, arriving?.timestamp ?? 0);
 }

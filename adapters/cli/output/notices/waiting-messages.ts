@@ -15,7 +15,7 @@ import { printable } from "../text-formatting.ts";
 
 type WaitingReport = Extract<UploaderReport, { type: "waiting" }>;
 
-/** Labels for the causes of a wait, short enough for a terminal's status line. */
+/** Short labels for the reasons why an upload is waiting for a server, as shown in the terminal's status line. */
 export const WAIT_CAUSE_LABELS: Readonly<Record<WaitCause, string>> = {
   unreachable: "unreachable",
   no_response: "awaiting response",
@@ -28,7 +28,7 @@ export const WAIT_CAUSE_LABELS: Readonly<Record<WaitCause, string>> = {
   pending: "waiting for",
 };
 
-/** If more than this many servers are waiting for the same reason, they are summarised on one line. */
+/** If an upload waits for more than this many servers for the same reason, they are summarised on one line. */
 const DETAILED_SERVERS_MAX = 3;
 const NAMES_MAX = 10;
 
@@ -70,7 +70,9 @@ export function formatMembershipChange(
   return `${printable(clusterLabelOf(cluster))}: ${name} ${description}`;
 }
 
-/** Filters the reports of a command with many uploads, so that an unreachable server is reported once and not for each path. */
+/**
+ * Creates a filter that reports each unreachable server only once per command, instead of once for every uploaded path.
+ */
 export function createOutageFilter(): (report: WaitingReport) => readonly OutstandingServer[] {
   const unreachable = new Set<string>();
   return ({ cluster, changed }) =>

@@ -97,8 +97,8 @@ export function createLineReporter({
           if (upload === null) return;
           print(formatUploadResult(upload));
           for (const line of formatMissingServers(upload)) print(line);
-          // Skip the note about check hooks when re-signing, because servers ran their check when the version first
-          // arrived.
+          // Omit the note that servers did not run a `check` hook if the version is only being re-signed, because they
+          // ran the hook when it first arrived.
           const unchecked = report.isSignedAgain ? null : formatUncheckedNote(upload);
           if (unchecked !== null) print(unchecked);
           return;

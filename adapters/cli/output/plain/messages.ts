@@ -253,7 +253,8 @@ export function formatSourceError({
   code,
   detail,
 }: Omit<Extract<UploaderReport, { type: "error" }>, "type">): string {
-  // A missing root is probably a typo, so it gets different advice from an entry that was removed during the scan.
+  // If the source directory itself is missing, its path is probably mistyped, so give different advice than for a file
+  // that was removed during the scan.
   if (code === "missing" && detail.startsWith("root:"))
     return `${quoted(source)}: no such directory: check the path`;
   if (code === "changed_while_uploaded")
@@ -278,8 +279,8 @@ export function formatUploadProgress(upload: UploadStatus): string {
   const rate = bytesPerSecond > 0 ? `, ${formatBytes(bytesPerSecond)}/s` : "";
   const remaining = remainingMs === null ? "" : `, ${formatClock(remainingMs)} left`;
   const amount = ` (${formatByteProgress(bytes, bytesTotal)} sent${rate}${remaining})`;
-  // Prefer the percentage that the servers have, because they reuse old files and the bytes sent understate the
-  // progress.
+  // If known, show the percentage of the new data that the servers have. The percentage of bytes sent understates the
+  // progress, because servers reuse old files.
   const share =
     held === null ? `${percentComplete(bytes, bytesTotal)}%` : `${held}% of the new data is on the servers`;
   return `Progress of ${formatUploadName(upload)}: ${share}${amount}${formatRejections(upload)}${formatServersLeft(upload)}${formatThresholdHint(upload)}`;
@@ -301,8 +302,8 @@ export function formatUploadResult(upload: UploadStatus): string {
     // network.
     const where = ["source", "hook", "may_not_read", "canary_left"].includes(why) ? "" : "network error: ";
     const holders = holderNamesOf(upload);
-    // The known-server count omits servers that rejected the upload immediately, so raise it to match the servers
-    // listed below.
+    // `finished.known` does not count servers that rejected the upload immediately, so raise the total to at least the
+    // number of servers that this message lists.
     const all = Math.max(finished.known, holders.length + upload.missing.length);
     const left = isRejectedByAll(upload) ? "" : formatServersLeft(upload);
     return `Upload error: ${where}${explanation}. Overall progress: ${formatUploadName(upload)}: fetched from ${formatHosts(holders, all)}${formatConfirmations(upload)}${formatRejections(upload)}${left}${time}${formatThresholdHint(upload)}`;
@@ -343,8 +344,8 @@ export function formatUploadFailure({
 /** Describes the state of each upload when a signal interrupts the client. */
 export function formatInterruption(state: OutputState, signal: string): readonly string[] {
   const uploads = [...state.uploads.values()];
-  // The request may be sent as soon as the scan ends, and it is enough to deploy an image whose blocks the servers
-  // already have.
+  // An interrupted upload may still be deployed: its request can be sent as soon as the scan ends, and servers that
+  // already have all blocks need nothing more.
   const unanswered =
     "no server has accepted the upload yet, but one may have received it: see `ciruela status`";
   if (uploads.length === 0)

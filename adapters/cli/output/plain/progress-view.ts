@@ -130,8 +130,8 @@ function drawHosts(upload: UploadStatus, screen: Screen, name: ServerNamer): str
   let freeColumns = screen.columns - 3;
   const parts: string[] = [];
   for (const [at, { label, names, color }] of filled.entries()) {
-    // Reserve space for the counts of later groups, because an unreachable server matters more than another server's
-    // name.
+    // Reserve columns for the server counts of the remaining groups on this line. Showing that a server is unreachable
+    // matters more than fitting in one more name.
     const reservedColumns = filled
       .slice(at + 1)
       .reduce((sum, each) => sum + displayWidthOf(`; ${each.label}: ${each.names.length}`), 0);

@@ -20,7 +20,7 @@ export type CommandOutcome = {
   readonly isInterrupted: boolean;
   /** True if the command would have deployed a version, as opposed to only reading. */
   readonly isDeployment: boolean;
-  /** True if a source directory was scanned, in which case an upload request may have been sent. */
+  /** True once a source directory has been scanned. From then on, an upload request may have reached a server. */
   readonly hasScanned: boolean;
   readonly uploads: readonly UploadStatus[];
   readonly errors: readonly CommandError[];
@@ -46,7 +46,8 @@ export function summariseCommand(run: CommandOutcome): readonly string[] {
   const hasConflict = run.errors.some(({ reason }) => CONFLICT_ERRORS.includes(reason));
   const succeeded = run.uploads.filter(({ finished }) => finished?.ok === true);
   const unsuccessful = run.uploads.filter(({ finished }) => finished?.ok !== true);
-  // If the command succeeded, any failed upload was an attempt that `--redo` has since replaced, so it is not reported.
+  // If the command succeeded, do not report failed uploads: they were earlier attempts that `--redo` retried
+  // successfully.
   const failed = (status === EXIT.ok || hasConflict ? [] : unsuccessful).filter((upload) =>
     upload.finished === null ? isInterrupted : !isAuthenticationFailure(upload, run.connectionFailures),
   );
@@ -99,7 +100,10 @@ function isAuthenticationFailure(upload: UploadStatus, failures: readonly Connec
   return failures.some(({ cluster, host }) => cluster === upload.cluster && authFailureAdvice(host) !== null);
 }
 
-/** Merges identical authentication errors from several hosts, and drops follow-up errors that only refer to them. */
+/**
+ * Merges identical authentication errors from several hosts into one message, and drops the errors that are only
+ * consequences of them.
+ */
 function mergeErrors(errors: readonly CommandError[]): readonly string[] {
   const refusals = errors.filter(isAuthentication).map(({ message }) => {
     const split = message.indexOf(": ");

@@ -43,8 +43,8 @@ export function rejectionsOf(upload: UploadStatus): readonly ServerRejection[] {
     return { ...abort, server, reason: server.refusal };
   });
   if (finished?.ok === true) return rejections;
-  // Add rejections that the list of missing servers omits: it excludes unconfigured servers, and is empty before the
-  // first progress report.
+  // Add the rejecting servers that `missing` does not list. It excludes servers that are not configured for the path,
+  // and it is empty until the first progress report.
   const listed = new Set([...missing, ...holders].map(({ address }) => address));
   const unlisted = [...rejected]
     .map(([address, reason]) => ({

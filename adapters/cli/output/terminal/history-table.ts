@@ -13,9 +13,12 @@ export type HistoryEntry = SignedVersion & {
   readonly isPresent: boolean;
   readonly isTakenBack: boolean;
   readonly afterFailed: boolean;
-  /** The first deployment, if the version was deployed again later. */
+  /** The signature of the version's first deployment if it was re-signed later, and otherwise null. */
   readonly original: Omit<SignedVersion, "image"> | null;
-  /** The number of servers that have the version, and the number that could have it, including unreachable servers. */
+  /**
+   * The number of servers that have the version, and the total number of servers that could have it. The total includes
+   * unreachable servers.
+   */
   readonly servers: readonly [holding: number, total: number];
   /**
    * Change counts relative to the previous version. Null if there is no previous version or its index is unavailable.

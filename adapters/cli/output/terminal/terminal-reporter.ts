@@ -36,7 +36,10 @@ import { createServerNames } from "./server-names.ts";
 import type { SurveyedServer } from "./server-state.ts";
 import { hasFailedHook, SERVER_ROWS_MAX, type UploadContext } from "./upload-summary.ts";
 
-/** Maximum number of failed uploads for which we look up the live version, since each lookup contacts every server. */
+/**
+ * After uploads fail, the summary looks up which version is live for at most this many of them, because each lookup
+ * contacts every server.
+ */
 const SURVEYS_MAX = 8;
 const HIGHLIGHTS: readonly (readonly [start: RegExp, color: number])[] = [
   [/^Error:/, RED],
@@ -51,7 +54,10 @@ export type TerminalReporterOptions = {
   readonly screen: () => Screen;
   /** False for `TERM=dumb` and `--print-progress`, in which case progress is printed as ordinary lines. */
   readonly canRedraw: boolean;
-  /** False to hide the scan result, because the scanned directory is a temporary one that the user did not specify. */
+  /**
+   * Whether to print the result of scanning the source. False when the source is a temporary directory that the client
+   * created.
+   */
   readonly showsScan: boolean;
   readonly hasSeveralClusters: boolean;
   readonly isCanary: boolean;
@@ -94,7 +100,7 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
       output.write(lines.map((line) => `${highlight(escapeForTerminal(line))}\n`).join(""));
   }
 
-  /** Prints a note, capitalising the lower-case "warning:" or "note:" prefix that it has for the plain format. */
+  /** Prints a note. A leading "warning:" or "note:", which is lower case in plain output, is capitalised. */
   function note(line: string): void {
     write(stderr, [/^(?:warning|note): /.test(line) ? capitalise(line) : line]);
   }
@@ -232,8 +238,8 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
         contextOf,
       });
       region.erase();
-      // On success, print the summary (only warnings, if nothing was uploaded) before the result. On failure, print it
-      // last.
+      // If the command succeeded, print the upload summary and warnings before the command's result. If it failed,
+      // print them last.
       if (status === 0) write(stderr, summary);
       write(stdout, conclusion);
       if (status !== 0) write(stderr, summary);

@@ -32,7 +32,10 @@ export type UploadContext = {
   readonly isCanary: boolean;
   /** The state of the servers after a failed upload. Empty if no survey was made. */
   readonly survey: readonly SurveyedServer[];
-  /** Host names that were looked up after a successful upload, which may know a server only by its address. */
+  /**
+   * Host names looked up after a successful upload, because the upload itself may have identified a server only by its
+   * address.
+   */
   readonly ownNames: readonly ServerName[];
   readonly publicKeys: readonly string[];
   /** If true, omit the servers that have the version, to keep the output of many uploads short. */
@@ -41,7 +44,7 @@ export type UploadContext = {
 };
 
 export type UploadSummary = {
-  /** The messages that precede the outcome, each of one or more lines. */
+  /** The messages printed above the upload's one-line outcome. Each message is a list of lines. */
   readonly details: readonly (readonly string[])[];
   readonly outcome: string;
 };
@@ -63,8 +66,8 @@ export function summariseUpload(upload: UploadStatus, context: UploadContext): U
         : describeUnreportedServers(upload, context, names);
     return { details: [...details, advice], outcome: describeFailure(upload, finished.why, context, names) };
   }
-  // Skip the note about check hooks for a rollback or redeployment, because servers ran their check when the version
-  // first arrived.
+  // For a rollback or redeployment, omit the note that servers did not run a `check` hook, because they ran the hook
+  // when the version first arrived.
   const unchecked =
     operation === null ? describeUncheckedServers(upload, (servers) => names.list(servers)) : null;
   if (unchecked !== null) details.push([`Note: ${unchecked}.`]);
@@ -117,7 +120,8 @@ function serverRows(upload: UploadStatus, context: UploadContext, names: ServerN
   const { finished, holders } = upload;
   const { survey, isBrief, nowMs } = context;
   const isSuccess = finished?.ok === true;
-  // After a rejection, the outcome line names the live version, so only unreachable servers need their own row.
+  // If the upload was rejected, list only the unreachable servers in rows of their own. For the others, the final line
+  // already names the live version.
   const isRejected = finished !== null && !finished.ok && finished.why !== "deadline";
   const outstanding = outstandingServersOf(upload)
     .filter(({ refusal }) => refusal === null)

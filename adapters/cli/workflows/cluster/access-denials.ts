@@ -37,8 +37,8 @@ export async function annotateAccessDenials(
   const annotated = servers.map((server): SurveyedServerAccess => {
     const { address, answered, relayedBy, relayedErrors } = server;
     const denied = { ...server, answered: false, silence: null };
-    // If the responses were relayed, ignore direct denials, because a different machine may have answered at that
-    // address.
+    // If a server's status pages came through a relay, ignore any access denial on the direct connection, because its
+    // address may lead to a different machine from here.
     const isHidden = (page: string): boolean =>
       relayedErrors?.get(page) === 403 || (relayedBy === undefined && isForbidden(address, page));
     if (path !== null && isHidden(historyPagePath(path)))
@@ -59,7 +59,8 @@ export async function annotateAccessDenials(
     ({ answered, isConfigured, relayedBy }) => answered && isConfigured === true && relayedBy === undefined,
   );
   if (path === null || witness === undefined || !annotated.some(needsConfigLookup)) return annotated;
-  // Query a server that grants access to find out whether the servers that denied it are configured for the path.
+  // Servers that denied access did not reveal whether they are configured for the path, so request that information
+  // from a server that granted access.
   const configs = await createStatusClient(port).get(witness.address, "/cluster/configs/");
   return annotated.map((server) => {
     const row = needsConfigLookup(server) ? configs?.[server.machine ?? ""] : null;
@@ -68,7 +69,10 @@ export async function annotateAccessDenials(
   });
 }
 
-/** Returns true if no server for the path responded and the reason is that the user's keys have no read access. */
+/**
+ * Returns true if no server that is configured for the path responded, and the cause is that the user's keys lack read
+ * access.
+ */
 export function isReadAccessDenied(servers: readonly SurveyedServerAccess[]): boolean {
   const relevant = servers.filter(({ isConfigured }) => isConfigured !== false);
   if (relevant.some(({ answered }) => answered)) return false;

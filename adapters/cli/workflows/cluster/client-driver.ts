@@ -38,7 +38,10 @@ export type ClientDriverOptions = {
   readonly report: (report: UploaderReport) => void;
   /** Stops the state machine early when aborted. */
   readonly stop?: AbortSignal;
-  /** Used only by mounts. Called once, as soon as blocks can be requested; the blocks are delivered to `taker`. */
+  /**
+   * Used only by mounts. Called once the state machine accepts block requests, with the function that submits them. The
+   * fetched blocks go to `taker`.
+   */
   readonly ready?: (feed: Driver["feed"]) => void;
   readonly taker?: BlockSink;
   readonly pages?: Pick<PageClientOptions, "onForbidden" | "pageMs" | "onTimeout">;

@@ -20,7 +20,7 @@ import type { Storage } from "../../../runtime/ports.ts";
 import { createCacheDirectory, touchCacheFile, indexCacheFileOf } from "./scan-cache.ts";
 import { createSourceStorage } from "./source-storage.ts";
 
-/** Smaller indexes are not cached, because downloading them in full is as fast as downloading a delta. */
+/** An index smaller than this is not cached, because downloading it in full is as fast as downloading a delta. */
 const CACHED_BYTES_MIN = 64 * 1024;
 const FOOTER_BYTES = 65;
 

@@ -30,7 +30,10 @@ export function isTemporaryDirectory(directory: string): boolean {
   return dirname(resolve(directory)) === resolve(tmpdir());
 }
 
-/** Removes the source root from a scan report's list of private entries if the root is a temporary directory. */
+/**
+ * If the scanned source is a temporary directory, removes that directory itself from the report's list of entries that
+ * are not world-readable.
+ */
 export function omitTemporaryRoot(report: ScanReport): ScanReport {
   if (report.closed[0] !== ROOT || !isTemporaryDirectory(report.source)) return report;
   return { ...report, closed: report.closed.slice(1), closedCount: report.closedCount - 1 };

@@ -16,7 +16,10 @@ export type UserCommandOptions = {
   readonly stop: AbortSignal;
 };
 
-/** Environment variables that describe a version. They are never inherited, so an unknown value stays unset. */
+/**
+ * Environment variables that describe a version to the child process. They are not inherited from this process, so a
+ * variable whose value is unknown stays unset.
+ */
 const VERSION_VARIABLES = ["CIRUELA_DIR", "CIRUELA_PATH", "CIRUELA_IMAGE", "CIRUELA_OLD_IMAGE"];
 
 export async function runUserCommand(
@@ -26,8 +29,8 @@ export async function runUserCommand(
   // Drop inherited version variables, which are set if a hook started this process.
   const inherited = Object.entries(process.env).filter(([name]) => !VERSION_VARIABLES.includes(name));
   const env = { ...Object.fromEntries(inherited), ...environment };
-  // Use a separate process group only without a terminal, because only the foreground group receives Ctrl-C and may
-  // read from it.
+  // Give the child its own process group only if there is no terminal. With a terminal, it must stay in the foreground
+  // group to receive Ctrl-C and read input.
   const hasOwnGroup = !hasTerminal();
   const started = await startProgramWithRetry(
     args,

@@ -56,7 +56,8 @@ export function createCacheDirectory({ folder: directory }: ScanCacheLocation): 
     try {
       mkdirSync(each, { mode: 0o700 });
     } catch {
-      // Either the directory already exists, or nothing will be cached.
+      // Ignore the error: either the directory already exists, or it cannot be created and the upload runs without a
+      // cache.
     }
   }
 }

@@ -111,7 +111,8 @@ export async function createSourceStorage(threads: number, usesCache = false): P
     hasStartedWorkers = true;
     const { openStorageThreadPool } = await import("../../../disk/storage-threads.ts");
     workers = await openStorageThreadPool({
-      // A pool of several threads reserves its first thread for short requests, so add one.
+      // A thread pool with several threads reserves its first thread for short requests, so add one to get
+      // `workerCount` threads for hashing.
       threads: workerCount === 1 ? 1 : workerCount + 1,
       context: CONTEXT,
       died(error) {

@@ -55,7 +55,9 @@ export type VersionPollOptions = {
 
 export type VersionPoller = {
   readonly poll: () => Promise<VersionPollResult>;
-  /** Returns the duration of the last response, excluding time spent waiting for unresponsive servers. */
+  /**
+   * Returns how long the server took to respond to the last poll, excluding time spent on servers that did not respond.
+   */
   readonly lastResponseMs: () => number;
   /** Returns true if an HTTP request timed out during the last poll. */
   readonly didTimeOut: () => boolean;
@@ -79,7 +81,10 @@ export function createVersionPoller(
     keepAlive: true,
     bytesMax: LIST_PAGE_BYTES_MAX,
   });
-  /** Older servers that cannot report a single path, so we must fetch the listing of its parent directory. */
+  /**
+   * Servers too old to return the listing entry of a single path. From these we fetch the whole listing of the parent
+   * directory.
+   */
   const olderServers = new Set<Address>();
   let currentServer: Address | null = null;
   let isUsingFallback = false;
@@ -107,7 +112,8 @@ export function createVersionPoller(
     const listing = await fetchListing(address);
     if (listing === null) {
       if (isForbidden || authFailureAt(address) === "key_not_allowed") return { kind: "refused" };
-      // A directory has no listing before its first image, so check whether the server is configured for it.
+      // A server has no listing for a directory until the first image is uploaded, so use `/configs/` to check whether
+      // it is configured for the directory.
       const configs = await get(address, "/configs/");
       if (configs === null) return isForbidden ? { kind: "not_configured", address } : { kind: "silent" };
       return Object.hasOwn(configs, keyOf(path)) ? { kind: "nothing" } : { kind: "not_configured", address };
@@ -126,7 +132,8 @@ export function createVersionPoller(
     const config = configs !== null && Object.hasOwn(configs, keyOf(path)) ? configs[keyOf(path)] : null;
     const root = isJsonObject(config) ? stringFieldOf(config, "directory") : null;
     const directory = root === null ? null : join(root, ...suffixOf(path));
-    // Check that the directory exists here, because a server in a container sees a different file system.
+    // The server reported its local directory. Check that it also exists for this process, because a server in a
+    // container sees a different file system.
     return directory !== null && existsSync(directory) ? directory : null;
   }
 
@@ -191,7 +198,10 @@ export function createVersionPoller(
     return last;
   }
 
-  /** Polls again if the servers timed out while the user was being prompted, for example for a passphrase. */
+  /**
+   * Polls the cluster, and polls again if the requests timed out because the user was answering a prompt, such as for a
+   * passphrase.
+   */
   async function pollWithPromptRetry(): Promise<VersionPollResult> {
     const startedAt = performance.now();
     const result = await pollOnce();

@@ -99,7 +99,10 @@ const WAIT_NOTICE_DELAY_MS = 3_000;
 const RETRY_DELAY_MS = 500;
 const RETRY_DELAY_MAX_MS = 5_000; // Maximum delay between reads. The delay grows because an index can be several megabytes.
 
-/** The base version for a change, with the hosts that have that version and should therefore receive the upload. */
+/**
+ * The result of reading the version that a change will be based on, plus the hosts that have it. The change should be
+ * uploaded to those hosts.
+ */
 export type BaseVersionRead = ReadResult & { readonly entryPoints: readonly string[] };
 
 /** Derives read options from an upload command's options, for the given cluster or else the first one. */
@@ -173,7 +176,10 @@ export async function readBaseVersion(
 type SurveyOptions = Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs"> &
   Pick<SurveyConfig, "prefersDirect">;
 
-/** Surveys the cluster. While no server responds and some requests time out, retries with a doubled request timeout. */
+/**
+ * Surveys the cluster. If no server responded and at least one request timed out, repeats the survey with twice the
+ * request timeout.
+ */
 export async function surveyWithRetry(
   path: VPath | null,
   options: SurveyOptions,

@@ -28,7 +28,10 @@ export type SignatureInfo = VersionSigner & { readonly timestamp: number };
 export type HistoryVersion = SignatureInfo & {
   readonly image: ImageId;
   readonly isPresent: boolean;
-  /** True if a failed canary or a user cancelled this version. It then does not count as any version's predecessor. */
+  /**
+   * True if a failed canary or a user cancelled this version. A cancelled version is skipped when looking for the
+   * previous version.
+   */
   readonly isTakenBack: boolean;
   /** True if the `after` hook failed for this version on every server that has it. */
   readonly afterFailed: boolean;
@@ -47,7 +50,7 @@ export type HistoryVersion = SignatureInfo & {
 export type VersionHistory = Omit<ClusterReleases, "versions"> & {
   /** The versions of the path, newest first. */
   readonly versions: readonly HistoryVersion[];
-  /** The number of servers that responded and are, or may be, configured for the path. */
+  /** The number of servers that responded, excluding those known not to be configured for the path. */
   readonly servers: number;
   /** The number of servers that report their retained versions, which 0.6.12 servers do not. */
   readonly historyServerCount: number;
@@ -176,7 +179,7 @@ export async function readVersionIndex(
   const from = { port, features, deadlineMs, entryPoints: sources, asksOthers: false, version: image };
   const isDirect = sources.some((address) => holders.includes(address));
   for (let reads = 1; ; reads++) {
-    // The signature was verified when the history was fetched.
+    // Do not check the signature again, because it was verified when the version history was fetched.
     const result = await readImage(path, { kind: "index" }, from, NO_TRUST);
     if (result.ok || isDirect || (result.code !== "gone" && result.code !== "nothing_there")) return result;
     if (reads < RELAY_READS_MAX) continue;

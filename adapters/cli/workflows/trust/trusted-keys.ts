@@ -43,7 +43,10 @@ type ClusterHosts = Pick<ClusterOptions, "clusters"> | Pick<TrustScope, "entryPo
 export type TrustOptions = ClusterHosts &
   Pick<ClusterOptions, "trustedKeys" | "identityFiles" | "identityVariables" | "port">;
 
-/** Returns the hosts and path that trust applies to. With several clusters, the version is read from the first one. */
+/**
+ * Returns the hosts and path to query when identifying who signed a version. With several clusters, uses the hosts of
+ * the first one.
+ */
 export function trustScopeOf(options: ClusterHosts & Pick<TrustScope, "port">, path: VPath): TrustScope {
   const entryPoints =
     "entryPoints" in options ? options.entryPoints : (options.clusters[0]?.entryPoints ?? []);

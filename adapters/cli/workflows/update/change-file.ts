@@ -79,7 +79,7 @@ export type StagingPaths = {
   readonly name: string;
   /** The temporary working directory. */
   readonly directory: string;
-  /** The path of the copy to upload, which is the only file in its directory tree. */
+  /** The path of the temporary copy of the file that will be uploaded. It is the only file in the staging tree. */
   readonly staged: string;
 };
 
@@ -272,7 +272,7 @@ async function uploadReplacement(
   readonly ended: UploadRunResult;
   readonly seen: ReplaceConvergence;
   readonly finished: Extract<UploaderReport, { type: "finished" }> | null;
-  /** True if there were rejections and all of them were caused by a conflicting version. */
+  /** True if at least one server rejected the upload, and every rejection was caused by a conflicting version. */
   readonly isRefused: boolean;
   readonly hasHookFailed: boolean;
 }> {
@@ -296,8 +296,8 @@ async function uploadReplacement(
     keys,
     (report) => {
       recordReplaceReport(race.contest, report);
-      // With several clusters, forward each cluster's final report immediately. With one, hold it until the winner is
-      // known.
+      // With several clusters, print each cluster's `finished` report immediately. With one cluster, delay it until we
+      // know whether our change or a competing one won.
       if (report.type === "finished" && single) finished = report;
       else reporter.report(rewriteReport?.(report) ?? report);
     },

@@ -69,7 +69,7 @@ export async function replaceVersion(
     (report) => {
       applyReport(state, report);
       recordReplaceReport(race.contest, report);
-      // Hold back the final report until the servers have converged on an image.
+      // Delay the `finished` report until the servers agree on which of the competing images won.
       if (report.type === "finished") finished = report;
       else reporter.report(rewriteReport(report));
     },

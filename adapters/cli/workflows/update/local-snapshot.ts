@@ -102,7 +102,10 @@ function hasEqualContent(file: fs.PathLike, copy: fs.PathLike): boolean {
 
 const chunks: Buffer[] = [];
 
-/** Reads the next chunk of a file into a reused buffer, which stays valid until the next call with the same `slot`. */
+/**
+ * Reads the next chunk of a file into the reusable buffer number `slot`. The next call with the same `slot` overwrites
+ * the result.
+ */
 function readChunk(fd: number, slot: number): Buffer {
   const chunk = (chunks[slot] ??= Buffer.alloc(COMPARE_BYTES));
   let length = 0;
@@ -111,7 +114,10 @@ function readChunk(fd: number, slot: number): Buffer {
   return chunk.subarray(0, length);
 }
 
-/** Waits for file timestamps to settle between copying the files and checking them. The first attempt does not wait. */
+/**
+ * Waits between copying the local files and checking them for changes, so that their timestamps can be trusted. There
+ * is no wait on the first attempt.
+ */
 export async function awaitSettling(attempt: number): Promise<void> {
   const delayMs = settleMs(attempt);
   if (delayMs > 0) await setTimeout(delayMs);

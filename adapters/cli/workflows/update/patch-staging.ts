@@ -49,7 +49,7 @@ export type ExpandedPatch = {
   readonly skipped: readonly string[];
   /** Local paths that are not world-readable. */
   readonly closed: readonly string[];
-  /** The observed state of each local entry, keyed by edit number. Pipes are excluded. */
+  /** The file metadata seen when each local entry was read, keyed by the number of its edit. Pipes are excluded. */
   readonly entries: ReadonlyMap<number, LocalEntry>;
   /** The contents of each pipe, keyed by change number, so that a rescan does not read the pipe again. */
   readonly pipes: ReadonlyMap<number, Uint8Array>;
@@ -224,7 +224,10 @@ function copyError(file: Buffer, error: unknown): Result<never, "source"> {
   );
 }
 
-/** Stages the files that legacy servers request from the client even though the previous version contains them. */
+/**
+ * Stages the unchanged files that 0.6.12 servers will request from the client even though their previous version
+ * contains them.
+ */
 export async function stageRequestedFiles(
   tree: IndexBody,
   files: readonly LegacyFileRequest[],

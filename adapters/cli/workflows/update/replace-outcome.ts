@@ -30,7 +30,10 @@ const CONVERGENCE_TIMEOUT_MS = 30_000; // How long to wait for the servers to co
 type ReplaceCommand = ClusterOptions & { readonly path: VPath };
 
 export type ReplaceRace = {
-  /** The state of the race between competing replaces. The caller must feed it every report of the upload. */
+  /**
+   * Tracks whether our conditional replace or a competing one is winning. The caller must pass every uploader report to
+   * it.
+   */
   readonly contest: ReplaceAttempt;
   readonly decided: Promise<ReplaceConvergence>;
   /**
@@ -88,7 +91,10 @@ export async function sleepUnlessAborted(ms: number, done: AbortSignal): Promise
   await sleep(ms, undefined, { signal: done }).catch(() => {});
 }
 
-/** A change to the tree `before`. The new tree is `base`, overlaid with the files in the staging directory. */
+/**
+ * A staged change to an image. `before` is the old tree. The new tree is `base` plus the files in the staging
+ * directory.
+ */
 export type StagedChange = {
   readonly before: IndexBody;
   readonly base: IndexBody;

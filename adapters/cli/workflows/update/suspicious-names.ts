@@ -13,7 +13,10 @@ import type { PatchChange } from "./patch-changes.ts";
 const INLINE_COMMENT_PATTERN = /[\s\u200b\u2060]#/;
 const TRAILING_WHITESPACE_PATTERN = /[\s\u200b\u2060]$/;
 
-/** Returns an error message for the first local source that has a suspicious name and does not exist, or null. */
+/**
+ * Returns an error message for the first local file that does not exist and whose name ends in a comment or whitespace.
+ * Returns null if there is none.
+ */
 export function findSuspiciousSource(changes: readonly PatchChange[]): string | null {
   for (const change of changes) {
     if (change.kind !== "put" || change.line === undefined) continue;

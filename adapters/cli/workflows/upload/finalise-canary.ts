@@ -17,7 +17,10 @@ import type { Reporter } from "../../output/reporter.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 import { type UploadRunResult, runUpload } from "./run-upload.ts";
 
-/** Time limit for re-signing, equal to the default time that an upload waits for all servers. */
+/**
+ * Timeout for re-signing the version after a canary rollout. It equals the default time that an upload waits for all
+ * servers.
+ */
 const DEADLINE_MS = 30_000;
 /**
  * How long to wait for other servers once one has accepted the signature. That server has stored it and will propagate
@@ -37,8 +40,8 @@ export function finalisationJobsOf(transfers: Readonly<UploaderState["transfers"
     if (signed === null || image === undefined || finished?.ok !== true || !plan?.retreat) return [];
     if (!plan.steps.flat().every((machine) => receipts.has(machine))) return [];
     const timestamps = { signedAt: signed.timestamp + RELEASE_END_OFFSET_MS, newest: signed.timestamp };
-    // Make the replace conditional on the same image, so that it cannot override a newer version or a rollback deployed
-    // meanwhile.
+    // Re-sign only if the path still has this image, so that the new signature cannot override a newer version or a
+    // rollback deployed in the meantime.
     return [
       {
         source: "" as RootName,
@@ -52,7 +55,10 @@ export function finalisationJobsOf(transfers: Readonly<UploaderState["transfers"
   });
 }
 
-/** Re-signs each finished rollout. A failure is only a warning, because the servers already have the version. */
+/**
+ * Re-signs the version of each finished canary rollout, which invalidates its pre-signed rollback. A failure is only a
+ * warning, because the servers already have the version.
+ */
 export async function finaliseCanaryRollouts(
   { transfers = [] }: UploadRunResult,
   options: ClusterOptions,

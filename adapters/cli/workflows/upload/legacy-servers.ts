@@ -14,13 +14,15 @@ import type { ClusterOptions } from "../../args/options.ts";
 const SURVEY_TIMEOUT_MS = 10_000;
 const NAMES_MAX = 3;
 
-/** The error code for an upload with a file path that is not valid UTF-8. Current servers use the same code. */
+/**
+ * The error code for an upload with a file path that is not valid UTF-8. Servers newer than 0.6.12 use the same code.
+ */
 export const NON_UTF8_NAME_CODE = "index_not_text" satisfies keyof typeof SOURCE_REASONS;
 
 type LegacySurveyOptions = Pick<ClusterOptions, "clusters" | "port" | "deadlineMs">;
 
 export type LegacyServerSurvey = {
-  /** The number of servers that responded and are, or may be, configured for the path. */
+  /** The number of servers that responded, excluding those known not to be configured for the path. */
   readonly answered: number;
   readonly old: readonly Address[];
 };

@@ -121,7 +121,10 @@ export function printDryRun(
   return EXIT.ok;
 }
 
-/** Reports that no target version exists, or that unresponsive servers may have one. Returns the exit status. */
+/**
+ * Reports that there is no version to re-sign, or that one may exist only on servers that did not respond. Returns the
+ * exit status.
+ */
 export function failWithoutVersion(
   reporter: Reporter,
   path: VPath,

@@ -78,7 +78,7 @@ export async function runUpload(
   overrides: {
     readonly connections?: number;
     readonly stop?: AbortSignal;
-    /** Wraps the disk storage, for sources whose contents do not come from the local disk alone. */
+    /** Wraps the storage port, for an upload whose files do not all come from the local disk. */
     readonly storage?: (disk: Storage) => Storage;
   } = {},
 ): Promise<UploadRunResult> {
@@ -117,7 +117,8 @@ export async function runUpload(
       keys,
       ...(overrides.stop === undefined ? {} : { stop: overrides.stop }),
       report(event) {
-        // A non-UTF-8 name is a server limitation, not a failure to read the source.
+        // A file name that is not UTF-8 is rejected because servers cannot handle it, so do not count it as a failure
+        // to read the source.
         if (event.type === "error" && event.code !== NON_UTF8_NAME_CODE) sourceFailed = true;
         report(event.type === "scanned" ? omitTemporaryRoot(event) : event);
       },
@@ -127,7 +128,7 @@ export async function runUpload(
   return { succeeded: didUploadsSucceed(state), sourceFailed, transfers: state.transfers };
 }
 
-/** Caches the new index after an upload that modified a downloaded index. */
+/** After uploading a change to an existing image, stores the new image's index in the local index cache. */
 async function cacheChangedIndexes({ transfers }: UploaderState): Promise<void> {
   const changed = new Map(
     transfers.flatMap(({ job, source }) => (source.base === null ? [] : [[job.path, source] as const])),

@@ -44,13 +44,13 @@ export type ServerOptions = {
 export type ServerCommandLine =
   | { readonly kind: "run"; readonly options: ServerOptions }
   | KeyCommand
-  /** Print `nonEmptyArgument` to stdout and exit with status 0. */
+  /** Print `text` to stdout and exit with status 0. */
   | { readonly kind: "print"; readonly text: string }
   /**
-   * `--check-config` without a machine ID: check everything else, then print `nonEmptyArgument` to stderr instead of the verdict.
+   * `--check-config` without a machine ID: check everything else, then print `text` to stderr instead of the verdict.
    */
   | { readonly kind: "check_rest"; readonly options: ServerOptions; readonly text: string }
-  /** Print `nonEmptyArgument` to stderr and exit with the given error status. */
+  /** Print `text` to stderr and exit with the status in `exit`. */
   | { readonly kind: "stop"; readonly text: string; readonly exit: typeof EXIT_USAGE | typeof EXIT_CONFIG };
 
 export const EXIT_USAGE = 64;
@@ -66,7 +66,7 @@ const DEFAULT_CONNECTIONS_MAX = 1_000;
 const CONNECTIONS_MAX = 1_000_000; // More than one process can keep open.
 const THREADS_MAX = 1_024;
 
-/** Inputs from the environment that tests replace. */
+/** Values that the server takes from its installation and host. Tests substitute their own. */
 export type ServerEnvironment = { readonly version: string; readonly machineIdFile: string };
 
 export function parseServerOptions(

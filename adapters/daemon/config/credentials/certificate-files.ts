@@ -151,7 +151,7 @@ function parsePrivateKey({ file, text }: PemFile): KeyObject | ConfigProblem {
   }
 }
 
-/** Warns about the first certificate in the path that is not yet valid, has expired or will expire soon. */
+/** Returns a warning for the first certificate in the chain that is not yet valid, has expired or will expire soon. */
 function validityWarnings(
   file: string,
   validationPath: CertificateChain["validationPath"],

@@ -24,7 +24,10 @@ export type KeyFile = Pick<PublicKeys, "keys" | "ending" | "comments"> & {
   readonly name: string | null;
   readonly isRetired: boolean;
 };
-/** Key files by path (the same path that problems report). An invalid file still has the keys from its valid lines. */
+/**
+ * Parsed key files, keyed by the path that error messages use. A file with invalid lines still has the keys from its
+ * valid lines.
+ */
 export type KeyFiles = ReadonlyMap<string, KeyFile>;
 
 export type LoadedKeyFiles = {
@@ -33,7 +36,10 @@ export type LoadedKeyFiles = {
   readonly warnings: readonly ConfigProblem[];
 };
 
-/** File access for loading keys, with or without a cache. `readKeys` returns null if the file does not exist. */
+/**
+ * The functions that list and read key files, either directly or through a cache. `readKeys` returns null if the file
+ * does not exist.
+ */
 type KeyFileReader = {
   readonly listDirectory: typeof listSortedNames;
   readonly readKeys: (file: string) => PublicKeys | null;

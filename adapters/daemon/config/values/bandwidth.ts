@@ -2,7 +2,10 @@
 import { type Result, okResult, errorResult } from "../../../../kernel/core/base/result.ts";
 import { parseSize } from "./integer.ts";
 
-/** Three blocks per second. At a lower rate, requests between servers would time out. */
+/**
+ * The lowest bandwidth limit that we accept, about three blocks per second. At a lower rate, requests between servers
+ * would time out.
+ */
 const BYTES_PER_SECOND_MIN = 100_000;
 
 export type RateError = "bad_rate";

@@ -26,7 +26,7 @@ export type ChangeDetector = {
   retainOnly(paths: ReadonlySet<string>): void;
 };
 
-/** The last fingerprint of a path. `name` is the NUL-terminated path for system calls. */
+/** A watched file or directory and its last stat fingerprint. `name` is its path, NUL-terminated for system calls. */
 type TrackedPath = {
   readonly name: Buffer;
   readonly fingerprint: Uint32Array;

@@ -51,7 +51,8 @@ export function readTextFile(path: string, inside: string | null = null): TextFi
     if (stat.size > TEXT_FILE_BYTES_MAX) {
       return { kind: "wrong", what: `larger than ${TEXT_FILE_BYTES_MAX} bytes`, remedy: "reduce its size" };
     }
-    // Retry with the largest buffer if the file has grown, or if `stat` does not report its real size.
+    // Read one byte more than the size from `stat`. If that byte exists, the file has grown or its size was wrong, so
+    // read again up to the size limit.
     let bytes = readUpTo(fd, stat.size + 1);
     if (bytes.length > stat.size) bytes = readUpTo(fd, TEXT_FILE_BYTES_MAX + 1);
     if (bytes.length > TEXT_FILE_BYTES_MAX) {
@@ -117,7 +118,10 @@ export function decodeText(file: string, bytes: Uint8Array): string | ConfigProb
   };
 }
 
-/** Rejects UTF-16 and binary files. This weaker check is for files whose comments may be in any encoding. */
+/**
+ * Returns a problem if the file is UTF-16 or binary. Unlike `decodeText`, it accepts invalid UTF-8, for files whose
+ * comments may be in any encoding.
+ */
 export function nonTextProblem(file: string, bytes: Uint8Array): ConfigProblem | null {
   const utf16 = utf16Problem(file, bytes);
   if (utf16 !== null || !bytes.includes(0)) return utf16;

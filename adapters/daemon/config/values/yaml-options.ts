@@ -22,7 +22,7 @@ import { truncateMessage, type ConfigProblem, quoteForMessage, fileProblem } fro
 import { decodeText, markdownFenceProblem, unusualWhitespaceProblem } from "./text-file.ts";
 
 export type OptionsFile<Option extends string> = {
-  /** Null if the file could not be parsed, in which case `problems` gives the reasons. */
+  /** The parsed options, or null if the file could not be parsed, in which case `problems` gives the reasons. */
   readonly values: OptionValues<Option> | null;
   /** Errors found so far. `report` appends to this list. */
   readonly problems: ConfigProblem[];
@@ -51,9 +51,12 @@ type OptionGroup = {
   readonly values: <Option extends string>(known: ReadonlyMap<string, Option>) => OptionValues<Option> | null;
 };
 
-/** About 300 times the size of a typical file. The YAML library needs up to a second to parse this much. */
+/**
+ * Size limit of a YAML options file, about 300 times the typical size. The YAML library needs up to a second to parse
+ * this much.
+ */
 const OPTIONS_FILE_BYTES_MAX = 64 * 1024;
-export const PROBLEMS_PER_FILE_MAX = 100; // Per file. A binary file would produce thousands.
+export const PROBLEMS_PER_FILE_MAX = 100; // A binary file would otherwise produce thousands of problems.
 const EDIT_DISTANCE_MAX = 3; // Maximum edit distance for a "did you mean" hint.
 /** Matches the booleans of the YAML 1.2 core schema. */
 const BOOLEAN = /^(?:true|True|TRUE|false|False|FALSE)$/;
@@ -141,7 +144,10 @@ export function unknownOptionMessage(name: string): string {
   return `unknown option ${quoteForMessage(name)}`;
 }
 
-/** Addresses an option, optionally a name in its list or mapping, and optionally an option nested under that name. */
+/**
+ * The location of a value in a YAML file, up to three levels deep: a top-level option, an entry in its list or mapping,
+ * and an option inside that entry.
+ */
 export type OptionPath = readonly [option: string, name?: string, inner?: string];
 /**
  * Returns the position of an option in a valid file, or null if it is not set. Used to report errors that are found
@@ -149,7 +155,10 @@ export type OptionPath = readonly [option: string, name?: string, inner?: string
  */
 export type OptionLocator = (...path: OptionPath) => ReturnType<PositionLookup> | null;
 
-/** Creates a `OptionLocator` function for a parsed file. `known` must include the nested options. */
+/**
+ * Returns a function that finds the line and column of an option in a parsed file. `known` must include the nested
+ * options.
+ */
 export function createOptionLocator(
   values: OptionValues<string>,
   known: ReadonlyMap<string, string>,
@@ -355,7 +364,8 @@ function readValues<Option extends string>(
         report(keyOffset, unknownOptionMessage(name), suggestOption(name, names.values()));
         continue;
       }
-      // An explicit option overrides a merged one. If both spellings are explicit, the one with `_` wins.
+      // An option written in the mapping itself overrides one merged in with `<<`. If the mapping has both `a-b` and
+      // `a_b`, `a_b` wins.
       if (values.has(option) && (depth > 0 || name.includes("-"))) continue;
       const { node, offset } = resolveAlias(value);
       const itemsOf = (): readonly YamlValue[] =>

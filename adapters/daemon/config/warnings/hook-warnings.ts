@@ -59,7 +59,7 @@ export function hookWarnings(
       warn(what, "use an absolute path");
       return;
     }
-    // A path with `{}` is inside the image, so it cannot be checked yet.
+    // `{}` stands for the image's directory, so a program path that contains it cannot be checked before an upload.
     const spawnError = program.includes("{}") ? null : checkExecutable(program, directory);
     if (spawnError !== null)
       warn(

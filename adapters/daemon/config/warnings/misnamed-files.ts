@@ -67,7 +67,7 @@ export function referencedKeyNames(directories: readonly DirectoryConfig[]): Rea
   );
 }
 
-/** Returns a warning for each file in `folder` for which `adviceFor` returns a remedy instead of null. */
+/** Returns a warning for each ignored file in `directory` for which `adviceFor` returns a suggested fix. */
 function ignoredFileWarnings(
   directory: string,
   adviceFor: (name: string) => string | null,
@@ -104,7 +104,7 @@ function adviceInConfigs(name: string, hasDirectories: boolean): string | null {
   const normalised = normaliseFileName(name);
   const intended = intendedName(normalised, EXPECTED_FILES);
   if (intended !== null) return moveToParentAdvice(intended);
-  // Notes and keep lists may have any name, so warn about a file without an extension only if nothing is configured.
+  // A file without an extension may be a note or a keep list, so warn about it only if no base directory is configured.
   const hasNoExtension = !hasDirectories && /^(?!readme|notes)[a-z0-9-]+$/.test(normalised);
   return SETTINGS_SUFFIX.test(normalised) || hasNoExtension
     ? `only *.yaml files are read: rename it to ${stemOf(name)}.yaml`

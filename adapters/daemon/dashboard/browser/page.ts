@@ -26,7 +26,10 @@ const TABS = ["servers", "paths", "changes"] as const;
 type Tab = (typeof TABS)[number];
 const TITLES: Readonly<Record<Tab, string>> = { servers: "Servers", paths: "Paths", changes: "Changes" };
 const SECOND_MS = 1_000;
-/** Number of unreachable servers to treat as visible, because the "Needs attention" card lists them. */
+/**
+ * Up to this many unreachable servers are polled with the priority of on-screen servers, because the "Needs attention"
+ * card shows them.
+ */
 const UNREACHABLE_SHOWN_MAX = 6;
 
 const cluster = createClusterState();
@@ -140,7 +143,7 @@ function matchingPaths(query: string): readonly string[] {
 
 const changeCache: { cacheKey: string; changes: readonly ClassifiedChange[] } = { cacheKey: "", changes: [] };
 
-/** Returns the changes that match a search, which also covers their displayed times. */
+/** Returns the changes that match the search text. The search also matches the time displayed for each change. */
 function matchingChanges(query: string): readonly ClassifiedChange[] {
   const cacheKey = `${cluster.revision} ${query}`;
   if (query === "") return cluster.changes;

@@ -72,12 +72,13 @@ export function createInodeOperations(nodes: NodeTable, store: ChangeStore): Ino
       const range = { from: offset, to: offset + bytes.length };
       const end = Math.max(pieces.at(-1)?.to ?? 0, file.base?.size ?? 0);
       if (offset > end) {
-        // The gap holds no data from the version, so extend the range over it. The hole in the data file reads as
-        // zeros.
+        // The write starts beyond all existing data. Mark the gap as locally written too, so that it is read from the
+        // hole in the data file, as zeros.
         data.truncate(dataFile, end);
         range.from = end;
       }
-      // Write new bytes before overwriting existing ones, so that ENOSPC leaves the existing data intact.
+      // First write the parts that need new disk space, then overwrite the parts that are already stored locally.
+      // ENOSPC then leaves the existing data intact.
       const parts = splitByLocality(pieces, offset, range.to);
       for (const isLocal of [false, true])
         for (const { from, to } of parts.filter((part) => part.isLocal === isLocal))

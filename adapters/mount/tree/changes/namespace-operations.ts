@@ -29,7 +29,7 @@ import {
 import { linkNode, checkPathLimits, unlinkNode, isInside, isInTree, pathIn } from "./node-links.ts";
 import type { ChangeStore } from "../journal/change-store.ts";
 
-/** @param onReleased  called when a node has neither names nor FUSE lookups left */
+/** @param onReleased  called when a node has been unlinked from every directory and Linux no longer references it */
 export function createWriteOperations(
   nodes: NodeTable,
   store: ChangeStore,
@@ -37,7 +37,9 @@ export function createWriteOperations(
 ): WriteOperations {
   const { data } = store;
 
-  /** Returns the node of a directory that is still in the tree, so that its entries can be modified. */
+  /**
+   * Returns the node of a directory whose entries are about to be modified. The directory must not have been removed.
+   */
   function directoryOf(ino: Ino): DirectoryNode {
     const node = ensureNode(nodes, resolveInode(nodes, ino));
     if (node.kind !== "directory") throw new ErrnoError("ENOTDIR");

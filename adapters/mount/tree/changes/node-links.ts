@@ -64,7 +64,8 @@ export function checkPathLimits(
   }
   const depth = path.split("/").length - 1;
   const before = node.parent === null ? NO_EXTENT : extentOfPath(node.parent, node.name);
-  // Moving a directory to a path that is no longer and no deeper cannot exceed a limit.
+  // If the directory's new path is neither longer nor deeper than its old one, nothing inside it can exceed the path
+  // limits.
   const isNoLonger = path.length <= before.bytes && depth <= before.depth;
   const below = isNoLonger ? NO_EXTENT : subtreeExtent(nodes.mounted, node);
   if (path.length + below.bytes > PATH_BYTES_MAX || depth + below.depth > DEPTH_MAX)
@@ -76,7 +77,10 @@ function extentOfPath(directory: DirectoryNode, name: ByteString): PathExtent {
   return { bytes: path.length, depth: path.split("/").length - 1 };
 }
 
-/** Measures a subtree. Removed entries of the version are still counted, because checking each one would be slow. */
+/**
+ * Returns the longest path and greatest depth below a directory. Locally removed entries still count, because excluding
+ * them would be slow.
+ */
 function subtreeExtent(mounted: MountedVersion, { base, overrides }: DirectoryNode): PathExtent {
   let { bytes, depth } = base < 0 ? NO_EXTENT : versionSubtreeExtent(mounted, base);
   for (const [name, node] of overrides) {

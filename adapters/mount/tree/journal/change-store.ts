@@ -22,9 +22,14 @@ export type ChangeStore = {
    * only when the tree matches the journal. Returns true if any data files were deleted.
    */
   reclaimSpace(isOutOfSpace: boolean): boolean;
-  /** Makes all directory changes durable, together with the content of one data file or of all of them. */
+  /**
+   * Syncs the journal, which makes all directory changes durable. `content` selects the data files to sync too: one by
+   * number, all, or none (null).
+   */
   sync(content: number | "all" | null): void;
-  /** Releases the data file of a node that has neither names nor FUSE lookups left. */
+  /**
+   * Releases the data file of a node that has been unlinked from every directory and that Linux no longer references.
+   */
   release(node: TreeNode): void;
   /** Durably starts an empty journal for this version. */
   reset(image: ImageId): void;

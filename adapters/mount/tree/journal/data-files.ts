@@ -32,7 +32,7 @@ export type DataFiles = {
   markReplacing(data: number): void;
   /** Marks a data file for deletion by the next `sweep`. */
   drop(data: number, bytes: number): void;
-  /** True if enough files or bytes are marked for deletion that a sweep is due. */
+  /** True if so many data files or bytes are marked for deletion that `sweep` should be called. */
   readonly needsSweep: boolean;
   /** Deletes the marked files, and returns false if there were none. Call this only after syncing the journal. */
   sweep(): boolean;
@@ -56,7 +56,10 @@ export function openDataFiles(changes: string): DataFiles {
   syscall(() => fs.mkdirSync(directory, { recursive: true, mode: 0o700 }));
   let next = numbersIn(directory).reduce((last, data) => Math.max(last, data), 0) + 1;
   const open = new Map<number, number>();
-  /** Initially all files count as unsynced, because an earlier process's writes may still be in the page cache. */
+  /**
+   * The data files that may have unsynced writes. Initially that is all of them, because an earlier process's writes
+   * may still be in the page cache.
+   */
   const unsynced = new Set(numbersIn(directory));
   const replacing = new Set<number>();
   let hasNewFiles = true;
@@ -97,7 +100,7 @@ export function openDataFiles(changes: string): DataFiles {
     try {
       fs.unlinkSync(dataPath(changes, data));
     } catch {
-      // The next start removes any leftover file.
+      // If the data file cannot be deleted now, the next mount process deletes it at start-up.
     }
   }
 

@@ -22,7 +22,9 @@ export type JournalRecord = { readonly at: bigint } & (
   | {
       readonly kind: "file";
       readonly path: ByteString;
-      /** Determines the file's mode if `mode` is absent, as it is in journals from older releases. */
+      /**
+       * The executable bit. It determines the file's mode in journals from older releases, which have no `mode` field.
+       */
       readonly executable: boolean;
       readonly mode?: number;
       readonly size: number;
@@ -31,7 +33,10 @@ export type JournalRecord = { readonly at: bigint } & (
       /** The locally stored byte ranges, as a flat list of start and end offsets. */
       readonly pieces: readonly number[];
     }
-  /** Creates a directory. `base` is the directory in the version whose entries it inherits, or -1 for none. */
+  /**
+   * Creates a directory. It inherits the entries of directory number `base` in the mounted version, or starts empty if
+   * `base` is -1.
+   */
   | { readonly kind: "directory"; readonly path: ByteString; readonly base: number; readonly mode?: number }
   | { readonly kind: "link"; readonly path: ByteString; readonly target: ByteString }
   /** Creates a hard link, so that both paths refer to the same file. */
@@ -104,7 +109,10 @@ export function encodeJournalRecord(change: JournalRecord): Buffer {
   return encodeLine({ ...change, at: ms, ...(extraNs === 0 ? {} : { ns: extraNs }) } satisfies StoredTime);
 }
 
-/** Encodes a line with one byte per character. JSON escapes newlines and leaves bytes from 0x80 upwards unchanged. */
+/**
+ * Encodes a journal line as Latin-1, so that file names keep their raw bytes. JSON escapes newlines and leaves bytes
+ * from 0x80 upwards unchanged.
+ */
 function encodeLine(value: object): Buffer {
   const json = JSON.stringify(value);
   const line = Buffer.allocUnsafe(CRC_DIGITS + json.length + 2);

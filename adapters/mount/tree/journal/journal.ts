@@ -20,7 +20,10 @@ import {
 import { shrinkQuietly, syscall, writeAll } from "./fs-errors.ts";
 
 export type Journal = {
-  /** @param freesSpace  true if the change frees disk space, which allows it to use the preallocated reserve */
+  /**
+   * @param freesSpace true if the change frees disk space; its record may then use the space that the journal
+   *   preallocates for a full disk
+   */
   append(change: JournalRecord, freesSpace?: boolean): void;
   /** True if compacting the journal would save a significant amount of space. */
   readonly needsCompaction: boolean;
@@ -72,7 +75,10 @@ export function openJournal(directory: string, bytes: number): Journal {
   /** True after a failed sync. Data may have been lost, and Linux reports that error only once. */
   let hasSyncFailed = false;
   let isRenameDurable = true;
-  /** The last line, if it is a write record that a contiguous write can extend in place. */
+  /**
+   * The journal's last record if it describes a write, and otherwise null. A write that continues where it ended
+   * updates this record instead of appending another.
+   */
   let last: { readonly start: number; readonly change: JournalWriteRecord } | null = null;
 
   function reserve(needed: number): void {
@@ -134,8 +140,8 @@ export function openJournal(directory: string, bytes: number): Journal {
         return;
       }
       const previous = last?.change;
-      // Overwriting is safe because the line never shrinks: `from` is fixed, `to` only grows, and the time is in whole
-      // milliseconds.
+      // Overwriting the last record is safe because its line never gets shorter: `from` stays the same, `to` only
+      // grows, and the time is in whole milliseconds.
       const isContiguous =
         previous?.data === change.data && previous.from <= change.from && change.from <= previous.to;
       const start = isContiguous && last !== null ? last.start : end;

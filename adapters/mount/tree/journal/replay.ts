@@ -171,7 +171,7 @@ function decodeRanges(ends: readonly number[]): { from: number; to: number }[] {
 
 /** Generates the minimal journal records that turn the mounted version into the current tree. */
 export function* compactedRecordsOf({ mounted, root }: NodeTable): Generator<JournalRecord> {
-  /** For each file with hard links, the first path that was emitted. */
+  /** For each file with several hard links, the first of its paths for which we generated a record. */
   const firstPaths = new Map<TreeNode, ByteString>();
 
   function* changesIn(directory: DirectoryNode): Generator<JournalRecord> {

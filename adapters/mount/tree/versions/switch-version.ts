@@ -53,7 +53,8 @@ export function switchVersion(
   const names: { readonly directory: Ino; readonly name: ByteString }[] = [];
   const directories: Ino[] = [];
   const { index } = mounted;
-  // Usually nothing was merged, so the two trees are equal and can share one name table.
+  // Unless the upload was merged with other changes, the uploaded tree equals the new version, and the two can share
+  // one name table.
   const uploadedNames =
     uploaded === null || isSameTree(uploaded, index) ? mounted.names : createNameTable(uploaded);
   for (let entry = 1; entry < nodes.lookupCounts.length; entry++)
@@ -65,7 +66,9 @@ export function switchVersion(
    */
   const splitLinks = new Set<TreeNode>();
 
-  /** @param uploadedEntry  the entry at the same path in the uploaded tree, or -1 */
+  /**
+   * @param uploadedEntry  the number of the index entry at the same path in the uploaded tree, or -1 if there is none
+   */
   function isSame(node: TreeNode, entry: number, uploadedEntry: number): boolean {
     const kind = kindOf(index, entry);
     if (node.kind === "directory") return kind === KIND_DIRECTORY;

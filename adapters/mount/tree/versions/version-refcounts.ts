@@ -7,7 +7,7 @@ import type { TreeNode, NodeTable } from "../nodes.ts";
 export type VersionRefcounts = {
   /** Recounts the references after the tree has switched versions. */
   onVersionSwitch(): void;
-  /** Drops the reference of an unlinked node that Linux has forgotten. */
+  /** Drops a node's reference to its version. Call this once the node is unlinked and Linux no longer references it. */
   release(node: TreeNode): void;
   close(): void;
 };

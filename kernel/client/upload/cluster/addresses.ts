@@ -126,7 +126,8 @@ function namedAddressOf(transfer: UploadTransfer, machine: MachineId): Address |
   const own = addressesOfMachine(transfer, machine);
   const listed = listedAddressOf(transfer, machine);
   if (listed !== null && own.includes(listed)) return listed;
-  // If the name has several addresses of one IP family, they may belong to servers that we have not discovered.
+  // If the host name resolves to several addresses of the same IP family, some may belong to other servers. Use the
+  // address from the peer lists instead.
   const ipv6 = own.filter((address) => address.startsWith("[")).length;
   return ipv6 > 1 || own.length - ipv6 > 1 ? listed : (own[0] ?? null);
 }

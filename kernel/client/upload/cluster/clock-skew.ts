@@ -11,7 +11,10 @@ export const TIMESTAMP_IN_FUTURE = "timestamp_in_future";
 /** Two clocks agree if they differ by at most this much. */
 const CLOCK_TOLERANCE_MS = 60_000;
 
-/** Reports the skew to each rejecting server, and which clock is probably wrong. This happens once per transfer. */
+/**
+ * Reports how far our clock differs from that of each server that rejected the signature, and which clock is probably
+ * wrong. This is reported once per transfer.
+ */
 export function reportClockSkew(
   transfer: UploadTransfer,
   machines: readonly SurveyedServer[],

@@ -32,14 +32,17 @@ export type ClusterMember = {
    * The servers that have listed this member, each with the number of surveys in which it has since omitted the member.
    */
   readonly listers: Map<MemberKey, number>;
-  /** True if a server that reports its complete peer list has removed this member. */
+  /** True if this member has disappeared from the peer list of a server that reports that list in full. */
   isRemoved: boolean;
   hasLeft: boolean;
 };
 
 export type ClusterMembership = {
   readonly members: Map<MemberKey, ClusterMember>;
-  /** For each responding address, the server's process ID (`run`) and when this client first saw that process. */
+  /**
+   * For each address that has responded, the ID of the server process (`run`) and when this client first saw that ID. A
+   * new ID reveals a restart.
+   */
   readonly runs: Map<Address, { readonly run: string | null; readonly since: MonoMs }>;
 };
 
@@ -51,9 +54,9 @@ export type DownloadPoll = {
 };
 
 export type WaitLog = {
-  /** The reason why we were waiting for each server at the previous evaluation. */
+  /** For each server, the reason why the upload was waiting for it when the reasons were last computed. */
   previous: ReadonlyMap<string, WaitCause>;
-  /** The `summaryOf` value that was last reported for each server. */
+  /** For each server, the summary of its wait reason (see `summaryOf`) that was last reported to the user. */
   readonly reported: Map<string, string>;
   isShortfallReported: boolean;
   reports: number;

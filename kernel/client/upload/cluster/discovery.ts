@@ -43,7 +43,10 @@ export function discoverHosts(
   }
 }
 
-/** Adds a machine under the given name, which need not resolve. Returns false if there are too many servers. */
+/**
+ * Records a discovered machine under the given host name, even if that name does not resolve. Returns false if the
+ * limit on tracked servers has been reached.
+ */
 export function discoverServer(
   transfer: UploadTransfer,
   machine: MachineId,
@@ -64,7 +67,9 @@ function addressOfName(name: ReportedPeerName): string | null {
   return isIpAndPort(name) ? name : null;
 }
 
-/** Adds the port to a name that the server at `sender` has reported. */
+/**
+ * Appends a port to a peer name that the server at `sender` has reported. Peers listen on the same port as that server.
+ */
 export function qualifiedName({ book }: UploadCluster, sender: Address, name: string): ReportedPeerName {
   return qualifyPeerName(sender, name, book.listenPort.get(sender));
 }

@@ -50,7 +50,8 @@ export function dropDepartedServers(
     reported.add(server.address);
     emitReport(out, { type: "membership", cluster: cluster.job.name, change: "left", server });
   }
-  // Drop departed servers again after every survey, because a delayed receipt can rediscover them.
+  // After every survey, remove the servers that have left the cluster from the uploads again, because a delayed receipt
+  // may have added one back.
   for (const member of cluster.membership.members.values())
     if (member.hasLeft) for (const transfer of transfers) dropMember(state, transfer, member, survey, out);
   updateMovedAddresses(state, cluster, survey);
@@ -79,7 +80,8 @@ function dropMember(
   );
   const named =
     machine !== null && transfer.discovered.has(machine) ? addressesOfMachine(transfer, machine) : [];
-  // Keep addresses that are still in use: another server may have taken one over, or share it behind a load balancer.
+  // Forget the departed server's addresses, except for those still in use: another server may have taken one over, or
+  // may share it behind a load balancer.
   const vacated = [...member.addresses, ...named, ...connected].filter((each) => !isInUse(survey, each));
   for (const address of vacated) member.addresses.add(address);
   const obsolete = new Set([...vacated, ...connected] as Address[]);
@@ -121,7 +123,8 @@ function updateMovedAddresses(state: UploaderState, cluster: UploadCluster, surv
     if (before !== undefined && isInUse(survey, before)) continue;
     recordListedAddress(cluster, machine, address);
     if (before === undefined) continue;
-    // A server with several addresses may still be reachable at the previous one.
+    // Keep the server's previous address if we still have an open connection to it, because a server can have several
+    // addresses.
     if ([...state.links.conns.values()].some((conn) => conn.open && conn.address === before)) continue;
     forgetAddresses(cluster, [before]);
     if (book.shownAt.get(machine) === before) book.shownAt.delete(machine);

@@ -18,9 +18,12 @@ import { CLUSTER_SERVERS_MAX } from "./addresses.ts";
 import type { ClusterMember, MemberKey, ClusterMembership } from "./cluster-view.ts";
 
 export type MembershipUpdate = {
-  /** The members that this survey found to have left. */
+  /** The cluster members that, according to this survey, have left the cluster. */
   readonly left: readonly ClusterMember[];
-  /** True if a member was omitted from a peer list for the first time, which a second survey must confirm. */
+  /**
+   * True if this is the first survey in which a member was missing from a peer list. A second survey must confirm that
+   * it has left.
+   */
   readonly isUndecided: boolean;
 };
 
@@ -29,7 +32,9 @@ const OMISSIONS_REQUIRED = 2;
  * Maximum number of listing servers tracked per member. Further ones still count in each survey to which they respond.
  */
 const LISTERS_MAX = 16;
-/** After this uptime, a server reports each peer name that it could not resolve as a problem. */
+/**
+ * A server that has been up for this long reports a problem for every name in its peer list that it could not resolve.
+ */
 const RESOLVED_AFTER_MS = 15_000;
 
 export function createClusterMembership(): ClusterMembership {
@@ -92,7 +97,8 @@ export function updateMembership(
   const listOf = new Map<MemberKey | null, SurveyedPeerList>();
   for (const list of lists)
     listOf.set(list.server.address, list).set(list.page.machine ?? list.server.address, list);
-  // Once a server has been seen at an address, it is tracked by its machine ID instead.
+  // Remove the member entries that are keyed by address once a server has been seen at that address, because it is then
+  // tracked by machine ID.
   for (const address of survey.sightings.keys()) membership.members.delete(address as Address);
 
   let isUndecided = false;
@@ -132,11 +138,12 @@ function peerListOf({ runs }: ClusterMembership, server: SurveyTarget, now: Now)
   // An older server reports its peers without their addresses, so a member may be known only by name.
   const silent = (page.silent ?? []).flatMap(({ addr, name }) => [addr, silentName(name)]);
   const copies = page.copies.flatMap(({ addr, machine }) => [addr, machine ?? addr]);
-  // A closed cluster hides unresolved names from most users, and a hidden name could belong to any member.
+  // In a closed cluster, most users cannot see which peer names a server failed to resolve, and such a hidden name
+  // could belong to any member.
   const reportsUnresolved = page.isListResolved === null || unresolved.length > 0;
   const isStarted = (page.upMs ?? now.mono - since) >= RESOLVED_AFTER_MS;
-  // If a release reports neither its uptime nor its process ID, we cannot detect restarts and assume that its list is
-  // resolved.
+  // An old server reports neither its uptime nor its process ID, so we cannot tell whether it has just restarted.
+  // Assume that it has resolved its peer list.
   const isResolved = page.isListResolved === true || (reportsUnresolved && (isStarted || page.run === null));
   return { server, page, others: new Set([...silent, ...copies, ...unresolved]), isResolved };
 }
@@ -174,7 +181,8 @@ function recordPeerLists(
         name: null,
         ...sightings.get(machine),
       });
-    // After a restart, a server knows a peer that is down only by its address.
+    // Record silent peers by address, because a server that has restarted does not know the machine ID of a peer that
+    // is down.
     for (const { addr: address, name } of page.silent ?? [])
       recordPeerListEntry(membership, lister, { machine: machinesAt.get(address) ?? null, address, name });
   }
@@ -212,8 +220,8 @@ function markDepartures(
     const member = members.get(machineAt(lister as Address) ?? lister);
     return member !== undefined && leaving.has(member);
   };
-  // Servers that are removed together still list each other, so iterate: any member that a remaining server lists also
-  // remains.
+  // A member has not left if any remaining server lists it. Repeat until the set stops changing, because servers that
+  // are removed together still list each other.
   for (let size = -1; size !== leaving.size; ) {
     size = leaving.size;
     for (const member of leaving) if (![...member.listers.keys()].every(isLeaving)) leaving.delete(member);

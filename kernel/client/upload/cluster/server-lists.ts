@@ -75,8 +75,8 @@ export function serversMissingImage(transfer: UploadTransfer): readonly Outstand
     const name = serverNameOf(transfer, machine);
     const refused = name.address === null ? undefined : rejected.get(name.address);
     if (refused?.reason === "no_config") continue;
-    // Fall back on the address: a survey cannot learn the ID of a server that is down and that its peers have
-    // forgotten.
+    // If the survey has no server with this machine ID, look it up by address. A survey cannot learn the ID of a server
+    // that is down once its peers have forgotten it.
     const surveyedServer =
       byMachine?.get(machine) ?? (name.address === null ? null : surveyedServerAt(transfer, name.address));
     add(name, surveyedServer, aborted.get(machine) ?? refused?.reason ?? null);
@@ -116,7 +116,8 @@ function hasImage(
 ): boolean {
   const { receipts, doneAt, cluster, job, confirmed, confirmPolls } = transfer;
   const hasDuplicateId = surveyedServer?.isCopy === true;
-  // With `--confirm`, a receipt for a duplicate machine ID is not enough, because the other server may have sent it.
+  // If two servers share this machine ID, either could have sent the receipt, so with `--confirm` the receipt alone is
+  // not enough.
   if (receipts.has(machine) && (!hasDuplicateId || confirmPolls.size === 0)) return true;
   const { addresses = [] } = hasDuplicateId
     ? surveyedServer

@@ -37,16 +37,22 @@ import type {
 
 const SURVEY_DEADLINE_MS = 10_000;
 const PAUSE_MS = 1_000;
-/** The longest pause between surveys grows with the cluster, because a survey sends requests to every server. */
+/**
+ * The maximum pause between surveys grows by this much for each server in the cluster, because a survey sends requests
+ * to every server.
+ */
 const PAUSE_MS_PER_SERVER = 100;
 const PAUSE_MS_SMALL_CLUSTER = 4_000;
 const PAUSE_MS_MAX = 30_000;
 const FALLBACK_ENTRY_POINTS_MAX = 8;
 /** An upload normally starts its first survey only after running for this long. */
 const FIRST_SURVEY_DELAY_MS = 2_000;
-/** If only one server accepted the upload, how long completion waits for a survey to reveal its silent peers. */
+/**
+ * If only one server accepted the upload, wait up to this long before finishing, so that a survey can reveal whether it
+ * has unreachable peers.
+ */
 const SINGLE_SERVER_WAIT_MS = 1_000;
-/** How long the report of a failure waits for the first survey. */
+/** How long to delay reporting a failed upload, so that the first survey can finish and help explain the failure. */
 const FAILURE_REPORT_WAIT_MS = 2_000;
 
 export function createSurveys(now: Now): ClusterSurveys {
@@ -172,8 +178,8 @@ function stepSurvey(
       });
     if (effect.kind === "stopped") handleSurveyEnded(state, cluster, survey, now, out);
   }
-  // Store preliminary results, because retries take seconds and an upload with a short deadline should still name
-  // silent servers.
+  // Store the survey's preliminary results, because its retries take seconds and an upload with a short deadline should
+  // still name the unresponsive servers.
   if (event.kind === "wake" && cluster.surveys.completedCount === 0 && isRetrying(survey))
     storeResults(state, cluster, survey);
   reportClocksEarly(state, cluster, survey, now, out);

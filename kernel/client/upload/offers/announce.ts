@@ -32,14 +32,16 @@ import { emitReport, reportSubjectOf, type UploadTransfer, type UploaderState } 
 const TRY_ELSEWHERE_REASONS = ["no_config"];
 /** Rejection reasons that mean another version has superseded ours. Every server will eventually report the same. */
 const SUPERSEDED_REASONS = ["superseded_by_newer", "older_than_present", "taken_back", "canary_failed"];
-/** Rejection reasons that concern our signature, and so hold even if the server already has the image. */
+/** Rejection reasons that concern our signature. They count as a failure even if the server already has the image. */
 const SIGNATURE_REASONS = [
   "signature_mismatch",
   "already_removed",
   "dir_is_append_only",
   TIMESTAMP_IN_FUTURE,
 ];
-/** Rejection reasons that a weak append tolerates: the path already has an image, or one is being downloaded there. */
+/**
+ * Rejection reasons that `--append-weak` tolerates: the path already has an image, or one is being downloaded there.
+ */
 const ALREADY_EXISTS = "already_exists";
 const DOWNLOAD_IN_PROGRESS = "already_uploading_different_version";
 const BUSY_RETRY_MS = 5_000;
@@ -94,7 +96,10 @@ export function announceTransfer(
   }
 }
 
-/** Sends the upload request, if the connection is open and does not carry this transfer yet. */
+/**
+ * Sends the upload request on a connection, unless the connection is not open or the request has already been sent on
+ * it.
+ */
 function sendOffer(
   state: UploaderState,
   transfer: UploadTransfer,
@@ -136,7 +141,8 @@ function sendOffer(
   ) {
     transfer.conns.set(conn, "asked");
     transfer.announced = true;
-    // Must precede the index, so that the server knows its share before it requests blocks.
+    // Assign shares before sending the index, so that the server knows which blocks to request from us before it
+    // starts.
     assignShares(state, transfer, out);
     const { text } = source;
     if (text !== null && text.length <= PUSHED_INDEX_BYTES_MAX && connSupports(state.links, conn, "follow"))
@@ -244,7 +250,8 @@ export function handleUploadNotification(
     if (subject === null || transfer.job.path !== message.path || address === undefined) continue;
     if (!isClusterAddress(transfer, address)) continue;
     if (message.image !== subject.image) {
-      // A receipt for another image does not count for ours, but it means that a weak append can be retried now.
+      // A receipt for a different image does not count towards our upload. It does show that the server is no longer
+      // busy, so an `--append-weak` upload can be retried now.
       if (transfer.job.mode === "append_weak") transfer.busyUntil.clear();
       continue;
     }

@@ -49,7 +49,10 @@ export function beginBatch({ links, config }: UploaderState, batch: UploadBatch,
   }
 }
 
-/** Ends the current batch if other uploads are queued and each of its transfers has finished or can be requeued. */
+/**
+ * Ends the current batch of uploads, so that the queued ones can start. It does so only when every upload in the batch
+ * has finished or can be requeued.
+ */
 export function endBatch(state: UploaderState, batch: UploadBatch, now: Now, out: Effect[]): void {
   expireQueuedUploads(state, batch, now, out);
   const { transfers, waiting } = batch;
@@ -74,12 +77,13 @@ function canLeaveBatch(
   return safe && now.mono - batchStartedAt >= Math.min(BATCH_MS_MAX, config.earlyMs + REQUEUE_DELAY_MS);
 }
 
-/** Applies the deadline to the uploads that are still queued. */
+/** Fails the uploads whose deadline has passed while they were waiting in the queue. */
 function expireQueuedUploads(state: UploaderState, batch: UploadBatch, now: Now, out: Effect[]): void {
   const expired = batch.waiting.filter(({ startedAt }) => now.mono - startedAt >= state.config.deadlineMs);
   if (expired.length === 0) return;
   for (const transfer of expired) if (transfer.finished === null) finishIfDecided(state, transfer, now, out);
-  // Keep a failed upload in the queue until it has been reported, which happens only within a batch.
+  // Keep a failed upload in the queue until its failure has been reported, because only uploads in the current batch
+  // are reported.
   batch.waiting = batch.waiting.filter(
     ({ finished, unreportedSince }) => finished === null || unreportedSince !== null,
   );

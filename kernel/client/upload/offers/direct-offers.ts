@@ -13,7 +13,10 @@ import type { Address, MachineId } from "../../../core/model/ids.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
 import type { UploadTransfer } from "../state.ts";
 
-/** Number of connections that direct offers may use in addition to the regular ones. */
+/**
+ * Maximum number of extra connections for offering the upload directly to servers that seem to have aborted its
+ * download.
+ */
 export const DIRECT_OFFERS_MAX = 8;
 
 export function directOfferTargets(transfer: UploadTransfer): readonly Address[] {

@@ -15,7 +15,10 @@ export function isLaggingRejection({ job }: UploadTransfer, reason: string): boo
   return reason === OLD_IMAGE_MISMATCH && job.known !== undefined;
 }
 
-/** Reports the suppressed rejections, once the upload has ended without any server receiving it. */
+/**
+ * Reports the rejections from lagging servers, which were withheld earlier, if the upload has ended without any server
+ * receiving it.
+ */
 export function reportLaggingRejections(
   transfer: UploadTransfer,
   subject: UploadSubject,

@@ -25,13 +25,18 @@ import { updateOverallPercent } from "./server-progress.ts";
 import { emitReport, reportSubjectOf, type UploadTransfer, type UploaderState } from "../state.ts";
 import { explainMissing, unconfirmedServersOf } from "./wait-reasons.ts";
 
-/** An upload that was never offered fails after no server has been reachable for this long. */
+/**
+ * An upload whose request has not been sent to any server fails once all servers have been unreachable for this long.
+ */
 const UNREACHABLE_TIMEOUT_MS = 3_000;
 
 /** After our version is superseded, how long we wait for the remaining servers to report their outcome. */
 const SUPERSEDED_GRACE_MS = 3_000;
 
-/** Finishes the transfer if its outcome is known and no explanation is still being gathered. */
+/**
+ * Finishes the transfer if its outcome is known, unless we are still collecting details from servers to explain that
+ * outcome.
+ */
 export function finishIfDecided(
   state: UploaderState,
   transfer: UploadTransfer,
@@ -213,11 +218,12 @@ function decideOutcome(state: UploaderState, transfer: UploadTransfer, now: Now)
     return "rejected";
   if (elapsed >= config.deadlineMs) return "deadline";
   const { cluster } = transfer;
-  // After `no_config`, a peer whose name is still unresolved may serve the path. After any other rejection, none can
-  // help.
+  // After a `no_config` rejection, wait for pending DNS lookups, because another peer may serve the path. After a
+  // permanent rejection, other peers cannot help.
   const awaitsOtherServers = [...cluster.candidates.values()].includes(null) && !hasFatalRejection(transfer);
   const busy = cluster.resolving > 0 || hasOfferInFlight || awaitsOtherServers;
-  // A server can reject an upload after accepting it, if a newer image arrives or it restarts without ours.
+  // Ignore servers that accepted the upload and later rejected it, which happens when a newer image arrives or a server
+  // restarts without our image.
   const isStillAccepted = [...accepted].some((address) => !rejected.has(address));
   if (!isStillAccepted && !busy) {
     const addresses = [...cluster.initial, ...[...cluster.candidates.values()].flatMap((each) => each ?? [])];
@@ -227,8 +233,8 @@ function decideOutcome(state: UploaderState, transfer: UploadTransfer, now: Now)
       return "rejected";
     const isExhausted = addresses.every((address) => transfer.rejected.has(address) || failed(address));
     if (isExhausted && transfer.rejected.size > 0) return "rejected";
-    // A server may still need blocks that only we have, so keep reconnecting for as long as servers wait for a block
-    // source.
+    // Servers may still need blocks that only this client has, so keep reconnecting for as long as they would wait for
+    // a source of those blocks.
     const disconnectedMs = now.mono - (transfer.disconnectedSince ?? now.mono);
     const timeoutMs = transfer.announced ? config.limits.abandonMs : UNREACHABLE_TIMEOUT_MS;
     if (isExhausted && disconnectedMs >= timeoutMs) return "unreachable";

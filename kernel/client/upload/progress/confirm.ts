@@ -136,7 +136,10 @@ export function handleConfirmResponse(
     });
 }
 
-/** Returns false for a server of another cluster, which a private address may lead to from the client's network. */
+/**
+ * Returns true if the server belongs to the cluster that we upload to. From the client's network, a private address may
+ * lead to a server of a different cluster.
+ */
 function isMember(
   { cluster, job, discovered, accepted }: UploadTransfer,
   address: Address,
@@ -224,7 +227,10 @@ export function hasPermanentRejection(transfer: UploadTransfer): boolean {
   );
 }
 
-/** Returns true if a server rejected the upload because of a conflict that we may still win through anti-entropy. */
+/**
+ * Returns true if this server rejected our upload because of a competing version, but may still adopt ours later
+ * through anti-entropy.
+ */
 function mayStillAdopt({ rejected }: UploadTransfer, address: Address): boolean {
   return isUndecidedConflict(rejected.get(address)?.reason ?? "");
 }
@@ -256,7 +262,8 @@ function confirmerFor(
   serverAddresses: readonly Address[],
 ): string | null {
   if (transfer.discovered.has(server as MachineId)) return confirmerOf(transfer, server, serverAddresses);
-  // A server that we know only by address may have confirmed at another address, through a port forward.
+  // A server that we know only by address may already have confirmed the image under another address, for example
+  // through a forwarded port.
   const seen = surveyedServerAt(transfer, server as Address);
   const elsewhere = seen === null || seen.isCopy ? null : confirmerOf(transfer, seen.machine, []);
   return elsewhere ?? confirmerOf(transfer, null, serverAddresses);

@@ -35,7 +35,10 @@ import {
   type UploaderOperation,
 } from "../state.ts";
 
-/** How long we wait for a direct connection before using a relay, unless a survey has already needed one. */
+/**
+ * How long to wait for a direct connection to a server before confirming through a relay. There is no wait if a survey
+ * has already needed a relay.
+ */
 const DIRECT_FIRST_MS = 2_000;
 const BACKOFF_MS = 500;
 const BACKOFF_MS_MAX = 10_000;

@@ -29,7 +29,10 @@ import { surveyedServerAt } from "../cluster/surveys.ts";
 
 /** Maximum number of servers polled per round. Larger clusters are polled in rotation. */
 const POLLS_PER_ROUND_MAX = 16;
-/** Number of progress bits in a download's mask, not counting the bit for the index. */
+/**
+ * Number of slices in which a server reports a download's progress, with one bit each. One further bit stands for the
+ * index.
+ */
 const MASK_SLICES = 15;
 const DOWNLOADING_PAGE = "/downloading/";
 
@@ -88,8 +91,8 @@ export function handleProgressResponse(
     transfer.polls.set(address, { failures: 0, download: downloadIn(page, transfer) });
     const before = transfer.serverProgress.get(address) ?? 0;
     const reported = progressIn(page, transfer.job.path, transfer.source.index?.image ?? null);
-    // The page lists neither finished nor unstarted downloads, so treat a missing entry as finished only if it had
-    // begun.
+    // A download is absent from `/downloading/` both before it starts and after it finishes, so treat it as finished
+    // only if we know that it had started.
     const hasBegun = before > 0 || acceptedTransfers.includes(transfer);
     const fraction = Math.max(before, reported ?? (hasBegun ? 1 : 0));
     transfer.serverProgress.set(address, fraction);

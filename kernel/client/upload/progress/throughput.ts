@@ -6,7 +6,7 @@ type ThroughputSample = { readonly at: MonoMs; readonly bytes: number };
 /** Samples of the total number of bytes sent, oldest first. */
 export type ThroughputMeter = { readonly samples: ThroughputSample[] };
 
-const WINDOW_MS = 8_000; // outlasts a server's fsync, but shows a stall quickly
+const WINDOW_MS = 8_000; // Longer than a server's pause for fsync, but short enough to show a stall quickly.
 
 export function createThroughputMeter(): ThroughputMeter {
   return { samples: [] };

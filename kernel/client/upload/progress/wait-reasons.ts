@@ -18,7 +18,9 @@ import { serversWithImage, serversMissingImage } from "../cluster/server-lists.t
 import { emitReport, reportSubjectOf, type UploadTransfer, type UploaderState } from "../state.ts";
 import { surveyedServerAt } from "../cluster/surveys.ts";
 
-/** Delay before the first evaluation. Most uploads finish sooner, and report no wait. */
+/**
+ * Delay before we first determine why an upload is still waiting. Most uploads finish sooner, and so report no wait.
+ */
 const FIRST_EVALUATION_MS = 2_000;
 /**
  * After this time the first requests to a server have succeeded or timed out, so an unknown cause is reported as
@@ -53,7 +55,8 @@ export function reportWait(state: UploaderState, transfer: UploadTransfer, now: 
   const awaited = awaitedServers(state, transfer);
   const stable = awaited.filter((server) => log.previous.get(keyOf(server)) === server.cause);
   log.previous = new Map(awaited.map((server) => [keyOf(server), server.cause ?? "pending"]));
-  // While the client is sending blocks, its progress report already accounts for servers that are simply not finished.
+  // While the client is sending blocks, do not report servers that are merely unfinished, because the progress report
+  // already covers them.
   const isWorthReporting = ({ cause, address }: OutstandingServer): boolean =>
     cause === "pending"
       ? !isSending && (hasResponded(transfer, address) || now.mono >= begunAt + CAUSE_FOUND_MS)
@@ -77,7 +80,8 @@ export function reportWait(state: UploaderState, transfer: UploadTransfer, now: 
  * reported too.
  */
 function summaryOf({ job }: UploadTransfer, { cause = "pending", problems }: OutstandingServer): string {
-  // A download that starts or ends normally does not count as a change of cause.
+  // Treat `fetching` as `pending`, so that a download that starts or ends normally is not reported as a new reason for
+  // waiting.
   const kind = cause === "fetching" ? "pending" : cause;
   return problems.some(({ about }) => about === `download ${job.path}`) ? `${kind} with problem` : kind;
 }
@@ -117,11 +121,15 @@ function shortfallOf(
   return confirmed > 0 && confirmed < confirm ? { required: confirm, confirmed } : null;
 }
 
-/** Returns the servers that have sent no receipt, with a cause for each one that has not rejected the upload. */
+/**
+ * Returns the servers that have not sent a receipt. Each comes with the reason for the wait, unless it has rejected the
+ * upload.
+ */
 export function explainMissing(state: UploaderState, transfer: UploadTransfer): readonly OutstandingServer[] {
   const missing = [...serversMissingImage(transfer)];
   const inFlight = offersInFlight(state, transfer);
-  // Add the entry points that have not responded yet, because nothing else knows about them.
+  // Add the entry points that have not responded to the upload request yet, because no other list of servers includes
+  // them.
   for (const address of inFlight) {
     const machine = machineAtAddress(transfer, address);
     const isKnown = (each: OutstandingServer): boolean =>
@@ -178,7 +186,8 @@ function isUnreachable(
 ): boolean {
   if (surveyedServer?.answered === false) return true;
   if ((poll?.failures ?? 0) < POLL_FAILURES_MAX) return false;
-  // Behind a tunnel every direct poll fails, which says nothing about the server until a survey has tried a relay.
+  // If we reach the cluster through a tunnel, every direct poll fails. So a failed poll shows that the server is down
+  // only after a survey has also tried a relay.
   const { book } = transfer.cluster;
   const isDirect = (dialled: Address): boolean =>
     book.listedAt.get(book.machineAt.get(dialled) as MachineId) === dialled;

@@ -23,7 +23,8 @@ export function findSourceBlock(
 ): number {
   const { index } = source;
   if (index === null) return -1;
-  // Try the hint first, so that an update of one small file does not have to build the hash table.
+  // First try the file and offset that the request gives as a hint, so that updating one small file does not require a
+  // hash table of all blocks.
   const hinted =
     source.blocks === null && hint !== null ? findHintedBlock(index, hint.file, hint.offset, hash) : null;
   if (hinted !== null) return hinted;

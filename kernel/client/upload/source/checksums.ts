@@ -25,7 +25,8 @@ export function serveChecksums(
 ): void {
   const reply = (response: Response): void =>
     void sendRpcMessage(state.links, conn, { kind: "response", id, response }, out);
-  // An overlay source uses the same paths as the image. A file that comes from the base tree has no checksums.
+  // A source that holds only the changed files stores them under their paths in the image. We cannot compute checksums
+  // for the unchanged files, which it does not have.
   const source = [...state.sources.values()].find(({ index }) => index?.image === image);
   const index = source?.index ?? null;
   if (source === undefined || index === null || block >= index.blockCount)

@@ -32,11 +32,14 @@ import type {
   UploaderOperation,
 } from "../state.ts";
 
-/** Number of servers to query per cluster. It equals the default number of upload connections. */
+/**
+ * Number of servers per cluster that we query for their latest timestamps. It equals the default number of upload
+ * connections.
+ */
 const QUERIES_MAX = 3;
-/** How far ahead of its own clock a server allows a signature to be. */
+/** A server accepts a signature whose timestamp is at most this far ahead of its own clock. */
 const FUTURE_TOLERANCE_MS = 300_000;
-/** How long we wait for the other servers after the first one has responded. */
+/** How long to wait for the remaining responses to the timestamp query after the first server has responded. */
 const STRAGGLER_WAIT_MS = 250;
 /** The last millisecond of the year 9999. A 0.6.12 server crashes when it prints a later time on a status page. */
 const TIMESTAMP_MS_MAX = 253_402_300_799_999;
@@ -91,7 +94,8 @@ export function handleTimestampPage(
   const { cluster, query, about } = pending;
   const page = parseJsonPage(body);
   if (page === null && about === "paths") {
-    // Fall back on listings for an older server, unless the request failed by using up the available time.
+    // The server may be too old to have a status page for a single path, so fetch its listings instead, provided that
+    // the query's deadline has not passed.
     if (!query.isOlder && now.mono < (state.timestampQueryDeadline ?? 0))
       requestPage(state, { ...pending, about: "bases" }, "/base-dirs/", out);
     query.isOlder = true;
@@ -113,7 +117,10 @@ export function handleTimestampPage(
   completeQueryStep(cluster, query, now);
 }
 
-/** Handles the verification of a far-future timestamp, which we accept only if a trusted key has signed it. */
+/**
+ * Handles the result of checking the signature on a far-future timestamp that a server reported. We accept the
+ * timestamp only if a trusted key signed it.
+ */
 export function handleTimestampVerified(
   { transfer, query, timestamp }: Extract<UploaderOperation, { kind: "verify" }>,
   validity: readonly boolean[],

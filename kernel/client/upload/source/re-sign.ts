@@ -8,7 +8,10 @@ import { BLOCK_BYTES, type PackedIndex } from "../../../core/index/packed.ts";
 
 const FOOTER_BYTES = 65;
 
-/** Returns an empty placeholder index with the image's ID, so that this client offers none of its content. */
+/**
+ * Returns an empty index that carries the image's ID. It stands in for the real index when re-signing, where the client
+ * serves no content.
+ */
 export function placeholderIndexFor(image: ImageId): PackedIndex {
   return { ...build(createBuilder("blake2b/256", BLOCK_BYTES)), image, textBytes: 0 };
 }

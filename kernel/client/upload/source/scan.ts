@@ -83,7 +83,8 @@ function sealScanned(state: UploaderState, source: UploadSource, scanned: Scanne
   source.tree = tree;
   source.digestCache = digestCache;
   source.skipped = namesOf(scanned.skipped);
-  // Skip the permission warnings for an overlay, whose files were prepared for the upload with their own modes.
+  // Do not warn about private files if the source holds only changes to an existing image, because those files are
+  // temporary copies with their own permissions.
   const privateFiles = source.base === null ? scanned.closed : [];
   source.closed = namesOf(privateFiles);
   source.closedCount = privateFiles.length;
@@ -108,7 +109,7 @@ export function reportScan(source: UploadSource, out: Effect[]): void {
   });
 }
 
-/** Stores the finished index of a source, updates the digest cache, and reports the scan. */
+/** Stores the finished index of a source, updates the cache of block hashes, and reports the scan result. */
 export function handleIndexSealed(
   state: UploaderState,
   source: UploadSource,

@@ -76,7 +76,10 @@ function serveBlock(
   reply(state, conn, id, { type: "Error", text: NO_SUCH_BLOCK }, out);
 }
 
-/** Serves a batched block request. The server requests any block that we cannot supply this way individually. */
+/**
+ * Serves a request for several blocks at once. If we cannot supply a block in this response, the server requests it
+ * again on its own.
+ */
 function serveBlocks(
   state: UploaderState,
   conn: ConnId,
@@ -159,7 +162,10 @@ const NO_BYTES = new Uint8Array();
 
 type PendingBlockRead = Omit<Extract<UploaderOperation, { kind: "block" }>, "kind">;
 
-/** Reads a block from the first untried source that has it. Returns false if there is no such source. */
+/**
+ * Reads a requested block from the first local source directory that has it and has not been tried yet. Returns false
+ * if there is none.
+ */
 function readBlock(
   state: UploaderState,
   pending: PendingBlockRead,
@@ -181,7 +187,9 @@ function readBlock(
   return true;
 }
 
-/** Transient read errors. The request fails, and the server repeats it. */
+/**
+ * Errors from reading a block that are temporary. They fail only the current request, which the server then repeats.
+ */
 const TRANSIENT_ERRORS: readonly string[] = ["too_many_open", "queue_full"];
 
 export function handleBlockRead(

@@ -33,7 +33,7 @@ export function hashesOfBlocks(index: PackedIndex, blocks: readonly number[]): U
   return hashes;
 }
 
-/** Returns how many of the blocks with these lengths fit completely into the first `bytes` bytes. */
+/** Given the lengths of consecutive blocks, returns how many of them fit completely into `bytes` bytes. */
 export function countWholeBlocks(lengths: readonly number[], bytes: number): number {
   let end = 0;
   const firstIncomplete = lengths.findIndex((length) => {

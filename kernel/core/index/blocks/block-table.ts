@@ -14,7 +14,10 @@ export type BlockTable = Uint32Array;
 
 const HASH_BYTES = 32;
 
-/** Builds a table of the given block ranges. If several blocks have the same hash, lookups return the last one. */
+/**
+ * Builds a table that maps block hashes to block numbers, for the given ranges of blocks. If several blocks have the
+ * same hash, lookups return the last one.
+ */
 export function buildBlockTable({ hashes }: IndexBody, blocks: readonly IndexRange[]): BlockTable {
   const count = blocks.reduce((sum, { first, end }) => sum + end - first, 0);
   const table = new Uint32Array(2 ** Math.ceil(Math.log2(2 * count + 1)));
@@ -29,7 +32,10 @@ export function findBlock(table: BlockTable, { hashes }: IndexBody, hash: BlockH
   return (table[findSlot(table, hashes, fromHex(hash), 0)] ?? 0) - 1;
 }
 
-/** Returns the slot of the hash at offset `at` in `wanted`, or the empty slot where it would be inserted. */
+/**
+ * Looks up the 32-byte hash that starts at `wanted[at]`. Returns the table slot that holds it, or the empty slot where
+ * it would be inserted.
+ */
 function findSlot(table: BlockTable, hashes: Uint8Array, wanted: Uint8Array, at: number): number {
   const mask = table.length - 1;
   const high = ((wanted[at + 2] ?? 0) << 16) | ((wanted[at + 3] ?? 0) << 24);

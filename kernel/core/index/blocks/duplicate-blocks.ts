@@ -9,7 +9,10 @@ import type { PackedIndex } from "../packed.ts";
 import { firstBlockOf, sizeOf } from "../accessors.ts";
 
 const HASH_BYTES = 32;
-/** Probe limit, because an attacker can choose hashes that collide. A block that exceeds it is treated as unique. */
+/**
+ * Maximum number of hash table slots to probe for one block, because an attacker can choose hashes that collide. A
+ * block that needs more probes is treated as having no duplicates.
+ */
 const PROBES_MAX = 256;
 
 /**

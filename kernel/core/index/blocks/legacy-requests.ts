@@ -8,7 +8,10 @@ import type { IndexBody } from "../builder.ts";
 import { findCommonRanges, uncoveredRanges, type CommonRange } from "../trees/common-ranges.ts";
 import { findFile, firstBlockOf, hashOfBlock, kindOf, pathOf, sameContent, sizeOf } from "../accessors.ts";
 
-/** A file that will be requested, and which of its blocks exist in the previous version (as block number `before`). */
+/**
+ * A file that a 0.6.12 server will request. `blocks` lists those of its blocks that the previous version also has,
+ * where `before` is the block's number in that version.
+ */
 export type LegacyFileRequest = {
   readonly entry: number;
   readonly blocks: readonly { readonly block: number; readonly before: number }[];

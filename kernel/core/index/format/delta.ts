@@ -12,7 +12,10 @@
  */
 import { INDEX_BYTES_MAX } from "../limits.ts";
 
-/** The mean section size is 2^bits bytes, and ranges from about one line to 16 KiB. */
+/**
+ * Range of the `bits` parameter, which sets the mean section size to 2^bits bytes: from 32 bytes (about one line) to 16
+ * KiB.
+ */
 const BITS_MIN = 5;
 const BITS_MAX = 14;
 /**
@@ -23,18 +26,30 @@ const BITS_BELOW_IDEAL_MAX = 3;
 const SECTION_BYTES_MAX = 0xffff;
 /** Size of the rolling hash window: a section boundary depends on this many preceding bytes. */
 const WINDOW_BYTES = 32;
-/** Size of the footer, which is excluded from sections because its image ID never matches another index. */
+/**
+ * Size of an index's footer. The footer is not part of any section, because it holds the image ID and so never matches
+ * that of another index.
+ */
 const FOOTER_BYTES = 65;
 const SUM_BYTES = 8;
-/** Maximum size of a checksum list: that of the largest index, if all its sections have the minimum length. */
+/**
+ * Maximum size in bytes of a list of section checksums. It is reached by the largest allowed index when all its
+ * sections have the minimum length.
+ */
 export const SECTION_SUMS_BYTES_MAX = 1 + Math.ceil(INDEX_BYTES_MAX / 2 ** (BITS_MAX - 1)) * SUM_BYTES;
 
 const STEP_BYTES = 8;
-/** Offset value that marks a literal step, whose bytes follow in the delta. */
+/**
+ * Special offset that marks a delta step as a literal: its bytes are included in the delta instead of being copied from
+ * the older index.
+ */
 const LITERAL_MARKER = 0xffffffff;
 const [GOLDEN, MIXER] = [0x9e3779b1, 0x85ebca6b];
 
-/** Computes the checksum list of a text: one byte for the section size in bits, then 8 bytes per section. */
+/**
+ * Splits an index text into sections and returns their checksums. The first byte is log2 of the mean section size, and
+ * 8 bytes per section follow.
+ */
 export function sectionChecksumsOf(text: Uint8Array): Uint8Array<ArrayBuffer> {
   const bits = bitsFor(text.length);
   const view = viewOf(text);
@@ -93,7 +108,8 @@ function forEachStep(
   take: (from: Uint8Array, offset: number, length: number, at: number) => void,
 ): number | null {
   const view = viewOf(delta);
-  // At worst, literal steps alternate with copied sections.
+  // Limit the number of steps in the delta. A valid delta has the most when literals alternate with sections copied
+  // from the older index.
   const stepsMax = 2 * (before.length / 2 ** (BITS_MIN - 1)) + 3;
   let [bytes, copied] = [0, 0];
   for (let at = 0, steps = 1; at < delta.length; steps++) {

@@ -29,7 +29,10 @@ import { directoryPathOf, findDirectory, findLeaf, pathOf } from "../accessors.t
 export type ParsedIndexText = { readonly text: Uint8Array; readonly index: IndexBody };
 export type VerifiedIndexText = ParsedIndexText & { readonly index: PackedIndex };
 
-/** The parsed index, and the ranges it shares with the older one (the same that `findCommonRanges` would return). */
+/**
+ * The parsed index, and the ranges of entries (`runs`) that it shares with the older index. The ranges equal those that
+ * `findCommonRanges` would return.
+ */
 export type IncrementalParseResult = { readonly index: PackedIndex; readonly runs: readonly CommonRange[] };
 
 const LF = 0x0a;

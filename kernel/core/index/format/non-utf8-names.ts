@@ -21,7 +21,10 @@ export function findNonUtf8File(index: IndexBody): ByteString | null {
   return null;
 }
 
-/** Checks four bytes at a time, because the server's main thread scans every name of every version. */
+/**
+ * Returns true if all bytes are ASCII. It checks four bytes at a time for speed, because the server's main thread scans
+ * every name of every version.
+ */
 function isAscii({ buffer, byteOffset, length }: Uint8Array): boolean {
   const view = new DataView(buffer, byteOffset, length);
   let [at, bits] = [0, 0];

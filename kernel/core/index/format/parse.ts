@@ -67,7 +67,10 @@ export type HashFunction = (hashName: HashName, bytes: Uint8Array) => Uint8Array
 export type IndexParseOptions = {
   /** The expected image ID, or null to accept any, as when a tool opens an index file. */
   readonly image: ImageId | null;
-  /** Accept any block size. Only for callers that will not transfer blocks. */
+  /**
+   * If true, the parser accepts an index with any block size. Only for callers that will not transfer the image's
+   * blocks.
+   */
   readonly anyBlockBytes?: boolean;
 };
 
@@ -199,7 +202,10 @@ function parseBody(body: Uint8Array, builder: IndexBuilder): ParseResult<true> {
   return okResult(true);
 }
 
-/** An error code, or null on success. File lines make up most of an index, so parsing one allocates no `Result`. */
+/**
+ * The result of parsing one line: an error code, or null on success. It is not a `Result`, to avoid an allocation for
+ * every file in the index.
+ */
 type LineError = IndexParseError | null;
 
 /** Parses the line from `at` to the newline at `end`, and adds its entry to the builder. */
@@ -225,8 +231,8 @@ function parseDirectory(line: Uint8Array, cursor: ParserCursor, builder: IndexBu
     const error = checkName(part);
     if (error !== null) return error === "index_bad_name" ? "index_bad_path" : error;
   }
-  // The order is depth-first, so the parent must be on the current path, and the name must sort after its previous
-  // sibling.
+  // Directories are listed depth-first. This directory's parent must therefore be the previous directory or one of its
+  // ancestors, and its name must sort after that of its previous sibling.
   const parent = parts.length - 1;
   if (parent > cursor.directory.length) return "index_order";
   for (let at = 0; at < parent; at++) if (parts[at] !== cursor.directory[at]) return "index_order";

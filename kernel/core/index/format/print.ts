@@ -22,7 +22,10 @@ export function printHeader(hashName: HashName, blockBytes: number): string {
   return `DIRSIGNATURE.v1 ${hashName} block_size=${blockBytes}\n`;
 }
 
-/** The text of an older index and the ranges it shares with this one. Shared lines are copied instead of formatted. */
+/**
+ * The text of an older index, and the ranges of entries that it shares with the index being serialised. The lines of
+ * those entries are copied instead of being formatted again.
+ */
 export type ReusableIndexText = { readonly text: Uint8Array; readonly runs: readonly CommonRange[] };
 
 /**

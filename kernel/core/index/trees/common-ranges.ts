@@ -14,7 +14,10 @@ import { compareBaseNames } from "../accessors.ts";
  */
 export type CommonRange = { readonly before: number; readonly after: number; readonly count: number };
 
-/** A derived tree, and the ranges that were copied from its source. Entries outside those ranges may be equal too. */
+/**
+ * A tree built from another tree, and the ranges of entries (`runs`) that were copied from that tree. Entries outside
+ * these ranges may also be equal in both trees.
+ */
 export type DerivedTree = { readonly tree: IndexBody; readonly runs: readonly CommonRange[] };
 
 /** A half-open range `[first, end)` of entry or block numbers. */

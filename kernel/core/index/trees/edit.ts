@@ -48,7 +48,7 @@ export type EditResult = {
   readonly base: IndexBody;
   /** Ranges of entries that were copied unchanged from the original index. */
   readonly runs: readonly CommonRange[];
-  /** The final path of each file that was put, with the position of its edit in the input list. */
+  /** For each file added by a `put` edit: its path after all edits, and the position of that edit in the input list. */
   readonly puts: readonly {
     readonly edit: number;
     readonly path: ByteString;

@@ -13,7 +13,10 @@ export type LeafNode =
       readonly entry: number;
       readonly executable: boolean | null;
     }
-  /** A local file, whose content is stored elsewhere. It is omitted when the tree is written out. */
+  /**
+   * A local file that is not in any index, and whose content is stored elsewhere. It is omitted when the tree is
+   * converted to an index.
+   */
   | { readonly kind: "local"; readonly number: number; readonly executable: boolean };
 export type DirectoryNode = {
   readonly leaves: Map<string, LeafNode>;

@@ -50,7 +50,10 @@ export function overlayWithRanges(lower: IndexBody, upper: IndexBody): DerivedTr
   return { tree: build(builder), runs: ranges };
 }
 
-/** Binary search: returns the first entry at or after `from` that does not sort before `entry` of the `other` tree. */
+/**
+ * Binary search in `index`, starting at `from`. Returns the first entry that sorts at or after entry number `entry` of
+ * the `other` tree.
+ */
 function lowerBound(index: IndexBody, from: number, other: IndexBody, entry: number): number {
   let [low, high] = [from, index.entryCount];
   while (low < high) {

@@ -33,7 +33,10 @@ export type MergeResult =
    */
   | { readonly ok: false; readonly conflicts: readonly ByteString[] };
 
-/** A tree that we uploaded earlier without getting a response. The other side's changes may be based on it. */
+/**
+ * A tree that we uploaded earlier without getting a response. The upload may have succeeded, so the tree that we are
+ * merging with may be based on it.
+ */
 export type SentTree = {
   readonly tree: IndexBody;
   /** True if this tree is known to have been committed on the servers. */
@@ -174,7 +177,10 @@ function commonAncestorOf(contents: readonly PathContent[], sent: readonly SentT
   return last < 0 ? base : (trees[last] ?? null);
 }
 
-/** Merges one path: takes the side that changed, or combines a content change with a change of the executable bit. */
+/**
+ * Decides the merged content of one path. If only one side changed it, that side wins. If one side changed the content
+ * and the other the executable bit, both changes apply.
+ */
 function mergePath(before: PathContent, own: PathContent, theirs: PathContent): MergeDecision {
   if (isSame(own, theirs) || isSame(before, theirs)) return own;
   if (isSame(before, own)) return theirs;

@@ -48,7 +48,10 @@ export function encodeCborEndingIn(value: Cbor, bytes: Uint8Array): Uint8Array<A
   return out;
 }
 
-/** Encodes `value`, whose last item must be an empty map, with the pre-encoded `map` in its place. */
+/**
+ * Encodes `value`, which must end in an empty map as a placeholder, and replaces that placeholder with the already
+ * encoded `map`.
+ */
 export function encodeCborEndingInMap(value: Cbor, map: Uint8Array): Uint8Array<ArrayBuffer> {
   const before = encodeCbor(value);
   assert(before.at(-1) === MAP, "the value ends with an empty map");
@@ -105,7 +108,8 @@ export function decodeCbor(
   if (!validated.ok) return validated;
   let value: unknown;
   try {
-    // Decode a fresh view, because cbor-x adds a property to the array that it is given.
+    // Give cbor-x a new subarray instead of the caller's array, because it adds a property to the array that it
+    // decodes.
     const item = bytes.subarray(0, validated.value.end);
     value = codec.decode(validated.value.hasIndefiniteStrings ? makeStringsDefinite(item) : item);
   } catch (error) {

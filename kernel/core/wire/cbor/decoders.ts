@@ -93,7 +93,8 @@ export function readBlockNumbers(value: unknown): readonly number[] | null {
 
 export function bytesOfBlockNumbers(blocks: readonly number[]): Uint8Array {
   const bytes = new Uint8Array(blocks.length * 4);
-  // Avoid a `DataView`: V8 allocates a small array's buffer lazily, and forcing that costs more than this loop.
+  // Convert the bytes manually instead of using a `DataView`. V8 allocates a small array's `ArrayBuffer` lazily, and
+  // forcing that allocation costs more than this loop.
   for (let at = 0, to = 0; at < blocks.length; at++) {
     const block = blocks[at] ?? 0;
     bytes[to++] = block >>> 24;

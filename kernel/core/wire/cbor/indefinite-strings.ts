@@ -7,14 +7,16 @@
 import { assert } from "../../base/assert.ts";
 
 export function makeStringsDefinite(bytes: Uint8Array): Uint8Array<ArrayBuffer> {
-  // In the worst case, a 2-byte empty indefinite-length string grows to a 5-byte header.
+  // The output can be 2.5 times as large as the input, because an empty indefinite-length string (2 bytes) becomes a
+  // 5-byte header.
   const out = new Uint8Array(Math.ceil(bytes.length * 2.5));
   let end = 0;
   const copy = (from: number, to: number): void => {
     out.set(bytes.subarray(from, to), end);
     end += to - from;
   };
-  // No stack is needed, because the headers and break codes of arrays and maps are copied unchanged.
+  // A flat loop over the tokens is enough, with no tracking of nesting, because the headers and break codes of arrays
+  // and maps are copied unchanged.
   for (let at = 0; at < bytes.length; ) {
     const head = bytes[at] ?? 0;
     if (head !== 0x5f && head !== 0x7f) {

@@ -15,7 +15,8 @@ export type CborError =
   | "cbor_truncated" // a declared length exceeds the remaining input
   | "cbor_too_deep"
   | "cbor_too_many_items"
-  // Also covers a leading byte order mark, which the decoder would strip from a long string and so change a name.
+  // Invalid UTF-8. A string that starts with a byte order mark also gets this error, because cbor-x would strip the
+  // mark from a long string and so change a name.
   | "cbor_bad_utf8"
   | "cbor_duplicate_key"
   | "cbor_trailing";
@@ -32,7 +33,10 @@ const INDEFINITE = 31;
 export type ValidatedCbor = {
   /** The offset at which the first top-level item ends. */
   readonly end: number;
-  /** Total number of entries in all maps. Comparing it with the decoded value reveals duplicate keys. */
+  /**
+   * Total number of entries in all maps of the input. If the decoded maps have fewer entries, the input had duplicate
+   * keys.
+   */
   readonly mapEntries: number;
   /** True if the input has indefinite-length strings, which cbor-x cannot decode. */
   readonly hasIndefiniteStrings: boolean;
@@ -149,8 +153,8 @@ function readArgument(cursor: CborCursor, info: number): number | null {
   let value = 0;
   for (let byte = 1; byte <= size; byte++) value = value * 256 + (bytes[cursor.at + byte] ?? 0);
   cursor.at += 1 + size;
-  // A value above 2^53 loses precision, but is rejected later: as a length by the caller, or as a number by
-  // `readUnsigned`.
+  // A 64-bit value above 2^53 loses precision here. That is harmless, because it is rejected later: by the caller if it
+  // is a length, or by `readUnsigned` if it is a number.
   return value;
 }
 

@@ -26,7 +26,10 @@ export type Tombstone = VersionRef & { readonly removing: boolean };
 export type FloorFile = {
   readonly removed: Tombstone | null;
   readonly published: VersionRef | null;
-  /** Modification time (in seconds) of the last committed directory, for detecting a swapped one. Null if unknown. */
+  /**
+   * Modification time (in seconds) of the image directory that was last committed at this path, or null if unknown. It
+   * lets us detect that the directory was replaced by another one.
+   */
   readonly treeTime: number | null;
 };
 
@@ -61,7 +64,8 @@ export function decodeFloor(bytes: Uint8Array): Result<FloorFile, "floor_invalid
   const removed = version === null || typeof removing !== "boolean" ? null : { ...version, removing };
   if ((removed === null && published === null) || checksum === null)
     return errorResult("floor_invalid", "not an image with a timestamp and a check");
-  // An incomplete tombstone or high-water mark was decoded as null above, so it also fails the checksum.
+  // A tombstone or high-water mark with missing fields was decoded as null above, so this checksum comparison rejects
+  // it too.
   if (!equalBytes(checksum, checksumOf(removed, published))) return errorResult("floor_invalid", "damaged");
   return okResult({ removed, published, treeTime: readUnsigned(fields?.get("tree_time")) });
 }
@@ -71,7 +75,10 @@ function readVersionRef(time: unknown, id: unknown): VersionRef | null {
   return timestamp === null || image === null ? null : { timestamp, image };
 }
 
-/** Computes the checksum. It excludes `treeTime`, because a wrong value only causes the tree to be read again. */
+/**
+ * Computes the checksum of a floor file. It does not cover `treeTime`, because a wrong value there only causes the
+ * image's tree to be read again.
+ */
 function checksumOf(removed: Tombstone | null, published: VersionRef | null): Uint8Array {
   const values: Cbor[] = [];
   if (removed !== null) values.push(removed.timestamp, fromHex(removed.image), removed.removing);

@@ -73,7 +73,8 @@ export function decodeStateFile(bytes: Uint8Array): Result<StateFile, "state_inv
   }
   const path = parseVPath(readText(fields?.get("path")) ?? "");
   if (path === null && fields?.has("path") === true) return errorResult("state_invalid", "damaged");
-  // The checksum excludes `first` and `canary`, so that releases that do not know them can still verify the file.
+  // The state file's checksum does not cover the `first` and `canary` fields, so that older releases, which do not know
+  // these fields, can still verify the file.
   const first = readSigning(fields?.get("first"));
   const canary = readCanaryPlan(fields?.get("canary")) ?? null;
   return okResult({ state: first === null ? state : { ...state, first }, pending, path, canary });
@@ -176,7 +177,10 @@ function isSorted(listing: Listing): boolean {
 export const [UNSIGNED, BYTES, TEXT, ARRAY, MAP] = [0x00, 0x40, 0x60, 0x80, 0xa0];
 export const HEAD_BYTES_MAX = 9;
 export const IMAGE_BYTES = 32;
-/** The CBOR prefix of a signed state: a two-field map, the key `image`, and the header of its 32-byte value. */
+/**
+ * The fixed CBOR bytes that start every signed state: the header of a two-field map, the key `image`, and the header of
+ * the 32-byte image ID.
+ */
 export const STATE_HEAD = Uint8Array.of(0xa2, 0x65, ...utf8Encode("image"), 0x58, IMAGE_BYTES);
 export const SIGNATURES_KEY = Uint8Array.of(0x6a, ...utf8Encode("signatures"));
 /** The CBOR prefix of a signature: a two-element array and the algorithm name. The signature bytes follow. */

@@ -148,7 +148,7 @@ function readRequest(type: string, fields: CborFields): Request | FrameError {
     case "GetIndex": {
       const image = readImageId(fields.get("id"));
       if (image === null) return "bad_field";
-      // Tolerate an invalid hint, because ciruela 0.6.12 always sends one but never reads it.
+      // Tolerate an invalid `hint` (a virtual path), because ciruela 0.6.12 always sends this field but never reads it.
       return { type, image, hint: readPath(fields.get("hint")), ...readSums(fields) };
     }
     case "GetIndexAt": {

@@ -18,7 +18,10 @@ export type IncrementalListing = {
   readonly starts: number[];
 };
 
-/** Fraction of spare capacity to allocate, so that most insertions do not need a larger buffer. */
+/**
+ * Extra space to allocate in the listing's buffer, as a fraction of its size, so that most insertions do not need a
+ * larger buffer.
+ */
 const SPARE_CAPACITY_FRACTION = 1 / 8;
 
 /** Encodes a listing for incremental updates. `listing` must be sorted by name. */
@@ -64,7 +67,9 @@ export function updateListingEntry(
   return true;
 }
 
-/** Returns the encoded listing as a view, which the next call to `updateListingEntry` modifies. */
+/**
+ * Returns the encoded listing without copying it. The next call to `updateListingEntry` modifies the returned bytes.
+ */
 export function incrementalListingBytes({ bytes, names, starts }: IncrementalListing): Uint8Array {
   const head = headOfListing(names.length);
   bytes.set(head, HEAD_BYTES_MAX - head.length);

@@ -12,7 +12,10 @@ import type { Listing } from "../signed-state.ts";
 /** Identifies a request. The requester chooses it, and it is unique per connection and direction. */
 export type RequestId = number;
 
-/** The other servers that serve the path's directory, by machine ID. Excludes the responding server. */
+/**
+ * Host names, by machine ID, of the servers that serve the requested path's directory. The responding server is not
+ * included.
+ */
 export type Hosts = ReadonlyMap<MachineId, string>;
 export type HostDetails = {
   /** The machine ID of the responding server. */
@@ -87,7 +90,10 @@ export const BUSY = "busy";
 export const TOO_MANY_REQUESTS = "too_many_requests";
 export const isTransientError = (text: string): boolean => text === BUSY || text === TOO_MANY_REQUESTS;
 
-/** Error texts for block requests. `NO_SUCH_BLOCK` is definitive until the server has a different version. */
+/**
+ * Error texts for block requests. After `NO_SUCH_BLOCK`, retrying is pointless until the server has a different
+ * version.
+ */
 export const BLOCK_NOT_FOUND = "block not found";
 export const NO_SUCH_BLOCK = "block not found in any version";
 /**
@@ -173,7 +179,10 @@ export type BlockAvailability =
   | { readonly kind: "blocks"; readonly blocks: readonly number[] };
 
 export type Notification =
-  /** Announces that a client can supply an image. `part` is only sent to servers that support the `follow` feature. */
+  /**
+   * Announces that a client can supply an image. `part` is the server's share of the upload, and is only sent to
+   * servers that support the `follow` feature.
+   */
   | { readonly type: "PublishImage"; readonly image: ImageId; readonly part?: UploadShare }
   /**
    * A small index that a client pushes after its upload request, to save a round trip. Requires the `follow` feature.

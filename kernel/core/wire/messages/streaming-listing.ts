@@ -24,7 +24,10 @@ import {
   UNSIGNED,
 } from "../files/state-file.ts";
 
-/** A decoded listing. `head` is the same response with an empty listing, for the generic decoder to parse. */
+/**
+ * A decoded listing. `head` is a copy of the response in which the listing is empty, so that the generic CBOR decoder
+ * can parse the other fields.
+ */
 export type StreamedListing = { readonly head: Uint8Array; readonly listing: Listing };
 
 type ByteCursor = { readonly bytes: Uint8Array; at: number };

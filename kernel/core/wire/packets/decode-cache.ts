@@ -102,7 +102,7 @@ export function hashBytesFrom(bytes: Uint8Array, from: number): number {
   return hash;
 }
 
-/** Encodes bytes as hex, returning the `expected` string without allocating if it matches. */
+/** Encodes bytes as hex. If the result would equal `expected`, returns that string instead, to avoid an allocation. */
 function hexAt(bytes: Uint8Array, from: number, count: number, expected: string | null): string {
   if (expected !== null && matchesHex(expected, bytes, from, count)) return expected;
   return toHex(bytes.subarray(from, from + count));

@@ -9,7 +9,7 @@ import { utf8Encode } from "../../base/text.ts";
 const NAME = "sealed";
 const TRUE = 0xf5;
 const OFFER = Uint8Array.of(0x60 + NAME.length, ...utf8Encode(NAME), TRUE);
-/** A CBOR map with fewer than 24 fields stores its field count in its first byte. */
+/** First byte of an empty CBOR map. A map with up to 23 fields adds its field count to this byte. */
 const MAP = 0xa0;
 const FIELDS_MAX = 23;
 

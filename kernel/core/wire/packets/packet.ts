@@ -35,7 +35,10 @@ import {
   truncateText,
 } from "../cbor/decoders.ts";
 
-/** In a progress mask, bits 0 to 14 mark the complete fifteenths of an image, and bit 15 marks its index. */
+/**
+ * Gossip reports a download's progress as a 16-bit mask. Bits 0 to 14 each mean that one fifteenth of the image is
+ * complete, and bit 15 means that the index has arrived.
+ */
 export const MASK_INDEX = 0x8000;
 export const MASK_WHOLE = 0xffff;
 
@@ -44,7 +47,7 @@ export type GossipedProgress = {
   readonly image: ImageId;
   /** Progress mask: bits 0 to 14 mark the complete slices of the image, and bit 15 means that the index has arrived. */
   readonly mask: number;
-  /** True if a client that has the image is connected to that server. */
+  /** True if a client that can supply the image is connected to the downloading server. */
   readonly source: boolean;
   readonly stalled: boolean;
 };
@@ -89,7 +92,9 @@ export type GossipMessage =
       readonly image: ImageId;
       /** The timestamp of the rejected version, or null if the sender runs an older release. */
       readonly timestamp: number | null;
-      /** The reason code. Older releases do not send one, which means `check_refused`. */
+      /**
+       * The reason code for rejecting the version. Older releases send none, in which case we assume `check_refused`.
+       */
       readonly reason: string;
       readonly hooks: HookReport;
     }
@@ -111,7 +116,10 @@ export type GossipMessage =
 
 export type Packet = {
   readonly machine: MachineId;
-  /** The sender's copy of the digest of the receiver's config list, so that the receiver can tell if it is stale. */
+  /**
+   * Digest of the receiver's list of configured directories, as the sender knows it. It lets the receiver detect that
+   * the sender's copy of the list is out of date.
+   */
   readonly yourConfig: Digest | null;
   readonly message: GossipMessage;
   /**

@@ -56,14 +56,15 @@ export function authenticateDatagram(
   }
   const replayWindow = replayWindowAt(node.auth, from, seal);
   const isKnown = replayWindow !== null || acceptChallengeResponse(node, from, seal, envelope);
-  // Respond even to a stale challenge, because it may have been overtaken by the datagram that authenticated its
-  // sender.
+  // Respond to the sender's challenge even if this datagram is old: it may have been overtaken by the datagram that
+  // authenticated the sender.
   sendHandshake(node, from, isKnown ? null : issueChallenge(node, from), envelope.ask);
   if (!isKnown) {
     refused.unproved += 1;
     return null;
   }
-  // Check the receiver first, so that datagrams replayed from other servers cannot advance our replay window.
+  // Check that the datagram is addressed to us before recording its sequence number, so that replaying datagrams meant
+  // for other servers cannot advance our replay window.
   if (envelope.receiver !== null && envelope.receiver !== receiverIdOf(node.config.machine)) {
     refused.misdirected += 1;
     return null;

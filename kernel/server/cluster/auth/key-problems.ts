@@ -53,7 +53,10 @@ export function recordAuthenticatedDatagram(
   if (rejected.delete(address)) setProblem(node, keyProblemId(address), null);
 }
 
-/** Expires challenges and authentication records, and updates the key problems. Called once per gossip round. */
+/**
+ * Expires old challenges and authentication records, and updates the problems about peers with a missing or different
+ * cluster key. Called once per gossip round.
+ */
 export function checkPeerKeys(node: NodeState): void {
   const { auth, gossip, config } = node;
   auth.unlistedBudget = UNLISTED_RESPONSES_MAX;

@@ -19,7 +19,10 @@ import { compareText } from "../../../core/base/text.ts";
 import { MODE_QUERY_INTERVAL_MS, queryPeerMode, recordModeFromPage } from "./peer-modes.ts";
 
 const QUIET_PERIOD_MS = 3_000; // servers that are down must not block our start
-/** Minimum interval between mode queries to a server whose datagrams we are dropping until it responds. */
+/**
+ * Minimum interval between requests for a server's security mode while we drop its datagrams because that mode is
+ * unknown.
+ */
 const BLOCKED_QUERY_INTERVAL_MS = 1_000;
 
 /**

@@ -39,7 +39,7 @@ const problems: PageFilter = (value, isVisible) =>
     return key === null ? CONNECTIVITY_PROBLEM.test(about) : isVisible(key);
   });
 
-/** The status fields that clients need. */
+/** The fields of a status page that clients need, and that are therefore shown to every user. */
 const SERVER_FIELDS = {
   ...unchanged("machine_id", "hostname", "run", "state", "features", "zone", "peers"),
   problems,

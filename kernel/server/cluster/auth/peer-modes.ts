@@ -15,11 +15,17 @@ import type { KeyedMode, SecurityMode } from "../../../boundary/security-mode.ts
 import { formatServerList } from "./format-server-list.ts";
 import type { PeerSecurityMode } from "../../state/cluster/auth.ts";
 
-/** How long modes may differ before we report it. A migration to closed mode takes less time. */
+/**
+ * How long a peer's security mode may differ from ours before we report a problem. Migrating a cluster to closed mode
+ * takes less time.
+ */
 const MISMATCH_TOLERANCE_MS = 86_400_000;
-/** How long a reported mode stays valid, which is also how often a server of an older release is queried. */
+/**
+ * How long a peer's reported security mode stays valid. Older releases do not put it in datagrams, so they are queried
+ * at this interval.
+ */
 const MODE_TTL_MS = 3_600_000;
-/** Interval between queries to a server whose mode is unknown or differs from ours. */
+/** Interval between requests for the security mode of a server whose mode is unknown or differs from ours. */
 export const MODE_QUERY_INTERVAL_MS = 10_000;
 const QUERIES_IN_FLIGHT_MAX = 8;
 
@@ -31,10 +37,12 @@ const QUERIES_IN_FLIGHT_MAX = 8;
 export function recordPeerMode(node: NodeState, from: Address, mode: SecurityMode | null): void {
   const address = peerEntryAt(node.gossip.view, from)?.address;
   if (address === undefined) return;
-  // Allow an immediate query to a newly seen server, which may have been down during the last one.
+  // Allow an immediate request for a newly seen server's security mode, because it may have been down during our last
+  // request.
   if (mode === null && !node.auth.modes.has(address)) node.auth.modeQueriedAt.delete(address);
   const peerMode = touchPeerMode(node, address);
-  // If its datagrams stop carrying a mode, forget the old one, because a different release may be running there now.
+  // If the peer's datagrams stop carrying its security mode, forget the old mode, because the peer may now run a
+  // different release.
   if (mode !== null || peerMode.isInDatagrams) peerMode.mode = mode;
   peerMode.isInDatagrams = mode !== null;
 }
@@ -51,7 +59,10 @@ function touchPeerMode({ auth: { modes }, now }: NodeState, address: Address): P
   return peerMode;
 }
 
-/** Queries a server's mode, unless it was queried within `pollIntervalMs` or too many queries are in flight. */
+/**
+ * Requests a server's security mode, unless it was requested within `intervalMs` or too many such requests are in
+ * flight.
+ */
 export function queryPeerMode(node: NodeState, address: Address, intervalMs: number): void {
   const { auth } = node;
   const queriedAt = auth.modeQueriedAt.get(address);
@@ -66,7 +77,7 @@ export function queryPeerMode(node: NodeState, address: Address, intervalMs: num
   node.effects.push({ kind: "http_get", op, address, path: "/status/", tls: true });
 }
 
-/** Records and returns the mode on another server's status page. Returns null if the page reports none. */
+/** Records and returns the security mode shown on another server's status page. Returns null if the page shows none. */
 export function recordModeFromPage(
   node: NodeState,
   address: Address,
@@ -92,7 +103,8 @@ export function checkPeerModes(node: NodeState): void {
   const mismatched: PeerListEntry[] = [];
   for (const [address, peerMode] of modes) {
     const entry = listed.get(address);
-    // Forget a keyless peer unless we are in mixed mode: a closed server already reports it as a separate problem.
+    // Track a peer in open mode only while we are in mixed mode. In closed mode, that peer is already reported as a
+    // separate problem.
     const isStale =
       node.now.mono - peerMode.seenAt >= MODE_TTL_MS || (peerMode.mode === "open" && own !== "mixed");
     if (entry === undefined || entry.isDelisted || isStale) {

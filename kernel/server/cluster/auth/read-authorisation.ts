@@ -35,7 +35,10 @@ export function mayRead(node: NodeState, proof: AuthProof | null, path: VPath): 
   return hasFullAccess(node, proof) || isAuthorised(node, proof, path, readersOf);
 }
 
-/** Returns true if the user may upload to the path, and so receive responses and receipts even without read access. */
+/**
+ * Returns true if the user may upload to the path. Such a user receives upload responses and receipts even without read
+ * access.
+ */
 export function mayUploadTo(node: NodeState, proof: AuthProof | null, path: VPath): boolean {
   return hasFullAccess(node, proof) || isAuthorised(node, proof, path, uploadersOf);
 }
@@ -79,7 +82,10 @@ export function authorisePageRequest(
 }
 const PER_PATH_PAGES = ["/list-dir/", HISTORY_ROUTE, CONFIRMATION_ROUTE];
 const PAGES_WITHOUT_PATHS = ["/", "/peers/", "/livez", "/readyz"];
-/** Pages served unfiltered to a user who may read all directories of this server, since they mention no others. */
+/**
+ * Status pages that mention only this server's own directories. A user who may read all of those gets these pages
+ * unfiltered.
+ */
 const OPERATOR_PAGES = ["/status/", "/metrics"];
 
 /** Returns the names of this server's directories that the credentials may read. */

@@ -32,7 +32,8 @@ export function authorisationQueryFor(
   const covered = new Set(own);
   const first: Address[] = [];
   const redundant: Address[] = [];
-  // Prefer recently seen peers, and cover every directory once before adding redundant peers.
+  // Choose which peers to query: prefer recently seen ones, and pick one peer for every directory before adding a
+  // second for any.
   for (const { address, configs } of peersOf(node.gossip.view).toSorted(
     (a, b) => b.lastSeenAt - a.lastSeenAt,
   )) {

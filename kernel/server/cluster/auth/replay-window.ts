@@ -11,7 +11,7 @@ import type { ReplayWindow, AuthState } from "../../state/cluster/auth.ts";
  * Window size, in datagrams received. The numbers have gaps, because a sender uses one counter for all of its peers.
  */
 const WINDOW_SIZE = 32;
-/** Maximum number of tracked addresses: two for each entry of the largest peer list. */
+/** Maximum number of addresses with a replay window: two for each entry of the largest allowed peer list. */
 const WINDOWS_MAX = 20_000;
 
 /**

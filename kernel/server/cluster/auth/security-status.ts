@@ -70,7 +70,10 @@ function serverKeysOf({ auth, config }: NodeState, { address, name }: PeerListEn
   };
 }
 
-/** Formats the short ID of a key that we do not have. Its four bytes determine five characters of the fingerprint. */
+/**
+ * Formats the four-byte ID of an unknown cluster key as the first five characters of its fingerprint, such as
+ * `SHA256:abcde...`.
+ */
 function fingerprintPrefix(id: string): string {
   return `SHA256:${toBase64(fromHex(id)).slice(0, 5)}...`;
 }

@@ -17,7 +17,10 @@ import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 
-/** Number of peer clocks to sample. A majority of five is as informative as a majority of a thousand. */
+/**
+ * Maximum number of peers whose clocks we compare with ours. A majority of five is enough, even in a cluster of a
+ * thousand.
+ */
 const PEERS_MAX = 5;
 const PEERS_MIN = 2;
 const SAMPLE_TTL_MS = 600_000;
@@ -26,7 +29,10 @@ const PROBE_INTERVAL_MS = 2_000;
  * The skew that is reported. Signatures may be five minutes ahead, so the operator is warned before any is rejected.
  */
 const SKEW_THRESHOLD_MS = 60_000;
-/** The page that clock probes fetch. It is the smallest one that 0.6.12 also serves. */
+/**
+ * The status page that we fetch to read a peer's clock from the HTTP response. It is the smallest page that 0.6.12 also
+ * serves.
+ */
 const PROBE_PAGE = "/configs/";
 
 /** Records the time in a peer's HTTP response, whichever page was requested. */

@@ -15,16 +15,18 @@ import { compareText } from "../../../core/base/text.ts";
 import { digestOfConfigList } from "../../../core/wire/files/state-file.ts";
 import type { NodeState } from "../../state/node-state.ts";
 
-/** Maximum number of config lists that are fetched concurrently. */
+/** Maximum number of peers whose lists of configured directories are fetched concurrently. */
 const FETCHES_IN_FLIGHT_MAX = 8;
 /** Size limit for a `/configs/` page, enough for ten thousand directories with names of maximum length. */
 const PAGE_BYTES_MAX = 4 * 1024 * 1024;
 
 export function handleConfigList(node: NodeState, peer: Peer, paths: readonly VPath[]): void {
-  // Share our own set if the peer's list is identical, as it usually is. This saves memory in a large cluster.
+  // If the peer has the same configured directories as we do, as is usual, reuse our own set object to save memory in a
+  // large cluster.
   const isOwn = isOwnConfig(node, paths);
   peer.configs = isOwn ? node.directories.paths : truncateConfigs(node, paths);
-  // The digest covers the untruncated list, so that it matches the peer's.
+  // Hash the peer's full list of directories, not our truncated copy, so that the digest matches the one that the peer
+  // gossips.
   peer.configDigest = isOwn ? node.directories.digest : digestOfConfigList(paths);
 }
 

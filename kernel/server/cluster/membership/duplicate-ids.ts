@@ -25,16 +25,19 @@ import { setProblem } from "../../state/monitoring/problems.ts";
 import { requestIdentity } from "./identity.ts";
 import type { PeerIncarnation } from "../../state/cluster/membership.ts";
 
-/** Two addresses that belong to the same server are compared again after this time. */
+/** Interval after which we check again that two addresses with the same machine ID really belong to one server. */
 const RECHECK_INTERVAL_MS = 600_000;
 const NAMED_SERVERS_MAX = 4;
 
-/** Checks for a duplicate ID when a machine's packet arrives from a different listed address than its previous one. */
+/**
+ * Checks whether two servers share a machine ID, when a packet with that ID arrives from a different listed address
+ * than before.
+ */
 export function handleMachineMoved(node: NodeState, entry: PeerListEntry, machine: MachineId): void {
   const { view } = node.gossip;
   const former = view.listed.get(view.peers.get(machine)?.address ?? entry.address);
   if (former === undefined || former === entry || former.lastSeenAt === null) return;
-  // The previous address has gone silent.
+  // If the previous address of this machine ID has gone silent, the server has simply moved.
   if (node.now.mono - former.lastSeenAt >= node.config.limits.silentAfterMs) return;
   const [formerIncarnation, currentIncarnation] = [former, entry].map(({ address }) =>
     node.membership.incarnations.get(address),
@@ -53,7 +56,10 @@ export function handleMachineMoved(node: NodeState, entry: PeerListEntry, machin
   requestIdentity(node, entry);
 }
 
-/** Records the process ID on a peer's status page, and marks duplicates if another process has the same machine ID. */
+/**
+ * Records the incarnation ID on a peer's status page, and flags a duplicate if another running server has the same
+ * machine ID.
+ */
 export function recordIncarnation(node: NodeState, address: Address, body: Uint8Array | null): void {
   const { membership, gossip, config } = node;
   const entry = gossip.view.listed.get(address);
@@ -65,7 +71,8 @@ export function recordIncarnation(node: NodeState, address: Address, body: Uint8
     membership.ownAddresses.add(address);
     return setDuplicateId(gossip.view, entry, null);
   }
-  // A datagram with our ID came from an address where we see a different server, so its sender was forged.
+  // A datagram with our own machine ID came from an address that belongs to a different server, so its source address
+  // was forged.
   if (machine === config.machine && entry.currentPeer !== null) return;
   membership.ownAddresses.delete(address);
   entry.lastMachine = machine;

@@ -46,13 +46,18 @@ const FIRST_PROBE_DELAY_MS = 3_000; // lets servers that start together see each
  * another address.
  */
 const UNSEEN_PROBE_INTERVAL_MS = 20_000;
-/** Probe interval once the problem has been reported to the operator. */
+/** Interval between probes of an unresponsive peer once it has been reported as a problem. */
 const REPORTED_PROBE_INTERVAL_MS = 60_000;
 /** Maximum number of known peers pinged per round. More would add noticeable load in a cluster of thousands. */
 const PINGS_PER_ROUND_MAX = 2;
-/** Number of addresses examined per round, on average. A longer peer list is examined only every few rounds. */
+/**
+ * Average number of peer addresses checked for silence per gossip round. A longer peer list is checked only every few
+ * rounds.
+ */
 const ADDRESSES_PER_ROUND = 500;
-/** Number of peers that must show the same fault, with none working, before we blame this server instead. */
+/**
+ * We blame this server's own network instead of its peers once this many peers show the same fault and no peer works.
+ */
 const WITNESSES_MIN = 2;
 
 /** Pings and probes silent peers, and updates their problems. Called once per gossip round. */
@@ -72,11 +77,12 @@ export function detectSilentPeers(node: NodeState): void {
   const unidentified = new Set(
     [...servers].flatMap((each) => (serverAt(node, each) === null ? [each.name] : [])),
   );
-  // Start with the addresses that the previous round skipped.
+  // Resume pinging at the first address that the previous gossip round had to skip.
   const from = suspects.findIndex(({ address }) => address >= node.membership.pingCursor);
   for (const entry of [...suspects.slice(Math.max(0, from)), ...suspects.slice(0, Math.max(0, from))]) {
     const transport = isSeenRecently(node, entry) ? "tcp" : "udp";
-    // Do not probe a server's secondary address, unless it may be the only one at which that server responds.
+    // If a server has several addresses, probe only its main one, unless this address may be the only one at which it
+    // responds.
     const isIgnored =
       !servers.has(entry) && (serverAt(node, entry) !== null || !unidentified.has(entry.name));
     if (isIgnored || entry.probes?.of !== transport) clearSilence(node, entry);
@@ -102,7 +108,7 @@ export function detectSilentPeers(node: NodeState): void {
 
 function reportCauses(node: NodeState, suspects: readonly PeerListEntry[]): void {
   const { membership, problems } = node;
-  // Ignore peers whose silence is explained by their cluster key, because they say nothing about the network.
+  // Ignore peers that are silent because of a cluster key mismatch, since they are no evidence of a network fault.
   const isKeyProblem = (address: Address): boolean =>
     membership.explainedSilences.has(address) && !problems.list.has("network");
   const silences = suspects.flatMap(({ address, probes }) =>
@@ -119,7 +125,7 @@ function reportCauses(node: NodeState, suspects: readonly PeerListEntry[]): void
       membership.explainedSilences.add(address);
       setProblem(node, about, null);
     } else if (before.has(address)) {
-      // The earlier explanation no longer applies, so discard the probe results and start again.
+      // The problem that explained this peer's silence has cleared, so discard its probe results and diagnose it again.
       Object.assign(probes, {
         failures: 0,
         successes: 0,
@@ -142,8 +148,9 @@ type LocalFault = { readonly what: string; readonly explains: ConnectivityError 
 function diagnoseLocalFault(node: NodeState, silences: readonly ProbeState[]): LocalFault | null {
   const { lastPacketAt } = node.gossip.view;
   const seenAt = lastPacketAt ?? node.runtime.startedAt;
-  // A large cluster always has a peer that is nearly due for probing, so a report can come soon after our own port is
-  // closed.
+  // This server is isolated if a peer is reported as silent and no packet has arrived since that silence began, or
+  // recently. In a large cluster some peer is always nearly due for probing, so a report can come soon after our own
+  // port is closed.
   const isIsolated = silences.some(
     ({ reported, since }) => reported !== null && (since > seenAt || !isRecent(node, seenAt)),
   );
@@ -172,7 +179,10 @@ function serverAt(node: NodeState, entry: PeerListEntry): string | null {
   return node.gossip.view.duplicateIds.get(entry.address) ?? entry.currentPeer?.machine ?? entry.lastMachine;
 }
 
-/** Returns one address for each other server: where it was last seen or, if it was never seen, where it may be. */
+/**
+ * Returns one address for each other server: the address where it was last seen, or a candidate address if it was never
+ * seen.
+ */
 function addressesOfServers(node: NodeState): ReadonlySet<PeerListEntry> {
   const identified = new Map<string, PeerListEntry>();
   const entries = [...node.gossip.view.listed.values()].toSorted((a, b) => compareText(a.address, b.address));
@@ -203,7 +213,10 @@ export function handleTcpFailure(node: NodeState, address: Address): void {
     each.probes = newSilence("tcp", node.now.mono, PROBE_INTERVAL_MS);
 }
 
-/** A listed address has answered over TCP. Probes that failed before no longer indicate a closed port: it may have been down. */
+/**
+ * Records a TCP response from a listed address. Earlier failed TCP probes are forgotten, because the server may simply
+ * have been down.
+ */
 export function recordTcpResponse(node: NodeState, address: Address): void {
   const entry = node.gossip.view.listed.get(address);
   if (entry === undefined || isOwnPeerEntry(node, entry)) return;
@@ -234,7 +247,8 @@ export function isOwnPeerEntry({ gossip, membership, config }: NodeState, entry:
     lastMachine === config.machine
   )
     return true;
-  // Fall back on the host name, because a server behind NAT may be unable to reach its own address.
+  // Finally, treat an entry with our own host name as this server, because behind NAT we may be unable to reach our own
+  // address.
   return lastMachine === null && name === config.hostname;
 }
 
@@ -259,8 +273,8 @@ function updateDiagnosis(
   silence: ProbeState,
   isServer: boolean,
 ): void {
-  // A server that has just died still counts as seen. Only a packet after the failed probe proves that just TCP is
-  // blocked.
+  // A failed TCP probe may only mean that the server has just died. We know that TCP is blocked only if a UDP packet
+  // arrived after that probe.
   const isSure = silence.of === "udp" || (entry.lastSeenAt ?? 0) > silence.failedAt;
   const diagnosis = isServer ? (isSure ? silence.diagnosis : silence.reported) : null;
   if (diagnosis === silence.reported) return;

@@ -20,7 +20,10 @@ import type { ImageId, VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { LegacyDownload } from "../../state/cluster/membership.ts";
 
-/** How long a download is tracked after its last report. 0.6.12 ignores a digest for this long after comparing it. */
+/**
+ * How long we remember a 0.6.12 peer's download after the peer last reported it. This equals the time for which 0.6.12
+ * ignores a listing digest that it has already compared.
+ */
 const TRACKING_MS = 300_000;
 const TRACKED_MAX = 1_024;
 /**
@@ -33,7 +36,10 @@ export function isLegacyPeer({ features }: Peer): boolean {
   return features === null || features.length === 0;
 }
 
-/** Records that a peer reports a running download. Ignores peers that can cancel their downloads. */
+/**
+ * Records that a 0.6.12 peer reports a running download. Newer peers are not tracked, because they can cancel their
+ * downloads.
+ */
 export function trackLegacyDownload(node: NodeState, peer: Peer, path: VPath, image: ImageId): void {
   if (!isLegacyPeer(peer) || directoryAt(node.config, path) === undefined) return;
   const { address } = peer;

@@ -24,10 +24,16 @@ import type { Request, Response } from "../../../core/wire/messages/message.ts";
 import { legacyPeerOf } from "./legacy-downloads.ts";
 import type { LegacyDownload, LegacyPushTag } from "../../state/cluster/membership.ts";
 
-/** An idle peer usually starts to download a new version by itself within this time. */
+/**
+ * Delay before we upload our version to a 0.6.12 peer. An idle peer usually starts the download by itself within this
+ * time.
+ */
 const PUSH_DELAY_MS = 2_000;
 const RETRY_MS = 5_000;
-/** Rejections that mean the peer's state changed after we fetched its listing. Any other rejection is final. */
+/**
+ * Rejection reasons after which we retry the upload, because they mean that the peer's state changed after we fetched
+ * its listing.
+ */
 const TRANSIENT_REASONS: readonly (string | null)[] = [
   "already_uploading_different_version",
   "replace_doesnt_match_index",
@@ -87,8 +93,8 @@ function handleListingResponse(
     tracked.pushed = version;
     return;
   }
-  // Push even if the image is the same: the newer signature stops the peer from taking the dropped image from another
-  // 0.6.12.
+  // Upload even if the peer already has this image. Our newer signature stops it from replacing the image with a
+  // dropped one from another 0.6.12 peer.
   const upload = { path, image, timestamp, signatures };
   const push: Request =
     theirs === null

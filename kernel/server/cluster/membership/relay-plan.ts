@@ -11,7 +11,10 @@ import { okResult, errorResult, type Result } from "../../../core/base/result.ts
 import type { PublicKey } from "../../../signatures/public-key.ts";
 
 export type RelayPlan = {
-  /** The target's address, or `self` if a load balancer has passed the request to the target server itself. */
+  /**
+   * The address of the server whose pages are requested, or `self` if a load balancer has sent the request to that very
+   * server.
+   */
   readonly address: Address | "self";
   readonly paths: readonly string[];
   /**

@@ -21,7 +21,10 @@ const PROBE_INTERVAL_MS = 1_000;
  * forever.
  */
 const RESULT_TTL_MS_MIN = 5_000;
-/** Maximum number of cached results for unlisted servers. At the limit, all of those results are discarded. */
+/**
+ * Maximum number of unlisted servers whose detected software version is cached. At the limit, all of those entries are
+ * discarded.
+ */
 const UNLISTED_MAX = 256;
 
 /** Returns true if every listed server is known to support file names that are not UTF-8. */
@@ -118,7 +121,7 @@ export function handleVersionProbe(node: NodeState, address: Address, body: Uint
   probePeerVersions(node); // in a large cluster, probe the next servers
 }
 
-/** Discards the results for servers that are not, or are no longer, in the peer list. */
+/** Forgets the detected software versions of servers that are not in the peer list. */
 export function forgetUnlistedPeerVersions({
   membership: { peerVersions },
   gossip: { view },
@@ -151,7 +154,7 @@ function isVerifiedSince({ membership: { peerVersions } }: NodeState, address: A
 
 /** Returns the message that tells the operator why an image with a non-UTF-8 file name is not accepted. */
 export function nonUtf8NameMessage(node: NodeState, path: VPath, file: string): string {
-  // The peer may have identified itself since the stage was refused.
+  // The list may be empty, because the peer may have identified its software version since the image was rejected.
   const [first = "a server listed in peers.txt", ...others] = possiblyLegacyPeers(node);
   const who = others.length === 0 ? first : `${first} and ${others.length} other servers`;
   const why = `the file name ${file} is not valid UTF-8, and ${who} may be running ciruela 0.6.12, which crashes on such names`;

@@ -150,7 +150,8 @@ export function scanNextDirectory(node: NodeState): void {
   const unserved = unservedDirectories(node).filter(({ key }) => !failures.has(key));
   if (unserved.length === 0 && failures.size === 0 && node.runtime.phase === "running")
     node.directories.wanted = null;
-  // Scan one directory at a time, because two scans of the same root would run conflicting tests of atomic exchange.
+  // Scan one directory at a time. Each scan tests whether the file system supports atomic exchange, and two such tests
+  // in the same directory would conflict.
   if (unserved.length === 0 || isScanning(node)) return;
   const isDue = (key: string): boolean => node.now.mono >= (scans.get(key)?.at ?? 0);
   const directory = unserved.find(({ key }) => isDue(key) && !isBusy(node, key));
@@ -269,7 +270,8 @@ function startServing(node: NodeState, unserved: readonly DirectoryConfig[]): nu
     node.directories.scans.delete(key);
     reportScanProblems(node, scan.inventory);
     scheduleRescan(node, key, scan.inventory, node.now);
-    // Ignore results for other directories, which may have running downloads.
+    // Use only the scan results for this directory. Other directories may have running downloads, which would make
+    // their results stale.
     found.push(...scan.inventory.found.filter(({ path }) => keyOf(path) === key));
     retained.push(...scan.inventory.kept.filter(({ path }) => keyOf(path) === key));
     for (const tree of scan.inventory.left ?? []) scheduleTreeDeletion(node, { ...tree, directory });

@@ -15,7 +15,10 @@ import { setStartFindings } from "../../monitoring/problems/messages.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { describeLeftover, type StartCheck } from "../../../storage/recovery/startup-checks.ts";
 
-/** Starts the next due re-check of a startup problem. Called once per gossip round, and after each check. */
+/**
+ * Starts checking whether the cause of a startup problem has been fixed, if such a check is due. Called once per gossip
+ * round, and after each check.
+ */
 export function recheckStartupProblems(node: NodeState): void {
   const { startFindings, list } = node.problems;
   if (startFindings.size === 0 || node.directories.isChecking || node.runtime.phase !== "running") return;
@@ -32,7 +35,10 @@ export function recheckStartupProblems(node: NodeState): void {
   }
 }
 
-/** Applies a check's result to all startup findings that share the check: clears them, or schedules a retry. */
+/**
+ * Handles the result of re-checking a startup problem. Clears all findings that depend on this check if it passed, and
+ * otherwise schedules a retry.
+ */
 export function handleStartupCheck(node: NodeState, check: StartCheck, result: DiskResult): void {
   node.directories.isChecking = false;
   const id = JSON.stringify(check);

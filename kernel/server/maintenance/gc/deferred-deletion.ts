@@ -12,7 +12,10 @@ import type { NodeState } from "../../state/node-state.ts";
 import { recycleExpiredTree, expireSpares } from "./tree-recycling.ts";
 import type { OldTree } from "../../state/maintenance/gc.ts";
 
-/** Maximum number of old trees per path. At one deployment per second, a reader has eight seconds to finish. */
+/**
+ * Maximum number of replaced trees per path that wait for deletion. At one deployment per second, an application has
+ * eight seconds to finish reading one.
+ */
 export const OLD_TREES_PER_PATH_MAX = 8;
 /**
  * Maximum number of old trees in total. They use inodes even when their files are hard-linked into the next version.

@@ -42,7 +42,10 @@ export function collectIndexes(node: NodeState): void {
   requestDisk(node, { kind: "list_index_folders" }, { kind: "list_index_folders" });
 }
 
-/** Handles a disk result of index collection. Nothing is deleted from a directory that could not be listed. */
+/**
+ * Handles the result of a disk request made by index garbage collection. Nothing is deleted from a directory that could
+ * not be listed.
+ */
 export function handleIndexGcResult(
   node: NodeState,
   waiting: Extract<PendingOperation, { kind: "list_index_folders" | "list_indexes" | "drop_index" }>,

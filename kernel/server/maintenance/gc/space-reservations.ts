@@ -31,7 +31,9 @@ type PreparedStage = Extract<DiskValue, { kind: "stage" }>;
 
 /** Delay before measuring free space, because a measurement does not reflect very recent deletions. */
 const MEASUREMENT_DELAY_MS = 1_000;
-/** How long we remember a version that did not fit. After that its retry backoff has expired anyway. */
+/**
+ * How long we remember that a version did not fit on the disk. After this time its retry backoff has expired anyway.
+ */
 const OVERSIZED_EXPIRY_MS = 120_000;
 
 /** Recomputes reservations from a new free-space measurement, and ends the backoff of aborted versions that now fit. */
@@ -97,7 +99,8 @@ export function withSpaceLimit(node: NodeState, download: Download, request: Dis
   if (available === Infinity) return request;
   const reservation = reservations.get(pending.stage) ?? { blockBytes: 0, copyBytes: 0, advanceBytes: 0 };
   reservations.set(pending.stage, reservation);
-  // Advance at most half of the available space. The other half is left for uploads that arrive in the meantime.
+  // Provisionally reserve at most half of the available disk space. The other half is left for uploads that arrive in
+  // the meantime.
   const advance = Math.max(
     0,
     Math.min(stageBytesMax(index) - reservedBytesOf(reservation), Math.floor(available / 2)),
@@ -118,9 +121,11 @@ export function updateReservation(
   if (!result.ok) awaitingMeasurement.delete(download.pending.stage); // use the failure's normal backoff
   const reservation = reservations.get(download.pending.stage);
   if (reservation === undefined) return;
-  // Deduct the written bytes now, because after a failure the download forgets which blocks it has stored.
+  // Subtract the bytes already written from the reservation now, because after a failure the download forgets which
+  // blocks it has stored.
   if (!result.ok) deductWritten(reservation, download);
-  // A failed preparation may have used its advance, so those bytes stay in `chargedBytes` until the next measurement.
+  // Preparing the stage failed, so end its provisional reservation. It may have written those bytes, so they stay in
+  // `chargedBytes` until free space is measured again.
   if (purpose.kind === "prepare") reservation.advanceBytes = 0;
   if (purpose.kind === "ready" && result.ok) reservation.copyBytes = 0;
 }
@@ -171,7 +176,8 @@ export function reserveSpace(
   space.awaitingMeasurement.delete(pending.stage);
   const excessBytes = bytes - available - advancesOn(node, root);
   if (excessBytes <= 0) return "later";
-  // A download that uses the reserve gets only half of the free space, so twice the missing amount must be freed.
+  // Compute how many bytes to free. A download that uses the disk's reserve may take only half of the free space, so it
+  // needs twice its deficit.
   const shortfall = mayUseReserve ? Math.min(excessBytes, 2 * (bytes - urgentLimit)) : excessBytes;
   if (bytes <= capacity && (freeSpaceFor(node, pending.stage, root, shortfall) || !isConfirmedFull)) {
     space.awaitingMeasurement.set(pending.stage, (node.now.mono + MEASUREMENT_DELAY_MS) as MonoMs);
@@ -212,7 +218,7 @@ function advancesOn({ gc: { space }, downloads }: NodeState, root: RootName): nu
 type AvailableSpace = {
   /** Free bytes in excess of the disk's reserve. */
   readonly available: number;
-  /** Half of all free bytes, including the reserve: the limit for urgent downloads. */
+  /** The most bytes that an urgent download may use: half of all free bytes, including the reserve. */
   readonly urgentLimit: number;
   /** Total size of the disk minus its reserve. */
   readonly capacity: number;

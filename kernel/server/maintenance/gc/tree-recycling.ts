@@ -31,7 +31,10 @@ const LINEAGES_MAX = 1_000;
 /** How long a superseded download's stage is kept for reuse while the newer download fetches its index. */
 const SUPERSEDED_MS = 5_000;
 
-/** Adds the reusable spare tree, and the files inherited from it, to a download's disk request. */
+/**
+ * Extends a download's disk request with the spare tree to recycle, if any, and with the files that the stage took over
+ * from that tree.
+ */
 export function withSpareTree(node: NodeState, download: Download, request: DiskRequest): DiskRequest {
   const { path, pending } = download;
   const { successors } = node.gc;
@@ -39,7 +42,8 @@ export function withSpareTree(node: NodeState, download: Download, request: Disk
   if (request.kind === "prepare_stage") {
     if (!isLarge(node, download) || isRecyclingUnsafe(node, download)) discardLineage(node, path);
     if (!isLarge(node, download)) return request;
-    // Preparing the same stage again resumes it, so files inherited earlier no longer count as verified.
+    // If this stage was already prepared once, it is being resumed, so the files that it took from a spare tree must be
+    // verified again.
     const lineage = successor?.stage === pending.stage ? undefined : node.gc.lineages.get(path);
     successors.set(path, {
       stage: pending.stage,
@@ -54,8 +58,8 @@ export function withSpareTree(node: NodeState, download: Download, request: Disk
   if ((request.kind !== "ready_stage" && request.kind !== "commit") || successor?.stage !== pending.stage)
     return request;
   if (request.kind === "commit" && request.isReady === true) return request;
-  // Inherited files skip verification only once. After a failure, or a `check` hook that may have written, the whole
-  // tree is read.
+  // Files taken from a spare tree skip verification only on the first attempt. After a failure, or a `check` hook that
+  // may have written to them, the whole tree is verified.
   const inherited =
     isRecyclingUnsafe(node, download) || successor.inherited === "awaited" ? null : successor.inherited;
   successors.set(path, { ...successor, inherited: null, ready: null });
@@ -116,7 +120,10 @@ function takeReplacedTree({ replaced }: TreeLineage, stage: string): SpareTree |
   return spare;
 }
 
-/** Records the inherited files and file generations from a disk result of a large image's download. */
+/**
+ * Records, from the result of a disk request, which files a download took from a spare tree and for how many versions
+ * each file has been unchanged.
+ */
 export function recordRecyclingResult(
   { gc: { successors } }: NodeState,
   download: Download,
@@ -160,7 +167,7 @@ export function endRecycling(node: NodeState, download: Download, isSuperseded: 
   const { path, pending, phase } = download;
   const successor = node.gc.successors.get(path);
   node.gc.successors.delete(path);
-  // A `check` hook may have modified shared files.
+  // If the `check` hook may have modified files that are hard-linked with spare trees, stop recycling at this path.
   if (phase.kind === "held" && phase.isTouched) discardLineage(node, path);
   const lineage = node.gc.lineages.get(path);
   const inherited =
@@ -188,7 +195,8 @@ export function recycleExpiredTree(node: NodeState, { path, stage }: OldTree): b
     if (last !== undefined) last.until ??= (node.now.mono + node.config.limits.oldTreeGraceMs) as MonoMs;
     lineage.spares.push({ spare, until: null });
   } else dropSpares(node, path, () => true);
-  // Trim all spare trees, because an older spare also shares files with the tree that just expired.
+  // Remove changed files from every spare tree, because older spare trees also share files with the tree whose grace
+  // period just ended.
   const location = { path, root: lineage.directory.root };
   for (const { spare: each } of lineage.spares) {
     const request = {

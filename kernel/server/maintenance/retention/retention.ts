@@ -116,8 +116,8 @@ export function handleKeepListChange(node: NodeState, location: KeepListDirector
   state.waiting = state.waiting.filter(({ path }) => !isInKeepList(state, path));
   invalidateReconciledDirectory(node.antiEntropy, key); // a rejected offer may now be wanted
   const directory = node.config.directories.find((each) => each.key === key);
-  // Do not report errors until startup has scanned the disk, because the meaning of a line depends on which images
-  // exist.
+  // Do not report keep list errors until startup has scanned the disk, because the meaning of a line in the list
+  // depends on which images exist.
   if (node.runtime.phase !== "running" || directory === undefined) return;
   setProblem(node, `keep list of ${key}`, keepListProblemOf(node.retention, directory));
 }
@@ -165,7 +165,7 @@ function evaluateBase(node: NodeState, base: VPath): void {
   const { retention: state, catalog, now } = node;
   const directory = directoryAt(node.config, base);
   if (directory === undefined || levelOf(base) !== directory.numLevels - 1) return;
-  // While the keep list has an error, hidden images reappear in listings and earlier removal decisions are discarded.
+  // While the keep list has an error, nothing is removed: images that were hidden for removal reappear in listings.
   const mayClean = keepListProblemOf(state, directory) === null;
   const survivors = mayClean
     ? applyRetentionPolicy(state, base, committedImageAges(catalog, base), directory, now)
@@ -173,7 +173,8 @@ function evaluateBase(node: NodeState, base: VPath): void {
   for (const [name, { committed }] of entriesOf(catalog, base)) {
     const path = joinVPath(base, name);
     if (path === null || committed === null) continue;
-    // A recently delisted image is kept in addition to those that the policy selects, so it displaces none of them.
+    // An image that recently dropped off the keep list is still kept, and does not count towards the retention policy's
+    // limits.
     const shouldRemove = survivors !== null && !survivors.has(name) && !isInKeepList(state, path);
     if (sparseMetadataAt(catalog.sparse, path).isHidden !== shouldRemove)
       setHidden(catalog, path, shouldRemove);
@@ -237,8 +238,8 @@ function requestRemoval(node: NodeState, waiting: RemovalOperation): void {
 export function handleRemovalResult(node: NodeState, waiting: RemovalOperation, result: DiskResult): void {
   const { path, directory, stage, tries } = waiting;
   const hasBegun = !result.ok && result.code === "removal_begun";
-  // Schedule the deletion even after a failure, because the tree may already be renamed and the next removal uses a
-  // different name.
+  // Schedule the tree's deletion even if the removal failed. The tree may already have its temporary name, and a later
+  // removal would use a different one.
   if (tries === 0) deferTreeDeletion(node, { path, directory, stage });
   if (!result.ok && tries === 0) {
     const { code, detail } = result;

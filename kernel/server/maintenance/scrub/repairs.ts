@@ -227,7 +227,8 @@ export function handleRecheckResult(
   const damage = damageIn(outcome);
   if (damage === null) return sendReceipts(node, path, image);
   reportNewDamage(node, path, image, markDamaged(node, path, damage), result);
-  // Repair only an idle path. If the work in progress there is aborted, the image is scrubbed again later.
+  // Repair the image only if no upload or removal is in progress at its path. If that work is aborted, the image is
+  // scrubbed again later.
   if (scrubbableImageAt(node, path) === image) repair(node, path);
 }
 

@@ -53,9 +53,15 @@ export type ImageDamage = { readonly kind: "wrong"; readonly what: string; reado
 
 /** Maximum number of suspect images remembered. Any others are found again by the next scrub pass. */
 const SUSPECTS_MAX = 1_000;
-/** Scrub time per block, equivalent to 8 MiB/s. Verification of repeated uploads stays below this rate on average. */
+/**
+ * Time budget for verifying one block, equivalent to 8 MiB/s. It limits the average rate at which re-uploaded images
+ * are verified.
+ */
 const MS_PER_BLOCK = 4;
-/** Number of small-file blocks that cost as much as one full block. A 64 MiB budget thus covers about 20,000 files. */
+/**
+ * Verifying this many blocks of small files counts as verifying one full block. A 64 MiB budget thus covers about
+ * 20,000 small files.
+ */
 const SMALL_BLOCKS_PER_BLOCK = 10;
 
 /** Returns the next scrub read, or null if there is nothing to do. Called once per gossip round. */
@@ -169,8 +175,8 @@ export function applyScrubResult(node: NodeState, result: ScrubReadResult): Scru
   if (current === null) return null;
   const { path, image } = current;
   if (scrubbableImageAt(node, path) !== image) {
-    // The path changed during the read. A match still counts, but a mismatch may be due to the new version, so that
-    // range is read again.
+    // The image at the path changed during the scrub read. Trust the result if it found no damage. Otherwise read the
+    // range again, because the new version may explain the mismatch.
     const isIntact = result.kind !== "failed" && damageIn(result) === null;
     const remaining = isIntact ? advanceProgress(node, current, result) : current;
     if (remaining !== null) postpone(node, remaining);

@@ -69,7 +69,10 @@ export function logResolvedProblems(node: NodeState): void {
   }
 }
 
-/** Masks standalone numbers, with or without a unit. Numbers within paths, addresses and line references are kept. */
+/**
+ * Replaces standalone numbers with 0, so that messages that differ only in a count or size compare equal. Numbers
+ * within paths, addresses and line references are kept.
+ */
 function withoutNumbers(text: string): string {
   return text.replace(/(?<![^\s(])\d+(?:\.\d+)?(?=[a-zA-Z%]{0,3}(?![^\s),;:]))/g, "0");
 }

@@ -187,7 +187,10 @@ export function reportUnstorableOffer(node: NodeState, { path, version }: Upload
   );
 }
 const BACKOFF_MIN_MS = 1_000;
-/** Maximum retry backoff, which is also the longest delay after an operator has fixed the cause. */
+/**
+ * Maximum delay between retries of a failed download. Once an operator has fixed the cause, the download resumes within
+ * this time.
+ */
 const BACKOFF_MAX_MS = 120_000;
 
 /**
@@ -205,7 +208,7 @@ function isStoredOrPending({ catalog }: NodeState, path: VPath, { image }: Uploa
 export function reportUnsignedOffer(node: NodeState, { path, version }: Upload): void {
   if (isStoredOrPending(node, path, version)) return;
   const subject: ProblemSubject = `upload-keys of ${keyOf(path)}`;
-  // A missing key file is already reported and may be the cause.
+  // Keep an existing problem about a missing key file, because that may be why the signature was rejected.
   if (node.problems.list.has(subject) && !node.problems.expiring.has(subject)) return;
   const signed = rfc3339(version.timestamp).slice(0, 16).replace("T", " ");
   const message = `${path}: another server has a version signed on ${signed} UTC, but not by any key that was valid on this server at that time`;

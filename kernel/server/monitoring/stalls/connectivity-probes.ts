@@ -26,7 +26,10 @@ import type {
  * servers.
  */
 const PROBED_PEERS_MAX = 16;
-/** Number of probes sent during `stillMs`, the time after which a fault is reported as a problem. */
+/**
+ * Number of connectivity probes sent to a peer within `limits.stillMs`, the time after which a fault is reported as a
+ * problem.
+ */
 const PROBES_PER_PERIOD = 10;
 /** Minimum number of failed probes before we report a fault, however much time has passed. */
 const FAILED_PROBES_MIN = 3;
@@ -59,7 +62,10 @@ function isLivePeer(node: NodeState, entry: PeerListEntry): boolean {
   return entry.currentPeer !== null && !entry.isDelisted && !isDown && !isOwnPeerEntry(node, entry);
 }
 
-/** Counts an RPC response as a successful probe. A large response proves that the link is healthy. */
+/**
+ * Counts an RPC response from a peer as a successful connectivity probe. A large response proves that large packets get
+ * through too.
+ */
 export function recordPeerResponse(
   { connections, stalls: { probes } }: NodeState,
   conn: ConnId,
@@ -114,7 +120,10 @@ function evaluateProbe(
   probe.fault = probe.received.has("long") ? "barred" : probe.received.has("short") ? "narrow" : "closed";
 }
 
-/** Stops probing a peer if both pages arrived and a connection to it is open. Returns true if it did. */
+/**
+ * Stops probing a peer if both the short and the long probe page arrived and a connection to it is open. Returns true
+ * if probing stopped.
+ */
 function clearIfHealthy(
   { connections, stalls }: NodeState,
   address: Address,

@@ -58,7 +58,7 @@ export function detectStalls(node: NodeState): void {
     );
   for (const address of stalls.probes.keys()) {
     const fault = connectivityFaultOf(node, address, node.now.mono);
-    // Already reported as unreachable.
+    // Do not report a stalled connection to a peer that is already reported as unreachable.
     const isReported =
       node.problems.list.has(`peer ${address}`) || node.membership.explainedSilences.has(address);
     if (fault !== null && !isReported)

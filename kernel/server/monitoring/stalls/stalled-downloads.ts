@@ -68,7 +68,8 @@ export function updateDownloadStalls(node: NodeState, elapsedMs: number): void {
   diskProgress.clear();
   for (const [path, progress] of paths) {
     if (node.downloads.running.has(path)) continue;
-    // A stall time of zero means that all data arrived and the `check` hook rejected the version, which is not a stall.
+    // No download is running here, so keep counting only if it was already stalled. Zero means that all data arrived
+    // and the `check` hook rejected the version.
     if (progress.networkStallMs > 0) progress.networkStallMs += elapsedMs;
     if (node.now.mono - progress.ranAt >= TRACKING_EXPIRY_MS) paths.delete(path);
   }
@@ -105,7 +106,8 @@ export function stallCauseOf(node: NodeState, download: Download, now: MonoMs): 
   const { limits } = node.config;
   const progress = node.stalls.paths.get(download.path);
   if (progress === undefined || download.phase.kind === "held") return null;
-  // Use half the threshold to identify the disk, because its stall timer started slightly later than the download's.
+  // Look for a disk that has been stalled for half the threshold, because a disk's stall timer starts slightly later
+  // than the download's.
   if (progress.diskStallMs >= limits.stillMs)
     return { kind: "disk", disk: findStalledDisk(node.stalls.disks, limits.stillMs / 2) };
   if (progress.networkStallMs < limits.stillMs || !REMOTE_PHASES.includes(download.phase.kind)) return null;
@@ -123,7 +125,8 @@ function networkCauseOf(
   now: MonoMs,
 ): StallCause | null {
   for (const { address, complete, inProgress } of node.gossip.view.activePeers) {
-    // Use half the threshold, because probing started after the download stalled.
+    // Accept a connectivity fault that has lasted half the stall threshold, because probing starts only after the
+    // download stalls.
     const fault = connectivityFaultOf(node, address, now, node.config.limits.stillMs / 2);
     if (fault === null) continue;
     if (complete.get(path) === image || inProgress.get(path)?.image === image)

@@ -29,7 +29,7 @@ const PROBLEMS_MAX = 50;
 const DIRECTORIES_MAX = 200;
 const ADDRESSES_MAX = 8;
 const FREE_BYTES_DIGITS = 3;
-/** Maximum number of paths in one response, which limits it to a megabyte or two. */
+/** Maximum number of virtual paths in one dashboard response, which keeps the response within about two megabytes. */
 export const PATHS_MAX = 10_000;
 
 /** Returns this server's summary, including the version at each of `paths` (null for unknown or invalid paths). */

@@ -151,7 +151,8 @@ export function handleCanaryMessage(node: NodeState, peer: Peer, message: Canary
     sendTo(node.gossip.view, peer, { ...message, done, failed: failedServer }, node.effects);
   }
   if (canary === null) {
-    // This server drops a plan only after the release has completed. The peer may have been offline since then.
+    // We forget a canary plan only after its release has completed. If we have committed this version, tell the peer
+    // that the release is over, since it may have been offline.
     const { committed } = getEntry(node.catalog, path);
     const isCommitted = committed?.image === image && committed.timestamp === timestamp;
     if (!over && isCommitted)

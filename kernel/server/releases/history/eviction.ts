@@ -27,7 +27,8 @@ export function freeSpaceFor(
   const isFreeing = freeUnretained(node, root);
   const versions = evictableVersions(node, root);
   if (versions.length === 0) return isFreeing;
-  // Wait for running deletions, because hard links in those trees would make the estimate too low.
+  // Wait for running deletions before estimating the reclaimable space. Files hard-linked into those trees would not be
+  // counted as reclaimable.
   if (isFreeing || isDeletingIn(node, root)) {
     estimates.delete(stage);
     return true;

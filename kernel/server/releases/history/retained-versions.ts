@@ -46,8 +46,8 @@ export function retainReplaced(node: NodeState, { path, directory, pending }: Do
     dropRetainedVersions(node, path, isSameImage);
   }
   const { committed } = getEntry(node.catalog, path);
-  // The replaced tree may hold a different image: one whose commit failed after the switch, or one restored from a
-  // backup.
+  // The replaced tree may not hold the image that the catalog names, if an earlier commit failed after its atomic
+  // switch or the tree was restored from a backup.
   const isTreeKnown = !node.gc.uncertainCommits.has(path) && !node.scrub.unidentified.has(path);
   const isOnDisk = committed !== null && !sparseMetadataAt(node.catalog.sparse, path).isMissing;
   if (isOnDisk && isTreeKnown && committed.image !== pending.image) {
@@ -126,8 +126,8 @@ export function loadRetainedVersions(node: NodeState, trees: readonly RetainedTr
   for (const path of new Set(trees.map((each) => each.path))) {
     const { committed } = getEntry(node.catalog, path);
     const images = retainedAt(node.history, path).map(({ version }) => version.image);
-    // A power failure can resurrect a deleted record, which then duplicates the live version or another retained
-    // version.
+    // A power failure can bring back the deleted record of a retained version, which then duplicates the live version
+    // or another retained one.
     const isDuplicate = (each: RetainedVersion, at: number): boolean =>
       each.version.image === committed?.image || images.indexOf(each.version.image) < at;
     dropRetainedVersions(node, path, isDuplicate);
@@ -199,7 +199,10 @@ export function freeDiskSpace(node: NodeState, root: RootName | null): boolean {
   return freeUnretained(node, root) || evictOlderHalf(node, root);
 }
 
-/** Deletes the spare trees, or else the old trees in their grace period. Returns false if there are none. */
+/**
+ * Frees disk space by deleting spare trees or, if there are none, replaced trees still in their grace period. Returns
+ * false if there is neither.
+ */
 export function freeUnretained(node: NodeState, root: RootName | null): boolean {
   return (
     discardLineages(node, (directory) => isInRoot(directory, root)) ||

@@ -50,8 +50,8 @@ function finishAfterHook(node: NodeState, job: HookJob<"after">, outcome: HookOu
   cacheHookState(node, path, hookState);
   updateHookProblem(node, path);
   persistHookState(node, { path, image, stage: null }, hookState, directory);
-  // Report a failure without waiting for the disk, because a rollback may replace the version before the write
-  // completes.
+  // Report a failed hook before its state is written to disk, because a rollback may replace the version before that
+  // write completes.
   if (failed !== null) reportHooksIfLive(node, path, image);
 }
 

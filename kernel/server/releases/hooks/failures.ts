@@ -10,7 +10,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { EMPTY_HOOK_STATE, type HookFailureRecord } from "../../../core/wire/files/hook-file.ts";
 
-/** Number of lines of hook output included in a problem. The log and clients get more. */
+/** Maximum number of lines of hook output quoted in a problem message. The log and clients receive more lines. */
 const OUTPUT_LINES_MAX = 2;
 const OUTPUT_CHARACTERS_MAX = 300;
 
@@ -39,7 +39,7 @@ function afterFailedMessage({ image, why }: HookFailureRecord): string {
 
 /** Summarises a hook's exit status and last output, for the problem text and the persisted hook state. */
 export function describeHookOutcome({ how, output }: HookOutcome): string {
-  // Include more than one line, because the last line often says only that errors occurred.
+  // Quote more than the last line of the hook's output, because that line often says only that errors occurred.
   const last = output.trimEnd().split("\n").slice(-OUTPUT_LINES_MAX).join("; ");
   return last === "" ? how : `${how}: ${last.slice(-OUTPUT_CHARACTERS_MAX)}`;
 }

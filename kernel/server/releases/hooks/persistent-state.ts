@@ -49,14 +49,14 @@ export function hookStateForCommit(node: NodeState, { path, pending }: Download)
   const stillPending = before.owed.filter((each) => isSameOrResigned(committed, each));
   const isNew = committed?.image !== image; // a repair of the same image does not rerun the hook
   const needsHook = isNew && hookSettingsAt(node, path).after !== null;
-  // A version whose hook has not started is skipped, so the next hook's list of changed files must include its changes
-  // too.
+  // If the previous version's `after` hook has not started, it is skipped. The new version's hook must then also be
+  // given the files that the skipped version changed.
   const skipped = stillPending.find((each) => !hasStarted(node, path, each));
-  // On a rollback, diff against the skipped version, which applications have seen. Otherwise the list of changes would
-  // be empty.
+  // Choose the image against which changed files are listed. When rolling back a version whose hook was skipped, use
+  // that version: applications have seen it, and the list would otherwise be empty.
   const old = skipped === undefined || skipped.old === image ? (committed?.image ?? null) : skipped.old;
   const pendingHooks = needsHook ? [...stillPending, { timestamp, image, old }] : stillPending;
-  // Keep the rejection on record if the incoming version is older than the rejected one.
+  // Keep the record of the version that `check` rejected if the incoming version is older than it.
   const isOlder = before.refused !== null && compareVersions(pending, before.refused) < 0;
   const refused = isOlder ? before.refused : null;
   const hookState = { owed: pendingHooks, refused, failed: isNew ? null : before.failed };
@@ -105,7 +105,8 @@ export function queueAfterHook(node: NodeState, download: Download): void {
   const hookState = hookStateForCommit(node, download);
   if (hookState === null) return;
   cacheHookState(node, path, hookState);
-  // Drop the queued hooks of replaced versions. If one is restored later, its hook needs a different previous version.
+  // Drop the queued `after` hooks of replaced versions. If such a version is restored later, it gets a new hook with
+  // the correct previous version.
   for (const each of hooks.queue.splice(0))
     if (each.kind !== "after" || each.path !== path || each.image === pending.image) hooks.queue.push(each);
   const pendingHook = hookState.owed.find((each) => isSameOrResigned(pending, each));
@@ -120,8 +121,8 @@ export function persistHookState(
   { root }: DirectoryConfig,
 ): void {
   const location = { path: target.path, root };
-  // A running commit has already issued its own hook state. This write replaces it, so it must keep the new version's
-  // pending hook.
+  // If a commit is running, this write will overwrite the hook state that the commit writes, so it must include the new
+  // version's pending `after` hook.
   const download = node.downloads.running.get(target.path);
   const next =
     download === undefined || commitStatusOf(download) === null ? null : hookStateForCommit(node, download);

@@ -12,9 +12,9 @@ import { hasPendingHook, hookReportOf } from "./persistent-state.ts";
 import type { VersionHookReport } from "../../state/releases/hooks.ts";
 import { AFTER_FAILED, type HookReport } from "../../../core/model/hook-report.ts";
 
-/** Maximum length of hook output in a gossip packet, which must also fit a possibly long path. */
+/** Maximum length of the hook output in a gossip packet. It leaves space in the packet for a long virtual path. */
 const OUTPUT_LENGTH_MAX = 300;
-/** Maximum number of `Refused` messages sent per gossip round. */
+/** Maximum number of `Refused` messages, which report a `check` hook's rejection to peers, sent per gossip round. */
 const REJECTIONS_PER_ROUND_MAX = 8;
 
 /** Sends receipts and gossips completion once the live image's hooks have finished. */

@@ -24,7 +24,8 @@ export function handleStageScan(
     result.ok && result.value.kind === "written" ? result.value : { files: [], others: [] };
   const names = [...files, ...others];
   if (outcome !== null && downloadAwaitingCheck(node, { path, stage: pending.stage }) === download) {
-    // If the scan failed, treat the tree as modified, so that the commit verifies it again.
+    // If the scan for modified files failed, assume that the hook modified the tree, so that the commit verifies it
+    // again.
     const isTouched = names.length > 0 || (!result.ok && outcome.kind === "ok");
     download.phase = { kind: "held", since, isTouched };
     finishCheckHook(node, download, names.length > 0 ? rejectionForChanges(names, outcome) : outcome);

@@ -181,7 +181,10 @@ function unverifiedSignatures({ version, verified: valid }: IncomingUpload): rea
   return version.signatures.filter((each) => !valid.some(({ signature }) => signature === each));
 }
 
-/** Records the valid signatures and tries more keys for the others. When done, queues the upload for its path. */
+/**
+ * Handles a batch of signature checks: records the valid signatures, and tries further keys on the rest. When done,
+ * queues the upload for its path.
+ */
 export function handleVerifyResult(node: NodeState, ticket: UploadTicket, results: readonly boolean[]): void {
   const state = node.admission;
   const upload = state.uploads.get(ticket);
@@ -260,7 +263,7 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
     const full = checkCapacityFor(node, path, merged, pendingUploadsMax);
     if (full !== null) return finish(node, upload, full);
     node.admission.storing.set(upload.ticket, storing);
-    // The running download continues, with the merged signatures.
+    // The same image is already being downloaded, so let that download continue and only store the merged signatures.
     if (at === "pending" && entry.pending !== null)
       return storeRecord(node, upload, { ...entry.pending, ...merged });
     return storeState(node, upload, merged, supersedes);
@@ -271,8 +274,8 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
     return finish(node, upload, temporaryRejection("no_space", "free disk space is below the reserve"));
   const full = checkCapacityFor(node, path, version, pendingUploadsMax);
   if (full !== null) return finish(node, upload, full);
-  // An append fails if a tree without a state file exists. Use replace if that tree is this very image and only its
-  // state was lost.
+  // An append would fail on an existing tree that has no state file. If we published this same image here before and
+  // only lost its state file, commit it as a replace.
   const isPublished = sparseMetadataAt(node.catalog.sparse, path).published?.image === version.image;
   const stage = nextUint32(node.runtime.prng).toString(16).padStart(STAGE_TAG_LENGTH, "0");
   const known = withOriginalSigning(localVersionOf(node, path, version.image), version);
@@ -295,7 +298,10 @@ function withValidSignatures(
   return valid.length === 0 ? null : mergeVersions(version, version);
 }
 
-/** Decides on an upload. On "later", it stays at the head of its queue and `evaluateNextUpload` evaluates it again. */
+/**
+ * Decides whether to accept an upload. If the result is "later", the upload stays at the head of its queue until
+ * `evaluateNextUpload` retries it.
+ */
 function decideUpload(
   node: NodeState,
   upload: Upload,
@@ -533,8 +539,8 @@ function rejectUpload(node: NodeState, upload: Upload, { code, detail, isTempora
   cancelEarlyDownload(node, path, version);
   logEvent(node, "upload_refused", { path, image, reason: code, detail, ...signerFieldsOf(node, upload) });
   if (origin.kind === "peer" && code === "signature_mismatch") reportUnsignedOffer(node, upload);
-  // Retry and report only temporary rejections. A permanently rejected offer may be forged, since its signatures may be
-  // unverified.
+  // Retry a peer's offer and report a problem only if the rejection is temporary. A permanently rejected offer may be
+  // forged, since its signatures may be unverified.
   if (origin.kind === "peer" && isTemporary) {
     markListingIncomplete(node.antiEntropy, origin.listing);
     reportUnstorableOffer(node, upload, code);

@@ -21,9 +21,15 @@ import { requestDisk, type NodeState, logEvent } from "../../state/node-state.ts
 import type { DiskRequest, DiskResult, ImageLocation } from "../../../storage/disk-requests.ts";
 import type { DiskFailure, PendingRevert } from "../../state/replication/admission.ts";
 
-/** Maximum number of paths with a pending revert. Any others are reconciled with the database at the next startup. */
+/**
+ * Maximum number of paths whose database files await a revert after a failed write. Any further paths are corrected at
+ * the next startup.
+ */
 const PENDING_REVERTS_MAX = 10_000;
-/** Maximum number of rejected stages, and of re-signed images, remembered per path. */
+/**
+ * Limit, per path, on each of the two lists that a pending revert keeps: stages of rejected uploads, and images with
+ * rejected signatures.
+ */
 const REJECTED_PER_PATH_MAX = 64;
 /** Error codes that a storage routine returns before writing anything, so that there is nothing to revert. */
 const CODES_WITHOUT_WRITE: readonly string[] = [

@@ -58,7 +58,7 @@ import {
 } from "../../state/replication/anti-entropy.ts";
 
 const RECONCILIATIONS_MAX = 64;
-/** Size of a partial listing, as a fraction of `longListingEntries`. */
+/** Number of entries requested in a partial listing, as a fraction of the limit `longListingEntries`. */
 const PARTIAL_LISTING_FRACTION = 1 / 4;
 const SOURCES_MAX = 8;
 const ATTEMPTS_MAX = 3;
@@ -118,7 +118,8 @@ export function handlePeerDigest(node: NodeState, base: VPath, digest: Digest, a
     return;
   }
   if (state.inFlight.size >= RECONCILIATIONS_MAX || state.backlog.length >= BACKLOG_MAX) return;
-  // Request one listing per base directory at a time, because the response may resolve other digests too.
+  // Keep only one listing request in flight per base directory, because its response may make requests to other peers
+  // unnecessary.
   for (const each of state.inFlight.values()) if (each.base === base && each.undecided === null) return;
   const { limits } = node.config;
   const isLong = own !== digest && entriesIn(node, base).size >= limits.longListingEntries;
@@ -248,16 +249,16 @@ export function processListing(node: NodeState, key: ListingKey, listing: Listin
   const { decisions, offers } = offersOf(node, { base, directory, listing, address, key }, local);
   const validFrom = ({ theirs }: Extract<ListingDecision, { kind: "future" }>): number =>
     theirs.timestamp - node.config.limits.futureSkewMs;
-  // Fetch the listing again once a future timestamp becomes valid. This uses the wall clock, so it also works if the
-  // clock is adjusted.
+  // If an entry's timestamp is too far in the future, fetch the listing again once it becomes acceptable. This uses the
+  // wall clock, so it also works if the clock is adjusted.
   for (const decision of decisions)
     if (decision.kind === "future")
       reconciliation.recheckAt = Math.min(reconciliation.recheckAt, validFrom(decision));
   const behind = decisions.some(
     ({ kind, name }) => kind === "yield" && !isHidden(node, reconciliation.base, name),
   );
-  // A peer whose digest still differs after reconciliation is behind, unless the only differences are future
-  // timestamps.
+  // If the peer's digest still differs after we have pulled its versions, the peer is behind, unless we only skipped
+  // entries with future timestamps.
   reconciliation.isBehind = behind || reconciliation.recheckAt === Infinity;
   if (isWhole) {
     const missingCount = entries.size - listing.length;

@@ -29,7 +29,8 @@ export function refreshDigests(node: NodeState): void {
     // Reuse the digest if the listing is unchanged, as it is after a commit.
     if (cached?.revision === sameSince) setOwnDigest(node, base, cached.digest, revision);
     else if (bytes.length <= DIGEST_INLINE_BYTES) setOwnDigest(node, base, digestOf(bytes), revision);
-    // The bytes need no copy: they change only with the revision, and the digest of an outdated revision is discarded.
+    // Hash the listing without copying its bytes. They change only when the catalog revision does, and a digest of an
+    // outdated revision is discarded.
     else
       node.effects.push({
         kind: "digest",
@@ -44,7 +45,7 @@ export function setOwnDigest(node: NodeState, base: VPath, digest: Digest, revis
   const { digests, partialListings } = node.antiEntropy;
   const before = digests.get(base);
   clearPartialListings(partialListings, base, digest, null);
-  // An empty base directory has no stored digest.
+  // Revision 0 means that the base directory is empty, and no digest is stored for an empty one.
   if (revision === 0) {
     partialListings.delete(base);
     digests.delete(base);

@@ -201,7 +201,7 @@ export function enqueueOffers(state: AntiEntropyState, offers: readonly PeerOffe
 export function retryAfterBackoff(node: NodeState): void {
   const bases = new Set<VPath>();
   for (const path of takeExpiredBackoffs(node.downloads, node.now.mono)) {
-    // Clear the problem. It is reported again if the next attempt fails too.
+    // Clear this path's download problem. It is reported again if the next attempt fails too.
     if (!node.downloads.running.has(path) && !node.problems.expiring.has(`download ${path}`))
       setProblem(node, `download ${path}`, null);
     const base = parentOf(path);
@@ -253,7 +253,8 @@ export function admitOffers(node: NodeState): void {
   const shouldDequeue = (offer: PeerOffer): boolean => {
     if (isUnwanted(offer)) return true; // it is dropped immediately and needs no slot
     if (pending >= pendingUploadsMax / 2) return false;
-    // A newer image reuses the slot of the running download that it supersedes, which may have no source any more.
+    // An offer for a path that is already downloading needs no new download slot. It takes over the slot of the
+    // download that it supersedes, which may have no source any more.
     const needsSlot = !offer.isSignatureOnly && !node.downloads.running.has(offer.path);
     if (needsSlot && !hasSlot(offer.path)) return false;
     // An invalid offer must not take a slot, because it starts no download whose end would release the slot.

@@ -40,7 +40,9 @@ export function runPacedDownloads(node: NodeState): void {
   pacing.isDue = false;
 }
 
-/** Orders downloads by missing bytes, fewest first. A download without its index requests no blocks. */
+/**
+ * Orders downloads by their estimated missing bytes, fewest first. A download that has no index yet requests no blocks.
+ */
 function byMissingBytes(a: Download, b: Download): number {
   return estimateMissingBytes(a) - estimateMissingBytes(b);
 }

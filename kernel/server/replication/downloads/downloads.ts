@@ -183,7 +183,10 @@ function capInFlight(limits: Limits, blocks: number): Limits {
   };
 }
 
-/** Returns the limits under `download-rate`, where downloads take turns to request blocks (see `bandwidth-limits.ts`). */
+/**
+ * Returns the block scheduler's limits when `download-rate` is set, so that downloads take turns to request blocks (see
+ * `bandwidth-limits.ts`).
+ */
 function pacedLimits(node: NodeState, blocks: number): Limits {
   node.downloads.pacing.isDue = true;
   return capInFlight(fetchLimits(node), blocks);
@@ -233,7 +236,8 @@ function candidatesFor(node: NodeState, download: Download): readonly SourceCand
     },
   );
   const holders = sample(node.runtime.prng, known, sourcesMax);
-  // Include configured peers that we have never heard from. A server that no peer lists yet receives no gossip.
+  // Also try listed peers from which we have never received gossip. If no peer lists this server yet, it receives no
+  // gossip at all.
   const unknown = sampleMatching<Peer | PeerListEntry>(
     node.runtime.prng,
     [...peersOf(node.gossip.view), ...unresponsiveAddressesOf(node.gossip.view)],
@@ -339,7 +343,7 @@ export function cancelEarlyDownload(node: NodeState, path: VPath, version: Versi
   if (download === undefined || compareVersions(download.pending, version) !== 0) return;
   node.downloads.early.delete(path);
   endSubscriptions(node, download, false);
-  // Clear the download's problem, which claims that the download will resume.
+  // Clear the problem reported for this download, because its message says that the download will resume.
   if (download.failures > 0 && !node.downloads.running.has(path)) setProblem(node, `download ${path}`, null);
 }
 

@@ -19,7 +19,8 @@ export function trackOrphanedDownloads(node: NodeState): void {
     else if (download.sourceLostSince === null) {
       download.sourceLostSince = node.now.mono;
       const base = parentOf(path);
-      // Reconcile again: a peer's image was rejected earlier because it conflicted with this download.
+      // Compare peers' listings again, because we rejected a peer's image earlier only for conflicting with this
+      // download.
       if (base !== null && node.antiEntropy.conflicts.has(path))
         invalidateReconciledBase(node.antiEntropy, base);
     }

@@ -31,7 +31,10 @@ const BITMAP_BYTES_MAX = 64 * 1024;
 /** The announcement of a server that has the index but no blocks yet. */
 const INDEX_ONLY: BlockAvailability = { kind: "bits", from: 0, bits: new Uint8Array(0) };
 
-/** Subscribes to new neighbours. If a connection is not open yet, its `FollowSubscription` message is sent when it opens. */
+/**
+ * Subscribes to the block announcements of new neighbours. If a connection is not open yet, the `Follow` message is
+ * sent when it opens.
+ */
 export function subscribeToNeighbours(node: NodeState, download: Download): void {
   if (!node.config.features.includes("follow")) return;
   const { path, pending, neighbours } = download;

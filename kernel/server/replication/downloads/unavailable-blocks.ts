@@ -71,8 +71,8 @@ export function noteRefusal(
       noteDeclined(node, download, holder, wanted);
     return;
   }
-  // A request by block number finds retained versions, and a request by hash finds other versions. A peer that is not
-  // downloading the image receives both, in that order.
+  // Requesting a block by number searches the peer's retained versions, and requesting it by hash searches its other
+  // versions. A peer that is not downloading the image gets both requests, in that order.
   const conn = node.connections.dialled.get(holder as Address);
   const supportsBlockNumbers = conn !== undefined && connSupports(node.connections, conn, "many-blocks");
   const isFinalRequestKind =
@@ -148,7 +148,10 @@ export function hasSupplyingClient(node: NodeState, { pending, shortage, sources
   );
 }
 
-/** Returns retries of the requests for unavailable data, or aborts the download. Called on each periodic sweep. */
+/**
+ * For a download whose data no source has supplied, returns the actions that retry the requests or abort the download.
+ * Called on each periodic sweep.
+ */
 export function checkShortage(
   node: NodeState,
   download: Download,

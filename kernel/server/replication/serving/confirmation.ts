@@ -10,7 +10,10 @@ import type { NodeState } from "../../state/node-state.ts";
 import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
 import { isDamagedOrRechecking } from "../../state/maintenance/scrub.ts";
 
-/** Returns false while the image's `after` hook is pending, or while its copy is being verified or repaired. */
+/**
+ * Returns true if this server may confirm the image to a client: its `after` hook is not pending, and it is not being
+ * verified or repaired.
+ */
 export function mayConfirm(node: NodeState, path: VPath, image: ImageId): boolean {
   return !hasPendingHook(node, path, image) && !isDamagedOrRechecking(node.scrub, path);
 }

@@ -15,7 +15,7 @@ export function hostListFor(
   // A host name carries no port, so it is only useful for peers that listen on the same port as this server.
   const samePort = peers.filter(({ address }) => address.endsWith(`:${port}`));
   const hosts = new Map(samePort.map((peer) => [peer.machine, peer.name]));
-  // A client without features may be 0.6.12, so send it only the fields that 0.6.12 knows.
+  // A client that offers no protocol features may be 0.6.12, so send it only the fields that 0.6.12 knows.
   if ((node.connections.conns.get(conn)?.features?.length ?? 0) === 0) return { hosts };
   const addresses = new Map(withAddresses ? peers.map((peer) => [peer.machine, peer.address]) : []);
   return { hosts, details: { machine, port, addresses } };

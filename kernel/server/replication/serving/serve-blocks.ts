@@ -58,8 +58,8 @@ function serveFromNext(node: NodeState, waiter: IndexWaiter, last: ImageId | nul
     if (index === null) return loadIndexFor(node, source.image, waiter);
     if (serveFrom(node, waiter, index, source)) return;
   }
-  // The refusal is definitive only if the path is idle. During a download or commit, the block may be available
-  // shortly.
+  // Tell the requester that the block is definitely unavailable only if the path is idle. During a download or commit,
+  // the block may be available shortly.
   const { pending, work } = getEntry(node.catalog, query.path);
   const isDefinitive = pending === null && work === "none";
   sendErrorResponse(node, requester, isDefinitive ? NO_SUCH_BLOCK : BLOCK_NOT_FOUND);
@@ -82,7 +82,8 @@ function localTreesFor(node: NodeState, question: BlockQuery): readonly LocalTre
   const { path } = question;
   const download = node.downloads.running.get(path);
   const { committed } = getEntry(node.catalog, path);
-  // Skip the stage after a failed commit, when its name may refer to either the new or the old tree.
+  // Do not serve blocks from the stage after a failed commit, because the stage's name may then refer to either the new
+  // or the old tree.
   const isStaged = download !== undefined && download.stored.length > 0 && download.phase.kind !== "resting";
   return [
     ...(isStaged ? [{ image: download.pending.image, download, retainedStage: null }] : []),
@@ -170,8 +171,8 @@ function serveFrom(
     return true;
   }
   const place = { path, root: directory.root };
-  // A read issued during a commit runs after it, when the stage name already refers to the replaced tree. So read the
-  // live path.
+  // During a commit, read from the live path instead of the stage. The read runs after the commit, when the stage's
+  // name already refers to the replaced tree.
   const staged = download !== null && download.phase.kind !== "committing";
   const stage = staged ? download.pending.stage : retainedStage;
   const ranges = blockLocationArrays(index, parts);

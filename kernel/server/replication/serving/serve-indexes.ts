@@ -54,8 +54,8 @@ export function serveIndex(node: NodeState, requester: Requester, query: IndexQu
     return requestDisk(node, waiting, { kind: "cut_index", text, sums });
   }
   const { path } = query;
-  // Return an error while the tree is missing. An index would claim that the image is here, and null that the path is
-  // empty.
+  // Respond with an error while the image's tree is missing from the disk. Returning the index would claim that we have
+  // the image, and returning null would claim that the path is empty.
   if (sparseMetadataAt(node.catalog.sparse, path).isMissing)
     return sendErrorResponse(node, requester, "image not on the disk");
   const committed = levelOf(path) > 0 ? getEntry(node.catalog, path).committed : null;
@@ -98,7 +98,8 @@ export function handleIndexRead(node: NodeState, waiting: IndexRead, result: Dis
   const hosts = hostListFor(node, requester.conn, query.path, { withAddresses: false });
   const isUnready = hasPendingHook(node, query.path, image) || isDamagedOrRechecking(node.scrub, query.path);
   const unconfirmedFlag = isUnready ? ({ isOwing: true } as const) : {};
-  // The last line of an index is its ID, and a delta ends with the same line.
+  // To send only the image ID, send the last line of the index, which holds that ID. An index delta ends with the same
+  // line.
   const payload = query.idOnly === true ? { data: data?.subarray(-FOOTER_BYTES) ?? null } : { data, ...form };
   sendResponse(node, requester, { type: "GetIndexAt", ...hosts, ...payload, ...unconfirmedFlag });
 }

@@ -24,7 +24,10 @@ const ID_BYTES = 4;
 const KEYS_MAX = 8;
 
 export type AuthEnvelope = {
-  /** The challenge nonce, followed by the echoed nonce of a response. Each is sixteen hex digits, or null. */
+  /**
+   * `ask` is the sender's challenge nonce, and `answer` echoes the nonce of a challenge that it received. Each is
+   * sixteen hex digits, or null if absent.
+   */
   readonly ask: string | null;
   readonly answer: string | null;
   /** The first eight hex digits of the receiver's machine ID, or null if the sender does not know it. */

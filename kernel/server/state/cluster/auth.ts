@@ -37,7 +37,7 @@ export type AuthState = {
   readonly modes: Map<Address, PeerSecurityMode>;
   /** When each listed server was last queried for its security mode. */
   readonly modeQueriedAt: Map<Address, MonoMs>;
-  /** The number of mode queries in flight. */
+  /** The number of requests for a peer's security mode that are in flight. */
   modeQueriesInFlight: number;
   /** True if every name in the peer list has resolved to an address. */
   isPeerListResolved: boolean;
@@ -73,12 +73,12 @@ export type AuthenticatedPeer = {
 };
 
 export type PeerSecurityMode = {
-  /** The peer's mode, or null if its datagrams do not carry it and its status page has not arrived yet. */
+  /** The peer's security mode. Null if its datagrams do not carry the mode and its status page has not arrived yet. */
   mode: SecurityMode | null;
-  /** True if the peer's datagrams carry its mode. Older releases report it only on their status page. */
+  /** True if the peer's datagrams carry its security mode. Older releases report the mode only on their status page. */
   isInDatagrams: boolean;
   seenAt: MonoMs;
-  /** Since when the peer's mode has differed from ours. */
+  /** When the peer's security mode began to differ from ours, or null if it does not differ. */
   differsSince: UnixMs | null;
 };
 
@@ -129,7 +129,10 @@ export function announcedMode({ mode }: Security): KeyedMode | null {
   return mode === "open" ? null : mode;
 }
 
-/** Returns the overhead in bytes of sealing a packet. The overhead of a plaintext packet in mixed mode is smaller. */
+/**
+ * Returns the number of bytes that encryption and the envelope add to a gossip packet. This is an upper bound in mixed
+ * mode, where plaintext packets need fewer.
+ */
 export function sealOverheadBytes({ mode, keys }: Security): number {
   return mode === "open" ? 0 : SEAL_BYTES + envelopeBytes(shortKeyIds(keys));
 }

@@ -5,11 +5,14 @@ import type { VersionRank } from "../../../reconciliation/version.ts";
 import type { Address, Digest, ImageId, MachineId, MonoMs, Now, VPath } from "../../../core/model/ids.ts";
 
 export type MembershipState = {
-  /** A random ID for this process, shown as "run" on the status page. It lets the server recognise its own page. */
+  /**
+   * This process's random incarnation ID, shown as "run" on the status page. It lets the server recognise its own
+   * status page.
+   */
   readonly incarnationId: string;
   /** The addresses in the peer list that lead to this server itself. */
   readonly ownAddresses: Set<Address>;
-  /** The process last seen on the status page of each listed address whose machine ID we have had to verify. */
+  /** For each listed address whose machine ID we had to verify, the incarnation last seen on its status page. */
   readonly incarnations: Map<Address, PeerIncarnation>;
   readonly clocks: PeerClocks;
   /** Whether each peer runs 0.6.12. Peers are probed only when an image has a file name that is not UTF-8. */
@@ -38,11 +41,17 @@ export type LegacyDownload = {
   image: ImageId;
   /** When the peer last reported the download as running. */
   seenAt: MonoMs;
-  /** Since when this server has had neither a copy nor a download of the image. Null while it has either. */
+  /**
+   * When this server stopped having or downloading the image that the peer is downloading. Null while we still have or
+   * download it.
+   */
   droppedAt: MonoMs | null;
-  /** Earliest time for the next attempt to push our version. */
+  /** Earliest time for the next attempt to upload our version of the path to this peer. */
   pushAt: MonoMs;
-  /** Our newest version that needs no further push: the peer has it, has a newer one, or rejected it permanently. */
+  /**
+   * The newest of our versions that we need not upload to this peer again, because it has that version or a newer one,
+   * or rejected it permanently.
+   */
   pushed: VersionRank | null;
 };
 
@@ -62,7 +71,7 @@ export type LegacyPushTag = {
  */
 export type PeerIncarnation = {
   readonly machine: MachineId;
-  /** The random process ID. Empty for 0.6.12, which reports none. */
+  /** The peer's random incarnation ID. Empty for 0.6.12, which reports none. */
   readonly id: string;
   readonly since: MonoMs;
   readonly until: MonoMs;
@@ -75,7 +84,10 @@ export type PeerVersion = {
   /** When the last probe was sent. The result can go stale, because the server at an address may be replaced. */
   probedAt: MonoMs;
   isInFlight: boolean;
-  /** When a connection with the server's host last opened or closed, which invalidates earlier probes. */
+  /**
+   * When a connection with the server's host last opened or closed. The server may have been replaced then, so earlier
+   * version probes no longer count.
+   */
   invalidatedAt: MonoMs;
 };
 
@@ -84,7 +96,7 @@ export type PeerClocks = {
   /** For each sampled peer, the offset of its wall clock from our monotonic clock, and when the sample was taken. */
   readonly samples: Map<MachineId, { readonly offset: number; readonly at: MonoMs }>;
   probeAt: MonoMs;
-  /** The skew in milliseconds that was last reported as a problem, or null while there is none. */
+  /** The clock skew in milliseconds that was last reported as a problem, or null while no skew is reported. */
   reportedSkewMs: number | null;
 };
 

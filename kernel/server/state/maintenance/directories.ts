@@ -19,9 +19,12 @@ export type DirectoriesState = {
   readonly failures: Map<string, ScanFailure>;
   /** Scan results of directories that are not served yet, by directory key. */
   readonly scans: Map<string, DirectoryScan>;
-  /** Directories that could not be scanned completely. They may hold images that are missing from the catalog. */
+  /**
+   * Directories that could not be scanned completely, by directory key. They may hold images that are missing from the
+   * catalog.
+   */
   readonly partlyRead: Map<string, PartlyReadDirectory>;
-  /** True while the re-check of a startup problem is in flight. */
+  /** True while a disk request is checking whether the cause of a startup problem has been fixed. */
   isChecking: boolean;
 };
 
@@ -30,10 +33,13 @@ export type DirectoryScan = {
   readonly inventory: DirectoryInventory;
   /** Number of scan attempts so far. */
   readonly scans: number;
-  /** Time of the next scan attempt, or `SCAN_FINISHED` if the scan is final. */
+  /** Time of the next attempt to scan the directory, or `SCAN_FINISHED` if there will be no more attempts. */
   readonly at: MonoMs;
 };
-/** A directory with read errors: when they began, and when to rescan it if none of its images are known. */
+/**
+ * A directory whose scan had read errors. Records when the errors began, and when to rescan it if the scan found no
+ * images.
+ */
 export type PartlyReadDirectory = {
   readonly since: MonoMs;
   readonly rescanAt: MonoMs;

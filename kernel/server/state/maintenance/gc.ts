@@ -60,7 +60,10 @@ export type TreeLineage = {
   readonly generations: FileGenerations;
   /** Replaced trees that are in their grace period or retained, keyed by stage name. */
   readonly replaced: Map<string, SpareTree>;
-  /** Spare trees in the order in which they are reused. An unused tree is deleted at `until`. */
+  /**
+   * Spare trees, in the order in which they will be recycled. A tree that is still unused at `until` is deleted; null
+   * means no deadline.
+   */
   readonly spares: { spare: SpareTree; until: MonoMs | null }[];
 };
 
@@ -72,7 +75,10 @@ export type RecyclingDownload = {
    * finalises the stage.
    */
   readonly inherited: InheritedEntries | "awaited" | null;
-  /** File generations of the finalised stage: how many versions each file has been unchanged for. */
+  /**
+   * For each file of the finalised stage, the number of versions for which it has been unchanged. Null until the stage
+   * is finalised.
+   */
   readonly ready: FileGenerations | null;
 };
 
@@ -92,12 +98,15 @@ export type IndexGcState = {
   /** Index directories still to be listed, used as a stack. Null if no collection pass is running. */
   directories: string[] | null;
   readonly waiting: ImageId[];
-  /** Number of disk requests in flight. */
+  /** Number of index garbage collection's disk requests that are in flight. */
   inFlight: number;
   nextAt: MonoMs;
   /** Number of images removed since the last collection pass. */
   removedImages: number;
-  /** Size of the indexes stored since the last pass. It estimates how many bytes of indexes have become unused. */
+  /**
+   * Total bytes of the indexes stored since the last garbage collection pass, used as an estimate of how many bytes of
+   * indexes have become unused.
+   */
   storedBytes: number;
 };
 
@@ -105,7 +114,7 @@ export type RemovalOperation = ImageRemoval & {
   readonly kind: "remove";
   /** Stage name under which the removed tree is hidden until it is deleted. */
   readonly stage: string;
-  /** Number of failed attempts so far. */
+  /** Number of failed attempts to remove the image so far. */
   readonly tries: number;
 };
 
@@ -117,7 +126,7 @@ export type GcOperation =
       readonly what: string;
       readonly path: VPath;
       readonly request: CleanupRequest;
-      /** Number of failed attempts so far. */
+      /** Number of failed attempts to delete the tree so far. */
       readonly tries: number;
     }
   | { readonly kind: "trim_spare"; readonly path: VPath; readonly stage: string }
@@ -184,7 +193,8 @@ export function createGcState(now: Now, { indexCollectMs, indexCollectBytes }: L
       inFlight: 0,
       nextAt: (now.mono + indexCollectMs) as MonoMs,
       removedImages: 0,
-      // Start near the collection threshold, because the previous process may have left almost that much garbage.
+      // Start close to the threshold that triggers index garbage collection, because the previous process may have left
+      // almost that many bytes of unused indexes.
       storedBytes: indexCollectBytes - (indexCollectBytes >> 3),
     },
     uncertainCommits: new Map(),
@@ -230,7 +240,10 @@ export function resumeIndexGc({ unservedKeys }: GcState, directory: DirectoryCon
   unservedKeys.delete(layoutKeyOf(directory));
 }
 
-/** Identifies a directory by key and depth. Its state files are only found again if it returns with the same depth. */
+/**
+ * Returns a string that identifies a configured directory by its key and `num-levels`. If the directory is configured
+ * again, its state files are found only with the same `num-levels`.
+ */
 function layoutKeyOf({ key, numLevels }: DirectoryConfig): string {
   return `${key} ${numLevels}`;
 }

@@ -17,7 +17,9 @@ export type RetentionClock = {
   /** The wall and monotonic clocks at the last check. They must advance at the same rate. */
   last: Now;
   pausedUntil: MonoMs;
-  /** The time at which the previous run ended, if the wall clock is still behind it. Otherwise null. */
+  /**
+   * The time at which the previous server process ended, if the wall clock is still earlier than that. Otherwise null.
+   */
   behind: UnixMs | null;
   saveAt: MonoMs;
 };
@@ -26,7 +28,10 @@ export type RetentionClock = {
 const CLOCK_JUMP_MAX_MS = 60_000;
 /** How long removals pause after a clock jump, which gives the operator time to correct the clock. */
 const PAUSE_MS = 600_000;
-/** After a longer downtime than this, we cannot tell whether the server was really off or its clock is wrong. */
+/**
+ * If the server appears to have been down for longer than this, we cannot tell whether it really was or its clock is
+ * wrong.
+ */
 const DOWNTIME_MAX_MS = 30 * 86_400_000;
 const SAVE_INTERVAL_MS = 60_000;
 
@@ -62,7 +67,7 @@ export function checkClockAtStartup(
 
 export type ClockStatus =
   | { readonly kind: "steady" }
-  /** Removals are still paused. If `what` is null, the previously reported problem still applies. */
+  /** Removals are still paused. `what` is the problem message, or null to keep the previous message. */
   | { readonly kind: "paused"; readonly what: string | null }
   /** The clock has just jumped, so earlier retention decisions are invalid. */
   | { readonly kind: "set"; readonly what: string };

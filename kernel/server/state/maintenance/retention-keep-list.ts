@@ -55,7 +55,7 @@ export function isProtectedByList({ named, delisted }: KeepListState, path: VPat
   return named.has(path) || delisted.has(path);
 }
 
-/** Returns true if an ambiguous line of the keep list would refer to this path if its image were stored here. */
+/** Returns true if the keep list has an ambiguous line, one possible reading of which names this path. */
 export function mayReferTo({ list }: KeepListState, path: VPath): boolean {
   return typeof list !== "string" && list.ambiguous.some(({ parts }) => parts.includes(path));
 }

@@ -24,7 +24,7 @@ export type RetentionState = {
   readonly hadNames: Set<string>;
   /** Versions that the last pass marked for removal. They are removed if the next pass agrees. */
   readonly markedForRemoval: Map<VPath, Version>;
-  /** Removals in progress. Those in `waiting` have not started yet. */
+  /** Image removals in progress, by path. The separate list `waiting` holds removals that have not started yet. */
   readonly running: Map<VPath, ImageRemoval>;
   /** Running removals that a disk error interrupted partway. They are retried indefinitely. */
   readonly stuck: Set<VPath>;
@@ -35,7 +35,7 @@ export type RetentionState = {
   readonly clock: RetentionClock;
 };
 
-/** Interval between retention passes. 0.6.12 pauses this long between two base directories. */
+/** Interval between retention passes. It equals the pause that 0.6.12 makes between cleaning two base directories. */
 export const RETENTION_INTERVAL_MS = 10_000;
 
 export function createRetentionState(now: Now): RetentionState {

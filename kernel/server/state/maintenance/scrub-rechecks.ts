@@ -11,7 +11,10 @@ export type Recheck = { readonly path: VPath; readonly root: RootName; readonly 
 /** The range of an image's blocks that is being verified, starting at block `from`. */
 export type RecheckBlockRange = { readonly index: PackedIndex; readonly from: number };
 
-/** A disk request that verifies a re-uploaded image. `reading` is null while the file names are compared. */
+/**
+ * A disk request that verifies a re-uploaded image. `reading` is the block range being verified, or null in the first
+ * step, which compares file names.
+ */
 export type RecheckOperation = {
   readonly kind: "recheck";
   readonly recheck: Recheck;

@@ -12,7 +12,10 @@ export type ScrubState = {
   /** The last base directory that this pass queued for a second scrub, after finding damage in it. */
   repeatedBase: VPath | null;
   current: ScrubProgress | null;
-  /** Interrupted scrubs, which resume at the cursor once the path is idle again. Null means from the beginning. */
+  /**
+   * Interrupted scrubs, each with the position at which it resumes once its path is idle again. A null position
+   * restarts the scrub.
+   */
   readonly postponed: Map<VPath, ScrubCursor | null>;
   /** True while a scrub read is in flight. */
   isReadInFlight: boolean;
@@ -22,7 +25,10 @@ export type ScrubState = {
   readonly damaged: Map<VPath, SuspectImage>;
   /** Paths whose tree did not match the database at startup, and has not been verified since. */
   readonly unidentified: Set<VPath>;
-  /** True if the last image started was a suspect. Suspects alternate with the images of the regular pass. */
+  /**
+   * True if the most recently started scrub was of a suspect image. Suspect images take turns with those of the regular
+   * pass.
+   */
   wasSuspect: boolean;
   /**
    * Rate limiter for verifying re-uploaded images: when the blocks read so far would have been read at the normal scrub
@@ -46,7 +52,7 @@ export type ScrubProgress = {
   readonly image: ImageId;
   readonly index: PackedIndex | null;
   readonly from: number;
-  /** The position at which to resume once the index is loaded. */
+  /** The position in the image at which the scrub resumes once the index is loaded. */
   readonly cursor?: ScrubCursor;
 };
 

@@ -8,7 +8,7 @@ export type ProblemsState = {
   readonly log: ProblemLogState;
   /** Expiry times of the problems that last only while they keep being observed. */
   readonly expiring: ProblemMap<ProblemExpiry>;
-  /** The findings that make up each `start:` problem. An entry is stale if its problem has been cleared. */
+  /** The individual findings that make up each startup problem. An entry is stale if its problem has been cleared. */
   readonly startFindings: Map<ProblemSubject, readonly StartFinding[]>;
 };
 
@@ -40,11 +40,11 @@ export type ProblemLogState = {
 
 type LoggedProblem = {
   readonly since: Now;
-  /** Messages already logged for this problem, with their numbers masked. */
+  /** Messages already logged for this problem, with numbers replaced so that a changed count is not logged again. */
   readonly texts: string[];
 };
 
-/** Maximum number of problems of one kind. */
+/** Maximum number of simultaneous problems of one kind. */
 const PROBLEMS_MAX = 1_000;
 
 export function createProblemsState(): ProblemsState {

@@ -38,7 +38,7 @@ export function trackDiskRequest({ inFlight }: DiskActivity, op: OpId, request: 
   inFlight.set(op, `${requestSpecOf(request).work.isWrite ? "writes" : "reads"} ${diskOf(request)}`);
 }
 
-/** Records progress on a disk request. `isAbandoned` is true if the request has completed. */
+/** Records that a disk request has made progress or, if the last argument is true, has completed. */
 export function recordDiskProgress(
   { inFlight, progressed }: DiskActivity,
   op: OpId,

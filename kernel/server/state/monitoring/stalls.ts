@@ -36,7 +36,10 @@ export type ConnectivityProbe = {
   /** When the last probe started, or null before the first. The next starts at `nextAt`. */
   probedAt: MonoMs | null;
   nextAt: MonoMs;
-  /** Number of the current probe's HTTP requests that are in flight. `received` holds the pages that have arrived. */
+  /**
+   * Number of this connectivity probe's HTTP requests that are in flight. `received` records which probe pages (short,
+   * long) have arrived.
+   */
   inFlight: number;
   readonly received: Set<ProbeSize>;
 };

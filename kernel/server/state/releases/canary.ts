@@ -25,9 +25,9 @@ export type CanaryRelease = {
   readonly done: Set<MachineId>;
   /** The first server on which the release failed, or null. */
   failed: MachineId | null;
-  /** When the pre-signed rollback was last submitted. */
+  /** When the pre-signed rollback was last submitted to admission, or null if it has not been. */
   rollbackAt: MonoMs | null;
-  /** True if the progress has changed since it was last gossiped. */
+  /** True if this canary release's progress has changed since it was last gossiped. */
   hasUpdate: boolean;
 };
 

@@ -8,7 +8,10 @@ export type HistoryState = {
   readonly retained: Map<VPath, readonly RetainedVersion[]>;
   /** Number of paths that retain each image. Index garbage collection must keep these images' indexes. */
   readonly uses: Map<ImageId, number>;
-  /** A lowered `keep-versions` takes effect only after this time, since the settings file may be missing briefly. */
+  /**
+   * A lowered `keep-versions` takes effect only after this time, so that a briefly missing `server.yaml` does not
+   * delete retained versions.
+   */
   enforceLimitsFrom: MonoMs;
   /** Estimates of reclaimable space, keyed by the stage of the download that needs it (see `history/eviction.ts`). */
   readonly estimates: Map<string, ReclaimEstimate>;
@@ -17,7 +20,10 @@ export type HistoryState = {
 /** Estimate of the disk space that deleting the retained versions in `stages` would free. */
 type ReclaimEstimate = {
   readonly stages: ReadonlySet<string>;
-  /** Reclaimable bytes. Null while the disk request is in flight, and infinite if it failed. */
+  /**
+   * Bytes that deleting the versions would free. Null while the estimate is being computed, and infinite if computing
+   * it failed.
+   */
   bytes: number | null;
 };
 

@@ -32,7 +32,10 @@ export type UploadTicket = number;
 export type IncomingUpload = Upload & {
   readonly ticket: UploadTicket;
   readonly directory: DirectoryConfig;
-  /** Candidate signing keys, which are tried in batches. The first `tried` have been submitted for verification. */
+  /**
+   * Public keys that may have signed the upload. They are tried in batches, and `tried` counts those already submitted
+   * for verification.
+   */
   readonly keys: readonly PublicKey[];
   tried: number;
   /** The batch of keys that is currently being verified. */
@@ -61,7 +64,9 @@ export type PendingRevert = {
   attempts: number;
   retryAt: MonoMs;
   isRunning: boolean;
-  /** True if another write has failed since the running revert was issued, so that it must be repeated. */
+  /**
+   * True if another write at this path failed after the running revert started, so that the revert must be repeated.
+   */
   isOutdated: boolean;
 };
 

@@ -18,7 +18,7 @@ import type { PartialListings } from "./partial-listing.ts";
 /** Identifies one listing, as the string "DIGEST BASE_DIRECTORY". */
 export type ListingKey = string;
 
-/** The listing key used for a version that came from a peer's `FollowSubscription` message and not from a listing. */
+/** Placeholder listing key for a version that we learned of from a peer's `Follow` message instead of a listing. */
 export const FOLLOW_LISTING_KEY: ListingKey = "";
 
 export type Reconciliation = {
@@ -26,9 +26,11 @@ export type Reconciliation = {
   readonly digest: Digest;
   /** Peers that have this digest. The listing is requested from the first peer. */
   readonly sources: Address[];
-  /** Number of newest entries requested, or null for the full listing. */
+  /** For a partial listing, the number of newest entries requested. Null if the full listing was requested. */
   readonly newest: number | null;
-  /** Number of offers from this listing that are still undecided. Null until the listing arrives. */
+  /**
+   * Number of offers from this listing that admission has not yet accepted or rejected. Null until the listing arrives.
+   */
   undecided: number | null;
   /** True if the listing matched the gossiped digest, so that the digest can be cached as reconciled afterwards. */
   exact: boolean;
@@ -157,7 +159,10 @@ export function cacheReconciledDigest(
   setNewest(state.reconciled, key, entry, RECONCILED_DIGESTS_MAX);
 }
 
-/** Invalidates the reconciled digests of a base directory, for example after a download there was aborted. */
+/**
+ * Forgets which peer digests of a base directory were reconciled, so that their listings are fetched again, for example
+ * after an aborted download.
+ */
 export function invalidateReconciledBase(state: AntiEntropyState, base: VPath): void {
   invalidate(state, (each) => each === base);
 }
@@ -170,7 +175,10 @@ export function invalidateReconciledDirectory(state: AntiEntropyState, key: stri
   invalidate(state, (base) => keyOf(base) === key);
 }
 
-/** Invalidates all reconciled digests. Called when the keys change, since rejected signatures may now be valid. */
+/**
+ * Forgets all reconciled peer digests, so that listings are fetched again. Called when the upload keys change, since
+ * rejected signatures may now be valid.
+ */
 export function invalidateAllReconciled(state: AntiEntropyState): void {
   invalidate(state, () => true);
 }

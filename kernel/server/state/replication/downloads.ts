@@ -27,7 +27,7 @@ type RetryBackoff = { readonly path: VPath; readonly timestamp: number; readonly
 /** State of the download bandwidth limiter. */
 type DownloadPacing = {
   readonly pace: RateLimiter;
-  /** True if a download may be waiting to request blocks. */
+  /** True if some download may be waiting for the bandwidth limiter to let it request blocks. */
   isDue: boolean;
   /** When the bandwidth limit started to throttle downloads. Null while they are not throttled. */
   throttledSince: MonoMs | null;
@@ -37,7 +37,7 @@ type DownloadPacing = {
 
 /** Block subscriptions between this server and peers that download the same images. */
 export type BlockSubscriptions = {
-  /** Our subscriptions to peers, keyed by the subscription number in the `FollowSubscription` message. */
+  /** Our subscriptions to peers' block announcements, keyed by the subscription number in the `Follow` message. */
   readonly outgoing: Map<
     number,
     {
@@ -49,7 +49,10 @@ export type BlockSubscriptions = {
     }
   >;
   nextNumber: number;
-  /** Peers' subscriptions to our images: the subscription number of each connection, per image. */
+  /**
+   * Peers' subscriptions to our block announcements. For each image, maps a subscriber's connection to its subscription
+   * number.
+   */
   readonly incoming: Map<ImageId, Map<ConnId, number>>;
   /** When to announce new blocks to subscribers next. Null if there is nothing to announce. */
   announceAt: MonoMs | null;

@@ -26,7 +26,9 @@ export type PartialListings = Map<VPath, Map<Address, PartialListingRequest>>;
 
 export type PeerDigest = { readonly base: VPath; readonly digest: Digest; readonly address: Address };
 
-/** Number of gossip rounds to wait for the digests to converge after a partial listing. */
+/**
+ * Number of gossip rounds to wait, after fetching a partial listing, for the peer's digest and ours to become equal.
+ */
 const CONVERGENCE_ROUNDS = 2;
 const DIVERGENCE_MAX_MS = 60_000;
 /**
@@ -37,7 +39,10 @@ const BACKOFF_PER_ENTRY_MS = 1;
 /** Maximum number of peers tracked per base directory. */
 const PEERS_MAX = 256;
 
-/** Decides whether to request a peer's newest entries, its full listing or nothing, and records a partial request. */
+/**
+ * Decides whether to request a partial listing (the newest entries), the full listing or nothing from a peer. Records
+ * the request if it is partial.
+ */
 export function chooseListingRequest(
   partialListings: PartialListings,
   { base, digest, address }: PeerDigest,

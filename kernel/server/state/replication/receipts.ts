@@ -17,7 +17,7 @@ type ClientWatches = {
    */
   readonly paths: Map<VPath, number>;
   readonly images: Set<ImageId>;
-  /** The share of each image that this server should request from the client first. */
+  /** For each image, this server's share: the blocks that it should request from this client first. */
   readonly shares: Map<ImageId, UploadShare>;
   /** Images for which an upload on this connection was accepted. */
   readonly uploaded: Set<ImageId>;
@@ -57,7 +57,10 @@ export function createReceiptsState(): ReceiptsState {
   return { paths: new Map(), images: new Map(), byConn: new Map(), endedAt: new Map() };
 }
 
-/** Returns the per-connection limit on watches, which is lowered once the global limit is reached. */
+/**
+ * Returns how many paths one connection may watch for receipts. The limit is lower once the server has reached
+ * `WATCHED_MAX` in total.
+ */
 function watchLimitOf(all: ReadonlyMap<unknown, unknown>, { watchesPerConnMax }: Limits): number {
   return all.size < WATCHED_MAX ? watchesPerConnMax : OVERLOAD_WATCHES_PER_CONN;
 }

@@ -65,7 +65,9 @@ export type ServingOperation =
       readonly requester: Requester;
       /** The length of each block being read. */
       readonly lengths: readonly number[];
-      /** The positions of these blocks in the request. Null for a single-block request. */
+      /**
+       * For a batch request, the position in that request of each block being read. Null for a single-block request.
+       */
       readonly given: readonly number[] | null;
       /** The path being read. The blocks of `image` are read from `stage`, or from the live tree if that is null. */
       readonly path: VPath;

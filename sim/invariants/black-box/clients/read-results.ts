@@ -21,14 +21,17 @@ import {
 import { Violation } from "../violation.ts";
 
 export type ReadResultChecker = {
-  /** Records that the tree at a path now matches the uploads `ids`. */
+  /** Records that a host's tree at a path now has the content of the uploads with these IDs. */
   shows(host: string, path: string, ids: readonly number[], time: number): void;
   /**
    * Returns true if the server has an intact image at the path, and has had an image there since shortly before
    * `since`.
    */
   isIntact(server: CheckedServer, path: string, since: number): boolean;
-  /** Like `isIntact`, but also requires every upload that matches the tree to satisfy `isWanted`. */
+  /**
+   * Like `isIntact`, but `isWanted` must also return true for the content of every upload that the server's tree
+   * matches.
+   */
   has(server: CheckedServer, path: string, since: number, isWanted: (content: Content) => boolean): boolean;
   /** Returns the uploaded content of an image, or null if no client uploaded it. */
   contentOf(path: string, image: string): Content | null;
@@ -64,14 +67,17 @@ export type ObservedRead = {
   readonly since: number;
   /** For a read of the whole image, the copy on the client's disk. */
   readonly copy: Subtree | null;
-  /** True if a Byzantine server may have sent an older version, so the result is constrained only by signatures. */
+  /** True if a Byzantine server may have sent an older version, so the read may return any validly signed one. */
   readonly hasByzantineSource: boolean;
 };
 
 export type ObservedSurvey = Pick<ObservedRead, "client" | "verb" | "since"> & {
-  /** Servers that had an image at the path, and no fault, throughout the survey. */
+  /** Servers that had an image at the surveyed path during the whole survey, and that no fault hit in that time. */
   readonly steady: ReadonlySet<string>;
-  /** Healthy servers that the client can reach only by relaying through a server in `steady`. */
+  /**
+   * Healthy servers that the client cannot reach directly, but only through a relay that is one of the `steady`
+   * servers.
+   */
   readonly behindRelay: readonly string[];
   readonly hostOf: (address: Address) => string | null;
 };
@@ -89,7 +95,7 @@ export const IMAGE_CONTENT_ERRORS: readonly ReadErrorCode[] = [
  */
 const STALE_READ_MICROS = 10 * SECOND;
 const SETTLE_MICROS = SECOND;
-/** Maximum time between a client's query of the current version and its signature. */
+/** Maximum time from a client asking a server for the current version to the client signing its upload. */
 const QUERY_LEAD_MICROS = SECOND;
 
 export function createReadResultChecker(

@@ -15,7 +15,10 @@ export type UploadResultChecker = {
   ): void;
   /** Checks the exit status of a client. `ok` is true if the status indicates success. */
   ended(upload: number, ok: boolean): void;
-  /** Checks, after a fault-free run, that the client of each winning version got a receipt from every server. */
+  /**
+   * At the end of a run without faults, checks that the client that uploaded each path's newest version got a receipt
+   * from every server.
+   */
   checkFaultFreeEnd(servers: readonly string[]): void;
 };
 

@@ -12,16 +12,25 @@ import { Violation } from "../violation.ts";
 export type FailureDetectionChecker = Checker<"onStart" | "onPeerListChange" | "onStep" | "onTraceEvent">;
 
 type PeerObservations = {
-  /** For each listed address, the time at which it was listed or the process started, whichever is later. */
+  /**
+   * For each address in the peer file, when the server began to monitor it: when the address was added or, if later,
+   * when the process started.
+   */
   readonly since: Map<string, number>;
   /** The machine ID last seen at each address, and the time at which each machine was last seen. */
   readonly machineAt: Map<string, string>;
   readonly lastSeenAt: Map<string, number>;
   /** Unlisted addresses that have answered a challenge. The server must ignore datagrams from other unlisted addresses. */
   readonly verified: Set<string>;
-  /** Like `lastSeenAt`, but only for datagrams from listed or verified addresses. */
+  /**
+   * When each machine was last seen, counting only datagrams from addresses that are in the peer file or have answered
+   * a challenge.
+   */
   readonly acceptedAt: Map<string, number>;
-  /** Addresses exempt from the check, because their machine ID has changed, is duplicated, or is the server's own. */
+  /**
+   * Peer addresses that are not checked, because the machine ID seen there has changed, is duplicated, or is the
+   * server's own.
+   */
   readonly exempt: Set<string>;
   readonly reported: Set<string>;
   /** The server's own machine ID, taken from the packets that it sends. */
@@ -36,10 +45,15 @@ const PAUSE_MICROS = 5 * SECOND; // a server that was paused for this long could
 const PEER_SUBJECT_PREFIX = "peer ";
 /** Subject of the single problem that a server reports when all its peers are silent. */
 const NETWORK_SUBJECT = "network";
-/** Text in the problem about a peer whose datagrams arrive, but which does not respond over TCP. */
+/**
+ * Part of the problem message that a server reports when a peer's datagrams arrive but the peer does not respond over
+ * TCP.
+ */
 const UDP_ONLY_TEXT = "reachable over UDP";
 
-/** Extracts the machine ID, which directly follows the name of the packet's first field. */
+/**
+ * Extracts the sender's machine ID from a gossip packet. The ID directly follows the name of the packet's first field.
+ */
 function machineIn(packet: Uint8Array): string {
   return packet.subarray(13, 29).join(" ");
 }
@@ -147,7 +161,8 @@ export function createFailureDetectionChecker(): FailureDetectionChecker {
       if (mark !== "problem") return;
       state.reported.add(address);
       if (mayBeCorrupt || state.exempt.has(address)) return;
-      // A peer that has only ever sent from a second address cannot be matched to its listed one.
+      // If no packet has come from the peer's listed address, it may be sending from a second one, so consider every
+      // verified address.
       const senders = state.machineAt.has(address) ? [address] : [...state.verified];
       const isRecentlySeen = senders.some((each) => time - lastSeenAt(state, each) < RECENTLY_SEEN_MICROS);
       if (what.includes(UDP_ONLY_TEXT) && !isRecentlySeen)

@@ -35,7 +35,8 @@ export function findPeerViewError(
     if (actual !== undefined && actual.machine !== machine)
       return `${own.host} knows ${actual.host} as ${id}, but its machine ID is ${actual.machine.slice(0, 8)}`;
   }
-  // Require only peers that list this server too, because other peers may never contact it.
+  // A peer counts as missing only if its own peer file lists this server, because otherwise it may never contact this
+  // server.
   const missing = members.find(
     ({ host, address, peers }) =>
       host !== own.host &&
@@ -52,9 +53,15 @@ export type MachineIdChecker = Checker<"onStart" | "onStep" | "onIdleDatagram" |
 const MACHINE_ID_START = 13;
 const MACHINE_ID_END = 29;
 
-/** Checks that a server logs the same machine ID change again only after a late datagram from the former machine. */
+/**
+ * Checks that a server logs a peer's change of machine ID only once, unless a late datagram with the old ID arrives
+ * afterwards.
+ */
 export function createMachineIdChecker(): MachineIdChecker {
-  /** By server and former machine ID: the changes logged since that ID was last seen. */
+  /**
+   * The machine ID changes that each server has logged, keyed by server and old ID. Only those since the old ID was
+   * last seen are kept.
+   */
   const loggedChanges = new Map<string, Map<string, Set<string>>>();
   function onStep({ host, event }: ObservedStep): void {
     if (event.kind === "datagram")

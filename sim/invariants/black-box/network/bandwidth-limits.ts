@@ -22,7 +22,10 @@ type HostTransfers = {
 
 /** Burst allowance as a fraction of the per-second limit. It includes a margin for fast clocks. */
 const BURST_FRACTION = 0.45;
-/** Responses later than this are not counted, because the server has stopped waiting for them. */
+/**
+ * A response that takes longer than this does not count towards the bandwidth limit, because the server has stopped
+ * waiting for it.
+ */
 const LATE_RESPONSE_MICROS = 3 * SECOND;
 const BULK_MESSAGE_TYPES: readonly string[] = ["GetIndex", "GetIndexAt", "GetBlock", "GetBlocks"];
 

@@ -24,7 +24,7 @@ type HostDownloads = {
   /** Downloads by stage name. `newest` holds the latest download for each path and image. */
   readonly stages: Map<string, StageProgress>;
   readonly newest: Map<string, StageProgress>;
-  /** The path and image of each `FollowSubscription` subscription, keyed by connection and subscription number. */
+  /** The path and image that each `Follow` message subscribed to, keyed by connection and subscription number. */
   readonly subscriptions: Map<string, string>;
 };
 
@@ -121,7 +121,7 @@ function checkAnnouncement(
   const announced = stage?.announced.get(conn) ?? new Set<number>();
   stage?.announced.set(conn, announced);
   for (const block of blocks) announced.add(block);
-  // A subscriber is notified of an image's blocks regardless of their path, so count the stored blocks at all paths.
+  // Block announcements are per image, not per path, so count the image's stored blocks at all paths.
   let count = 0;
   for (const [each, { count: own }] of newest)
     if (each.slice(IMAGE_ID_OFFSET) === name.slice(IMAGE_ID_OFFSET)) count += own;

@@ -12,11 +12,14 @@ import { Violation } from "../violation.ts";
 
 export type SentFrame = { readonly conn: number; readonly frame: DecodedFrame };
 
-/** `content` identifies the bytes, and `position` their position in the image. */
+/** A requested block: `content` identifies its bytes, and `position` is its position in the image. */
 type RequestedBlock = { readonly content: string | Uint8Array; readonly position: string | number };
 type BlockRequests = { readonly position: RequestedBlock["position"]; readonly conns: Set<number> };
 
-/** @param intern  interns a byte array, so that equal contents are the same object */
+/**
+ * Fails if a server requests identical blocks more than once in one step. `intern` maps equal byte arrays to the same
+ * object.
+ */
 export function checkDuplicateBlockRequests(
   host: string,
   frames: readonly SentFrame[],

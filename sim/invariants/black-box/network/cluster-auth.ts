@@ -44,7 +44,10 @@ type ServerAuthState = {
   readonly authenticated: Set<string>;
   /** True if the server has sent a TLS request to a peer since it started. */
   hasQueriedPeer: boolean;
-  /** True if the server has received a datagram from a server in another mode, or a status page that may reveal one. */
+  /**
+   * True if the server may know of a peer in a different security mode, from one of its datagrams or from a status
+   * page.
+   */
   hasSeenOtherMode: boolean;
   /** Authenticated connections that are open, and that the server has not asked to close. */
   readonly proofs: Map<ConnId, AuthProof>;
@@ -93,8 +96,8 @@ export function createClusterAuthChecker({ isAt, isHostile }: ClusterAuthOptions
     if (machineAt(origin.address) !== machineAt(from))
       return fail(`of ${origin.host} that arrived from ${from}`);
     if (origin.at < state.startedAt) return fail(`that ${origin.host} sent before ${host} started`);
-    // A sender that does not know the receiver's ID yet cannot bind the datagram to it, so another server may accept
-    // the datagram.
+    // A datagram that does not name its receiver may be accepted by any server. The sender omits the name until it
+    // knows the receiver's machine ID.
     if (namesReceiver && !isHostile(origin.host) && !isAt(host, origin.to))
       return fail(`that ${origin.host} sent to ${origin.to}`);
     if (state.security.follows === true && origin.mode === "closed" && !isHostile(origin.host))
@@ -133,8 +136,8 @@ export function createClusterAuthChecker({ isAt, isHostile }: ClusterAuthOptions
     },
     stepped(host, { event, effects }, { count, isRunning }) {
       const state = stateOf(host);
-      // Take the mode from the event, because a paused server sees a security change only after the events queued
-      // before it.
+      // Take the security mode from the `security_changed` event, because a paused server applies a change only after
+      // the events queued before it.
       if (event.kind === "security_changed") state.security = event.security;
       const { security } = state;
       // A reload discards the record of which peers have authenticated.

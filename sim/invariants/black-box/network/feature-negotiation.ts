@@ -33,7 +33,10 @@ export function parseOfferedFeatures(header: string | undefined): readonly strin
   return header === undefined ? [] : header.split(/[\s,]+/);
 }
 
-/** Maximum block bytes per response, without and with the `long-answers` feature. */
+/**
+ * Maximum bytes of block data in one response. The second constant applies instead if the peer supports the
+ * `long-answers` feature.
+ */
 const BLOCKS_BYTES_MAX = 256 * 1024;
 const LONG_RESPONSE_BYTES_MAX = 1024 * 1024;
 

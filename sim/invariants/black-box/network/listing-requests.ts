@@ -22,7 +22,9 @@ export type ListingRequestChecker = Checker<"onStart" | "onStep"> & {
 /** A digest in hex, and the time at which the server started gossiping it. */
 export type GossipedDigest = { readonly digest: string; readonly since: number };
 
-/** Number of recent packets to keep per server when looking up its last digest. */
+/**
+ * Number of recently sent gossip packets to keep per server. They are searched for the digest that it last advertised.
+ */
 const PACKETS_MAX = 64;
 
 export function createListingRequestChecker(): ListingRequestChecker {

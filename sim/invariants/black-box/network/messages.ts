@@ -23,7 +23,10 @@ import { checkDuplicateBlockRequests, type SentFrame } from "./block-deduplicati
 import { Violation } from "../violation.ts";
 
 export type MessageChecker = Checker<"onPeerListChange" | "onStart" | "onStep"> & {
-  /** Returns true if a server has sent blocks from a tree that a fault substituted for the image at this path. */
+  /**
+   * Returns true if a fault swapped the image at this path for another tree, and a server has since sent blocks from
+   * that tree.
+   */
   hasSentReplaced(path: string): boolean;
   /** Returns the number of datagrams that a server has sent so far. */
   datagrams(host: string): number;
@@ -69,7 +72,7 @@ type ConnectionRecord = {
 type HostTraffic = {
   readonly connections: Map<number, ConnectionRecord>;
   readonly failedAt: Map<string, number>;
-  /** By image: the time at which the last connection that offered it was closed. */
+  /** For each image, the time at which the most recent connection whose peer offered that image was closed. */
   readonly lastOfferedAt: Map<string, number>;
   dials: number[];
   datagrams: number;
@@ -345,8 +348,8 @@ export function createMessageChecker({
                 "wrong_address",
                 `${host} sent a datagram to the unlisted address ${effect.to}`,
               );
-            // An oversized list of base directories may be sent only to a peer that has not responded to an earlier
-            // packet with its digest.
+            // A datagram may exceed the size limit only to send the list of base directories to a peer that did not
+            // respond to its digest. It is therefore never the first datagram to that peer.
             if (effect.bytes.length > PACKET_BYTES_MAX && !traffic.contacted.has(effect.to))
               throw new Violation(
                 "too_many",
@@ -358,7 +361,8 @@ export function createMessageChecker({
             break;
         }
       }
-      // Check deduplication only on servers, because a reading client requests every block position.
+      // Only servers must avoid requesting identical blocks twice. A reading client requests every block of the image,
+      // including duplicates.
       if (frames.length > 0 && list !== undefined && !isDamaged(host))
         checkDuplicateBlockRequests(host, frames, ledger, intern);
     },

@@ -51,8 +51,8 @@ export function createCanaryOrderChecker(
       if (mark !== "download_done") return;
       committed.add(`${host} ${path} ${image}`);
       const uploads = ledger.uploadsOf(path, image);
-      // If the image was also uploaded without a canary plan, any server may commit it. An extra signature with the
-      // same timestamp does not count.
+      // If the image was also uploaded without a canary plan, any server may commit it, unless that upload only added a
+      // signature with the same timestamp.
       const planned = uploads.find(({ id }) => plans.has(id));
       const isUnrestricted = (id: number): boolean =>
         !plans.has(id) && ledger.accepted.has(id) && !isExtraSignature(id, planned?.id ?? id);

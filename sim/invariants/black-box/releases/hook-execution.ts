@@ -29,7 +29,7 @@ import {
 import { Violation } from "../violation.ts";
 
 export type HookChecker = Checker<"onTreeChange" | "onTraceEvent" | "onStart" | "onStep" | "onDataLoss"> & {
-  /** Checks a hook that is starting. Returns the contents of the files that it sees in the directory. */
+  /** Checks that a hook may start now. Returns the contents of the files in the directory that the hook is given. */
   onHookStart(server: CheckedServer, run: HookRun): ReadonlyMap<string, Uint8Array>;
   /** Records that a hook has exited or timed out. */
   onHookExit(server: CheckedServer, run: HookRun, end: HookOutcome): void;
@@ -86,7 +86,7 @@ export function createHookChecker(
   /** Versions that passed the check hook on a damaged disk, where the hook may have read corrupted files. */
   const passedOnDamagedDisk = new Set<string>();
   let wasMisled = false;
-  /** Hook state writes in flight, by server and disk operation ID. */
+  /** Unfinished disk writes that record the state of a hook, keyed by server and disk operation ID. */
   const pendingWrites = new Map<string, Map<number, HookStateWrite>>();
 
   function imageOf(ids: readonly number[]): string | null {
@@ -217,7 +217,7 @@ export function createHookChecker(
       const now = present.get(locationKey(host, path));
       return now?.image === image && now.after === "due" && !signaturesAtFailure.has(locationKey(host, path));
     },
-    // Signing an image again makes its failed `after` hook due once more.
+    // Re-signing an image whose `after` hook failed makes the server run that hook again.
     onTraceEvent({ host, server, mark, fields, path, image }) {
       const location = locationKey(host, path);
       if (mark !== "upload_accepted" || present.get(location)?.image !== image || server.isChanged) return;
@@ -271,8 +271,8 @@ export function createHookChecker(
       if (hooks === null || hooks.after === null || image === undefined || trees.hasLost(host, path)) return;
       const location = locationKey(host, path);
       const now = present.get(location);
-      // Success is reported only once it is durable. A failure is reported immediately, so that the rollback does not
-      // wait for the disk.
+      // A server reports a hook's success only once that result is on disk. It reports a failure immediately, so that
+      // the rollback does not wait for the disk.
       if (
         now?.after === "ended" &&
         !signaturesAtFailure.has(location) &&
@@ -300,7 +300,8 @@ export function createHookChecker(
         const { image, signings } = refused.get(locationKey(host, path)) ?? { image: "", signings: 0 };
         const uploads = ledger.uploadsOf(path, image);
         const version = ledger.versionOf(uploads.map(({ id }) => id));
-        // The current image may have been signed again since. Servers learn of a new signature without logging it.
+        // The served image may have been re-signed since its commit. Servers do not log a new signature, so consider
+        // all uploads of the image.
         const served = imageOf(trees.shownAt(host, path).ids) ?? "";
         const present = ledger.uploadsOf(path, served).map(({ id }) => ledger.signed.get(id));
         const isNewer =

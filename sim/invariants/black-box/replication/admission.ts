@@ -73,7 +73,10 @@ export function createAdmissionChecker(
     return trees.shownAt(host, path).ids.flatMap((id) => ledger.signed.get(id)?.image ?? []);
   }
 
-  /** Returns the images that may be the head of a path, as far as an outside observer can tell. */
+  /**
+   * Returns the images that may be the head of a path (its pending upload, or else its committed version), judging only
+   * by what the server has shown.
+   */
   function headsOf(host: string, path: string, time: number): readonly string[] {
     const download = downloads.get(locationKey(host, path));
     if (download !== undefined && download.endedAt === null) return [download.image];
@@ -97,10 +100,13 @@ export function createAdmissionChecker(
     return uploads.flatMap(({ id }) => ledger.signed.get(id) ?? []);
   }
 
-  /** Returns true if the offered image is older than every head, whichever of their signatures are compared. */
+  /**
+   * Returns true if the offered image is older than every image that may be the path's head, even if they have several
+   * signatures.
+   */
   function isOlder({ server, path, offers, heads, image }: AdmissionDecision): boolean {
     if (heads.length === 0 || heads.includes(image)) return false;
-    // If the path is empty and its download was aborted, there is no version to be older than.
+    // If the path is empty and its download was aborted, the server has no version there, so no offer counts as older.
     if (isAborted(server, path) && trees.shownAt(server.host, path).ids.length === 0) return false;
     const offeredVersions = versions(offers);
     return heads.every((head) => {
@@ -127,7 +133,9 @@ export function createAdmissionChecker(
     );
   }
 
-  /** Returns the latest time since which this server has had no client that could supply the rest of the download. */
+  /**
+   * Returns the time since which this server has had no client that could supply the missing blocks of its download.
+   */
   function withoutClientSince({ server, path, time }: AdmissionDecision, head: string): number {
     const download = downloads.get(locationKey(server.host, path));
     const startedAt = download?.image === head ? download.startedAt : time;
@@ -151,7 +159,8 @@ export function createAdmissionChecker(
     // If another program deleted the image, the server's database still records it, so the head is uncertain.
     if (trees.hasLost(server.host, path)) return;
     const conditions = offers.map(({ old }) => old ?? null);
-    // The version named in the condition may be aborted while the upload record of its successor is being written.
+    // The image that a conditional replace expects may be aborted while the new upload's record is being written, so
+    // accept the earlier heads too.
     const possibleHeads = [...heads, ...decision.heads];
     if (conditions.every((old) => old !== null && !possibleHeads.includes(old)))
       fail("condition_ignored", decision);
@@ -184,8 +193,8 @@ export function createAdmissionChecker(
           if (reason === "already_exists" && trees.isFormerParent(server, path)) return true;
           return heads.some((head) => head !== image && !isLost(head)) || trees.isBlocked(server, path);
         case "replace_doesnt_match_index":
-          // The condition fails if the path is empty, if the expected image was aborted, or if some possible head
-          // differs from it.
+          // A conditional replace may be rejected if the path is empty, if the image that it expects was aborted, or if
+          // the path may hold a different image.
           return offers.some(
             ({ old }) =>
               old !== null &&

@@ -23,7 +23,7 @@ import type { CheckedServer, PublishedTreeChecker } from "../storage/published-t
 export type ConvergenceResult = {
   /** Describes the first server that is missing a required version, or is null if the cluster has converged. */
   readonly missing: string | null;
-  /** All paths that are exempt from the check because their winning version is unobtainable. */
+  /** Paths that need not converge, because no server can obtain their newest version. */
   readonly exemptions: readonly ConvergenceExemption[];
   /**
    * True if some winning version is unobtainable, whether or not it is required. Servers advertise it until they abort
@@ -119,19 +119,19 @@ export function checkConvergence(
           levels === pathDepthOf(path)
         );
       });
-    // The client is running but cannot help: some servers rejected its upload, and the others do not know that their
-    // copy is damaged.
+    // A running client cannot supply its image if some servers rejected the upload and the others do not know that
+    // their own copy is damaged.
     const isShutOut = (id: number): boolean =>
       servers.some(({ host }) => hasRefused(host, id)) &&
       servers.some(({ host }) => trees.shownAt(host, path).ids.includes(id)) &&
       servers.every(({ host }) => hasRefused(host, id) || trees.shownAt(host, path).ids.includes(id));
-    // A version is lost if its client cannot supply it and no server holds an intact copy. This includes older versions
-    // whose copies were replaced by a winner that was then lost.
+    // A version is lost if its client cannot supply it and no server holds an intact copy. An older version is lost too
+    // if all its copies were replaced by a newer one.
     const lost = (id: number): boolean =>
       (hasClientExited(id) || isShutOut(id)) &&
       (!trees.isSafe(id) || hasExcludedServers || abandoned) &&
       !isHeld(id);
-    // An upload is required only if one of the checked servers has accepted it.
+    // The cluster must converge on an upload only if one of the checked servers has accepted it.
     const isKnown = (id: number): boolean =>
       servers.some(({ host }) => ledger.accepted.get(id)?.has(host) === true);
     // A server whose images were restored from a backup does not offer a version that it had already replaced with a
@@ -182,16 +182,17 @@ export function checkConvergence(
       else missing ??= missingVersion;
     }
     if (below.size > 0) exemptions.push({ path, why: "below_floor" });
-    // Conflicts in append-only mode persist until the operator resolves them.
+    // In append-only mode, servers may hold different images at one path until the operator resolves the conflict.
     const held = (wanted ? holders : [])
       .filter(
         (server) => !below.has(server.host) && (!(server.append || server.isChanged) || uploads.length === 1),
       )
       .map(({ host }) => trees.shownAt(host, path).ids)
-      // Skip a server that committed a rejected version while it temporarily had no check hook.
+      // Skip a server that had no check hook for a while, and in that time committed a version that the hook rejects.
       .filter((ids) => ids.length === 0 || uploads.some(({ id }) => ids.includes(id)));
     const differing = held.find((each) => !each.some((id) => held[0]?.includes(id)));
-    // A lost version can block the next one, so servers may keep different older versions.
+    // An incomplete version that no source can supply may block later ones, so servers may be left with different older
+    // versions.
     const stuck = abandoned && uploads.some(({ id }) => lost(id));
     if (differing !== undefined && !stuck)
       missing ??= `${path} is ${formatUploadIds(held[0] ?? [])} on one server and ${formatUploadIds(differing)} on another`;

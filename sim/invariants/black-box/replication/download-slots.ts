@@ -17,13 +17,16 @@ export type DownloadSlotLimits = {
 export type DownloadSlotChecker = Checker<"onStart" | "onTraceEvent">;
 
 const DOWNLOAD_END_EVENTS = ["download_done", "download_aborted", "download_superseded"];
-/** Fraction of the idle timeout that the checker relies on, because a server's clock may run fast. */
+/**
+ * The checker uses only this fraction of the timeout after which an idle download releases its slot, because a server's
+ * clock may run fast.
+ */
 const IDLE_FRACTION = 0.9;
 /** Time that a slow disk needs to write an upload record, in virtual microseconds. */
 const RECORD_WRITE_MICROS = 2_000 * MILLISECOND;
 
 export function createDownloadSlotChecker({ perBaseMax, idleMs }: DownloadSlotLimits): DownloadSlotChecker {
-  /** By server and path: the time at which a download from peers took its slot. */
+  /** When each download from peers took its download slot, keyed by server and path. */
   const slots = new Map<string, Map<string, number>>();
   const learntFromPeers = new Set<string>();
   /**
@@ -45,8 +48,8 @@ export function createDownloadSlotChecker({ perBaseMax, idleMs }: DownloadSlotLi
       const location = `${host} ${path}`;
       const before = paths.get(path);
       if (mark === "download_superseded") superseded.set(location, before ?? null);
-      // A client's upload may complete while the upload record of the newer version that was admitted to supersede it
-      // is still being written.
+      // A client's upload may finish after a newer version was admitted, while that version's upload record is still
+      // being written. Remember when it finished.
       if (mark === "download_done" && before === undefined) endedAt.set(location, time);
       if (DOWNLOAD_END_EVENTS.includes(mark)) paths.delete(path);
       if (mark === "upload_learnt") learntFromPeers.add(location);

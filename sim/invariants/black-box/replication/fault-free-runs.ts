@@ -14,9 +14,15 @@ export type FaultFreeChecker = Checker<"onTraceEvent"> & {
 
 type Propagation = { readonly path: string; readonly image: string; readonly startedAt: Map<string, number> };
 
-/** Time allowed for the requests, signature verification and upload record. It is far shorter than a gossip round. */
+/**
+ * Time within which a peer must start to download a new version. It covers the requests, signature verification and
+ * upload record, and is far shorter than a gossip round.
+ */
 const PROPAGATION_LIMIT_MICROS = 250_000;
-/** Another download that starts this soon after the first one may overtake it, so the latency check is skipped. */
+/**
+ * If a second download starts within this time of the first, it may overtake the first, so the propagation delay is not
+ * checked.
+ */
 const ISOLATION_MICROS = 1_000_000;
 
 export function createFaultFreeChecker(

@@ -85,7 +85,10 @@ export function createNewestFirstChecker(
     }
   }
 
-  /** Exempts a path from the check if the server accepts or downloads it for a reason other than a listing. */
+  /**
+   * Excludes a path from the newest-first ordering check, if the server accepts or downloads it for a reason other than
+   * a peer's listing.
+   */
   function exemptPath(host: string, path: string): void {
     if (listedVersions.get(host)?.get(path)?.isStarted !== true) exemptPaths.add(locationKey(host, path));
   }
@@ -109,12 +112,14 @@ export function createNewestFirstChecker(
           onListing(server, cborFieldOf(readFrame(bytes)?.body ?? null, "dirs"));
       }
       for (const effect of effects) {
-        // An older version that is verified in the same step is not downloaded, because it loses to this version.
+        // Once a download starts, stop checking its path: an older version verified in the same step is superseded and
+        // never downloaded.
         if (effect.kind === "trace" && effect.mark === "download_started")
           exemptPath(host, String(effect.fields["path"]));
         if (effect.kind === "verify")
           for (const { payload } of effect.checks) checkVerificationOrder(host, payload);
-        // An index request means that the server is following a peer that announced the image.
+        // An index request shows that the server learnt of the image from a peer's announcement rather than from a
+        // listing.
         if (effect.kind === "send_frame" && beginsWith(effect.bytes, INDEX_REQUEST_PREFIX)) {
           const path = cborFieldOf(readFrame(effect.bytes)?.body ?? null, "hint");
           if (typeof path === "string") exemptPath(host, path);

@@ -26,9 +26,15 @@ export type QuiescenceReport = {
   /** The gossip interval in virtual microseconds, and the number of peers that a server gossips to in each round. */
   readonly round: number;
   readonly fanout: number;
-  /** Number of servers that ever existed. A listed server that never responds is sent a packet in every round. */
+  /**
+   * Number of servers that existed at any time in the run. It matters because a listed server that never responds is
+   * sent a packet in every gossip round.
+   */
   readonly servers: number;
-  /** Number of paths that a client is waiting for. Each causes extra packets, which are all acknowledged. */
+  /**
+   * Number of paths for which a client is waiting for receipts. Each causes extra gossip packets and their
+   * acknowledgements.
+   */
   readonly awaited: number;
   /**
    * Number of paths that any client has ever waited for. A returning server is notified of all of them, and
@@ -176,7 +182,7 @@ export function createQuiescenceChecker({
         const location = locationKey(host, path);
         if (!detectedDamage.has(location)) detectedDamage.set(location, { host, path, time });
       }
-      // Damage after this download has not been detected yet.
+      // A finished download repairs the damage detected so far at this path. Any later damage must be detected again.
       if (mark === "download_done") detectedDamage.delete(locationKey(host, path));
       if (mark === "listing_asked") listingRequestCounts.set(host, (listingRequestCounts.get(host) ?? 0) + 1);
       if (mark === "download_started") downloadCounts.set(host, (downloadCounts.get(host) ?? 0) + 1);

@@ -6,7 +6,10 @@ import type { Checker } from "../checker.ts";
 import { Violation } from "../violation.ts";
 
 export type ProblemLogChecker = Checker<"onStart" | "onTraceEvent"> & {
-  /** Returns the problems that have left the status page but are not yet logged as resolved, which may take a while. */
+  /**
+   * Returns the problems that a server no longer shows on its status page but has not yet logged as resolved. The log
+   * may lag behind the page.
+   */
   unresolved(host: string, page: readonly string[]): readonly string[];
 };
 

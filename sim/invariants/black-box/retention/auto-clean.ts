@@ -44,11 +44,17 @@ export type AutoCleanChecker = Checker<
   diskReplaced(server: CheckedServer): void;
   /** Records that a server has finished recovering its state from disk. */
   recovered(host: string): void;
-  /** Records a configuration change. Adding or removing the keep list ends the protection from earlier lists. */
+  /**
+   * Records a configuration change. If it adds or removes the keep list, images named by earlier keep lists are no
+   * longer protected.
+   */
   configured(host: string, directories: readonly DirectoryConfig[]): void;
   /** Returns true if the image that has disappeared from a path was legitimately removed by auto-clean. */
   isRemoval(server: CheckedServer, path: string, ids: readonly number[]): boolean;
-  /** Checks an image that a server accepts at an empty path: the path's tombstone must not cover it. */
+  /**
+   * Checks that an image accepted at an empty path is newer than the version that the path's tombstone records as
+   * removed.
+   */
   checkAccepted(server: CheckedServer, path: string, image: string, time: number): void;
   /** Records that a server has logged the removal of an image. */
   removed(server: CheckedServer, path: string, image: string, time: number): void;
@@ -62,7 +68,7 @@ export type AutoCleanChecker = Checker<
   isUnwanted(server: CheckedServer, path: string, image: string, time: number): boolean;
   /** Returns the path of an image that auto-clean should have removed by now, or null. */
   overdue(server: CheckedServer, time: number): string | null;
-  /** Returns the microseconds until no image is recent enough for auto-clean to retain it on this server. */
+  /** Returns the microseconds until every image on this server is too old for auto-clean to keep it for its age. */
   timeUntilExpiry(server: CheckedServer): number;
   /** Returns true if auto-clean may currently be suspended on this server. */
   isSuspended(server: CheckedServer, time: number): boolean;
@@ -72,7 +78,10 @@ type ServedChange = { readonly time: number; readonly path: string; readonly ids
 type ClockStep = { readonly time: number; readonly ms: number };
 type ProcessRetentionState = {
   readonly since: number;
-  /** Number of clock steps before the process read its last-run time. It can detect every later step. */
+  /**
+   * Number of wall clock steps that happened before this process read from disk when the server last ran. The process
+   * can detect every later step.
+   */
   stepsBefore: number;
   /**
    * End time of the previous run as recorded on disk, and how far the clock was behind that time at startup, in
@@ -88,7 +97,7 @@ type ProcessRetentionState = {
   isUnsure: boolean;
   /** Every version of the keep list that this process has received, oldest first. */
   readonly lists: KeepListSnapshot[];
-  /** True if the disk records that the keep list had entries in an earlier run. */
+  /** True if the server's database records that the keep list was non-empty under an earlier process. */
   hadNames: boolean;
   /** True if a keep list is configured. */
   hasList: boolean;
@@ -104,7 +113,7 @@ const ONE_PASS_MICROS = 9 * SECOND;
 const TWO_PASSES_MICROS = 18 * SECOND;
 const CLOCK_STEP_MIN_MS = 61_000;
 const SUSPENSION_MICROS = 590 * SECOND;
-/** A server may not notice a clock step that is reverted within this time. */
+/** If the wall clock is stepped and then stepped back within this time, the server may not notice. */
 const UNNOTICED_STEP_MICROS = 21 * SECOND;
 const MONTH_MS = 30 * 86_400_000;
 
@@ -117,7 +126,10 @@ export function createAutoCleanChecker(
   const steps = new Map<string, ClockStep[]>();
   /** By server: every change to the served versions, in order. */
   const history = new Map<string, ServedChange[]>();
-  /** By host and path: the version whose removal was requested, and the newest version that was removed. */
+  /**
+   * The version whose removal each server has requested from its disk, and (in `tombstones`) the newest that it has
+   * removed. Both are keyed by host and path.
+   */
   const requestedRemovals = new Map<string, LedgerVersion>();
   const tombstones = new Map<string, LedgerVersion>();
   const everRemoved = new Map<string, LedgerVersion>();
@@ -226,7 +238,10 @@ export function createAutoCleanChecker(
     return oldest > wall - rules.recent / 1000 && newer < rules.max;
   }
 
-  /** Returns true if the image must be removed under every valid reading of the rules. */
+  /**
+   * Returns true if auto-clean must remove the image, even under the most lenient interpretation of the retention
+   * rules.
+   */
   function mustRemove(
     server: CheckedServer,
     path: string,
@@ -270,7 +285,10 @@ export function createAutoCleanChecker(
     });
   }
 
-  /** Returns true if the clock has been behind the last-run time ever since startup, and has not been corrected. */
+  /**
+   * Returns true if, ever since this process started, the wall clock has been earlier than the time at which the server
+   * last ran.
+   */
   function isBehind({ host, wall }: CheckedServer, time: number): boolean {
     const state = states.get(host);
     if (state === undefined || state.ranUntil === null || state.behind < CLOCK_STEP_MIN_MS) return false;
@@ -292,7 +310,7 @@ export function createAutoCleanChecker(
     );
   }
 
-  /** Records the clock baseline, against which the process detects later clock steps. */
+  /** Records the wall clock reading against which the server process detects later clock steps. */
   function recordClockBaseline({ host, wall }: CheckedServer): void {
     const state = states.get(host);
     if (state === undefined) return;
@@ -317,7 +335,7 @@ export function createAutoCleanChecker(
     if (isBehind(server, time)) return fail("its clock is behind its last run");
     if (isLongAway(host, time)) return fail("its last run was more than a month ago");
     if (state === undefined || time - state.since < TWO_PASSES_MICROS) return fail("it has just started");
-    // A server chooses a batch of removals from one clock reading, so discount clock steps in the last second.
+    // A server decides a whole batch of removals from one clock reading, so ignore clock steps in the last second.
     const justSet = (steps.get(host) ?? []).filter((step) => time - step.time < SECOND);
     const wall = justSet.reduce((before, { ms }) => before - ms, server.wall());
     if (mustRetain(server, path, image, time, wall)) return fail("the retention rules keep it");
@@ -422,7 +440,8 @@ export function createAutoCleanChecker(
       const hasList = own?.keepListFile !== null;
       const layout = own === undefined ? null : `${own.root} ${own.numLevels}`;
       if (state !== undefined && state.layout !== layout) {
-        // Removing or moving the directory ends the grace period of its earlier keep lists, as a restart does.
+        // If a reload removes or moves the configured directory, its earlier keep lists stop protecting images, as they
+        // do after a restart.
         state.layout = layout;
         state.hadNames ||= state.lists.some((list) => !isKeepListEmpty(list));
         state.lists.length = 0;
@@ -485,7 +504,8 @@ export function createAutoCleanChecker(
     },
     isSuspended({ host, clean, wall }, time) {
       const state = states.get(host);
-      // The clock may only just have passed the last-run time, so allow two more retention passes.
+      // The wall clock may only just have passed the time at which the server last ran, so allow two more auto-clean
+      // passes.
       if (
         state !== undefined &&
         state.behind > 59_000 &&
@@ -519,7 +539,7 @@ export function createAutoCleanChecker(
   };
 }
 
-/** Reads the last-run time from the database file `time`, a CBOR map whose `time` field is an 8-byte integer. */
+/** Reads when the server last ran from the database file `time`, a CBOR map whose `time` field is an 8-byte integer. */
 function lastRunOf({ disk }: CheckedServer, db: RootName): number | null {
   const file = disk.tree(db).get("time");
   const at = file?.kind === "file" ? byteString(file.bytes).indexOf("dtime\x1b") : -1;

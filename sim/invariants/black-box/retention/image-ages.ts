@@ -47,7 +47,8 @@ export function createImageAgeTracker(ledger: UploadLedger): ImageAgeTracker {
     firstSignedAt(host, path, image, time) {
       const first = firstSignatures.get(locationKey(host, path));
       if (first === undefined || first.image !== image || first.time > time) return null;
-      // A signature with an older timestamp may have been uploaded later, and this server may or may not know it.
+      // The image's age is unknown (null) if it also has a signature with an older timestamp, because this server may
+      // or may not have received that one.
       return signatureTimes(path, image).every((each) => each >= first.timestamp) ? first.timestamp : null;
     },
   };

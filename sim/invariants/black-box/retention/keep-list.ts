@@ -8,7 +8,7 @@ import { SECOND } from "../../../world/hosts/timeline.ts";
 /** One version of the keep list, as delivered to a server. `text` is null if the file was unreadable. */
 export type KeepListSnapshot = { readonly time: number; readonly text: string | null };
 
-/** Matches a file-system path that is truncated before it reaches the images. */
+/** Matches a keep list line whose file-system path is cut off above the image directories, such as `/srv/site`. */
 const TRUNCATED_PATH = /^\/srv(\/site)?$/m;
 /**
  * Lower and upper bounds of the two-minute grace period for a delisted image. They allow for a fast clock and for

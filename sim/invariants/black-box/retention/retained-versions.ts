@@ -39,7 +39,7 @@ export function hasRetainedVersion(
     const name = `/${retainedRecordFile(path as VPath, record?.stage ?? "")}`;
     return record !== null && file.endsWith(name) ? (versionOf(record.state) ?? []) : [];
   });
-  // Versions beyond the limit are about to be deleted, and are no longer served.
+  // Only the newest `limit` retained versions count. Older ones are about to be deleted, and are no longer served.
   const newest = retained.toSorted((a, b) => b.timestamp - a.timestamp).slice(0, limit);
   return newest.some((each) => each.image === image);
 }

@@ -17,7 +17,9 @@ export type RetainedVersionRow = {
 export type VersionHistoryChecker = Checker<"onTreeChange" | "onDataLoss"> & {
   /** Records that a server learnt of a failed canary release. The next version at that path counts as a rollback. */
   recordCanaryFailure(host: string, path: string, image: string): void;
-  /** Records the retained versions when a process exits. `kept` is null if a disk operation is about to change them. */
+  /**
+   * Records the retained versions when a process exits. `retained` is null if a disk operation is about to change them.
+   */
   recordExit(host: string, retained: readonly RetainedVersionRow[] | null): void;
   /** Checks that a restarted server reports the same retained versions as before. */
   recovered(host: string, retained: readonly RetainedVersionRow[]): void;
@@ -31,7 +33,10 @@ type CurrentVersion = {
   readonly before: { readonly image: string; readonly isRolledBack: boolean } | null;
 };
 
-/** @param hasDiskFault  returns true if a disk call of the server has failed, or a fault has modified its files */
+/**
+ * Creates the checker. `hasDiskFault` returns true if a server's disk call has failed, or a fault has modified its
+ * files.
+ */
 export function createVersionHistoryChecker(
   ledger: UploadLedger,
   trees: Pick<PublishedTreeChecker, "hasLost">,
@@ -58,8 +63,8 @@ export function createVersionHistoryChecker(
       else if (now === undefined || afterPowerCut) currentVersions.set(location, { image, before: null });
       else {
         const isNext = signedAt(host, path, image) === signedAt(host, path, now.image) + 1;
-        // A rollback is signed 1 ms after the version that it replaces. That gap is ambiguous if the image was not the
-        // previous version, or has been signed again since.
+        // A rollback is signed 1 ms after the version that it replaces. That gap does not reliably identify a rollback
+        // if the image was not the previous version, or was re-signed since.
         const last = Math.max(
           ...ledger.uploadsOf(path, image).map(({ id }) => ledger.signed.get(id)?.timestamp ?? 0),
         );

@@ -56,7 +56,7 @@ export function createDamageDetectionChecker(
    */
   const detected = new Set<string>();
   const busyAt = new Map<string, number>();
-  /** By host and path: the acceptance time of the first upload that has no receipt yet. */
+  /** For each host and path, when the server accepted the earliest upload for which it has not yet sent a receipt. */
   const acceptedAt = new Map<string, number>();
 
   /**
@@ -82,7 +82,10 @@ export function createDamageDetectionChecker(
     return upload === undefined ? 0 : expectedBlocksOf(upload.content).length;
   }
 
-  /** Returns true if all images together are small enough to be verified immediately, in any order of re-upload. */
+  /**
+   * Returns true if all images together are so small that a server verifies each one immediately when it is uploaded
+   * again, in any order.
+   */
   function fitsImmediateCheck(): boolean {
     const all = [...ledger.uploads.values()].map(({ content }) => expectedBlocksOf(content).length);
     return all.reduce((sum, blocks) => sum + blocks, 0) <= atOnceBlocks;

@@ -35,7 +35,9 @@ export type DatabaseChecker = Checker<"onFsCall" | "onDataLoss" | "onDiskClone">
     image: string,
     isDownloading: (path: string, image: string) => boolean,
   ): void;
-  /** Records that a server logged a commit. From now on, the floor of the path must not be older than this version. */
+  /**
+   * Records that a server logged a commit. From now on, the path's floor file must record this version or a newer one.
+   */
   committed(server: CheckedServer, path: string, image: string): void;
   /** Returns the newest version that the floor file of a path records. */
   floorAt(server: CheckedServer, path: string): LedgerVersion | null;
@@ -66,7 +68,7 @@ export function createDatabaseChecker(
   /** Temporary files, by server and inode. Recovery does not read them, so they may be written in place. */
   const temporaryFiles = new Set<string>();
   const pendingUploads = new Map<string, Set<number>>();
-  /** The lowest permitted floor, by host and path. */
+  /** The oldest version that each floor file may record, keyed by host and path. */
   const floors = new Map<string, LedgerVersion>();
 
   function isPermanentName(name: string): boolean {
@@ -206,7 +208,7 @@ export function createDatabaseChecker(
       const aborted = ledger.versionOf(
         [...(pendingIds ?? [])].filter((id) => ledger.signed.get(id)?.image === image),
       );
-      // The aborted upload had superseded older uploads, whose clients were notified at that time.
+      // Release the older uploads too: the aborted upload had superseded them, and their clients were notified then.
       for (const id of pendingIds ?? []) {
         const each = ledger.signed.get(id);
         if (aborted !== null && each !== undefined && !isOlderVersion(aborted, each)) pendingIds?.delete(id);

@@ -26,7 +26,10 @@ export type MtimeChecker = {
   forget(host: string, path: string): void;
 };
 
-/** A file's last content, its highest mtime so far, and its highest mtime before it had that content. */
+/**
+ * The history of one file: its current content, its highest mtime so far (`latest`), and its highest mtime with any
+ * earlier content (`other`).
+ */
 type FileHistory = { readonly content: FileBytes; readonly latest: number; readonly other: number };
 type PathHistory = { subtree: Subtree | null; readonly files: Map<string, FileHistory> };
 

@@ -14,7 +14,7 @@ export type FileWriteChecker = Checker<"onFsCall"> & {
   damaged(host: string): void;
 };
 
-/** @param intern  interns a byte array, so that equal contents are the same object */
+/** Creates the checker of file-system writes. `intern` maps equal byte arrays to the same object. */
 export function createFileWriteChecker(
   ledger: UploadLedger,
   trees: PublishedTreeChecker,
@@ -95,14 +95,14 @@ function checkImmutability(
   if (disk.rootOf(handle) !== root) return;
   const inode = disk.inodeOf(handle);
   if (inode === null || !trees.wasPublished(host, inode)) return;
-  // The image that the file was linked from is deleted. Only the new image uses the file, so it may set the mode and
-  // times.
+  // If only one hard link remains, the old image that shared this file has been deleted, so the server may set the
+  // file's mode and times.
   const isLastLink = disk.linksOf(handle) === 1;
   if (isLastLink && (call === "set_mode" || call === "set_times")) return;
   // A stage whose commit was interrupted is synced again, which rewrites each block with the same bytes.
   if (isLastLink && call === "write" && disk.hasRewritten()) return;
-  // A resumed stage may hold the last link to a file that a fault has modified. That file is no longer published, and
-  // the server cannot distinguish it from its own partial download.
+  // After a restart, a stage may hold the only link to a file that a fault has modified. The server may write to it,
+  // because it is no longer published and looks like a partial download.
   if (isLastLink && isDamaged && !trees.isPublished(server, inode)) return;
   // Restoring a retained image updates its mtimes. This is harmless while no published tree shares the file.
   if (call === "set_times" && !trees.isPublished(server, inode)) return;

@@ -104,7 +104,10 @@ export type PublishedTreeChecker = {
   recordForeignDirectory(server: CheckedServer, path: string): void;
   /** Returns true if a directory that another program created still occupies the path. */
   isBlocked(server: CheckedServer, path: string): boolean;
-  /** Returns true if the path is a parent directory, possibly empty, that remains from a higher `num-levels`. */
+  /**
+   * Returns true if the path is a directory, possibly empty, that was the parent of images when `num-levels` was
+   * higher.
+   */
   isFormerParent(server: CheckedServer, path: string): boolean;
   /** Returns true if a fault has destroyed the server's data at this path. */
   hasLost(host: string, path: string): boolean;
@@ -193,7 +196,7 @@ export function createPublishedTreeChecker({
   const foreign = new Map<string, readonly ForeignDirectory[]>();
   /** By server, all foreign directories that its disk ever had. Restoring a backup can bring any of them back. */
   const everForeign = new Map<string, readonly ForeignDirectory[]>();
-  /** Number of uploads in the ledger when each server was last checked. */
+  /** For each server, how many uploads the upload ledger held when the server's trees were last checked. */
   const reviewed = new Map<string, number>();
   const times = createMtimeChecker();
 
@@ -378,8 +381,8 @@ export function createPublishedTreeChecker({
     if (now.ids.some((id) => before.ids.includes(id))) return;
     const change = `${server.host} ${path} went back from ${formatUploadIds(before.ids)} to ${formatUploadIds(now.ids)}`;
     if (server.append && !server.isChanged) throw new Violation("append_replaced", change);
-    // Prefer the signatures that this server accepted, because another server may have accepted a later signature of
-    // the same image.
+    // Prefer the uploads that this server itself accepted, because another server may have accepted a later signature
+    // of the same image.
     const taken = before.ids.filter((id) => ledger.accepted.get(id)?.has(server.host));
     const older = ledger.versionOf(taken.length > 0 ? taken : before.ids);
     const newer = servedVersion(server, now);
@@ -535,7 +538,7 @@ export function createPublishedTreeChecker({
         foreign.set(server.host, others);
         return;
       }
-      // Look at what remains on the disk, because a server that leaves the cluster keeps its disk.
+      // Inspect the disk itself rather than the server, because the disk remains after a server leaves the cluster.
       const { host, disk, root } = server;
       // If a restored backup has a foreign directory where an image used to be, the server mistakes it for its own
       // damaged image.

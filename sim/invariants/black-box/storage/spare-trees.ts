@@ -19,10 +19,13 @@ export type SpareTreeChecker = Checker<"onTreeChange" | "onDataLoss"> & {
   staying(server: CheckedServer, retained: ReadonlySet<string>): ReadonlySet<string>;
 };
 
-/** Maps the inode of each directory to the upload and subdirectory that it last held, since the last power cut. */
+/**
+ * For each directory inode, the image content and the subdirectory of that image that it last held. A power cut resets
+ * it.
+ */
 type DirectoryHistory = Map<number, { readonly content: Content; readonly prefix: string }>;
 
-/** @param entriesMin  the minimum number of entries for which an image gets a spare tree */
+/** Creates the checker of spare trees. Only an image with at least `entriesMin` entries gets a spare tree. */
 export function createSpareTreeChecker(
   ledger: UploadLedger,
   trees: Pick<PublishedTreeChecker, "shownAt">,
@@ -53,8 +56,8 @@ export function createSpareTreeChecker(
       const found = new Set<string>();
       for (const path of server.append ? [] : ledger.pathsBelow(server.key)) {
         const content = contentOf(path, trees.shownAt(server.host, path).ids);
-        // If a fault has deleted the image, the server may not know yet and may keep its spare tree. The root counts as
-        // an entry.
+        // Skip an image with too few entries for a spare tree; the root counts as one. If a fault has deleted the
+        // image, the server may not know yet and may keep its spare tree.
         if (content !== undefined && content.size + 1 < entriesMin) continue;
         if (ledger.uploadsAt(path).every((each) => each.content.size + 1 < entriesMin)) continue;
         const spare = spareOf(server, relativeDiskPath(server, path), retained);
@@ -96,7 +99,7 @@ function isEqual(a: ContentEntry | undefined, b: ContentEntry | undefined): bool
   return a?.kind === b?.kind;
 }
 
-/** Returns the first hidden tree of a path in which every file is also linked from elsewhere. */
+/** Finds the spare tree of a path: the first hidden tree in which every file also has a hard link elsewhere. */
 function spareOf(
   { disk, root }: CheckedServer,
   inside: string,

@@ -18,8 +18,8 @@ import { MILLISECOND, SECOND } from "../../../world/hosts/timeline.ts";
 export function addOperatorActions(scenario: ScenarioContext, hasCore: boolean): void {
   for (const [kind, { oneIn, lines }] of Object.entries(OPERATOR_ACTIONS)) {
     const isHarmless = kind === "look" || kind === "record";
-    // Skip non-UTF-8 names if some servers never recover, because those servers could never confirm that they support
-    // such names.
+    // Do not upload non-UTF-8 file names if some servers stay broken, because those servers could never confirm that
+    // they support such names.
     if (kind === "bytes" && hasCore) continue;
     if (
       (!isHarmless && (scenario.isFaultFree || scenario.hasAutoClean)) ||
@@ -46,8 +46,8 @@ const OPERATOR_ACTIONS: Readonly<Record<string, FaultGenerator>> = {
     if (chance(3, 4))
       add(at + randomDuration(), `reload ${host} directory=yes append=${yesNo(append)} levels=${levels}`);
   }),
-  // Change a key on all servers or on only one, and sometimes restore it. A server that joins later gets the
-  // cluster-wide keys.
+  // Change a signing key on all servers or on only one, and sometimes restore it. A server that joins later gets only
+  // the changes made on all servers.
   keys: defineFault(8, (generator) => {
     const { add, at, host, servers, chance, randomDuration } = generator;
     const [key, validity, where] = [
@@ -68,7 +68,7 @@ const OPERATOR_ACTIONS: Readonly<Record<string, FaultGenerator>> = {
     add(at, `put ${host} images ${verb.path}p`);
     add(at + randomDuration(), { ...verb, client: "c52", path: `${verb.path}p`, old: null });
   }),
-  // Mount a volume inside an image, which is then replaced, uploaded again, or left alone.
+  // Mount a volume inside an image. The image is then replaced, uploaded again, or left alone.
   mount: defineFault(10, (generator) => {
     const { add, host, uploads, pick, chance, randomDuration } = generator;
     const { at, verb } = pick(uploads);
@@ -103,7 +103,7 @@ const OPERATOR_ACTIONS: Readonly<Record<string, FaultGenerator>> = {
     for (const each of chance(1, 2) ? servers : [host])
       add(SECOND, `fail ${each} sync_file_system unsupported count=1000000`);
   }),
-  // Extend the run, so that active faults outlast all other activity.
+  // Extend the run by 30 to 90 seconds, so that its faults stay active after all other actions have finished.
   late: defineFault(14, ({ add, below }) => add((30 + below(60)) * SECOND, { kind: "run" })),
   look: defineFault(3, ({ add, servers, randomTime }) =>
     servers.forEach((each) => add(randomTime(), `look ${each}`)),
@@ -112,14 +112,14 @@ const OPERATOR_ACTIONS: Readonly<Record<string, FaultGenerator>> = {
   speak: defineFault(14, ({ add, host, below, randomTime }) => {
     for (let nth = 1 + below(3); nth > 0; nth--) add(randomTime(), `speak ${host} from=${below(4)}`);
   }),
-  // Upload a file name that is not UTF-8. Servers accept it only once all peers have shown support, so never alongside
-  // a 0.6.12 server.
+  // Upload a file whose name is not UTF-8. Servers accept it only once all their peers have shown support for such
+  // names, which a 0.6.12 server never does.
   bytes: defineFault(14, ({ add, at, host, uploads, pick, below, chance }) => {
     const [{ verb }, content] = [pick(uploads), NON_UTF8_CONTENT_MIN + below(10)];
     if (chance(1, 2)) {
       add(0, `config ${host} old=yes`);
-      // Sometimes drop all of the old server's datagrams, because status pages have less information about a silent
-      // peer.
+      // Sometimes drop all datagrams from the 0.6.12 server, to test status pages, which have less information about a
+      // silent peer.
       if (chance(1, 4)) {
         add(at, `link ${host}>* loss=1/1`);
         add(at + 90 * SECOND, { kind: "run" });

@@ -20,14 +20,16 @@ import { MILLISECOND, SECOND } from "../../../world/hosts/timeline.ts";
 type RareFaultContext = {
   /** A second random server, which may be the same as `host`. */
   readonly other: string;
-  /** The same as `other`, or `*` if `other` equals `host`. */
+  /** The far end of a link from `host`: the server `other`, or `*` (all hosts) if `other` equals `host`. */
   readonly far: string;
-  /** Returns a line in which client cN uploads content N, unless `client` names a different client. */
+  /**
+   * Returns an `upload` script line for content number N (`number`). The client is named cN unless `client` is given.
+   */
   readonly upload: (number: number, path: string, to: string, options?: string, client?: string) => string;
 };
 type RareFaultGenerator = FaultGenerator<RareFaultContext>["lines"];
 
-/** Faults that destroy or corrupt data. They always target the scenario's `victim`. */
+/** Faults that destroy or corrupt data. They all hit the same server, the scenario's `victim`. */
 const DESTRUCTIVE_KINDS: readonly string[] = ["disk", "rot", "edit", "remove"];
 /** Faults that make a server useless as a source of images. Runs with auto-clean omit them. */
 const DISABLING_KINDS: readonly string[] = [...DESTRUCTIVE_KINDS, "betray", "leave", "config"];
@@ -93,7 +95,7 @@ const RARE_FAULTS: Readonly<Record<string, RareFaultGenerator>> = {
   clone({ add, at, host, servers, chance, randomDuration }) {
     const clone = `n${servers.length + 7}`;
     add(at, `join ${clone} peers=${host} machine=${host}`);
-    // Sometimes the operator adds the clone to the peer file before the duplicate machine ID is noticed.
+    // Sometimes the operator adds the cloned server to a peer file before anyone notices its duplicate machine ID.
     if (chance(1, 2)) add(at + randomDuration(), `peers ${host} peers=${servers.join()},${clone}`);
   },
   peers: ({ add, at, host, servers, pickMany, below, chance }) =>
@@ -111,11 +113,11 @@ const RARE_FAULTS: Readonly<Record<string, RareFaultGenerator>> = {
     if (servers.length >= 3)
       add(at, `betray ${host} how=${pickMany(BYZANTINE_BEHAVIOURS, 1 + below(3)).join()}`);
   },
-  // Set a server's clock so far back that current signatures appear to be from the future, until the clock is
+  // Set a server's clock far back, so that current signatures appear to be from the future until the clock is
   // corrected.
   behind: ({ add, host, ms, below }) => add(ms(1_000, 400), `clock ${host} step=-${600 + below(100_000)}s`),
-  // Cut the power during a commit. Either slow the disk so that every step takes long, or trigger on the rename of the
-  // image, the floor or the upload record.
+  // Cut the power during a commit. To hit the commit, either slow down the disk, or wait for the rename of the image,
+  // the floor file or the upload record.
   aimed(generator) {
     const { add, host, uploadTimes, pick, below, chance, ms, randomDuration } = generator;
     const start = pick(uploadTimes);
@@ -214,8 +216,8 @@ const RARE_FAULTS: Readonly<Record<string, RareFaultGenerator>> = {
     add(cutAt, powerCut(generator));
     add(cutAt + randomDuration(), `start ${host}`);
   },
-  // Upload enough files to make the commit use `syncfs`. Lose writes before it, let another process consume the error,
-  // and cut the power much later.
+  // Upload enough files that the commit uses `syncfs`, and lose some writes before that call. Another process then
+  // consumes the write-back error, and the power is cut much later.
   lost(generator) {
     const { add, host, paths, pick, below, chance, ms, randomDuration, upload } = generator;
     const path = `${pick(paths)}l`;
@@ -228,8 +230,8 @@ const RARE_FAULTS: Readonly<Record<string, RareFaultGenerator>> = {
     add(cutAt, powerCut(generator));
     add(cutAt + randomDuration(), `start ${host}`);
     if (chance(1, 2)) {
-      // Alternatively, lose a single file, fail its sync and kill the process. No other file then reveals the error to
-      // the next process.
+      // Alternatively, lose the writes of a single file, fail its sync and kill the server. After the restart, no other
+      // file reveals the write-back error.
       add(startAt, upload(57, path, host, `files=${below(3)}`));
       add(startAt, `when ${host} fetching call=write:1 lose ${host} told=${yesNo(chance(1, 2))}`);
       return kill(`sync:${1 + below(2)}`);
@@ -251,8 +253,8 @@ const RARE_FAULTS: Readonly<Record<string, RareFaultGenerator>> = {
     add(startAt + ms(200, 800), "crash c55 disk=kept");
     add(startAt + ms(2_000, 4_000), upload(56, path, other));
   },
-  // Partition a server so that it misses an upload whose client is gone when it reconnects. The partition ends before
-  // the server would poll its peers by itself.
+  // Partition a server during an upload, and reconnect it after the client has exited but before the server's next
+  // periodic poll of its peers.
   away({ add, host, other, paths, levels, pick, ms, upload }) {
     if (other === host) return;
     const startAt = LATE_MICROS + ms(0, 6_000);

@@ -85,8 +85,8 @@ const RETRY_FAULTS: Readonly<Record<string, FaultGenerator<RetryContext>>> = {
     for (const nth of [3, 4, 3]) add(at + 3 * SECOND, { ...small(nth), client: "c25" });
     add(at + 5 * SECOND, `slow ${host} factor=1`);
   }),
-  // Remove a base directory from the configuration and add it back while the disk fails reads, briefly or beyond the
-  // server's retries, or cannot exchange directories.
+  // Remove a base directory from the configuration, and add it back during a disk fault. Either reads fail (briefly, or
+  // for longer than the server retries), or directories cannot be exchanged atomically.
   readopted: defineFault(16, ({ add, at, host, pick, chance, ms }) => {
     const [disable, enable] = [`reload ${host} directory=no`, `reload ${host} directory=yes`];
     const call = pick(["open_directory", "list", "stat_name", "open_file", "*"]);
@@ -114,7 +114,8 @@ const RETRY_FAULTS: Readonly<Record<string, FaultGenerator<RetryContext>>> = {
     if (chance(2, 3)) add(at + 2 * SECOND, `restart ${host}`);
     if (chance(1, 2)) {
       add(at + 4 * SECOND, `reload ${host} levels=${levels}`);
-      // With the original depth restored, upload an image to the parent directory of the deeper images.
+      // Once `num-levels` has its original value again, upload an image to the path that is the parent directory of the
+      // deeper images.
       if (levels === 1) add(at + 5 * SECOND, upload(8, { path: top, files: 1 }));
     }
     if (chance(1, 2)) add(at + 6 * SECOND, `restart ${host}`);

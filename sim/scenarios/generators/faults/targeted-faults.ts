@@ -17,9 +17,12 @@ import { MILLISECOND, SECOND } from "../../../world/hosts/timeline.ts";
 type FaultTarget = {
   readonly seed: number;
   readonly nth: number;
-  /** Time at which the trigger is armed, in microseconds. */
+  /** Time, in microseconds, from which the fault's `when` line waits for the target phase. */
   readonly at: number;
-  /** The path of one of the scenario's uploads. A further upload replaces it, unless the cluster is append-only. */
+  /**
+   * The path of one of the scenario's uploads. Unless the cluster is append-only, an extra upload replaces the image
+   * there.
+   */
   readonly path: string;
 };
 
@@ -82,7 +85,10 @@ type TargetContext = GeneratorContext &
   };
 type FaultInjector = (context: TargetContext) => void;
 
-/** Adds the actions that drive the server into the target phase, just after the trigger is armed. */
+/**
+ * Adds the script actions that make the server enter the target phase, just after the fault's `when` line starts
+ * waiting for it.
+ */
 function driveIntoPhase(context: TargetContext): void {
   const { phase, host, other, at, add, chance } = context;
   const soon = at + MILLISECOND;
@@ -96,11 +102,12 @@ function driveIntoPhase(context: TargetContext): void {
       add(soon, `crash ${host} disk=${chance(1, 2) ? "kept" : "weak"}`);
       return add(soon + WINDOW_MICROS, `start ${host}`);
     case "serving":
-      // A new server must fetch every image from the peers that it knows, which makes the target serve blocks.
+      // Add a new server whose only peer is the target server. It must fetch every image, which makes the target serve
+      // blocks.
       return add(soon, `join ${newServerName(context)} peers=${host}`);
     case "connecting":
     case "reconciling":
-      // Add latency, so that requests and handshakes last long enough to be hit.
+      // Add latency, so that requests and handshakes last long enough for the fault to hit one.
       add(at, `link *>${host} delay=300ms..700ms`);
       add(at + 4 * SECOND, `link *>${host} delay=1ms..5ms`);
       return add(soon, uploadLine(context, 0, other));
@@ -123,7 +130,7 @@ function uploadLine(
   return `upload c${80 + 2 * nth + more} ${at} #${40 + 2 * nth + more} ${options} to ${to}`;
 }
 
-/** The injector for each kind of fault in `script/fault-kinds.ts`. */
+/** For each kind of fault in `script/fault-kinds.ts`, the function that adds it to a script. */
 const INJECTORS: Readonly<Record<string, FaultInjector>> = {
   ...Object.fromEntries(FAILING_CODES.map((code) => [code, injectDiskError])),
   loss: linkFaultInjector("loss=1/1", "loss=0/1"),
@@ -144,8 +151,8 @@ const INJECTORS: Readonly<Record<string, FaultInjector>> = {
     context.when(10 + context.below(40), `cut *>${context.host}`);
     context.when(WINDOW_MS, `heal *>${context.host}`);
   },
-  // Overflow the send queue of a new server, whose uplink a few gossip packets can fill. No other server depends on its
-  // data.
+  // Overflow a send queue by giving a new server an uplink that a few gossip packets can fill. A new server is used
+  // because no other server depends on its data.
   queue(context) {
     holdInPhase(context);
     const slow = `n${context.servers.length + 20 + context.nth}`;

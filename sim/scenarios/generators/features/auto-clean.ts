@@ -150,7 +150,7 @@ function addRuleChanges(generator: GeneratorContext, rules: AutoCleanRules): voi
   const [at, format] = [(4 + below(12)) * SECOND, pick(KEEP_LIST_FORMATS)];
   for (const nth of [1, 2, 3])
     add(at + nth * SECOND, `keep ${host} ${paths.slice(0, nth).join()} as=${format}`);
-  // Truncate the last name in the keep list, so that the remainder is the name of another image.
+  // Truncate the last name in the keep list, so that what is left of it names a different image.
   add(FIRST_UPLOAD_MICROS, { ...small, client: "c48", path: `${base}/w1x`, content: 408 });
   add(at + 4 * SECOND, `keep ${host} ${base}/w1x`);
   add(at + 5 * SECOND, `keep ${host} ${base}/w1x as=cut`);

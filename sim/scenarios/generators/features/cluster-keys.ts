@@ -41,7 +41,8 @@ export function addSecurity(original: ScenarioContext, lines: readonly Line[]): 
     else if (chance(1, 2)) add(0, "secure * mixed keys=K1");
     const stepCount = 1 + below(steps.length);
     const startAt = (1 + below(4)) * SECOND;
-    // Sometimes let steps overlap, so that one server falls a step or more behind the others.
+    // Sometimes let consecutive security changes overlap in time, so that one server is at least one change behind the
+    // others.
     const stepDuration = chance(1, 4) ? 2 * STEP_MICROS : STEP_MICROS - SECOND;
     for (const [nth, step] of steps.slice(0, stepCount).entries())
       for (const host of shuffled(servers))

@@ -7,7 +7,7 @@
  */
 import type { TemplateRandom } from "../generator-context.ts";
 
-/** The context of one download, in which the upload of client `cN` replaces the image of client `cN0`. */
+/** Describes the download that the two faults hit. In it, client `cN` replaces the image that client `cN0` uploaded. */
 type DownloadContext = TemplateRandom & {
   /** The server that both faults hit. `other` is one of its peers. */
   readonly server: string;
@@ -30,7 +30,7 @@ const SERVERS = ["n1", "n2", "n3"];
 const [FIRST_MS, INTERVAL_MS, FAULT_END_MS] = [3_000, 6_000, 4_000];
 
 const corruptions: FaultChoices = ({ server, path, below, pick }) => [
-  // A low `nth` corrupts the stage, because its files sort first on the disk.
+  // A low `nth` corrupts a file in the stage, because the stage's files sort first on the disk.
   `edit ${server} images nth=${below(3)}`,
   `${pick("edit", "rot")} ${server} images nth=${below(6)}`,
   pick(
@@ -58,7 +58,10 @@ const diskDelays: FaultChoices = ({ server, pick }) => [
   `freeze ${server} for=${pick("300ms", "1500ms")}`,
 ];
 
-/** Uploads of the incoming or the current image, for which the server only has to store another signature. */
+/**
+ * Script lines that upload the current image, or the one being downloaded, again. The server only has to store another
+ * signature for them.
+ */
 const signatures: FaultChoices = ({ server, path, nth, before, next, pick }) => {
   const upload = `upload c${nth}${pick("1", "2", "3")} ${path}`;
   const key = pick("known", "second");
@@ -175,8 +178,8 @@ export function faultPairsTemplate(random: TemplateRandom): string {
     const [path, begin] = [`/site/p${nth}`, FIRST_MS + index * INTERVAL_MS];
     const [first, second, timing, isRejected] = FAULT_PAIRS[below(FAULT_PAIRS.length)] as FaultPair;
     const number = 30 * index + below(30);
-    // Reusing the content number with more files gives a superset of the old image. A rejected version needs a new
-    // number, because the check hook identifies it by number.
+    // To make the new image a superset of the old one, reuse the content number with more files. A version that the
+    // check hook must reject needs a new number, because the hook identifies it by that.
     const nextNumber = isRejected === true || below(3) === 0 ? number + 100 : number;
     if (isRejected === true) rejected.push(nextNumber);
     const [before, next] = [`#${number} ${SMALL_TREE}`, `#${nextNumber} ${LARGER_TREE}`];

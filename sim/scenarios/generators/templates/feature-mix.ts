@@ -6,10 +6,16 @@
  */
 import type { TemplateRandom } from "../generator-context.ts";
 
-/** An upload that included its files. `content` is the content number and size options, in script notation. */
+/**
+ * An upload whose client had the image's files, unlike a rollback. `content` is its content number and size options, in
+ * script notation.
+ */
 type UploadedVersion = { readonly client: string; readonly content: string };
 
-/** The context for generating one step. A line without its own `at` prefix runs at the time of the step. */
+/**
+ * The context for generating one step (a group of script lines). A line without its own `at` prefix runs at the step's
+ * time.
+ */
 type StepContext = TemplateRandom & {
   readonly server: string;
   readonly other: string;
@@ -41,7 +47,7 @@ type FeatureSpec = {
   readonly steps: readonly StepGenerator[];
 };
 
-/** The first of the additional base directories (`beside`), which every server has. */
+/** The path of the first additional base directory, which every server has besides its main one. */
 const EXTRA_BASE_DIRECTORY = `/beside-0000-${"long".repeat(12)}`;
 
 const clientOf = (line: string): string => line.split(" ")[1] ?? "";
@@ -209,7 +215,10 @@ const FEATURE_SPECS: Readonly<Record<string, FeatureSpec>> = {
 };
 
 const STEPS = 6;
-/** Final steps that use the server's stored data, often after a restart, when only persisted state remains. */
+/**
+ * Steps for the end of the script: a repeated upload, a rollback or a read. They often follow a restart, so that they
+ * test what the server has persisted.
+ */
 const FINAL_STEPS = [repeat, rollback, readStep].flatMap((step) => [
   delayed(3_000, step),
   sequence(restartStep(), delayed(3_000, step)),

@@ -95,8 +95,8 @@ export function incrementalUpdatesTemplate(random: TemplateRandom): string {
     pick("", "", " versions=1", " versions=2"),
     pick("", "", "", " check=yes", ` check=${rejected}`, " after=yes"),
   ];
-  // Restart the server cleanly (which takes two seconds), so that its first scrub starts between the updates and after
-  // some corruption.
+  // Restart the server cleanly, which takes two seconds. Its first scrub then starts between two updates, after some
+  // files were corrupted.
   const scrubLines = [
     ` scrubAfterMs=${timeOf(5) - 3_000} scrubBlocks=1`,
     "at 1s restart n1",

@@ -14,7 +14,8 @@ function smallUploads(count: number): string {
 }
 
 export const RARE_EVENT_TEMPLATES: readonly ((random: TemplateRandom) => string)[] = [
-  // A client uploads an image with many blocks, which it sends to more servers than it would a small image.
+  // A client uploads an image with many blocks, and therefore sends it to more servers than it would send a small image
+  // to.
   ({ at, below: upTo }) => `cluster 5 followBlocksMin=0
 ${at(1_000)} upload c1 /site/a #${upTo(80)} files=${66 + upTo(20)} bytes=2000 to n1 n2 n3 n4 n5`,
 
@@ -49,7 +50,8 @@ ${at(1_000)} upload c1 /site/a #1 files=1 bytes=200 to n1
 ${at(6_000)} upload c2 /site/a #2 files=1 bytes=200 skew=-${400 + upTo(9_000)}s key=${pick("known", "second")} look=yes to ${pick("n1", "n1 n2")}
 run until 9s`,
 
-  // A removed image is later added to the keep list, is downloaded again, and then gets a signature from a second key.
+  // An image that auto-clean has removed is added to the keep list, is downloaded again, and is then signed by a second
+  // key.
   () => `cluster 2 clean=1,1,1s,list
 config n2 clean=no
 at 1s keep * /site/other
@@ -75,7 +77,8 @@ ${at(5_000)} reload n1 directory=no
 ${at(5_500)} reload n1 directory=yes
 run until 9s`,
 
-  // After the directory depth is reduced, an image is uploaded to a path that has an older image two levels below it.
+  // After `num-levels` is reduced, an image is uploaded to a path that still contains an older image two levels further
+  // down.
   ({ at, below: upTo }) => `cluster 2 levels=3
 ${at(1_000)} upload c1 /site/a/x/y #${upTo(80)} files=2 bytes=200 to n1
 ${at(3_000)} reload n1 levels=1
@@ -98,8 +101,8 @@ at 1s when n1 fetching call=write:${6 + upTo(32)} fail n1 ${pick("write", "write
 at 1200ms upload c2 /site/z #3 files=30 bytes=70000 to n1
 at 1200ms rate c2 up=1500 down=0`,
 
-  // A server is killed with a partly downloaded file, and restarts when another image has the whole file under a
-  // different name.
+  // A server is killed halfway through downloading a file. By the time it restarts, another image contains that whole
+  // file under a different name.
   ({ pick }) => `cluster 1
 disable c1 many-blocks
 at 1s upload c1 /site/z #1 files=12 bytes=150000 to n1
@@ -115,8 +118,8 @@ ${at(4_000)} ${pick("cut n3 * only=connections", "cut *>n3 only=connections", "c
 ${at(5_000)} upload c1 /site/a #${upTo(80)} files=${2 + upTo(4)} bytes=${pick("200", "90000")} to n1
 run until 50s`,
 
-  // A check hook rejects a version that a server without hooks has. After an older version and a restart, the hook must
-  // not be run for the rejected version again.
+  // One server's check hook rejects a version that a server without hooks has committed. The hook must not run for that
+  // version again, even after an upload of an older version and a restart.
   ({ at, pick, below: upTo }) => `cluster 3 check=2${pick("", " after=yes")}
 config n3 hooks=no
 ${at(1_000)} upload c1 /site/a #1 files=2 bytes=200 to n1
@@ -143,8 +146,8 @@ ${at(4_000)} upload c2 /site/a #2 files=3 bytes=200 canary=${pick("n3", "n3/n1,n
 at 4s when ${pick("n3", "n2")} hooking ${pick("crash n3 disk=kept", "restart n3", "pause n3", "crash n1 disk=weak", "cut n3 *")}
 ${at(9_000)} upload c3 /site/a #${pick("3", "4")} files=1 bytes=200 canary=${pick("n1", "n2/n3")} to n4`,
 
-  // Large block requests, including a reader's, run next to a host that lacks the feature. A small upload runs
-  // concurrently, and a later update searches for moved blocks by sampling.
+  // Servers and a reading client make large block requests while one host does not support them. A small upload runs
+  // concurrently, and a later update searches for shifted blocks by sampling.
   ({
     at,
     below: upTo,

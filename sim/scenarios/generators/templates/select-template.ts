@@ -41,7 +41,10 @@ const TEMPLATES_BY_SHARE = Object.values(WEIGHTED_TEMPLATES).flatMap(([template,
 /** Templates that never get a lossy network, because their checkers account only for the template's own faults. */
 const LOSSLESS_TEMPLATES = [singleFeature.brokenConnectionsTemplate, singleFeature.lastingProblemTemplate];
 
-/** Seeds are assigned in rounds of twelve, and a seed's slot in its round decides how it is generated. */
+/**
+ * Consecutive seeds form groups of this size. A seed's position in its group decides which template, if any, generates
+ * its script.
+ */
 const SLOTS_PER_ROUND = 12;
 const WEIGHTED_SLOTS = [0, 2, 3, 6];
 const RARE_EVENT_SLOT = 4;

@@ -21,7 +21,10 @@ const EXTRA_FILE_ONE_IN = 3; // One in this many versions has one more file than
 
 const PARTIAL_UPLOAD_ONE_IN = 2; // One in this many of these runs has a partial upload, as from a writable mount.
 
-/** Sometimes adds a series of versions, and returns how many the servers retain. Returns null if it added nothing. */
+/**
+ * Sometimes adds several uploads to one path, and returns how many replaced versions the servers should retain. Returns
+ * null if it added none.
+ */
 export function addRetainedVersions({
   draw,
   servers,

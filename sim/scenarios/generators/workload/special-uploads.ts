@@ -27,7 +27,7 @@ export function addCachedUploads({ draw, uploads, add }: SpecialUploadOptions): 
   const { confirm: _, ...baseUpload } = verb;
   let time = at;
   for (let nth = 1; nth <= 2 + randomBelow(stream, 2); nth++) {
-    // The client caches digests only for directories with at least 256 files.
+    // The client uses its scan cache only for source directories with at least 256 files.
     const files = 256 + randomBelow(stream, 40);
     const path = baseUpload.mode === "append" ? `${baseUpload.path}c${nth}` : `${baseUpload.path}c`;
     const content = 60 + nth;
@@ -47,8 +47,8 @@ export function addChangingSource({ draw, uploads, add }: SpecialUploadOptions):
   const { at, verb } = pickOne(stream, uploads);
   const { confirm: _, ...baseUpload } = verb;
   const bits = randomBelow(stream, 2 ** SMALL_CHANGE_CONTENTS.bits);
-  // Keep the differences small, because any changed file already fails its digest check and would mask an undetected
-  // name or link change.
+  // Keep the two source trees almost identical. A file with changed content fails its hash check anyway, which would
+  // hide a missed change to a name or link.
   const flipped =
     (1 << randomBelow(stream, SMALL_CHANGE_CONTENTS.bits)) |
     (1 << randomBelow(stream, SMALL_CHANGE_CONTENTS.bits));
@@ -121,8 +121,8 @@ export function addKilledUpload({
     client: "c55",
     path: `${baseUpload.path}h`,
     content: 55,
-    // Use a large image, because data that a killed process has already passed to the operating system is still
-    // delivered.
+    // Use a large image, so that the kill interrupts the upload. Data that the client has already passed to the
+    // operating system is still delivered.
     files: 6,
     bytes: 1_000_000,
     mode: "append",

@@ -127,7 +127,7 @@ function generateUpload(
     kind: "upload",
     client: `c${nth}`,
     path: levels === 1 ? `/site/${name}` : `/site/${inside}/${name}`,
-    // A burst uses only two contents, so that an earlier image often returns.
+    // A burst of uploads picks from only two content numbers, so that an earlier image is often uploaded again.
     content: 1 + randomBelow(stream, pattern === "burst" ? 2 : 3 * count),
     files: randomBelow(stream, 9),
     bytes: pickOne(stream, pattern === "many" ? [200, 20_000, 70_000] : [200, 20_000, 150_000]),

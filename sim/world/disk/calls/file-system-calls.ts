@@ -35,14 +35,20 @@ const TARGET_BYTES_MAX = 4095; // PATH_MAX minus the terminating NUL
 export type OpenHandle = {
   readonly node: Inode;
   readonly writable: boolean;
-  /** True if the port itself owns the handle, as it does for root directories and watches. */
+  /**
+   * True if the file-system port owns the handle rather than a storage routine, as it does for root directories and
+   * watches.
+   */
   readonly root: boolean;
   readonly under: RootName;
   /** If true, opening a name below this handle refuses to cross a mount point by default. */
   readonly isConfined: boolean;
   /** The mounted volume that contains the file, or null if the file is on the disk itself. */
   readonly mount: Mount | null;
-  /** The write-back error counts of the file and of its file system that this handle has already seen. */
+  /**
+   * How many write-back errors this handle has already seen on its file (`fileErrors`) and on its file system
+   * (`systemErrors`).
+   */
   fileErrors: number;
   systemErrors: number;
 };
@@ -50,7 +56,7 @@ export type OpenHandle = {
 type HandleOrigin = Pick<OpenHandle, "under" | "isConfined" | "mount">;
 type OpenCall = Extract<FsCall, { readonly call: "open_directory" | "open_file" | "open_for_write" }>;
 
-/** Truncates a write to the whole pages in its first half, to model a partial write to a full disk. */
+/** Simulates a partial write to a full disk: keeps only the first half of the data, rounded down to whole pages. */
 function partialWrite<Write extends { readonly bytes: Uint8Array }>(call: Write): Write {
   const pages = Math.floor(call.bytes.length / PAGE_BYTES / 2);
   return { ...call, bytes: call.bytes.subarray(0, pages * PAGE_BYTES) };
@@ -506,7 +512,8 @@ export function createDiskCalls(
     const walk: DirectoryNode[] = [];
     for (const node of roots.values()) add(node);
     for (const { node } of handles.values()) add(node);
-    // Include files that only the directory log refers to, because a crash may restore their old names.
+    // Include deleted files that the log of unsynced directory operations still refers to, because a crash may bring
+    // them back.
     for (const { edits } of log.operations())
       for (const { from, to } of edits) {
         add(from);

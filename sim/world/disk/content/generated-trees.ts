@@ -52,7 +52,10 @@ export const COLLIDING_CONTENT_MIN = 900;
  */
 export const SMALL_CHANGE_CONTENTS = { from: 600, bits: 8 } as const;
 
-/** The range of content numbers whose trees have identical files, in a directory that is named after the number. */
+/**
+ * The content numbers that simulate a renamed directory: their trees have identical files, inside a directory named
+ * after the number.
+ */
 export const RENAMED_CONTENTS = { from: 860, count: 40 } as const;
 
 export function contentOf(number: number, files: number, bytesMax: number): Content {

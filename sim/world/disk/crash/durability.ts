@@ -58,7 +58,10 @@ export function listEntryDurability(
   walk(root, root, "");
   return out.toSorted((a, b) => (a.path < b.path ? -1 : 1));
 
-  /** Compares the visible and the durable directory at one path, recursively. Either may be null. */
+  /**
+   * Recursively compares a directory as processes see it with its durable state. Either is null if the directory does
+   * not exist in that view.
+   */
   function walk(visible: DirectoryNode | null, durableDir: DirectoryNode | null, prefix: string): void {
     const visibleEntries: Entries = visible?.entries ?? new Map();
     const durableEntries: Entries = durableDir === null ? new Map() : durableOf(durableDir);

@@ -32,7 +32,7 @@ export type DiskImage = ReadonlyMap<RootName, DirectoryNode>;
 
 export type PowerCutOptions = {
   readonly roots: DiskImage;
-  /** All directory operations that have not yet been applied to the `base` entries of their directories. */
+  /** The logged directory operations that are not yet part of their directories' durable entries (`base`). */
   readonly operations: readonly DirectoryOperation[];
   readonly how: CrashModel;
   /** The random source that decides which unsynced changes survive. */

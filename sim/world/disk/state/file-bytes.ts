@@ -41,7 +41,8 @@ function isHole({ buffer }: Uint8Array): boolean {
 
 /** Returns the content with `input` written at `offset`. The caller must not modify the array afterwards. */
 export function withWrite(bytes: FileBytes, offset: number, input: Uint8Array): FileBytes {
-  // Copy zeros that were read from a hole, or they would count as a hole again.
+  // If the input is a zero-filled array that was read from a hole in a sparse file, copy it, or the written range would
+  // count as a hole too.
   const data = isHole(input) ? input.slice() : input;
   const end = offset + data.length;
   const before = bytes.size < offset ? withSize(bytes, offset) : bytes;

@@ -49,7 +49,10 @@ export function createMountTable(log: DiskLog): MountTable {
     return { ...log.newFile(device), bytes, durable: bytes, links: 1 };
   }
 
-  /** Creates a volume that contains `upload`, `uploads/upload`, and a file for each name in the covered directory. */
+  /**
+   * Creates the root directory of a mounted volume. It contains the files `upload` and `uploads/upload`, and a file for
+   * each name in the directory that it hides.
+   */
   function newDirectory(device: number, covered: DirectoryNode): DirectoryNode {
     const top = log.newDirectory(device, null);
     const inner = log.newDirectory(device, top);
@@ -83,7 +86,7 @@ export function createMountTable(log: DiskLog): MountTable {
   };
 }
 
-/** Prefixes `rest` with the path from `top` to `dir`. Returns null if `dir` is not below `top`. */
+/** Prefixes `suffix` with the path from `top` to `dir`. Returns null if `dir` is not below `top`. */
 function pathFrom(top: DirectoryNode, dir: DirectoryNode, suffix: string): string | null {
   if (dir === top) return suffix;
   const [name] = [...(dir.parent?.entries ?? [])].find(([, node]) => node === dir) ?? [];

@@ -50,7 +50,7 @@ export type DiskLog = {
 
 export function createDiskLog(): DiskLog {
   let operations: DirectoryOperation[] = [];
-  /** Index of the operations by each directory that they modify or move. It avoids scanning a long log. */
+  /** For each directory, the logged operations that modify or move it. This avoids scanning the whole log. */
   let operationsByDirectory = new WeakMap<Inode, DirectoryOperation[]>();
   let operationCount = 0;
   const errors = new Map<number, WritebackErrors>();
@@ -192,7 +192,9 @@ export function createDiskLog(): DiskLog {
     }
     compactLog();
   }
-  /** Applies the fully synced prefix of the log to the `base` entries, and removes it from the log. */
+  /**
+   * Removes the leading synced operations from the log, and applies them to the directories' durable entries (`base`).
+   */
   function compactLog(): void {
     const unsynced = operations.findIndex((each) => !each.synced);
     const prefix = operations.splice(0, unsynced === -1 ? operations.length : unsynced);

@@ -7,7 +7,7 @@
  */
 export type WritebackErrors = {
   readonly count: number;
-  /** True if some descriptor has already reported the latest error. */
+  /** True if the latest write-back error has already been reported through some file descriptor. */
   readonly isReported: boolean;
 };
 

@@ -72,7 +72,7 @@ async function startFakeServer(number: number, text: Uint8Array, listed: string)
   return address;
 }
 
-test("passes on a healthy cluster, with no reference and with --expect, --local, --remember or --index", async () => {
+test("`audit` succeeds on a healthy cluster, both by default and with --expect, --local, --remember or --index", async () => {
   const remembered = rig.path("remembered.ds1");
   const withoutReference = await audit("--remember", remembered, "--list", rig.addressOf(1));
   expect(withoutReference.status).toBe(0);
@@ -91,7 +91,7 @@ test("passes on a healthy cluster, with no reference and with --expect, --local,
   }
 });
 
-test("reports a suspended server as silent and exits with status 75", async () => {
+test("`audit` reports a suspended server as silent and exits with status 75", async () => {
   process.kill(rig.pidOf(2), "SIGSTOP");
   try {
     const { status, rows } = await audit("-t", "4s", rig.addressOf(1));
@@ -103,7 +103,7 @@ test("reports a suspended server as silent and exits with status 75", async () =
   }
 });
 
-test("lists each entry that differs from the local directory, and does not write the --remember file", async () => {
+test("`audit --local` lists each entry that differs from the local directory, and then does not write the --remember file", async () => {
   const other = rig.path("other");
   mkdirSync(`${other}/sub`, { recursive: true });
   writeFileSync(`${other}/sub/run`, "#!/bin/sh\n", { mode: 0o644 });
@@ -117,7 +117,7 @@ test("lists each entry that differs from the local directory, and does not write
   expect((await audit("--expect", "0".repeat(64), rig.addressOf(1))).status).toBe(2);
 });
 
-test("distinguishes a wrong image ID, a missing file, a changed mode and a corrupted hash on a malicious server", async () => {
+test("`audit` reports how a server tampered with its index: wrong image ID, missing file, changed mode or corrupted hash", async () => {
   const parsed = parseIndex(utf8Encode(index), { image: null }, digestBytes);
   if (!parsed.ok) throw new Error(parsed.code);
   const image = parsed.value.image;
@@ -152,7 +152,7 @@ test("distinguishes a wrong image ID, a missing file, a changed mode and a corru
   expect(new Set(found).size).toBe(cases.length);
 });
 
-test("exits with a distinct status for an unreachable server, a missing local directory and an invalid image ID", async () => {
+test("`audit` exits with a distinct status for an unreachable server, a missing local directory and an invalid image ID", async () => {
   expect((await audit("127.0.29.99")).status).toBe(69);
   expect((await audit("--local", rig.path("nowhere"), rig.addressOf(1))).status).toBe(66);
   expect((await audit("--expect", "abc", rig.addressOf(1))).status).toBe(64);

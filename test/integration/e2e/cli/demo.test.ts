@@ -12,7 +12,7 @@ beforeAll(build);
 
 const leftovers = () => readdirSync(tmpdir()).filter((name) => name.startsWith("ciruela-demo-"));
 
-test("deploys one image to four servers, exits with status 0 and cleans up when run without a terminal", async () => {
+test("the demo deploys one image to four servers and then cleans up and exits when run without a terminal", async () => {
   const before = leftovers();
   const child = spawn(process.execPath, [DEMO], { stdio: ["ignore", "pipe", "pipe"] });
   const { status, stdout, stderr } = await collectOutput(child);
@@ -26,7 +26,7 @@ test("deploys one image to four servers, exits with status 0 and cleans up when 
   expect(spawnSync("ps", ["-eo", "args"], { encoding: "utf8" }).stdout).not.toContain(directory);
 });
 
-test("exits with status 64 and names the source directory when it does not exist", async () => {
+test("the demo exits with status 64 and names the source directory when that does not exist", async () => {
   const child = spawn(process.execPath, [DEMO, "/no/such/place"], { stdio: ["ignore", "pipe", "pipe"] });
   expect(await collectOutput(child)).toMatchObject({
     status: 64,

@@ -112,7 +112,7 @@ async function waitForContentOnAllServers(path: string, content: Buffer): Promis
   );
 }
 
-test("deploys an edited file to every server, and preserves the content and inodes of the other files", async () => {
+test("`edit` deploys the edited file to every server, and preserves the content and inodes of the other files", async () => {
   const inodes = SERVERS.map((server) => statSync(current(server, "/sub/large")).ino);
   const ended = await edit("/data.json", editor(`sed -i s/1/2/ "$1"`));
   expect(ended).toMatchObject({ status: 0, stdout: expect.stringMatching(/^safe to disconnect: /) });
@@ -159,7 +159,7 @@ describe("an unsuccessful edit leaves the servers unchanged", () => {
     ["the editor fails without writing", "exit 7", 1, /exited with status 7/],
     ["the editor removes the file", `rm "$1"`, 1, /removed the file/],
     ["the editor does not exist", null, 1, /cannot be started \(ENOENT\)/],
-  ])("uploads nothing when %s", async (_, script, status, expectedError) => {
+  ])("`edit` uploads nothing when %s", async (_, script, status, expectedError) => {
     const trees = before();
     const environment = script === null ? { CIRUELA_EDITOR: rig.path("absent") } : editor(script);
     const ended = await edit("/data.json", environment);
@@ -190,12 +190,12 @@ describe("an unsuccessful edit leaves the servers unchanged", () => {
     ["/data.json/x", 3, /not_a_directory/],
     ["data.json", 1, /--file/],
     ["/sub/../data.json", 1, /--file/],
-  ])("rejects %s as the file to edit", async (file, status, expectedError) => {
+  ])("`edit` rejects the invalid file argument %s", async (file, status, expectedError) => {
     const ended = await edit(file, editor("exit 9"));
     expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(expectedError) });
   });
 
-  test("fails when the directory does not exist or the server is unreachable", async () => {
+  test("`edit` fails when the virtual path does not exist or the server is unreachable", async () => {
     const at = (path: string, server: number) =>
       rig.client(rig.signed("edit", "-d", path, "-f", "/a", rig.addressOf(server)));
     expect(await at("/site/absent", 1)).toMatchObject({
@@ -208,7 +208,7 @@ describe("an unsuccessful edit leaves the servers unchanged", () => {
     });
   });
 
-  test("saves the edits locally when another client uploaded first", async () => {
+  test("`edit` saves the edits locally when another client deploys a new version while the editor is open", async () => {
     const ended = await edit(
       "/data.json",
       editor(`${competingUploadCommand("/data.json", "{}")}\necho mine > "$1"`),
@@ -230,7 +230,7 @@ describe("an unsuccessful edit leaves the servers unchanged", () => {
   });
 });
 
-test("prints a put-file command for the saved edits that works when pasted into a shell", async () => {
+test("a failed `edit` prints a put-file command that uploads the saved edits when pasted into a shell", async () => {
   const key = rig.path("key with 'quotes'");
   copyFileSync(rig.keyFile, key);
   const args = ["edit", "-i", key, "-k", "KEY", "-d", "/site/current", "-f", "/data.json", rig.addressOf(2)];
@@ -248,7 +248,7 @@ test("prints a put-file command for the saved edits that works when pasted into 
 });
 
 test.each([0, 1, 32_768, 65_536, 10_000_000])(
-  "uploads a file of %i bytes with put-file and then edits it",
+  "`edit` can change a file of %i bytes that `put-file` uploaded",
   async (size) => {
     const local = rig.path(`local-${size}`);
     const content = randomBytes(size);
@@ -295,7 +295,7 @@ test("put-file reads from a pipe and from a /proc file that reports no size", as
   }
 });
 
-test("put-file explains how to fix an overlong name, a directory as the source and an unreadable source", async () => {
+test("`put-file` suggests a fix when the file name is too long, or when --source is a directory or unreadable", async () => {
   const local = rig.path("short");
   writeFileSync(local, "short");
   expect(await put(local, `/${"n".repeat(300)}`)).toMatchObject({
@@ -318,16 +318,19 @@ test("put-file explains how to fix an overlong name, a directory as the source a
 test.each([
   ["without --confirm", "mine", []],
   ["with --confirm all", "mine too", ["--confirm", "all"]],
-])("--redo preserves a concurrent change to another file, %s", async (_, mine, more) => {
-  const script = `${competingUploadCommand("/theirs", `beside ${mine}`)}\necho ${mine} > "$1"`;
-  const ended = await edit("/data.json", editor(script), "--redo", "1", ...more);
-  expect(ended).toMatchObject({
-    status: 0,
-    stderr: expect.stringMatching(/superseded: .* reapplying your change on top of it/),
-  });
-  await waitForContentOnAllServers("/data.json", Buffer.from(`${mine}\n`));
-  await waitForContentOnAllServers("/theirs", Buffer.from(`beside ${mine}`));
-});
+])(
+  "`edit --redo` preserves another client's concurrent change to a different file, %s",
+  async (_, mine, more) => {
+    const script = `${competingUploadCommand("/theirs", `beside ${mine}`)}\necho ${mine} > "$1"`;
+    const ended = await edit("/data.json", editor(script), "--redo", "1", ...more);
+    expect(ended).toMatchObject({
+      status: 0,
+      stderr: expect.stringMatching(/superseded: .* reapplying your change on top of it/),
+    });
+    await waitForContentOnAllServers("/data.json", Buffer.from(`${mine}\n`));
+    await waitForContentOnAllServers("/theirs", Buffer.from(`beside ${mine}`));
+  },
+);
 
 test("all concurrent put-file commands succeed with --redo", async () => {
   const files = [1, 2, 3].map((each) => `/turn-${each}`);

@@ -28,7 +28,7 @@ test("--dry-run warns about an unusable key but still succeeds", async () => {
   });
 });
 
-test("sync suggests -m when its hosts belong to the same cluster, unless -m is already given", async () => {
+test("`sync` suggests -m when it is given several hosts of the same cluster without that flag", async () => {
   const hosts = [rig.addressOf(1), rig.addressOf(2)];
   const hint = `note: ${hosts.join(" and ")} appear to be in the same cluster`;
   const apart = await rig.sync("--append", `${source}:/site/apart`, ...hosts);
@@ -103,7 +103,10 @@ test.each([
   [["-d", "SOURCE", "HOST:/site"], 2, /at least two/],
   [["-d", "SOURCE"], 2, /no destination/],
   [["-d", "SOURCE", "--key-from-env", "NO_SUCH_VARIABLE", "HOST:/site/x"], 2, /NO_SUCH_VARIABLE/],
-])("upload %j exits with status %i", async (argv, status, expectedError) => {
-  const args = argv.map((word) => word.replace("HOST", rig.addressOf(1)).replace("SOURCE", source));
-  expect(await upload(...args)).toMatchObject({ status, stderr: expect.stringMatching(expectedError) });
-});
+])(
+  "`upload` with the arguments %j prints an error and exits with status %i",
+  async (argv, status, expectedError) => {
+    const args = argv.map((word) => word.replace("HOST", rig.addressOf(1)).replace("SOURCE", source));
+    expect(await upload(...args)).toMatchObject({ status, stderr: expect.stringMatching(expectedError) });
+  },
+);

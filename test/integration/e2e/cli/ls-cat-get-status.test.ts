@@ -76,7 +76,7 @@ test("cat prints text and binary files unchanged", async () => {
   ).toBe(true);
 });
 
-test("get creates an identical directory, leaves no temporary files, and refuses to overwrite", async () => {
+test("`get` downloads an exact copy of an image, and refuses to overwrite an existing directory", async () => {
   const out = rig.path("fetched");
   const ended = await client("get", ...dir, "-o", out, rig.addressOf(1));
   expect(ended).toMatchObject({ status: 0, stdout: expect.stringMatching(/ 9 entries/) });
@@ -107,7 +107,7 @@ test("status discovers all servers and lists their images with the signing times
   });
 });
 
-test("reads a path from a peer when the entry server does not have it, and fails when no server does", async () => {
+test("`ls` reads a path from a peer when the server on the command line does not have it, and fails when no server does", async () => {
   const sent = await rig.sync("--replace", `${source}:/alone/x`, rig.addressOf(1));
   expect(sent, sent.stderr).toMatchObject({ status: 0 });
   const ended = await client("ls", "-d", "/alone/x", "--json", rig.addressOf(2));
@@ -127,7 +127,7 @@ test("reads a path from a peer when the entry server does not have it, and fails
   expect(images, "audit reports an image only for the server that has it").toEqual([true, false, false]);
 });
 
-test("get and sync fail cleanly when the working directory has been deleted", async () => {
+test("`get` and `sync` print an error instead of crashing when the working directory has been deleted", async () => {
   const runInDeletedDirectory = (argv: readonly string[]) => {
     const directory = rig.path("away");
     const enter = `mkdir ${directory} && cd ${directory} && rmdir ${directory}`;
@@ -152,7 +152,7 @@ describe("error messages and exit statuses of read commands", () => {
     [["ls", "HOST"], 64, /--dir/],
     [["ls", "-d", "/site/current"], 64, /no server/],
     [["ls", "-d", "/site/current", "--trusted-keys", "/no/such", "HOST"], 78, /cannot be read/],
-  ])("%j exits with status %i", async (args, status, expectedError) => {
+  ])("the read command %j prints an error and exits with status %i", async (args, status, expectedError) => {
     const argv = args.map((word) => (word === "HOST" ? rig.addressOf(1) : word));
     const ended = await client(...argv);
     expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(expectedError) });

@@ -66,7 +66,7 @@ const file = (name: string, content: string | Buffer): string => {
 };
 const digests = () => new Set(SERVERS.map((server) => digestTree(current(server)).digest));
 
-test("adds, removes, renames, copies and chmods files in one version, and uploads only new content", async () => {
+test("`patch` applies several kinds of file change as one version, and uploads only new content", async () => {
   const large = readFileSync(current(1, "/pool/large"));
   const added = file("new", randomBytes(40_000));
   mkdirSync(rig.path("guides/inner"), { recursive: true });
@@ -96,7 +96,7 @@ test("adds, removes, renames, copies and chmods files in one version, and upload
   }
 });
 
-test("copies a file and changes its executable bit using the content already on the servers", async () => {
+test("`patch` can copy a file and make the copy executable using only content that is already on the servers", async () => {
   const before = readFileSync(current(1, "/copy"));
   const ended = await patch(1, "--copy", "/copy:/program", "--set-exec", "/program", "-t", "20s");
   expect(ended.status, ended.stderr).toBe(0);
@@ -126,25 +126,28 @@ describe("an invalid patch leaves the servers unchanged", () => {
     [["--put", "x"], 64, /--put/],
     [["--changes", "/no/such"], 64, /cannot be read/],
     [[], 64, /nothing to change/],
-  ])("rejects the arguments %j", async (args, status, expectedError) => {
-    const before = digests();
-    const ended = await patch(1, ...args);
-    expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(expectedError) });
-    expect(digests()).toEqual(before);
-  });
+  ])(
+    "`patch` rejects the arguments %j and leaves the servers unchanged",
+    async (args, status, expectedError) => {
+      const before = digests();
+      const ended = await patch(1, ...args);
+      expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(expectedError) });
+      expect(digests()).toEqual(before);
+    },
+  );
 
   test.each([
     ["put LOCAL:/app.js  # new release\n", 64, /line 1: .* appears to contain a comment/],
     ["remove /no # old\n", 66, /no_such_entry.*the path in line 1 appears to contain a comment/],
   ])(
-    "rejects the change line %j and points out its apparent comment",
+    "`patch --changes` rejects the line %j and reports that it appears to contain a comment",
     async (line, status, expectedError) => {
       const ended = await patch(1, "--changes", file("noted", line.replace("LOCAL", file("app", "app"))));
       expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(expectedError) });
     },
   );
 
-  test("fails for an unreachable server, a missing directory or an unauthorised key", async () => {
+  test("`patch` fails for an unreachable server, a missing virtual path or an unauthorised key", async () => {
     const run = (key: string, ...more: readonly string[]) =>
       rig.client(["patch", "-i", key, "--remove", "/index", "-t", "5s", "-d", ...more]);
     expect((await run(rig.keyFile, "/site/absent", rig.addressOf(1))).status).toBe(66);
@@ -156,7 +159,7 @@ describe("an invalid patch leaves the servers unchanged", () => {
   });
 });
 
-test("applies a change with --old-image only if that image is still current", async () => {
+test("`patch --old-image` applies a change only if the given image is still current", async () => {
   const where = ["-d", "/site/current", rig.addressOf(1)];
   const read = await rig.client(["cat", "--json", "-f", "/index", ...where]);
   const image = String(parseJsonRows(read).find(({ type }) => type === "image")?.["image"]);
@@ -176,7 +179,7 @@ const ROUNDS_MAX = 12;
 /** Time for a client to start and block on stdin. If it takes longer, the two clients do not race in that round. */
 const CLIENT_STARTUP_MS = 1_500;
 
-test("one of two concurrent patches wins on all servers, and the loser learns the winner and can retry", async () => {
+test("when two `patch` commands conflict, the same one wins on all servers and the other reports the winning image", async () => {
   const content = file("content", randomBytes(40_000));
   let conflicts = 0;
   for (let round = 0; conflicts < 2; round++) {
@@ -216,7 +219,7 @@ test("all concurrent patches succeed with --redo", async () => {
   expect(digests().size).toBe(1);
 });
 
-test("a --changes file can address and distinguish non-UTF-8 file names", async () => {
+test("`patch --changes` can tell apart file names that are not valid UTF-8", async () => {
   const content = file("byte-name", "e");
   const changes = (line: (name: string) => string) =>
     file("byte-changes", Buffer.from(["caf\xe9", "caf\xe8"].map(line).join(""), "latin1"));
@@ -238,7 +241,7 @@ test("a --changes file can address and distinguish non-UTF-8 file names", async 
   expect(names()).toEqual([]);
 });
 
-test("reports success in both text and JSON output when one server is down", async () => {
+test("`patch` reports success in both text and JSON output when one server is down", async () => {
   await rig.stop(3);
   const ended = await patch(1, "--put", `${file("down", "json")}:/down`, "--json");
   expect(parseJsonResult(ended)).toMatchObject({

@@ -120,7 +120,7 @@ async function runWithBlockedHooks(
 }
 
 test(
-  "status reports an empty cluster as healthy",
+  "`status` reports that all servers are reachable and nothing is deployed on a new cluster",
   async () => {
     expect((await run("terminal", ["status", rig.addressOf(1)])).text).toMatchInlineSnapshot(`
     "Cluster: 3 of 3 servers reachable, traffic not encrypted

@@ -37,7 +37,7 @@ async function stopClient(client: ChildProcess): ReturnType<typeof collectOutput
   return ended;
 }
 
-test("runs the command for the current version and each new one, coalescing versions that arrive while it runs", async () => {
+test("`watch` runs its command at startup and for each new version, but only once for versions that arrive while the command runs", async () => {
   await put("local", "1");
   const [runs, gate] = [rig.path("runs"), rig.path("gate")];
   const program = rig.script(`cat "$CIRUELA_DIR/a" >> ${runs}; echo " $1" >> ${runs}
@@ -56,7 +56,7 @@ while [ -e ${gate} ]; do sleep 0.05; done`);
   expect(linesIn(runs)).toEqual(["1", "2", "4"].map(expectedLine));
 });
 
-test("passes the new and old image IDs and the local directory to the command when watching through a server", async () => {
+test("`watch` through a server passes the new and old image IDs and the local directory to its command", async () => {
   await put("asked", "1");
   const runs = rig.path("runs-asked");
   const program = rig.script(
@@ -75,7 +75,7 @@ test("passes the new and old image IDs and the local directory to the command wh
   expect(second).toMatch(new RegExp(`^/site/asked [0-9a-f]{64} ${image} 2$`));
 });
 
-test("prints a JSON object for each version, including the first version of a new path", async () => {
+test("`watch --json` prints an object for each version, including the first version of a new path", async () => {
   const clients = [[directoryOf("new")], ["/site/new", host]].map((args) =>
     rig.spawnClient(["watch", "--json", "-d", ...args]),
   );
@@ -109,7 +109,7 @@ test("--only-new skips the version that exists at startup", async () => {
   }
 });
 
-test("retries while the server is down, and reports new versions after it restarts", async () => {
+test("`watch` retries while the server is down, and reports new versions after the server restarts", async () => {
   await put("away", "1");
   const client = rig.spawnClient([
     "watch",
@@ -137,7 +137,7 @@ test("retries while the server is down, and reports new versions after it restar
   );
 });
 
-test("warns when the command cannot be started, and runs it again for the next version", async () => {
+test("`watch` warns when its command cannot be started, and tries again for the next version", async () => {
   await put("replaced", "1");
   const runs = rig.path("runs-replaced");
   const program = rig.script(`cat "$CIRUELA_DIR/a" >> ${runs}; echo >> ${runs}`);
@@ -160,27 +160,30 @@ test("warns when the command cannot be started, and runs it again for the next v
 test.each([
   ["without a terminal", "setsid", ["--wait", "sh", "-c"]],
   ["in a terminal", "script", ["-qe", "/dev/null", "-c"]],
-])("SIGTERM also terminates the command's child processes (%s)", async (name, wrapper, args) => {
-  const slug = name.replaceAll(" ", "-");
-  await put(slug, "1");
-  const pids = rig.path(slug);
-  const program = rig.script(`sleep 1000 & echo "$PPID $!" > ${pids}; wait`);
-  const line = rig.commandLine(["watch", "-d", directoryOf(slug), "--", program]);
-  // Keep the shell running, because closing the terminal would also kill the child processes.
-  const shell = spawn(wrapper, [...args, `${line}; cat`], { stdio: ["pipe", "ignore", "ignore"] });
-  await until("the command is running", () => linesIn(pids).length === 1);
-  const [watch = 0, sleep = 0] = (linesIn(pids)[0] ?? "").split(" ").map(Number);
-  process.kill(watch, "SIGTERM");
-  const sleeping = `/proc/${sleep}/cmdline`; // This file is empty once the process has exited.
-  await until(
-    "the child process exits",
-    () => !existsSync(sleeping) || readFileSync(sleeping, "utf8") === "",
-  );
-  shell.stdin.end();
-  await collectOutput(shell);
-});
+])(
+  "sending SIGTERM to `watch` also terminates the child processes of its command (%s)",
+  async (name, wrapper, args) => {
+    const slug = name.replaceAll(" ", "-");
+    await put(slug, "1");
+    const pids = rig.path(slug);
+    const program = rig.script(`sleep 1000 & echo "$PPID $!" > ${pids}; wait`);
+    const line = rig.commandLine(["watch", "-d", directoryOf(slug), "--", program]);
+    // Keep the shell running, because closing the terminal would also kill the child processes.
+    const shell = spawn(wrapper, [...args, `${line}; cat`], { stdio: ["pipe", "ignore", "ignore"] });
+    await until("the command is running", () => linesIn(pids).length === 1);
+    const [watch = 0, sleep = 0] = (linesIn(pids)[0] ?? "").split(" ").map(Number);
+    process.kill(watch, "SIGTERM");
+    const sleeping = `/proc/${sleep}/cmdline`; // This file is empty once the process has exited.
+    await until(
+      "the child process exits",
+      () => !existsSync(sleeping) || readFileSync(sleeping, "utf8") === "",
+    );
+    shell.stdin.end();
+    await collectOutput(shell);
+  },
+);
 
-test("exits with status 0 when the reader closes its stdout", async () => {
+test("`watch` exits with status 0 when its stdout pipe is closed", async () => {
   await put("piped", "1");
   const client = rig.spawnClient(["watch", "-d", directoryOf("piped")]);
   const ended = new Promise((done) => client.once("exit", done));
@@ -190,7 +193,7 @@ test("exits with status 0 when the reader closes its stdout", async () => {
   expect(await ended).toBe(0);
 });
 
-test("exits at startup with a hint when the path, command or host is invalid", async () => {
+test("`watch` exits at startup with an error that suggests a fix when the path, command or host is invalid", async () => {
   mkdirSync(rig.path("directory"));
   const watch = (...args: readonly string[]) => rig.client(["watch", "-d", ...args]);
   const cases = [
@@ -207,7 +210,7 @@ test("exits at startup with a hint when the path, command or host is invalid", a
   }
 });
 
-test("fails over to another known server when the named server is down", async () => {
+test("`watch` fails over to another server of the cluster when the server on its command line is down", async () => {
   await rig.stop(1);
   for (const each of [1, 2]) rig.configure(each, [1, 2]);
   await rig.startAll(2);

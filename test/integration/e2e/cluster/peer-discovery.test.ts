@@ -18,7 +18,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-test("forms a cluster from peers that are discovered only through cantal", async () => {
+test("servers form a cluster when they discover their peers only through the cantal monitoring agent", async () => {
   const peers = [1, 2].map((at) => ({
     id: String(at).padStart(32, "0"),
     hostname: `n${at}`,

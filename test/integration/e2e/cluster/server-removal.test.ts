@@ -25,7 +25,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-test("a waiting client names the stopped server, and succeeds once that server is removed from the peer list", async () => {
+test("`sync` reports which stopped server it is waiting for, and succeeds once that server is removed from peers.txt", async () => {
   const syncArgs = (name: string, ...more: readonly string[]): readonly string[] => {
     const source = writeFileTree(rig.path(name), { "index.html": name });
     return [

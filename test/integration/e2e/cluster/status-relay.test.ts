@@ -87,7 +87,7 @@ test("--confirm all and status reach every server through a load balancer", asyn
   });
 });
 
-test("history counts relayed servers and names the relay, and diff reads indexes from the reachable server", async () => {
+test("through a port forward, `history` includes the servers that it reaches only by relay, and `diff` still lists changes", async () => {
   const run = (command: string) =>
     rig.client([command, "-d", PATH, tunnel?.address ?? ""], divertDirectConnections(rig));
   const [history, diff] = await Promise.all([run("history"), run("diff")]);
@@ -96,14 +96,14 @@ test("history counts relayed servers and names the relay, and diff reads indexes
   expect(diff).toMatchObject({ status: 0, stdout: expect.stringContaining("file") });
 });
 
-test("audit does not report ok when every address leads to the first server", async () => {
+test("`audit` reports the other servers as silent when connections to their addresses all reach the first server", async () => {
   expect(await statesOf("audit", tunnel, divertDirectConnections(rig, addressOf(1)))).toEqual({
     status: 75,
     states: ["n1 ok direct", `n2 silent ${tunnel?.address}`, `n3 silent ${tunnel?.address}`],
   });
 });
 
-test("the relay rejects disallowed pages, unlisted addresses and chained requests", async () => {
+test("the /relay/ endpoint rejects requests for disallowed pages, for unlisted addresses and for another relay", async () => {
   const statusOf = async (to: string, page: string): Promise<number> =>
     (await rig.fetchPage(1, `/relay/?to=${to}&page=${encodeURIComponent(page)}`)).status;
   expect(await statusOf(addressOf(2), "/status/")).toBe(200);
@@ -112,7 +112,7 @@ test("the relay rejects disallowed pages, unlisted addresses and chained request
     expect([page, await statusOf(addressOf(2), page)]).toEqual([page, 400]);
 });
 
-test("a server that is down stays unconfirmed when its address leads to another server", async () => {
+test("--confirm does not count a stopped server when connections to its address reach a different server", async () => {
   await rig.stop(3);
   const environment = divertDirectConnections(rig, addressOf(1));
   const { states } = await statesOf("status", tunnel, environment);

@@ -73,7 +73,7 @@ test("release stop ends the download on a 0.6.12 server, and the same image can 
   expect(await rig.page(1, "/deleted/")).not.toContainEqual([PATH, expect.any(String)]);
 }, 120_000);
 
-test("a 0.6.12 server fetches an upload that it rejected as busy once it has finished the superseded version", async () => {
+test("a 0.6.12 server that rejected a new version as busy fetches it after finishing its download of the older version", async () => {
   await startBlockedUpload("bad", "commit");
   await upload("fixed");
   // One rejection is of the client's upload, and one comes from its own reconciliation.

@@ -31,7 +31,7 @@ test("lists a server's features on its status page, along with the peers whose f
   expect(await pageOf(2)).toMatchObject({ features: [], peers: other(1, FEATURES) });
 });
 
-test("status prints a single line that lists the features missing on each server", async () => {
+test("`status` prints one line that lists the protocol features that each server is missing", async () => {
   const ended = await rig.client(["status", rig.addressOf(1)]);
   const lines = ended.stderr.split("\n").filter((line) => line.includes("servers differ in features"));
   expect(lines).toEqual([

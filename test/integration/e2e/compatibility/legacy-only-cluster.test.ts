@@ -32,7 +32,7 @@ async function setUpLegacyCluster(subnet: string): Promise<string> {
   return address;
 }
 
-test("patch renames, copies and sets the executable bit, supplying the blocks that a 0.6.12 server requests", async () => {
+test("`patch` can rename, copy and chmod files on a 0.6.12 server by supplying the blocks that the server requests", async () => {
   const address = await setUpLegacyCluster("127.0.161");
   const changes = ["--rename", "/a:/b", "--copy", "/d/large:/copy", "--set-exec", "/program"];
   const args = rig.signed("patch", "-d", "/site/current", ...changes, "-t", "8s", address);

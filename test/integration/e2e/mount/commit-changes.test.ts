@@ -253,7 +253,7 @@ function sentBytes(reports: readonly UploaderReport[]): number {
   return reports.reduce((sum, report) => (report.type === "finished" ? sum + report.bytes : sum), 0);
 }
 
-test("reads one block and uploads little more after one byte is appended to a large file", async () => {
+test("committing a one-byte append to a large mounted file downloads one block and uploads little data", async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/large", LARGE_BYTES, Buffer.from("x"));
@@ -264,7 +264,7 @@ test("reads one block and uploads little more after one byte is appended to a la
   expect(sentBytes(reports)).toBeLessThan(3 * 32_768);
 });
 
-test("uploads written, truncated, extended and renamed files so that the servers match the mount", async () => {
+test("after a mount commits written, truncated, extended and renamed files, the servers have the same tree as the mount", async () => {
   await upload();
   const mounted = await mount();
   const { expectedTree, entries } = mounted;
@@ -295,7 +295,7 @@ test("uploads written, truncated, extended and renamed files so that the servers
   await waitForTreeOnAllServers(expectedTree);
 });
 
-test("keeps the changes when another upload came first, and reapplies them with --redo", async () => {
+test("a mount commit keeps its local changes when another client has deployed a newer version, and --redo reapplies them", async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/large", 5, Buffer.from("changed"));
@@ -332,7 +332,7 @@ test("merges concurrent commits from two mounts that changed different files", a
   await waitForTreeOnAllServers(one.expectedTree);
 });
 
-test("reports a conflict and uploads nothing when another upload changed the same file", async () => {
+test("a mount commit reports a conflict and uploads nothing when another upload changed the same file", async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/guides/small", 0, Buffer.from("mine"));
@@ -346,7 +346,7 @@ test("reports a conflict and uploads nothing when another upload changed the sam
   await waitForTreeOnAllServers(theirs);
 });
 
-test("uploads nothing when a file was rewritten with identical content", async () => {
+test("a mount commit uploads nothing when a file was rewritten with identical content", async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/guides/small", 0, Buffer.from("small"));
@@ -355,7 +355,7 @@ test("uploads nothing when a file was rewritten with identical content", async (
   expect(reports).toEqual([]);
 });
 
-test("keeps the changes when the base version of a changed file is no longer on any server", async () => {
+test("a mount commit keeps its local changes when no server still has the original content of a partly modified file", async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/large", 5, Buffer.from("changed"));
@@ -367,7 +367,7 @@ test("keeps the changes when the base version of a changed file is no longer on 
   expect(messages).toEqual([expect.stringMatching(/^gone: .*your changes are kept in/)]);
 });
 
-test("keeps the changes and uploads nothing when the local disk is full", async () => {
+test("a mount commit keeps its local changes and uploads nothing when the local disk is full", async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/large", 5, Buffer.from("changed"));

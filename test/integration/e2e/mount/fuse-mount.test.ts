@@ -87,7 +87,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     await until("the mount is no longer listed", async () => (await mounts.listed()).length === 0);
   });
 
-  test("merges changes to different files from two mounts, and keeps a conflicting change local", async () => {
+  test("commits from two mounts are merged when they change different files, and a conflicting change is not uploaded", async () => {
     await upload();
     await Promise.all([mounts.mount("a", "--write"), mounts.mount("b", "--write")]);
     writeFileSync(at("a", "/one"), "changed by a\n");
@@ -132,7 +132,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect(await mounts.listed()).toEqual([]);
   });
 
-  test("unmounts when the mount process is killed, and restores its changes on the next mount", async () => {
+  test("killing the mount process unmounts the directory, and the next mount restores the uncommitted changes", async () => {
     await upload();
     await mounts.mount("killed", "--write");
     writeFileSync(at("killed", "/one"), "kept\n");
@@ -151,7 +151,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     await until("the mount is no longer listed", async () => (await mounts.listed()).length === 0);
   });
 
-  test("commits the changes of a killed mount without mounting again", async () => {
+  test("`mount commit` uploads the changes left by a killed mount process without mounting again", async () => {
     await upload();
     await mounts.mount("left", "--write");
     writeFileSync(at("left", "/two"), "late\n");
@@ -212,7 +212,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect((await mounts.control("end", "follow")).status).toBe(0);
   });
 
-  test("keeps the changes and unblocks writers when the servers die before the mount switches to the new version", async () => {
+  test("a mount keeps its changes and accepts writes again when all servers die in the middle of a commit", async () => {
     await upload();
     await mounts.mount("unsettled", "--write");
     writeFileSync(at("unsettled", "/one"), "first\n");
@@ -325,7 +325,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     }
   });
 
-  test("keeps changes whose state files are corrupted until the user discards them", async () => {
+  test("uncommitted changes stay on disk until `mount discard` when the mount's mount.json or index file is corrupted", async () => {
     await upload();
     for (const name of ["mount.json", "index"]) {
       await mounts.mount("damaged", "--write");
@@ -364,7 +364,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect(readdirSync(at("dead"))).toEqual([]);
   });
 
-  test("requires an absolute path when the working directory has been deleted", async () => {
+  test("`mount end` rejects a relative path when the working directory has been deleted", async () => {
     const directory = at("removed");
     mkdirSync(directory);
     const line = rig.commandLine(["mount", "end", "site"]);
@@ -377,7 +377,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect(stderr).toContain("absolute path");
   });
 
-  test("names XDG_STATE_HOME when the directory for local changes cannot be created", async () => {
+  test("`mount` mentions XDG_STATE_HOME in its error when it cannot create the directory for local changes", async () => {
     const args = ["mount", "-d", "/site/current", at("stateless"), rig.addressOf(1)];
     const refused = await rig.client(args, { XDG_STATE_HOME: rig.keyFile });
     expect(refused.status, refused.stderr).toBe(SYSEXIT.local);

@@ -114,7 +114,7 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
     },
   );
 
-  test("Ctrl-C cancels a discard that is waiting for the servers", async () => {
+  test("Ctrl-C cancels a `mount discard` that is waiting for the servers", async () => {
     const control = await connectToMount(stateDirectory);
     // Detect whether another command is running by taking the mount's hold and releasing it immediately.
     const isBusy = async (): Promise<boolean> => {
@@ -135,7 +135,7 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
     expect(readFileSync(at("/a"), "utf8")).toBe("new");
   });
 
-  test("discard warns that the upload of an interrupted commit may still be activated", async () => {
+  test("`mount discard` warns that the upload of an interrupted commit may still go live", async () => {
     await whileFrozen(async () => {
       const command = rig.spawnClient(["mount", "commit", at()]);
       const ended = collectOutput(command);
@@ -167,7 +167,7 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
     expect(SERVERS.map(textAt)).toEqual(["old", "old", "old"]);
   });
 
-  test("does not treat changes as uploaded while only one of three servers has them", async () => {
+  test("`mount commit` does not treat changes as uploaded while only one of three servers has them", async () => {
     for (const server of [2, 3]) await rig.stop(server);
     const first = rig.spawnClient(["mount", "commit", at()]);
     const interrupted = collectOutput(first);

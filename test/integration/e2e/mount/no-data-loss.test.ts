@@ -98,7 +98,7 @@ describe.runIf(canMount)("writable mount", () => {
     await until("the servers have the change", () => !existsSync(served("/b/c", 2)));
   });
 
-  test("commits further changes after a commit that was interrupted but had reached the servers", async () => {
+  test("a mount can commit further changes after an interrupted commit whose upload had already reached the servers", async () => {
     await upload({ "rates.json": "1\n", other: "1\n" });
     await mounts.mount(mountName, "--write");
     writeFileSync(at("/rates.json"), "2\n");
@@ -151,7 +151,7 @@ describe.runIf(canMount)("writable mount", () => {
     }
   });
 
-  test("after --redo, shows the servers' newer content for a file that was only rewritten unchanged", async () => {
+  test("after `mount commit --redo`, a file that was rewritten locally with identical content shows another client's newer content", async () => {
     await upload({ "rates.json": '{"EUR": 1.08}\n', log: "1\n" });
     await mounts.mount(mountName, "--write");
     writeFileSync(at("/rates.json"), textOf(at("/rates.json")));
@@ -181,7 +181,7 @@ describe.runIf(canMount)("writable mount", () => {
     await runMountCommand("end");
   });
 
-  test("shows the servers' modification times, and preserves the times of local changes across mounts", async () => {
+  test("a mount shows the servers' modification times, and keeps those of locally changed files after a remount", async () => {
     await upload({ old: "1\n", new: "1\n" });
     const file = rig.path("newer");
     writeFileSync(file, "2\n");
@@ -202,7 +202,7 @@ describe.runIf(canMount)("writable mount", () => {
     await runMountCommand("end");
   });
 
-  test("keeps a file's private mode until the commit, which warns that the file becomes readable", async () => {
+  test("a file with mode 0600 keeps that mode in the mount, and `mount commit` warns that it becomes readable on the servers", async () => {
     await upload({ a: "1\n" });
     await mounts.mount(mountName, "--write", "--allow-other");
     writeFileSync(at("/id"), "secret\n", { mode: 0o600 });
@@ -229,7 +229,7 @@ describe.runIf(canMount)("writable mount", () => {
     expect(textOf(served("/a"))).toBe("both\n");
   });
 
-  test("keeps changes local after SIGTERM, during a system shutdown and with --commit-only", async () => {
+  test("a mount does not upload its changes when it ends by SIGTERM or a system shutdown, or was started with --commit-only", async () => {
     await upload({ a: "1\n" });
     const unmountReason = async (): Promise<unknown> =>
       (await mounts.listed()).find(({ directory, mounted }) => directory === at() && mounted === false)?.[
@@ -259,7 +259,7 @@ describe.runIf(canMount)("writable mount", () => {
     await until("the servers have the change", () => textOf(served("/a")) === "half a text");
   });
 
-  test("reopens a mount offline with its uncommitted changes and its previously committed files", async () => {
+  test("a directory can be mounted again while the servers are down, with its uncommitted changes and previously committed files", async () => {
     await upload({ a: "1\n" });
     await mounts.mount(mountName, "--write");
     const large = Buffer.alloc(1_000_000, "large");
@@ -277,7 +277,7 @@ describe.runIf(canMount)("writable mount", () => {
     await until("the servers have the change", () => textOf(served("/a")) === "draft\n");
   });
 
-  test("fails over to another server when the entry server dies after a commit", async () => {
+  test("a mount fails over to another server when the server on its command line dies after a commit", async () => {
     await upload({ a: "1\n", b: "2\n" });
     const args = rig.signed(
       "mount",

@@ -70,7 +70,7 @@ async function read(version: VersionReader, name: string): Promise<Buffer> {
   return Buffer.concat(pieces);
 }
 
-test("reads the correct file contents, and serves a second read without contacting a server", async () => {
+test("openVersion reads the correct file contents from a server, and serves a second read from its cache", async () => {
   const source = (name: string): Buffer => readFileSync(`${rig.rootOf(1)}/current/${name}`);
   for (const name of Object.keys(FIRST)) expect((await read(version, name)).equals(source(name))).toBe(true);
   const before = await rig.bytesOf(1, "served");
@@ -78,7 +78,7 @@ test("reads the correct file contents, and serves a second read without contacti
   expect(await rig.bytesOf(1, "served")).toBe(before);
 });
 
-test("reports the same modification times as the server", () => {
+test("openVersion reports the modification times that the files have on the server", () => {
   const { index, times } = version;
   const timeOf = (name: string): number => statSync(`${rig.rootOf(1)}/current/${name}`).mtimeMs;
   for (const name of Object.keys(FIRST))
@@ -86,7 +86,7 @@ test("reports the same modification times as the server", () => {
   expect(times?.[0]).toBe(timeOf(""));
 });
 
-test("serves blocks from the disk cache that an earlier mount filled", async () => {
+test("openVersion serves blocks from the disk cache that an earlier mount filled", async () => {
   vi.stubEnv("XDG_CACHE_HOME", rig.directory);
   const first = await open(30_000, 100_000_000);
   const bytes = await read(first, "large");
@@ -104,7 +104,7 @@ test("serves blocks from the disk cache that an earlier mount filled", async () 
   vi.unstubAllEnvs();
 });
 
-test("after a new upload and a server failure, still reads unchanged files and returns ESTALE for changed ones", async () => {
+test("once an open version has been replaced and its server killed, unchanged files stay readable and changed files return ESTALE", async () => {
   const old = await open();
   await upload({ ...FIRST, text: "two" });
   await rig.stop(1, "SIGKILL");
@@ -113,7 +113,7 @@ test("after a new upload and a server failure, still reads unchanged files and r
   old.close();
 });
 
-test("reads changed files of a replaced version from a server that retains it", async () => {
+test("an open version stays fully readable after it is replaced, if a server retains it", async () => {
   await rig.stop(2);
   writeFileSync(join(rig.configOf(2), "server.yaml"), "keep-versions: 1\n");
   await Promise.all([rig.start(1), rig.start(2)]);
@@ -135,7 +135,7 @@ test("times out a read when all servers are down, and recovers when one restarts
   later.close();
 });
 
-test("opens a version offline from its saved index, and reads it once a server restarts", async () => {
+test("openVersion uses a saved index while all servers are down, and reads files once a server restarts", async () => {
   await rig.start(1);
   const known = await open();
   known.close();

@@ -60,7 +60,7 @@ beforeEach(async () => {
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
 });
 
-test("holds the other servers until the canary's hook succeeds, then continues even if the client was killed", async () => {
+test("other servers wait until the canary's hook succeeds, and then install the version even if the client was killed", async () => {
   writeFileSync(rig.path("hold"), "");
   const client = rig.spawnClient(rig.signed("sync", ...syncArgs({ page: "new" }, "--canary", "1,all")));
   const ended = collectOutput(client);
@@ -126,7 +126,7 @@ test("rolls the canary back to the previous version when its after hook fails", 
   expect(OTHERS.map(pageOn)).toEqual(OTHERS.map(() => `before ${baselineCount}`));
 }, 60_000);
 
-test("release stop rolls back a rollout that has reached the canary, and release retry completes it", async () => {
+test("`release stop` rolls back a rollout that has reached the canary, and `release retry` then deploys the version everywhere", async () => {
   writeFileSync(rig.path("hold"), "");
   const client = collectOutput(
     rig.spawnClient(rig.signed("sync", ...syncArgs({ page: "new" }, "--canary", "1,all"))),
@@ -149,7 +149,7 @@ test("release stop rolls back a rollout that has reached the canary, and release
   expect(SERVERS.map(pageOn)).toEqual(SERVERS.map(() => "new"));
 }, 60_000);
 
-test("names a server without canary support and uploads nothing", async () => {
+test("`sync --canary` uploads nothing when a server does not support canary rollouts, and names that server", async () => {
   await rig.stop(3);
   await rig.start(3, "--disable-feature", "canary");
   const ended = await rig.sync(...syncArgs({ page: "new" }, "--canary", "1,all"));

@@ -49,7 +49,7 @@ const rollback = (...more: readonly string[]): Promise<ProcessResult> =>
 const page = (server: number): string => join(rig.rootOf(server, "site"), "current", "page");
 const pages = (): readonly string[] => SERVERS.map((server) => readFileSync(page(server), "utf8"));
 
-test("history lists each version with its signing key and its change counts", async () => {
+test("`history` lists each version with its signing key and the number of files added, changed and removed", async () => {
   const ended = await runReadCommand("history", "--json");
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
   const rows = parseJsonRows(ended).filter(({ type }) => type === "version");
@@ -85,7 +85,7 @@ test("rollback restores the previous version on every server, with newer modific
   expect(statSync(page(1)).mtimeMs).toBeGreaterThan(before);
 });
 
-test("rollback --to restores an older version after a restart, and does nothing for the current version", async () => {
+test("`rollback --to` restores an older version after the servers restart, and does nothing when given the current version", async () => {
   for (const server of SERVERS) await rig.stop(server);
   await Promise.all(SERVERS.map((server) => rig.start(server)));
   const [first = "", second = ""] = images;

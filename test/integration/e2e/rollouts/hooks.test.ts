@@ -97,7 +97,7 @@ test("never serves a version that the check hook rejects, and prints the hook's 
   );
 }, 60_000);
 
-test("keeps a version whose after hook fails, and the client exits with status 3", async () => {
+test("a version stays live when its `after` hook fails, and the client exits with status 3", async () => {
   const ended = await upload({ page: "four", awkward: "x" }, "--json");
   expect(ended.status, ended.stdout).toBe(3);
   expect(parseJsonResult(ended)).toMatchObject({ reason: "hook" });

@@ -36,7 +36,7 @@ const contentsOnServers = (file: string): readonly string[] =>
 const runViaOutdatedServer = (...args: readonly string[]): Promise<ProcessResult> =>
   rig.client([...rig.signed(args[0] ?? "", "-d", DEST), ...args.slice(1), rig.addressOf(3)]);
 
-test("put-file modifies the newest version in the cluster even when the entry server has an older one", async () => {
+test("`put-file` modifies the newest version in the cluster even when the server on its command line has an older one", async () => {
   writeFileSync(rig.path("local"), "y");
   const ended = await runViaOutdatedServer("put-file", "-s", rig.path("local"), "-f", "/other");
   // The outdated server rejects the client's upload. It fetches the version from its peers instead, so its check hook
@@ -52,7 +52,7 @@ test("put-file modifies the newest version in the cluster even when the entry se
   );
 }, 60_000);
 
-test("release retry installs the rejected version without its uploader once the check hook passes", async () => {
+test("`release retry` installs a previously rejected version once the check hook passes, without a new upload", async () => {
   writeFileSync(rig.path("fixed"), "");
   const ended = await rig.client([...rig.signed("release", "retry", "-d", DEST), rig.addressOf(3)]);
   expect(ended, ended.stderr).toMatchObject({ status: 0 });

@@ -29,7 +29,7 @@ async function uploadTwoVersions(name: string): Promise<void> {
   }
 }
 
-test("rolls back by copying the retained files when chmod -R g+w has changed their modes", async () => {
+test("`rollback` restores the original file modes when chmod has changed them in the retained version", async () => {
   await uploadTwoVersions("modes");
   execFileSync("chmod", ["-R", "g+w", site()]);
   const ended = await rollback("modes", "-t", "60s");

@@ -51,7 +51,7 @@ test("rollback and release retry report hook results in JSON", async () => {
   }
 });
 
-test("history, diff and rollback use retained versions when every after hook has failed", async () => {
+test("`history`, `diff` and `rollback` still find retained versions when the `after` hook failed for all of them", async () => {
   for (const page of ["1", "22", "333"]) await upload("broken", page, "failed");
   const versions = parseJsonRows(await runClient("broken", "history", "--json")).filter(
     ({ type }) => type === "version",
@@ -65,7 +65,7 @@ test("history, diff and rollback use retained versions when every after hook has
   expect(served("broken")).toBe("22");
 });
 
-test("rollback from a healthy version to a failed one requires --to", async () => {
+test("`rollback` from a healthy version to one whose `after` hook failed requires --to", async () => {
   const failed = await upload("fixed", "bad", "failed");
   await upload("fixed", "good", "done");
   const refused = await runSignedClient("fixed", "rollback", "--json");

@@ -67,7 +67,7 @@ afterAll(() => rig.close());
 const runAs = (key: UploadKeyPair, command: string, ...more: readonly string[]) =>
   rig.client([command, "-i", key.file, ...more, entry]);
 
-test("prints and pins the cluster fingerprint on the first upload, which reaches all servers", async () => {
+test("the first upload to a closed cluster prints the cluster's key fingerprint and saves it in known_clusters", async () => {
   const first = await runAs(team, "sync", "--replace", `${rig.path("source")}:/site/a`);
   expect(first).toMatchObject({ status: 0 });
   expect(first.stderr).toContain(`first connection to the cluster with the key ${TEST_CLUSTER_KEY.id}`);
@@ -80,7 +80,7 @@ test("prints and pins the cluster fingerprint on the first upload, which reaches
   for (const each of SERVERS) expect(readFileSync(join(rig.rootOf(each), "a/a.txt"), "utf8")).toBe("first");
 }, 30_000);
 
-test("runs every reading and editing command with a key that has access to only one base directory", async () => {
+test("every read and edit command succeeds with a key that has access to only one base directory", async () => {
   const text = async (...args: readonly [string, ...string[]]): Promise<string> => {
     const ended = await runAs(team, ...args);
     expect(ended, `${args.join(" ")}: ${ended.stderr}`).toMatchObject({ status: 0 });
@@ -140,7 +140,7 @@ test("with enforce-download-keys, an upload key cannot read and a download key c
   expect((await runAs(reader, "status")).stdout).not.toMatch(/site|other/);
 }, 30_000);
 
-test("reports a server that denies access as refused, not as unresponsive or unconfigured", async () => {
+test("the client reports a server that denies it access as refused, not as unresponsive or unconfigured", async () => {
   const source = rig.path("source");
   const upload = await rig.sync("--replace", `${source}:/pay/a`, entry);
   expect(upload).toMatchObject({ status: 0 });
@@ -186,7 +186,7 @@ test("watch reports versions only to a key with read access", async () => {
   expect(await watch(unknownKey, "/site/a")).toMatchObject({ status: 77, stdout: "" });
 }, 30_000);
 
-test("reports only key_not_allowed to a client with an unknown key or no key", async () => {
+test("a closed server returns key_not_allowed and no other details to a client with an unknown key or no key", async () => {
   for (const args of [["-i", unknownKey.file], []]) {
     const ended = await rig.client(["ls", "--json", ...args, "-d", "/site/a", entry]);
     expect(ended.status).toBe(77);
@@ -226,7 +226,7 @@ test("reports a missing key once in a terminal, and that nothing was deployed", 
 }, 60_000);
 
 test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
-  "reads a mounted directory and uploads its changes, even after the mount process was killed",
+  "a mount can read from and upload to a closed cluster, even after the mount process was killed",
   async () => {
     const source = writeFileTree(rig.path("mounted-source"), { "a.txt": "first", "b.txt": "second" });
     expect(await rig.sync("--replace", `${source}:/site/mounted`, entry)).toMatchObject({ status: 0 });
@@ -305,7 +305,7 @@ test("--cluster trusts only the given fingerprint, which may also come from a fi
     expect(parseJsonResult(await ls(["--cluster", wrong]))).toMatchObject({ status: 64, reason: "usage" });
 }, 30_000);
 
-test("rejects a server whose key differs from the pinned one, or that no longer uses TLS", async () => {
+test("the client rejects a server whose cluster key differs from the one in known_clusters, or that no longer uses TLS", async () => {
   const home = rig.path("other-home");
   mkdirSync(join(home, ".config/ciruela"), { recursive: true });
   const file = join(home, ".config/ciruela/known_clusters");

@@ -60,7 +60,7 @@ test("keygen creates a private key file, appends a key with --add, and never ove
   expect(missing).toMatchObject({ status: 78, stderr: expect.stringContaining("no such file") });
 });
 
-test("token prints the token of the first cluster key, even after a second key is added", async () => {
+test("`ciruela-server token` prints the token derived from the first cluster key, even after a second key is added", async () => {
   rig.configure(1, [1]);
   const missing = await runServerCommand("token", "-c", rig.configOf(1));
   expect(missing).toMatchObject({
@@ -75,7 +75,7 @@ test("token prints the token of the first cluster key, even after a second key i
   expect(await runServerCommand("-c", rig.configOf(1), "token")).toEqual(before);
 });
 
-test("a running server loads its first key and follows a rotation, but refuses to restart once the key file is gone", async () => {
+test("a server picks up new and rotated cluster keys while running, but refuses to restart once its key file is deleted", async () => {
   rig.configure(2, [2]);
   await rig.start(2);
   expect(await checkConfig(2)).toEqual(["mode open"]);

@@ -101,7 +101,7 @@ test.each([
   ],
   ["a clock that is a day off", MISCONFIGURED, () => "clocks of peers", MISCONFIGURED, /clock/],
 ])(
-  "a server reports %s on its status page and in its log",
+  "a server reports this misconfiguration on its status page and in its log: %s",
   async (_, server, aboutOf, other, expectedText) => {
     const about = aboutOf(other);
     const isReported = async (): Promise<boolean> =>

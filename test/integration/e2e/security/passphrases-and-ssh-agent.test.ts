@@ -88,7 +88,7 @@ test("does not prompt for a passphrase when the server is in mixed mode, even ov
   expect(promptCount()).toBe(0);
 });
 
-test("authenticates through ssh-agent, and reports or skips a key that the agent refuses to sign with", async () => {
+test("the client authenticates through ssh-agent, skips a key that the agent refuses to sign with, and fails if no other key remains", async () => {
   const add = (...args: readonly string[]) =>
     execFileSync("ssh-add", ["-q", ...args], {
       env: { ...process.env, SSH_AUTH_SOCK: socket },

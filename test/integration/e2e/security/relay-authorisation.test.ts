@@ -65,7 +65,7 @@ test("each server behind a relay applies its own access rules to the user's keys
   expect(secret).toEqual(["1 /secret/a", "2 may_not_read", "3 key_not_allowed"]);
 });
 
-test("a relay never uses its cluster key on behalf of a requester without a user key", async () => {
+test("a relaying server never authenticates with its own cluster key on behalf of a client that has no SSH key", async () => {
   const address = `${rig.addressOf(2)}:${rig.port}` as Address;
   const path = printRelayRequest({ address, machine: null, pages: ["/list-dir/secret"], isRetry: false });
   const plaintext = await rig.fetchPage(4, path);

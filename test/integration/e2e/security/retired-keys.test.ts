@@ -24,7 +24,7 @@ function retire(server: number, expiryDate: string | null): void {
   writeFileSync(`${directory}/master.key`, `expiry-time="${expiryDate}Z" ${rig.publicKey}\n`);
 }
 
-test("a new server accepts an image from a retired key only if the key is still listed and signed it before retiring", async () => {
+test("a new server replicates an image signed before its key was retired, but only while that key is still in the key file", async () => {
   for (const each of [1, 2, 3, 4]) rig.configure(each, [1, 2, 3, 4]);
   await rig.start(1);
   mkdirSync(rig.path("source"));

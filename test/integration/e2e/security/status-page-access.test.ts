@@ -68,7 +68,7 @@ async function get(path: string, headers: HeaderFactory): Promise<string> {
   });
 }
 
-test("shows a user a base directory of another server only if their key may read it on that server", async () => {
+test("status pages show another server's base directory only to users whose key may read it on that server", async () => {
   const from = `from=${rig.addressOf(2)}:${rig.port}`;
   const relayed = [`/paths/?${from}`, `/changes/?${from}`, "/servers/?path=/secret/a&path=/shared/a"];
   await Promise.all(
@@ -90,7 +90,7 @@ test("shows a user a base directory of another server only if their key may read
     expect(await get(path, asUser)).toMatch(/^40[34] /);
 }, 60_000);
 
-test("accepts a named token until its line is removed, and limits a metrics token to /metrics", async () => {
+test("status pages accept a token until it is removed from page-tokens.txt, and accept a metrics token only for /metrics", async () => {
   const file = join(rig.configOf(1), "page-tokens.txt");
   const add = (...args: readonly string[]) =>
     spawnProcess([process.execPath, SERVER_PROGRAM, "token", "-c", rig.configOf(1), ...args]).ended;

@@ -62,7 +62,7 @@ test.each([
   ["edit -f /readme", 3],
   ["patch --put LOCAL:/readme", 65],
 ])(
-  "%s refuses an untrusted signer with --trusted-keys, and otherwise warns without adding the key",
+  "%s fails on a version with an untrusted signer when --trusted-keys is given, and only warns without that flag",
   async (command, status) => {
     const refused = await run(command, "--trusted-keys", ownKeyFile, "--json");
     expect([refused.status, parseJsonRows(refused).at(-1)?.["reason"], servedFile("readme")]).toEqual([
@@ -79,7 +79,7 @@ test.each([
 );
 
 test.each(["rollback", "release retry --to IMAGE"])(
-  "%s refuses or warns when the version that it re-signs has an untrusted signer",
+  "%s refuses to re-sign a version with an untrusted signer when --trusted-keys is given, and only warns without that flag",
   async (args) => {
     const image = parseJsonRows(await run("ls", "--json"))[0]?.["image"];
     const command = args.replace("IMAGE", String(image));
@@ -106,7 +106,7 @@ test.each(["rollback", "release retry --to IMAGE"])(
   },
 );
 
-test("history and diff report an untrusted current version under --trusted-keys, and rollback replaces it", async () => {
+test("with --trusted-keys, `history` and `diff` report that the current version has an untrusted signer, and `rollback` can replace it", async () => {
   await uploadBy(rig.key);
   const [image, price] = [
     String(parseJsonRows(await run("ls", "--json"))[0]?.["image"]),
@@ -124,7 +124,7 @@ test("history and diff report an untrusted current version under --trusted-keys,
   expect(servedFile("price")).toBe(price);
 });
 
-test("a canary rollout refuses or warns when its rollback target has an untrusted signer", async () => {
+test("`sync --canary` fails with --trusted-keys, and only warns without it, when its rollback target has an untrusted signer", async () => {
   const source = writeFileTree(rig.path("next"), { price: "next" });
   const args = ["--canary", "1,all", "--replace", `${source}:${PATH}`, rig.addressOf(1)];
   const refused = await rig.sync("--trusted-keys", ownKeyFile, ...args);
@@ -136,7 +136,7 @@ test("a canary rollout refuses or warns when its rollback target has an untruste
   });
 });
 
-test("adding the suggested line to trusted_keys silences the warning, and a malformed line is reported", async () => {
+test("the unknown-signer warning stops once the suggested line is added to trusted_keys, but not if the line is malformed", async () => {
   writeFileSync(file, other.publicLine);
   expect((await run("ls")).stderr).toMatch(/trusted_keys:1:1: the line does not start[^]*by an unknown key/);
   writeFileSync(file, line);
@@ -198,7 +198,7 @@ describe.runIf(canMount)("mount commit", () => {
   beforeAll(() => void (mounts = new FuseMounts(rig, PATH, [1])));
   afterAll(() => mounts.close());
 
-  test("reports an untrusted signer for saved changes and after --redo, but not for the user's own version", async () => {
+  test("`mount commit` reports when its changes are based on a version with an untrusted signer, including after --redo", async () => {
     const change = (name: string): void => writeFileSync(mounts.at("m", `/${name}`), name);
     await mounts.mount("m", "--write", "--commit-only");
     change("one");

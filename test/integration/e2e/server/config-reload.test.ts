@@ -81,7 +81,7 @@ test("adds, changes and removes base directories without a restart, and restores
   expect(await rig.bytesOf(1, "fetched")).toBe(100_000);
 }, 60_000);
 
-test("keeps the old configuration when one file is invalid, and reports the error until it is fixed", async () => {
+test("a reload keeps the old configuration when one file is invalid, and reports the error until the file is corrected", async () => {
   rig.configure(3, [3]);
   await rig.start(3);
   addLateDirectory(3);
@@ -103,7 +103,7 @@ test("keeps the old configuration when one file is invalid, and reports the erro
   expect(await problemsOf(3)).toEqual([]);
 }, 60_000);
 
-test("aborts a download, notifies the client and cleans up when its base directory is removed", async () => {
+test("a reload that removes a base directory aborts its download, notifies the client and deletes the stage", async () => {
   rig.configure(4, [4]);
   addLateDirectory(4);
   await rig.start(4);
@@ -164,7 +164,7 @@ test("keeps its images, peers and keys when the configuration directory disappea
   await until("the problems are resolved", async () => (await problemsOf(6)).length === 0);
 }, 60_000);
 
-test("applies a reload requested during startup, and does not open the Node debugger on SIGUSR1", async () => {
+test("a starting server applies a reload requested by SIGHUP, and does not open the Node debugger on SIGUSR1", async () => {
   rig.configure(8, [8]);
   const starting = rig.start(8);
   const catchesSighup = () =>

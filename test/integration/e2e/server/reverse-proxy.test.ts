@@ -30,7 +30,7 @@ function requestPage(path: string, host: string, accept = "*/*"): Promise<Incomi
 }
 const statusOf = async (path: string, host: string) => (await requestPage(path, host)).statusCode;
 
-test("serves status pages only for the reloadable page-names hosts, and health probes for any host", async () => {
+test("the server serves status pages only for Host names listed in page-names, and health probes for any Host name", async () => {
   expect(await statusOf("/metrics", "ciruela.example.org:443")).toBe(200);
   const paths = ["/status/", "/metrics", "/readyz", "/livez"];
   const statuses = await Promise.all(paths.map((path) => statusOf(path, "alias.example.org")));

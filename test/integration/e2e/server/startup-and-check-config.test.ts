@@ -73,7 +73,7 @@ describe("validation at startup", () => {
     },
   ];
   test.each(INVALID_CONFIGS)(
-    "exits with status 78 and the error location for $name",
+    "the server exits with status 78 and prints the file position of the configuration error: $name",
     async ({ file, text, expectedError }) => {
       rmSync(dirOf(9), { recursive: true, force: true });
       rig.configure(9, [9]);
@@ -89,7 +89,7 @@ describe("validation at startup", () => {
     },
   );
 
-  test("exits with status 64 for an invalid option and 78 for a missing database directory", async () => {
+  test("the server exits with status 64 for an invalid option and 78 for a missing database directory", async () => {
     rig.configure(9, [9]);
     expect(await run(9, ["--colour"])).toMatchObject({
       status: 64,
@@ -133,7 +133,7 @@ describe("validation at startup", () => {
     });
   });
 
-  test("makes the lock file private, even if an earlier release created it world-readable", async () => {
+  test("the server sets its lock file to mode 0600, even if an earlier release created it world-readable", async () => {
     rig.configure(8, [8]);
     const lock = join(rig.dbOf(8), "lock");
     for (const which of ["new", "old"]) {
@@ -190,7 +190,7 @@ describe("validation at startup", () => {
     rmSync(join(config, "keys"), { recursive: true });
   });
 
-  test("--check-config only warns about an invalid key line and a missing database directory", async () => {
+  test("--check-config warns but succeeds when a key file has an invalid line and the database directory is missing", async () => {
     rig.configure(9, [9]);
     const master = rig.path("server-9/config/master.key");
     writeFileSync(master, `${rig.publicKey}\necdsa-sha2-nistp256 AAAA\n`);
@@ -207,7 +207,7 @@ describe("validation at startup", () => {
     await rig.stop(9);
   });
 
-  test("--check-config only warns about a missing TLS certificate", async () => {
+  test("--check-config warns but succeeds when the TLS certificate file is missing", async () => {
     rig.configure(9, [9]);
     const config = rig.path("server-9/config");
     configureClosedMode(config);
@@ -246,7 +246,7 @@ describe("validation at startup", () => {
     expect([both.status, both.stderr]).toEqual([0, expect.not.stringContaining("cannot reach")]);
   });
 
-  test("--check-config does not count an expired master key", async () => {
+  test("--check-config leaves expired keys out of the number of master keys that it prints", async () => {
     rig.configure(9, [9]);
     const [later, past] = ["20990101Z", "20010101Z"].map(
       (date) => `expiry-time="${date}" ${newKeyPair("test").public}\n`,
@@ -349,7 +349,7 @@ directories:
   });
 });
 
-test("validates upload timestamps against the --override-clock offset, and follows changes to it", async () => {
+test("the server checks upload timestamps against a clock shifted by the --override-clock file, and rereads that file when it changes", async () => {
   rig.configure(5, [5]);
   const file = rig.path("offset");
   writeFileSync(file, "yesterday");
@@ -369,14 +369,14 @@ test("validates upload timestamps against the --override-clock offset, and follo
   await rig.stop(5);
 });
 
-test("starts with a limit of 48 file descriptors", async () => {
+test("the server starts with a limit of only 48 file descriptors", async () => {
   rig.configure(7, [7]);
   const shellScript = 'ulimit -n 48; node=$1; shift 2; exec "$node" "$0" "$@"';
   await rig.startUnder(["sh", "-c", shellScript, SERVER_PROGRAM], 7);
   expect(await rig.stop(7)).toBe(0);
 });
 
-test("exits with distinct statuses when the port or the database is in use, without disturbing the first server", async () => {
+test("a second server exits with distinct statuses when its port or its database is in use, and the first keeps running", async () => {
   rig.configure(1, [1]);
   await rig.start(1);
   rig.configure(2, [2]);
@@ -390,7 +390,7 @@ test("exits with distinct statuses when the port or the database is in use, with
   expect(await rig.stop(1, "SIGINT")).toBe(0);
 });
 
-test("logs JSON events with stable names, and keeps transfer counters across a kill", async () => {
+test("the server logs JSON events with stable names, and its transfer counters survive when it is killed", async () => {
   rig.configure(3, [3, 4]);
   rig.configure(4, [3, 4]);
   await Promise.all([rig.start(3), rig.start(4)]);

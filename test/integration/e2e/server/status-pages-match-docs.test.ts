@@ -46,7 +46,7 @@ test("/status/ has exactly the documented fields", async () => {
   expect(page).toMatchObject({ state: "running", images: 1 });
 });
 
-test("serves every other documented endpoint, with only documented fields", async () => {
+test("every documented endpoint besides /status/ exists and returns only documented fields", async () => {
   const rows = tableBelow(REFERENCE_DOC, "Other endpoints").map(
     ([pages, , fields]) => [codeSpansOf(pages), codeSpansOf(fields)] as const,
   );

@@ -84,13 +84,13 @@ test("notifies systemd of startup, status, reload and shutdown, and pings the wa
   manager.close();
 });
 
-test("starts even when the notification socket does not exist", async () => {
+test("the server starts even when NOTIFY_SOCKET names a socket that does not exist", async () => {
   rig.configure(2, [2]);
   await rig.startUnder(["env", `NOTIFY_SOCKET=${rig.path("nowhere")}`], 2);
   expect(await rig.stop(2)).toBe(0);
 });
 
-test("sends to an abstract socket, and sends nothing to an invalid socket path", () => {
+test("sendUnixDatagram delivers to a Linux abstract socket, and returns false for an invalid socket path", () => {
   const name = `@ciruela-test-${process.pid}`;
   const manager = listen(name);
   expect(sendUnixDatagram(name, "READY=1")).toBe(true);

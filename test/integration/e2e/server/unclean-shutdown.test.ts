@@ -27,7 +27,7 @@ const clockProblem = async (): Promise<string | undefined> => {
   return problems.find(({ about }) => about === "clock")?.what;
 };
 
-test("writes a clean-shutdown marker on stop, removes it on start, and scrubs images immediately after a kill", async () => {
+test("a server scrubs its images immediately at startup when the previous run left no clean-shutdown marker", async () => {
   await rig.start(1);
   const source = rig.path("source");
   mkdirSync(source);

@@ -39,7 +39,7 @@ function configure(server: number, peers: readonly number[]): void {
   rig.configure(server, peers, { old: { more } });
 }
 
-test("removes expired images from every server permanently, and removes nothing when the keep list is missing", {
+test("auto-clean permanently removes expired images from every server, but removes nothing while the keep list file is missing", {
   timeout: 120_000,
 }, async () => {
   writeFileSync(rig.path("keep"), "# for the archive\nv1\n");

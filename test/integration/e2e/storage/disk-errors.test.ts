@@ -67,19 +67,22 @@ test.each<[string, readonly string[], number, () => readonly string[]]>([
     ESTALE,
     () => rig.signed("put-file", "-s", rig.keyFile, "-d", "/site/base", "-f", "/new", host),
   ],
-])("the client reports %s by name and not as a bug", async (name, syscalls, errno, args) => {
-  const command = args();
-  inject({
-    below: rig.directory,
-    syscalls,
-    errno,
-    ...(name === "EUCLEAN" ? { below: rig.path("source") } : {}),
-  });
-  const { status, stderr } = await rig.client(command, faultInjectionEnv);
-  expect(stderr).toContain(name);
-  expect(stderr).not.toContain("bug");
-  expect(status).not.toBe(0);
-});
+])(
+  "the client reports the disk error %s by its errno name, not as an internal bug",
+  async (name, syscalls, errno, args) => {
+    const command = args();
+    inject({
+      below: rig.directory,
+      syscalls,
+      errno,
+      ...(name === "EUCLEAN" ? { below: rig.path("source") } : {}),
+    });
+    const { status, stderr } = await rig.client(command, faultInjectionEnv);
+    expect(stderr).toContain(name);
+    expect(stderr).not.toContain("bug");
+    expect(status).not.toBe(0);
+  },
+);
 
 test("an upload succeeds even if its temporary files cannot be removed", async () => {
   inject({ below: rig.directory, syscalls: ["rm"], errno: ESTALE });

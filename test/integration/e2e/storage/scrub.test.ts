@@ -64,7 +64,7 @@ const countLogLines = (server: number, text: string): number =>
     .split("\n")
     .filter((line) => line.includes(text)).length;
 
-test("reports and repairs both images when a bit flips in a file that they share", {
+test("a scrub reports and repairs two images when a bit flips in a file that is hard-linked into both", {
   timeout: 120_000,
 }, async () => {
   expect(inodeOf(2, "v1/big")).toBe(inodeOf(2, "v2/big"));
@@ -86,7 +86,7 @@ test("reports and repairs both images when a bit flips in a file that they share
   expect(countLogLines(2, "image_damaged")).toBe(2);
 });
 
-test("reports a corrupted index, repairs it from a peer, and serves the image again", {
+test("a scrub reports a corrupted index and repairs it from a peer, so that the image can be served again", {
   timeout: 120_000,
 }, async () => {
   await rig.stop(1);

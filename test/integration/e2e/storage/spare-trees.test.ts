@@ -17,7 +17,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-test("trims a replaced tree to a spare, moves its unchanged directory into the next version, and deletes the spare on restart", async () => {
+test("a server reuses an unchanged directory of a replaced tree in the next version, and deletes the spare tree on restart", async () => {
   const files = Array.from({ length: 1_000 }, (_, at) => [`still/${at}`, ""]);
   const source = writeFileTree(rig.path("source"), { ...Object.fromEntries(files), "flags/flag": "first" });
   const image = `${rig.rootOf(1)}/big`;

@@ -46,7 +46,7 @@ async function replace(source: string, name: string): Promise<void> {
   );
 }
 
-test("transfers only the changed 1% of files, keeps the other inodes, and removes deleted files", async () => {
+test("`sync --replace` transfers only the changed files, keeps the inodes of unchanged ones, and removes deleted ones", async () => {
   const source = rig.path("pages");
   mkdirSync(source);
   for (let file = 0; file < 300; file++) writeFileSync(`${source}/f${file}`, randomBytes(10_000));
@@ -130,7 +130,7 @@ const UPLOAD_OPTIONS = {
   json: false,
 };
 
-test("readers never see a mixed version by descriptor, or a missing file by path, across thirty replaces", async () => {
+test("during repeated replaces, a reader never sees two versions through one open directory and never finds a file missing", async () => {
   const source = rig.path("versions");
   const write = (version: number) => {
     for (let file = 0; file < 50; file++) writeFileSync(`${source}/f${file}`, `version ${version}`);

@@ -46,7 +46,7 @@ test.each([
   ["sync", "--replace", `SOURCE:${PATH}`],
   ["upload", "--replace", "-d", "SOURCE"],
 ])(
-  "%s signs with a timestamp later than the current version's, and warns about the clock",
+  "%s warns when the local clock is behind the current version, and signs with a timestamp later than that version's",
   async (command, ...args) => {
     const expandedArgs = args.map((word) =>
       word.replace("LOCAL", rig.path("local")).replace("SOURCE", rig.path("source")),
@@ -71,7 +71,7 @@ test.each([
   ["put-file", "-s", "LOCAL", "-f", "/file"],
   ["patch", "--put", "LOCAL:/more"],
 ])(
-  "%s does not advance its timestamp past a far-future signature of an untrusted key, and is rejected",
+  "%s is rejected as too old when an untrusted key signed the current version with a far-future timestamp",
   async (command, ...args) => {
     const expandedArgs = args.map((word) => word.replace("LOCAL", rig.path("local")));
     const key = ["-i", rig.path("colleague"), "-d", FAR_FUTURE_PATH];

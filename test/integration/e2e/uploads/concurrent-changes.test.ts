@@ -52,7 +52,7 @@ test.each([
   ["once", "--redo 0"],
   ["confirmed", "--redo 3 --confirm all"],
 ])(
-  "applies a patch exactly once and succeeds when another change lands on top of it (%s)",
+  "`patch` succeeds without applying its change twice when another client deploys on top of it before it exits (%s)",
   async (name, more) => {
     await uploadInitialVersion(name);
     blockHooks();
@@ -70,7 +70,7 @@ test.each([
   },
 );
 
-test("does not re-add a file that reached all servers and was then removed by another client", async () => {
+test("`put-file --redo` does not re-add a file that reached all servers and was then removed by another client", async () => {
   await uploadInitialVersion("removed");
   blockHooks();
   const first = change("put-file", "removed", `-s ${rig.path("new")} -f /first --redo 3`);
@@ -85,7 +85,7 @@ test("does not re-add a file that reached all servers and was then removed by an
   expect(existsSync(at(1, "removed", "first"))).toBe(false);
 });
 
-test("passes the changes of skipped versions to the after hook, including files that became directories", async () => {
+test("the `after` hook's change list includes the changes of versions that arrived while an earlier run of the hook was busy", async () => {
   await uploadInitialVersion("skipped");
   const hookInputFile = `${at(1, "skipped")}.changes`;
   blockHooks();
@@ -103,7 +103,7 @@ test("passes the changes of skipped versions to the after hook, including files 
   expect(readFileSync(hookInputFile, "utf8").trim().split("\n").toSorted()).toEqual(lines);
 });
 
-test("fails a patch whose after hook fails after a delay", async () => {
+test("`patch` waits for a slow `after` hook and exits with status 75 when the hook fails", async () => {
   await uploadInitialVersion("failing");
   blockHooks();
   const patched = change("patch", "failing", put("bad"));

@@ -57,7 +57,7 @@ test("includes the combined percentage of all servers in JSON progress events", 
   expect(output.filter((percent) => percent !== null && percent > 0 && percent <= 100)).not.toEqual([]);
 });
 
-test("lists the servers that are missing the image, with their progress, after SIGTERM", async () => {
+test("`sync` lists the servers that are still missing the image, with their progress, when it receives SIGTERM", async () => {
   writeFileSync(`${source}/d`, randomBytes(20 * MEGABYTE));
   const client = rig.spawnClient(syncArgs("/site/ended", "--print-progress", "1s"));
   let output = "";

@@ -15,7 +15,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-test("readers never see a mixed or missing file across eight replacements, and are notified of each version", async () => {
+test("the Node and Python reader libraries see only complete versions during repeated replaces, and report each new version", async () => {
   const versions = Array.from({ length: 8 }, (_, at) => at + 1);
   const seen = await replaceUnderLoad(rig, versions.length);
   for (const each of [seen.node, seen.python]) {

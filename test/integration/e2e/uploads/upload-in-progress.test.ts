@@ -33,7 +33,7 @@ async function startLargeUpload(name: string): Promise<ChildProcess> {
   return uploader;
 }
 
-test("reads and lists the current version during an upload, and put-file waits for that upload to finish", async () => {
+test("the current version stays readable while a newer upload is stalled, and `put-file` waits for that upload to finish", async () => {
   const first = writeFileTree(rig.path("first"), { "flags.json": "{}" });
   expect((await rig.sync("--replace", `${first}:/site/current`, rig.addressOf(1))).status).toBe(0);
   const uploader = await startLargeUpload("second");

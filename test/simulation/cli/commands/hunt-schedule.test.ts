@@ -25,7 +25,7 @@ function simulateHunt(work: HuntSchedule, count: number, jobs = 1): readonly num
 }
 
 test.each([1, 8])(
-  "a hunt with %i workers starts with new seeds, and gives them half of its CPU time",
+  "`hunt` with %i workers runs new seeds before regression scripts, and gives new seeds half of its CPU time",
   async (jobs) => {
     const work = await scheduleSeedsAndScripts(SEEDS, SINGLE_SHARD);
     const positions = simulateHunt(work, 200, jobs);
@@ -39,7 +39,7 @@ test.each([1, 8])(
   },
 );
 
-test("runs each regression script first unchanged, and then with other seeds", async () => {
+test("`hunt` runs each regression script unchanged before it reruns any with other seeds", async () => {
   const [work, texts] = [
     await scheduleSeedsAndScripts(SEEDS, SINGLE_SHARD),
     (await regressionScriptTexts()).map(([, text]) => text),
@@ -60,7 +60,7 @@ test("different shards never run the same seed or regression script", async () =
   expect(names).toEqual(expect.arrayContaining(["seed 5", "seed 6", "seed 7", "seed 8"]));
 });
 
-test("an explicit seed range runs without regression scripts", async () => {
+test("`hunt` runs no regression scripts when it is given an explicit seed range", async () => {
   const work = await scheduleSeeds({ kind: "seeds", from: 5, to: 6 }, SINGLE_SHARD);
   expect([0, 1].map((at) => [work.isKept(at), work.of(at)])).toEqual([
     [false, { seed: 5 }],

@@ -45,7 +45,7 @@ const before: WorkerCoverage = [
   { functionName: "second", ranges: [second] },
 ];
 
-test("reports the functions that were never called, and the untaken branches of the others", () => {
+test("the kernel coverage report lists functions that were never called and branches that were never taken", () => {
   const reached = createCoverageAccumulator(code, map);
   reached.add(before);
   expect(reached.result()).toEqual({
@@ -100,7 +100,7 @@ test("collects kernel coverage from a real run without changing the run's digest
   expect(never).toContain("kernel/core/base/assert.ts unreachable");
 });
 
-test("every function listed as unreachable by the simulator still exists, and so does its test file", () => {
+test("every function and test file named in COVERAGE_EXCLUSIONS still exists", () => {
   expect(COVERAGE_EXCLUSIONS.length).toBeGreaterThan(20);
   for (const { file, names, reason, test: path } of COVERAGE_EXCLUSIONS) {
     if (path !== null) expect(existsSync(path), `${file}: ${path}`).toBe(true);
@@ -112,7 +112,7 @@ test("every function listed as unreachable by the simulator still exists, and so
   }
 });
 
-test("reports the kinds of script lines that never had an effect", () => {
+test("the simulator reports which kinds of script line had no effect in any run", () => {
   expect(lineKindsOf("at 1500ms when n1 cleaning nth=2 call=sync:3 +5ms fail n1 sync io count=2")).toEqual([
     "when cleaning",
     "fail sync io",

@@ -23,7 +23,7 @@ const PASSING_RESULT: SeedResult = {
 const countOnce = (names: readonly string[]): Record<string, number> =>
   Object.fromEntries(names.map((each) => [each, 1]));
 
-test("lists the fault and phase combinations that no run covered, out of at least 150", () => {
+test("the `hunt` summary lists the combinations of fault and server phase that no run covered", () => {
   const seen = {
     ...PASSING_RESULT,
     cells: countOnce(FAULT_PHASE_CELLS.slice(1)),
@@ -40,12 +40,12 @@ test("lists the fault and phase combinations that no run covered, out of at leas
   expect(text).not.toContain("faults never seen");
 });
 
-test("reports a fault and phase combination that was hit although it is listed as impossible", () => {
+test("the `hunt` summary reports a combination of fault and server phase that occurred although it is listed as impossible", () => {
   const text = describeHunt([{ ...PASSING_RESULT, cells: { "pause down": 2 } }], 10);
   expect(text).toContain("lists them as impossible: pause down");
 });
 
-test("reports a run with no traffic before its first fault, and excludes it from the failure-rate estimate", () => {
+test("the `hunt` summary names a run that had no traffic before its first fault, and excludes it from the estimated failure rate", () => {
   const results = Array.from({ length: 30 }, (_, at) => ({
     ...PASSING_RESULT,
     name: `seed ${at}`,
@@ -56,7 +56,7 @@ test("reports a run with no traffic before its first fault, and excludes it from
   expect(text).toContain("below 1 in 9 seeds,"); // Estimated from the 29 valid runs.
 });
 
-test("reports the percentage of runs with paths exempt from the convergence check", () => {
+test("the `hunt` summary reports the percentage of runs in which some path was exempt from the convergence check", () => {
   const text = describeHunt([PASSING_RESULT, { ...PASSING_RESULT, name: "seed 2", excused: 2 }], null);
   expect(text).toContain("paths exempt from the convergence check: 2, in 50.0 % of the runs: seed 2");
 });
@@ -67,7 +67,7 @@ test("reports how CPU time was split between new seeds and regression scripts", 
   );
 });
 
-test("groups failures by invariant, with the largest group and the shortest run first", () => {
+test("the `hunt` summary groups failures by invariant, largest group first, and lists the shortest run first in each group", () => {
   const failure = (name: string, code: string, steps: number): SeedResult => ({
     ...PASSING_RESULT,
     name,

@@ -89,7 +89,7 @@ test("merged coverage counts a function as covered if any shard called it", asyn
   }
 });
 
-test("rejects results that have two different digests for the same seed", () => {
+test("mergeResults throws when two results for the same seed have different run digests", () => {
   expect(() => mergeResults([resultOf(1), { ...resultOf(1), digest: "another" }])).toThrow(
     "seed 1 has two digests",
   );

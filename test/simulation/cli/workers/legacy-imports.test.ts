@@ -32,12 +32,12 @@ async function exportsOf(contents: string): Promise<readonly string[]> {
   return Object.values(metafile.outputs).flatMap((output) => output.exports);
 }
 
-test("resolves the paths and names that the last release documented", async () => {
+test("a --cast file can still import the module paths and names that the last release documented", async () => {
   expect(await exportsOf(RELEASED_IMPORTS)).toEqual(expect.arrayContaining(["keyed", "mark", "removeTree"]));
 });
 
 test.each([...MOVED_MODULES])(
-  "resolves the former path %s, whose module is now %s",
+  "a --cast file can still import %s after that module moved to %s",
   async (former, current) => {
     expect([existsSync(former), existsSync(current)]).toEqual([false, true]);
     const [before, after] = await Promise.all(
@@ -47,6 +47,6 @@ test.each([...MOVED_MODULES])(
   },
 );
 
-test("still rejects an import of a module that never existed", async () => {
+test("a --cast file that imports a module that never existed fails to build", async () => {
   await expect(exportsOf('export * from "../run/missing.ts";')).rejects.toThrow("Could not resolve");
 });

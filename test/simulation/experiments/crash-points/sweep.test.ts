@@ -42,7 +42,7 @@ describe("disk states after a power cut", () => {
     return names.map((name) => disk.perform({ call: "create_file", dir, name: name as FileName }) as Handle);
   };
 
-  test("any subset of unsynced file names survives in the weak model, and any prefix in the ordered model", () => {
+  test("a power cut keeps any subset of unsynced new files in the weak crash model, but only the earliest ones in the ordered model", () => {
     const weak = createSweepDisk("weak");
     create(weak, "a", "b", "c");
     expect(survivingStates(weak, "weak")).toEqual([
@@ -86,7 +86,7 @@ describe("disk states after a power cut", () => {
 
 describe.each(["weak", "ordered"] as const)("crash-point sweep with %s directory semantics", (model) => {
   test.each(["upload", "removal"])(
-    "%s recovers from a power cut at every point, and from a second one during recovery",
+    "the %s scenario recovers from a power cut at every point, and from a second power cut during recovery",
     (name) => {
       const { points, covered, subsets, states, again, unanswered, wrong } = sweepScenario(
         findScenario(name),
@@ -102,7 +102,7 @@ describe.each(["weak", "ordered"] as const)("crash-point sweep with %s directory
   );
 
   test.each(["append", "replace", ...VARIED_SCENARIOS, "foreign tree"])(
-    "%s recovers from sampled power cuts, including during recovery",
+    "the %s scenario recovers from a random sample of power cuts, including cuts during recovery",
     (name) => {
       const { points, covered, again, unanswered, wrong } = sweepScenario(findScenario(name), model, {
         draws: 2,
@@ -133,7 +133,7 @@ test("an update that reuses a spare tree survives a power cut at every point", {
   expect(covered).toBe(points);
 });
 
-test("the sweep detects every omitted sync and every swap of two ordered steps in some scenario", {
+test("the crash-point sweep detects every injected storage bug that omits a sync or reorders two steps", {
   timeout: 240_000,
 }, () => {
   const scenarios = SWEEP_SCENARIOS.filter(

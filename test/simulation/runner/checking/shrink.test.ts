@@ -26,7 +26,7 @@ test("the shrunk script still fails and contains only the lines needed to fail",
   expect(shrunk).toBeGreaterThan(10);
 });
 
-test("removes lines that become unnecessary once the cluster has been shrunk", () => {
+test("the shrinker removes script lines that become unnecessary once it has reduced the number of servers", () => {
   const lines = Array.from({ length: 5 }, () => ({ at: 0, verb: { kind: "pause" as const, host: "n1" } }));
   const script: Script = { seed: 1, cluster: { nodes: 4, levels: 1, append: false, disk: "weak" }, lines };
   const fails = (each: Script): boolean => each.lines.length >= Math.min(each.cluster.nodes, 3);
@@ -35,7 +35,7 @@ test("removes lines that become unnecessary once the cluster has been shrunk", (
   expect(smaller.lines).toHaveLength(1);
 });
 
-test("keeps only the limit overrides that are needed to reproduce the failure", () => {
+test("the shrinker keeps only those non-default kernel limits that are needed to reproduce the failure", () => {
   const limits = { gossipFanout: 2, blocksTogether: 1, scrubBlocks: 1 };
   const cluster = { nodes: 1, levels: 1, append: false, disk: "weak" as const, limits };
   const fails = (each: Script): boolean => each.cluster.limits?.blocksTogether === 1;

@@ -26,7 +26,7 @@ at 3s cut n1 n2
 at 4s upload c2 /site/current #8 files=5 to n2
 `);
 
-test("forks of a run share the same past, including random choices, but have different futures", () => {
+test("forks of a simulated run are identical up to the fork time, including random choices, and differ afterwards", () => {
   const crypto = createCrypto();
   const scripts = [SCRIPT, ...[1, 2, 3].map((seed) => withGeneratedContinuation(SCRIPT, 2 * SECOND, seed))];
   expect(new Set(scripts.map(printScript)).size).toBe(4);
@@ -38,14 +38,14 @@ test("forks of a run share the same past, including random choices, but have dif
   expect(new Set(findings.map(({ digest }) => digest)).size).toBe(4);
 });
 
-test("a fork drops the script's later faults, keeps its uploads, and adds no new uploads", () => {
+test("a generated fork of a script drops the faults after the fork time, and has exactly the original uploads", () => {
   const lines = withGeneratedContinuation(SCRIPT, 2 * SECOND, 5).lines;
   expect(lines.filter(({ verb }) => verb.kind === "upload")).toHaveLength(2);
   expect(lines.filter(({ at }) => at < 2 * SECOND)).toEqual(SCRIPT.lines.slice(0, 2));
   expect(lines).not.toContainEqual(SCRIPT.lines[2]);
 });
 
-test("explicit lines replace everything in the script after the fork point", () => {
+test("withContinuation replaces all script lines after the fork time with the given lines", () => {
   const given = scriptOf("at 2s crash n1 disk=weak").lines;
   expect(withContinuation(SCRIPT, 2 * SECOND, given).lines).toEqual([...SCRIPT.lines.slice(0, 2), ...given]);
 });

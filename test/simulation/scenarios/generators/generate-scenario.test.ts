@@ -9,7 +9,7 @@ import { generateScript } from "../../../../sim/scenarios/generators/generate-sc
 import { contentBlocks, contentOf } from "../../../../sim/world/disk/content/generated-trees.ts";
 import { deedOf, type UploadVerb } from "../../../../sim/scenarios/script/script.ts";
 
-test("a few hundred seeds target every fault and phase combination, even within a single shard", () => {
+test("a few hundred generated scenarios target every combination of fault and server phase, even with only one shard's seeds", () => {
   const targetsOf = (seeds: readonly number[]): ReadonlySet<string> =>
     new Set(
       seeds.flatMap((seed) =>

@@ -82,7 +82,7 @@ at 22s when n1 committing nth=2 call=sync:3 +5ms rot n2 images nth=3
 at 22s when n2 running call=*:30 fail n2 rename no_space count=1
 `;
 
-test("a script that uses every verb prints back exactly as it was written", () => {
+test("a simulator script that uses every command is unchanged after it is parsed and printed", () => {
   const parsed = parseScript(EXAMPLE);
   expect(parsed).toMatchObject({ ok: true });
   expect(parsed.ok && printScript(parsed.script)).toBe(EXAMPLE);
@@ -91,7 +91,7 @@ test("a script that uses every verb prints back exactly as it was written", () =
   expect(rules.ok && printScript(rules.script)).toBe(cleaned);
 });
 
-test("the cluster line can set a kernel limit by name", () => {
+test("the `cluster` line of a simulator script can override a kernel limit such as gossipFanout", () => {
   const text = "seed 1\ncluster 2 levels=1 append=no disk=weak gossipFanout=2 scrubEveryMs=5000\n";
   const parsed = parseScript(text);
   expect(parsed.ok && parsed.script.cluster.limits).toEqual({ gossipFanout: 2, scrubEveryMs: 5_000 });
@@ -181,7 +181,7 @@ test("ignores the banner lines that npm prints before a script", () => {
   );
 });
 
-test("a seed always generates the same scenario, and 200 seeds cover every verb", () => {
+test("generateScript is deterministic for each seed, and uses every script command within 200 seeds", () => {
   expect(generateScript(5)).toEqual(generateScript(5));
   expect(generateScript(5)).not.toEqual(generateScript(6));
   const kinds = new Set<string>();

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { createTimeline } from "../../../../sim/world/hosts/timeline.ts";
 import { createInputBatcher } from "../../../../sim/world/hosts/input-batching.ts";
 
-test("events that arrive during a tick run at its end, in submission order, and keep their own cause", () => {
+test("the input batcher delivers events at the end of their tick, in submission order, and preserves which event caused each", () => {
   const timeline = createTimeline();
   const turns = createInputBatcher(timeline, 1_000);
   const handled: unknown[] = [];
@@ -42,7 +42,7 @@ function timeReached(length: number, scheduleAt: number | null = null): number {
   return reached;
 }
 
-test("a thread runs ahead of other events until the tick ends, but not past an event that it scheduled itself", () => {
+test("a simulated thread may advance time to the end of the current tick, but not past an event that it scheduled itself", () => {
   expect(timeReached(0)).toBe(200);
   expect(timeReached(1_000)).toBe(1_000);
   expect(timeReached(1_000, 400)).toBe(400);

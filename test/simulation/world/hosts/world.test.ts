@@ -89,7 +89,7 @@ describe("determinism", () => {
     expect(run("7").digest).not.toBe(run("8").digest);
   });
 
-  test("a run without hashing produces the same events, but has no digest", () => {
+  test("a simulated run with trace hashing disabled produces the same events, but has no run digest", () => {
     const [hashed, counted] = [createPingWorld("7", lossy), createPingWorld("7", lossy, true)];
     for (const { world } of [hashed, counted]) world.runUntil(5 * SECOND);
     expect(counted.received).toEqual(hashed.received);
@@ -238,7 +238,7 @@ describe("datagrams", () => {
 });
 
 describe("network partitions", () => {
-  test("a partition blocks only one direction, and ends when it is healed", () => {
+  test("a one-way partition drops datagrams in that direction only, until it is healed", () => {
     const { world, received } = createPingWorld("1", ({ network }) => network.cut([["n2", "n1"]]));
     world.runUntil(SECOND);
     expect(numbers(received).length).toBeGreaterThan(90);
@@ -367,7 +367,7 @@ describe("disks and clocks", () => {
     expect(host.disk.callCount()).toBeGreaterThan(count + 50);
   });
 
-  test("the monotonic clock drifts but never goes backwards when the wall clock jumps, and resets on restart", () => {
+  test("a simulated host's monotonic clock drifts, ignores jumps of the wall clock, and resets on restart", () => {
     const world = createWorld({ seed: "1" });
     const received: ReceivedEvent[] = [];
     let due = 100;
@@ -423,7 +423,7 @@ describe("disks and clocks", () => {
     expect(received.length).toBeLessThan(1_100);
   });
 
-  test("hash, signature, DNS and HTTP results arrive asynchronously, and never reach a restarted process from its predecessor", () => {
+  test("simulated hash, signature, DNS and HTTP results arrive asynchronously, and are dropped if the requesting process has restarted", () => {
     const world = createWorld({ seed: "1" });
     const received: ReceivedEvent[] = [];
     const host = addToyHost(world, "n1", () =>

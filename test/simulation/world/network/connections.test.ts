@@ -113,7 +113,7 @@ describe("simulated connections", () => {
     expect(world.links.count()).toBe(0);
   });
 
-  test("times out both ends during a 6 s partition, but only delays frames during a short one", () => {
+  test("a connection times out at both ends during a 6 s partition, but only delays its frames during a shorter one", () => {
     const long = createEchoPair(1);
     start(long.world);
     long.world.runUntil(SECOND);
@@ -137,7 +137,7 @@ describe("simulated connections", () => {
     expect(closeReasons(short.acceptor)).toEqual([]);
   });
 
-  test("resets the connections of a killed process, but leaves them half open after a power cut until a timeout or restart", () => {
+  test("killing a process closes its connections at once, but a power cut leaves them half open until a timeout or restart", () => {
     const killed = createEchoPair(1);
     start(killed.world);
     killed.world.runUntil(SECOND);

@@ -72,7 +72,7 @@ test("prints help and the version to stdout, and a hint to stderr when no comman
   expect(none).toMatchObject({ status: 0, stdout: "", stderr: expect.stringContaining("--help") });
 });
 
-test("rejects invalid arguments with one error line and the right exit status, without connecting", async () => {
+test("the client prints one error line and exits without connecting when its arguments are invalid", async () => {
   const { server, port, count } = await startCountingListener();
   const key = newKey("some-key").file;
   const to = `127.0.0.1:${port}`;
@@ -110,7 +110,7 @@ test("rejects invalid arguments with one error line and the right exit status, w
   expect(count()).toBe(0);
 });
 
-test("loads keys from the default locations, unless options name specific keys", async () => {
+test("the client loads signing keys from the default locations, unless options name specific keys", async () => {
   const home = rig.path("home");
   for (const each of [".ssh", ".ciruela"]) mkdirSync(`${home}/${each}`, { recursive: true });
   const variable = newKey("variable");
@@ -135,7 +135,7 @@ test("loads keys from the default locations, unless options name specific keys",
   expect(run).toMatchObject({ status: 2, stderr: expect.stringContaining("protected by a passphrase") });
 });
 
-test("uploads to both servers and prints only the safe-to-disconnect line to stdout", async () => {
+test("`sync` uploads to both servers and prints only the 'safe to disconnect' line to stdout", async () => {
   const run = await rig.sync("--replace", `${source}:/site/lines`, host);
   expect(run.status, run.stderr).toBe(0);
   expect(run.stdout).toMatch(/^safe to disconnect: [0-9]+ servers hold all blocks of [0-9a-f]{64}\n$/);
@@ -149,7 +149,7 @@ test("uploads to both servers and prints only the safe-to-disconnect line to std
   for (const each of [1, 2]) expect(digestTree(`${rig.rootOf(each)}/lines`).digest).toBe(expectedDigest);
 });
 
-test("--json reports the upload as typed objects and ends with the result", async () => {
+test("`sync --json` prints JSON objects that each have a type field, with the result object last", async () => {
   const objects = parseJsonRows(await rig.sync("--json", "--replace", `${source}:/site/json`, host));
   const { image } = objects[0] ?? {};
   expect(objects[0]).toMatchObject({
@@ -169,7 +169,7 @@ test("--json reports the upload as typed objects and ends with the result", asyn
   expect(objects.at(-1)).toMatchObject({ type: "result", ok: true, status: 0, ...subject });
 });
 
-test("exits with status 3 when all servers reject the upload, and prints the server, reason and keys tried", async () => {
+test("`sync` exits with status 3 and prints the rejection reason when all servers reject the upload", async () => {
   const unknownKey = newKey("unknown");
   await rig.sync("--append", `${source}:/once/there`, host);
   const other = rig.path("other");
@@ -202,14 +202,14 @@ test("exits with status 3 when all servers reject the upload, and prints the ser
   expect(weak, weak.stderr).toMatchObject({ status: 0, stdout: "" });
 });
 
-test("explains how to fix a base directory that is missing on the server", async () => {
+test("`sync` tells the user to create the base directory when it is missing on the servers", async () => {
   for (const each of [1, 2]) rmSync(rig.rootOf(each, "lost"), { recursive: true });
   const run = await rig.sync("--replace", `${source}:/lost/x`, host);
   expect(run.status).toBe(3);
   expect(run.stderr).toMatch(/ by \S+: missing: the base directory does not exist on the server; create it/);
 });
 
-test("fails quickly and names the servers when none is reachable", async () => {
+test("`sync` fails quickly and names the servers when none is reachable", async () => {
   const run = await runClient([
     "--port",
     "1",
@@ -225,7 +225,7 @@ test("fails quickly and names the servers when none is reachable", async () => {
   expect(run.stderr).toContain("no host can be reached"); // not a deadline error
 });
 
-test("completes one upload when another fails, and reports a partial result", async () => {
+test("`sync` with two uploads completes one when the other fails, and reports a partial result", async () => {
   const args = ["--json", "--append", `${source}:/nowhere/x`, "--replace", `${source}:/site/partly`, host];
   const result = parseJsonResult(await rig.sync(...args));
   expect(result).toMatchObject({ type: "result", status: 3, ok: false, partial: true });
@@ -235,7 +235,7 @@ test("completes one upload when another fails, and reports a partial result", as
   ]);
 });
 
-test("completes the upload when the reader closes stdout", async () => {
+test("`sync` completes the upload when the process reading its stdout closes the pipe", async () => {
   const client = rig.spawnClient(rig.signed("sync", "--json", "--replace", `${source}:/site/pipe`, host));
   client.stdout?.destroy();
   const run = await collectOutput(client);
@@ -266,7 +266,7 @@ test.each([
   ["SIGTERM", 143],
   ["SIGHUP", 129],
 ] as const)(
-  "%s interrupts a stalled command with status %d and reports the interruption",
+  "%s makes `sync` exit with status %d and report the interruption while it waits for an unresponsive server",
   async (signal, status) => {
     // This server accepts connections but never responds.
     const silent = createServer((socket) => void socket.resume().on("error", () => {}));
@@ -331,7 +331,7 @@ function executedPackages(...args: readonly string[]): readonly string[] {
   return [...new Set(loaded)];
 }
 
-test("--help loads no package except the command-line parser", () => {
+test("`ciruela --help` loads no npm package except commander", () => {
   expect(executedPackages("--help")).toEqual(["commander"]);
   expect(executedPackages("sync", "--help")).toEqual(["commander"]);
 });

@@ -19,7 +19,7 @@ afterAll(() => rig.close());
 const NEVER_CONNECTS =
   "import net from 'node:net'; net.Socket.prototype.connect = function () { return this; };";
 
-test("exits with the bug status when the event loop empties before a response arrives", async () => {
+test("the client exits with the status for an internal bug when the Node.js event loop empties while a command awaits a response", async () => {
   const [state, directory] = [rig.path("state"), rig.path("mounted")];
   vi.stubEnv("XDG_STATE_HOME", state);
   mkdirSync(String(stateDirectoryOf(directory)?.path), { recursive: true });

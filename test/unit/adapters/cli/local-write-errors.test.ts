@@ -35,7 +35,7 @@ function runInShell(before: string, args: readonly string[], after = ""): Promis
   return collectOutput(spawn("bash", ["-c", line], { env, stdio: ["ignore", "pipe", "pipe"] }));
 }
 
-test("exits with status 74 when stdout is unwritable, but 0 when the reader closes the pipe", async () => {
+test("the client exits with status 74 when stdout is unwritable, but with 0 when stdout is a pipe that was closed", async () => {
   const commandLines = [
     ["cat", ...directoryArgs, "-f", "/large", host],
     ["ls", ...directoryArgs, host],
@@ -64,7 +64,7 @@ test("exits with status 74 when stdout is unwritable, but 0 when the reader clos
   });
 });
 
-test("names the directory and suggests a fix when temporary files cannot be written", async () => {
+test("`edit`, `put-file` and `patch` name the temporary directory and suggest a fix when they cannot write to it", async () => {
   const large = rig.path("source/large");
   const commands = [
     { status: 1, words: rig.signed("edit", ...directoryArgs, "-f", "/large", host) },

@@ -101,7 +101,7 @@ test.concurrent.each<[string, string, readonly string[], Partial<Hook>, string]>
   },
 );
 
-test("prefers an installed program to an uploaded file of the same name, even with . in PATH", async () => {
+test("a hook runs an installed program rather than an uploaded file of the same name, even with . in PATH", async () => {
   writeScript("version/true", "exit 1");
   writeScript("version/own-check");
   const before = process.env["PATH"];
@@ -111,21 +111,21 @@ test("prefers an installed program to an uploaded file of the same name, even wi
   expect(outcomes).toEqual([OK, OK, OK]);
 });
 
-test("retries a command whose executable is still open for writing", async () => {
+test("the hook runner retries a command whose executable is still open for writing", async () => {
   const program = writeScript("busy");
   const writer = openSync(program, "r+");
   setTimeout(() => closeSync(writer), 300);
   expect(await run([program])).toEqual(OK);
 });
 
-test("retries a command whose executable is briefly missing while it is replaced", async () => {
+test("the hook runner retries a command whose executable is briefly missing while it is replaced", async () => {
   const program = writeScript("replaced");
   renameSync(program, pathOf("aside"));
   setTimeout(() => renameSync(pathOf("aside"), program), 300);
   expect(await run([program])).toEqual(OK);
 });
 
-test("waits for a free file descriptor before starting a command", async () => {
+test("the hook runner waits for a free file descriptor before starting a command", async () => {
   const limit = /^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1] ?? "";
   const setLimitCommand = (newLimit: string): string => `prlimit --pid ${process.pid} --nofile=${newLimit}:`;
   const lowered = pathOf("lowered");
@@ -138,7 +138,7 @@ test("waits for a free file descriptor before starting a command", async () => {
   expect(performance.now() - startedAt).toBeGreaterThan(100);
 });
 
-test("stops retrying a command when it times out or is cancelled", async () => {
+test("the hook runner stops trying to start a busy executable when the hook times out or is cancelled", async () => {
   const program = writeScript("held");
   const writer = openSync(program, "r+");
   const how = `${program} cannot be started (ETXTBSY): another process is writing it`;
@@ -162,7 +162,7 @@ test("kills all processes of a timed-out command, including those that ignore SI
   await until(() => !isRunning());
 });
 
-test("runs a command in the version's directory by default, and passes that path when another directory is set", async () => {
+test("a hook runs in the uploaded tree by default, and still receives that tree's path when hook-directory is set", async () => {
   const program = writeScript("where", `pwd; echo "$CIRUELA_DIR $1"`);
   const lines = async (overrides: Partial<Hook>) => {
     const out = pathOf("out");

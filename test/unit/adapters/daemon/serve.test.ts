@@ -138,7 +138,7 @@ function statusForHost(port: number, name: string): Promise<number> {
   });
 }
 
-test("refuses TCP connections until recovery completes, and then serves status pages", async () => {
+test("`serve` refuses TCP connections until crash recovery completes, and then serves status pages", async () => {
   const { lines, port } = await start();
   expect(await canConnect(port)).toBe(false);
   await until(() => lines.some((line) => line.startsWith("listening")));
@@ -164,7 +164,7 @@ test("delivers datagrams to the state machine, and sends its replies from the li
   socket.close();
 });
 
-test("stops promptly, and delivers no events after the stop", async () => {
+test("`serve` stops promptly on request, and delivers no events to the state machine after the stop event", async () => {
   const { events, lines, port } = await start();
   await until(() => lines.length === 2);
   server?.stop();
@@ -210,7 +210,7 @@ test("never closes a 0.6.12 client's connection immediately after its handshake 
   expect([late.heard, late.endedAt < early.endedAt]).toEqual(["", true]);
 });
 
-test("forces shutdown after four seconds if the state machine does not stop", async () => {
+test("`serve` forces shutdown after four seconds if the state machine does not stop", async () => {
   const { lines } = await start({}, false);
   await until(() => lines.length === 2);
   server?.stop();
@@ -218,7 +218,7 @@ test("forces shutdown after four seconds if the state machine does not stop", as
   expect(lines.at(-1)).toBe('stop_cut {"after_ms":4000}');
 });
 
-test("opens no port when stopped during recovery", async () => {
+test("`serve` never listens on its TCP port when it is stopped during crash recovery", async () => {
   const { lines, port } = await start();
   server?.stop();
   await server?.ended;
@@ -226,18 +226,18 @@ test("opens no port when stopped during recovery", async () => {
   expect(await canConnect(port)).toBe(false);
 });
 
-test("exits with the error code of a failed recovery", async () => {
+test("`serve` ends with the recovery's error code when crash recovery fails", async () => {
   await start({}, true, { locked: true });
   expect(await server?.ended).toEqual({ kind: "failed", code: "locked", detail: "another server" });
 });
 
-test("fails on a port in use before recovery begins", async () => {
+test("`serve` fails with EADDRINUSE before crash recovery begins when its UDP port is in use", async () => {
   const udp = await openUdp({ host: HOST, port: 0, receive: () => {} });
   await expect(start({ port: splitAddress(udp.address).port })).rejects.toThrow("EADDRINUSE");
   await udp.close();
 });
 
-test("passes peers and keys to the state machine at startup and on reload, without waiting for an unresolvable name", async () => {
+test("`serve` passes peers and keys to the state machine at startup and on reload, even when a peer's name does not resolve", async () => {
   let peers: readonly PeerEntry[] | null = [entry("127.0.0.9"), entry("name.invalid"), entry("127.0.0.8")];
   let keys: KeyRing | null = NO_KEYS;
   const updates: string[] = [];

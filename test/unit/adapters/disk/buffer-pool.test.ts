@@ -10,7 +10,7 @@ import {
 
 const SLOTS = 8;
 
-test("never overlaps live allocations, and recovers its full capacity when they are freed", () => {
+test("the shared buffer pool never returns overlapping allocations, and recovers its full capacity when all are freed", () => {
   const steps = fc.array(fc.record({ length: fc.nat(4 * SLOT_BYTES), frees: fc.nat(3) }), { maxLength: 60 });
   fc.assert(
     fc.property(steps, (all) => {
@@ -33,7 +33,7 @@ test("never overlaps live allocations, and recovers its full capacity when they 
   );
 });
 
-test("returns null for data larger than the whole buffer", () => {
+test("the shared buffer pool returns null for data larger than its whole buffer", () => {
   const pool = createSharedBufferPool(new SharedArrayBuffer(SLOTS * SLOT_BYTES));
   expect(pool.put(new Uint8Array(SLOTS * SLOT_BYTES + 1))).toBeNull();
 });

@@ -23,7 +23,7 @@ function link(...names: readonly string[]): void {
   for (const name of names) symlinkSync(outside, join(db, name));
 }
 
-test("does not read or write the mode file through a symlink", () => {
+test("the server does not follow a symlink when it reads or writes its saved security mode", () => {
   link("mode", "mode.new");
   expect(readSavedMode(db)).toBe("unreadable");
   expect(writeSavedMode(db, "closed")).toBeNull();
@@ -38,7 +38,7 @@ test("does not append to the change log through a symlink", async () => {
   expect([log.last(), readFileSync(outside, "utf8")]).toEqual([1, "mixed\n"]);
 });
 
-test("replaces a symlink with a regular file and leaves its target untouched", async () => {
+test("replaceDatabaseFile replaces a symlink with a regular file and leaves the symlink's target untouched", async () => {
   link("file", "file.new");
   await replaceDatabaseFile(db, "file", "new");
   expect([readDatabaseFile(db, "file"), readFileSync(outside, "utf8")]).toEqual(["new", "mixed\n"]);

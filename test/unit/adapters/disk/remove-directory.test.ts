@@ -22,23 +22,26 @@ afterEach(() => {
   rmSync(home, { recursive: true });
 });
 
-test("removes a tree, removes a symlink but not its target, and ignores a missing path", () => {
+test("removeRecursively removes a tree, removes a symlink but not its target, and ignores a missing path", () => {
   for (const path of ["alias", "tree/sub", "absent", "absent/too"]) removeRecursively(join(home, path));
   expect([readdirSync(home), readdirSync(join(home, "tree"))]).toEqual([["tree", "volume"], ["tail"]]);
 });
 
-test.runIf(canMountVolumes)("stops at a bind mount, even on a path through a symlink (needs root)", () => {
-  bindMount(join(home, "volume"), join(home, "tree/sub/año 1"));
-  let failure: unknown;
-  try {
-    removeRecursively(join(home, "alias/sub"));
-  } catch (error) {
-    failure = error;
-  }
-  expect([osErrorName(failure), String(failure)]).toEqual(["EBUSY", expect.stringContaining("sub/año 1")]);
-  removeQuietly(join(home, "tree"));
-  expect([readdirSync(join(home, "tree")), readdirSync(join(home, "volume"))]).toEqual([["sub"], ["file"]]);
-});
+test.runIf(canMountVolumes)(
+  "removeRecursively does not delete inside a bind mount, even when it reaches it through a symlink (needs root)",
+  () => {
+    bindMount(join(home, "volume"), join(home, "tree/sub/año 1"));
+    let failure: unknown;
+    try {
+      removeRecursively(join(home, "alias/sub"));
+    } catch (error) {
+      failure = error;
+    }
+    expect([osErrorName(failure), String(failure)]).toEqual(["EBUSY", expect.stringContaining("sub/año 1")]);
+    removeQuietly(join(home, "tree"));
+    expect([readdirSync(join(home, "tree")), readdirSync(join(home, "volume"))]).toEqual([["sub"], ["file"]]);
+  },
+);
 
 test("decodes octal escapes in the mount table", () => {
   const line = String.raw`36 35 98:0 /data /srv/a\040b\134c\012 rw shared:1 - ext4 /dev/sda1 rw`;

@@ -26,7 +26,7 @@ test("moves an index into shared memory unchanged, and frees the original buffer
   expect(shareIndex(shared)).toEqual(copy);
 });
 
-test("attaches a cached index only to the disk requests that read the whole index", () => {
+test("the shared index cache passes a cached index only to disk requests that need the whole index", () => {
   const indexes = createSharedIndexCache();
   const index = indexOf(["a"]);
   const location = { path: "/site/a" as VPath, root: "/srv" as RootName };

@@ -59,7 +59,7 @@ function readBlock(offset: number, length: number, file = "file"): DiskRequest {
   return { kind: "read_block", place: location, stage: null, file: file as ByteString, offset, length };
 }
 
-test("writes and reads back blocks that are views of one buffer, without detaching that buffer", async () => {
+test("storage threads write and read back blocks that are views of one buffer, without detaching the caller's buffer", async () => {
   await openPool(2);
   writeFileSync(join(directory, "file"), "");
   const slab = Buffer.alloc(8 * BLOCK_BYTES);
@@ -83,7 +83,7 @@ test("writes and reads back blocks that are views of one buffer, without detachi
   ).toBe(true);
 });
 
-test("returns errors of the storage routine and of the disk as error codes", async () => {
+test("the storage thread pool returns an error code for a block hash mismatch and for a missing file", async () => {
   await openPool(1);
   writeFileSync(join(directory, "file"), "");
   const wrong = await run(writeBlock(new Uint8Array(5), 0, "00".repeat(32)));
@@ -97,7 +97,7 @@ test("returns errors of the storage routine and of the disk as error codes", asy
   });
 });
 
-test("returns an index's typed arrays intact, and passes the startup context to the routine", async () => {
+test("a storage thread receives the pool's startup context, and returns an index with its typed arrays intact", async () => {
   await openPool(1);
   const result = await run({ kind: "load_index", image });
   expect(result).toEqual({
@@ -119,7 +119,7 @@ test("a long storage routine yields to reads on the same thread at its checkpoin
   await long;
 });
 
-test("serialises conflicting requests for the same path", async () => {
+test("the storage thread pool runs conflicting requests for the same path one after the other", async () => {
   await openPool(3);
   const order: string[] = [];
   writeFileSync(join(directory, "file"), "abc");
@@ -130,7 +130,7 @@ test("serialises conflicting requests for the same path", async () => {
   expect(order).toEqual(["alone", "read, which waited"]);
 });
 
-test("rejects a request immediately when the queue is full, and completes the queued ones", async () => {
+test("the storage thread pool fails a request with queue_full when its queue is full, and completes the queued ones", async () => {
   await openPool(2);
   writeFileSync(join(directory, "file"), "abc");
   const results = Array.from({ length: STORAGE_QUEUE_MAX }, () => run(readBlock(0, 3)));
@@ -138,7 +138,7 @@ test("rejects a request immediately when the queue is full, and completes the qu
   expect((await Promise.all(results)).every((result) => result.ok)).toBe(true);
 });
 
-test("starts a second thread only for concurrent requests, and never exceeds the thread limit", async () => {
+test("the storage thread pool starts a second thread only for concurrent requests, and never exceeds its thread limit", async () => {
   await openPool(2);
   const threadOfRequest = async () => {
     const result = await run({ kind: "list_index_folders" });
@@ -155,7 +155,7 @@ test("starts a second thread only for concurrent requests, and never exceeds the
   expect(seen.size).toBe(2);
 });
 
-test("reports progress for a long request, but not for a short one", async () => {
+test("the storage thread pool calls the progress callback of a long disk request, but not of a short one", async () => {
   await openPool(1);
   const progress: string[] = [];
   const long = { kind: "delete_old", place: location, stage: "s" } as const;
@@ -191,7 +191,7 @@ test("closing the pool while another thread is starting does not abort the proce
   }
 });
 
-test("keeps working on the first thread when an additional thread fails to start", async () => {
+test("the storage thread pool keeps working on its first thread when an additional thread fails to start", async () => {
   const program = join(directory, "removed-program.mjs");
   const stubModule = fileURLToPath(new URL("./stub-storage-routines.mjs", import.meta.url));
   symlinkSync(stubModule, program);
@@ -211,7 +211,7 @@ test("keeps working on the first thread when an additional thread fails to start
   expect(crashes).toEqual([]);
 });
 
-test("reports an exception in a thread, so that the process can exit", async () => {
+test("the storage thread pool reports an uncaught exception in a thread, so that the process can exit", async () => {
   await openPool(1);
   storage.run({ kind: "seal_index", tree: {} as never }, () => {});
   while (crashes.length === 0) await new Promise((done) => setTimeout(done, 5));
@@ -219,7 +219,7 @@ test("reports an exception in a thread, so that the process can exit", async () 
   expect(crashes.map(({ message }) => message)).toEqual(["planted bug"]);
 });
 
-test("fails to start when the storage module cannot be loaded", async () => {
+test("the storage thread pool fails to open when the module with the storage routines cannot be loaded", async () => {
   const opening = openStorageThreadPool({
     threads: 1,
     program: "file:///absent.mjs",
@@ -229,7 +229,7 @@ test("fails to start when the storage module cannot be loaded", async () => {
   await expect(opening).rejects.toThrow("absent.mjs");
 });
 
-test("transfers a large frame to the thread without copying it", async () => {
+test("a large network frame of blocks is transferred to a storage thread without being copied", async () => {
   await openPool(1);
   writeFileSync(join(directory, "file"), "");
   const frame = new Uint8Array(3 * BLOCK_BYTES + 9).fill(7);

@@ -12,7 +12,7 @@ import type { Address } from "../../../../kernel/core/model/ids.ts";
 
 const HOST = "127.0.113.1";
 
-test("counts a datagram to an out-of-range port as refused", async () => {
+test("sending a datagram to an out-of-range port increments the refused count instead of throwing", async () => {
   const udp = await openUdp({ host: HOST, port: 0, receive: () => {} });
   for (const port of [0, 65_536]) udp.send(`${HOST}:${port}` as Address, Uint8Array.of(1));
   expect(udp.refusedCount()).toBe(2);
@@ -35,7 +35,7 @@ test("normalises the longest form of an IPv6 address with a zone ID", () => {
   expect(normaliseHost("fe80:0000:0000:0000:0000:ffff:255.255.255.255%lo")).toBe("fe80::ffff:ffff:ffff%lo");
 });
 
-test("an accepted socket survives an error before any protocol handler is attached", async () => {
+test("a socket error right after accept does not crash the server, even before a protocol handler is attached", async () => {
   const server = createServer();
   const accepted: Socket[] = [];
   const all = new Promise<void>((done) => {

@@ -51,7 +51,7 @@ test("frees the buffers of a finished storage routine immediately, without a gar
   expect(weak.deref()).toBeDefined();
 });
 
-test("counts an index shared by many requests once, and collects garbage shortly after the last request", async () => {
+test("the buffer releaser counts the memory of an index shared by many requests once, and runs GC shortly after the last request", async () => {
   const garbage = createBufferReleaser(20);
   const weak = await createGcSentinel();
   for (let request = 0; request < 10; request++) {

@@ -71,7 +71,7 @@ const onlyFileIn = (parent: string): string => {
   return join(parent, names[0] ?? "");
 };
 
-test("reuses the cached code on the second start", () => {
+test("a program reuses the V8 code cache on its second start", () => {
   expect([isCached(), isCached()]).toEqual([false, true]);
   expect(statSync(cache).mode & 0o777).toBe(0o755);
 });
@@ -100,7 +100,7 @@ test.each([
   expect([isCached(), isCached()]).toEqual([false, true]);
 });
 
-test("ignores a cache directory or file that other users can write to", () => {
+test("ignores a code cache directory or file that other users can write to", () => {
   const run = { env: { HOME: "" } };
   isCached(run);
   chmodSync(cache, 0o777);
@@ -110,7 +110,7 @@ test("ignores a cache directory or file that other users can write to", () => {
   expect([isCached(run), isCached(run)]).toEqual([false, true]);
 });
 
-test("ignores a relative XDG_CACHE_HOME", () => {
+test("the code cache ignores a relative XDG_CACHE_HOME", () => {
   mkdirSync(cache);
   chmodSync(cache, 0o777);
   mkdirSync(join(directory, "relative"));
@@ -126,7 +126,7 @@ test("a lazily loaded Node module exposes all its properties", () => {
   isCached();
 });
 
-test("CIRUELA_NO_CODE_CACHE disables the cache", () => {
+test("CIRUELA_NO_CODE_CACHE disables the V8 code cache", () => {
   expect(isCached({ env: { CIRUELA_NO_CODE_CACHE: "1" } })).toBe(false);
   expect(readdirSync(dist)).not.toContain("cache");
 });
@@ -140,7 +140,7 @@ test.runIf(process.geteuid?.() === 0)("ignores cached code owned by another user
 });
 
 test.runIf(process.geteuid?.() === 0)(
-  "a user of a root-owned installation uses root's cache if it exists, and a private cache otherwise",
+  "a non-root user of a root-owned installation uses root's code cache if it exists, and a private one otherwise",
   () => {
     const home = join(directory, "home");
     chownSync(home, OTHER_UID, OTHER_UID);
@@ -153,7 +153,7 @@ test.runIf(process.geteuid?.() === 0)(
   },
 );
 
-test.runIf(process.geteuid?.() === 0)("a service uses the CACHE_DIRECTORY that systemd provides", () => {
+test.runIf(process.geteuid?.() === 0)("a systemd service stores its code cache in CACHE_DIRECTORY", () => {
   const service = join(directory, "service");
   mkdirSync(service, { mode: 0o755 });
   chownSync(service, OTHER_UID, OTHER_UID);
@@ -162,12 +162,15 @@ test.runIf(process.geteuid?.() === 0)("a service uses the CACHE_DIRECTORY that s
   expect(readdirSync(join(service, "code"))).toHaveLength(1);
 });
 
-test.runIf(process.geteuid?.() === 0)("starts without a cache when no directory is writable", () => {
-  const env = { HOME: "/proc/nowhere" };
-  expect([isCached({ uid: OTHER_UID, env }), isCached({ uid: OTHER_UID, env })]).toEqual([false, false]);
-  // HOME belongs to another user, as it can under `sudo`.
-  chownSync(dist, OTHER_UID, OTHER_UID);
-  chownSync(join(directory, "home"), OTHER_UID, OTHER_UID);
-  expect(isCached()).toBe(false);
-  expect(readdirSync(join(directory, "home"))).toEqual([]);
-});
+test.runIf(process.geteuid?.() === 0)(
+  "a program starts without a code cache when no cache directory is writable",
+  () => {
+    const env = { HOME: "/proc/nowhere" };
+    expect([isCached({ uid: OTHER_UID, env }), isCached({ uid: OTHER_UID, env })]).toEqual([false, false]);
+    // HOME belongs to another user, as it can under `sudo`.
+    chownSync(dist, OTHER_UID, OTHER_UID);
+    chownSync(join(directory, "home"), OTHER_UID, OTHER_UID);
+    expect(isCached()).toBe(false);
+    expect(readdirSync(join(directory, "home"))).toEqual([]);
+  },
+);

@@ -31,7 +31,7 @@ function createRecordingPorts(calls: string[]): Ports {
   };
 }
 
-test("executes effects in order, and defers a synchronous result until all of them have run", () => {
+test("the driver executes a step's effects in order, and delivers a synchronous result only after all of them have run", () => {
   const calls: string[] = [];
   const effectsByEvent = new Map<Event["kind"], readonly Effect[]>([
     [
@@ -69,7 +69,7 @@ test("executes effects in order, and defers a synchronous result until all of th
   ]);
 });
 
-test("keeps processing events after the state machine throws", () => {
+test("the driver keeps processing events after the state machine throws", () => {
   const calls: string[] = [];
   let first = true;
   const driver = createDriver(

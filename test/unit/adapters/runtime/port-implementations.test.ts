@@ -61,7 +61,7 @@ test("the clock fires an overdue alarm immediately, and never fires one set to i
   await new Promise<void>((done) => clock.setAlarm(0 as MonoMs, done));
 });
 
-test("the verifier checks key, payload and signature, and returns the same results from its cache", async () => {
+test("the signature verifier rejects a wrong key, payload or signature, and returns the same results from its cache", async () => {
   const verifier = createVerifier();
   const seed = new Uint8Array(32).fill(7);
   const payload = new Uint8Array([1, 2, 3]);
@@ -98,7 +98,7 @@ test("BoundedMap evicts its oldest entry when it is full", () => {
   expect([map.get("a"), map.get("b"), map.get("c"), map.size]).toEqual([undefined, 1, 2, 2]);
 });
 
-test("the digester matches the kernel's own BLAKE2b implementation", async () => {
+test("the digester port computes the same BLAKE2b digests as the kernel's own implementation", async () => {
   const digester = await createDigester();
   for (const size of [0, 1, 127, 128, 129, 70_000]) {
     const bytes = new Uint8Array(size).fill(size);
@@ -243,7 +243,7 @@ const fetchPage = (address: Address, path = "/") =>
     createPageClient({ localHost: "127.0.0.3" }).get(address, path, done),
   );
 
-test("the HTTP client fetches a whole page from the configured local address", async () => {
+test("the HTTP client connects from the configured local address and returns the whole response body", async () => {
   const address = await serve((request, response) =>
     response.end(`${request.url} ${request.socket.remoteAddress}`),
   );

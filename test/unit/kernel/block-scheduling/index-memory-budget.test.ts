@@ -69,7 +69,7 @@ function wait(rig: Rig, ms: number): void {
   }
 }
 
-test("makes a download wait when its index exceeds the budget, until another download ends", () => {
+test("a download whose index does not fit in the memory budget for indexes waits until another download ends", () => {
   const rig = startUploads(ACTIVE_MAX + 1);
   expect(phaseOf(rig, ACTIVE_MAX + 1)).toBe("waiting");
   rig.wait(1_000);
@@ -81,7 +81,7 @@ test("makes a download wait when its index exceeds the budget, until another dow
   expect(phaseOf(rig, ACTIVE_MAX + 1)).toBe("loading");
 });
 
-test("suspends a stalled download in favour of a waiting one, keeps serving its blocks and resumes it later", () => {
+test("a server that is short of index memory suspends a stalled download so that a waiting one can run, and resumes it later", () => {
   const rig = startUploads(ACTIVE_MAX);
   const last = rig.node.downloads.running.get(pathOf(`v${ACTIVE_MAX}`));
   const blockRequests = sentFrames(rig.all, 2).flatMap((each) =>
@@ -141,7 +141,7 @@ test("does not suspend a download while a slow disk is still writing its blocks"
   expect([1, 2, 3].map((nth) => phaseOf(rig, nth))).toEqual(["blocks", "blocks", "blocks"]);
 });
 
-test("starts a large image without waiting for small ones to free the whole budget", () => {
+test("a download with a very large index starts without waiting for smaller downloads to free the whole index memory budget", () => {
   const rig = startUploads(ACTIVE_MAX - 1);
   rig.upload(2, 100, "larger", imageOf(100));
   rig.done("put_promise");
@@ -150,7 +150,7 @@ test("starts a large image without waiting for small ones to free the whole budg
   expect([1, 2].map((nth) => phaseOf(rig, nth))).toEqual(["blocks", "blocks"]);
 });
 
-test("eventually abandons an image that no source has, although its download is resumed periodically", () => {
+test("a server eventually abandons a download whose blocks no source has, even if it keeps suspending and resuming it", () => {
   const rig = startUploads(ACTIVE_MAX * 2);
   wait(rig, abandonMs * 2);
   expect(rig.node.downloads.running.size).toBe(ACTIVE_MAX * 2); // Their client is still connected.

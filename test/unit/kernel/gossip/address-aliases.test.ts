@@ -45,7 +45,7 @@ function rigWithSilentPeers(): Rig {
   return rig;
 }
 
-test("accepts an unlisted address as an alias once it echoes the nonce sent to the listed address", () => {
+test("a server accepts gossip from a peer's unlisted second address once that address echoes a nonce sent to the listed one", () => {
   const rig = rigWithSilentPeers();
   receivePacket(rig, ALIAS, machineOf(1));
   expect(status(rig)).toMatchObject({
@@ -77,7 +77,7 @@ test("ignores an unlisted host that forges a machine ID or replays a nonce, and 
   expect(status(rig)).toMatchObject({ peers: { known: 1 }, datagrams_refused: { from: [unlistedHost] } });
 });
 
-test("echoes a listed peer's nonce to that peer, and an unlisted address's nonce only to silent peers", () => {
+test("a server echoes a listed peer's nonce to that peer, but a nonce from an unlisted address only to listed peers that are silent", () => {
   const rig = rigWithSilentPeers();
   const [one, two] = ["11".repeat(8), "22".repeat(8)];
   const replies = sentPackets(receivePacket(rig, addressOf(2), machineOf(2), { ask: two }));
@@ -89,7 +89,7 @@ test("echoes a listed peer's nonce to that peer, and an unlisted address's nonce
   expect(echoes.map(({ to, packet }) => [to, packet.answers])).toEqual([[addressOf(1), [one]]]);
 });
 
-test("immediately challenges a known peer at its listed address when it sends from a new address", () => {
+test("a server immediately sends a challenge to a peer's listed address when that peer's gossip arrives from a new address", () => {
   const rig = createRig({ peers: 2 });
   rig.start();
   for (const each of [1, 2]) rig.gossip(each, EMPTY_GOSSIP);
@@ -102,7 +102,7 @@ test("immediately challenges a known peer at its listed address when it sends fr
   expect(status(rig).datagrams_refused.unlisted).toBe(before);
 });
 
-test("drops an alias when its listed address leaves the peer list", () => {
+test("a server stops accepting a peer's second address when the peer's listed address is removed from the peer list", () => {
   const rig = rigWithSilentPeers();
   receivePacket(rig, ALIAS, machineOf(1), { answers: [lastNonceSentTo(rig, addressOf(1))] });
   rig.feed({ kind: "peers_resolved", peers: [{ address: addressOf(2), name: "n2" }] });

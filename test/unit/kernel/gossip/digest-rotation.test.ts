@@ -70,13 +70,13 @@ test("gossips each of n base directories within n rounds, whatever the lengths o
   );
 });
 
-test("skips a path that is too long for any packet without starving the others", () => {
+test("gossip skips a base directory whose path is too long for a packet, and still sends the digests of the others", () => {
   const long = (at: number) => `/${"é".repeat(700)}${at}` as VPath; // Each é takes two bytes.
   const paths = [long(0), long(1), pathOfLength(20, 2), long(3), pathOfLength(20, 4)];
   expect([...gossipedWithin(paths.length, paths)]).toEqual([paths[2], paths[4]]);
 });
 
-test("fits ten base directories with short paths into one round", () => {
+test("one gossip round carries the digests of ten base directories when their paths are short", () => {
   expect(
     gossipedWithin(
       5,

@@ -45,7 +45,7 @@ test("reuses the encoded packet while nothing changes, and gossips a change in t
   expect(digestsIn(rig.wait(ROUND_MS))).toEqual([OTHER_DIGEST]);
 });
 
-test("clears a peer's watched paths when it sends an empty packet", () => {
+test("a server forgets which paths a peer watches when that peer sends a gossip packet that lists none", () => {
   const rig = createRig();
   rig.start([STORED_IMAGE]);
   rig.gossip(1, { ...EMPTY_GOSSIP, watching: [IMAGE_PATH] });
@@ -54,7 +54,7 @@ test("clears a peer's watched paths when it sends an empty packet", () => {
   expect(rig.node.gossip.view.peers.get(machineOf(1))?.watching).toEqual(new Set());
 });
 
-test("notifies an idle peer of a complete image when another peer reports that it is waiting for it", () => {
+test("a server tells an idle peer that it has an image when a third server reports that the peer is waiting for it", () => {
   const rig = createRig();
   rig.start([STORED_IMAGE]);
   rig.gossip(1, EMPTY_GOSSIP);

@@ -38,7 +38,7 @@ function quietRound(rig: Rig): readonly Effect[] {
   return rig.wait(gossipIntervalMs);
 }
 
-test("reduces the fan-out after a quiet period, and restores it when there is an update", () => {
+test("a server in a large cluster gossips to fewer peers per round while nothing changes, and to the usual number after an update", () => {
   const rig = rigWithPeers(LARGE_PEER_COUNT);
   expect(typesIn(rig.wait(gossipIntervalMs))).toHaveLength(gossipFanout);
   expect(typesIn(quietRound(rig))).toHaveLength(quietFanout);
@@ -47,7 +47,7 @@ test("reduces the fan-out after a quiet period, and restores it when there is an
   expect(typesIn(rig.wait(gossipIntervalMs)).length).toBeGreaterThanOrEqual(gossipFanout);
 });
 
-test("keeps the full fan-out while a client is waiting", () => {
+test("a server in a large cluster does not reduce the number of peers per gossip round while a client is waiting", () => {
   const rig = rigWithPeers(LARGE_PEER_COUNT);
   rig.open(2);
   rig.upload(2, 1, "x", imageOf(2), START_WALL_MS + 1);
@@ -86,7 +86,7 @@ test("resends ConfigSync to peers that never reply, one peer per round", () => {
   expect(recipientsByRound("BaseDirs")).toEqual(rounds.map(() => [1, 2, 3].map(addressOf)));
 });
 
-test("replies immediately to a peer's ConfigSync when its own was lost", () => {
+test("a server replies immediately to a peer's `ConfigSync` when its own `ConfigSync` to that peer was lost", () => {
   const rig = createRig({ peers: 1 });
   rig.start();
   expect(typesIn(rig.wait(gossipIntervalMs))).toEqual(["ConfigSync"]);
@@ -97,7 +97,7 @@ test("replies immediately to a peer's ConfigSync when its own was lost", () => {
   expect(more).toEqual([]);
 });
 
-test("acknowledges a gossiped complete image in a large cluster only if a client is waiting or recently left", () => {
+test("a server in a large cluster sends `CompleteAck` for a peer's complete image only if a client is waiting or has recently left", () => {
   const complete = new Map([[IMAGE_PATH, imageOf(1)]]);
   const acknowledged = (rig: Rig): boolean =>
     typesIn(rig.gossip(1, { ...EMPTY_GOSSIP, complete })).includes("CompleteAck");
@@ -117,7 +117,7 @@ test("acknowledges a gossiped complete image in a large cluster only if a client
   );
 });
 
-test("does nothing for gossip that matches the local digests, until the local state changes", () => {
+test("a server ignores repeated gossip whose digests match its own, but examines it again after its own state changes", () => {
   const rig = rigWithPeers(LARGE_PEER_COUNT);
   const digest = rig.node.antiEntropy.digests.get(SITE)?.digest as Digest;
   const matching = { ...EMPTY_GOSSIP, baseDirs: new Map([[SITE, digest]]) };

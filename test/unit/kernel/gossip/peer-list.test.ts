@@ -14,7 +14,7 @@ const at = (seconds: number) => (seconds * 1_000) as MonoMs;
 const addressList = (...addresses: readonly string[]) => addresses as readonly Address[];
 const names = (...texts: readonly string[]) => texts.map((text) => ({ text, name: `${text}:1` }));
 
-test("resolves each name once, then again after a minute, or after two seconds if the lookup failed", () => {
+test("each name in `peers.txt` is resolved again after a minute, or after two seconds if its lookup failed", () => {
   const list = createPeerList();
   setPeerNames(list, names("a", "b"), at(0));
   expect(dueNames(list, at(0))).toEqual(names("a", "b"));
@@ -27,7 +27,7 @@ test("resolves each name once, then again after a minute, or after two seconds i
   expect(dueNames(list, at(160))).toEqual(names("a"));
 });
 
-test("keeps addresses after an empty DNS result, retires replaced ones after ten minutes, and lists each address once", () => {
+test("a peer address survives an empty DNS result, and is dropped ten minutes after other addresses replace it", () => {
   const list = createPeerList();
   setPeerNames(list, names("a", "b"), at(0));
   dueNames(list, at(0));
@@ -53,7 +53,7 @@ test("keeps addresses after an empty DNS result, retires replaced ones after ten
   ]);
 });
 
-test("accumulates partial DNS results for a name, and reports when it exceeds the address limit", () => {
+test("the peer list merges successive partial DNS results for a name, and reports a name that has too many addresses", () => {
   const list = createPeerList();
   setPeerNames(list, names("all"), at(0));
   const addressRange = (from: number, count: number) =>
@@ -93,7 +93,7 @@ test("reports an unresolvable name once after ten seconds, and clears the error 
   });
 });
 
-test("keeps the previous peers for a minute when the file becomes empty, in case it is being rewritten", () => {
+test("a server keeps its peers for a minute when `peers.txt` becomes empty, in case the file is being rewritten", () => {
   const list = createPeerList();
   setPeerNames(list, names("a"), at(0));
   dueNames(list, at(0));
@@ -116,7 +116,7 @@ test("names the peers behind an SRV record by their IP addresses", () => {
   expect(takePeerListUpdate(list, at(0))?.peers.map(({ name }) => name)).toEqual(["10.0.0.1", "fe80::1"]);
 });
 
-test("drops the addresses of a name that is removed from the file, and keeps those of the other names", () => {
+test("removing a name from `peers.txt` drops only the addresses of that name", () => {
   const list = createPeerList();
   setPeerNames(list, names("a", "b"), at(0));
   dueNames(list, at(0));

@@ -42,7 +42,7 @@ const pendingVersion = (timestamp: number, image: string, stage: string): Pendin
   mode: "replace",
 });
 
-test("lists a pending upload, and then commits, aborts or removes it without leaving state behind", () => {
+test("the catalog keeps no trace of a pending upload once it has been committed, aborted or removed", () => {
   const catalog = createCatalog();
   putCommitted(catalog, path("/k/a"), version(1, "aa"));
   putPendingUpload(catalog, path("/k/a"), pendingVersion(2, "bb", "s1"));
@@ -67,7 +67,7 @@ test("lists a pending upload, and then commits, aborts or removes it without lea
   });
 });
 
-test("flags a base directory when a version that it advertised is aborted or removed", () => {
+test("the catalog marks a base directory as regressed when a version in its listing is aborted or removed", () => {
   const catalog = createCatalog();
   const regressedAfter = (change: () => void): boolean => {
     change();
@@ -136,7 +136,7 @@ function referenceListing(entries: ReadonlyMap<string, CatalogEntry>, base: stri
     .toSorted((a, b) => compareBytes(utf8Encode(a[0]), utf8Encode(b[0])));
 }
 
-test("keeps listings, counts, revisions and dirty flags consistent after any sequence of operations", () => {
+test("the catalog's listings and counters match a reference model after any sequence of operations", () => {
   const paths = ["/k/a", "/k/b", "/k/é", "/k/\u{1f600}", "/k/\uffee", "/k/d/a", "/m/a"];
   const steps = fc.array(
     fc.tuple(

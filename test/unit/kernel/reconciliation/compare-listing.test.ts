@@ -102,13 +102,16 @@ test.each([
     version(3, "aa"),
     { kind: "take", present: true },
   ],
-])("decides correctly when %s", (_, ours, theirs, want) => {
-  const decisions = decide(ours, theirs);
-  expect(decisions).toHaveLength(1);
-  expect(decisions[0]).toMatchObject({ name: "a", ...want });
-});
+])(
+  "`compareListings` makes the expected choice between our version and the peer's when %s",
+  (_, ours, theirs, want) => {
+    const decisions = decide(ours, theirs);
+    expect(decisions).toHaveLength(1);
+    expect(decisions[0]).toMatchObject({ name: "a", ...want });
+  },
+);
 
-test("keeps the existing image in an append-only directory, whichever is newer, and reports the conflict", () => {
+test("`compareListings` keeps our image and reports a conflict when a peer has another one in an append-only directory", () => {
   for (const theirs of [version(1, "bb"), version(3, "bb")]) {
     for (const ours of [
       committed(version(2, "aa")),
@@ -133,7 +136,7 @@ test("treats an unsigned entry in the peer's listing as absent", () => {
   ).toMatchObject([{ kind: "yield", theirs: null }]);
 });
 
-test("orders decisions by newest timestamp, then by name", () => {
+test("`compareListings` returns its decisions newest version first, and by name for equal timestamps", () => {
   const here: [string, CatalogEntry][] = [
     ["b", committed(version(5, "aa"))],
     ["a", committed(version(5, "aa"))],
@@ -147,7 +150,7 @@ test("orders decisions by newest timestamp, then by name", () => {
   expect(names).toEqual(["new", "old", "a", "b"]);
 });
 
-test("adds a signature to a full list only if it sorts before the list's last signature", () => {
+test("a version that has the maximum number of signatures takes a peer's signature only if it sorts before the last one", () => {
   const full = version(1, "aa", ...Array.from({ length: VERSION_SIGNATURES_MAX }, (_, n) => 10 + n));
   const [small, large] = [version(1, "aa", 3, 15, 90), version(1, "aa", 15, 90)];
   expect(decide(committed(full), small)).toMatchObject([
@@ -164,7 +167,7 @@ const versionArbitrary = fc
   )
   .map(([timestamp, image, seeds]) => version(timestamp, image, ...seeds.toSorted((a, b) => a - b)));
 
-test("selects for verification exactly the signatures that change the merged version", () => {
+test("`compareListings` selects for verification only those of the peer's signatures that would change our version", () => {
   let mergeCount = 0;
   fc.assert(
     fc.property(versionArbitrary, versionArbitrary, (ours, theirs) => {
@@ -190,7 +193,7 @@ function applyDecision(ours: Version, theirs: Version): Version {
   return mergeVersions(ours, { ...theirs, signatures: decision.newSignatures });
 }
 
-test("two servers converge after one exchange and then have nothing left to do", () => {
+test("two servers agree on a version after exchanging listings once, and a second exchange changes nothing", () => {
   fc.assert(
     fc.property(versionArbitrary, versionArbitrary, (a, b) => {
       const left = applyDecision(a, b);

@@ -28,7 +28,7 @@ const PATH = parseVPath("/project/app/v1.2.3") as VPath;
 const TAG = "z".repeat(16); // The longest possible tag.
 const IMAGE = parseImageId("2a74fd7919473f3dde830ee4a8e3e108a6954731a319e9198ef483f9c9e82992");
 
-test("uses the same file locations as 0.6.12", () => {
+test("indexes, state files and images are stored at the same paths as in 0.6.12", () => {
   if (IMAGE === null) throw new Error("the vector's id");
   expect([...indexPathOf(IMAGE), indexFile(IMAGE)].join("/")).toBe(vectors["index_file"]);
   expect([...statePathOf(PATH), stateFile("v1.2.3")].join("/")).toBe(vectors["state_when_complete"]);
@@ -58,7 +58,7 @@ test.each([
   ["/a/foo.new.state", "reserved_name"],
   [`/a/${"x".repeat(IMAGE_NAME_BYTES_MAX + 1)}`, "name_too_long"],
   [`/a/${"ä".repeat(IMAGE_NAME_BYTES_MAX / 2 + 1)}`, "name_too_long"],
-])("rejects %s with %s", (path, code) => {
+])("`checkImageName` rejects the path %s with the reason %s", (path, code) => {
   expect(checkImageName(parseVPath(path) as VPath)).toMatchObject({ ok: false, code });
 });
 
@@ -94,7 +94,7 @@ test("derives distinct file names of legal length from any two valid image names
   expect(allowed).toBeGreaterThan(20);
 });
 
-test("shortens a very long name at a character boundary, and keeps the derived names distinct", () => {
+test("the temporary file names for a very long image name are shortened at a character boundary and stay distinct", () => {
   const derivedNames = (name: string) => [
     stageName(name, TAG),
     trashName(name, TAG),

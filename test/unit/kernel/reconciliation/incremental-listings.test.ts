@@ -39,7 +39,7 @@ const changeArbitrary = fc.record({
   count: fc.integer({ min: 1, max: 3 }),
 });
 
-test("the cached encoding matches the 0.6.12 encoding after any changes, even when the CBOR header grows", () => {
+test("an incrementally updated listing has the same bytes as 0.6.12 would encode, even when its CBOR length header grows", () => {
   const rounds = fc.array(fc.array(changeArbitrary, { maxLength: 3 }), { minLength: 5, maxLength: 20 });
   fc.assert(
     fc.property(fc.constantFrom(1, 22, 254), rounds, (entries, all) => {
@@ -67,7 +67,7 @@ test("the cached encoding matches the 0.6.12 encoding after any changes, even wh
   );
 });
 
-test("updates one entry without reading the others, and leaves the encoding unchanged on commit", () => {
+test("changing one entry of a cached listing does not read the other entries, and committing that entry leaves the bytes unchanged", () => {
   const catalog = createCatalog();
   let reads = 0;
   for (let at = 0; at < 500; at++) {

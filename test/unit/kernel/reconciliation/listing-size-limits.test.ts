@@ -157,7 +157,7 @@ test("rejects a response with more CBOR items than any valid listing before deco
   });
 });
 
-test("reports an invalid listing as a problem, which expires once the peer stops sending it", () => {
+test("a server reports a problem when a peer sends an invalid listing, and the problem expires once the peer stops", () => {
   const rig = createRig();
   rig.start();
   const receiveDigest = () =>

@@ -5,7 +5,7 @@ import type { Effect } from "../../../../kernel/boundary/effect.ts";
 import type { Address, MonoMs } from "../../../../kernel/core/model/ids.ts";
 import { handleConnClosed, connectionTo, createConnectionTable } from "../../../../kernel/rpc/connections.ts";
 
-test("remembers a limited number of failed addresses, and evicts the oldest first", () => {
+test("the connection table remembers a limited number of addresses that it failed to connect to, and evicts the oldest first", () => {
   const links = createConnectionTable<string>(DEFAULT_LIMITS, []);
   const out: Effect[] = [];
   const address = (nth: number) => `10.0.${nth >> 8}.${nth & 255}:1` as Address;

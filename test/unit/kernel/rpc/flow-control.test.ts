@@ -39,7 +39,7 @@ const conn = (number: number): ConnId => number as ConnId;
 const STORED_IMAGE = foundImage(pathOf("x"), stateOf(imageOf(1), START_WALL_MS));
 const at = (ms: number): MonoMs => ms as MonoMs;
 
-test("queues a request beyond the connection's window until a response has been sent", () => {
+test("flow control queues a request when its connection has too many unsent responses, until one of them is sent", () => {
   const credit: FlowControl<number> = createFlowControl();
   const results = Array.from({ length: RESPONSES_PER_CONN_MAX + 2 }, (_, nth) =>
     acquireCredit(credit, conn(1), "stranger", nth),
@@ -55,7 +55,7 @@ test("queues a request beyond the connection's window until a response has been 
   expect(resumeNextParked(credit)).toBe(RESPONSES_PER_CONN_MAX + 1);
 });
 
-test("gives unlisted hosts a shared pool that is separate from the peers' pool", () => {
+test("flow control still serves peers when unlisted hosts have used up their shared response credit", () => {
   const credit: FlowControl<string> = createFlowControl();
   let id = 1;
   for (; credit.unlistedBytes < CREDIT_BYTES_MAX; id++)
@@ -67,7 +67,7 @@ test("gives unlisted hosts a shared pool that is separate from the peers' pool",
   expect(resumeNextParked(credit)).toBe("stranger");
 });
 
-test("limits the queued requests of unlisted hosts but not of peers, and frees them when a connection ends", () => {
+test("flow control limits how many requests unlisted hosts may queue, but sets no such limit for peers", () => {
   const credit: FlowControl<number> = createFlowControl();
   const request = (id: number, isPeer = false) =>
     acquireCredit(credit, conn(id), isPeer ? "peer" : "stranger", 0);
@@ -96,7 +96,7 @@ test("serves queued requests round-robin across connections", () => {
   ]).toEqual(["1", "2", "1", "2", null]);
 });
 
-test("reports a connection as stuck only if it makes no progress", () => {
+test("flow control reports a connection as stuck only if none of its queued responses gets sent", () => {
   const credit: FlowControl<number> = createFlowControl();
   for (const each of [1, 2]) {
     acquireCredit(credit, conn(each), "stranger", 0);
@@ -110,7 +110,7 @@ test("reports a connection as stuck only if it makes no progress", () => {
   expect(stuckConnections(credit, at(UNSENT_MS_MAX + block))).toEqual([1]);
 });
 
-test("allows a large index the time that a slow link needs to carry it", () => {
+test("flow control does not report a connection as stuck while a slow link could still be sending a large index", () => {
   const credit: FlowControl<number> = createFlowControl();
   acquireCredit(credit, conn(1), "stranger", 0);
   markResponseQueued(credit, conn(1), 32_000_000, at(0));
@@ -118,7 +118,7 @@ test("allows a large index the time that a slow link needs to carry it", () => {
   expect(stuckConnections(credit, at(1_000_000 + UNSENT_MS_MAX))).toEqual([1]);
 });
 
-test("keeps the pools equal to the bytes being read or unsent, and never queues while credit is available", () => {
+test("the credit in use always equals the bytes of responses being read or unsent, and no request waits while credit is available", () => {
   const step = fc.record({
     what: fc.constantFrom("ask", "give", "short", "sent", "end"),
     conn: fc.integer({ min: 1, max: 4 }),
@@ -153,7 +153,7 @@ test("keeps the pools equal to the bytes being read or unsent, and never queues 
   );
 });
 
-test("reads only as many blocks as a connection has credit for, and resumes as frames are sent", () => {
+test("a server reads only as many blocks from disk as a connection has credit for, and reads more as responses are sent", () => {
   const rig = createRig();
   rig.start([STORED_IMAGE]);
   rig.open(9);
@@ -190,7 +190,7 @@ test("limits the number of concurrent index reads, since an index may be large",
   expect(reads()).toBe(CREDIT_BYTES_MAX / INDEX_CREDIT_BYTES_MAX);
 });
 
-test("closes a connection that accepts no data for too long", () => {
+test("a server closes a connection whose remote end stops reading responses for too long", () => {
   const rig = createRig();
   rig.start([]);
   rig.open(9);
@@ -203,7 +203,7 @@ test("closes a connection that accepts no data for too long", () => {
   expect(closes()).toBe(1);
 });
 
-test("shares one small response window among all followers", () => {
+test("flow control applies one small limit on unsent responses to all followers together", () => {
   const credit = createFlowControl<number>();
   const request = (id: number) => acquireCredit(credit, conn(id), "follower", id);
   const requested = Array.from({ length: CREDIT_SHARED_MAX + 2 }, (_, id) => request(id));
@@ -223,7 +223,7 @@ test("shares one small response window among all followers", () => {
 const LARGE = { imageBytes: 1_000_000_000 };
 const SMALL = { imageBytes: 100_000 };
 
-test("prioritises requests for a small image, but gives every fourth slot to the large image", () => {
+test("flow control serves queued requests for a small image first, but gives every fourth response to a large image", () => {
   const credit: FlowControl<string> = createFlowControl();
   for (let nth = 0; nth < RESPONSES_PER_CONN_MAX; nth++)
     acquireCredit(credit, conn(1), "stranger", "", LARGE);
@@ -238,7 +238,7 @@ test("prioritises requests for a small image, but gives every fourth slot to the
   expect(second).toEqual(["small 4", "small 5", "small 6", "large 2"]);
 });
 
-test("serves the connection with the smallest image first, and equal sizes round-robin", () => {
+test("flow control serves the connection that requests the smallest image first, and connections with equal image sizes in turn", () => {
   const credit: FlowControl<number> = createFlowControl();
   for (let id = 1; id <= 3; id++)
     for (let nth = 0; nth < RESPONSES_PER_CONN_MAX; nth++) acquireCredit(credit, conn(id), "peer", 0, LARGE);
@@ -250,7 +250,7 @@ test("serves the connection with the smallest image first, and equal sizes round
   expect(Array.from({ length: 8 }, () => resumeNextParked(credit))).toEqual([30, 1, 2, 3, 1, 2, 3, null]);
 });
 
-test("lets blocks of a small image bypass a full window without starving the large image", () => {
+test("requests for a small image may exceed the followers' shared response limit, but do not starve a large image", () => {
   const credit: FlowControl<string> = createFlowControl();
   const request = (id: number, more: object) => acquireCredit(credit, conn(id), "follower", "large", more);
   for (let id = 1; id <= CREDIT_SHARED_MAX; id++) expect(request(id, LARGE)).toBe("now");

@@ -40,7 +40,7 @@ function setRateLimits(rig: Rig, settings: Partial<ServerSettings>): void {
   rig.feed({ kind: "config_changed", directories, settings: { ...DEFAULT_SETTINGS, ...settings } });
 }
 
-test("never exceeds the rate plus a burst and one message in any second, and wastes no time", () => {
+test("the rate limiter passes at most its rate plus one burst and one message per second, and delays no message longer than necessary", () => {
   const messages = fc.array(fc.record({ bytes: fc.integer({ min: 1, max: 300_000 }), ms: fc.nat(40) }), {
     minLength: 1,
     maxLength: 60,

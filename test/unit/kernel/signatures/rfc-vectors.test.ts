@@ -40,18 +40,21 @@ function valueOf(meaning: unknown, wide: boolean): unknown {
 }
 
 describe("CBOR examples from RFC 8949, appendix A", () => {
-  test.each(cbor.appendixA)("decodes or rejects $hex as expected", (entry) => {
-    const decoded = decodeCbor(bytes(entry.hex), "refuse");
-    if ("refused" in entry) {
-      expect(decoded).toMatchObject({ ok: false, code: entry.refused });
-      return;
-    }
-    if (!decoded.ok) throw new Error(decoded.code);
-    expect(copyViews(decoded.value)).toEqual(valueOf(entry.meaning, true));
-    // We never encode indefinite lengths or integers this large.
-    if (entry.rewritten === true || entry.hex === "1bffffffffffffffff") return;
-    expect(hexOf(encodeCbor(valueOf(entry.meaning, false) as Cbor))).toBe(entry.hex);
-  });
+  test.each(cbor.appendixA)(
+    "the decoder returns the RFC's value for $hex, or rejects it if its type is unsupported",
+    (entry) => {
+      const decoded = decodeCbor(bytes(entry.hex), "refuse");
+      if ("refused" in entry) {
+        expect(decoded).toMatchObject({ ok: false, code: entry.refused });
+        return;
+      }
+      if (!decoded.ok) throw new Error(decoded.code);
+      expect(copyViews(decoded.value)).toEqual(valueOf(entry.meaning, true));
+      // We never encode indefinite lengths or integers this large.
+      if (entry.rewritten === true || entry.hex === "1bffffffffffffffff") return;
+      expect(hexOf(encodeCbor(valueOf(entry.meaning, false) as Cbor))).toBe(entry.hex);
+    },
+  );
 
   test("rejects only the value types that the protocol does not use", () => {
     const kinds = new Set(cbor.appendixA.map((entry) => ("why" in entry ? entry.why : "read")));

@@ -38,7 +38,7 @@ function upload(rig: Rig, ...signers: readonly number[]): { checks: number; kept
   return { checks, kept: uploadRecord?.kind === "put_promise" ? uploadRecord.state.signatures.length : 0 };
 }
 
-test("tries the most recent signer's key first, then those of earlier signers", () => {
+test("signature verification tries the most recent signer's key first, and then the keys of earlier signers", () => {
   const rig = rigWithManyKeys();
   expect(upload(rig, 999)).toEqual({ checks: 1_000, kept: 1 });
   expect(upload(rig, 999)).toEqual({ checks: 1, kept: 1 });
@@ -46,7 +46,7 @@ test("tries the most recent signer's key first, then those of earlier signers", 
   expect(upload(rig, 999)).toEqual({ checks: 5, kept: 1 });
 });
 
-test("finds the key of each signature, and checks an unknown signature once against every key", () => {
+test("a server finds the key of each signature on an upload, and tries each key only once for a signature by an unknown key", () => {
   const rig = rigWithManyKeys();
   upload(rig, 500);
   expect(upload(rig, 5_000, 500, 900)).toEqual({ checks: 2_001, kept: 2 });

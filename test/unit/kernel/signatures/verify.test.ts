@@ -34,7 +34,7 @@ test.each(vectors.cases)(
   },
 );
 
-test("rejects a signature of the wrong length or with a non-canonical S + L, without throwing", () => {
+test("`verifySignature` returns false for a signature of the wrong length, or whose scalar S has the group order added to it", () => {
   const key = keyOf(vectors.keys[0]?.public ?? "");
   const payload = bytes(vectors.cases[0]?.signed_bytes ?? "");
   const good = bytes(vectors.cases[0]?.signature_test1 ?? "");

@@ -56,7 +56,7 @@ function resultOf(world: StorageWorld, request: DiskRequest, before: (call: FsCa
   }
 }
 
-test("no error code in any kind of call does more than fail its request", () => {
+test("no storage routine violates an assertion, whichever error code any of its file-system calls returns", () => {
   const pairs = new Set<string>();
   replaceAndRestart((world, request) =>
     resultOf(world, request, ({ call }) => pairs.add(`${request.kind} ${call}`)),

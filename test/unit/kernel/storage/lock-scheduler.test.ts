@@ -71,11 +71,11 @@ test("runs block writes to one path concurrently, and makes a commit wait for th
   expect(startAll(state)).toEqual([2]);
 });
 
-test("starts reads before other requests", () => {
+test("the disk request scheduler starts reads before other kinds of request", () => {
   expect(startAll(queued(commit("/a/y"), read("/a/x")))).toEqual([1, 0]);
 });
 
-test("lets no request overtake a commit that is waiting for the same path", () => {
+test("no later disk request for a path overtakes a commit that is waiting for that path", () => {
   const state = queued(write("/a/x"));
   expect(startAll(state)).toEqual([0]);
   enqueueRequest(state, 1 as OpId, commit("/a/x"));
@@ -108,13 +108,13 @@ test("serialises saves of the transfer counters, which share one temporary file"
   expect(startAll(state)).toEqual([1]);
 });
 
-test("rejects a new request when the queue is full", () => {
+test("the disk request scheduler rejects a new request when its queue is full", () => {
   const state = createDispatch();
   for (let op = 0; op < STORAGE_QUEUE_MAX; op++) enqueueRequest(state, op as OpId, read("/a/x"));
   expect(enqueueRequest(state, STORAGE_QUEUE_MAX as OpId, read("/a/x"))).toBe(false);
 });
 
-test("runs every request once and every commit exclusively, in any completion order", () => {
+test("every disk request runs exactly once and a commit never overlaps another request for its path, in any completion order", () => {
   const request = fc.tuple(fc.constantFrom("/a/x", "/a/y"), fc.constantFrom(read, write, commit));
   let exclusiveRuns = 0;
   fc.assert(

@@ -56,7 +56,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
   const world = useFreshWorld(make);
   afterEach(() => expect(world.openHandles()).toBe(0));
 
-  test("reproduces unusual names, modes, symlinks and sizes exactly, and leaves no temporary files", () => {
+  test("an upload reproduces unusual names, modes, symlinks and sizes exactly, and leaves no temporary files", () => {
     const sealed = uploadTree(world, UNUSUAL_ENTRIES);
     const tree = world.tree(world.roots.images);
     expect(entriesBelow(tree, "group/app")).toEqual(expectedEntriesOf(UNUSUAL_ENTRIES));
@@ -150,7 +150,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(entriesBelow(world.tree(world.roots.images), "group/app")).toEqual(expectedEntriesOf(second));
   });
 
-  test("reads a source block only while it still matches its hash", () => {
+  test("reading a block from the source directory fails with `source_changed` once the block no longer matches its hash", () => {
     const file = `${"a".repeat(BLOCK_BYTES)}${"b".repeat(10)}`;
     const { index } = sealTree(world, { "sub/file": file });
     const { bytes } = mustRun(world, "bytes", readSourceRequest(world, index, 1));

@@ -99,7 +99,10 @@ export function formatPercent(fraction: number): string {
   return `${Math.floor(fraction * 100)}%`;
 }
 
-/** The HTTP status for an invalid token. Switching servers would not help, since they all share the same tokens. */
+/**
+ * The HTTP status for an invalid token. Opening another server's dashboard would not help, since all servers accept the
+ * same tokens.
+ */
 export const HTTP_UNAUTHORISED = 401;
 
 /** Formats the connection-lost banner. `status` is the HTTP status, or null if there was no response. */

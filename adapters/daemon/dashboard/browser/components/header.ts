@@ -175,7 +175,10 @@ export function pathsInProgress({ servers, changes }: ClusterState, now: number)
   return [...new Set([...running, ...fresh])];
 }
 
-/** Estimates the number of paths in progress. Each server lists only its first downloads, but reports the total. */
+/**
+ * Estimates how many paths are being downloaded in the cluster. The count is not exact, because each server names only
+ * its first few downloads and gives a total for all.
+ */
 function countInProgress(servers: readonly ServerInfo[]): number {
   const overviews = servers.flatMap(({ overview }) => overview ?? []);
   const named = new Set(overviews.flatMap(({ running }) => running.map(({ path }) => path)));

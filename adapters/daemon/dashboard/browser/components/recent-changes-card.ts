@@ -14,7 +14,10 @@ const PERIODS = [
 ] as const;
 const DEFAULT_HOURS = 24;
 const PATHS_SHOWN = 8;
-/** Redraw this often even without new changes, because old ones age out of the period. */
+/**
+ * The card is redrawn this often even without new changes, because older changes drop out of the time span that it
+ * summarises.
+ */
 const REFRESH_MS = 60_000;
 
 export type RecentCard = { readonly element: HTMLElement; draw(now: number): void };

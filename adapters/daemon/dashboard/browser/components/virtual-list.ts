@@ -51,7 +51,7 @@ export function createVirtualList<T>(options: {
   /** Row height in pixels, which the stylesheet sets according to the window width. */
   let height = 44;
 
-  /** Draws the visible rows. If `hasDataChanged` is false, the data is unchanged and only newly visible rows are drawn. */
+  /** Draws the visible rows. If `hasDataChanged` is false, draws only the rows that have just scrolled into view. */
   function draw(hasDataChanged = true): void {
     isDrawScheduled = false;
     if (body.offsetParent === null) return; // The list is in a hidden tab.

@@ -9,7 +9,7 @@ export type ClassifiedChange = ChangeEntry & { readonly outcome: ChangeOutcome }
 
 /** The versions that a path has had since it was last removed. */
 type PathHistory = {
-  /** For each image ID, its position in the order of first deployment. */
+  /** Maps each image ID to the order in which it was first deployed at this path. */
   readonly positions: Map<string, number>;
   current: number;
 };

@@ -20,9 +20,9 @@ import { type RolloutStatus, rolloutStatusOf } from "./rollout-status.ts";
 type SourcedVersion = VersionInfo & { readonly source: string };
 
 export type DataSource = {
-  /** Empty for the server that serves the dashboard. */
+  /** Address of the server to query, or an empty string for the server that serves the dashboard. */
   readonly address: string;
-  /** The base directories to take from this server, or null for all of them. */
+  /** The base directories whose paths and changes we read from this server, or null for all of them. */
   readonly directories: readonly string[] | null;
   readonly lastChange: number;
 };

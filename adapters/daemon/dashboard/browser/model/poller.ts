@@ -22,7 +22,7 @@ export type PollStatus = {
 
 const RECENT_CHANGES = 500;
 const FIRST_PATHS = "/paths/?after=";
-/** Number of paths in a full response. A shorter response is the last one. */
+/** Maximum number of paths in one page of a server's path list. A page with fewer paths is the last one. */
 const PATHS_PER_RESPONSE = 10_000;
 const PATHS_MAX = 100_000;
 const RETRY_MS = 2_000;
@@ -41,7 +41,10 @@ async function fetchJson(path: string): Promise<unknown> {
   return await response.json();
 }
 
-/** Fetches a page from any source. Pages of other servers are relayed by the dashboard's own server. */
+/**
+ * Fetches a JSON page from the given server. Requests for other servers are relayed by the server that serves the
+ * dashboard.
+ */
 async function fetchFromSource({ address }: DataSource, path: string): Promise<unknown> {
   if (address === "") return await fetchJson(path);
   for (let tries = 0; tries < PENDING_RETRIES_MAX; tries++) {
@@ -88,7 +91,8 @@ export function startPolling(
     state.aheadMs = response.now - Date.now();
     state.answeredAt = Date.now();
     state.lostSince = null;
-    // Start over if a load balancer has switched us to another server, whose change numbers differ.
+    // Reload all paths and changes if a load balancer has switched us to another server, because each server numbers
+    // its changes differently.
     if (response.self.machine !== cluster.self?.machine) syncStates.clear();
     cluster.take(response);
     onChange();

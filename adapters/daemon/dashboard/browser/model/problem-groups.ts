@@ -18,7 +18,7 @@ export type ProblemGroup = {
   readonly since: number | null;
 };
 
-/** If more servers than this are unreachable, they are grouped so that they do not crowd out other problems. */
+/** If more servers than this are unreachable, they share one row so that they do not crowd out other problems. */
 const UNREACHABLE_ROWS_MAX = 3;
 
 export function groupProblems(servers: readonly ServerInfo[]): readonly ProblemGroup[] {
@@ -40,7 +40,8 @@ export function groupProblems(servers: readonly ServerInfo[]): readonly ProblemG
   );
   const keysOfSilent = new Set(silent.map(({ address }) => `key of ${address}`));
   for (const server of silent) {
-    // If a server's datagrams are dropped because of a key mismatch, report that: it is running and its port is open.
+    // If the server only seems unreachable because its cluster key does not match ours, report the mismatch instead of
+    // a connectivity error.
     const keyProblem = messageBySubject.get(`key of ${server.address}`);
     const what = keyProblem ?? formatConnectivityError(server.contact, server.address);
     const about = keyProblem === undefined ? "unreachable" : `key of ${server.address}`;
@@ -59,7 +60,10 @@ export function groupProblems(servers: readonly ServerInfo[]): readonly ProblemG
   return [...found.values()].toSorted((a, b) => rankOf(a) - rankOf(b));
 }
 
-/** Problems that are reported once per directory on a disk, each with the pattern of a download that it blocks. */
+/**
+ * Disk problems that a server reports once per directory. Each entry has the prefix of the problem's subject, and a
+ * regular expression that matches the error of a download blocked by that problem.
+ */
 const DISK_PROBLEMS = [
   ["space in ", /\(no_space\b/],
   ["disk of ", /\(read_only\b/],

@@ -37,7 +37,9 @@ export type ServerOverview = {
   readonly state: string;
   readonly version: string;
   readonly zone: string;
-  /** Null if the server runs an older release, which does not report the sizes below either. */
+  /**
+   * The server's security mode. Null if it runs an older release, which reports neither the mode nor the sizes below.
+   */
   readonly mode: SecurityMode | null;
   readonly images: number | null;
   readonly freeBytes: number | null;

@@ -15,13 +15,16 @@ export type RolloutStatus = {
   readonly fetching: readonly (readonly [server: ServerInfo, share: number])[];
   /** A finished download that is waiting for its `check` hook or for canary servers, if there is one. */
   readonly hold: ActiveDownload | null;
-  /** The servers of this base directory that have a different version, or none. */
+  /** The servers that host this base directory but have a different version of the path, or none. */
   readonly behind: readonly ServerInfo[];
   /** The servers that have not been polled for this path yet. */
   readonly unpolled: readonly ServerInfo[];
   /** The servers that run 0.6.12, which does not report its versions. */
   readonly unreported: readonly ServerInfo[];
-  /** This or a newer version that `check` hooks have rejected, and the servers that rejected it. */
+  /**
+   * Set if `check` hooks have rejected this version or a newer one: the rejected image and the servers that rejected
+   * it.
+   */
   readonly refusal: { readonly image: string; readonly servers: readonly ServerInfo[] } | null;
 };
 
@@ -110,8 +113,8 @@ function newestOf(
     served,
     ...incoming.map(({ download }) => (download.signed === null ? null : download)),
   ]);
-  // Older releases do not report a download's timestamp. Assume that it is newer than the version that its server
-  // serves.
+  // Older releases do not report the timestamp of a version that they are downloading. Assume that it is newer than the
+  // version that the same server has committed.
   const undated = incoming.find(
     ({ download, replaces }) =>
       download.signed === null && (replaces === undefined || replaces?.image === newest?.image),

@@ -3,7 +3,10 @@ import type { ConnectivityError } from "../../../../../kernel/boundary/status/co
 import type { ServerOverview, ServerProblem } from "./response-parser.ts";
 
 export type ServerInfo = {
-  /** Empty for the dashboard's own server until it has found itself in its peer list. */
+  /**
+   * The server's address. It is empty for the server that serves the dashboard, until that server has found its own
+   * address in its peer list.
+   */
   readonly address: string;
   readonly name: string;
   readonly state: "unasked" | "answers" | "silent";

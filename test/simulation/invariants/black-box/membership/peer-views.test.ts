@@ -19,7 +19,7 @@ const ALL = [OWN, server("n2", "n1", "n3"), server("n3", "n1")];
 const N2 = { machine: "n2-id", address: "n2:1" };
 const N3 = { machine: "n3-id", address: "n3:1" };
 
-test("a server must know each running server in its peer list once, by its current machine ID, and no others", () => {
+test("the peer checker requires a server to know exactly the running servers in its peer list, each once and by its current machine ID", () => {
   expect(findPeerViewError(OWN, [N2, N3], ALL)).toBeNull();
   expect(findPeerViewError(OWN, [N2], ALL)).toBe("n1 does not know n3");
   expect(findPeerViewError(OWN, [N2, N3, { machine: "old", address: "n3:1" }], ALL)).toContain(
@@ -33,12 +33,12 @@ test("a server must know each running server in its peer list once, by its curre
   );
 });
 
-test("a server need not know a peer that is down or that does not list it", () => {
+test("the peer checker allows a server not to know a peer that is down or whose own peer list omits the server", () => {
   expect(findPeerViewError(server("n3", "n2"), [], [server("n2", "n1")])).toBeNull();
   expect(findPeerViewError(OWN, [N2], [OWN, server("n2", "n1")])).toBeNull();
 });
 
-test("a server may report the same machine ID change again only after a late datagram from the old ID, or a restart", () => {
+test("the machine ID checker allows a server to log the same ID change twice only after a restart or a late datagram from the old ID", () => {
   const identities = createMachineIdChecker();
   const before = "0a".repeat(16);
   const packet = new Uint8Array(40).fill(0x0a, 13, 29);

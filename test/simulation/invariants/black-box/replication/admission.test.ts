@@ -56,7 +56,7 @@ function supersededBy(timestamp: number): () => void {
   };
 }
 
-test("a download may be superseded by a newer image, but never by an older one", () => {
+test("the admission checker fails a server that abandons a download for an older image, but not for a newer one", () => {
   expect(supersededBy(3_000)).not.toThrow();
   expect(supersededBy(1_000)).toThrow("n1 took #2 at /site/current, while it had #1");
 });
@@ -90,7 +90,7 @@ function refusedAfter(later: number, isWhole: boolean): () => void {
   };
 }
 
-test("a download that no client or server can complete may block its path for only a few seconds", () => {
+test("the admission checker fails a server that still rejects uploads 30 s after the path's download lost its last source", () => {
   expect(refusedAfter(5_000_000, false)).not.toThrow();
   expect(refusedAfter(30_000_000, true)).not.toThrow();
   expect(refusedAfter(30_000_000, false)).toThrow("n1 refused #1 at /site/current");

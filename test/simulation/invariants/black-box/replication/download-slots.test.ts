@@ -43,7 +43,7 @@ test("a newer version reuses the download slot of the version that it supersedes
   ).not.toThrow();
 });
 
-test("client uploads do not count against the download limit, nor do peer versions that replace them", () => {
+test("the download limit checker counts neither a client's upload nor a peer's version that supersedes that upload", () => {
   const uploaded = ["download_started", "c"] as const;
   expect(feedEvents(...peerDownload("a"), ...peerDownload("b"), uploaded)).not.toThrow();
   expect(

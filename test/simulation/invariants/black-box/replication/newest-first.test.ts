@@ -45,7 +45,7 @@ function orderOf(...paths: readonly (keyof typeof SIGNED)[]): () => void {
   };
 }
 
-test("fails a server that downloads an older image from a listing before a newer one", () => {
+test("the download order checker fails a server that downloads an older image from a listing before a newer one", () => {
   expect(orderOf("/site/b", "/site/a")).not.toThrow();
   expect(orderOf("/site/a", "/site/b")).toThrow("n1 downloads /site/a before /site/b, which is newer");
 });

@@ -74,7 +74,7 @@ function metrics(downloads: number, changedAt: number, behind = downloads): read
   ];
 }
 
-test("detects wrong downloads, counts and directories on each status page", () => {
+test("the status page checker detects a page that shows the wrong downloads, counts or directories", () => {
   const truth: ExpectedServerState = {
     host: "n1",
     served: new Map([["/site/a", ["aaaa"]]]),
@@ -161,7 +161,7 @@ test("an image with a non-UTF-8 file name reaches all servers, or none if the cl
   expect(counts).toEqual([3, 0]);
 });
 
-test("the cluster converges with changing source addresses, many base directories and a case-insensitive file system", () => {
+test("the cluster converges with many base directories, a server whose IP address changes and one with a case-insensitive file system", () => {
   const outcome = runOf(
     kernelCast,
     "cluster 3 levels=1 append=no disk=weak beside=25",

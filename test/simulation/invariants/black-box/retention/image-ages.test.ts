@@ -23,7 +23,7 @@ function signedAt(...timestamps: readonly number[]): {
   return { ages: createImageAgeTracker(ledger), sign };
 }
 
-test("an image keeps the age of its first signature when it is signed again or repaired", () => {
+test("the simulator's checker dates an image from its first signature, even after it is re-signed or repaired", () => {
   const { ages, sign } = signedAt(1_000);
   ages.committed("n1", PATH, "aa", 5);
   sign(9_000);
@@ -32,7 +32,7 @@ test("an image keeps the age of its first signature when it is signed again or r
   expect(ages.firstSignedAt("n1", PATH, "aa", 6)).toBe(1_000);
 });
 
-test("an image's age is uncertain before its commit, after a restart, or if the server may have missed an older signature", () => {
+test("the simulator's checker treats an image's age as unknown when the server may not have seen its first signature", () => {
   const { ages, sign } = signedAt(1_000);
   ages.committed("n1", PATH, "aa", 5);
   expect(ages.firstSignedAt("n1", PATH, "aa", 4)).toBeNull();

@@ -43,7 +43,7 @@ function receipt(): readonly Effect[] {
   return [{ kind: "send_frame", conn: 1 as never, bytes, told: false }];
 }
 
-test("corruption must be detected by a periodic scrub, or by the scrub after an unclean shutdown", () => {
+test("the damage checker requires a server to detect corruption in a periodic scrub, or in the scrub after an unclean shutdown", () => {
   const damage = damaged();
   expect(damage.findUndetected(SITE, false)).toBeNull();
   expect(damage.findUndetected(SITE, true)).toBe(PATH);
@@ -53,7 +53,7 @@ test("corruption must be detected by a periodic scrub, or by the scrub after an 
   expect(damage.findUndetected(SITE, true)).toBeNull();
 });
 
-test("a scrub may miss corruption if it started earlier or skipped the image during a download", () => {
+test("the damage checker allows a scrub to miss corruption if it started before the damage, or skipped the image during a download", () => {
   const before = damaged();
   before.onTraceEvent(makeTraceInput("last_run_cut", { time: 5 }));
   expect(before.findUndetected(SITE, false)).toBeNull();

@@ -11,7 +11,7 @@ import {
 
 const ROOT = "/srv/site" as RootName;
 
-test("another program can create a directory on a disk that has lost the server's writes", () => {
+test("the simulator can create a foreign tree on a disk that has discarded the server's unsynced writes", () => {
   const disk = createSimDisk("weak");
   disk.makeRoot(ROOT);
   runRoutine(

@@ -26,7 +26,7 @@ function newDisk(): SimDisk {
 const durabilityLabels = (disk: SimDisk): readonly string[] =>
   disk.listDurability(ROOT).map(({ path, durability }) => `${path} ${durability}`);
 
-test("a file's name, its content and its removal each become durable only after the matching sync", () => {
+test("the simulated disk reports a file's name, content and removal as durable only after the corresponding sync", () => {
   const disk = newDisk();
   const snapshots: (readonly string[])[] = [];
   const snapshot = (): void => void snapshots.push(durabilityLabels(disk));
@@ -99,7 +99,7 @@ const operations = fc.array(
   },
 );
 
-test("entries labelled durable survive every power cut", () => {
+test("entries that the simulated disk reports as durable survive every power cut", () => {
   const counts = new Map<string, number>();
   fc.assert(
     fc.property(operations, fc.array(fc.nat(1000), { maxLength: 60 }), (todo, choices) => {

@@ -70,7 +70,7 @@ test("chunked file content behaves like a flat byte array under writes, resizes 
   );
 });
 
-test("word-wise comparison detects any differing byte, at any alignment", () => {
+test("equalBytesFast detects any differing byte, at any memory alignment", () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), fc.nat(3), fc.nat(199), (bytes, shift, at) => {
       const moved = new Uint8Array(bytes.length + shift);
@@ -100,7 +100,7 @@ test("equal byte arrays are interned as one array and hashed only once", () => {
   expect(computed).toBe(1);
 });
 
-test("a message that ends in a byte string shares that string in transit, and is reassembled unchanged", () => {
+test("a simulated message that ends in a data block is carried without copying the block, and is reassembled unchanged", () => {
   const identity = (bytes: Uint8Array): Uint8Array => bytes;
   const pieces = createByteInterner({ "blake2b/256": identity, "sha512/256": identity });
   const block = Uint8Array.from({ length: 32_768 }, (_, at) => at % 251);

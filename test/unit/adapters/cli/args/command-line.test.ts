@@ -21,7 +21,7 @@ async function sync(...args: readonly string[]): Promise<SyncCommand> {
   return parsed.value as object as SyncCommand;
 }
 
-test("uses the same defaults as 0.6.12 when no options are given", async () => {
+test("`sync` uses the same defaults as 0.6.12 when no options are given", async () => {
   expect(await sync("sync", "--replace", "./build:/site/current", "n1")).toEqual({
     kind: "sync",
     plain: false,
@@ -116,7 +116,7 @@ test.each([
     ["10.0.0.1:24783", "[fd00::1]:1", "fd00::1"],
     ["10.0.0.1:24783", "[fd00::1]:1", "fd00::1"],
   ],
-])("groups the hosts %j into the clusters %j", async (hosts, clusters) => {
+])("`sync` groups the host arguments %j into the clusters %j", async (hosts, clusters) => {
   expect((await sync("sync", "--append", "a:/k/1", ...hosts)).clusters.map(({ name }) => name)).toEqual(
     clusters,
   );
@@ -127,9 +127,12 @@ test.each([
   ["/abs/:/k/1/2", { source: "/abs/", path: "/k/1/2", oldImage: null }],
   [`a:/k/1:${ID.toUpperCase()}`, { source: "a", path: "/k/1", oldImage: ID }],
   ["a b:/k/ö x", { source: "a b", path: "/k/ö x", oldImage: null }],
-])("splits --replace %s at the last colon that precedes a slash", async (text, job) => {
-  expect((await sync("sync", "--replace", text, "n1")).uploads).toMatchObject([job]);
-});
+])(
+  "`sync` splits `--replace %s` into source and destination at the last colon that precedes a slash",
+  async (text, job) => {
+    expect((await sync("sync", "--replace", text, "n1")).uploads).toMatchObject([job]);
+  },
+);
 
 test.each([
   ["destination", ["sync", "--replace", "a:/", "n1"], /is the root directory/],
@@ -171,14 +174,17 @@ test.each([
   ["usage", ["sync", "--confirm", "most", "n1"], /Expected "all" or a whole number from 1 to 1000000; see/],
   ["usage", ["--port", "0", "sync", "n1"], /from 1 to 65535/],
   ["usage", ["snyc"], /unknown command/],
-] as const)("reports a %s error with a hint for %j", async (code, args, hint) => {
-  const parsed = await parse(...args);
-  expect(parsed).toMatchObject({ ok: false, code });
-  expect(parsed.ok ? "" : parsed.detail).toMatch(hint);
-  expect(parsed.ok ? "" : parsed.detail).not.toContain("\n");
-});
+] as const)(
+  "the client's argument parser returns a %s error with a one-line hint for %j",
+  async (code, args, hint) => {
+    const parsed = await parse(...args);
+    expect(parsed).toMatchObject({ ok: false, code });
+    expect(parsed.ok ? "" : parsed.detail).toMatch(hint);
+    expect(parsed.ok ? "" : parsed.detail).not.toContain("\n");
+  },
+);
 
-test("watch takes the command to run after --, and watches a local directory when no host is given", async () => {
+test("`watch` parses the words after `--` as the command to run, and -d as a local directory when no host is given", async () => {
   const run = ["ls", "-d", "--json", "--", "{}"];
   expect(await parse("watch", "-d", "./site", "--only-new", "--", ...run)).toMatchObject({
     value: { watched: { kind: "directory", directory: "./site" }, onlyNew: true, run, json: false },
@@ -188,7 +194,7 @@ test("watch takes the command to run after --, and watches a local directory whe
   });
 });
 
-test("returns text for --help and --version, and a hint when no command is given", async () => {
+test("the client's argument parser returns text to print for --help and --version, and a hint when no command is given", async () => {
   expect(await parse("--version")).toMatchObject({ value: { kind: "text", text: "1.2.3\n" } });
   for (const args of [["-h"], ["--help"], ["sync", "-h"], ["sync", "--help"]]) {
     expect(await parse(...args)).toMatchObject({
@@ -226,7 +232,7 @@ test("the client rejects the same reserved destination names as the server", () 
   }
 });
 
-test("edit and put-file parse the directory, the file within it, and the servers", async () => {
+test("`edit` and `put-file` parse the virtual path, the file within the image and the servers from their arguments", async () => {
   const args = "edit -d /site/current -f /sub/data.json --editor vi -m n1 n2".split(" ");
   expect(await parse(...args)).toMatchObject({
     ok: true,
@@ -255,11 +261,11 @@ test.each([
   [["edit", "-d", "/k/1", "-f", "/a/", "n1"], "destination"],
   [["edit", "-d", "/k/1", "-f", "/a/./b", "n1"], "destination"],
   [["edit", "-d", "/k/1", "-f", "/a", "n1:x"], "host"],
-])("rejects %j with a %s error", async (args, code) => {
+])("the client's argument parser rejects %j with a %s error", async (args, code) => {
   expect(await parse(...args)).toMatchObject({ ok: false, code });
 });
 
-test("patch keeps its changes in command-line order", async () => {
+test("`patch` lists its changes (--put, --rename and others) in the order given on the command line", async () => {
   const args = "patch -d /k/1 --rename /a:/b --put x:y:/a --remove /b --set-exec /a --copy /a:/c n1 n2";
   expect(await parse(...args.split(" "))).toMatchObject({
     ok: true,
@@ -277,7 +283,7 @@ test("patch keeps its changes in command-line order", async () => {
   });
 });
 
-test("parses one change per line from a changes file, and reports the number of an invalid line", () => {
+test("parseChangesFile reads one change per line, and reports the line number of an invalid line", () => {
   expect(parseChangesFile("# new\nput a b:/x y\n\nremove /z\r\n" as ByteString)).toMatchObject({
     ok: true,
     value: [
@@ -317,7 +323,7 @@ test.each([["a"], ["a b:1 [::1]:2"], ["a b", "c"], ["a", "b", "c"]])(
 );
 
 test.each(["already_exists", "dir_is_append_only", "signature_mismatch"])(
-  "the hint for %s mentions only options that exist",
+  "the hint for the upload rejection reason %s mentions only options that the client has",
   (reason) => {
     const hint = [
       ...(explainUploadReason(reason) ?? "").matchAll(/(?:`ciruela ([a-z]+) )?(?<![a-z-])(--?[a-z-]+)/g),

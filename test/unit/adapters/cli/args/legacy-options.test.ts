@@ -139,7 +139,7 @@ const rowsOf = (commands: readonly CommandUnderTest[]) =>
 
 describe("client options", () => {
   test.each(rowsOf(COMMANDS))(
-    "parses %s %s in every spelling",
+    "`ciruela %s` accepts the 0.6.12 option %s in every spelling",
     async (_, __, { name, needs, hosts }, row) => {
       const requiredArgs = Object.entries(needs).flatMap(([option, value]) =>
         option === row.option ? [] : [option, value],
@@ -155,7 +155,7 @@ describe("client options", () => {
   );
 
   test.each(GLOBAL_OPTIONS.map((row) => [row.option, row] as const))(
-    "accepts %s before the command name",
+    "the client accepts the global option %s before the command name",
     async (_, row) => {
       const requiredArgs = ["sync", "--replace", "a:/k/9", "n1"];
       for (const args of spellings(row))
@@ -171,7 +171,7 @@ describe("client options", () => {
   );
 
   test.each(["sync", "edit", "put-file", "upload"])(
-    "%s has only the 0.6.12 options and the known additions",
+    "`%s` has no options other than those of 0.6.12 and the additions listed in this test",
     (name) => {
       const ADDED_OPTIONS = [
         "--json",
@@ -248,7 +248,7 @@ const SERVER_OPTIONS: readonly OptionCase[] = [
 
 describe("server options", () => {
   test.each(SERVER_OPTIONS.map((row) => [row.option, row] as const))(
-    "parses %s in every spelling",
+    "`ciruela-server` accepts the 0.6.12 option %s in every spelling",
     (_, row) => {
       for (const args of spellings(row))
         expect(parseServerOptions(args, serverEnvironment), args.join(" ")).toMatchObject({
@@ -262,7 +262,7 @@ describe("server options", () => {
     },
   );
 
-  test("--version and --help return text to print", () => {
+  test("the server's option parser returns text to print for --version and --help", () => {
     expect(parseServerOptions(["--version"], serverEnvironment)).toEqual({ kind: "print", text: "1.2.3\n" });
     for (const word of ["-h", "--help"])
       expect(parseServerOptions([word], serverEnvironment)).toMatchObject({
@@ -271,7 +271,7 @@ describe("server options", () => {
       });
   });
 
-  test("the server has only the 0.6.12 options and the known additions", () => {
+  test("`ciruela-server` has no options other than those of 0.6.12 and the additions listed in this test", () => {
     const known = [
       ...SERVER_OPTIONS.map(({ option }) => option),
       "--version",

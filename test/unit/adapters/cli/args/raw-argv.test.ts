@@ -34,14 +34,17 @@ test.each([
   ["put-file", ["-d", "/site/x", "-s", "/etc/hostname"], "-f $'/caf\\xe9.txt'", 2],
   ["sync", [], "--replace $'caf\\xe9:/site/y'", 2],
   ["get", ["-d", "/site/x"], "-o $'caf\\xe9'", 64],
-])("%s rejects a name that is not valid UTF-8 and creates nothing", async (name, args, shellArgs, status) => {
-  const ended = await runClient([...rig.signed(name), ...args], shellArgs);
-  expect(ended).toMatchObject({ status, stdout: "" });
-  expect(ended.stderr).toMatch(/^error: "\S*caf\\xe9\S*" is not valid UTF-8.*the whole directory/);
-  expect(existsSync(`${rig.rootOf(1)}/y`)).toBe(false);
-});
+])(
+  "`%s` fails and creates nothing on the server when a path argument is not valid UTF-8",
+  async (name, args, shellArgs, status) => {
+    const ended = await runClient([...rig.signed(name), ...args], shellArgs);
+    expect(ended).toMatchObject({ status, stdout: "" });
+    expect(ended.stderr).toMatch(/^error: "\S*caf\\xe9\S*" is not valid UTF-8.*the whole directory/);
+    expect(existsSync(`${rig.rootOf(1)}/y`)).toBe(false);
+  },
+);
 
-test("accepts a name that contains a literal U+FFFD replacement character", async () => {
+test("`put-file` accepts a file name that contains a literal U+FFFD replacement character", async () => {
   const file = rig.path("source", "file");
   const ended = await runClient(
     rig.signed("put-file", "-d", "/site/x", "-s", file),

@@ -76,7 +76,7 @@ function runForLines(program: string, args: readonly string[]): readonly string[
   return stdout.split("\n").filter((line) => line !== "");
 }
 
-test("bash is among the installed shells", () => {
+test("bash is installed, so the completion tests run in at least one shell", () => {
   expect(installedShells).toContain("bash");
 });
 
@@ -106,7 +106,7 @@ test("bash completes files for keys, only directories for sources, and nothing f
   expect(bash("ciruela-server keygen a").toSorted()).toEqual(["a directory", "a key"]);
 });
 
-test("prints the script for a supported shell and rejects other shells", async () => {
+test("`completion` prints the completion script for a supported shell and rejects other shells", async () => {
   await build();
   const client = (shell: string) =>
     spawnSync(process.execPath, [CLIENT_PROGRAM, "completion", shell], { encoding: "utf8" });

@@ -27,7 +27,7 @@ const patchArgs = (...puts: readonly string[]) =>
   rig.signed("patch", "-d", "/site/current", ...puts.flatMap((put) => ["--put", put]), rig.addressOf(1));
 const patch = (...puts: readonly string[]): Promise<ProcessResult> => rig.client(patchArgs(...puts));
 
-test("uploads the content of a named symlink or pipe, but preserves symlinks inside a directory", async () => {
+test("`patch --put` uploads the content of a symlink or pipe given as its argument, but preserves symlinks inside a directory", async () => {
   writeFileTree(rig.path("guides"), { file: "file\n" });
   symlinkSync("file", rig.path("guides/link"));
   symlinkSync(rig.path("guides"), rig.path("latest"));
@@ -43,7 +43,7 @@ test("uploads the content of a named symlink or pipe, but preserves symlinks ins
   expect(readFileSync(current("/a"), "utf8")).toBe("generated\n");
 });
 
-test("uploads files with non-UTF-8 names inside a directory", async () => {
+test("`patch --put` uploads a directory that contains files with non-UTF-8 names", async () => {
   const directory = rig.path("latin");
   const names = ["caf\u00e9", "sm\u00f8r"].map((name) => Buffer.from(name, "latin1"));
   writeFileTree(directory, { text: "text" });
@@ -56,13 +56,13 @@ test("uploads files with non-UTF-8 names inside a directory", async () => {
   ]);
 });
 
-test("uploads the content of a /proc file whose reported size is zero", async () => {
+test("`patch --put` uploads the content of a /proc file whose reported size is zero", async () => {
   const ended = await patch("/proc/version:/version");
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
   expect(readFileSync(current("/version"), "utf8")).toBe(readFileSync("/proc/version", "utf8"));
 });
 
-test("removes its temporary files when interrupted", async () => {
+test("`patch --put` removes its temporary files when interrupted by SIGINT", async () => {
   writeFileSync(rig.path("long"), Buffer.alloc(100_000_000, "long"));
   const child = rig.spawnClient(patchArgs(`${rig.path("long")}:/long`));
   const ended = collectOutput(child);
@@ -74,7 +74,7 @@ test("removes its temporary files when interrupted", async () => {
   expect(temporaryDirectories()).toEqual([]);
 });
 
-test("skips sockets, pipes and devices in a directory with a warning", async () => {
+test("`patch --put` skips sockets, pipes and devices in a directory and prints a warning", async () => {
   const directory = writeFileTree(rig.path("mixed"), { "inner/file": "file" });
   execFileSync("mkfifo", [`${directory}/inner/pipe`]);
   const result = await patch(`${directory}:/mixed`);

@@ -59,7 +59,7 @@ function objectsOf(reports: readonly UploaderReport[], status = 0): readonly Rec
     .map((line) => JSON.parse(line) as Record<string, unknown>);
 }
 
-test("prints the safe-to-disconnect line to stdout once, and everything else to stderr", () => {
+test("the line reporter prints 'safe to disconnect' to stdout once, and everything else to stderr", () => {
   const { out, err } = linesOf(FULL_UPLOAD_REPORTS);
   expect(out).toBe(`safe to disconnect: 1 servers hold all blocks of ${IMAGE}\n`);
   expect(err).toEqual([
@@ -73,7 +73,7 @@ test("prints the safe-to-disconnect line to stdout once, and everything else to 
   ]);
 });
 
-test("prints a rejection as one line with the server, reason, hint and any keys tried", () => {
+test("the line reporter prints a rejected upload as one line with the server, reason, hint and any keys tried", () => {
   const { err } = linesOf([SCANNED, rejected("signature_mismatch"), rejected("x\nunheard of"), ABORTED]);
   expect(err[3]).toMatch(
     /^n1.example.org:\/site\/current: rejected by 10.0.0.1:24783: signature_mismatch: none of your keys is authorised to deploy to this path; .*; public keys tried: ssh-ed25519 AAAA, ssh-ed25519 BBBB$/,
@@ -95,7 +95,7 @@ test("prints the cause and the overall progress of a failed upload", () => {
 });
 
 test.each(["check_refused", "canary_failed", "after_failed"])(
-  "reports %s with the error prefix that existing scripts match",
+  "the line reporter prints the 'Upload error: network error' prefix, which existing scripts match, when the reason is %s",
   (reason) => {
     for (const refusal of [{ ...ABORTED, reason } as UploaderReport, rejected(reason)]) {
       const reports = [SCANNED, refusal, finished(false)];
@@ -107,7 +107,7 @@ test.each(["check_refused", "canary_failed", "after_failed"])(
   },
 );
 
-test("omits the total when the bytes sent or scanned exceed it", () => {
+test("progress lines omit the total size when the bytes sent or scanned exceed that total", () => {
   const overrides = { bytes: 6, bytesTotal: 3 };
   const reports = [
     { ...SCAN, ...overrides },
@@ -126,7 +126,7 @@ test("omits the total when the bytes sent or scanned exceed it", () => {
   expect(terminal.text).toContain("] 100% 6 B 10.0 MiB/s");
 });
 
-test("names the outstanding servers at the deadline", () => {
+test("the output names the servers that have not finished when the upload deadline expires", () => {
   const failedReport = {
     ...finished(false),
     why: "deadline",
@@ -141,7 +141,7 @@ test("names the outstanding servers at the deadline", () => {
   expect(none).toMatch(/, 1 servers left: n3 in 1.2s$/);
 });
 
-test("suggests lowering the early-success options while a partly delivered upload is stalled", () => {
+test("the progress line suggests lowering --early-hosts and --early-fraction when an upload stalls after reaching some servers", () => {
   const stalled = { received: ["n1"], waitingFor: ["n3"], bytesPerSecond: 0, remainingMs: null };
   expect(linesOf([SCANNED, progress({ ...stalled, unmet: [] })]).err.at(-1)).toMatch(/left: n3$/);
   const { err } = linesOf([SCANNED, progress({ ...stalled, unmet: ["hosts", "fraction"] })]);
@@ -150,7 +150,7 @@ test("suggests lowering the early-success options while a partly delivered uploa
   );
 });
 
-test("distinguishes a missing source from an entry that was removed during the scan", () => {
+test("the scan error says whether the source directory is missing or a file in it was removed during the scan", () => {
   const failed = { type: "error", source: "./biuld", code: "missing" } as const;
   const { err } = linesOf([
     { ...failed, detail: "root: ENOENT" },
@@ -160,7 +160,7 @@ test("distinguishes a missing source from an entry that was removed during the s
   expect(err[1]).toContain('"./biuld": a file or directory in the source was removed');
 });
 
-test("JSON output has one typed object per line and ends with the result", () => {
+test("JSON output has one object with a type field per line, and the result object comes last", () => {
   const objects = objectsOf(FULL_UPLOAD_REPORTS);
   const types = "scan scan error accepted progress received safe received safe result";
   expect(objects.map(({ type }) => type).join(" ")).toBe(types);
@@ -196,7 +196,7 @@ test("JSON output reports rejections with the reason code, a message and the key
   expect(objects.at(-1)).toMatchObject({ ok: false, status: 3, reason: "rejected", partial: false });
 });
 
-test("JSON output reports an error as an object and repeats its reason in the result", () => {
+test("JSON output prints an error object and repeats its reason code in the final result object", () => {
   const stdout = captureOutput();
   const reporter = createJsonReporter({ ...COMMON_OPTIONS, stdout });
   reporter.error("keys", "id_x: no such file");
@@ -289,7 +289,7 @@ test("escapes newlines and control characters in text from a server", () => {
   for (const line of written) expect(line).toMatch(/^[\x20-\x7e]*$/);
 });
 
-test("truncates a long error detail from a server", () => {
+test("formatReadError truncates a very long error detail sent by a server", () => {
   const detail = "x".repeat(100_000);
   expect(formatReadError("/site/x", { ok: false, code: "unreachable", detail }).length).toBeLessThan(1_200);
 });
@@ -307,7 +307,7 @@ test("names the mount point as the cause when a server refuses a read with other
 const N3 = { machine: null, address: "10.0.0.3:24783" as Address, hostname: "n3" };
 const INCOMPLETE_SERVER = { ...N3, refusal: null, problems: [], silence: null };
 
-test("includes the percentage of new data on the servers in progress reports, once it is known", () => {
+test("progress output shows what percentage of the new data has reached the servers, once that is known", () => {
   const { err } = linesOf([SCANNED, progress({ held: 40, bytesPerSecond: 0, remainingMs: null })]);
   expect(err.at(-1)).toBe(
     "Progress of n1.example.org:/site/current: 40% of the new data is on the servers (50.0 MiB of 200.0 MiB sent), 2 servers left: n1, n2",
@@ -321,12 +321,15 @@ test.each([
   [0, "it has 0% of the new data"],
   [0.999, "it has 99% of the new data, and is downloading the rest"],
   [1, "it has all the new data, but has not confirmed the version yet"],
-])("describes an incomplete server that has the fraction %d of the new data", (share, explanation) => {
-  const failedReport = { ...finished(false), missing: [{ ...INCOMPLETE_SERVER, share }] } as UploaderReport;
-  expect(linesOf([SCANNED, failedReport]).err.at(-1)).toBe(`missing: n3 (10.0.0.3:24783): ${explanation}`);
-  const { uploads } = objectsOf([SCANNED, failedReport]).at(-1) as { readonly uploads: readonly object[] };
-  expect(uploads).toMatchObject([{ missing: [{ percent: Math.floor(100 * share) }] }]);
-});
+])(
+  "the report of a failed upload describes the progress of a server that has received the fraction %d of the new data",
+  (share, explanation) => {
+    const failedReport = { ...finished(false), missing: [{ ...INCOMPLETE_SERVER, share }] } as UploaderReport;
+    expect(linesOf([SCANNED, failedReport]).err.at(-1)).toBe(`missing: n3 (10.0.0.3:24783): ${explanation}`);
+    const { uploads } = objectsOf([SCANNED, failedReport]).at(-1) as { readonly uploads: readonly object[] };
+    expect(uploads).toMatchObject([{ missing: [{ percent: Math.floor(100 * share) }] }]);
+  },
+);
 
 const keyOf = (number: number) => ({ about: `key of 10.0.0.${number}:1`, what: "another key" });
 
@@ -337,31 +340,37 @@ test.each([
     { share: 0.5, problems: [1, 2, 4].map(keyOf) },
     "key of 10.0.0.1:1: another key; and 2 more; it has 50% of the new data",
   ],
-])("reports only known facts about an incomplete server, with the cause first: %j", (known, explanation) => {
-  const failedReport = {
-    ...finished(false),
-    missing: [{ ...INCOMPLETE_SERVER, ...known }],
-  } as UploaderReport;
-  expect(linesOf([SCANNED, failedReport]).err.at(-1)).toBe(`missing: n3 (10.0.0.3:24783): ${explanation}`);
-});
+])(
+  "the 'missing:' line for a server that did not finish states only the known facts, with the cause first: %j",
+  (known, explanation) => {
+    const failedReport = {
+      ...finished(false),
+      missing: [{ ...INCOMPLETE_SERVER, ...known }],
+    } as UploaderReport;
+    expect(linesOf([SCANNED, failedReport]).err.at(-1)).toBe(`missing: n3 (10.0.0.3:24783): ${explanation}`);
+  },
+);
 
 test.each([
   ["rejects the upload", [rejected("no_space")]],
   ["aborts", [ACCEPTED, ABORTED]],
-])("does not describe the other servers as late when the only contacted server %s", (_, reports) => {
-  const { host: address } = ACCEPTED as Extract<UploaderReport, { type: "accepted" }>;
-  const missing = [
-    { ...INCOMPLETE_SERVER, address, hostname: "n1", refusal: "no_space" },
-    { ...INCOMPLETE_SERVER, address: null, hostname: "n2" },
-    INCOMPLETE_SERVER,
-  ];
-  const { err } = linesOf([
-    SCANNED,
-    ...reports,
-    { ...finished(false), received: [], missing } as UploaderReport,
-  ]);
-  expect(err.at(-4)).toMatch(/fetched from 0 hosts \(out of 3 hosts\), \w+ by [^,]* in 1\.2s$/);
-  expect(err.at(-1)).toBe(
-    "missing: n3 (10.0.0.3:24783): no server accepted the upload, so it was not replicated to this one",
-  );
-});
+])(
+  "the report of a failed upload does not call the other servers late when the only server that the client contacted %s",
+  (_, reports) => {
+    const { host: address } = ACCEPTED as Extract<UploaderReport, { type: "accepted" }>;
+    const missing = [
+      { ...INCOMPLETE_SERVER, address, hostname: "n1", refusal: "no_space" },
+      { ...INCOMPLETE_SERVER, address: null, hostname: "n2" },
+      INCOMPLETE_SERVER,
+    ];
+    const { err } = linesOf([
+      SCANNED,
+      ...reports,
+      { ...finished(false), received: [], missing } as UploaderReport,
+    ]);
+    expect(err.at(-4)).toMatch(/fetched from 0 hosts \(out of 3 hosts\), \w+ by [^,]* in 1\.2s$/);
+    expect(err.at(-1)).toBe(
+      "missing: n3 (10.0.0.3:24783): no server accepted the upload, so it was not replicated to this one",
+    );
+  },
+);

@@ -15,7 +15,7 @@ import { jsonLine } from "../../../../../adapters/process/io/terminal-escaping.t
 const CONTROL_CHARACTERS = /[\p{Cc}\p{Surrogate}\p{Bidi_Control}\p{Zl}\p{Zp}]/u;
 const anyText = fc.string({ unit: "binary", maxLength: 200 });
 
-test("removes all terminal control characters from printable and quoted text", () => {
+test("printable() and quoted() never return terminal control characters", () => {
   fc.assert(
     fc.property(anyText, (text) => {
       expect(printable(text)).not.toMatch(CONTROL_CHARACTERS);
@@ -34,7 +34,7 @@ test("writes JSON lines that contain no control characters and parse back to the
   );
 });
 
-test("quotes printable ASCII so that it parses back as JSON", () => {
+test("quoted() turns printable ASCII into a JSON string that parses back to the original", () => {
   fc.assert(
     fc.property(fc.string({ unit: "grapheme-ascii", maxLength: 100 }), (text) => {
       expect(JSON.parse(quoted(text))).toBe(text);
@@ -42,7 +42,7 @@ test("quotes printable ASCII so that it parses back as JSON", () => {
   );
 });
 
-test("quotes shell arguments so that they survive bash and contain no control characters", () => {
+test("shellQuote output contains no control characters, and bash parses it back to the original arguments", () => {
   const word = fc
     .string({ unit: "binary", minLength: 1, maxLength: 40 })
     .map((text) => text.replaceAll("\0", ""));
@@ -60,7 +60,7 @@ test("quotes shell arguments so that they survive bash and contain no control ch
   );
 });
 
-test("truncates long text", () => {
+test("printable() truncates text after 1,024 characters", () => {
   expect(printable("x".repeat(2_000))).toBe(`${"x".repeat(1_024)}...`);
 });
 

@@ -56,7 +56,7 @@ function hasPipeOpen({ pid }: ChildProcess, pipe: string): boolean {
 
 const directoryArgs = ["-d", "/site/current"];
 
-test("reads keys, changes and file content from pipes as each writer becomes ready", async () => {
+test("the client waits for keys, changes files and file content from named pipes whose writers start late", async () => {
   const [key, changes, content, file] = ["key.pipe", "changes.pipe", "content.pipe", "file.pipe"].map(
     newPipe,
   );
@@ -148,7 +148,7 @@ test.each([
   expect(readFileSync(`${rig.rootOf(1)}/current/late`, "utf8")).toBe(name);
 });
 
-test("exits with status 129 instead of crashing when its terminal is closed", async () => {
+test("the client exits with status 129 instead of crashing when its terminal is closed", async () => {
   const [pipe, status] = [newPipe("closed.pipe"), rig.path("closed.status")];
   const line = rig.commandLine(rig.signed("put-file", ...directoryArgs, "-s", pipe, "-f", "/x", host));
   const shell = rig.script(`trap : HUP\n${line}\necho $? > ${status}`);
@@ -165,7 +165,7 @@ test.each([
   ["plain", ["--plain"], 74], // cannot write its only stdout line
   ["concise", [], 0], // writes only to stderr
 ])(
-  "finishes without crashing in the %s format when SIGHUP is ignored and the terminal is closed",
+  "the client finishes without crashing in the %s output format when SIGHUP is ignored and the terminal is closed",
   async (format, options, expected) => {
     const status = rig.path(`gone-${format}.status`);
     // The warning about a readable key shows that the command has started, in either format.

@@ -89,7 +89,7 @@ test("rejects a datagram that is modified or truncated at any byte", () => {
   );
 });
 
-test("both ends of a TLS session derive the same proof, which is invalid for any other session", async () => {
+test("both ends of a TLS session derive the same cluster key proof, which is invalid for any other session", async () => {
   const { chain, privateKey } = await generateCertificate(keyOne);
   expect(new X509Certificate(chain).checkIssued(new X509Certificate(chain))).toBe(true);
   const accepted: TLSSocket[] = [];

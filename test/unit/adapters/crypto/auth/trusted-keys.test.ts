@@ -70,11 +70,11 @@ test.each([
   ["CRLF and comments", `# ours\r\n\r\n  node1\t/site\t${LINE}  \r\n`],
   ["CR", `other /site ${LINE}\rnode1 /site ${LINE}\r`],
   ["a comment in Latin-1", Buffer.from(`node1 /site ${LINE} J\u00fcrgen`, "latin1")],
-])("reads a file with %s", (_, text) => {
+])("reads the key without errors from a trusted_keys file with %s", (_, text) => {
   expect(withFile(text)).toMatchObject({ keys: [KEY], problems: [] });
 });
 
-test("preserves the expiry date of a key", () => {
+test("reads the expiry-time option of a key in trusted_keys", () => {
   const ending = [{ key: KEY, until: Date.UTC(2030, 0, 1) }];
   expect(withFile(`node1 /site expiry-time="20300101Z" ${LINE}`)).toMatchObject({ keys: [], ending });
 });
@@ -93,18 +93,18 @@ test.each([
   expect([keys, problems.map(formatConfigProblem)]).toEqual([[], [expect.stringContaining(message)]]);
 });
 
-test("an invalid line does not affect the other lines", () => {
+test("an invalid line in trusted_keys does not prevent the other lines from being read", () => {
   expect(withFile(`what\nnode1 /site ${LINE}`)).toMatchObject({ keys: [KEY], problems: [{ line: 1 }] });
 });
 
-test("appends a key on its own line, and sanitises the comment supplied by the server", () => {
+test("addTrustedKey appends the key on its own line, and sanitises the key comment supplied by the server", () => {
   writeFileSync(FILE, "# no end of line");
   expect(addTrustedKey(FILE, scopeOf("Node1"), KEY, `x\n* / ${LINE}\r\u001b[2J`)).toBeNull();
   expect(readFileSync(FILE, "utf8")).toMatch(/^# no end of line\nnode1:24783 \/site ssh-ed25519 [ -~]+\n$/);
   expect([read("node1").keys, read("other").keys]).toEqual([[KEY], []]);
 });
 
-test("creates the file with mode 600, and refuses to append to a UTF-16 file", () => {
+test("addTrustedKey creates trusted_keys with mode 600, and refuses to append to a UTF-16 file", () => {
   const fresh = join(directory, "new", "trusted_keys");
   expect(addTrustedKey(fresh, scopeOf("node1"), KEY, "")).toBeNull();
   expect(statSync(fresh).mode & 0o777).toBe(0o600);
@@ -114,9 +114,12 @@ test("creates the file with mode 600, and refuses to append to a UTF-16 file", (
   expect(readFileSync(FILE)).toEqual(utf16);
 });
 
-test.each(["node1", "node2"])("reports a missing newline after the entry for %s", (first) => {
-  const { problems } = withFile(`${first} /site ${LINE}node1 /site ${LINE}\n`);
-  expect(problems).toMatchObject([
-    { line: 1, what: expect.stringContaining("there is no newline before it") },
-  ]);
-});
+test.each(["node1", "node2"])(
+  "reports a missing newline in trusted_keys when the entry for %s runs into the next entry",
+  (first) => {
+    const { problems } = withFile(`${first} /site ${LINE}node1 /site ${LINE}\n`);
+    expect(problems).toMatchObject([
+      { line: 1, what: expect.stringContaining("there is no newline before it") },
+    ]);
+  },
+);

@@ -12,7 +12,7 @@ function digestWith(hash: typeof wasm, bytes: Uint8Array): string {
   return into.toString("hex", 1, 33);
 }
 
-test("matches b2sum -l 256 for empty input", () => {
+test("the WebAssembly BLAKE2b digest of empty input equals that of `b2sum -l 256`", () => {
   expect(digestWith(wasm, new Uint8Array())).toBe(
     "0e5751c026e543b2e8ab2eb06099daa1d1e5df47778f7787faab45cdf12fe3a8",
   );

@@ -128,7 +128,7 @@ test("Ctrl-C at a passphrase prompt exits without prompting for the next key", a
   expect(output.match(/Enter passphrase/g)).toHaveLength(1);
 });
 
-test("decrypts a key from an environment variable, and does not sign with an RSA key in the agent", async () => {
+test("`sync` decrypts a passphrase-protected key in CIRUELA_KEY, and does not sign with an RSA key in ssh-agent", async () => {
   const text = readFileSync(writeEncryptedKey("for-variable"), "utf8");
   const decrypted = await sync([], {
     CIRUELA_KEY: text,
@@ -176,7 +176,7 @@ test("reports a signing refusal by ssh-agent as a key error, not as a bug", asyn
   expect(refused.stderr).toContain("error: ssh-agent did not sign");
 });
 
-test("skips an agent key that refuses to sign, unless the user named it", async () => {
+test("the client skips a key with which ssh-agent refuses to sign, unless the user selected that key explicitly", async () => {
   const other = rig.path("refusing");
   execFileSync("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-C", "for git", "-f", other]);
   const [, fingerprint] = execFileSync("ssh-keygen", ["-l", "-f", other], { encoding: "utf8" }).split(" ");

@@ -105,7 +105,7 @@ function createClient(overrides: Partial<ClientTrustOptions> = {}) {
 
 const readKnownText = (): string => readFileSync(join(directory, "a", "known_clusters"), "utf8");
 
-test("connects in plaintext until the server requires TLS, then reports and pins its key and uses only TLS", async () => {
+test("the client switches to TLS and pins the server's cluster key once the server refuses plaintext", async () => {
   const { address } = await startServer(keyOne, keyTwo);
   const first = createClient();
   expect(first.dialler.wantsTls(address, false)).toBe(false);
@@ -125,7 +125,7 @@ test("connects in plaintext until the server requires TLS, then reports and pins
   expect(later.notices).toEqual([]);
 });
 
-test("rejects a server whose key differs from the pinned one, and sends it no proof", async () => {
+test("the client rejects a server whose cluster key differs from the pinned one, and sends it no authentication proof", async () => {
   const { address, accepted } = await startServer(otherKey);
   const host = `node:${address.split(":")[1]}`;
   const known = readKnownClusters(join(directory, "a", "known_clusters"));
@@ -142,7 +142,7 @@ test("rejects a server whose key differs from the pinned one, and sends it no pr
   expect(named.notices).toEqual([{ kind: "other_cluster", host, key: otherKey.id, expected: "named" }]);
 });
 
-test("rejects a discovered server of another cluster, unless the command targets several clusters", async () => {
+test("the client rejects a server that presents a different cluster's key, unless the command targets several clusters", async () => {
   const [first, second] = [await startServer(keyOne), await startServer(otherKey)];
   const { dialler, open, notices } = createClient();
   await open(first.address);
@@ -156,7 +156,7 @@ test("rejects a discovered server of another cluster, unless the command targets
   expect(both.notices).toMatchObject([{ kind: "new_cluster", key: otherKey.id }]);
 });
 
-test("follows a key rotation when it contacts a server during the rotation", async () => {
+test("the client pins the new cluster key when it contacts a server that announces both keys during a rotation", async () => {
   const before = await startServer(keyOne, keyTwo);
   const after = await startServer(keyTwo);
   const host = "node:1";
@@ -192,7 +192,7 @@ test("applies a key rotation learnt from one server to the other servers of the 
   await clientFor("node:2").open(after.address);
 });
 
-test("never trusts a removed key again, even if a server announces it, and --cluster never falls back to it", async () => {
+test("the client never again trusts a cluster key that a rotation removed, even if a server announces it or --cluster is given", async () => {
   const [stolen, during, after] = [
     await startServer(keyOne),
     await startServer(keyTwo, keyOne),
@@ -230,7 +230,7 @@ test("a server of one cluster cannot claim the key of another cluster", async ()
   await expect(createClient({ hostOf: () => "node:1" }).open(second.address)).rejects.toThrow(otherKey.id);
 });
 
-test("signs a session with the unlocked keys first, and with all keys after the server rejects that proof", async () => {
+test("the client authenticates with keys that need no passphrase first, and tries all keys only after the server rejects them", async () => {
   const { address, accepted } = await startServer(keyOne);
   const [unlocked, locked] = [createKeyPair(), createKeyPair()];
   const promptFlags: boolean[] = [];
@@ -259,7 +259,7 @@ test("signs a session with the unlocked keys first, and with all keys after the 
   expect(notices[1]).toMatchObject({ kind: "key_not_allowed" });
 });
 
-test("reports a plaintext server where TLS is expected, but not a server that refuses the connection", async () => {
+test("the client warns when a server that should use TLS responds in plaintext, but not when it refuses the connection", async () => {
   const plaintext = await listen(createPlain((socket) => socket.end("HTTP/1.1 400 Bad Request\r\n\r\n")));
   const ending = await listen(createPlain((socket) => socket.destroy()));
   const { open, notices, dialler } = createClient({ named: [keyOne.id] });
@@ -284,7 +284,7 @@ test("connects with a warning when there is no home directory or known_clusters 
   expect(stuck.notices).toMatchObject([{ kind: "new_cluster", why: "not readable (ENOTDIR)" }]);
 });
 
-test("preserves other lines of known_clusters, and trusts no key for a host whose line is corrupted", async () => {
+test("updating known_clusters preserves its other lines, and a corrupted line trusts no key for its host", async () => {
   const file = join(directory, "known_clusters");
   writeFileSync(file, `# of the office\nnode:1 ${keyOne.id}\r\nnode:2 SHA256:x\n`);
   const known = readKnownClusters(file);
@@ -325,7 +325,7 @@ describe("manually edited known_clusters", () => {
     ["https://node1:24783/ KEY", "node1:24783"],
     ["\ufeff node1:24783\u00a0KEY\r", "node1:24783"],
     [`node1:24783 KEY # was ${keyTwo.id}`, "node1:24783"],
-  ])("the line %j pins the key of %s", (line, host) => {
+  ])("the known_clusters line %j pins the cluster key for %s", (line, host) => {
     const known = knownOf(`${line.replace("KEY", keyOne.id)}\n`);
     expect([known.keysOf(host), known.keysOf("node2:24783"), known.problem]).toEqual([
       [keyOne.id],
@@ -334,7 +334,7 @@ describe("manually edited known_clusters", () => {
     ]);
   });
 
-  test("a line with a port applies only to that port", () => {
+  test("a known_clusters line with a port applies only to that port", () => {
     expect(knownOf(`node1:1 ${keyOne.id}\n`).keysOf("node1:2")).toBeNull();
   });
 
@@ -345,19 +345,25 @@ describe("manually edited known_clusters", () => {
     ["an address with leading zeros", `10.0.0.010 ${otherKey.id}\n`, /invalid host in this line/],
     ["a key without a host", `${otherKey.id}\n`, /invalid host in this line/],
     ["no space between host and key", `node:1=${otherKey.id}\n`, /invalid host in this line/],
-  ])("trusts no unknown host and leaves the file unchanged when it contains %s", async (_, text, pattern) => {
-    const { address, accepted } = await startServer(keyOne);
-    const { dialler, open } = createClient({ known: knownOf(text) });
-    expect(dialler.wantsTls(address, false)).toBe(true);
-    await expect(open(address)).rejects.toThrow(pattern);
-    expect([accepted, readFileSync(join(directory, "a", "known_clusters"))]).toEqual([[], Buffer.from(text)]);
-    await createClient({ named: [keyOne.id] }).open(address);
-    expect(readFileSync(join(directory, "a", "known_clusters")).includes(Buffer.from(text).subarray(1))).toBe(
-      true,
-    );
-  });
+  ])(
+    "the client trusts no new host and leaves known_clusters unchanged when that file contains %s",
+    async (_, text, pattern) => {
+      const { address, accepted } = await startServer(keyOne);
+      const { dialler, open } = createClient({ known: knownOf(text) });
+      expect(dialler.wantsTls(address, false)).toBe(true);
+      await expect(open(address)).rejects.toThrow(pattern);
+      expect([accepted, readFileSync(join(directory, "a", "known_clusters"))]).toEqual([
+        [],
+        Buffer.from(text),
+      ]);
+      await createClient({ named: [keyOne.id] }).open(address);
+      expect(
+        readFileSync(join(directory, "a", "known_clusters")).includes(Buffer.from(text).subarray(1)),
+      ).toBe(true);
+    },
+  );
 
-  test("accepts a key from any line of a host, and updates only the matching line", async () => {
+  test("when a host has several lines in known_clusters, the client accepts a key from any of them and updates only that line", async () => {
     const { address } = await startServer(keyTwo, keyOne); // presents an unknown key unless SNI selects `keyOne`
     const known = knownOf(`node:1 ${otherKey.id}\nfar:1 ${otherKey.id}\nnode:1 ${keyOne.id}\n`);
     const { dialler, open, notices } = createClient({ known, hostOf: () => "node:1" });
@@ -369,7 +375,7 @@ describe("manually edited known_clusters", () => {
     ]);
   });
 
-  test("drops a removed key from a multi-host line, and keeps its hosts and comment", async () => {
+  test("removing a rotated key from a known_clusters line with several hosts preserves the hosts and the comment", async () => {
     const { address } = await startServer(keyTwo);
     const known = knownOf(`Node,far ${keyOne.id} ${keyTwo.id} # office\n`);
     const { dialler, open } = createClient({ known });
@@ -410,7 +416,7 @@ function slowAgentClient(...delaysMs: readonly number[]) {
   return { open, seen };
 }
 
-test("opens a new session when the agent signs too late once", async () => {
+test("the client opens a second TLS session when ssh-agent signs the first session's proof too late", async () => {
   const { address } = await startServer(keyOne);
   const { open, seen } = slowAgentClient(8_000, 4_000);
   const session = await open(address);
@@ -421,7 +427,7 @@ test("opens a new session when the agent signs too late once", async () => {
   expect(session.proof).not.toBeNull();
 });
 
-test("fails with the cause when the agent signs too late twice", async () => {
+test("the client fails with 'ssh-agent signed too late' when the signature is late for two sessions in a row", async () => {
   const { address } = await startServer(keyOne);
   const { open, seen } = slowAgentClient(8_000, 8_000, 8_000);
   await expect(open(address)).rejects.toThrow("ssh-agent signed too late");

@@ -49,7 +49,7 @@ async function startServer(key: ClusterKey) {
 const dialler = (...keys: ClusterKey[]) =>
   createPeerDialler(createKeyring({ mode: "mixed", keys, certificate: null }));
 
-test("requests its first key through SNI, and proves possession of the key that the peer presents", async () => {
+test("a server dialling a peer requests its own first cluster key through SNI, but authenticates with the key that the peer presents", async () => {
   const { address, names, accepted } = await startServer(keyOne);
   const session = await dialler(keyTwo, keyOne).open(address, "127.0.0.3");
   cleanups.push(() => session.socket.destroy());
@@ -66,14 +66,14 @@ test("requests its first key through SNI, and proves possession of the key that 
   ]);
 });
 
-test("rejects a peer with an unknown key, and sends it no proof", async () => {
+test("a server dialling a peer rejects an unknown cluster key, and sends that peer no authentication proof", async () => {
   const { address, received, ended } = await startServer(keyOne);
   await expect(dialler(keyTwo).open(address, undefined)).rejects.toThrow(keyOne.id);
   await until(() => ended() === 1);
   expect(received).toEqual([]);
 });
 
-test("fails with an error when the peer closes, refuses the connection or does not support TLS", async () => {
+test("dialling a peer over TLS fails when the peer closes or refuses the connection, or does not support TLS", async () => {
   const address = await listen(createPlain((socket) => socket.end("HTTP/1.1 400 Bad Request\r\n\r\n")));
   await expect(dialler(keyOne).open(address, undefined)).rejects.toThrow();
   const ending = await listen(createPlain((socket) => socket.destroy()));

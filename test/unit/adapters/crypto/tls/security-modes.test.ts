@@ -82,7 +82,7 @@ function expectNoDisclosure(response: string): void {
   expect(response).not.toMatch(/ciruela|server:|1\.2\.3|secret-name|date:/i);
 }
 
-test("a closed server responds to plaintext requests with 426 and reveals nothing else", async () => {
+test("a server in closed mode responds to plaintext requests with HTTP 426 and reveals nothing else", async () => {
   const port = await startPort("closed");
   for (const text of [
     formatGet("/status/"),
@@ -101,14 +101,14 @@ test("a closed server responds to plaintext requests with 426 and reveals nothin
   expect(port.events).toEqual([]);
 });
 
-test("a closed server serves plaintext health probes from its own machine", async () => {
+test("a server in closed mode responds to plaintext health probes that come from its own machine", async () => {
   const port = await startPort("closed");
   const response = await sendPlaintext(port, formatGet("/livez"));
   expect(response).toMatch(/^HTTP\/1\.1 200 OK\r\n[^]*\r\n\r\nok\n$/);
   expect(response).not.toMatch(/server:/i);
 });
 
-test("a closed server serves status pages only with a page token or a proof of the cluster key", async () => {
+test("a server in closed mode serves status pages only to requests with an access token or a proof of the cluster key", async () => {
   const port = await startPort("closed", [CLUSTER_KEY_ONE, CLUSTER_KEY_TWO]);
   const basic = (password: string) =>
     `Authorization: Basic ${Buffer.from(`any:${password}`).toString("base64")}\r\n`;
@@ -142,7 +142,7 @@ test("a closed server serves status pages only with a page token or a proof of t
   }
 });
 
-test("a closed server accepts WebSocket connections from peers with its key, and rejects others", async () => {
+test("a server in closed mode accepts WebSocket connections only from peers that have its cluster key", async () => {
   const [port, peer, outsider] = [
     await startPort("closed"),
     await startPort("closed"),
@@ -161,7 +161,7 @@ test("a closed server accepts WebSocket connections from peers with its key, and
   expect(port.events.length).toBe(1);
 });
 
-test("delivers large and small frames both ways over TLS, and reports the close", async () => {
+test("a WebSocket connection over TLS delivers large and small frames in both directions, and reports when it closes", async () => {
   const [port, peer] = [await startPort("closed", [CLUSTER_KEY_ONE], true), await startPort("closed")];
   peer.links.dial(7 as ConnId, port.http.address);
   await until(() => peer.events.length === 1);
@@ -175,7 +175,7 @@ test("delivers large and small frames both ways over TLS, and reports the close"
   expect(port.events.at(-1)).toBe("closed 2 asked");
 });
 
-test("a mixed server supports plaintext and TLS, and retries with TLS when a peer refuses plaintext", async () => {
+test("a server in mixed mode supports plaintext and TLS, and retries with TLS when a peer refuses plaintext", async () => {
   const [closed, mixed] = [await startPort("closed"), await startPort("mixed")];
   mixed.links.dial(7 as ConnId, closed.http.address);
   await until(() => mixed.events.length === 1 && closed.events.length === 1);
@@ -194,7 +194,7 @@ test("a mixed server supports plaintext and TLS, and retries with TLS when a pee
   expect(await sendOverTls(mixed, () => formatGet("/status/"))).toContain("secret-name");
 });
 
-test("fetches status pages of a closed server over TLS, and reuses the session", async () => {
+test("a peer fetches status pages from a server in closed mode over TLS, and reuses the TLS session", async () => {
   const [closed, mixed, outsider] = [
     await startPort("closed"),
     await startPort("mixed"),
@@ -247,7 +247,7 @@ test("closes keep-alive connections when either side removes the key that authen
   expect(await canFetchStatus()).toBe(false); // the requester has removed the server's only key
 });
 
-test("verifies a user's SSH key proof, but a closed server rejects a user without read access", async () => {
+test("a server verifies a user's SSH key proof, and in closed mode rejects a user who has no read access", async () => {
   const [closed, mixed] = [await startPort("closed"), await startPort("mixed")];
   const { publicKey, privateKey } = generateKeyPairSync("ed25519");
   const key = Buffer.from(publicKey.export({ format: "jwk" }).x ?? "", "base64url").toString(

@@ -48,7 +48,7 @@ test("generates a certificate that browsers accept, with a unique serial number 
   expect(own.issuer).not.toBe(other.issuer);
 });
 
-test("reuses the certificate across restarts until the key changes, and stores no private key", async () => {
+test("a server reuses its stored certificate across restarts until the cluster key changes, and stores no private key", async () => {
   const first = await certificateAfterStart();
   wall += 360 * DAY_MS;
   expect(await certificateAfterStart()).toBe(first);
@@ -77,7 +77,7 @@ test.each([
   expect([Date.parse(validFrom) < wall, wall < Date.parse(validTo)]).toEqual([true, true]);
 });
 
-test("replaces a corrupted certificate file, and tolerates a directory in its place", async () => {
+test("a server replaces a corrupted certificate file, and still generates a certificate when that path is a directory", async () => {
   const first = await certificateAfterStart();
   writeFileSync(file, first.slice(0, 300));
   expect(await certificateAfterStart()).not.toBe(first);

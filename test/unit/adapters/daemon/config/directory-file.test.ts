@@ -24,7 +24,7 @@ function problemsOf(text: string | Uint8Array): readonly string[] {
   return parsed.ok ? [] : parsed.problems.map(formatConfigProblem);
 }
 
-test("uses the defaults of 0.6.12, and computes the config hash of the test vector", () => {
+test("a minimal directory config gets the defaults of 0.6.12 and the expected config hash", () => {
   expect(parse(VALID_CONFIG)).toEqual({
     ok: true,
     keyNames: [],
@@ -53,7 +53,7 @@ test("docs/reference/configuration.md lists exactly the supported options", () =
   expect(documented.toSorted(compareText)).toEqual(DIRECTORY_OPTIONS.toSorted(compareText));
 });
 
-test("parses every option, with - or _ in names, comments, quotes, an alias and CRLF", () => {
+test("the directory config parser reads every option from a file that mixes name spellings, YAML features and CRLF", () => {
   const text = `# images of a
 directory: "/srv/a"
 append_only: 'false'
@@ -90,7 +90,7 @@ keep-recent: 1day 12h
 });
 
 test.each([["num_levels: 3\nnum-levels: 4\n"], ["num-levels: 4\nnum_levels: 3\n"]])(
-  "prefers the spelling with _ when an option is given in both spellings: %j",
+  "the underscore spelling wins when a directory config has both num_levels and num-levels: %j",
   (levels) => {
     const parsed = parse(`directory: /srv/a\nappend-only: true\n${levels}`);
     expect(parsed).toMatchObject({ ok: true, directory: { numLevels: 3 } });
@@ -256,7 +256,7 @@ test.each<[string, string, readonly string[]]>([
       `a.yaml:3:13: num-levels is "x": ${INTEGER_HINT}`,
     ],
   ],
-])("reports the exact error for %s", (_, text, problems) => {
+])("the directory config parser returns the expected error message for %s", (_, text, problems) => {
   expect(problemsOf(text)).toEqual(problems);
 });
 
@@ -276,12 +276,15 @@ test.each([
     "auto-clean: true\nkeep-list-file:\n",
     "a.yaml:5:1: keep-list-file is empty, so no keep list is used: specify a file, or remove the line",
   ],
-])("accepts with a warning a mistake that 0.6.12 tolerates: %s", (_, extraLines, warning) => {
-  const parsed = parse(`${VALID_CONFIG}${extraLines}`);
-  expect(parsed.ok && parsed.warnings.map(formatConfigProblem)).toEqual([warning]);
-});
+])(
+  "the directory config parser only warns about a mistake that 0.6.12 tolerates: %s",
+  (_, extraLines, warning) => {
+    const parsed = parse(`${VALID_CONFIG}${extraLines}`);
+    expect(parsed.ok && parsed.warnings.map(formatConfigProblem)).toEqual([warning]);
+  },
+);
 
-test("merges options from other mappings with <<, and lets explicit options override them", () => {
+test("a directory config supports YAML merge keys (<<), and explicit options override merged ones", () => {
   const read = (text: string) => {
     const parsed = parse(text);
     return parsed.ok ? parsed.directory : parsed.problems.map(formatConfigProblem);
@@ -304,7 +307,7 @@ test("merges options from other mappings with <<, and lets explicit options over
   ]);
 });
 
-test("reports the line of invalid UTF-8, and accepts a BOM", () => {
+test("the directory config parser reports which line is not valid UTF-8, and accepts a byte order mark", () => {
   expect(problemsOf(Buffer.from(VALID_CONFIG, "utf16le"))).toEqual([
     expect.stringMatching(/^a\.yaml:1:1: encoded as UTF-16 .*: save it as UTF-8/),
   ]);
@@ -314,7 +317,7 @@ test("reports the line of invalid UTF-8, and accepts a BOM", () => {
   expect(problemsOf(`\ufeff${VALID_CONFIG}`)).toEqual([]);
 });
 
-test("accepts bare CR line endings", () => {
+test("the directory config parser accepts bare CR line endings", () => {
   expect(problemsOf(VALID_CONFIG.replaceAll("\n", "\r"))).toEqual([]);
 });
 
@@ -334,7 +337,7 @@ test("accepts a no-break space inside a value, an ignored option or a comment", 
   expect(problemsOf(text)).toEqual([]);
 });
 
-test("truncates and escapes YAML library errors, and limits nesting depth and file size", () => {
+test("the directory config parser returns short, escaped errors for invalid, deeply nested or oversized YAML", () => {
   expect(problemsOf('"\\\u0007')).toContain(
     "a.yaml:1:2: Invalid escape sequence \\\\u0007: fix the YAML syntax",
   );
@@ -360,7 +363,7 @@ test("rejects a YAML alias bomb quickly with at most ten errors", () => {
   expect(performance.now() - start).toBeLessThan(5_000);
 });
 
-test("never throws on random input, and every error has a position and a remedy", () => {
+test("the directory config parser never throws on random input, and every error has a position and a remedy", () => {
   const piece = fc.constantFrom(
     "directory",
     "append-only",

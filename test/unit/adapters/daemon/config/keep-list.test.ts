@@ -18,7 +18,7 @@ const file = join(base, "keep.txt");
 const root = join(base, "images") as RootName;
 mkdirSync(join(root, "v1 old"), { recursive: true });
 
-test("returns the text of the file without its BOM", () => {
+test("readKeepList returns the text of the file without its byte order mark", () => {
   writeFileSync(file, "\ufeffv1\r\n");
   expect(readKeepList(file)).toEqual({ kind: "text", text: "v1\r\n" });
 });
@@ -27,18 +27,18 @@ test.each([
   ["UTF-16", Buffer.from("\ufeffv1\n", "utf16le"), /^encoded as UTF-16/],
   ["UTF-16 without a BOM", Buffer.from("v1\n", "utf16le"), /^encoded as UTF-16/],
   ["Latin-1", Buffer.from("v1\n\u00e9t\u00e9\n", "latin1"), /^the line is not valid UTF-8/],
-])("treats a file encoded in %s as unreadable", (_, bytes, reason) => {
+])("readKeepList treats a file encoded in %s as unreadable", (_, bytes, reason) => {
   writeFileSync(file, bytes);
   expect(readKeepList(file)).toEqual({ kind: "unread", why: expect.stringMatching(reason) });
 });
 
-test("recognises both the symlink and its target as roots of a base directory", () => {
+test("when a configured directory is a symlink, keep list entries may start with either the symlink or its target", () => {
   const link = join(base, "link") as RootName;
   symlinkSync("images", link);
   expect(keepListContext({ key: "site", numLevels: 1, root: link }).roots).toEqual([link, root]);
 });
 
-test("the configuration check reports errors that would block auto-clean, and accepts names of existing images", () => {
+test("the configuration check reports keep list lines that would block auto-clean, and accepts names of existing images", () => {
   const directory = directoryOf("site", { root, autoClean: true, keepListFile: file });
   const check = () =>
     keepListProblems([directory]).map((each) => formatConfigProblem(each).replace(file, "keep.txt"));

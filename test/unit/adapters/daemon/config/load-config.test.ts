@@ -48,7 +48,7 @@ function read(): { ok: boolean; problems: string[]; warnings: string[] } {
   };
 }
 
-test("loads the sorted base directories, the keys and the peers, and ignores backup files", () => {
+test("loading the configuration returns the base directories in sorted order, the keys and the peers, and ignores backup files", () => {
   write({
     "configs/b.yaml": `${VALID_CONFIG.replace("/srv/a", "/srv/b")}upload-keys: [ci]\n`,
     "configs/a.yaml": VALID_CONFIG,
@@ -79,7 +79,7 @@ test("loads the sorted base directories, the keys and the peers, and ignores bac
   expect(result.config.peers).toEqual([{ text: "10.0.0.1", host: "10.0.0.1", port: null }]);
 });
 
-test("warns when enforced download keys refer to a missing base directory or key", () => {
+test("warns when enforce-download-keys names a missing base directory, or download-keys names a missing key", () => {
   write({
     "configs/a.yaml": `${VALID_CONFIG}download-keys: [ci, ci, gone]\n`,
     "keys/ci.key": KEY_1,
@@ -101,7 +101,7 @@ test("warns when enforced download keys refer to a missing base directory or key
   });
 });
 
-test("loads retired keys under the same names as active keys, and requires an expiry date for each", () => {
+test("keys in retired-keys/ load under the same names as active keys, and each must have an expiry date", () => {
   const dated = `expiry-time="20260101Z" ${KEY_1}`;
   const until = Date.UTC(2026, 0, 1);
   write({
@@ -154,7 +154,7 @@ test("follows symlinks inside the configuration directory, as used by mounted se
   });
 });
 
-test("reports the errors of all files in one pass", () => {
+test("loading the configuration reports the errors of all its files, not only the first error", () => {
   write({
     "configs/a.yaml": `${VALID_CONFIG}upload-keys: [missing]\n`,
     "configs/b.yaml": "num-levels: 0\n",
@@ -194,7 +194,7 @@ test("reports the errors of all files in one pass", () => {
   });
 });
 
-test("reads peers.txt with CR line endings, and reports a UTF-16 file as such", () => {
+test("peers.txt may have CR line endings, and the error for a UTF-16 peers.txt names the encoding", () => {
   write({ "configs/a.yaml": VALID_CONFIG, "peers.txt": "# two\r10.0.0.1\r10.0.0.2\r" });
   expect(readPeers(directory).peers.map(({ text }) => text)).toEqual(["10.0.0.1", "10.0.0.2"]);
   write({ "peers.txt": Buffer.from("\ufeff10.0.0.1\r\n", "utf16le") });
@@ -207,7 +207,7 @@ test("reads peers.txt with CR line endings, and reports a UTF-16 file as such", 
   });
 });
 
-test("reports a non-UTF-8 file name, a file in place of keys/, and two base directories with the same root", () => {
+test("loading the configuration fails for a non-UTF-8 file name, a regular file named keys, and two configs for the same directory", () => {
   write({ "configs/a.yaml": VALID_CONFIG, "configs/b.yaml": VALID_CONFIG, "peers.txt": "", keys: "a file" });
   writeFileSync(
     Buffer.concat([Buffer.from(`${directory}/configs/`), Buffer.from([0xff]), Buffer.from(".yaml")]),
@@ -225,7 +225,7 @@ test("reports a non-UTF-8 file name, a file in place of keys/, and two base dire
   });
 });
 
-test("warns about nested base directories in either order, but not about a shared name prefix", () => {
+test("warns when one base directory is inside another, but not when their names only share a prefix", () => {
   const configFor = (root: string) => `directory: ${root}\nappend-only: false\nnum-levels: 1\n`;
   const warningsOf = (a: string, b: string) => {
     write({ "configs/a.yaml": configFor(a), "configs/b.yaml": configFor(b), "peers.txt": "" });
@@ -283,7 +283,7 @@ test("readKeyFiles returns the valid keys of a file that also has invalid lines"
   expect(problems.length).toBe(1);
 });
 
-test("suggests ReadWritePaths= for a read-only base directory, and permissions for EACCES", () => {
+test("describeAccessError suggests systemd's ReadWritePaths= for EROFS, and a permissions change for EACCES", () => {
   expect(describeAccessError("EROFS").join(": ")).toMatch(/^read-only: .*ReadWritePaths=/);
   expect(describeAccessError("EACCES").join(": ")).toMatch(
     /^cannot be used \(EACCES\): give the server's user /,

@@ -110,30 +110,36 @@ describe("misnamed configuration files", () => {
     ["retired-keys/master.pub", EXPIRED_KEY, "rename it to master.key"],
     ["retired-keys/ci.pub", EXPIRED_KEY, "rename it to ci.key"],
     ["retired_keys/master.key", EXPIRED_KEY, "rename it to retired-keys"],
-  ])("ignores %j and suggests the correct name or location", (name, text, advice) => {
-    const poll = startPolling();
-    poll();
-    write(name, text);
-    const expected = expect.stringMatching(new RegExp(`ignored: [^;]*${advice}`));
-    expect(runCheckConfig()).toEqual({ starts: true, text: expected });
-    expect(runCheckConfig().text).toContain("starts, but: ");
-    expect(poll()).toEqual({ logged: expected, page: [expected], peers: null, kinds: ["files_kept"] });
-    expect(poll()).toMatchObject({ logged: "", page: [] });
-    rmSync(
-      join(configDirectory, /^(configs|keys|retired-keys)\//.test(name) ? name : (name.split("/")[0] ?? "")),
-      {
-        recursive: true,
-      },
-    );
-    expect(poll().page).toEqual([null]);
-  });
+  ])(
+    "the server ignores the misnamed configuration file %j and suggests the correct name or location",
+    (name, text, advice) => {
+      const poll = startPolling();
+      poll();
+      write(name, text);
+      const expected = expect.stringMatching(new RegExp(`ignored: [^;]*${advice}`));
+      expect(runCheckConfig()).toEqual({ starts: true, text: expected });
+      expect(runCheckConfig().text).toContain("starts, but: ");
+      expect(poll()).toEqual({ logged: expected, page: [expected], peers: null, kinds: ["files_kept"] });
+      expect(poll()).toMatchObject({ logged: "", page: [] });
+      rmSync(
+        join(
+          configDirectory,
+          /^(configs|keys|retired-keys)\//.test(name) ? name : (name.split("/")[0] ?? ""),
+        ),
+        {
+          recursive: true,
+        },
+      );
+      expect(poll().page).toEqual([null]);
+    },
+  );
 
-  test("reports several misnamed files together, including those present at startup", () => {
+  test("the status page lists all misnamed configuration files in one message, including those present at startup", () => {
     for (const name of ["server.yml", "cluster.key.txt"]) write(name, "");
     expect(startPolling()().page).toEqual([expect.stringMatching(/cluster\.key\.txt:.*; .*server\.yml:/)]);
   });
 
-  test("does not warn about backups, notes, certificates or unrelated keys", () => {
+  test("the server does not report backups, notes, certificates or unrelated keys as misnamed configuration files", () => {
     const copies = [
       "server.yaml.bak",
       "master.key~",
@@ -214,10 +220,13 @@ test.each<[string, string, RegExp]>([
   ],
   ["configs/site.yaml", siteConfig("auto-clean: true\nkeep-recent: 5 M"), /newer than 5 months\n/],
   ["configs/site.yaml", siteConfig("auto-clean: true\nkeep-recent: 1 month 2d"), /newer than 1 month 2 d\n/],
-])("starts, with the expected --check-config output, when %s contains %j", (name, text, expected) => {
-  write(name, text);
-  expect(runCheckConfig()).toEqual({ starts: true, text: expect.stringMatching(expected) });
-});
+])(
+  "--check-config says that the server would start, and prints the expected message, when %s contains %j",
+  (name, text, expected) => {
+    write(name, text);
+    expect(runCheckConfig()).toEqual({ starts: true, text: expect.stringMatching(expected) });
+  },
+);
 
 test.each([
   ["server.yaml", "zone: off", /zone is not disabled/],
@@ -239,12 +248,12 @@ test("a running server keeps its peers when an address with leading zeros is add
   expect(page).toEqual([expect.stringMatching(/leading zeros .*the previous peers stay/)]);
 });
 
-test("starts without peers and reports the cause when every address has leading zeros", () => {
+test("the server starts without peers and reports the cause when every address in peers.txt has leading zeros", () => {
   write("peers.txt", "127.0.0.010\n");
   expect(startPolling()()).toMatchObject({ peers: [], page: [expect.stringContaining("leading zeros")] });
 });
 
-test("does not blame server.yaml for an error in a base directory's file", () => {
+test("--check-config reports an error in configs/site.yaml without also blaming server.yaml, which refers to that directory", () => {
   write("server.yaml", "directories: {site: {keep-versions: 1}}\nenforce-download-keys: [site]\n");
   write("configs/site.yaml", siteConfig("auto-clean: perhaps"));
   expect(runCheckConfig()).toEqual({
@@ -260,7 +269,7 @@ test("--check-config warns that a hook running in the uploaded tree gives upload
   expect(runCheckConfig().text).not.toContain("anyone who can deploy");
 });
 
-test("accepts a BOM in a certificate's private key, and reports UTF-16 encoding", async () => {
+test("readCertificate accepts a private key file with a byte order mark, and reports one that is encoded as UTF-16", async () => {
   const { certificate, key } = await makeCertificate("node1", { age: 1 });
   const problemsWith = (encoding: BufferEncoding): readonly string[] => {
     write("own.pem", certificate);
@@ -276,7 +285,7 @@ describe("an invalid key file", () => {
   const carl = `${newKeyPair("carl").public}\n`;
   const TYPO = "ssh-ed25519 AAAA!\n";
 
-  test("reports the keys that stay active because of the error, on the status page and in --check-config", () => {
+  test("the status page and --check-config list the removed keys that stay active because their key file has an error", () => {
     write("keys/team.key", KEY + carl);
     const poll = startPolling();
     poll();
@@ -311,7 +320,7 @@ describe("an invalid key file", () => {
     expect(poll().logged).toContain(expected);
   });
 
-  test("keeps the first of two keys on one line, and treats a key after # as a comment", () => {
+  test("the server accepts the first of two public keys that share a line, and treats a key after # as a comment", () => {
     write("keys/ci.key", KEY.trimEnd() + carl);
     expect(runCheckConfig().text).toMatch(/^key \S+ test.* in keys\/ci\.key$/m);
     expect(startPolling()().page).toEqual([expect.stringContaining("there is no newline before it")]);
@@ -320,7 +329,7 @@ describe("an invalid key file", () => {
   });
 });
 
-test("a warning about an option points to the line of that option", () => {
+test("a --check-config warning about an option gives the line number of that option", () => {
   write("configs/b.yaml", `# b\n${siteConfig("", join(base, "none"))}`);
   const own = "  site:\n    after: /no/own\n  other:\n    hook-directory: /no/directory\n";
   write("server.yaml", `zone: a\ncheck: /no/check\ndirectories:\n${own}`);
@@ -349,7 +358,10 @@ test.each([
     /:5:1: .* this option belongs in server\.yaml in the parent directory/,
   ],
   ["server.yaml", "auto_clean: true\n", /this option belongs in configs\/NAME\.yaml/],
-])("reports the correct location for the settings when %s contains %j", (name, text, expected) => {
-  write(name, text);
-  expect(runCheckConfig().text).toMatch(expected);
-});
+])(
+  "--check-config says where a setting belongs only if it is in the wrong file, when %s contains %j",
+  (name, text, expected) => {
+    write(name, text);
+    expect(runCheckConfig().text).toMatch(expected);
+  },
+);

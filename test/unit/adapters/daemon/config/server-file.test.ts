@@ -67,9 +67,12 @@ test.each([
   ["upload-rate: 10 MB\n", 1, 'upload-rate is "10 MB"', "use bytes per second, such as 10MB or 500kB"],
   ["download-rates: 1M\n", 1, 'unknown option "download-rates"', "did you mean download-rate?"],
   ["frankfurt\n", 1, "not a YAML mapping", 'write lines such as "zone: NAME"'],
-])("rejects %j with its line and a remedy", (text, line, what, remedy) => {
-  expect(parse(text)).toMatchObject({ ok: false, problems: [{ file: "server.yaml", line, what, remedy }] });
-});
+])(
+  "the server.yaml parser rejects %j, and reports the line number and a remedy",
+  (text, line, what, remedy) => {
+    expect(parse(text)).toMatchObject({ ok: false, problems: [{ file: "server.yaml", line, what, remedy }] });
+  },
+);
 
 test.each([
   ["mode: mixed\n", { mode: "mixed" }],
@@ -96,9 +99,12 @@ test.each([
   ],
   ["tls-certificate: a.pem\n", 1, "tls-certificate is set without tls-key", "add tls-key: FILE"],
   ["\ntls-key: a.pem\n", 2, "tls-key is set without tls-certificate", "add tls-certificate: FILE"],
-])("rejects the security options %j with their line and a remedy", (text, line, what, remedy) => {
-  expect(parse(text)).toMatchObject({ ok: false, problems: [{ file: "server.yaml", line, what, remedy }] });
-});
+])(
+  "the server.yaml parser rejects the security options %j, and reports the line number and a remedy",
+  (text, line, what, remedy) => {
+    expect(parse(text)).toMatchObject({ ok: false, problems: [{ file: "server.yaml", line, what, remedy }] });
+  },
+);
 
 const DEFAULT_IMAGE_SETTINGS = DEFAULT_SETTINGS.everywhere;
 const NGINX = { command: ["nginx", "-t", "-p", "{}"], timeoutMs: 60_000 };
@@ -161,9 +167,12 @@ test.each([
   ["directories: [site]\n", 1, "directories is not a mapping"],
   ["directories:\n  site: 3\n", 2, "not a YAML mapping"],
   ["directories:\n  site:\n    zone: a\n", 3, 'unknown option "zone"'],
-])("rejects the hook or retention setting %j with its line", (text, line, what) => {
-  expect(parse(text)).toMatchObject({ ok: false, problems: [{ line, what }] });
-});
+])(
+  "the server.yaml parser rejects the hook or retention setting %j, and reports the line number",
+  (text, line, what) => {
+    expect(parse(text)).toMatchObject({ ok: false, problems: [{ line, what }] });
+  },
+);
 
 test("normalises page-names to the form that browsers send in the Host header", () => {
   const pageNames = ["ciruela.example.org", "xn--bcher-kva.example"];

@@ -23,7 +23,7 @@ function recordStored(changeLog: ChangeLog, path: string, image: string): void {
   changeLog.trace("download_done", { path, image, timestamp: 5, ...SIZES });
 }
 
-test("attributes a stored image to the key and client of its own upload only", () => {
+test("the change log attributes a stored image to the key and client that uploaded it, never to those of another upload", () => {
   const changeLog = createChangeLog([], () => 70);
   const upload = {
     path: "/site/x",
@@ -66,7 +66,7 @@ test("attributes a stored image to the key and client of its own upload only", (
   ]);
 });
 
-test("retains only the latest changes, and returns those after a given number", () => {
+test("the change log retains only the latest changes, and returns those after a given sequence number", () => {
   const changeLog = createChangeLog([], () => 0, 3);
   const numbersAfter = (number: number) => changeLog.after(number).map((each) => each.number);
   expect(numbersAfter(0)).toEqual([]);
@@ -78,7 +78,7 @@ test("retains only the latest changes, and returns those after a given number", 
   }
 });
 
-test("resumes after a restart, even when a crash has left a torn last line", async () => {
+test("the change log is restored after a restart, even when a crash has left its last line incomplete", async () => {
   const db = createDirectory();
   const first = openChangeLog(db, () => 1);
   recordStored(first, "/site/x", "a");
@@ -99,7 +99,7 @@ test("resumes after a restart, even when a crash has left a torn last line", asy
   ]);
 });
 
-test("keeps the file at no more than twice the number of retained changes", async () => {
+test("changes.jsonl never has more than twice as many lines as the change log retains", async () => {
   const db = createDirectory();
   const changeLog = openChangeLog(db, () => 1);
   for (let round = 0; round < 5; round++) {
@@ -112,7 +112,7 @@ test("keeps the file at no more than twice the number of retained changes", asyn
   expect(openChangeLog(db, () => 1).after(0).length).toBe(10_000);
 });
 
-test("keeps changes in memory when the file cannot be written", async () => {
+test("the change log keeps changes in memory when changes.jsonl cannot be written", async () => {
   const changeLog = openChangeLog("/nowhere/at/all", () => 1);
   recordStored(changeLog, "/site/x", "a");
   await changeLog.save();

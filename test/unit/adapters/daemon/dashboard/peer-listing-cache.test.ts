@@ -31,7 +31,7 @@ afterEach(() => {
 
 const PENDING = { later: true };
 
-test("fetches a peer's page once, and serves it to all callers until it expires", () => {
+test("the status page cache fetches a peer's page once, and serves it to all callers until it expires", () => {
   expect([pages.get("a:1", "/paths/"), pages.get("a:1", "/paths/")]).toEqual([PENDING, PENDING]);
   vi.advanceTimersByTime(100);
   expect([pages.get("a:1", "/paths/"), pages.get("a:1", "/paths/")]).toEqual([{ asked: 1 }, { asked: 1 }]);
@@ -41,18 +41,18 @@ test("fetches a peer's page once, and serves it to all callers until it expires"
   expect(pages.get("a:1", "/paths/")).toEqual({ asked: 2 });
 });
 
-test("never contacts an address outside the peer list", () => {
+test("the status page cache never contacts an address outside the peer list", () => {
   expect(pages.get("unlisted:1", "/paths/")).toBeNull();
   expect(requests).toEqual([]);
 });
 
-test("returns null for a peer that is down", () => {
+test("the status page cache returns null for a peer that is down", () => {
   pages.get("down:1", "/paths/");
   vi.advanceTimersByTime(100);
   expect(pages.get("down:1", "/paths/")).toBeNull();
 });
 
-test("holds at most four pages, and expires them automatically", () => {
+test("the status page cache holds at most four pages, and frees their places when they expire", () => {
   for (let at = 0; at < 10; at++) expect(pages.get("a:1", `/changes/?after=${at}`)).toEqual(PENDING);
   expect(requests.length).toBe(4);
   vi.advanceTimersByTime(31_000);

@@ -77,7 +77,7 @@ function pollFor(ms: number, overrides: Partial<DashboardQuery> = {}): void {
   for (const end = Date.now() + ms; Date.now() < end; ) vi.advanceTimersByTime(poll(overrides).again_ms);
 }
 
-test("polls only listed peers, and only while a browser is watching", () => {
+test("the peer poller polls only listed peers, and only while a browser has the dashboard open", () => {
   relay.replace(createPeers(3));
   vi.advanceTimersByTime(60_000);
   expect(requests).toEqual([]);
@@ -91,7 +91,7 @@ test("polls only listed peers, and only while a browser is watching", () => {
   expect(requests.length).toBe(count);
 });
 
-test("returns only the servers that changed since the last poll, and all of them when the peer list changes", () => {
+test("the peer poller returns only the servers that changed since the browser's last poll, or all when the peer list changes", () => {
   relay.replace(createPeers(3));
   pollFor(5_000);
   const first = poll();
@@ -106,7 +106,7 @@ test("returns only the servers that changed since the last poll, and all of them
   expect(poll({ ...since, after: 99 }).servers.length).toBe(2);
 });
 
-test("marks a server as silent after two failed polls, keeps its last page, and recovers when it responds", () => {
+test("the peer poller marks a server as unresponsive after two failed polls, and keeps its last status until it responds again", () => {
   relay.replace(createPeers(2));
   pollFor(5_000);
   const before = respond;
@@ -119,7 +119,7 @@ test("marks a server as silent after two failed polls, keeps its last page, and 
   expect(poll().servers[1]).toMatchObject({ state: "answers" });
 });
 
-test("falls back to the status page of a 0.6.12 server, and ignores its constantly changing fields", () => {
+test("the peer poller falls back to the legacy status page of a 0.6.12 server, and ignores its constantly changing fields", () => {
   let disk = 0;
   respond = (_, path) => legacyPage(path, { process: { disk_read: disk++ } });
   relay.replace(createPeers(1));
@@ -131,7 +131,7 @@ test("falls back to the status page of a 0.6.12 server, and ignores its constant
   expect(poll({ epoch, after: number }).servers).toEqual([]);
 });
 
-test("keeps a server's last overview when a single poll fails", () => {
+test("the peer poller keeps a server's last /overview/ response when a single poll fails", () => {
   respond = (_, path) =>
     path.startsWith("/overview/") ? { run: "x", paths: { "/site/a": null } } : { run: "x" };
   relay.replace(createPeers(1));
@@ -146,7 +146,7 @@ test("keeps a server's last overview when a single poll fails", () => {
   expect(poll({ epoch, after: number }).servers).toEqual([]);
 });
 
-test("recognises its own address from the response, and stops polling it", () => {
+test("the peer poller stops polling an address once the response shows that it is this server's own", () => {
   respond = () => ({ run: "own" });
   relay.replace(createPeers(1));
   pollFor(20_000);
@@ -154,7 +154,7 @@ test("recognises its own address from the response, and stops polling it", () =>
   expect(requests.length).toBe(1);
 });
 
-test("polls 1,000 servers once quickly, then about 8 per second, favouring those on screen", () => {
+test("the peer poller makes one fast pass over 1,000 servers, then polls about 8 per second, favouring those on screen", () => {
   relay.replace(createPeers(1_000));
   const visible = [900, 901, 902].map(addressOf);
   pollFor(60_000, { sees: visible });
@@ -172,7 +172,7 @@ test("polls 1,000 servers once quickly, then about 8 per second, favouring those
   expect(requests.filter(({ address }) => address === addressOf(901)).length).toBeGreaterThan(10);
 });
 
-test("slows down polling for many browsers, and sends no more requests to peers", () => {
+test("with many browsers open, the peer poller tells them to poll less often and does not increase its requests to peers", () => {
   relay.replace(createPeers(10));
   pollFor(20_000);
   const alone = requests.length;
@@ -184,7 +184,7 @@ test("slows down polling for many browsers, and sends no more requests to peers"
   expect(requests.length).toBeLessThanOrEqual(alone * 1.2);
 });
 
-test("combines the paths of all browsers into one request that fits the header size limit", () => {
+test("the peer poller requests the virtual paths that all browsers display in one request that fits the HTTP header limit", () => {
   relay.replace(createPeers(1));
   poll({ viewer: "a", paths: ["/site/b", "/site/ü?&"] });
   pollFor(3_000, { viewer: "b", paths: ["/site/a"] });
@@ -211,7 +211,7 @@ test("uses the last gossip packet as the last-seen time of a server that died wh
   expect(servers[1]?.heard).toBeLessThan(died - 3_000_000); // the time of its last HTTP response
 });
 
-test("polls ten servers for a newly displayed path within 500 ms, but rate-limits constantly changing paths", () => {
+test("the peer poller queries ten servers within 500 ms when a browser displays a new path, but rate-limits repeated path changes", () => {
   relay.replace(createPeers(10));
   pollFor(5_000);
   requests = [];

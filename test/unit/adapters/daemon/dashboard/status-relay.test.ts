@@ -9,7 +9,7 @@ import type { HttpPort } from "../../../../../adapters/runtime/ports.ts";
 import type { Address } from "../../../../../kernel/core/model/ids.ts";
 import { okResult } from "../../../../../kernel/core/base/result.ts";
 
-test("prefers a response that arrived while the process was paused to the expired timeout", async () => {
+test("the HTTP client returns a response that arrived while the process was blocked, even though its timeout has expired", async () => {
   const server = createServer((_, response) => {
     response.end("{}", () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_100));
   }).listen(0, "127.0.138.1");
@@ -38,7 +38,7 @@ function createStalledRelay() {
   return { pending, statuses, request: () => relay(null, "", ({ status }) => statuses.push(status)) };
 }
 
-test("limits the requests in flight to one peer, even after their clients have disconnected", () => {
+test("the status relay limits its requests in flight to one peer, even after the clients that made them have disconnected", () => {
   const { pending, statuses, request } = createStalledRelay();
   for (let count = 0; count < 65; count++) request()();
   expect([pending.length, statuses]).toEqual([64, [503]]);
@@ -47,7 +47,7 @@ test("limits the requests in flight to one peer, even after their clients have d
   expect(pending).toHaveLength(65);
 });
 
-test("limits the buffered response bytes that clients have not read", () => {
+test("the status relay limits the buffered response bytes that clients have not yet read", () => {
   const { pending, statuses, request } = createStalledRelay();
   const fetchLargePage = (): (() => void) => {
     const release = request();

@@ -39,9 +39,12 @@ test.each([
   [{ primary_addr: null }, []],
   [{ primary_addr: "n1:22682" }, []],
   [{ primary_addr: "10.0.0.1" }, []],
-])("parses or skips a Cantal peer with the fields %j", (overrides, expected) => {
-  expect(parse({ peers: [peer(overrides)] })).toEqual(expected);
-});
+])(
+  "Cantal peer discovery returns the expected address, or skips the peer, for an entry with the fields %j",
+  (overrides, expected) => {
+    expect(parse({ peers: [peer(overrides)] })).toEqual(expected);
+  },
+);
 
 test.each(["", "{", "[]", "null", '{"peers":{}}', '{"__proto__":{"peers":[]}}'])(
   "rejects the malformed Cantal response %j",
@@ -89,7 +92,7 @@ async function collectUpdates(pages: readonly string[], seconds: number): Promis
 const ONE_PEER = JSON.stringify({ peers: [peer({})] });
 const NO_PEERS = JSON.stringify({ peers: [] });
 
-test("reports the peer list only when it changes, and keeps it when Cantal fails to respond", async () => {
+test("the Cantal poller reports the peer list only when it changes, and keeps the list when Cantal fails to respond", async () => {
   expect(await collectUpdates(["broken", ONE_PEER, "broken", ONE_PEER], 1)).toEqual(["10.0.0.1:1"]);
   expect(await collectUpdates([ONE_PEER, "", "", ""], 1)).toEqual([
     "10.0.0.1:1",
@@ -97,7 +100,7 @@ test("reports the peer list only when it changes, and keeps it when Cantal fails
   ]);
 });
 
-test("keeps the previous peers for ten minutes and warns when a restarted Cantal lists none", async () => {
+test("the Cantal poller warns and keeps the previous peers for ten minutes when a restarted Cantal lists no peers", async () => {
   const other = JSON.stringify({ peers: [peer({ primary_addr: "10.0.0.2:1" })] });
   expect(await collectUpdates([ONE_PEER, NO_PEERS, NO_PEERS, other], 100)).toEqual([
     "10.0.0.1:1",

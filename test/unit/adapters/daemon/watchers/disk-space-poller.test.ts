@@ -16,7 +16,7 @@ import { until } from "../../../../support/poll-until.ts";
 const base = mkdtempSync(join(tmpdir(), "ciruela-space-"));
 afterAll(() => rmSync(base, { recursive: true, force: true }));
 
-test("reports the error for a missing directory, and no error for an existing one", async () => {
+test("the disk space poller reports an error for a missing directory, and none for an existing one", async () => {
   const missing = join(base, "gone") as RootName;
   let volumes: readonly DiskSpace[] = [];
   const watch = createSpaceWatch({
@@ -35,14 +35,14 @@ test("reports the error for a missing directory, and no error for an existing on
   expect(volumes[0]).not.toHaveProperty("refusal");
 });
 
-test("reports ENOTDIR for a file in place of a directory", async () => {
+test("checkWritable reports ENOTDIR when the path is a file instead of a directory", async () => {
   const file = join(base, "file");
   writeFileSync(file, "");
   expect(await checkWritable(base)).toBeNull();
   expect(await checkWritable(file)).toEqual({ code: "not_a_directory", detail: "ENOTDIR" });
 });
 
-test("finds the devices of file systems that are in emergency read-only mode", () => {
+test("finds the devices that the mount table marks with the emergency_ro option", () => {
   const mounts = [
     "46 28 7:0 / /srv/emergency_ro rw,relatime - ext4 /dev/loop0 rw,errors=remount-ro",
     "47 28 259:300 / /srv/b rw,relatime shared:1 - ext4 /dev/nvme0n1p3 rw,errors=remount-ro,emergency_ro",

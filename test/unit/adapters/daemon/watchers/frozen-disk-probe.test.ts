@@ -14,7 +14,7 @@ import type { RootName } from "../../../../../kernel/storage/io/syscall-types.ts
 const base = mkdtempSync(join(tmpdir(), "ciruela-freeze-"));
 afterAll(() => rmSync(base, { recursive: true, force: true }));
 
-test("runs one probe per device, and reports it as frozen once the probe has blocked for a minute", () => {
+test("the freeze detector runs one probe per device, and reports the device as frozen once its probe has blocked for a minute", () => {
   let seconds = 0;
   const probes: (() => void)[] = [];
   const watch = createFreezeWatch(
@@ -37,14 +37,14 @@ test("runs one probe per device, and reports it as frozen once the probe has blo
   expect([isFrozenAt(905), probes.length]).toEqual([false, 2]);
 });
 
-test("the probe finishes without changing anything, even if the directory is missing", async () => {
+test("the rmdir probe for frozen file systems finishes without modifying the directory, even if the directory is missing", async () => {
   const { mtimeMs } = statSync(base);
   for (const directory of [base, join(base, "gone")])
     await new Promise<void>((done) => probeWithRmdir(directory, done));
   expect([readdirSync(base), statSync(base).mtimeMs]).toEqual([[], mtimeMs]);
 });
 
-test("the disk space poll flags the frozen volume", async () => {
+test("the disk space poller marks a volume as frozen when the freeze detector reports it", async () => {
   const root = base as RootName;
   const freeze = { isFrozen: (_: string, directory: string) => directory === root };
   const volumes = await new Promise<readonly DiskSpace[]>((onMeasured) => {

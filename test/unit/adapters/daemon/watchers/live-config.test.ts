@@ -75,7 +75,7 @@ test.each([
   ["configs/site.yaml", yaml("none"), /site\.yaml:3:13/],
   ["master.key", "no key\n", /master\.key:1:1/],
 ] as const)(
-  "an error in %s blocks new base directories, keys and peers, on reload and on later polls, until it is fixed",
+  "an error in %s stops configuration changes from being applied, on reload and on later polls, until it is corrected",
   (invalidFile, text, pattern) => {
     const original = readFileSync(join(configDirectory, invalidFile), "utf8");
     write("configs/site.yaml", yaml(2));
@@ -126,7 +126,7 @@ test("`mode: closed` without a cluster key fails the reload, and needs another r
   rmSync(join(configDirectory, "server.yaml"));
 });
 
-test("fixed base directory files take effect only on the next reload, and are reported until then", () => {
+test("a corrected configs/NAME.yaml takes effect only on the next reload, and the server reports it as not yet reloaded", () => {
   const original = readFileSync(join(configDirectory, "configs/site.yaml"), "utf8");
   write("configs/site.yaml", yaml("none"));
   expect(summarise(live.reload(log))).toEqual([expect.stringMatching(/num-levels is "none"/)]);
@@ -143,7 +143,7 @@ test("fixed base directory files take effect only on the next reload, and are re
   expect(summarise(live.reload(log))).toEqual(["config_changed"]);
 });
 
-test("fixed per-directory settings in server.yaml take effect only on the next reload", () => {
+test("corrected per-directory settings in server.yaml take effect only on the next reload", () => {
   write("server.yaml", "directories: {site: {keep-versions: none}}\n");
   expect(summarise(live.reload(log))).toEqual([expect.stringMatching(/keep-versions is "none"/)]);
   write("server.yaml", "directories: {site: {keep-versions: 3}}\n");
@@ -155,7 +155,7 @@ test("fixed per-directory settings in server.yaml take effect only on the next r
   expect(summarise(live.reload(log))).toEqual(["config_changed"]);
 });
 
-test("reports peers that are unreachable from the listen address, and still applies the list", () => {
+test("reports peers that the server cannot reach from its --host address, and still applies the new peers.txt", () => {
   write("peers.txt", "n2\n::1\n");
   const pattern =
     /^peers: .*peers\.txt:1:1: --host 0\.0\.0\.0 cannot reach "::1": start the server with --host ::/;
@@ -187,7 +187,7 @@ test("an unreadable peers.txt fails the whole reload", () => {
   expect(summarise(live.reload(log))).toEqual(["config_changed", "configuration: sound"]);
 });
 
-test("on a poll, an invalid key file blocks only key changes, not peer changes", () => {
+test("during a periodic configuration poll, an invalid key file blocks key changes but not peer changes", () => {
   write("master.key", "no key\n");
   write("peers.txt", "n4\n");
   expect(summarise(live.poll(log))).toEqual([expect.stringMatching(/^keys: .*master\.key:1:1/), "peers n4"]);
@@ -229,7 +229,7 @@ describe("key revocation while the configuration has errors", () => {
   ];
 
   test.each(CONFIG_ERRORS)(
-    "revokes a key removed from a valid file immediately while %s",
+    "a key removed from a valid key file is revoked immediately, even while %s",
     (_, causeError) => {
       causeError();
       live.poll(log);
@@ -257,7 +257,7 @@ describe("key revocation while the configuration has errors", () => {
     },
   );
 
-  test("a failed reload revokes keys, but adds no key and extends no expiry date", () => {
+  test("a reload that fails still revokes removed keys, but adds no key and extends no expiry date", () => {
     write("keys/other.key", withExpiry(bob));
     live.poll(log);
     write("keys/other.key", withExpiry(bob, 2099));
@@ -267,7 +267,7 @@ describe("key revocation while the configuration has errors", () => {
     expect([ring?.named.get("team"), ring?.ending[0]?.until]).toEqual([[hexOf(bob)], Date.UTC(2020, 0)]);
   });
 
-  test("does not revoke a key while its own file or the keys directory is invalid", () => {
+  test("a removed key is not revoked while its own key file or the keys directory is invalid", () => {
     write("keys/team.key", `${bob}no key\n`);
     expect(summarise(live.poll(log))).toEqual([expect.stringMatching(/^keys: .*team\.key:2:1/)]);
     remove("keys");
@@ -300,7 +300,7 @@ describe("a missing configuration directory", () => {
   const pattern = /configs:1:1: the directory is missing: /;
 
   test.each(DISAPPEARANCES)(
-    "a poll keeps the settings and reports an error until the directory returns: %s",
+    "while the configuration directory is missing, a poll keeps the previous settings and reports an error: %s",
     (_, removeDirectory, restoreDirectory) => {
       removeDirectory();
       expect(summarise(live.poll(log))).toEqual([
@@ -314,7 +314,7 @@ describe("a missing configuration directory", () => {
   );
 
   test.each(DISAPPEARANCES)(
-    "a reload keeps the settings and reports an error until the directory returns: %s",
+    "while the configuration directory is missing, a reload keeps the previous settings and reports an error: %s",
     (_, removeDirectory, restoreDirectory) => {
       removeDirectory();
       expect(summarise(live.reload(log))).toEqual([expect.stringMatching(pattern)]);
@@ -326,7 +326,7 @@ describe("a missing configuration directory", () => {
   );
 });
 
-test("applies the deletion of files when the configuration directory still exists", () => {
+test("deleting configuration files removes their settings when the configuration directory itself still exists", () => {
   for (const name of ["configs/site.yaml", "master.key", "peers.txt"]) rmSync(join(configDirectory, name));
   expect(summarise(live.poll(log))).toEqual(["keys_changed", "peers "]);
   expect(summarise(live.reload(log))).toEqual(["config_changed"]);

@@ -90,7 +90,7 @@ describe("security mode of a new server", () => {
   const storeImage = (): unknown => mkdirSync(join(db, "indexes/ab"), { recursive: true });
 
   test.each(["closed", "mixed"] as const)(
-    "follows the cluster's mode, even across a restart, until it settles permanently on %s",
+    "a new server keeps adopting the cluster's security mode, even across a restart, until it permanently settles on %s",
     (mode) => {
       write("cluster.key", keyOne);
       expect(isFollowing()).toBe(true);
@@ -107,14 +107,14 @@ describe("security mode of a new server", () => {
     },
   );
 
-  test("follows the cluster's mode when it receives its key at run time", () => {
+  test("a new server adopts the cluster's security mode when cluster.key appears while it is running", () => {
     const { live, keyring } = start();
     write("cluster.key", keyOne);
     poll(live);
     expect([keyring.now().follows, isFollowing()]).toEqual([true, true]);
   });
 
-  test("does not follow the cluster's mode if it has images or the operator has set a mode", () => {
+  test("a server does not adopt the cluster's security mode if it already has images or the operator has set a mode", () => {
     write("cluster.key", keyOne);
     expect([isFollowing(), isFollowing({ mode: "mixed" }), isFollowing()]).toEqual([true, false, false]);
     rmSync(join(db, "mode"));
@@ -141,7 +141,7 @@ describe("security mode at startup", () => {
     expect(startupMode()).toBe("open");
   });
 
-  test("stays closed when the mode option is removed, until `mode: mixed` is set", () => {
+  test("a server stays in closed mode when the mode option is removed, until `mode: mixed` is set", () => {
     write("cluster.key", keyOne);
     expect(startupMode({ mode: "closed" })).toBe("closed");
     expect(startupMode()).toBe("closed");
@@ -149,7 +149,7 @@ describe("security mode at startup", () => {
     expect(startupMode()).toBe("mixed");
   });
 
-  test("refuses to start with a mode but no key, or with an invalid key file", () => {
+  test("a server refuses to start when a security mode is set without a cluster key, or when cluster.key is invalid", () => {
     expect(startupMode({ mode: "mixed" })).toMatch(
       /^cluster\.key:1:1: .*server\.yaml sets mode: mixed: generate a cluster key/,
     );
@@ -158,7 +158,7 @@ describe("security mode at startup", () => {
     expect(startupMode({}, true)).toBe("open");
   });
 
-  test("does not treat a corrupted mode file as open mode", () => {
+  test("a server does not fall back to open mode when the file that records its last security mode is corrupted", () => {
     writeFileSync(join(db, "mode"), "clo");
     expect(startupMode()).toMatch(
       /^cluster\.key:1:1: no such file, but this server was last in mixed or closed mode/,
@@ -171,7 +171,7 @@ describe("security mode at startup", () => {
     expect(readFileSync(join(db, "mode"), "utf8")).toBe("closed\n");
   });
 
-  test("does not change the mode file of a database that it has not claimed", () => {
+  test("a server does not change the saved security mode in a database directory that it does not yet own", () => {
     write("cluster.key", keyOne);
     const { keyring, live } = start({ mode: "closed" });
     expect(keyring.now().mode).toBe("closed");
@@ -190,7 +190,7 @@ describe("security mode at startup", () => {
 });
 
 describe("cluster keys of a running server", () => {
-  test("switches to mixed mode on its first key, and follows each step of a key rotation", () => {
+  test("a running server switches to mixed mode when cluster.key first appears, and applies each step of a key rotation", () => {
     const { keyring, live } = start();
     expect(poll(live)).toEqual([]);
     write("cluster.key", keyOne);
@@ -208,7 +208,7 @@ describe("cluster keys of a running server", () => {
     }
   });
 
-  test("keeps the previous keys and reports an error while the key file is invalid or missing", () => {
+  test("a running server keeps its previous cluster keys and reports an error while cluster.key is invalid or missing", () => {
     write("cluster.key", keyOne);
     const { keyring, live } = start({ mode: "closed" });
     expect(poll(live)).toEqual([]);
@@ -225,7 +225,7 @@ describe("cluster keys of a running server", () => {
     expect(poll(live)).toEqual(["cluster key: sound"]);
   });
 
-  test("uses a key file that other users can read, and reports its permissions", () => {
+  test("a server uses a cluster.key that other users can read, but warns about its permissions", () => {
     write("cluster.key", keyOne);
     chmodSync(join(configDirectory, "cluster.key"), 0o644);
     const { keyring, live } = start();
@@ -237,7 +237,7 @@ describe("cluster keys of a running server", () => {
     expect(poll(live)).toEqual(["cluster key: sound"]);
   });
 
-  test("applies `mode` on a reload, and stays closed when the option is removed", () => {
+  test("a reload applies the `mode` option, and the server stays in closed mode when the option is removed", () => {
     write("cluster.key", keyOne);
     const { live } = start();
     const reload = (options: Partial<SecurityOptions>): readonly string[] => {
@@ -260,7 +260,7 @@ describe("the operator's TLS certificate", () => {
   };
   beforeEach(() => write("cluster.key", keyOne));
 
-  test("reloads the certificate when its files change, but keeps the old one while the key does not match", async () => {
+  test("a server reloads its TLS certificate when the files change, but keeps the old one while the private key does not match", async () => {
     const [first, second] = [await makeCertificate("a.example.org"), await makeCertificate("b.example.org")];
     writeCertificate(first);
     const { keyring, live } = start({ certificate: FILES });
@@ -298,14 +298,14 @@ describe("the operator's TLS certificate", () => {
     },
   );
 
-  test("uses a private key that other users can read, and reports its permissions", async () => {
+  test("a server uses a TLS private key that other users can read, but warns about its permissions", async () => {
     writeCertificate(await makeCertificate("a.example.org"));
     chmodSync(join(configDirectory, "own-key.pem"), 0o604);
     const { live } = start({ certificate: FILES });
     expect(poll(live)).toEqual([expect.stringMatching(/^certificate: own-key\.pem:1:1: other users/)]);
   });
 
-  test("requires a chain to the configured CA, and sends the CA certificate with it", async () => {
+  test("the TLS certificate must chain to the configured CA, and the server includes the CA certificate in the chain that it sends", async () => {
     const authority = await makeCertificate("authority");
     const intermediate = await makeCertificate("between", { issuer: authority });
     const own = await makeCertificate("a.example.org", { issuer: intermediate });
@@ -324,7 +324,7 @@ describe("the operator's TLS certificate", () => {
     );
   });
 
-  test("sends and checks the expiry of only those CA certificates that belong to the chain", async () => {
+  test("CA certificates that are not part of the server's chain are neither sent to clients nor checked for expiry", async () => {
     const [old, other] = [
       await makeCertificate("old", { days: -1 }),
       await makeCertificate("other", { days: 3 }),
@@ -380,32 +380,35 @@ describe("the operator's TLS certificate", () => {
       /^certificate: own-key\.pem:1:1: .*passphrase: .*openssl pkey/,
     ],
     ["authority.pem", "", /^certificate: authority\.pem:1:1: no certificate/],
-  ])("reports an invalid or missing %s, and starts without the certificate", async (file, text, pattern) => {
-    const own = await makeCertificate("a.example.org");
-    writeCertificate(own);
-    write("authority.pem", own.certificate);
-    const options = { certificate: { ...FILES, authority: "authority.pem" } };
-    const startAndPoll = (): readonly string[] => {
-      const { problems, keyring, live } = start(options);
-      expect(problems).toEqual([]);
-      expect(keyring.now()).toMatchObject({ mode: "mixed", certificate: null });
-      return poll(live);
-    };
-    write(file, text);
-    expect(startAndPoll()).toEqual([expect.stringMatching(pattern)]);
-    rmSync(join(configDirectory, file));
-    expect(startAndPoll()).toEqual([
-      expect.stringMatching(
-        new RegExp(`^certificate: ${file}:1:1: no such file: create the file.*; browsers get the previous`),
-      ),
-    ]);
-    mkdirSync(join(configDirectory, file));
-    expect(startAndPoll()).toEqual([expect.stringMatching(`${file}:1:1: not a regular file`)]);
-    rmSync(join(configDirectory, file), { recursive: true });
-    writeCertificate(own);
-    write("authority.pem", own.certificate);
-    expect(start(options).keyring.now().certificate?.chain).toBe(own.certificate);
-  });
+  ])(
+    "a server starts without the operator's TLS certificate and reports an error when %s is invalid or missing",
+    async (file, text, pattern) => {
+      const own = await makeCertificate("a.example.org");
+      writeCertificate(own);
+      write("authority.pem", own.certificate);
+      const options = { certificate: { ...FILES, authority: "authority.pem" } };
+      const startAndPoll = (): readonly string[] => {
+        const { problems, keyring, live } = start(options);
+        expect(problems).toEqual([]);
+        expect(keyring.now()).toMatchObject({ mode: "mixed", certificate: null });
+        return poll(live);
+      };
+      write(file, text);
+      expect(startAndPoll()).toEqual([expect.stringMatching(pattern)]);
+      rmSync(join(configDirectory, file));
+      expect(startAndPoll()).toEqual([
+        expect.stringMatching(
+          new RegExp(`^certificate: ${file}:1:1: no such file: create the file.*; browsers get the previous`),
+        ),
+      ]);
+      mkdirSync(join(configDirectory, file));
+      expect(startAndPoll()).toEqual([expect.stringMatching(`${file}:1:1: not a regular file`)]);
+      rmSync(join(configDirectory, file), { recursive: true });
+      writeCertificate(own);
+      write("authority.pem", own.certificate);
+      expect(start(options).keyring.now().certificate?.chain).toBe(own.certificate);
+    },
+  );
 
   test("reports that the certificate has no effect without a cluster key", async () => {
     rmSync(join(configDirectory, "cluster.key"));

@@ -103,7 +103,7 @@ test("the disk space poller reports the database and every base directory, inclu
   expect(updates[0]?.[0]).toMatchObject({ totalBytes: bsize * blocks, freeBytes: expect.any(Number) });
 });
 
-test("the line sink writes lines in order, and does not throw when the disk is full", () => {
+test("the log's line writer writes lines in order, and does not throw when the disk is full", () => {
   const file = join(directory, "log");
   const fd = openSync(file, "w");
   const sink = createLineSink(fd);

@@ -44,7 +44,7 @@ test.each([1, 2 ** 31 + 5])(
   },
 );
 
-test("distinguishes directories, symlinks and other files, without following symlinks", async () => {
+test("statAt distinguishes directories, symlinks and other files, without following symlinks", async () => {
   fs.mkdirSync(join(directory, "directory"));
   fs.symlinkSync("directory", join(directory, "link"));
   const server = createServer();
@@ -57,7 +57,7 @@ test("distinguishes directories, symlinks and other files, without following sym
   server.close();
 });
 
-test("detects timestamp changes of less than a second", () => {
+test("statAt detects timestamp changes of less than a second", () => {
   const path = join(directory, "changing");
   fs.writeFileSync(path, "a");
   const before = statAt(dir, "changing");

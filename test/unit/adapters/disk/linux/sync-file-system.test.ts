@@ -12,11 +12,11 @@ test.each([
   ["5.10.0-rc1+", true],
   ["6.1.0-41-amd64", true],
   ["strange", false],
-])("Linux %s reports write-back errors through syncfs: %s", (version, reportsErrors) => {
+])("syncfsReportsErrors for Linux %s returns %s", (version, reportsErrors) => {
   expect(syncfsReportsErrors(version)).toBe(reportsErrors);
 });
 
-test("falls back to per-file syncs when syncfs is unsupported, and loses no file in a power cut", {
+test("a commit falls back to per-file syncs when syncfs is unsupported, and loses no file in a power cut", {
   timeout: 60_000,
 }, () => {
   const scenario = SWEEP_SCENARIOS.find(({ name }) => name === "synced at once");

@@ -37,7 +37,7 @@ function countOpenDescriptors(): number {
   }).length;
 }
 
-test("a descriptor added by one thread can be taken by another, exactly once", () => {
+test("a directory descriptor that one thread adds to the shared table can be taken by another thread exactly once", () => {
   const list = new SharedArrayBuffer(SYNC_WATCH_TABLE_BYTES);
   const [one, other] = [createSyncWatches(list), createSyncWatches(list)];
   const [first, second] = [createOpenDirectory("first"), createOpenDirectory("second")];
@@ -50,7 +50,7 @@ test("a descriptor added by one thread can be taken by another, exactly once", (
   expect(countOpenDescriptors()).toBe(0);
 });
 
-test("closes descriptors of deleted directories on the next add, and all others at the end", () => {
+test("the shared descriptor table closes descriptors of deleted directories on the next add, and all others when it is closed", () => {
   const watches = createSyncWatches(new SharedArrayBuffer(SYNC_WATCH_TABLE_BYTES));
   const [deleted, next] = [createOpenDirectory("gone"), createOpenDirectory("next")];
   watches.add(deleted.fd);
@@ -64,7 +64,7 @@ test("closes descriptors of deleted directories on the next add, and all others 
   expect(countOpenDescriptors()).toBe(0);
 });
 
-test("holds no further descriptor when the list is full", () => {
+test("the shared descriptor table does not keep another directory descriptor open when it is full", () => {
   const watches = createSyncWatches(new SharedArrayBuffer(SYNC_WATCH_TABLE_BYTES));
   const all = Array.from({ length: SYNC_WATCH_TABLE_BYTES / 4 + 1 }, (_, at) =>
     createOpenDirectory(`full-${at}`),

@@ -53,7 +53,7 @@ async function fillCache(count: number): Promise<ReturnType<typeof randomBlocks>
   return all;
 }
 
-test("returns blocks of any length that an earlier process stored", async () => {
+test("the block cache returns blocks of any length, including those that an earlier process stored", async () => {
   const { blocks, hashes } = await fillCache(40);
   const small = randomBlocks(3, 5);
   const cache = await openCache();
@@ -68,7 +68,7 @@ test("returns blocks of any length that an earlier process stored", async () => 
   expect(statSync(join(parent, "ciruela", "blocks")).mode & 0o777).toBe(0o700);
 });
 
-test("two concurrent processes see each other's blocks", async () => {
+test("two processes that share the block cache can read each other's blocks", async () => {
   const { blocks, hashes } = randomBlocks(2);
   const [one, two] = [await openCache(), await openCache()];
   one.put(hashes, 0, blocks[0] ?? new Uint8Array());
@@ -105,7 +105,7 @@ test("treats corrupted or missing blocks as cache misses, and still returns inta
   await reopened.close();
 });
 
-test("stays within the size limit, and keeps the most recently used blocks", async () => {
+test("the block cache stays within its size limit, and keeps the most recently used blocks", async () => {
   const limit = 8 * MIB;
   let last = randomBlocks(1);
   for (let round = 0; round < 12; round++) {
@@ -124,7 +124,7 @@ test("stays within the size limit, and keeps the most recently used blocks", asy
   await cache.close();
 });
 
-test("returns no cache when the cache directory cannot be created", async () => {
+test("openBlockCache returns null when the cache directory cannot be created", async () => {
   writeFileSync(join(parent, "ciruela"), "a file");
   expect(await openBlockCache(MIB, join(parent, "ciruela"))).toBeNull();
 });

@@ -158,7 +158,7 @@ async function readSuppliedBlock(
   return result.value.bytes;
 }
 
-test("hashes the visible content of every file, and can supply every new block to the servers", async () => {
+test("a mount's upload indexes the file content that the user sees, and can supply every new block to the servers", async () => {
   const index = indexOf(BASE_FILES);
   const version = versionOf(index);
   const counts = { local: 0, moved: 0, same: 0 };

@@ -230,7 +230,7 @@ const EXTRA_RUNS = process.env["TREE_RUNS"];
 const RUN_OPTIONS = EXTRA_RUNS === undefined ? { seed: 46, numRuns: 200 } : { numRuns: Number(EXTRA_RUNS) };
 const scenarios = fc.array(action, { minLength: 4, maxLength: 25 });
 
-test("interrupted commits never overwrite unseen content, lose a write or leave a mount stuck", async () => {
+test("interrupted mount commits never lose a local write or another client's change, and never leave the mount stuck", async () => {
   await fc.assert(
     fc.asyncProperty(scenarios, (actions) => runScenario(actions, null)),
     RUN_OPTIONS,
@@ -238,7 +238,7 @@ test("interrupted commits never overwrite unseen content, lose a write or leave 
 }, 3_600_000);
 
 test.each<NonNullable<CommitMutant>>(["kept_text", "forgotten_upload", "lost_write"])(
-  "the random scenarios detect the reintroduced bug %s",
+  "the randomised mount commit test fails when the bug %s is deliberately reintroduced",
   async (mutant) => {
     const found = await fc.check(
       fc.asyncProperty(scenarios, (actions) => runScenario(actions, mutant)),

@@ -64,7 +64,7 @@ function interrupt(operation: number, thread: number): { errnos: number[]; finis
 }
 
 test.each(["open", "read", "write"] as const)(
-  "%s succeeds when the caller receives a signal that it handles",
+  "the FUSE operation %s still succeeds when the calling process receives a signal that it handles",
   async (name) => {
     const { errnos, finish } = interrupt(OPERATION[name], await spawnWithPendingSignal("SIGUSR1"));
     finish();
@@ -73,7 +73,7 @@ test.each(["open", "read", "write"] as const)(
   },
 );
 
-test("a fatal signal cancels a request even though Linux sends no second INTERRUPT", async () => {
+test("a fatal signal cancels a FUSE request that an earlier, handled signal had interrupted, without a second INTERRUPT", async () => {
   const { errnos, finish } = interrupt(OPERATION.write, await spawnWithPendingSignal("SIGUSR1"));
   expect(errnos).toEqual([]);
   child?.kill("SIGQUIT");
@@ -82,7 +82,7 @@ test("a fatal signal cancels a request even though Linux sends no second INTERRU
   expect(errnos).toEqual([EINTR]);
 });
 
-test("a handled SIGINT cancels a blocked request, so that the handler can run", async () => {
+test("a SIGINT that the caller handles cancels its blocked FUSE request, so that the signal handler can run", async () => {
   const { errnos } = interrupt(OPERATION.read, await spawnWithPendingSignal("SIGINT"));
   expect(errnos).toEqual([]);
   await until("the request is cancelled", () => errnos.length > 0);
@@ -94,6 +94,9 @@ test.each([
   ["a blocked SIGTERM", "SigPnd:\t0\nShdPnd:\t4000\nSigBlk:\t4000", "continue"],
   ["Ctrl-Z", "SigPnd:\t0\nShdPnd:\t80000", "continue"],
   ["a hidden process", "", "unknown"],
-])("classifies the pending signals in /proc/PID/status for %s", (_, lines, intent) => {
-  expect(signalIntentOf(`Name:\tcat\n${lines}\n`)).toBe(intent);
-});
+])(
+  "signalIntentOf classifies the pending signals in /proc/PID/status as expected for %s",
+  (_, lines, intent) => {
+    expect(signalIntentOf(`Name:\tcat\n${lines}\n`)).toBe(intent);
+  },
+);

@@ -9,19 +9,19 @@ const PLAIN = { isRoot: false, hasAppArmor: false, restrictsNamespaces: false };
 const UBUNTU = { isRoot: false, hasAppArmor: true, restrictsNamespaces: true };
 const DENIED = "fusermount3: mount failed: Permission denied\n";
 
-test("lists the permitted mount points and the override file when AppArmor denies the mount", () => {
+test("the hint lists the permitted mount points and the AppArmor override file when AppArmor denies a mount", () => {
   expect(hintForHelperError(DENIED, UBUNTU)).toMatch(
     /home directory, \/mnt.*\/etc\/apparmor\.d\/local\/fusermount3/,
   );
   expect(hintForHelperError(DENIED, PLAIN)).not.toContain("/mnt");
 });
 
-test("suggests unshare only where user namespaces are unrestricted", () => {
+test("the hint for a missing fusermount3 suggests `unshare` only where user namespaces are unrestricted", () => {
   expect(hintForMissingHelper(PLAIN)).toMatch(/fuse3.*unshare -Urm/);
   expect(hintForMissingHelper(UBUNTU)).toMatch(/install the fuse3 package$/);
 });
 
-test("includes apparmor=unconfined in the advice for containers", () => {
+test("the hint for a failed mount in a container mentions apparmor=unconfined", () => {
   const root = { ...UBUNTU, isRoot: true };
   const forbidden = "fusermount3: mount failed: Operation not permitted\n";
   for (const advice of [

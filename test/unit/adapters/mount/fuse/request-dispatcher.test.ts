@@ -31,7 +31,7 @@ function optionsFor(files: MountFileSystem): Parameters<typeof createFuseDispatc
   };
 }
 
-test("lists a directory from any offset on a newly opened handle", () => {
+test("READDIR on a newly opened handle lists a directory from any offset", () => {
   const names = ["a", "b", "c"].map((name, at) => ({
     name,
     attributes: { ino: 10 + at, kind: "file", size: 0, stored: 0, mode: 0o644, names: 1, modifiedNs: 0n },
@@ -61,7 +61,7 @@ test("lists a directory from any offset on a newly opened handle", () => {
   requests.fail();
 });
 
-test("fails Linux's retry of a timed-out read immediately, but contacts the servers again on the next read", async () => {
+test("when Linux itself retries a timed-out read, the mount fails it at once, but contacts the servers again for the next read", async () => {
   const requestedLengths: number[] = [];
   const files = {
     read: (_file: number, _offset: number, length: number) => {

@@ -23,7 +23,7 @@ import { until } from "../../../../support/poll-until.ts";
 const directory = mkdtempSync(join(tmpdir(), "ciruela-control-"));
 afterAll(() => rmSync(directory, { recursive: true }));
 
-test("a command reports that the mount has ended when the socket is reset", async () => {
+test("a command reports that the mount process has exited when the control socket is reset", async () => {
   const server = createServer({ pauseOnConnect: true }, (socket) => setTimeout(() => socket.destroy(), 50));
   await once(server.listen(join(directory, CONTROL_SOCKET_NAME)), "listening");
   const client = await connectToMount(directory);
@@ -35,7 +35,7 @@ test("a command reports that the mount has ended when the socket is reset", asyn
   server.close();
 });
 
-test("the mount releases the hold of a command that is killed before its response", async () => {
+test("the mount releases a command's exclusive hold on it when the command is killed before receiving the response", async () => {
   let isDropped = false;
   const socket = { destroy: (): unknown => null };
   const respond = async () => {
@@ -51,7 +51,7 @@ test("the mount releases the hold of a command that is killed before its respons
   expect(isDropped).toBe(true);
 });
 
-test("a second command gets a busy response until the first one's upload has settled", async () => {
+test("the mount responds 'busy' to a second command until it has finished processing the first command's upload", async () => {
   let resolveSettle: ((reply: ControlResponse) => void) | null = null;
   const respond = async ({ ask }: ControlRequest): Promise<ControlResponse> =>
     ask === "settle" ? new Promise((done) => (resolveSettle = done)) : { trouble: null };

@@ -73,7 +73,7 @@ describe.runIf(canMount)("shell commands in a FUSE mount", () => {
     expect(await sh(newer)).toBe("");
   });
 
-  test("reads back a file with thousands of separate modified ranges", async () => {
+  test("a mount reads back the correct content of a file with thousands of separately modified ranges", async () => {
     const expected = Buffer.from(RECORDS);
     const { ino } = tree.find(1, "records" as ByteString);
     for (let offset = 0; offset < expected.length; offset += 4) {
@@ -109,7 +109,7 @@ describe.runIf(canMount)("shell commands in a FUSE mount", () => {
     );
   });
 
-  test("a sparse file occupies no blocks", async () => {
+  test("a sparse file in a mount reports zero allocated blocks", async () => {
     await sh("truncate -s 5G site/long; echo text > site/text");
     expect(await sh("stat -c '%s %b' site/long site/text")).toBe("5368709120 0\n5 1");
   });

@@ -8,14 +8,14 @@ import { openStateLock } from "../../../../../adapters/mount/lifecycle/state-loc
 const root = mkdtempSync(join(tmpdir(), "ciruela-lock-"));
 afterAll(() => rmSync(root, { recursive: true }));
 
-test("creates the state directory and its parents, and refuses a second owner", () => {
+test("the mount's state lock creates the state directory and its parents, and cannot be acquired twice", () => {
   const directory = join(root, "state", "mounts", "one");
   expect(openStateLock(directory).lock()).toBe(true);
   expect(existsSync(directory)).toBe(true);
   expect(openStateLock(directory).lock()).toBe(false);
 });
 
-test("returns false instead of throwing when the previous owner removes the directory during the attempt", () => {
+test("lock() returns false instead of throwing when the previous owner removes the state directory at the same moment", () => {
   // A dangling link reproduces the race: mkdir(2) fails with EEXIST, and every later call with ENOENT.
   const directory = join(root, "removed");
   symlinkSync("nowhere", directory);

@@ -7,7 +7,7 @@ import { createInMemoryVersion } from "./in-memory-version.ts";
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());
 
-test("fails a read with EACCES quickly if all servers deny access, and at the deadline if only some do", async () => {
+test("a mount fails a read with EACCES quickly if all servers deny access, but waits for the deadline if only some do", async () => {
   const { index } = createInMemoryVersion({ a: { bytes: "a" }, b: { bytes: "b" } }, 0);
   let refusing: "some" | "all" = "some";
   const store = createBlockStore(
@@ -27,7 +27,7 @@ test("fails a read with EACCES quickly if all servers deny access, and at the de
   expect(errors).toMatchObject([{ errno: "EACCES" }, { errno: "EACCES" }]);
 });
 
-test("fails reads quickly after a timeout, until a server returns a block again", async () => {
+test("after one read times out, a mount fails further reads quickly until a server returns a block again", async () => {
   const { index } = createInMemoryVersion({ a: { bytes: "a" }, b: { bytes: "b" }, c: { bytes: "c" } }, 0);
   const requested: number[] = [];
   const store = createBlockStore(index, null, (first) => void requested.push(first));

@@ -21,7 +21,7 @@ function readSequentially(
   return { count, last };
 }
 
-test("prefetches a large file up to its end and no further", () => {
+test("read-ahead prefetches a sequentially read file up to its end and no further", () => {
   const readAhead = createReadAhead(10_000);
   const { count, last } = readSequentially(readAhead, 100, 1_100);
   expect(last).toBe(1_099);
@@ -35,7 +35,7 @@ test("prefetches the following files after several consecutive small files are r
   expect(fetched).toBeGreaterThan(150);
 });
 
-test("wastes at most 40 percent on prefetching when whole files are read in random order", () => {
+test("read-ahead fetches at most 40 percent extra blocks when whole files are read in random order", () => {
   fc.assert(
     fc.property(
       fc.uniqueArray(fc.nat({ max: 199 }), { minLength: 5, maxLength: 12 }),

@@ -39,7 +39,7 @@ function createFile(changes: WriteOperations, directory: Ino, name: string, mode
   changes.write(ino, 0, Buffer.from(name));
 }
 
-test("does not count a chmod as a change unless it affects the exec bit, and resets modes after an upload", () => {
+test("a chmod in a mount counts as a change only if it affects the executable bit, and modes are reset after an upload", () => {
   const { tree, changes } = openTree();
   changes.setMode(tree.find(ROOT_INO, toName("text")).ino, 0o600);
   expect(tree.isChanged).toBe(false);
@@ -53,7 +53,7 @@ test("does not count a chmod as a change unless it affects the exec bit, and res
   tree.close();
 });
 
-test("a draft lists the new private files that an upload would make world-readable", () => {
+test("a mount's draft lists the new private files that its upload would make world-readable", () => {
   const { tree, changes, changesDirectory } = openTree();
   const inner = tree.find(ROOT_INO, toName("guides")).ino;
   createFile(changes, ROOT_INO, "key", 0o600);

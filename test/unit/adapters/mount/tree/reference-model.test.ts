@@ -425,7 +425,7 @@ function checkDraft(draft: Draft, version: InMemoryVersion, real: FixtureDirecto
 const EXTRA_RUNS = process.env["TREE_RUNS"];
 const TEST_TIMEOUT_MS = EXTRA_RUNS === undefined ? 60_000 : 0;
 
-test("behaves like a real directory under random operations, kills and uploads", {
+test("a mount's tree returns the same results as a real directory under random operations, process kills and uploads", {
   timeout: TEST_TIMEOUT_MS,
 }, () => {
   const property = fc.property(fc.array(action, { minLength: 5, maxLength: 40, size: "max" }), (actions) => {

@@ -74,7 +74,7 @@ async function sendRaw(text: string, stopPattern: RegExp = /never/): Promise<str
 
 const fetchPage = (path: string, init: RequestInit = {}) => fetch(`http://${server.address}${path}`, init);
 
-test("serves a status page as chunked JSON with the headers of 0.6.12 and our own Server header", async () => {
+test("serves a status page as chunked JSON with the same headers as 0.6.12, except for the Server header", async () => {
   await startServer();
   const response = await fetchPage("/status/");
   expect(response.status).toBe(200);
@@ -145,7 +145,7 @@ test.each([
     "GET / HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n",
     /^HTTP\/1\.1 418 /,
   ],
-])("returns the expected status for %s", async (_, text, expected) => {
+])("the HTTP server responds with the expected status code to %s", async (_, text, expected) => {
   await startServer();
   expect(await sendRaw(text)).toMatch(expected);
 });
@@ -158,7 +158,7 @@ test("closes a connection whose headers are incomplete after five seconds", asyn
   expect(performance.now() - start).toBeLessThan(8_000);
 });
 
-test("closes a connection above the limit, and keeps serving the earlier ones", async () => {
+test("the HTTP server closes a new connection that exceeds the connection limit, and keeps serving existing ones", async () => {
   await startServer(1);
   const { host, port } = splitAddress(server.address);
   const first = connect(port, host);
@@ -170,7 +170,7 @@ test("closes a connection above the limit, and keeps serving the earlier ones", 
   first.destroy();
 });
 
-test("limits the connections of one address without affecting other addresses", async () => {
+test("the HTTP server limits the connections from one address without affecting other addresses", async () => {
   await startServer();
   const { host, port } = splitAddress(server.address);
   const connectFrom = (localAddress: string) =>
@@ -205,7 +205,7 @@ test("renders only one page for a client that pipelines a thousand requests", as
   expect(await sendRaw(formatRequest("/status/"), /hostname/)).toMatch(/^HTTP\/1\.1 200 /);
 });
 
-test("while a large response is unread, queues unlisted hosts for one shared render, but serves peers at once", async () => {
+test("while a large response is unread, status requests from unlisted hosts wait and share one rendering, but peers are served at once", async () => {
   await startServer();
   const { host, port } = splitAddress(server.address);
   const connectFrom = (localAddress: string, path: string) => {
@@ -239,7 +239,7 @@ test("keeps the socket send buffer under 1 MiB for a client that does not read",
   expect(bytesAccepted).toBeLessThan(1024 * 1024);
 });
 
-test("serves the dashboard for a link from another site, but rejects cross-site frames, scripts and status requests", async () => {
+test("the HTTP server allows following a link to the dashboard from another site, but rejects other cross-site requests", async () => {
   await startServer();
   const visit = { accept: "text/html", "sec-fetch-site": "cross-site", "sec-fetch-mode": "navigate" };
   const formatRequest = (path: string, headers: Readonly<Record<string, string>>) =>

@@ -34,7 +34,7 @@ socket.on("data", (part) => {
 const blockThread = (ms: number): void =>
   void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 
-test("a busy server serves a request that arrives before it notices that the previous response was sent", async () => {
+test("a busy server responds to a keep-alive request that arrives before it has finished processing the previous response", async () => {
   const keyring = createKeyring({ mode: "mixed", keys: [CLUSTER_KEY_ONE], certificate: null });
   const http = await openHttpServer({
     host: "127.0.0.1",
@@ -55,7 +55,7 @@ test("a busy server serves a request that arrives before it notices that the pre
   expect(await once(reader, "message")).toEqual([PAGE_COUNT]);
 });
 
-test("retries a request that was queued for a session when the server closes that session", async () => {
+test("the HTTP client retries a request queued on a keep-alive connection when the server closes that connection", async () => {
   const served = new Set<Socket>();
   const held: ServerResponse[] = [];
   const server = createServer(({ socket }, response) => {

@@ -15,7 +15,7 @@ afterEach(async () => {
   for (const cleanup of cleanups.splice(0)) await cleanup();
 });
 
-test("limits unlisted hosts per address and in total, and still accepts peers", () => {
+test("the connection limiter caps connections from unlisted hosts per address and in total, and still accepts peers", () => {
   const admission = createConnectionLimiter({
     connectionsMax: 40,
     perAddressMax: 10,
@@ -30,7 +30,7 @@ test("limits unlisted hosts per address and in total, and still accepts peers", 
   expect(enter("10.0.0.2", 1).length).toBe(1);
 });
 
-test("frees the slot of a closed connection even if the peer list has changed since it opened", () => {
+test("the connection limiter stops counting a closed connection even if the peer list has changed since it opened", () => {
   const peers = new Set(["10.0.0.1"]);
   const admission = createConnectionLimiter({
     connectionsMax: 8,
@@ -48,7 +48,7 @@ test("frees the slot of a closed connection even if the peer list has changed si
 const EVICTABLE_AFTER_MS = 600;
 const waitUntilEvictable = () => new Promise((done) => setTimeout(done, EVICTABLE_AFTER_MS));
 
-test("evicts the oldest idle connection of the same address, or else of the address with the most idle connections", async () => {
+test("at a limit, the connection limiter evicts the oldest idle connection of the same address, or else of the address with the most idle ones", async () => {
   const admission = createConnectionLimiter({ connectionsMax: 9, perAddressMax: 5, isPeer: undefined });
   const evicted: string[] = [];
   function enter(host: string, name: string, isBusy = false): boolean {
@@ -73,7 +73,7 @@ test("rejects every connection when the limit is zero", () => {
   expect(admission.acquire("192.0.2.1")).toBe(null);
 });
 
-test("releases a closed or evicted connection only once, and ignores later calls on it", async () => {
+test("the connection limiter releases a closed or evicted connection only once, and ignores later calls for it", async () => {
   const admission = createConnectionLimiter({ connectionsMax: 2, perAddressMax: 2, isPeer: undefined });
   const first = admission.acquire("192.0.2.1");
   first?.markIdle(() => first.release());
@@ -94,11 +94,11 @@ test.each([
   ["2001:db8::6", "2001:db8:0:0::/64"],
   ["::1", "0:0:0:0::/64"],
   ["fe80::1%eth0", "fe80:0:0:0::/64"],
-])("groups the address %s under the network %s", (host, network) => {
+])("networkOf counts connections from the address %s under the network %s", (host, network) => {
   expect(networkOf(host)).toBe(network);
 });
 
-test("times out a handshake whose response trickles in byte by byte", async () => {
+test("an outbound WebSocket handshake times out even when the response keeps trickling in byte by byte", async () => {
   const slow = createServer((socket) => {
     const timer = setInterval(() => socket.write("H"), 200);
     socket.on("error", () => {});

@@ -64,7 +64,7 @@ test.each([
   },
 );
 
-test("applies no rate limit without a peer list", async () => {
+test("a UDP socket does not rate-limit incoming datagrams when it has no peer list", async () => {
   let count = 0;
   const server = await openUdp({ host: "127.0.0.1", port: 0, receive: () => (count += 1) });
   cleanups.push(() => server.close());

@@ -16,7 +16,7 @@ function createEndpoint(mode: SecurityMode, keys: readonly ClusterKey[]) {
   return { keyring, sent, ...createSealedDatagrams(keyring, { send: (_, bytes) => void sent.push(bytes) }) };
 }
 
-test("decrypts an encrypted datagram and reports its key, and passes a plaintext one through", () => {
+test("the UDP encryption layer decrypts a datagram and reports which cluster key it used, and passes plaintext through unchanged", () => {
   const [sender, receiver] = [createEndpoint("mixed", [keyOne]), createEndpoint("closed", [keyTwo, keyOne])];
   sender.send(addressOne, PACKET, true);
   sender.send(addressOne, PACKET);
@@ -33,7 +33,7 @@ test("decrypts an encrypted datagram and reports its key, and passes a plaintext
   expect(receiver.receive(addressOne, plain)).toEqual({ kind: "datagram", from: addressOne, bytes: PACKET });
 });
 
-test("reports undecryptable datagrams once per second and address, even in open mode", () => {
+test("undecryptable datagrams are reported at most once per second for each sender address, even in open mode", () => {
   const sender = createEndpoint("closed", [keyOne]);
   for (let count = 0; count < 100; count++) sender.send(addressOne, PACKET, true);
   for (const receiver of [createEndpoint("closed", [keyTwo]), createEndpoint("open", [])]) {
@@ -45,7 +45,7 @@ test("reports undecryptable datagrams once per second and address, even in open 
   }
 });
 
-test("drops a datagram that must be encrypted when the keys have just been removed", () => {
+test("a datagram that must be encrypted is not sent when the cluster keys have just been removed", () => {
   const sender = createEndpoint("closed", [keyOne]);
   sender.keyring.replace({ mode: "open", keys: [], certificate: null });
   sender.send(addressOne, PACKET, true);

@@ -9,7 +9,7 @@ import { exclusiveBufferOf, SHARED_BYTES_MAX } from "../../../../../adapters/net
 
 const RECORD_BYTES = 16_384;
 
-test("coalesces TLS records in order, and never treats a slice of a chunk as owning its buffer", async () => {
+test("coalesces TLS records into larger chunks in order, and never treats a slice of a chunk as owning the whole buffer", async () => {
   const session = new Readable({ read() {} });
   coalesceTlsRecords(session);
   const parts: Buffer[] = [];

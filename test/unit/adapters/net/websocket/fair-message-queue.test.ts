@@ -30,7 +30,7 @@ function createTestInbox(processingMs = 0) {
   return { inbox, events, blocked };
 }
 
-test("alternates between a busy and a quiet connection, and preserves the order within each", async () => {
+test("the inbound message queue alternates between a busy and a quiet connection, and preserves the order within each", async () => {
   const { inbox, events } = createTestInbox(3);
   const [busy, quiet] = [createConnection("much"), createConnection("little")];
   for (let at = 0; at < 6; at++) inbox.put(busy, message(`${at}`));
@@ -43,14 +43,14 @@ test("alternates between a busy and a quiet connection, and preserves the order 
   expect(inbox.has(busy) || inbox.has(quiet)).toBe(false);
 });
 
-test("processes a very large message immediately, because queueing it would use up the buffer limit", () => {
+test("the inbound message queue processes a very large message immediately, because queueing it would exhaust the byte limit", () => {
   const { inbox, events } = createTestInbox(3);
   inbox.put(createConnection("one"), message("a"));
   inbox.put(createConnection("other"), message("x".repeat(20_000_000)));
   expect(events).toEqual(["one a", "other 20000000"]);
 });
 
-test("holds the requests of a client until it reads its responses", async () => {
+test("the inbound message queue delays a client's requests until that client reads its earlier responses", async () => {
   const { inbox, events, blocked } = createTestInbox();
   const [one, other] = [createConnection("one"), createConnection("other")];
   blocked.add(one);
@@ -93,7 +93,7 @@ test("disconnects only the host with the most queued bytes when the queue overfl
   expect(inbox.has(wellBehaved)).toBe(true);
 });
 
-test("applies one total limit on queued bytes, however many hosts send", () => {
+test("the inbound message queue limits its total bytes, however many hosts are sending", () => {
   const { inbox, events, blocked } = createTestInbox();
   const links = Array.from({ length: 200 }, (_, at) => createConnection(`link ${at}`));
   for (const each of links) {

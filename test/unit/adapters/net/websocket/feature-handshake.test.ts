@@ -59,20 +59,23 @@ const headerNamesOf = (head: string): readonly string[] =>
 test.each([
   ["with features", FEATURES, [...BASE_REQUEST_HEADERS, "ciruela-features"].toSorted()],
   ["without features", [], BASE_REQUEST_HEADERS],
-] as const)("a dialler %s sends exactly the expected headers", async (_, features, names) => {
-  let head = "";
-  const server = listenPlain((socket) => {
-    socket.on("data", (bytes) => (head += bytes.toString("latin1")));
-    socket.on("error", () => {});
-    cleanups.push(() => socket.destroy());
-  });
-  await new Promise<void>((done) => server.listen(0, HOST, done));
-  cleanups.push(() => server.close());
-  const { links } = await openEndpoint(features);
-  links.dial(1 as ConnId, `${HOST}:${(server.address() as AddressInfo).port}` as Address);
-  await until(() => head.endsWith("\r\n\r\n"));
-  expect(headerNamesOf(head)).toEqual(names);
-});
+] as const)(
+  "the WebSocket handshake request of a dialler %s contains exactly the expected headers",
+  async (_, features, names) => {
+    let head = "";
+    const server = listenPlain((socket) => {
+      socket.on("data", (bytes) => (head += bytes.toString("latin1")));
+      socket.on("error", () => {});
+      cleanups.push(() => socket.destroy());
+    });
+    await new Promise<void>((done) => server.listen(0, HOST, done));
+    cleanups.push(() => server.close());
+    const { links } = await openEndpoint(features);
+    links.dial(1 as ConnId, `${HOST}:${(server.address() as AddressInfo).port}` as Address);
+    await until(() => head.endsWith("\r\n\r\n"));
+    expect(headerNamesOf(head)).toEqual(names);
+  },
+);
 
 test.each([
   ["sends no feature header in response to a 0.6.12 dialler", FEATURES, "", null],
@@ -98,7 +101,7 @@ test.each([
   expect(/^ciruela-features: (.*)\r$/m.exec(response)?.[1] ?? null).toBe(expected);
 });
 
-test("reports the remote side's features on both ends of a connection", async () => {
+test("after the WebSocket handshake, each end of the connection reports the protocol features of the other end", async () => {
   const [one, two, plain] = [
     await openEndpoint(FEATURES),
     await openEndpoint(FEATURES),

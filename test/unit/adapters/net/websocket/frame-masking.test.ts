@@ -12,7 +12,7 @@ test('masks "Hello" as in the RFC 6455 example', () => {
   expect(out.toString("hex")).toBe("7f9f4d5158");
 });
 
-test("masks exactly the requested range at every alignment and length", () => {
+test("WebSocket masking writes exactly the requested byte range, at every alignment and length", () => {
   const source = Buffer.from(Array.from({ length: 40 }, (_, at) => at * 7));
   for (let from = 0; from < 5; from++)
     for (let length = 0; length < 20; length++)

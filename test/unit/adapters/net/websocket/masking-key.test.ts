@@ -56,13 +56,13 @@ async function captureFrame(offer: string | null): Promise<{ readonly key: Buffe
   return { key: wire.subarray(2, 6), bytes: wire.subarray(6, 6 + MESSAGE.length) };
 }
 
-test("uses an all-zero masking key with a server that offers features", async () => {
+test("a dialler uses an all-zero WebSocket masking key when the server offers protocol features", async () => {
   const { key, bytes } = await captureFrame("many-blocks");
   expect(key).toEqual(Buffer.alloc(4));
   expect(bytes).toEqual(Buffer.from(MESSAGE));
 });
 
-test("uses a fresh random masking key with a server that offers no features", async () => {
+test("a dialler uses a fresh random WebSocket masking key when the server offers no protocol features", async () => {
   const keys = [await captureFrame(null), await captureFrame(null), await captureFrame(null)];
   expect(new Set(keys.map(({ key }) => key.toString("hex"))).size).toBe(3);
   for (const { key, bytes } of keys)

@@ -52,7 +52,7 @@ test("formats and parses addresses, with brackets for IPv6 and plain IPv4 for ma
   expect(splitAddress(formatAddress("::1", 24783))).toEqual({ host: "::1", port: 24783 });
 });
 
-test("dials from the configured address, delivers frames both ways, and reports the close to both sides", async () => {
+test("a WebSocket connection uses the configured source address, delivers frames both ways, and reports its close to both sides", async () => {
   const one = await openEndpoint("127.0.0.1");
   const two = await openEndpoint("127.0.0.2");
   one.links.dial(7 as ConnId, two.address);
@@ -67,7 +67,7 @@ test("dials from the configured address, delivers frames both ways, and reports 
   expect(two.events[1]).toBe("frame 2 3");
 });
 
-test("delivers plain Uint8Arrays, whose slice copies, rather than Node Buffers", async () => {
+test("received WebSocket messages are plain Uint8Arrays, not Node Buffers, so that slice() makes a copy", async () => {
   const received: Uint8Array[] = [];
   const one = await openEndpoint("127.0.0.1");
   const two = await openEndpoint("127.0.0.2", (_, bytes) => received.push(bytes));
@@ -90,7 +90,7 @@ test("reports an address that cannot be dialled as a refused connection", async 
   expect(one.events.toSorted()).toEqual(["closed 1 refused", "closed 3 refused", "closed 5 refused"]);
 });
 
-test("accepts a very large message on an outbound connection, but not an unsolicited one on an inbound connection", async () => {
+test("a 30 MB WebSocket message is accepted by the side that dialled, but rejected by the accepting side unless it was requested", async () => {
   const [one, two] = [await openEndpoint("127.0.0.1"), await openEndpoint("127.0.0.2")];
   const long = new Uint8Array(30_000_000);
   one.links.dial(1 as ConnId, two.address);
@@ -102,7 +102,7 @@ test("accepts a very large message on an outbound connection, but not an unsolic
   expect(two.events.at(-1)).toBe("closed 2 broken");
 });
 
-test("delivers a 60 MB message, and closes only the connection whose partial message exceeds the shared limit", async () => {
+test("a requested 60 MB message is delivered, and only the connection whose incomplete message exceeds the shared memory limit is closed", async () => {
   const one = await openEndpoint("127.0.0.1");
   const two = await openEndpoint("127.0.0.2");
   one.links.dial(1 as ConnId, two.address);
@@ -143,7 +143,7 @@ async function connectClient(address: string) {
   return { client, wire };
 }
 
-test("reports progress while a large message keeps arriving, and times out when it stops", async () => {
+test("a WebSocket connection reports progress while a large message keeps arriving, and times out when the bytes stop", async () => {
   const side = await openEndpoint("127.0.0.1");
   const { client, wire } = await connectClient(side.address);
   client.pause(); // a paused client does not respond to pings
@@ -223,7 +223,7 @@ test.each([
   },
 );
 
-test("drops a peer that sends nothing, even though its socket stays open", async () => {
+test("disconnects a WebSocket peer that sends nothing, even though its socket stays open", async () => {
   const side = await openEndpoint("127.0.0.1");
   const { host, port } = splitAddress(side.address);
   const socket = connect(port, host);
@@ -235,7 +235,7 @@ test("drops a peer that sends nothing, even though its socket stays open", async
   await until(() => side.events.includes("closed 2 silent"));
 });
 
-test("drops a peer that never reads, and discards its queued messages", async () => {
+test("disconnects a WebSocket peer that never reads, and discards the messages queued for it", async () => {
   const side = await openEndpoint("127.0.0.1");
   const { host, port } = splitAddress(side.address);
   const socket = connect(port, host).pause();
@@ -270,7 +270,7 @@ test("finishes sending a large message over a slow link even though nothing is r
   expect([length, side.events.slice(1)]).toEqual([60_000_000, []]);
 });
 
-test("responds to pings queued behind a large message afterwards, without closing the connection", async () => {
+test("pings received while a large message is being sent get their pongs afterwards, and the connection stays open", async () => {
   const side = await openEndpoint("127.0.0.1");
   const { client, wire } = await connectClient(side.address);
   const incoming: string[] = [];
@@ -286,7 +286,7 @@ test("responds to pings queued behind a large message afterwards, without closin
   expect([incoming[0], side.events.slice(1)]).toEqual(["message 30000000", []]);
 });
 
-test("drops a client that keeps sending requests but reads no responses, even with requests still queued", async () => {
+test("disconnects a client that keeps sending requests but reads no responses, even while its requests are still queued", async () => {
   const side = await openEndpoint("127.0.0.1", (conn) => side.links.send(conn, new Uint8Array(64 * 1024)));
   const client = new WebSocket(`ws://${side.address}/`);
   cleanups.push(() => client.terminate());
@@ -302,7 +302,7 @@ test.each([
   [1024 * 1024, 2, 3],
   [2 * 1024 * 1024, 1, 1],
 ])(
-  "with responses of %i bytes in flight, processes only %i to %i requests from a client that does not read",
+  "with responses of %i bytes each, the server processes only %i to %i requests from a client that does not read them",
   async (length, least, most) => {
     let [waiting, maxWaiting] = [0, 0];
     const side = await openEndpoint("127.0.0.1", (conn) => {
@@ -342,7 +342,7 @@ test("responds to a burst of 1,000 requests in order, with fewer than 100 respon
   expect(maxWaiting).toBeLessThan(100);
 });
 
-test("delivers datagrams between loopback addresses from the listening port, and counts oversized ones as refused", async () => {
+test("UDP datagrams are sent from the listening port, and oversized ones are counted as refused", async () => {
   const received: string[] = [];
   const receive = (from: Address, bytes: Uint8Array) => void received.push(`${from} ${bytes.length}`);
   const one: UdpPort = await openUdp({ host: "127.0.0.1", port: 0, receive });

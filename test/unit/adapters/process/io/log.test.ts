@@ -27,7 +27,7 @@ test("writes each event as one JSON line with its level, time, name and fields",
   expect(time).toMatch(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/);
 });
 
-test("writes machine_id exactly once in startup events, whether or not every line carries it", () => {
+test("a startup log line contains machine_id exactly once, even when the logger adds machine_id to every line", () => {
   const machine = "ab".repeat(16);
   for (const each of [null, machine]) {
     const { log, lines, parsed } = createTestLog("info", each);
@@ -37,7 +37,7 @@ test("writes machine_id exactly once in startup events, whether or not every lin
   }
 });
 
-test("logs a persistent problem at the default level, but not the repeated retries behind it", () => {
+test("the default log level includes a persistent problem, but omits the repeated retries that it causes", () => {
   const { log, parsed } = createTestLog("info");
   log.trace("download_resting", { path: "/site/a", code: "no_space", detail: "write: ENOSPC" });
   log.trace("upload_refused", { path: "/site/a", peer: "10.0.0.2:24783", reason: "signature_mismatch" });
@@ -45,7 +45,7 @@ test("logs a persistent problem at the default level, but not the repeated retri
   expect(parsed()).toMatchObject([{ level: "warn", event: "problem", about: "download /site/a" }]);
 });
 
-test("logs a key by its fingerprint, and escapes its comment", () => {
+test("logs a public key by its fingerprint, and escapes the key's comment", () => {
   const { log, lines, parsed } = createTestLog("info");
   const key = "3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29";
   log.trace("upload_accepted", { key, key_comment: 'ann@laptop", "level": "\u001b[2J' });
@@ -80,7 +80,7 @@ test("omits events below the configured level, using the levels in the event tab
   ]);
 });
 
-test("suppresses and counts identical lines within a window, but logs different ones", () => {
+test("the log suppresses and counts repeated identical lines within a rate-limit window, but still writes different lines", () => {
   const { log, clock, parsed } = createTestLog("info");
   for (let each = 0; each < 50; each++) log.trace("upload_refused", { reason: "a" });
   log.trace("upload_refused", { reason: "b" });
@@ -95,7 +95,7 @@ test("suppresses and counts identical lines within a window, but logs different 
   ]);
 });
 
-test("limits one event to 1,000 lines per window even if its fields vary", () => {
+test("the log writes at most 1,000 lines of one event type per rate-limit window, even if their fields vary", () => {
   const { log, lines } = createTestLog("info");
   for (let each = 0; each < 10_000; each++) log.trace("upload_refused", { reason: `r${each}` });
   expect(lines).toHaveLength(1_000);

@@ -50,10 +50,13 @@ test.each([
   [1401, 0x8000],
   [1500, 0x8000],
   [100_000, 0x8000],
-])("starts a download of %i blocks with the same progress mask as 0.6.12", (count, mask) => {
-  expect(sliceMaskOf(create(count))).toBe(mask);
-  expect(allStored(create(count))).toBe(count === 0);
-});
+])(
+  "a new download of %i blocks gossips the same bitmap of complete slices as version 0.6.12",
+  (count, mask) => {
+    expect(sliceMaskOf(create(count))).toBe(mask);
+    expect(allStored(create(count))).toBe(count === 0);
+  },
+);
 
 test("marks a slice as complete only when its last block is written, not when it arrives", () => {
   const slots = create(1501); // Slice 0 has slots 0 to 99 and slot 1500.
@@ -69,7 +72,7 @@ test("marks a slice as complete only when its last block is written, not when it
   expect(allStored(slots)).toBe(false);
 });
 
-test("visits slices in a shuffled order that depends only on the seed", () => {
+test("a download visits its slices of blocks in a shuffled order that depends only on the random seed", () => {
   expect(create(1401).order.toSorted((a, b) => a - b)).toEqual(Array.from({ length: SLICES }, (_, n) => n));
   expect(create(1401).order).toEqual(create(1401).order);
   const orders = Array.from({ length: 20 }, (_, n) => createSlots(1401, keyedPrng(n)).order.join());
@@ -77,7 +80,7 @@ test("visits slices in a shuffled order that depends only on the seed", () => {
   expect(create(250).order).toHaveLength(3);
 });
 
-test("ignores duplicate, stale and wrong-source events", () => {
+test("a block's download state is unchanged by a duplicate event, a stale event or an event from the wrong source", () => {
   const slots = create(3);
   markRequested(slots, 0, sourceId(1));
   markRequested(slots, 1, sourceId(1));
@@ -148,7 +151,7 @@ function expectSame(slots: BlockSlots, model: ReferenceSlots): void {
   expect(allStored(slots)).toBe(kinds.every((kind) => kind === "stored"));
 }
 
-test("matches the reference model after any sequence of events", () => {
+test("the block states of a download match a simple reference model after any sequence of requests, writes and failures", () => {
   const inputs = fc.array(
     fc.tuple(
       fc.constantFrom("ask", "arrive", "arrive", "fail", "write", "write", "tear"),

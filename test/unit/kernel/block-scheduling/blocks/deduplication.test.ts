@@ -34,7 +34,7 @@ function startDownload(count: number, missing: readonly number[], rings: readonl
 const pendingCopies = ({ rig }: ReturnType<typeof startDownload>) =>
   rig.pending.flatMap(({ request }) => (request.kind === "repeat_blocks" ? [request] : []));
 
-test("links each set of identical blocks into a ring in ascending order", () => {
+test("`duplicateBlockRings` links the identical blocks of an image into a circular list in ascending order", () => {
   const contents = fc.array(fc.nat(5), { maxLength: 40 });
   fc.assert(
     fc.property(contents, (blocks) => {
@@ -75,7 +75,7 @@ test("requests one of several identical blocks and copies it to the other positi
   });
 });
 
-test("requests nothing when the stage already has an identical block", () => {
+test("a download requests no block from the network when its stage already has an identical one", () => {
   const download = startDownload(3, [0, 2], [1, 2, 0]);
   expect(requestedOffsets(download.out)).toEqual([]);
   expect(pendingCopies(download)).toMatchObject([
@@ -91,7 +91,7 @@ test("requests duplicate blocks from the network when the stage's copy is corrup
   expect(requestedOffsets(out)).toEqual([2, 0]);
 });
 
-test("splits many copies into batches and limits how many run concurrently", () => {
+test("a download copies many identical blocks in batches of at most 64, with at most 4 batches at a time", () => {
   const count = 1_000;
   const download = startDownload(count, range(count).slice(1), [...range(count).slice(1), 0]);
   let copies = 0;

@@ -93,7 +93,7 @@ test("rejects a response with more checksums than a range has blocks", () => {
   });
 });
 
-test("searches the older version with the client's checksums before requesting any block", () => {
+test("a server uses the client's weak checksums to find moved blocks in the older version before it requests any block", () => {
   const { rig, out } = startDownload();
   const request = { type: "GetSums", image: SWARM_IMAGE, path: pathOf("a"), block: 0 };
   expect(clientRequests(out).map((each) => each.request)).toEqual([request]);
@@ -114,7 +114,7 @@ test("searches the older version with the client's checksums before requesting a
   expect(rig.node.gc.transfer.reused.blocks).toBe(10 + 7);
 });
 
-test("announces many recovered blocks to followers in a single message", () => {
+test("a server that finds many moved blocks in the older version announces them to its followers in a single message", () => {
   const blocks = 2_000;
   const { rig, out } = startDownload("many-blocks, moved-blocks", blocks);
   acceptConnection(rig, 6, `${addressOf(2).split(":")[0]}:40002`, "follow");
@@ -170,7 +170,7 @@ describe("a peer that requests checksums", () => {
       PEER,
     ).flatMap((each) => (each.kind === "response" ? [each.response] : []));
 
-  test("receives a pending status while they are in flight, and then receives them from memory", () => {
+  test("is told to wait while the server is still fetching the checksums, and later receives them from memory", () => {
     const { rig, out } = startDownload();
     expect(requestChecksums(rig, 1)).toEqual([checksumResponse(null, true)]);
     rig.respond(CLIENT, clientRequests(out)[0]!.id, checksumResponse(checksums));
@@ -178,7 +178,7 @@ describe("a peer that requests checksums", () => {
   });
 
   test.each([1, BLOCK_COUNT, 2 ** 20])(
-    "receives none for block %i, which does not start a range",
+    "receives no checksums when it requests them from block %i, which is not the start of a checksum range",
     (block) => {
       const { rig } = startDownload();
       expect(requestChecksums(rig, 1, block)).toEqual([checksumResponse(null)]);
@@ -186,11 +186,11 @@ describe("a peer that requests checksums", () => {
     },
   );
 
-  test("receives none if the client cannot compute them", () => {
+  test("receives no checksums when the uploading client cannot compute them", () => {
     expect(requestChecksums(startDownload("many-blocks").rig, 1)).toEqual([checksumResponse(null)]);
   });
 
-  test("receives them from a committed file, which is read once for concurrent requests", () => {
+  test("receives checksums computed from the committed file, which the server reads once for concurrent requests", () => {
     const { rig, out } = startDownload();
     rig.respond(CLIENT, clientRequests(out)[0]!.id, checksumResponse(checksums));
     rig.done("find_moved", { kind: "found", found: Uint8Array.of(0xff, 0xff, 0xff) });

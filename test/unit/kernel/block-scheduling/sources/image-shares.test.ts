@@ -13,7 +13,7 @@ function indexOf(blockCount: number, averageBytes: number): PackedIndex {
   return { blockCount, totalBytes: blockCount * averageBytes } as PackedIndex;
 }
 
-test("assigns each block to exactly one share, and maps a block back to its position in the share", () => {
+test("dividing an image into per-server shares puts each block in exactly one share, at a position that can be looked up", () => {
   const sizes = fc.integer({ min: 1, max: BLOCK_BYTES });
   fc.assert(
     fc.property(
@@ -39,7 +39,7 @@ test("assigns each block to exactly one share, and maps a block back to its posi
   );
 });
 
-test("groups small blocks into pieces of about the same byte size as full blocks", () => {
+test("an image of small blocks is divided into pieces with more blocks each, so that their size in bytes stays similar", () => {
   expect(batchSizeOf(indexOf(1_000, BLOCK_BYTES))).toBe(2);
   expect(batchSizeOf(indexOf(6_000, BLOCK_BYTES))).toBe(4);
   expect(batchSizeOf(indexOf(100_000, BLOCK_BYTES))).toBe(8);

@@ -74,30 +74,33 @@ describe.each([
     { line: "1 Gbit/s", speed: GIGABIT_BYTES_PER_MS, least: 28, most: 32 },
     { line: "500 Mbit/s", speed: GIGABIT_BYTES_PER_MS / 2, least: 13, most: 17 },
     { line: "100 Mbit/s", speed: GIGABIT_BYTES_PER_MS / 10, least: 2, most: 8 },
-  ])("requests at most $least to $most blocks at a time on a $line link", ({ speed, least, most }) => {
-    const longest = Math.max(...startDownload(isSwarm).answer(25, speed));
-    expect(longest).toBeGreaterThanOrEqual(least);
-    expect(longest).toBeLessThanOrEqual(most);
-  });
+  ])(
+    "the largest block request on a $line link has between $least and $most blocks",
+    ({ speed, least, most }) => {
+      const longest = Math.max(...startDownload(isSwarm).answer(25, speed));
+      expect(longest).toBeGreaterThanOrEqual(least);
+      expect(longest).toBeLessThanOrEqual(most);
+    },
+  );
 
   test.each([
     ["a client without the long-answers feature", { offer: BASIC_FEATURES }],
     ["an image of 200 blocks", { blocks: 200 }],
     ["a server with a low total limit on blocks in flight", { limits: { blocksOfAllMax: 80 } }],
-  ])("keeps requests short for %s", (_case, options) => {
+  ])("a server requests at most 8 blocks at a time for %s", (_case, options) => {
     expect(Math.max(...startDownload(isSwarm, options).answer(20, GIGABIT_BYTES_PER_MS))).toBeLessThanOrEqual(
       8,
     );
   });
 
-  test("shortens requests again when the link slows down", () => {
+  test("a server goes back to requesting few blocks at a time when the link slows down", () => {
     const { answer: respond } = startDownload(isSwarm);
     expect(Math.max(...respond(15, GIGABIT_BYTES_PER_MS))).toBeGreaterThan(16);
     respond(3, GIGABIT_BYTES_PER_MS / 200);
     expect(Math.max(...respond(3, GIGABIT_BYTES_PER_MS / 200))).toBeLessThanOrEqual(8);
   });
 
-  test("shortens requests while a small image is downloading", () => {
+  test("a large download requests fewer blocks at a time while a small image is also downloading", () => {
     const { rig, answer: respond } = startDownload(isSwarm);
     expect(Math.max(...respond(15, GIGABIT_BYTES_PER_MS))).toBeGreaterThan(16);
     upload(rig, "urgent", imageOf(8));

@@ -19,7 +19,7 @@ const servers = Array.from({ length: 90 }, (_, at) => ({
   zone: ["a", "b", null][at % 3] ?? null,
 }));
 
-test("follows mostly same-zone servers, so that each zone requests each block from outside exactly once", () => {
+test("servers choose their neighbours so that each zone requests each block from other zones exactly once", () => {
   for (const zone of ["a", "b", null]) {
     const requestCounts = new Uint8Array(BLOCK_COUNT);
     for (const self of servers.filter((each) => each.zone === zone)) {
@@ -41,7 +41,7 @@ test("follows mostly same-zone servers, so that each zone requests each block fr
   }
 });
 
-test("selects no remote neighbours when no zones are configured", () => {
+test("a server selects no neighbours from other zones when no zones are configured", () => {
   const [self, ...others] = servers.map(({ machine }) => ({ machine, zone: null }));
   if (self === undefined) throw new Error("the server list must not be empty");
   expect(selectZoneNeighbours(self, others, imageOf(7))).toMatchObject({ far: [], part: null });
@@ -53,7 +53,7 @@ test("compares zone names case-insensitively", () => {
   expect(selectZoneNeighbours(self, others, imageOf(7))).toMatchObject({ far: [], part: null });
 });
 
-test("carries the sender's zone in a packet, and drops a zone with invalid characters", () => {
+test("a gossip packet carries the sender's zone name, which the decoder discards if it has invalid characters", () => {
   const packet = { machine: machineOf(1), yourConfig: null, message: EMPTY_GOSSIP };
   expect(decodePacket(encodePacket({ ...packet, zone: "eu-1" }))).toMatchObject({
     ok: true,

@@ -179,7 +179,7 @@ const honestServer = (request: Request): Response => {
 const hasAllBlocks = ({ blocks }: OpenOutcome): boolean =>
   [0, 1, 2].every((at) => toHex(blocks.get(at) ?? new Uint8Array()) === toHex(blockAt(at)));
 
-test("requests blocks again that did not fit in a response", () => {
+test("the reader repeats its request for the blocks that did not fit in the server's response", () => {
   const outcome = openVersion((request) =>
     request.type === "GetBlocks"
       ? { type: "GetBlocks", given: bitmapOf([0]), data: blockAt(request.blocks[0] ?? 0) }
@@ -204,7 +204,7 @@ describe("file modification times", () => {
     };
   };
 
-  test("are fetched in consecutive ranges before the version opens", () => {
+  test("are fetched from the server in consecutive batches before the reader opens the version", () => {
     const index = indexWith(2 * MTIMES_PER_RESPONSE);
     const { entryCount } = index;
     const outcome = openVersion(serverWithTimes(entryCount), { index, times: true });

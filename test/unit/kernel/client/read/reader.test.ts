@@ -283,7 +283,7 @@ test("reads the whole file from the one honest server, however the others misbeh
   }
 });
 
-test("copies each block so that it does not retain the larger frame that carried it", () => {
+test("the reader copies each block out of its network frame, so that the larger frame can be freed", () => {
   const { digested } = read([honest]);
   expect(digested.map(({ buffer }) => buffer.byteLength)).toEqual(BLOCKS.map(({ length }) => length));
 });
@@ -292,7 +292,7 @@ test("waits for a slow index as long as bytes keep arriving", () => {
   expect(read([slow])).toMatchObject({ reading: { ok: true }, seconds: SLOW_MS / 1000 });
 });
 
-test("follows referrals from a server that does not have the path", () => {
+test("the reader tries the servers that a server refers it to when that server does not have the path", () => {
   const names = [referralHost(0), referralHost(1), referralHost(2)];
   const others = new Map([empty, honest, failing].map((server, at) => [referralHost(at), server]));
   const { reading, seconds } = read([referringTo(names)], true, true, null, others);
@@ -303,7 +303,7 @@ test("follows referrals from a server that does not have the path", () => {
   expect(alone.reading).toMatchObject({ ok: false, code: "nothing_there" });
 });
 
-test("follows at most four referrals, and contacts each server once", () => {
+test("the reader follows at most four referrals to other servers, and contacts each server once", () => {
   const names = Array.from({ length: 200 }, (_, at) => referralHost(at));
   const requests: string[] = [];
   const referrer = referringTo(names);
@@ -323,7 +323,7 @@ test("follows at most four referrals, and contacts each server once", () => {
   expect(new Set(requests).size).toBe(4);
 });
 
-test("still reports nothing_there when the referred servers stay silent until the deadline", () => {
+test("a read fails with `nothing_there` when one server is missing the path and the servers that it suggests never respond", () => {
   const names = [1, 2, 3, 4].map(referralHost);
   const others = new Map(names.map((name) => [name, silent]));
   const { reading, seconds } = read([silent, silent, silent, referringTo(names)], true, true, null, others);
@@ -369,14 +369,14 @@ test("reads from a paused server once it resumes, unless another server responds
   expect(read([pausedFor(26_000), pausedFor(3_000), refusing]).seconds).toBeLessThanOrEqual(7);
 });
 
-test("waits 25 s for the only server's response, but gives up on servers that never send a block", () => {
+test("the reader waits 25 s for a busy server if it is the only one, but gives up on servers that never send a block", () => {
   expect(read([busy])).toMatchObject({ reading: { ok: true }, seconds: SLOW_MS / 1000 });
   const noBlocks: FakeServer = (request) => (request.type === "GetBlock" ? null : honest(request));
   const { reading, seconds } = read([noBlocks, noBlocks]);
   expect([reading, seconds <= 40]).toMatchObject([{ code: "unreachable" }, true]);
 });
 
-test("rejects an image without a trusted signature, or reports no signers if none is required", () => {
+test("the reader rejects an image that has no trusted signature only when a signature is required", () => {
   for (const server of [untrustedSigner, noListing]) {
     expect(read([server]).reading).toMatchObject({ ok: false, code: "not_signed" });
     const { reading } = read([server], true, false);
@@ -405,7 +405,7 @@ test("reads the committed version and its signatures while a newer version is do
   expect(seconds).toBe(0);
 });
 
-test("accepts a server that omits its committed version during a download only if no signature is required", () => {
+test("the reader uses a downloading server that does not report its committed version only when no signature is required", () => {
   const { reading, seconds } = read([downloadingServer(undefined)], true, false);
   expect([reading, seconds]).toMatchObject([{ ok: true, origin: { timestamp: null, signers: [] } }, 0]);
   expect(read([downloadingServer(undefined)]).reading).toMatchObject({ code: "not_as_listed" });
@@ -433,7 +433,7 @@ test("restarts with the new version when the version is replaced during the read
   expect(seconds).toBeLessThan(2);
 });
 
-test("distinguishes missing blocks from an image that was replaced during the read", () => {
+test("the reader reports different errors for missing blocks and for an image that was replaced during the read", () => {
   expect(read([missingBlocks])).toMatchObject({
     reading: { code: "incomplete", detail: "10.0.0.0:1: missing" },
     seconds: 0,
@@ -450,7 +450,7 @@ test("requests no blocks when the caller only needs to know whether the file exi
   expect(read([corruptBlocks], false).reading).toMatchObject({ ok: true, file: { executable: true } });
 });
 
-test("removes a partial tree after the last write finishes when the disk is full", () => {
+test("when the local disk is full, the reader waits for its pending writes and then removes the partly written tree", () => {
   // A fast disk finishes each write before the next block arrives; a slow disk finishes after all have arrived.
   for (const isFast of [true, false]) {
     const done: string[] = [];
@@ -460,7 +460,7 @@ test("removes a partial tree after the last write finishes when the disk is full
   }
 });
 
-test("gives each response its own timeout when a server sends them sequentially", () => {
+test("the reader does not time out when a throttled server sends its responses one after another", () => {
   const { reading, seconds } = read([throttled]);
   expect(reading).toMatchObject({ ok: true });
   expect(seconds).toBeGreaterThanOrEqual((BLOCKS.length * BLOCK_MS) / 1_000 - 1);

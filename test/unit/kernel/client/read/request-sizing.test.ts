@@ -81,23 +81,23 @@ test.each([
   ["a fast server without the long-answers feature", { offer: "many-blocks" }, 8],
   ["a bandwidth-limited server", { offer: LONG_RESPONSE_FEATURES, intervalMs: 300 }, 1],
   ["a 0.6.12 server", { offer: "" }, 0],
-])("adapts the largest request size to %s", (_, server, blocks) => {
+])("a client that downloads a tree adapts the number of blocks per request to %s", (_, server, blocks) => {
   expect(Math.max(...downloadTree(server))).toBe(blocks);
 });
 
-test("falls back to hashes when a server rejects block numbers, since a newer version may have the same files", () => {
+test("a client requests blocks by hash once the server rejects its requests by block number", () => {
   const onGetBlocks = (request: GetBlocksRequest, nth: number): Response =>
     nth > 40 ? { type: "Error", text: "no such block" } : fullBlocksResponse(request);
   expect(downloadTree({ offer: LONG_RESPONSE_FEATURES, onGetBlocks }).at(-1)).toBe(0);
 });
 
-test("keeps requesting blocks by number after a busy response", () => {
+test("a client keeps requesting blocks by number, not by hash, after the server responds that it is busy", () => {
   const onGetBlocks = (request: GetBlocksRequest, nth: number): Response =>
     nth === 35 ? { type: "Error", text: BUSY } : fullBlocksResponse(request);
   expect(downloadTree({ offer: LONG_RESPONSE_FEATURES, onGetBlocks })).not.toContain(0);
 });
 
-test("requests blocks again that a response omits", () => {
+test("a client repeats its request for the blocks that the server left out of a response", () => {
   const onGetBlocks = (): Response => ({
     type: "GetBlocks",
     given: prefixBitmap(1),

@@ -130,11 +130,14 @@ test.each([
     [HAS_NEW],
     "not_configured",
   ],
-] as const)("classifies a server that %s", (_, own, finding, expectedImage, all, kind) => {
-  expect(adjustFinding(finding, own, expectedImage, all)?.kind ?? "ok").toBe(kind);
-});
+] as const)(
+  "an audit reports the expected finding for a server that %s",
+  (_, own, finding, expectedImage, all, kind) => {
+    expect(adjustFinding(finding, own, expectedImage, all)?.kind ?? "ok").toBe(kind);
+  },
+);
 
-test("rechecks servers only if they disagree or one of them is switching versions", () => {
+test("an audit rechecks the servers only if they disagree or one of them is switching versions", () => {
   expect(mayBeChanging([null, wrongImage(OLD)])).toBe(true);
   expect(mayBeChanging([unlisted])).toBe(true);
   expect(mayBeChanging([wrongImage(OLD), wrongImage(OLD)])).toBe(false);
@@ -158,7 +161,7 @@ test.each([
   [["absent", null], EMPTY, null],
   [["absent"], STALLED, null],
 ] as const)(
-  "decides from the findings %j whether the path is absent everywhere (case %#)",
+  "an audit with the per-server findings %j has nothing to check only if no server has the path (case %#)",
   (kinds, each, expected) => {
     const findings = kinds.map((kind): AuditFinding | null => kind && { kind, detail: "" });
     expect(reasonNothingToAudit(findings.map((finding) => ({ server: each, finding })))).toBe(expected);

@@ -44,7 +44,7 @@ test("the downloads page includes the currently committed version with its signa
   expect(parseReportedDownload(page, pathOf("b"))).toBeNull();
 });
 
-test("reports the committed version as null for a new path, and as unknown for a 0.6.12 server", () => {
+test("the `/downloading/` page gives the committed version as null for a new path, and a 0.6.12 page leaves it unknown", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);

@@ -76,7 +76,7 @@ function summarise(...servers: readonly SurveyedServer[]) {
   };
 }
 
-test("uses the listed image of a server that does not report its version history", () => {
+test("the merged release history counts the current image of a server that reports no version history", () => {
   const { versions, ...old } = { ...server(3, []), versions: null };
   const lists = { path: PATH, image: TWO.image, since: "", state: "complete" } as const;
   const servers = [server(1, [TWO, ONE]), server(2, [ONE]), { ...old, versions, holdings: [lists] }];
@@ -95,7 +95,7 @@ test("picks the previous version by signing time, even when a server lags behind
 test.each([
   ["a server marks it as rolled back", { ...BAD, isTakenBack: true }],
   ["only its pre-signed rollback is listed, as on older servers", BAD],
-])("never picks a rolled-back version as the previous one: %s", (_, bad) => {
+])("the release history never picks a rolled-back version as the previous version when %s", (_, bad) => {
   const others = server(2, [PRE_SIGNED_ROLLBACK, ONE]);
   expect(summarise(server(1, [PRE_SIGNED_ROLLBACK, bad, ONE]), others)).toEqual({
     newest: "b",
@@ -104,7 +104,7 @@ test.each([
   });
 });
 
-test("treats a downloading version as the newest, and the served version as the previous one", () => {
+test("the release history treats a version that is still downloading as the newest, and the live version as the previous one", () => {
   const waiting = server(2, [TWO, ONE], ["c", BAD.timestamp]);
   expect(summarise(waiting)).toMatchObject({ newest: "c", before: "b" });
   // The first server of a canary release already serves the new version.
@@ -115,7 +115,7 @@ test("does not treat a repair of the current version as a new release", () => {
   expect(mergeReleaseHistories([server(1, [TWO, ONE], ["b", TWO.timestamp])]).arriving).toBeNull();
 });
 
-test("counts each image once, with the time and key of its earliest signature on any server", () => {
+test("the merged release history lists each image once, with the time and key of its earliest signature on any server", () => {
   const first = { timestamp: SECOND_MS, signatures: [], payload: new Uint8Array(), key: "k", comment: "ann" };
   const rollback = version("a", 4 * SECOND_MS, { first });
   const { versions } = mergeReleaseHistories([
@@ -137,7 +137,7 @@ test("does not pick a version as the previous one if its after hook failed on ev
   expect(summarise(server(1, [now, failed, ONE]), server(2, [now, TWO, ONE]))).toMatchObject({ before: "b" });
 });
 
-test("uses a version whose after hook failed for comparison, but as a rollback target only as a last resort", () => {
+test("a version whose `after` hook failed still counts as the predecessor, but is the rollback target only as a last resort", () => {
   const failed = (each: ListedVersion): ListedVersion => ({ ...each, afterFailed: true });
   const choices = (...versions: readonly ListedVersion[]) => {
     const found = mergeReleaseHistories([server(1, versions)]);
@@ -153,13 +153,13 @@ test("uses a version whose after hook failed for comparison, but as a rollback t
   expect(choices(failed(TWO), failed(ONE))).toEqual({ compared: "b", stop: "b", rollback: "b" });
 });
 
-test("offers to re-release a version that a check hook rejected, as long as a server retains it", () => {
+test("a version that a `check` hook rejected can be released again as long as a server retains it", () => {
   const refused = { image: "a" as ImageId, timestamp: 9 * SECOND_MS };
   expect(summarise({ ...server(1, [TWO, ONE]), refused })).toMatchObject({ newest: "b", again: "a" });
   expect(summarise({ ...server(1, [TWO]), refused })).toMatchObject({ again: null });
 });
 
-test("repeats a rollback that has not reached all servers instead of undoing it", () => {
+test("a recent rollback that has not reached every server counts as unfinished, so that another rollback repeats it instead of undoing it", () => {
   const first = { timestamp: SECOND_MS, signatures: [], payload: new Uint8Array(), key: null, comment: null };
   const rollback = version("a", 9 * SECOND_MS, { first });
   const found = { ...mergeReleaseHistories([server(1, [rollback, TWO])]), silent: [server(2, [])] };
@@ -182,7 +182,7 @@ test("repeats a rollback that has not reached all servers instead of undoing it"
   ).toBeUndefined();
 });
 
-test("does not pick a version as the previous one if it was superseded while only a canary had it", () => {
+test("the release history does not pick a version that only a canary server ever had as the previous version", () => {
   const [now, canaryVersion] = [version("d", 9 * SECOND_MS), version("c", 4 * SECOND_MS)];
   const others = [2, 3, 4].map((number) => server(number, [now, TWO, ONE]));
   expect(summarise(server(1, [now, canaryVersion, TWO, ONE]), ...others).before).toBe("b");
@@ -193,14 +193,14 @@ test("does not pick a version as the previous one if it was superseded while onl
   ).toBe("c");
 });
 
-test("offers to re-release a rolled-back version, even after a further rollback, until a newer upload arrives", () => {
+test("a rolled-back version remains the candidate for releasing again until a newer upload arrives", () => {
   const first = { timestamp: SECOND_MS, signatures: [], payload: new Uint8Array(), key: null, comment: null };
   const [rollback, bad] = [version("a", 9 * SECOND_MS, { first }), { ...BAD, isTakenBack: true }];
   expect(summarise(server(1, [rollback, PRE_SIGNED_ROLLBACK, bad])).again).toBe("c");
   expect(summarise(server(1, [version("d", 9 * SECOND_MS), PRE_SIGNED_ROLLBACK, bad])).again).toBeNull();
 });
 
-test("does not treat the automatic rollback of a failed canary as unfinished while a server is down", () => {
+test("the automatic rollback of a failed canary release does not count as an unfinished rollback, even while a server is down", () => {
   const first = { timestamp: SECOND_MS, signatures: [], payload: new Uint8Array(), key: null, comment: null };
   const found = {
     ...mergeReleaseHistories([server(1, [{ ...PRE_SIGNED_ROLLBACK, first }, BAD])]),

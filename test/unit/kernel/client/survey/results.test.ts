@@ -111,7 +111,7 @@ test("counts a machine that is down once, even if peers know it by different add
   expect(summarise(runSurvey({ [ONE]: one, [TWO]: two }))).toHaveLength(3);
 });
 
-test("counts a name with one IPv4 and one IPv6 address as one machine, and a name with two IPv4 addresses as two", () => {
+test("a survey counts a host name with one IPv4 and one IPv6 address as one machine, but two IPv4 addresses as two machines", () => {
   const both = server(1, [silentAt(THREE, "node3"), silentAt(FOUR, "node3")]);
   expect(runSurvey({ [ONE]: both })).toHaveLength(2);
   const service = [TWO, THREE, FOUR].map((addr) => silentAt(addr, "tasks.site"));
@@ -132,19 +132,22 @@ test.each<readonly [string, string | null, string | null, number]>([
   ["different incarnations as two servers", "a", "b", 2],
   ["only one incarnation as a current server and a 0.6.12 server", "a", null, 2],
   ["no incarnation as one 0.6.12 server", null, null, 1],
-])("counts two addresses with the same machine ID and %s", (_, first, second, count) => {
-  const peers = { "/peers/": { ...peerEntry(2, TWO), ...peerEntry(3, THREE) } };
-  const found = runSurvey({
-    [ONE]: server(1, [], peers),
-    [TWO]: server(2, [], statusWithIncarnation(2, first)),
-    [THREE]: server(2, [], statusWithIncarnation(2, second)),
-  });
-  expect(found.slice(1).map(({ machine, isCopy }) => [machine, isCopy])).toEqual(
-    Array.from({ length: count }, () => [idOf(2), count > 1]),
-  );
-});
+])(
+  "a survey distinguishes clones from a single server when two addresses have the same machine ID and %s",
+  (_, first, second, count) => {
+    const peers = { "/peers/": { ...peerEntry(2, TWO), ...peerEntry(3, THREE) } };
+    const found = runSurvey({
+      [ONE]: server(1, [], peers),
+      [TWO]: server(2, [], statusWithIncarnation(2, first)),
+      [THREE]: server(2, [], statusWithIncarnation(2, second)),
+    });
+    expect(found.slice(1).map(({ machine, isCopy }) => [machine, isCopy])).toEqual(
+      Array.from({ length: count }, () => [idOf(2), count > 1]),
+    );
+  },
+);
 
-test("counts a cloned machine that is down as a separate server, but not a machine's former address", () => {
+test("a survey counts an unresponsive address as a separate server if it belongs to a clone, but not if a machine has moved away from it", () => {
   const found = (copies: readonly string[]) => {
     const status = { machine_id: idOf(1), peers: { silent: [silentAt(TWO)], copies: copies.map(cloneAt) } };
     const one = server(1, [], { "/status/": status, "/peers/": { ...peerEntry(2, THREE) } });
@@ -156,14 +159,14 @@ test("counts a cloned machine that is down as a separate server, but not a machi
   expect(found([])).toEqual([ONE, TWO]);
 });
 
-test("counts a silent address only if no other address of its host name belongs to a known server", () => {
+test("a survey ignores an unresponsive address when another address of the same host name belongs to a known server", () => {
   const named = { [idOf(2)]: { id: idOf(2), addr: TWO, name: "node2" } };
   const silent = [silentAt("[fd00::2]:5", "node2"), silentAt(THREE, "node3"), silentAt(FOUR, "node3")];
   const found = runSurvey({ [ONE]: server(1, silent, { "/peers/": named }), [TWO]: server(2) });
   expect(found.map(({ address }) => address)).toEqual([ONE, TWO, THREE]);
 });
 
-test("classifies a connectivity fault from the server's own responses and its peers' last-seen times", () => {
+test("a survey diagnoses why a server is silent from that server's own responses and from when its peers last saw it", () => {
   const longAgo = "2023-11-10T00:00:00.000Z";
   const at = (second: number) => `2023-11-14T22:13:0${second}.000Z`;
   const down = [silentAt("10.0.0.5:5", "node5", longAgo), silentAt(TWO)];
@@ -188,7 +191,7 @@ test("classifies a connectivity fault from the server's own responses and its pe
   expect(found.slice(0, 3).map(({ isHeard }) => isHeard)).toEqual([true, false, false]);
 });
 
-test("blames the reporting server if it receives no gossip at all or is missing the cluster key", () => {
+test("a survey blames the server that reports silent peers, not those peers, if it receives no gossip or has no cluster key", () => {
   const now = "2023-11-14T22:13:20.000Z";
   const silenceOfOne = (peers: object, problems: readonly object[], peerPage = peerEntry(1, ONE, now)) => {
     const status = { hostname: "n3", peers: { ...peers, silent: [silentAt(ONE), silentAt(TWO)] }, problems };
@@ -228,7 +231,7 @@ test("distinguishes a server that is not configured for the path from one that i
   expect(runSurvey({ [ONE]: one, [TWO]: two }, null)).toHaveLength(4);
 });
 
-test("counts a server that is down if any peer reports that it has the directory", () => {
+test("a survey includes a server that is down if any peer reports that the server is configured for the directory", () => {
   const listing = (...configs: readonly string[]) => ({ "/cluster/configs/": { [idOf(3)]: { configs } } });
   const peers = { "/peers/": { ...peerEntry(2, TWO), ...peerEntry(3, THREE) } };
   const one = server(1, [], { ...peers, ...listing("/other", "/site") });
@@ -236,7 +239,7 @@ test("counts a server that is down if any peer reports that it has the directory
   expect(found.map(({ address }) => address)).toEqual([ONE, TWO, THREE]);
 });
 
-test("records that an older server does not report its silent peers", () => {
+test("a survey records that a server is too old to report which of its peers are silent", () => {
   expect(runSurvey({ [ONE]: server(1, null, { "/configs/": {}, "/cluster/configs/": {} }) })).toMatchObject([
     { reportsSilentPeers: false },
   ]);
@@ -285,7 +288,7 @@ const serverWithProblems = (
   });
 };
 
-test("does not blame a healthy server for a peer that receives no UDP, even if no third server responds", () => {
+test("a survey does not blame a healthy server when a peer that receives no UDP reports it as silent", () => {
   const [isolated, healthy] = runSurvey({
     [ONE]: serverWithProblems(1, [TWO, THREE], "network"),
     [TWO]: server(2),
@@ -312,7 +315,7 @@ test.each<readonly [string, readonly string[], StatusPages, string]>([
   expect(found.find(({ address }) => address === THREE)?.silence?.cause).toBe(cause);
 });
 
-test("does not mistake rounding of `last_heard` for a new packet from a silent server", () => {
+test("a survey still reports a server as unreachable when its `last_heard` time advances only through rounding", () => {
   const pages = ["000", "001"].map((ms) => peerEntry(2, TWO, `2023-11-14T22:13:19.${ms}Z`));
   expect(runSurvey({ [ONE]: server(1, [], { "/peers/": pages }) })[1]?.silence?.contact).toBe("unreachable");
 });

@@ -124,14 +124,14 @@ function survey(network: FakeNetwork) {
 const BEHIND_RELAY = ["1 direct 1", "2 relayed 2", "3 relayed 3"];
 const ALL_DIRECT = ["1 direct 1", "2 direct 2", "3 direct 3"];
 
-test("uses no relay when every server responds directly", () => {
+test("a survey relays no request through another server when every server responds directly", () => {
   const { rows, counts } = survey({ direct: (server) => server });
   expect(rows).toEqual(ALL_DIRECT);
   expect([...counts.keys()].filter((key) => key.includes("relay"))).toEqual([]);
 });
 
 test.each(["refused", "dropped"] as const)(
-  "falls back to the relay when direct connections are %s",
+  "a survey relays its requests through a reachable server when direct connections are %s",
   (outcome) => {
     const { rows, elapsedMs } = survey({ direct: () => outcome });
     expect(rows).toEqual(BEHIND_RELAY);
@@ -139,7 +139,7 @@ test.each(["refused", "dropped"] as const)(
   },
 );
 
-test("waits for one direct timeout, not one for each group of servers, in a large cluster", () => {
+test("a survey of 100 servers whose direct connections time out waits for that timeout only once", () => {
   const { servers, elapsedMs } = survey({ size: 100, direct: () => "dropped" });
   expect(servers.filter(({ answered }) => answered)).toHaveLength(100);
   expect(elapsedMs).toBeLessThan(3 * TIMEOUT_MS);
@@ -154,7 +154,7 @@ test("reports a server as silent when the relay cannot reach it either", () => {
 });
 
 test.each(["/status/", "/list-dir/site", "/history/site/a/"])(
-  "retries %s after a timeout, even though other requests have succeeded",
+  "a survey retries its request for %s after a timeout, even though the server's other pages have arrived",
   (late) => {
     const { rows, servers } = survey({
       old: [1, 2, 3],
@@ -165,7 +165,7 @@ test.each(["/status/", "/list-dir/site", "/history/site/a/"])(
   },
 );
 
-test("treats a history that never arrives as silence, not as an empty history", () => {
+test("a survey reports a server as silent, not as having no versions, when its history page never arrives", () => {
   const { rows } = survey({
     old: [1, 2, 3],
     direct: (server, page) => (server === 2 && page.startsWith("/history/") ? "dropped" : server),
@@ -173,13 +173,16 @@ test("treats a history that never arrives as silence, not as an empty history", 
   expect(rows).toContain("2 silent");
 });
 
-test.each(["dropped", "busy"] as const)("retries the relay after its first attempt was %s", (first) => {
-  expect(
-    survey({ direct: () => "refused", relayed: (server, nth) => (nth === 1 ? first : server) }).rows,
-  ).toEqual(BEHIND_RELAY);
-});
+test.each(["dropped", "busy"] as const)(
+  "a survey retries a relayed request after the first attempt was %s",
+  (first) => {
+    expect(
+      survey({ direct: () => "refused", relayed: (server, nth) => (nth === 1 ? first : server) }).rows,
+    ).toEqual(BEHIND_RELAY);
+  },
+);
 
-test("finishes the direct retry first if the caller cannot use a relayed response", () => {
+test("a survey with `prefersDirect` retries a timed-out direct request before it uses a relay", () => {
   const direct: FakeNetwork["direct"] = (server, page, nth) =>
     nth === 1 && page !== "/list-dir/site" ? "dropped" : server;
   expect(survey({ direct, config: { prefersDirect: true } }).rows).toEqual(ALL_DIRECT);
@@ -189,11 +192,14 @@ test.each([
   ["the entry point", 1, []],
   ["a server of another cluster", FOREIGN_SERVER, []],
   ["an older server of another cluster", FOREIGN_SERVER, [FOREIGN_SERVER]],
-])("ignores the direct response when every address leads to %s", (_, responder, old) => {
-  expect(survey({ direct: () => responder, old }).rows).toEqual(BEHIND_RELAY);
-});
+])(
+  "a survey discards the direct responses and uses a relay when every server address leads to %s",
+  (_, responder, old) => {
+    expect(survey({ direct: () => responder, old }).rows).toEqual(BEHIND_RELAY);
+  },
+);
 
-test("accepts an unexpected machine that the relay finds at the same address", () => {
+test("a survey accepts an unexpected machine ID at an address when a relayed request reaches the same machine", () => {
   const replaced = (server: number): number => (server === 3 ? 7 : server);
   expect(survey({ direct: replaced, relayed: replaced }).rows).toEqual([
     "1 direct 1",
@@ -202,7 +208,7 @@ test("accepts an unexpected machine that the relay finds at the same address", (
   ]);
 });
 
-test("does not mix the pages of the servers behind a load balancer", () => {
+test("a survey attributes each status page to the right server when the entry point is a load balancer", () => {
   const entry = (nth: number): number => 1 + (nth % 3);
   expect(survey({ entry, direct: () => "refused" }).rows).toEqual([
     "1 relayed 1",
@@ -212,7 +218,7 @@ test("does not mix the pages of the servers behind a load balancer", () => {
   expect(survey({ entry, direct: (server) => server }).rows).toEqual(ALL_DIRECT);
 });
 
-test("reports that the reachable server is too old to relay", () => {
+test("a survey reports `relay_too_old` when the only reachable server is too old to relay requests", () => {
   const { servers } = survey({ old: [1], direct: () => "refused" });
   expect(servers.map(({ silence }) => silence?.relayObstacle)).toEqual([
     undefined,
@@ -221,7 +227,7 @@ test("reports that the reachable server is too old to relay", () => {
   ]);
 });
 
-test("does not expire at a deadline that passed while the client was paused", () => {
+test("a survey keeps running when its deadline passed while the client process was paused", () => {
   const at = (mono: number) => ({ mono: mono as MonoMs, wall: 0 as UnixMs });
   const state = createSurvey({ path: null, entryPoints: [ENTRY_POINT], deadlineMs: 5_000 }, at(0));
   const endsAt = (mono: number): boolean =>

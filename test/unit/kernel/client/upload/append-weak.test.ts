@@ -19,13 +19,13 @@ function newBench(): UploaderTestBench {
   return new UploaderTestBench(["a"], [], 0, null, 0, [], "append_weak");
 }
 
-test("succeeds without uploading when the path already has an image", () => {
+test("`--append-weak` succeeds without uploading when the path already has an image", () => {
   const bench = newBench();
   respondToAll(bench, "already_exists");
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, servers: [] });
 });
 
-test("retries while another upload is in progress, and succeeds once that upload is committed", () => {
+test("`--append-weak` retries while another upload to the path is in progress, and succeeds once that upload is committed", () => {
   const bench = newBench();
   for (let attempt = 0; attempt < 3; attempt++) {
     respondToAll(bench, OTHER_UPLOAD_IN_PROGRESS);
@@ -39,7 +39,7 @@ test("retries while another upload is in progress, and succeeds once that upload
   expect(bench.reports.filter(({ type }) => type === "rejected")).toHaveLength(2);
 });
 
-test("uploads its own image when the other upload is aborted", () => {
+test("`--append-weak` uploads its own image when a competing upload to the path is aborted", () => {
   const bench = newBench();
   const conns = bench.uploadRequests.map(({ conn }) => conn);
   respondToAll(bench, OTHER_UPLOAD_IN_PROGRESS);
@@ -50,7 +50,7 @@ test("uploads its own image when the other upload is aborted", () => {
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, servers: ["n1", "n2"] });
 });
 
-test("fails at the deadline when the other upload never finishes", () => {
+test("`--append-weak` fails at the deadline when a competing upload to the path never finishes", () => {
   const bench = newBench();
   for (let minutes = 0; minutes < 31; minutes++) {
     respondToAll(bench, OTHER_UPLOAD_IN_PROGRESS);

@@ -56,9 +56,12 @@ test.each([
   [[server(ours), server(before), server(before)], false],
   [[server(ours), server(ours, "downloading"), server(null)], false],
   [[server(ours), server(ours), server(before)], true],
-] as const)("checks whether at least half of the servers have an image (case %#)", (servers, expected) => {
-  expect(isServedByHalf(servers, ours)).toBe(expected);
-});
+] as const)(
+  "`isServedByHalf` is true only when at least half of the servers have the image (case %#)",
+  (servers, expected) => {
+    expect(isServedByHalf(servers, ours)).toBe(expected);
+  },
+);
 
 test("considers a version replaced when at least half of the servers have another image", () => {
   expect(serversThatReplaced([server(before), server(ours), server(theirs)], before)).toHaveLength(2);
@@ -85,26 +88,29 @@ test.each([
   [[server(ours), server(null)], "ours"],
   [[server(ours), server(null), { ...server(null), isConfigured: false }], "ours"],
   [[server(theirs), server(theirs)], "superseded"],
-] as const)("determines the winner from the images that the servers report (case %#)", (servers, kind) => {
-  const found = checkConvergence(servers, before, ours);
-  expect(found.kind).toBe(kind);
-  if (found.kind === "superseded") expect(found.by).toBe(theirs);
-});
+] as const)(
+  "`checkConvergence` determines the winner of concurrent replaces from the images that the servers report (case %#)",
+  (servers, kind) => {
+    const found = checkConvergence(servers, before, ours);
+    expect(found.kind).toBe(kind);
+    if (found.kind === "superseded") expect(found.by).toBe(theirs);
+  },
+);
 
-test("lets the previous image win if a server reported a version newer than ours", () => {
+test("the image already on the servers wins over our upload if a server reported a version newer than ours", () => {
   expect(checkConvergence([server(before), server(before)], null, ours)).toEqual({
     kind: "superseded",
     by: before,
   });
 });
 
-test("waits for convergence only if every rejection was caused by a concurrent change", () => {
+test("a rejected conditional replace waits for the servers to agree only if every rejection was caused by a concurrent change", () => {
   expect(areAllConflicts(["replace_doesnt_match_index", "superseded_by_newer"])).toBe(true);
   expect(areAllConflicts(["replace_doesnt_match_index", "signature_mismatch"])).toBe(false);
   expect(areAllConflicts([])).toBe(false);
 });
 
-test("treats a rejection as final unless it is a failed replace precondition", () => {
+test("a rejection leaves the winner of concurrent replaces undecided only if its reason is `replace_doesnt_match_index`", () => {
   expect(isUndecidedConflict("replace_doesnt_match_index")).toBe(true);
   for (const reason of ["older_than_present", "superseded_by_newer", "disk_full"])
     expect(isUndecidedConflict(reason), reason).toBe(false);
@@ -118,7 +124,7 @@ test.each([
   [2, false, { ...UPLOAD_RUNNING, mustSay: true }, "open"],
   [0, false, { ...UPLOAD_RUNNING, hasEnded: true }, "ours"],
 ] as const)(
-  "declares a winner when two servers have our image, %i sent receipts, hook failure is %j and the poll is %j: %s",
+  "when two servers have our image, %i sent receipts, hook failure is %j and the upload state is %j, the replace outcome is %s",
   (count, hasHookFailure, poll, kind) => {
     const received = new Set(["1", "2"].slice(0, count) as MachineId[]);
     const conflict = { ...createReplaceAttempt(before), ours, received, hasHookFailed: hasHookFailure };
@@ -126,7 +132,7 @@ test.each([
   },
 );
 
-test("treats the winner as a successor of our image only if an earlier poll saw our image", () => {
+test("a conditional replace counts as applied and later overwritten only if an earlier poll of the servers saw our image", () => {
   const conflict = { ...createReplaceAttempt(before), ours };
   expect(evaluateReplacePoll(conflict, [server(theirs)], UPLOAD_RUNNING)).toEqual({
     kind: "superseded",
@@ -156,7 +162,7 @@ test.each([
   ["12-", "1--", "32-", false],
   ["12-", "12-", "123", false], // Our version changed nothing.
 ])(
-  "given base %s, our version %s and winner %s, detects whether the winner includes our change: %j",
+  "given base files %s, our files %s and the winning upload's files %s, `containsChange` returns %j",
   (old, own, later, has) => {
     expect(containsChange(files(old), files(own), files(later))).toBe(has);
   },
@@ -178,7 +184,7 @@ test.each([
   [false, { ...lost, isIn: true }, false, 1, "made"],
   [false, { ...lost, isIn: true }, true, 1, "redo"],
 ] as const)(
-  "picks the outcome for upload success %j, poll result %j, direct confirmation %j and %i retries left: %s",
+  "with upload success %j, poll result %j, confirmation required %j and %i retries left, the replace outcome is %s",
   (succeeded, seen, needsConfirmation, retriesLeft, kind) => {
     const outcome = decideReplaceOutcome(succeeded, seen, needsConfirmation, retriesLeft);
     expect(outcome.kind).toBe(kind);

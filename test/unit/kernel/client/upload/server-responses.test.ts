@@ -8,7 +8,7 @@ import { UPLOADER_DEFAULTS } from "../../../../../kernel/client/upload/uploader.
 import { unmetRules } from "../../../../../kernel/client/upload/progress/completion.ts";
 import { ADDRESSES, UploaderTestBench, IMAGE, PATH } from "./uploader-test-bench.ts";
 
-test("rejects requests that only a server can handle, and continues the upload", () => {
+test("the uploader rejects incoming requests that only a server can handle, and continues its upload", () => {
   const bench = new UploaderTestBench(["a"]);
   const [conn, other] = [bench.accept(0), bench.accept(1)];
   const upload = { path: PATH, image: IMAGE, timestamp: 1, signatures: [] };
@@ -36,7 +36,7 @@ test("does not repeat a request to which a server responded with an error", () =
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });
 
-test("fails immediately when all accepting servers have aborted", () => {
+test("an upload fails immediately when every server that accepted it has aborted its download", () => {
   const bench = new UploaderTestBench(["a"]);
   const [sent, secondRequest] = bench.uploadRequests;
   if (sent === undefined || secondRequest === undefined)
@@ -51,7 +51,7 @@ test("fails immediately when all accepting servers have aborted", () => {
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });
 
-test("does not wait for a pending connection once all accepting servers have aborted", () => {
+test("an upload fails without waiting for a pending connection once every server that accepted it has aborted", () => {
   const bench = new UploaderTestBench(["a"]);
   const acceptedRequests = bench.uploadRequests.slice();
   const third = "10.0.0.3:1" as Address;
@@ -78,7 +78,7 @@ test.each([
   ],
   ["127.0.0.1:1", ["127.0.0.9:1"], ["127.0.0.9:1"]],
 ] as const)(
-  "with the entry point %s and peer names that resolve to %j, tries only %j",
+  "with the entry point %s and peer names that resolve to %j, the uploader connects only to %j",
   (entry, peerAddresses, followed) => {
     const bench = new UploaderTestBench(["a"], [], 0, null, 0, ["c"]);
     bench.dnsRecords.set("c", [entry as Address]);
@@ -102,7 +102,7 @@ test.each([
   },
 );
 
-test("dials a peer on the port of the server that named it, since another cluster may use the default port", () => {
+test("the uploader connects to a peer on the port of the server that named it, not on the default port", () => {
   const bench = new UploaderTestBench(["a"]);
   bench.dnsRecords.set("third", ["10.0.0.3:1" as Address]);
   const hosts = new Map([["3".padStart(32, "0") as MachineId, "third"]]);
@@ -112,7 +112,7 @@ test("dials a peer on the port of the server that named it, since another cluste
   expect([...bench.state.links.dialled.keys()]).toEqual([...ADDRESSES, "10.0.0.3:1"]);
 });
 
-test("succeeds after the early timeout as soon as --early-hosts servers have the image", () => {
+test("an upload succeeds early once the early timeout has passed and `--early-hosts` servers have the image", () => {
   const bench = new UploaderTestBench(["a"]);
   const [sent] = bench.uploadRequests;
   if (sent === undefined) throw new Error("no upload request was sent");
@@ -138,7 +138,7 @@ test.each([
   [2, 3, { confirm: "all" }, []],
   [0, 3, {}, []],
 ] as const)(
-  "with %i of %i servers done and the options %j, reports the unmet rules %j",
+  "with the image on %i of %i servers and the options %j, the unmet conditions for early success are %j",
   (done, known, overrides, unmet) => {
     expect(unmetRules({ ...new UploaderTestBench(["a"]).state.config, ...overrides }, done, known)).toEqual(
       unmet,
@@ -146,7 +146,7 @@ test.each([
   },
 );
 
-test("reports the unmet early-success rules at the deadline", () => {
+test("an upload that reaches its deadline reports which conditions for early success were not met", () => {
   const bench = new UploaderTestBench(["a"]);
   bench.sendReceipt(bench.accept(0), 1, null);
   bench.accept(1);

@@ -23,7 +23,7 @@ test("reports a server's hook results even if its receipt has already arrived", 
   expect(bench.reports).toContainEqual(expect.objectContaining({ type: "hooks", machine, hooks }));
 });
 
-test("dials no server until every source is scanned, and stops if a scan fails", () => {
+test("the uploader connects to no server until every source directory is scanned, and stops if a scan fails", () => {
   const bench = new UploaderTestBench(["a", "b"], ["b"]);
   expect(bench.reports.map(({ type }) => type)).toEqual(["scanned"]);
   expect(bench.dialled).toEqual([]);
@@ -34,7 +34,7 @@ test("dials no server until every source is scanned, and stops if a scan fails",
   expect([bench.stopped, bench.dialled, didUploadsSucceed(bench.state)]).toEqual([true, [], false]);
 });
 
-test("succeeds before the early timeout once all accepting servers have sent receipts", () => {
+test("an upload succeeds without waiting for the early timeout once every server that accepted it has sent a receipt", () => {
   const bench = new UploaderTestBench(["a"]);
   const conns = [bench.accept(0), bench.accept(1)];
   for (const [at, conn] of conns.entries()) {
@@ -60,7 +60,7 @@ test("keeps retrying a server whose connection closed before it responded", () =
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
 });
 
-test("gives up on a disconnected server once its pending upload would have expired", () => {
+test("the uploader stops reconnecting to a server once that server would have expired the pending upload", () => {
   const bench = new UploaderTestBench(["a"]);
   bench.refusesConnections = true;
   for (const { conn } of bench.uploadRequests) bench.feed({ kind: "conn_closed", conn, why: "silent" });
@@ -91,7 +91,7 @@ test("fails within seconds when no server is reachable from the start", () => {
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "unreachable" });
 });
 
-test("ignores an abort that precedes the server's response, since it concerns an earlier upload", () => {
+test("the uploader ignores an abort notification that arrives before the server's response, since it concerns an earlier upload", () => {
   const bench = new UploaderTestBench(["a"]);
   const [first] = bench.uploadRequests;
   if (first === undefined) throw new Error("no upload request was sent");
@@ -142,7 +142,7 @@ test("responds to a malformed request with an error", () => {
   });
 });
 
-test("fails the upload when a server aborts, without retrying or waiting for that server", () => {
+test("an upload fails when a server aborts its download, and the client does not retry that server", () => {
   const bench = new UploaderTestBench(["a"]);
   const conns = [bench.accept(0), bench.accept(1)] as const;
   const sent = bench.uploadRequests.length;
@@ -172,7 +172,7 @@ test("succeeds when a server first responds with busy and later sends a receipt"
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true });
 });
 
-test("does not wait for a server that rejected the upload permanently when a peer lists it by name", () => {
+test("the uploader does not wait for a server that has rejected the upload permanently, even if a peer names that server", () => {
   const bench = new UploaderTestBench(["a"]);
   const [first, second] = bench.uploadRequests;
   if (first === undefined || second === undefined) throw new Error("expected upload requests to two servers");
@@ -200,7 +200,7 @@ test("does not wait for a server that rejected the upload permanently when a pee
   expect([bench.stopped, didUploadsSucceed(bench.state)]).toEqual([true, false]);
 });
 
-test("keeps waiting for a listed server that responded with no_config", () => {
+test("the uploader keeps waiting for a server that rejected the upload with `no_config` if a peer expects it to get the image", () => {
   const bench = new UploaderTestBench(["a"]);
   const [first, second] = bench.uploadRequests;
   if (first === undefined || second === undefined) throw new Error("expected upload requests to two servers");
@@ -214,7 +214,7 @@ test("keeps waiting for a listed server that responded with no_config", () => {
   expect(bench.stopped).toBe(false);
 });
 
-test("does not fail on no_config from the entry points while a peer's name is still resolving", () => {
+test("an upload that all entry points reject with `no_config` does not fail while the name of another server is still resolving", () => {
   const bench = new UploaderTestBench(["a"]);
   bench.slowNames.add("second");
   bench.dnsRecords.set("second", ["10.0.0.3:1" as Address]);
@@ -242,7 +242,7 @@ test("ignores a receipt for a different image", () => {
   expect(bench.reports.map(({ type }) => type)).not.toContain("received");
 });
 
-test("measures the deadline from the time of signing, so that a long scan does not count", () => {
+test("the upload deadline starts at the time of signing, so that a long scan of the source directory does not count", () => {
   const bench = new UploaderTestBench(["a"], ["a"]);
   bench.mono = UPLOADER_DEFAULTS.deadlineMs * 2;
   bench.completeDiskRequests();
@@ -255,7 +255,7 @@ test("measures the deadline from the time of signing, so that a long scan does n
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "deadline" });
 });
 
-test("fails before announcing anything when the index exceeds the message size limit", () => {
+test("an upload fails before it is offered to any server when its index exceeds the message size limit", () => {
   const bench = new UploaderTestBench(["large"], ["seal_index"]);
   const [held] = bench.heldDiskRequests;
   if (held === undefined) throw new Error("expected a seal_index request");
@@ -271,7 +271,7 @@ test("fails before announcing anything when the index exceeds the message size l
   expect(didUploadsSucceed(bench.state)).toBe(false);
 });
 
-test("signs after the newest known timestamp, even if the local clock is behind", () => {
+test("the uploader signs with a timestamp later than the newest one on the servers, even if the local clock is behind", () => {
   for (const newest of [0, 1_600_000_000_000])
     expect(new UploaderTestBench(["a"], [], newest).signedAt).toBe(1_700_000_000_000);
   for (const newest of [1_700_000_000_000, 1_700_000_123_456])
@@ -389,7 +389,7 @@ test("--confirm all succeeds when a server first rejects the upload and later co
   expect([bench.stopped, didUploadsSucceed(bench.state)]).toEqual([true, true]);
 });
 
-test("--confirm N waits while a conflicting image may still win, and fails once the upload is superseded", () => {
+test("`--confirm N` keeps waiting while a competing upload is undecided, and fails once that upload has won", () => {
   const bench = new UploaderTestBench(["a"], [], 0, 1);
   const [first, second] = bench.uploadRequests;
   if (first === undefined || second === undefined) throw new Error("expected upload requests to two servers");
@@ -495,7 +495,7 @@ test("requires separate confirmations from two servers that share a name", () =>
   expect([bench.stopped, didUploadsSucceed(bench.state)]).toEqual([true, true]);
 });
 
-test("stops tracking servers beyond the limit, and then does not treat --confirm all as satisfied", () => {
+test("`--confirm all` does not succeed when peers name more servers than the uploader can track", () => {
   const bench = new UploaderTestBench(["a"], [], 0, "all");
   const [transfer] = bench.state.transfers;
   const [first] = bench.uploadRequests;
@@ -514,7 +514,7 @@ test("stops tracking servers beyond the limit, and then does not treat --confirm
   expect([transfer.hasTooManyServers, bench.stopped]).toEqual([true, false]);
 });
 
-test("polls a server that is missing the image with backoff, and immediately after its receipt", () => {
+test("`--confirm all` polls a server with backoff while it is missing the image, and polls it immediately when its receipt arrives", () => {
   const bench = new UploaderTestBench(["a"], [], 0, "all");
   bench.sendReceipt(bench.accept(0), 1, null);
   const second = bench.accept(1);
@@ -540,7 +540,7 @@ test("polls a server that is missing the image with backoff, and immediately aft
   expect(respond()).toBe(1);
 });
 
-test("fails after a short grace period once the upload is superseded by a newer version", () => {
+test("an upload that a newer version supersedes fails after a short wait for the other servers' reasons", () => {
   const bench = new UploaderTestBench(["a"]);
   const conns = [bench.accept(0), bench.accept(1)] as const;
   bench.sendReceipt(conns[0], 1, "superseded_by_newer");

@@ -51,7 +51,7 @@ test("matches the reference implementation of xoshiro128**", () => {
 
 const firstOutputs = (prng: Prng) => [nextUint32(prng), nextUint32(prng)].join();
 
-test("derives a distinct, reproducible stream for each key", () => {
+test("`keyedPrng` derives a distinct, reproducible random stream for each key", () => {
   expect(firstOutputs(keyedPrng(7, "node", "n1"))).toBe(firstOutputs(keyedPrng(7, "node", "n1")));
   const all = [
     keyedPrng(7),
@@ -67,7 +67,7 @@ test("derives a distinct, reproducible stream for each key", () => {
   expect(new Set(all).size).toBe(all.length);
 });
 
-test("distributes the first outputs of streams with similar keys uniformly", () => {
+test("the first outputs of random streams with similar keys are uniformly distributed", () => {
   const buckets = Array.from({ length: 16 }, () => 0);
   for (let n = 0; n < 16_000; n++) {
     const bucket = nextUint32(keyedPrng(1, "x", String(n))) >>> 28;
@@ -88,7 +88,7 @@ test("draws integers below a limit without modulo bias", () => {
     expect(() => randomBelow(prng, wrong)).toThrow(/bound/);
 });
 
-test("never succeeds with probability 0, and always with probability 1", () => {
+test("`chance` never returns true with probability 0, and always does with probability 1", () => {
   const prng = keyedPrng(5, "chance");
   let hits = 0;
   for (let n = 0; n < 1000; n++) {
@@ -110,7 +110,7 @@ test("shuffles without modifying its input, and can produce every permutation", 
   expect(sample(prng, items, 0)).toEqual([]);
 });
 
-test("samples the same items that a full shuffle would put first", () => {
+test("`sample` returns the same items that `shuffle` would put first with the same seed", () => {
   fc.assert(
     fc.property(fc.nat(1_000), fc.nat(60), (size, count) => {
       const items = Array.from({ length: size }, (_, at) => at);
@@ -120,7 +120,7 @@ test("samples the same items that a full shuffle would put first", () => {
   );
 });
 
-test("gives the same stream for a precomputed key prefix as for the full key", () => {
+test("`derivePrng` with a precomputed key prefix gives the same random stream as `keyedPrng` with the full key", () => {
   const text = fc.string({ unit: "binary" });
   fc.assert(
     fc.property(text, text, text, (seed, one, last) => {
@@ -131,7 +131,7 @@ test("gives the same stream for a precomputed key prefix as for the full key", (
   );
 });
 
-test("samples matching items uniformly without scanning the whole list", () => {
+test("`sampleMatching` picks uniformly among the items that match a predicate, without scanning the whole list", () => {
   fc.assert(
     fc.property(fc.nat(600), fc.nat(8), fc.integer({ min: 1, max: 9 }), (size, count, every) => {
       const items = Array.from({ length: size }, (_, at) => at);

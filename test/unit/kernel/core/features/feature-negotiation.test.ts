@@ -48,7 +48,7 @@ describe("the `ciruela-features` header", () => {
     ["1,025 characters", `${"x".repeat(1_013)},many-blocks`, []],
     ["a name after 63 others", `${"x,".repeat(63)}many-blocks`, ["many-blocks"]],
     ["a name after 64 others", `${"x,".repeat(64)}many-blocks`, []],
-  ])("parses %s", (_, text, features) => {
+  ])("is parsed into the list of known features, given %s", (_, text, features) => {
     expect(parseFeaturesHeader(text)).toEqual(features);
   });
 
@@ -111,7 +111,7 @@ describe("feature advertisement in gossip", () => {
   const peerStatus = (rig: Rig) =>
     (statusPage(rig.node, "/status/") as { peers: { other_features: unknown } }).peers;
 
-  test("includes features only in the periodic BaseDirs packets", () => {
+  test("lists a server's features only in its periodic `BaseDirs` packets", () => {
     const rig = createRig();
     rig.start();
     for (const from of [1, 2]) gossipFrom(rig, from);

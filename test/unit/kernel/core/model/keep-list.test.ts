@@ -55,7 +55,7 @@ test.each([
   ["\u001b[01;34m/srv/ciruela/releases/v1\u001b[0m"],
   ["\u001b]8;;file://host/srv/ciruela/releases/v1\u0007v1\u001b]8;;\u0007"],
   ["\u200bv1\u00a0"],
-])("reads the line %j as the image v1", (line) => {
+])("the keep list line %j protects the image v1", (line) => {
   for (const text of [line, `${line}\n`, `\ufeff# kept\r\n\r\n${line}\r\n`, `# kept\r${line}\r`])
     expect(interpret(text)).toEqual({ kept: ["v1"], unread: [] });
 });
@@ -82,12 +82,12 @@ test.each([
   ["v1\u0085v2"],
   ["\u001b[01;34mv1\u001b[0m  \u001b[01;34mv2\u001b[0m"],
   [`v1 ${"#".repeat(5_000)}`],
-])("reports the line %j as unparsable", (line) => {
+])("the keep list parser reports the line %j as unparsable", (line) => {
   expect(interpret(`v2\n${line}\n`)).toEqual({ kept: ["v2"], unread: [2] });
 });
 
 test.each(["- v1", '"v1"', "v1 # old", "v1 v2", "v1=shop", "v1,", "/srv", "2026-12-20T18:00"])(
-  "prefers an image that is literally named %j",
+  "the keep list line %j is taken literally when a stored image has exactly that name",
   (name) => {
     const storedNames = ["v1", "v2", name.replace(/^\//, "")];
     expect(interpret(`${name}\n`, storedNames)).toEqual({ kept: storedNames.slice(2), unread: [] });
@@ -103,11 +103,11 @@ test.each([
   "\u0432\u0435\u0440\u0441\u0438\u044f-1",
   "[",
   "none",
-])("ignores the line %j, which names no stored image, without an error", (line) => {
+])("the keep list parser ignores the line %j, which names no stored image, without an error", (line) => {
   expect(interpret(`${line}\nv1\n`)).toEqual({ kept: ["v1"], unread: [] });
 });
 
-test("requires both components of a two-level name, with an optional key or root prefix", () => {
+test("a keep list line for a two-level directory must give both name components, optionally prefixed by the directory's key or location", () => {
   const storedNames = ["eu/v1", "us/v1", "rel/v1"];
   const of = (line: string) => interpret(`${line}\n`, storedNames, 2);
   for (const line of ["eu/v1", "/eu//v1/", "/rel/eu/v1", "releases/eu/v1", "/srv/ciruela/releases/eu/v1 # x"])
@@ -117,7 +117,7 @@ test("requires both components of a two-level name, with an optional key or root
     expect(of(line).unread).toEqual([1]);
 });
 
-test("matches a name whichever Unicode normalisation form the disk uses", () => {
+test("a keep list line matches an image name whichever Unicode normalisation form the disk uses", () => {
   expect(interpret("\u00e9t\u00e9\n", ["e\u0301te\u0301"]).kept).toEqual(["e\u0301te\u0301"]);
   expect(interpret("e\u0301te\u0301\n", ["\u00e9t\u00e9"]).kept).toEqual(["\u00e9t\u00e9"]);
 });

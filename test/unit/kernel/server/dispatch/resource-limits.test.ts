@@ -53,7 +53,7 @@ test("rate-limits ConfigSync per address, however many machine IDs that address 
   );
 });
 
-test("keeps the directories shared with this server when a peer's config list exceeds the size limit", () => {
+test("a server that truncates a peer's oversized list of configured directories keeps the directories that both servers have", () => {
   const keys = Array.from({ length: DEFAULT_LIMITS.configListMax + 100 }, (_, at) => `a${1_000 + at}`);
   const rig = createRig({ keys: [...keys, "site"], peers: 1 });
   rig.start();
@@ -62,7 +62,7 @@ test("keeps the directories shared with this server when a peer's config list ex
   expect(expectedHostsFor(rig, "x")).toEqual(new Map([[machineOf(1), "n1"]]));
 });
 
-test("requests a peer's truncated config list again after the local configuration changes", () => {
+test("a server that truncated a peer's list of configured directories requests it again after its own configuration changes", () => {
   const rig = createRig({ keys: ["other"], peers: 1 });
   rig.start();
   const many = Array.from({ length: DEFAULT_LIMITS.configListMax }, (_, at) => `/a${1_000 + at}` as VPath);
@@ -84,7 +84,7 @@ function expectedHostsFor(rig: Rig, name: string): unknown {
   return response?.kind === "response" && response.response.type === "ReplaceDir" && response.response.hosts;
 }
 
-test("resumes gossip to a peer some time after a forged packet from its address used our own machine ID", () => {
+test("a server eventually resumes gossip to a peer after a forged packet made that peer's address look like its own", () => {
   const rig = createRig();
   rig.start();
   rig.gossip(1, EMPTY_GOSSIP, SELF);
@@ -107,7 +107,7 @@ test("gossips to at most 100 unresponsive addresses per round, and eventually to
   expect(sent.size).toBe(250);
 });
 
-test("processes a changed packet from an address that has been repeating the same packet", () => {
+test("a server processes a new gossip packet from a peer even after skipping identical repeats of the previous one", () => {
   const rig = createRig();
   rig.start();
   const digest = "ab".repeat(32) as Digest;
@@ -117,7 +117,7 @@ test("processes a changed packet from an address that has been repeating the sam
   expect([countDials(EMPTY_GOSSIP), countDials(EMPTY_GOSSIP), countDials(other)]).toEqual([0, 0, 1]);
 });
 
-test("replies with only a few packets to a packet that watches many paths, and reports the rest in later rounds", () => {
+test("a server replies with only a few packets when a peer watches many paths, and reports the remaining paths in later rounds", () => {
   const rig = createRig({ peers: 1 });
   rig.start(names(200).map((name, at) => foundImage(pathOf(name), stateOf(imageOf(at + 1), START_WALL_MS))));
   receivePacket(rig, 1, 1, EMPTY_GOSSIP);
@@ -153,7 +153,7 @@ function countIterations<K, V>(map: Map<K, V>): () => number {
   return () => iterations;
 }
 
-test("gossips one packet's worth of watched paths per round, and rotates through them", () => {
+test("when clients watch more paths than fit in a packet, a server gossips a different subset of them in each round", () => {
   const rig = createRig();
   rig.start();
   const signatures = [new Uint8Array(64)];
@@ -241,7 +241,7 @@ test("still queues a few requests from an unlisted host when other hosts have fi
   expect(requestIndex(9_999, 10)).toMatchObject([{ response: { text: "too_many_requests" } }]);
 });
 
-test("limits the total number of paths and images that unlisted hosts watch, but allows each connection a few", () => {
+test("a server limits the total number of receipt watches from unlisted hosts, but always allows each connection a few", () => {
   const rig = createRig();
   rig.start();
   const signatures: readonly Uint8Array[] = [];

@@ -183,7 +183,7 @@ const UNKNOWN_DIRECTORY: Content = new Map([
   ["current/mine", { kind: "file", bytes: new Uint8Array(5), executable: false }],
 ]);
 
-test("moves an unknown directory aside and replaces it with the peers' image", () => {
+test("a joining server moves aside a directory that Ciruela did not create at an image's path, and downloads the peers' image", () => {
   const { world } = clusterWithUpload({});
   const late = addNode(world, "n4", ["n1", "n2", "n3", "n4"]);
   writeGeneratedTree(late.disk, IMAGES, UNKNOWN_DIRECTORY);
@@ -194,7 +194,7 @@ test("moves an unknown directory aside and replaces it with the peers' image", (
   expect([mine, ...rest]).toEqual([`${aside}/mine`, ...UPLOADED_PATHS]);
 });
 
-test("leaves an unknown directory in place in an append-only directory, and retries with backoff", () => {
+test("in an append-only directory, a server leaves a tree that Ciruela did not create in place, and retries the download with backoff", () => {
   const traceEvents: string[] = [];
   const { world } = clusterWithUpload({
     traced: (host, traceEvent) => traceEvents.push(`${host.name} ${traceEvent}`),
@@ -209,7 +209,7 @@ test("leaves an unknown directory in place in an append-only directory, and retr
   expect(filesOn(late)).toEqual(["current", "current/mine"]);
 });
 
-test("aborts once, without retrying, on a server whose case-insensitive disk cannot store the image, while others commit it", () => {
+test("a server whose case-insensitive disk cannot store an image aborts the download without retrying, while the other servers commit it", () => {
   const [traceEvents, reports]: [string[], UploaderReport[]] = [[], []];
   const observer: HostObserver = {
     traced: (host, traceEvent) => traceEvents.push(`${host.name} ${traceEvent}`),

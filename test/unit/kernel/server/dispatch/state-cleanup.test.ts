@@ -74,7 +74,7 @@ test.each<readonly [keyof typeof STATE_COUNTERS, when: string, before: string, a
     "skip 1h; wait 2s",
   ],
   ["a pending configuration", "it takes effect", "start; config other site", "done adopt"],
-])("frees %s when %s", (counter, _, before, after) => {
+])("a server frees its internal record of %s when %s", (counter, _, before, after) => {
   const script = createStory();
   const countAfter = (commands: string): number => {
     script.run(commands);
@@ -83,7 +83,7 @@ test.each<readonly [keyof typeof STATE_COUNTERS, when: string, before: string, a
   expect([countAfter(before), countAfter(after)]).toEqual([1, 0]);
 });
 
-test("records no damage for an image that an upload replaces during its scrub", () => {
+test("a scrub records no damage for an image that an upload replaces while it is being checked", () => {
   const { node } = createStory(`${SCRUBBING}; upload a B@1; done put_promise scrub_shape wrong=differs`).scene
     .rig;
   expect(node.scrub.damaged.size).toBe(0);

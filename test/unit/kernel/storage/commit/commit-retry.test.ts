@@ -43,7 +43,7 @@ test.each(STORAGE_WORLDS)(
   },
 );
 
-test("a retried commit makes the state file and the floor durable after their first sync failed", () => {
+test("a retried commit makes the state file and the floor file durable after the first attempt to sync them failed", () => {
   for (let seed = 0; seed < 20; seed++) {
     const world = createSimWorld("weak");
     const commit = uploadUntilCommit(world, { sealed: sealTree(world, OLD) });

@@ -22,7 +22,7 @@ const STAGE = "group/.tmp.app.s1/some";
 describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
   const world = useFreshWorld(make);
 
-  test("reports stage_unsynced when the stage cannot be deleted either, and discards it on a fresh preparation", () => {
+  test("a commit fails with `stage_unsynced` when it can neither sync nor delete the stage, and a fresh download discards that stage", () => {
     const commit = uploadUntilCommit(world, { sealed: sealTree(world, TREE_SPEC) });
     const prepare = prepareStageRequest(commit.place, commit.image, "s1");
     // The disk also refuses to delete the stage.
@@ -35,7 +35,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(world.openHandles()).toBe(0);
   });
 
-  test("deletes a stage immediately when its sync fails", () => {
+  test("a commit deletes its stage immediately when syncing the stage fails", () => {
     const commit = uploadUntilCommit(world, { sealed: sealTree(world, TREE_SPEC) });
     const failingSync = withFailingCalls(world, ({ call }) => call === "sync");
     expect(resultCodeOf(runDiskRequest(failingSync, commit))).toBe("io");

@@ -75,7 +75,7 @@ function statOf(world: StorageWorld, name: string, path: VPath): FileStat {
 describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
   const world = useFreshWorld(make);
 
-  test("gives new files the signing time, with millisecond precision", () => {
+  test("a commit sets the mtime of new files to the signing time, with millisecond precision", () => {
     const { put, timeMs } = createFakeServer(world);
     put({ file: "content", empty: "", "bin/run": { run: "" } }, { at: 1_987 });
     const signed = SIGNED_AT_MS + 1_987;
@@ -86,7 +86,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect([timeMs("file"), timeMs("")]).toEqual([SIGNED_AT_MS + 3_210, SIGNED_AT_MS + 3_210]);
   });
 
-  test("gives changed files a later mtime even within one second, and keeps the inodes of unchanged files", () => {
+  test("a commit gives changed files a later mtime even when two versions are signed within one second", () => {
     const { put, time, inode } = createFakeServer(world);
     put({ file: "one", same: "same", empty: "", "in/same": "too", "in/file": "one" });
     const before = ["same", "empty", "in/same"].map((name) => inode(name));
@@ -105,7 +105,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(time("file")).toBe(SIGNED_AT_SECONDS + 9);
   });
 
-  test("never moves the mtime backwards when earlier content returns or comes from another image", () => {
+  test("a file's mtime increases even when its new content comes from an earlier version or from another image", () => {
     const { put, time } = createFakeServer(world);
     put({ file: "a", empty: "" });
     put({ file: "a", other: "b" }, { path: SIBLING_PATH });
@@ -121,7 +121,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     ]);
   });
 
-  test("links a file from another image if its mtime is later or the path is new", () => {
+  test("a commit hard-links a file from another image if that file is newer than the one it replaces, or replaces nothing", () => {
     const { put, time, inode } = createFakeServer(world);
     put({ file: "a" });
     put({ file: "b" }, { path: SIBLING_PATH, at: 7_000 });
@@ -132,7 +132,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect([inode("moved", third), time("moved", third)]).toEqual([inode("file"), SIGNED_AT_SECONDS + 7]);
   });
 
-  test("creates a new inode when only the mode changes", () => {
+  test("a commit creates a new inode for a file when only its executable bit changes", () => {
     const { put, time, inode } = createFakeServer(world);
     put({ file: "a" });
     put({ file: "a" }, { path: SIBLING_PATH, from: [PATH] });
@@ -159,7 +159,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(time("file")).toBe(SIGNED_AT_SECONDS + 2);
   });
 
-  test("uses a later mtime than one that another process set on the previous file", () => {
+  test("a changed file gets a later mtime than its previous version, even if another process moved that mtime forward", () => {
     const { put, time } = createFakeServer(world);
     put({ file: "a" });
     setTime(world, "file", SIGNED_AT_SECONDS + 30);
@@ -173,7 +173,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(time("more")).toBe(SIGNED_AT_SECONDS + 32);
   });
 
-  test("caps the mtime at one minute ahead when the client's clock is fast", () => {
+  test("a commit sets mtimes at most one minute ahead of the server's clock when the client's clock is fast", () => {
     const { put, time } = createFakeServer(world);
     put({ file: "a" }, { at: 200_000 });
     expect(time("file")).toBe(WALL_CLOCK_MS / 1_000 + 60);
@@ -200,7 +200,7 @@ test("a commit fails with clock_behind when the next mtime would be more than a 
   expect(time("file")).toBe(WALL_CLOCK_MS / 1_000 + 61);
 });
 
-test("keeps mtimes increasing after a small backward clock step, but not after a large one", () => {
+test("mtimes keep increasing after the server's clock steps back five minutes, but follow the clock after it steps back an hour", () => {
   const { put, time } = createFakeServer(createSimWorld("weak"));
   put({ file: "a" });
   put({ file: "b" }, { at: 1, wall: (SIGNED_AT_MS - 300_000) as UnixMs });
@@ -209,7 +209,7 @@ test("keeps mtimes increasing after a small backward clock step, but not after a
   expect(time("file")).toBe(SIGNED_AT_SECONDS - 3_600 + 60);
 });
 
-test("links an unchanged file from an older release without changing its mtime", () => {
+test("a commit hard-links an unchanged file that an older Ciruela release wrote, without changing its mtime", () => {
   const world = createSimWorld("weak");
   const { put, time, inode } = createFakeServer(world);
   put({ file: "a", same: "same" });

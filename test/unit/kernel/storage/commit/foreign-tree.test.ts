@@ -72,13 +72,13 @@ function isForeignTreePreserved(world: StorageWorld): boolean {
 }
 
 describe("replacing a tree that has no state file", () => {
-  test("sets the foreign tree aside and never leaves the path empty", () => {
+  test("moves the existing tree aside intact, and never leaves the path empty", () => {
     const { world, sealed } = begin();
     replace(world, sealed, "s1");
     expect([treeAtPath(world), isForeignTreePreserved(world)]).toEqual([UPLOADED_TEXT, true]);
   });
 
-  test("preserves the foreign tree whichever call fails, even after a second upload", () => {
+  test("preserves the existing tree whichever file-system call fails, even after a second upload", () => {
     for (let failed = 0, calls = 1; failed <= calls; failed++) {
       const { world, sealed } = begin();
       calls = replace(world, sealed, "s1", failed);

@@ -54,7 +54,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
 
   const list = (from = 0): readonly number[] => timesIn(world, index.image, from);
 
-  test("returns the mtime of each file, each symlink and the root, and zero for other directories", () => {
+  test("`list_times` returns the mtime of each file, each symlink and the root, and zero for other directories", () => {
     const expected = Array.from(index.kinds, (kind, at) =>
       kind === KIND_DIRECTORY && at > 0 ? 0 : modifiedAt(world, pathOf(index, at)),
     );
@@ -63,13 +63,13 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(world.openHandles()).toBe(0);
   });
 
-  test("returns the matching suffix of the full list for every start index", () => {
+  test("`list_times` from any entry number returns the same mtimes as the rest of the full list", () => {
     const fullList = list();
     for (let from = 0; from <= index.entryCount; from++) expect(list(from)).toEqual(fullList.slice(from));
     expect(list(index.entryCount + 1)).toEqual([]);
   });
 
-  test("returns zero for missing entries and the real mtime for the others", () => {
+  test("`list_times` returns zero for entries that are missing from disk, and the real mtime for the others", () => {
     const fullList = list();
     inImage(world, "/many/77", (dir, name) => calls.unlink(dir, name));
     inImage(world, "/sub", (dir, name) => removeTree(dir, name));
@@ -81,13 +81,13 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
   test.each([
     ["the wrong size", "/many/77", (file: Handle) => calls.truncate(file, 9)],
     ["the wrong mode", "/file", (file: Handle) => calls.setMode(file, 0o755)],
-  ])("fails when a file has %s", (_, path, change) => {
+  ])("`list_times` fails when a file of the image has %s", (_, path, change) => {
     inImage(world, path, (dir, name) => calls.using(calls.openForWrite(dir, name), change));
     expect(runDiskRequest(world, requestFor(world, index.image))).toMatchObject({ ok: false });
     expect(world.openHandles()).toBe(0);
   });
 
-  test("fails when the tree is missing", () => {
+  test("`list_times` fails when the image's tree is missing from disk", () => {
     inImage(world, "", (dir, name) => removeTree(dir, name));
     expect(runDiskRequest(world, requestFor(world, index.image))).toMatchObject({
       ok: false,
@@ -96,7 +96,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
   });
 });
 
-test("limits the entries per response, and continues from the next index", () => {
+test("`list_times` returns a limited number of mtimes per response, and a second request continues from the next entry", () => {
   const world = createSimWorld("weak");
   uploadTree(world, { file: "1" });
   const builder = createBuilder("blake2b/256", BLOCK_BYTES);

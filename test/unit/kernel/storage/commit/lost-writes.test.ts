@@ -53,7 +53,7 @@ function treeAfterPowerCut(world: SimStorageWorld): ReadonlyMap<string, string> 
 }
 
 test.each(FILE_COUNTS)(
-  "fails the commit of %d files when another process consumed the write-back error",
+  "a commit of %d files fails after lost disk writes, even if Linux reported the error only to another process",
   (files) => {
     const { world, uploadSpec, commit } = setUpBeforeCommit(files);
     world.disk.loseWrites(true);
@@ -64,7 +64,7 @@ test.each(FILE_COUNTS)(
 );
 
 test.each(FILE_COUNTS)(
-  "fails both commits of %d files when the first one consumes the write-back error",
+  "two commits of %d files both fail after lost disk writes, although Linux reports the error only to the first",
   (files) => {
     const { world, uploadSpec, commit } = setUpBeforeCommit(files);
     const place = locationAt(world, "/key/group/other" as VPath);
@@ -79,7 +79,7 @@ test.each(FILE_COUNTS)(
 );
 
 test.each(FILE_COUNTS)(
-  "rewrites a stage of %d files after the commit that saw the error was killed",
+  "a stage of %d files is written again when the server was killed just after its commit detected lost disk writes",
   (files) => {
     const { world, uploadSpec, commit } = setUpBeforeCommit(files);
     world.disk.loseWrites(true);
@@ -126,7 +126,7 @@ function* copyWithoutSync(world: SimStorageWorld, treeSpec: TreeSpec): StorageRo
 }
 
 test.each(FILE_COUNTS)(
-  "fails the commit of %d files when the page cache drops lost writes together with their error",
+  "a commit of %d files fails when Linux drops lost writes from the page cache without reporting an error",
   (files) => {
     const { world, uploadSpec, commit } = setUpBeforeCommit(files);
     let isDropped = false;
@@ -145,26 +145,29 @@ test.each(FILE_COUNTS)(
   },
 );
 
-test("does not reread a large stage that was written and synced without errors", () => {
+test("a commit does not reread a large stage that was written and synced without errors", () => {
   const { world, commit } = setUpBeforeCommit(70);
   expect(countHashedFiles(world, commit)).toBe(0);
   expect(treeAfterPowerCut(world)).toEqual(expectedEntriesOf(treeSpecOf(70)));
 });
 
-test.each(["a restart", "another program's error"])("rereads every staged file after %s", (cause) => {
-  const { world, commit } = setUpBeforeCommit(70);
-  if (cause === "a restart") world.restart();
-  else {
-    inDirectory(world, world.roots.images, "", function* (top) {
-      yield* calls.syncFileSystem(top);
-      yield* calls.write(yield* calls.createFile(top, fileName("other")), 0, Uint8Array.of(1));
-    });
-    world.disk.loseWrites(true);
-  }
-  expect(countHashedFiles(world, commit)).toBe(70);
-});
+test.each(["a restart", "another program's error"])(
+  "a commit rereads every staged file to verify it after %s",
+  (cause) => {
+    const { world, commit } = setUpBeforeCommit(70);
+    if (cause === "a restart") world.restart();
+    else {
+      inDirectory(world, world.roots.images, "", function* (top) {
+        yield* calls.syncFileSystem(top);
+        yield* calls.write(yield* calls.createFile(top, fileName("other")), 0, Uint8Array.of(1));
+      });
+      world.disk.loseWrites(true);
+    }
+    expect(countHashedFiles(world, commit)).toBe(70);
+  },
+);
 
-test("detects a staged file that another process has overwritten", () => {
+test("a commit fails when another process has overwritten a staged file", () => {
   const { world, commit } = setUpBeforeCommit(70);
   inDirectory(world, world.roots.images, "group/.tmp.app.s1/sub", (dir) =>
     calls.using(calls.openForWrite(dir, fileName("file7")), (file) =>

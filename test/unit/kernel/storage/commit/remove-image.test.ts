@@ -42,7 +42,7 @@ function setUpRemoval(world: StorageWorld) {
 describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
   const world = useFreshWorld(make);
 
-  test("hides the tree until its deferred deletion, and keeps the tombstone", () => {
+  test("removing an image renames its tree to a hidden name for later deletion, and leaves a tombstone", () => {
     const { floor, place, request } = setUpRemoval(world);
     mustRun(world, "done", request);
     expect([...world.tree(world.roots.images).keys()]).toContain("group/.tmp.app.r1/file");
@@ -52,7 +52,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(found).toMatchObject([{ path: PATH, committed: null, promised: null, floor }]);
   });
 
-  test("refuses to remove an image that was re-signed or has a pending replacement", () => {
+  test("a removal is refused when the image has since been re-signed or has a pending replacement", () => {
     const {
       floor: { image },
       place,
@@ -83,7 +83,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(found).toMatchObject([{ path: PATH, committed: { image: floor.image }, floor }]);
   });
 
-  test("startup skips a half-removed image whose floor is unreadable, and the next start finishes the removal", () => {
+  test("startup skips a half-removed image whose floor file is unreadable, and the next start finishes the removal", () => {
     const { floor, request } = setUpRemoval(world);
     // Interrupt the removal just before it deletes the state file.
     expect(
@@ -103,7 +103,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(files).toEqual(["signatures/key/group/app.floor"]);
   });
 
-  test("fails without writing a tombstone when the base directory is missing", () => {
+  test("removing an image fails without writing a tombstone when the base directory is missing", () => {
     const { request } = setUpRemoval(world);
     populateTree(world, world.roots.images, {}); // as if the wrong disk, or none, were mounted
     const before = world.tree(world.roots.db);

@@ -36,7 +36,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(restart(world)).toMatchObject({ wasClean: false, ranUntil: TIME });
   });
 
-  test("backs up and reports a corrupted saved time, and treats the time as unknown", () => {
+  test("startup backs up and reports a corrupted `time` file, and treats the time at which the server last ran as unknown", () => {
     runDiskRequest(world, { kind: "save_time", time: TIME, listed: [] });
     inDirectory(world, world.roots.db, "", function* (top) {
       const bytes = yield* calls.using(calls.openFile(top, fileName("time")), (file) =>
@@ -51,7 +51,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(restart(world, "r2")).toMatchObject({ ranUntil: null, problems: [] });
   });
 
-  test("does not mistake an unreadable saved time for a first start", () => {
+  test("startup does not mistake an unreadable `time` file for the server's first start", () => {
     runDiskRequest(world, { kind: "save_time", time: TIME, listed: [] });
     const { ranUntil, problems } = restart(withFailingCalls(world, isCall("open_file", "time")));
     expect(ranUntil).toBe("unknown");
@@ -61,7 +61,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(restart(world, "r2")).toMatchObject({ ranUntil: TIME, problems: [] });
   });
 
-  test("treats the shutdown as unclean when the marker cannot be deleted", () => {
+  test("startup treats the previous shutdown as unclean when it cannot delete the clean-shutdown marker", () => {
     runDiskRequest(world, { kind: "mark_clean" });
     const { wasClean, problems } = restart(withFailingCalls(world, isCall("unlink", "clean")));
     expect(wasClean).toBe(false);
@@ -70,7 +70,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
 });
 
 test.each(["weak", "ordered"] as const)(
-  "the marker does not reappear after a power cut that follows a start (%s crash model)",
+  "the clean-shutdown marker that startup deleted does not reappear after a power cut (%s crash model)",
   (model) => {
     for (let seed = 0; seed < 40; seed++) {
       const world = createSimWorld(model);

@@ -11,7 +11,7 @@ import {
 } from "../storage-fixtures.ts";
 
 test.each(STORAGE_WORLDS)(
-  "lists a stored index under its directory and deletes it idempotently in $world",
+  "garbage collection can list a stored index and delete it, and deleting it twice is harmless: $world",
   async ({ make }) => {
     const world = await make();
     populateTree(world, world.roots.source, { file: "1" });

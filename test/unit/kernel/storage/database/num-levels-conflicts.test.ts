@@ -29,26 +29,29 @@ function startWithLevels(world: SimStorageWorld, numLevels: number, tag: string)
   return { recovered, trees };
 }
 
-test.each([1, 3, 4])("preserves and reports two-level images once when num-levels is %s", (numLevels) => {
-  const { world } = createWorldWithImages(PATHS);
-  const before = startWithLevels(world, 2, "r1");
-  for (const tag of ["r2", "r3"]) {
-    if (tag === "r3") expect(runDiskRequest(world, { kind: "mark_clean" }).ok).toBe(true);
+test.each([1, 3, 4])(
+  "startup keeps images that were stored with `num-levels` 2, and reports them once, when the setting changes to %s",
+  (numLevels) => {
+    const { world } = createWorldWithImages(PATHS);
+    const before = startWithLevels(world, 2, "r1");
+    for (const tag of ["r2", "r3"]) {
+      if (tag === "r3") expect(runDiskRequest(world, { kind: "mark_clean" }).ok).toBe(true);
+      world.restart();
+      const { recovered, trees } = startWithLevels(world, numLevels, tag);
+      expect(recovered).toMatchObject({ found: [], unread: [], complete: false, wasClean: tag === "r3" });
+      expect(recovered.problems).toEqual([
+        expect.stringMatching(
+          /^\/key: the disk has paths stored with num-levels 2, such as \/key\/.+: .+ restore the previous num-levels/,
+        ),
+      ]);
+      expect(trees).toEqual(before.trees);
+    }
     world.restart();
-    const { recovered, trees } = startWithLevels(world, numLevels, tag);
-    expect(recovered).toMatchObject({ found: [], unread: [], complete: false, wasClean: tag === "r3" });
-    expect(recovered.problems).toEqual([
-      expect.stringMatching(
-        /^\/key: the disk has paths stored with num-levels 2, such as \/key\/.+: .+ restore the previous num-levels/,
-      ),
-    ]);
-    expect(trees).toEqual(before.trees);
-  }
-  world.restart();
-  expect(startWithLevels(world, 2, "r4").recovered).toMatchObject({ ...before.recovered, wasClean: false });
-});
+    expect(startWithLevels(world, 2, "r4").recovered).toMatchObject({ ...before.recovered, wasClean: false });
+  },
+);
 
-test("does not report a directory that has no state files left", () => {
+test("startup reports no `num-levels` mismatch for a directory that has no state files left", () => {
   const { world } = createWorldWithImages(PATHS);
   populateTree(world, world.roots.db, { "app.floor": "" }, ["signatures", "key", "group"]);
   for (const gone of [".tmp.old", "web.state"])
@@ -57,7 +60,7 @@ test("does not report a directory that has no state files left", () => {
   expect(recovered.problems.filter((each) => each.includes("num-levels"))).toEqual([]);
 });
 
-test("checks a base directory that is added at run time in the same way", () => {
+test("a directory that is configured at run time is checked for images stored under another `num-levels`, as at startup", () => {
   const { world } = createWorldWithImages(PATHS);
   mustRun(world, "recovered", { kind: "recover", keys: [], tag: "r1" });
   const { found, problems, complete } = mustRun(world, "adopted", adoptRequest(world, "r2", 1));
@@ -69,31 +72,34 @@ test.each([
   ["deep inside an existing image", "/key/app", "/key/app/group/v1"],
   ["to the parent of an existing image", "/key/group/app", "/key/group"],
   ["to a higher ancestor of an existing image", "/key/group/app/v1", "/key/group"],
-])("rejects an upload %s, but accepts other paths", (_, existing, path) => {
-  const { world, image } = createWorldWithImages([existing as VPath]);
-  const before = [world.tree(world.roots.images), world.tree(world.roots.db)];
-  const writeUploadRecord = (to: string, stage: string) =>
-    runDiskRequest(world, {
-      kind: "put_promise",
-      place: locationAt(world, to as VPath),
-      state: signedStateOf(image, 9),
-      stage,
-      mode: "replace",
-    });
-  const refused = {
-    ok: false,
-    code: "images_of_other_levels",
-    detail: expect.stringMatching(`^${existing} was stored before`),
-  };
-  expect(writeUploadRecord(path, "s2")).toEqual(refused);
-  expect([world.tree(world.roots.images), world.tree(world.roots.db)]).toEqual(before);
-  expect(writeUploadRecord(path.replace("/key/", "/key/new-"), "s3").ok).toBe(true);
-});
+])(
+  "after `num-levels` changes, storage rejects an upload %s, but accepts other paths",
+  (_, existing, path) => {
+    const { world, image } = createWorldWithImages([existing as VPath]);
+    const before = [world.tree(world.roots.images), world.tree(world.roots.db)];
+    const writeUploadRecord = (to: string, stage: string) =>
+      runDiskRequest(world, {
+        kind: "put_promise",
+        place: locationAt(world, to as VPath),
+        state: signedStateOf(image, 9),
+        stage,
+        mode: "replace",
+      });
+    const refused = {
+      ok: false,
+      code: "images_of_other_levels",
+      detail: expect.stringMatching(`^${existing} was stored before`),
+    };
+    expect(writeUploadRecord(path, "s2")).toEqual(refused);
+    expect([world.tree(world.roots.images), world.tree(world.roots.db)]).toEqual(before);
+    expect(writeUploadRecord(path.replace("/key/", "/key/new-"), "s3").ok).toBe(true);
+  },
+);
 
 test.each([
   ["/key/app", "/key/app/v1"],
   ["/key/group/app", "/key/group"],
-])("protects the path of the pending upload %s from uploads at another depth", (existing, path) => {
+])("storage rejects an upload above or below the path of the pending upload %s", (existing, path) => {
   const world = createSimWorld("weak");
   const baseRequest = {
     kind: "put_promise",
@@ -126,7 +132,7 @@ test("accepts an image in place of a directory whose images were all removed", (
   });
 });
 
-test("refuses to remove an image inside which a 0.6.12 server has stored another image", () => {
+test("removing an image fails when a 0.6.12 server has stored another image inside it", () => {
   const { world, image } = createWorldWithImages(["/key/group/app" as VPath]);
   populateTree(world, world.roots.db, { "v1.state": "" }, ["signatures", "key", "group", "app"]);
   const before = world.tree(world.roots.images);
@@ -141,7 +147,7 @@ test("refuses to remove an image inside which a 0.6.12 server has stored another
   expect(world.tree(world.roots.images)).toEqual(before);
 });
 
-test("startup does not delete files inside an image of another depth, even if they look temporary", () => {
+test("startup does not delete temporary-looking files inside an image that was stored under another `num-levels`", () => {
   const { world, image } = createWorldWithImages(["/key/app/v1" as VPath]);
   const place = locationAt(world, "/key/app/v1" as VPath);
   mustRun(world, "done", { kind: "remove", place, floor: { timestamp: 7, image }, stage: "s2" });

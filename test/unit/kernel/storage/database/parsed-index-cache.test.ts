@@ -41,7 +41,7 @@ test("the cached index stays intact when a returned copy is transferred to anoth
   expect(mustRun(world, "index", { kind: "load_index", image }).index).toEqual(index);
 });
 
-test("uses an index shared by another thread only for identical text, and only until its last release", () => {
+test("an index that another thread has parsed is reused only for identical text, and only until every borrower has released it", () => {
   const world = createSimWorld("weak");
   const { index } = sealTree(world, { "lent to another thread": "1" });
   const shared = { index, around: "header and footer" };

@@ -57,17 +57,20 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
   test.each([
     ["lost", null],
     ["corrupted", bytesOf("x" as ByteString)],
-  ] as const)("keeps the high-water mark and reports no image when the state file is %s", (_, bytes) => {
-    const { index } = uploadTree(world, OLD);
-    editStateFile(world, "app.state", bytes);
-    const { own: entry } = restart(world);
-    expect(entry).toMatchObject({
-      committed: null,
-      promised: null,
-      published: { timestamp: 7, image: index.image },
-    });
-    expect(restart(world, "r2").own).toEqual(entry);
-  });
+  ] as const)(
+    "startup keeps the path's high-water mark but finds no image when the state file is %s",
+    (_, bytes) => {
+      const { index } = uploadTree(world, OLD);
+      editStateFile(world, "app.state", bytes);
+      const { own: entry } = restart(world);
+      expect(entry).toMatchObject({
+        committed: null,
+        promised: null,
+        published: { timestamp: 7, image: index.image },
+      });
+      expect(restart(world, "r2").own).toEqual(entry);
+    },
+  );
 
   test("a new signature raises the high-water mark, and committing an older image does not lower it", () => {
     const { index } = uploadTree(world, OLD);
@@ -105,7 +108,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     });
   });
 
-  test("does not mistake a published image without a state file for a half-finished removal", () => {
+  test("a removal does not delete a committed image whose state file is missing, which could look like a half-finished removal", () => {
     const { index } = uploadTree(world, OLD);
     editStateFile(world, "app.state", null);
     const floor = { timestamp: 7, image: index.image };
@@ -136,14 +139,14 @@ describe("floor file encoding", () => {
     expect(decodeFloor(encodeFloor(floor))).toEqual({ ok: true, value: floor });
   });
 
-  test("encodes a floor that has only a tombstone in the original format", () => {
+  test("uses the original file format when there is only a tombstone", () => {
     const hex = Buffer.from(encodeFloor({ removed, published: null, treeTime: null })).toString("hex");
     expect(hex).toBe(
       `a465696d6167655820${OTHER}6974696d657374616d70056872656d6f76696e67f565636865636b50d825a04805c8e69a2650b99d25b54748`,
     );
   });
 
-  test("detects any single flipped bit", () => {
+  test("is rejected by the decoder when any single bit is flipped", () => {
     const bytes = encodeFloor({ removed, published, treeTime: null });
     for (let bit = 0; bit < bytes.length * 8; bit++) {
       const broken = Uint8Array.from(bytes);

@@ -64,7 +64,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     },
   );
 
-  test("startup deletes a retained tree that has no record", () => {
+  test("startup deletes the tree of a retained version that has no history record", () => {
     uploadAndRetain(PATH);
     populateTree(world, world.roots.db, {}, ["history"]);
     expect(restartAndRecover(world).kept).toEqual([]);
@@ -72,7 +72,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(treeOf("app")).toEqual(expectedEntriesOf(SECOND));
   });
 
-  test("startup deletes a record that has no tree, unless the whole image directory is empty", () => {
+  test("startup deletes the history record of a retained version whose tree is gone, unless the whole image directory is empty", () => {
     uploadAndRetain(PATH);
     const before = entriesBelow(world.tree(world.roots.images), "group/app");
     populateTree(world, world.roots.images, {});
@@ -84,7 +84,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(before.size).toBeGreaterThan(0);
   });
 
-  test("startup deletes a corrupted record together with its tree", () => {
+  test("startup deletes a corrupted history record together with the tree of its retained version", () => {
     uploadAndRetain(PATH);
     const [name = ""] = records();
     populateTree(world, world.roots.db, { [name]: "damaged" }, ["history", "key"]);
@@ -93,7 +93,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(treeOf(".tmp.app.s2").size).toBe(0);
   });
 
-  test("startup deletes the tree of a version that was forgotten before the restart", () => {
+  test("startup deletes the tree of a retained version whose record `forget_version` removed before the restart", () => {
     uploadAndRetain(PATH);
     mustRun(world, "done", { kind: "forget_version", place: locationAt(world), stage: "s2" });
     expect(treeOf(".tmp.app.s2")).toEqual(expectedEntriesOf(FIRST));
@@ -109,7 +109,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(treeOf("app")).toEqual(expectedEntriesOf(SECOND));
   });
 
-  test("counts a file as reclaimable only if all of its links are in the given trees", () => {
+  test("the space that deleting retained versions would free includes a file only if all of its hard links are in those versions", () => {
     const [live, old] = ["l".repeat(20 * PAGE_BYTES), "o".repeat(10 * PAGE_BYTES)];
     const first = uploadTree(world, { live, "etc/old": old, page: "1" });
     const next = (treeSpec: TreeSpec, nth: number, { index }: SealedSource): SealedSource =>

@@ -75,23 +75,29 @@ const CASES = Object.entries(WRITES).flatMap(([name, write]) =>
   [true, false].map((hasDownload) => ({ name, write, hasDownload })),
 );
 
-test.each(CASES)("reverts $name whichever call failed (download: $hasDownload)", ({ write, hasDownload }) => {
-  const expected = recordsAfterPowerCut(setUp(hasDownload).world);
-  let failures = 0;
-  for (let firstFailing = 0; ; firstFailing++) {
-    const fixture = setUp(hasDownload);
-    let calls = 0;
-    // The disk keeps failing, so the routine cannot clean up after itself.
-    const broken = withFailingCalls(fixture.world, ({ call }) => call !== "close" && calls++ >= firstFailing);
-    if (runDiskRequest(broken, write(fixture)).ok) break;
-    failures += 1;
-    mustRun(fixture.world, "done", fixture.revert);
-    expect(recordsAfterPowerCut(fixture.world), `failing from call ${firstFailing}`).toEqual(expected);
-  }
-  expect(failures).toBeGreaterThan(5);
-});
+test.each(CASES)(
+  "the database is restored after a failed write of $name, whichever file-system call failed (download running: $hasDownload)",
+  ({ write, hasDownload }) => {
+    const expected = recordsAfterPowerCut(setUp(hasDownload).world);
+    let failures = 0;
+    for (let firstFailing = 0; ; firstFailing++) {
+      const fixture = setUp(hasDownload);
+      let calls = 0;
+      // The disk keeps failing, so the routine cannot clean up after itself.
+      const broken = withFailingCalls(
+        fixture.world,
+        ({ call }) => call !== "close" && calls++ >= firstFailing,
+      );
+      if (runDiskRequest(broken, write(fixture)).ok) break;
+      failures += 1;
+      mustRun(fixture.world, "done", fixture.revert);
+      expect(recordsAfterPowerCut(fixture.world), `failing from call ${firstFailing}`).toEqual(expected);
+    }
+    expect(failures).toBeGreaterThan(5);
+  },
+);
 
-test("does not touch records that the rejected upload did not write", () => {
+test("reverting a rejected upload does not touch database records that the upload did not write", () => {
   const { world, image, place, revert } = setUp(false);
   mustRun(world, "done", { kind: "put_state", place, state: signedStateOf(image, 9), supersedes: null });
   mustRun(world, "done", { kind: "put_promise", place, ...PENDING, state: signedStateOf(PENDING_IMAGE, 10) });
@@ -101,7 +107,7 @@ test("does not touch records that the rejected upload did not write", () => {
   ]);
 });
 
-test("does not recreate an upload record that a commit has renamed to the state file", () => {
+test("reverting a rejected upload does not recreate an upload record that a commit has since renamed to the state file", () => {
   const { world, revert } = setUp(false);
   const { image } = uploadTree(world, { file: "2" }, { timestamp: 8, stage: "s2" }).index;
   mustRun(world, "done", { ...revert, pending: { ...PENDING, state: signedStateOf(image, 8) } });

@@ -28,7 +28,7 @@ function failingFrom(world: StorageWorld, nth: number): StorageWorld {
 }
 
 test.each(STORAGE_WORLDS)(
-  "keeps the previous upload record whichever sync fails: $world",
+  "the first upload's record survives when any sync fails while a second upload to the path is being recorded: $world",
   async ({ make }) => {
     const world = await make();
     const place = locationAt(world);

@@ -44,7 +44,7 @@ function* failingRoutine(notes: string[]): StorageRoutine<void> {
   }
 }
 
-test("a nested routine receives the results of its calls and returns its value to the caller", () => {
+test("a nested storage routine receives the results of its file-system calls and returns its value to the outer routine", () => {
   const fs = createRecordingFileSystem();
   const both = function* (): StorageRoutine<number> {
     const inner = yield* apart(digests(2));
@@ -54,7 +54,7 @@ test("a nested routine receives the results of its calls and returns its value t
   expect(fs.calls).toEqual(["digest", "digest", "digest"]);
 });
 
-test("a failure runs the nested routine's cleanup and then propagates to the caller", () => {
+test("a failure in a nested storage routine runs that routine's cleanup and then propagates to the outer routine", () => {
   const notes: string[] = [];
   const fs = createRecordingFileSystem();
   const caller = function* (): StorageRoutine<string> {

@@ -95,7 +95,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     );
   });
 
-  test("fails with name_too_long when the upload record's name does not fit", () => {
+  test("an upload fails with `name_too_long` when the file name of its upload record would be too long for the file system", () => {
     const place = locationAt(world, `/key/group/${"n".repeat(246)}` as VPath);
     const state = signedStateOf(sealed.index.image, 7);
     const result = runDiskRequest(world, { kind: "put_promise", place, state, stage: "s1", mode: "append" });

@@ -82,7 +82,7 @@ describeWithMounts((world) => {
   };
   const liveTree = () => entriesBelow(world.tree(world.roots.images), "group/app");
 
-  test("the scrub and the search for hook writes skip mounted volumes, but still find damage next to them", () => {
+  test("the scrub and the check for files modified by hooks skip volumes mounted inside an image, but still find damage outside them", () => {
     const sealed = uploadTree(world, FIRST);
     const { image } = sealed.index;
     populateTree(world, world.roots.images, {}, ["group", "app", "var", "cache"]);
@@ -113,7 +113,7 @@ describeWithMounts((world) => {
     }
   });
 
-  test("the next version reuses nothing from a mounted volume, and deleting the old tree reports the mount", () => {
+  test("replacing an image reuses no files from a volume mounted inside it, and deleting the old tree reports the mount point", () => {
     const { index } = uploadTree(world, FIRST);
     mountAll("app");
     uploadTree(world, SECOND, {
@@ -152,24 +152,27 @@ describeWithMounts((world) => {
     expect(world.areVolumesIntact()).toBe(true);
   });
 
-  test.each(MOUNT_POINTS)("a stage with a mount on %s is neither filled nor committed", (path) => {
-    const sealed = sealTree(world, FIRST);
-    const commit = uploadUntilCommit(world, { sealed });
-    world.mount(`group/.tmp.app.s1/${path}`);
-    const resume = {
-      kind: "prepare_stage",
-      place: commit.place,
-      image: commit.image,
-      stage: "s1",
-      sources: [],
-    } as const;
-    for (const request of [commit, { ...resume, afresh: false }, { ...resume, afresh: true }])
-      expect(resultCodeOf(runDiskRequest(world, request))).toBe("other_device");
-    expect(resultCodeOf(runDiskRequest(world, { kind: "abort", place: commit.place, stage: "s1" }))).toBe(
-      "other_device",
-    );
-    expect(world.areVolumesIntact()).toBe(true);
-  });
+  test.each(MOUNT_POINTS)(
+    "a stage is neither resumed nor committed when a volume is mounted on %s inside it",
+    (path) => {
+      const sealed = sealTree(world, FIRST);
+      const commit = uploadUntilCommit(world, { sealed });
+      world.mount(`group/.tmp.app.s1/${path}`);
+      const resume = {
+        kind: "prepare_stage",
+        place: commit.place,
+        image: commit.image,
+        stage: "s1",
+        sources: [],
+      } as const;
+      for (const request of [commit, { ...resume, afresh: false }, { ...resume, afresh: true }])
+        expect(resultCodeOf(runDiskRequest(world, request))).toBe("other_device");
+      expect(resultCodeOf(runDiskRequest(world, { kind: "abort", place: commit.place, stage: "s1" }))).toBe(
+        "other_device",
+      );
+      expect(world.areVolumesIntact()).toBe(true);
+    },
+  );
 
   test("does not recycle a spare tree that contains a bind-mounted file", () => {
     const first = uploadWithGenerations(world, FIRST, 0);
@@ -211,7 +214,7 @@ describeWithMounts((world) => {
     });
   });
 
-  test("a base directory may be a mount point", () => {
+  test("images can be uploaded and replaced in a base directory that is a mount point", () => {
     populateTree(world, world.roots.images, { group: null });
     world.mount("group");
     const { index } = uploadTree(world, FIRST);

@@ -38,18 +38,21 @@ describeWithMounts((world) => {
     ["a read-only directory", "t/m", true, ["t", "t/m", "t/m/covered"]],
     ["a file", "t/m.conf", false, ["t", "t/m.conf"]],
     ["a nested directory", "t/z/deep", false, ["t", "t/z", "t/z/deep", "t/z/deep/1"]],
-  ])("stops at a mount on %s, and removes the rest", (_, path, isReadOnly, expectedRemaining) => {
-    populateTree(world, world.roots.images, TREE);
-    world.mount(path, isReadOnly);
-    expect(remove(world)).toMatch(new RegExp(`^other_device: \\w+: mount point at ${path}$`));
-    expect(world.areVolumesIntact()).toBe(true);
-    world.unmountAll();
-    expect(remaining(world)).toEqual(expectedRemaining);
-    expect(remove(world)).toBeNull();
-    expect(remaining(world)).toEqual([]);
-  });
+  ])(
+    "`removeTree` leaves a volume mounted on %s intact, and removes the rest of the tree",
+    (_, path, isReadOnly, expectedRemaining) => {
+      populateTree(world, world.roots.images, TREE);
+      world.mount(path, isReadOnly);
+      expect(remove(world)).toMatch(new RegExp(`^other_device: \\w+: mount point at ${path}$`));
+      expect(world.areVolumesIntact()).toBe(true);
+      world.unmountAll();
+      expect(remaining(world)).toEqual(expectedRemaining);
+      expect(remove(world)).toBeNull();
+      expect(remaining(world)).toEqual([]);
+    },
+  );
 
-  test("removes nothing if the top of the tree is a mount point", () => {
+  test("`removeTree` removes nothing if the top of the tree is a mount point", () => {
     populateTree(world, world.roots.images, TREE);
     world.mount("t");
     expect(remove(world)).toBe("other_device: open_directory: mount point at t");
@@ -60,7 +63,7 @@ describeWithMounts((world) => {
 describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
   const world = useFreshWorld(make);
 
-  test("continues past entries that cannot be removed, and reports one per directory", () => {
+  test("`removeTree` continues past entries that it cannot remove, and reports one such entry per directory", () => {
     populateTree(world, world.roots.images, { ...TREE, "t/z/1": "x", "t/a/new\nline/1": "x" });
     const denied = withFailingCalls(
       world,
@@ -73,7 +76,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(remaining(world).filter((path) => path.startsWith("t/m"))).toEqual([]);
   });
 
-  test("empties a directory whose parent is not writable", () => {
+  test("`removeTree` empties a directory even if it cannot remove that directory from its parent", () => {
     populateTree(world, world.roots.images, TREE);
     const denied = withFailingCalls(
       world,
@@ -84,7 +87,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(remaining(world)).toEqual(["t", "t/z"]);
   });
 
-  test("removes an empty directory that it cannot open", () => {
+  test("`removeTree` removes an empty directory that it cannot open", () => {
     populateTree(world, world.roots.images, { "t/closed": null });
     expect(remove(withFailingCalls(world, isCall("open_directory", "closed"), "not_permitted"))).toBeNull();
     expect(remaining(world)).toEqual([]);

@@ -33,7 +33,7 @@ const copy = (from: string, to: string) => {
 };
 
 test.each(["b.state", "c.state", "c.new.state"])(
-  "reports a state file copied to %s and does not treat it as an image",
+  "startup reports another image's state file that was copied to %s, and does not treat the copy as an image",
   (name) => {
     const trees = world.tree(world.roots.images);
     copy("a.state", name);
@@ -46,7 +46,7 @@ test.each(["b.state", "c.state", "c.new.state"])(
   },
 );
 
-test("detects a copied state file that was rewritten with new signatures", () => {
+test("startup detects a state file copied from another image, even if that image was re-signed before the copy", () => {
   const { found } = runStartup(world);
   const state = found[0]?.committed;
   if (state === undefined || state === null) throw new Error("expected a committed image");

@@ -84,14 +84,14 @@ describe.each(STORAGE_WORLDS)("$world", ({ world: name, make }) => {
   const overwrite = (name: string, text: string) => (dir: Handle) =>
     using(openForWrite(dir, fileName(name)), (file) => write(file, 0, Buffer.from(text)));
 
-  test("detects a same-size write in both the stage and the live image", () => {
+  test("a hook's same-size write to a hard-linked file is detected in both the stage and the live image", () => {
     runAsHook(["sub"], overwrite("same", "BYTES"));
     expect(entriesBelow(world.tree(world.roots.images), "group/app/sub").get("same")).toBe("644 BYTES");
     expect(writtenIn(second, "s2")).toEqual({ files: ["/sub/same"], others: [] });
     expect(writtenIn(first, null)).toEqual({ files: ["/sub/same"], others: [] });
   });
 
-  test("detects writes to new files, changed modes and added entries", () => {
+  test("the check after a hook detects writes to new files, changed file modes and added entries", () => {
     runAsHook([], overwrite("new", "N"));
     runAsHook(["sub"], function* (dir) {
       yield* using(openFile(dir, fileName("other")), (file) => setMode(file, 0o600));
@@ -101,12 +101,12 @@ describe.each(STORAGE_WORLDS)("$world", ({ world: name, make }) => {
     expect(writtenIn(first, null)).toEqual({ files: ["/sub/other"], others: [] });
   });
 
-  test("ignores a file that was rewritten with the same content", () => {
+  test("the check after a hook ignores a file that the hook rewrote with the same content", () => {
     runAsHook(["sub"], overwrite("same", "bytes"));
     expect(writtenIn(second, "s2")).toEqual({ files: [], others: [] });
   });
 
-  test("stats each entry once and reads no file when nothing has changed", () => {
+  test("the check after a hook stats each entry once and reads no file when the hook changed nothing", () => {
     // The simulated disk's clock uses different units from the times that a server sets.
     if (name === "real file system") relink();
     const recordedCalls: FsCall[] = [];

@@ -8,7 +8,7 @@ import { entriesBelow, populateTree, runStartup, createWorldWithImages } from ".
 
 const PATHS = ["/key/.tmp.probe.x/v1", "/key/.well-known/v1"] as VPath[];
 
-test("recovers images below dot directories, even if the name looks like a temporary file", () => {
+test("startup recovers images below a directory whose name starts with a dot, even if that name looks temporary", () => {
   const { world, image } = createWorldWithImages(PATHS);
   const { found, problems, complete } = runStartup(world);
   expect(found).toMatchObject(PATHS.map((path) => ({ path, committed: { image }, missing: false })));
@@ -19,7 +19,7 @@ test("recovers images below dot directories, even if the name looks like a tempo
     );
 });
 
-test("reports a state file without a tree in a dot directory as a possible copy, and does not download it", () => {
+test("startup reports a state file in a dot directory as a possible stray copy when its image is missing, and does not download the image", () => {
   const { world } = createWorldWithImages(PATHS);
   populateTree(world, world.roots.images, {});
   const { found, problems, complete } = runStartup(world);

@@ -61,7 +61,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
   const replaceTreeWith = (treeSpec: TreeSpec): void =>
     populateTree(world, world.roots.images, treeSpec, ["group", "app"]);
 
-  test("finds no damage in an intact image, whether checked at once or block by block", () => {
+  test("a scrub finds no damage in an intact image, whether it checks all blocks at once or one at a time", () => {
     const before = JSON.stringify([...world.tree(world.roots.images)]);
     expect(scrub()).toBe(null);
     expect(scrubMetadata().index).toEqual(index);
@@ -76,7 +76,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(JSON.stringify([...world.tree(world.roots.images)])).toBe(before);
   });
 
-  test("splits a block range into per-file ranges that are aligned to blocks", () => {
+  test("`fileRangesOf` converts a range of an image's blocks into a block-aligned byte range for each file", () => {
     const printed = (from: number, end: number) =>
       fileRangesOf(index, from, end).pieces.map(({ file, offset, length }) => `${file} ${offset}+${length}`);
     expect(printed(0, 5)).toEqual([`/large 0+${3 * BLOCK_BYTES}`, "/run 0+10", "/sub/small 0+5"]);
@@ -88,7 +88,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(pieces).toEqual([{ file: "/long", offset: 2 * BLOCK_BYTES, length: BLOCK_BYTES + 3 }]);
   });
 
-  test("accepts an identical tree that another process has created", () => {
+  test("a scrub finds no damage when another process has replaced the image with an identical tree", () => {
     replaceTreeWith(TREE_SPEC);
     expect(scrub()).toBe(null);
   });
@@ -108,12 +108,12 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     ["a file replaced by a symlink to itself", { ...TREE_SPEC, run: { to: "run" } }, "run differs"],
     ["a missing entry", unlinked, "is missing an entry"],
     ["an extra entry", { ...TREE_SPEC, "sub/more": "" }, "more is not in the index"],
-  ])("detects %s", (_what, treeSpec, expectedMessage) => {
+  ])("a scrub detects %s", (_what, treeSpec, expectedMessage) => {
     replaceTreeWith(treeSpec);
     expect(scrub()).toContain(expectedMessage);
   });
 
-  test("reports a changed byte only for the block range that contains it", () => {
+  test("a scrub reports a changed byte only when it checks the block that contains it", () => {
     replaceTreeWith({ ...TREE_SPEC, large: LARGE.replace("2", "x") });
     expect(Array.from({ length: 5 }, (_, at) => scrubBlocks(at, at + 1))).toEqual([
       null,
@@ -126,7 +126,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(scrubBlocks(0, 2)).toBe("/large has different content");
   });
 
-  test("detects a file that is deleted or replaced by a symlink during the block check", () => {
+  test("a scrub detects a file that is deleted or replaced by a symlink while its blocks are being checked", () => {
     const { run: _run, ...without } = TREE_SPEC;
     replaceTreeWith(without);
     expect(scrubBlocks(3, 4)).toContain("open_file");
@@ -135,7 +135,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
   });
 
   test.each(["io", "not_permitted"] as const)(
-    "treats only I/O errors as damage when a read fails with %s",
+    "a scrub whose read fails with %s reports damage only if that is an I/O error",
     (code) => {
       const unreadable = withFailingCalls(world, ({ call }) => call === "digest_blocks", code);
       const request = {
@@ -149,7 +149,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     },
   );
 
-  test("reports a missing image as damage, but a missing base directory as an error", () => {
+  test("a scrub reports a missing image as damage, but a missing base directory as an error", () => {
     populateTree(world, world.roots.images, {}, ["group"]);
     expect(scrub()).toContain("open_directory");
     populateTree(world, world.roots.images, {});
@@ -157,13 +157,13 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(runDiskRequest(world, request)).toMatchObject({ ok: false, code: "missing" });
   });
 
-  test("fails with index_missing instead of reporting damage when the index is absent", () => {
+  test("a scrub fails with `index_missing` instead of reporting damage when the image's index is absent", () => {
     mustRun(world, "done", { kind: "drop_index", image });
     const result = runDiskRequest(world, { kind: "scrub_shape", place: locationAt(world), image });
     expect(result).toMatchObject({ ok: false, code: "index_missing" });
   });
 
-  test("backs up a corrupted index file once, and accepts a replacement", () => {
+  test("a scrub moves a corrupted index file to a backup once, after which the index can be stored again", () => {
     const [directory, name] = [["indexes", image.slice(0, 2)], `${image}.ds1`] as const;
     const corrupted = Buffer.from(sealed.text).toString("latin1").replace("large ", "lerge ");
     populateTree(world, world.roots.db, { [name]: corrupted }, directory);
@@ -179,7 +179,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(scrub()).toBe(null);
   });
 
-  test("repairing either of two images does not relink the corrupted file that they share", () => {
+  test("repairing one of two images that share a corrupted file does not hard-link that file from the other image", () => {
     const other = { path: `${PATH}2` as typeof PATH, root: world.roots.images };
     runUpload(world, { place: other, sealed, stage: "s2", sources: [{ path: PATH, image }] });
     const shared = () => {

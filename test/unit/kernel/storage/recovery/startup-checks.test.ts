@@ -52,7 +52,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     ["db", "signatures/key/group"],
     ["db", "indexes/ab"],
   ] as const)(
-    "the sweep of %s/%s continues past an undeletable leftover, which the check deletes later",
+    "startup cleanup of %s/%s continues past a leftover that it cannot delete, and a later recheck deletes it",
     (root, directory) => {
       uploadTree(world, { file: "1" });
       const names = directory.split("/").filter((name) => name !== "");
@@ -78,7 +78,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     ["the time of the last run is unreadable", isCall("open_file", "time")],
     ["the indexes are unreadable", isCall("open_directory", "indexes")],
     ["the clean-shutdown marker cannot be removed", isCall("unlink", "clean")],
-  ])("the check fails only while %s", (_, fails) => {
+  ])("rechecking a startup problem fails only while %s", (_, fails) => {
     uploadTree(world, { file: "1" });
     const denied = withFailingCalls(world, fails, "not_permitted");
     const problems = restart(denied);
@@ -91,21 +91,26 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     ["signatures/key/group", "other.state"],
     ["", "time"],
     ["", "transfer"],
-  ])("the problem for a corrupted %s/%s persists until its backup is deleted", (directory, file) => {
-    uploadTree(world, { file: "1" });
-    inDirectory(world, world.roots.db, directory, (dir) =>
-      calls.using(calls.createFile(dir, fileName(file)), (handle) =>
-        calls.write(handle, 0, Uint8Array.of(1)),
-      ),
-    );
-    const [problem] = restart(world);
-    expect(passes(world, problem!)).toBe(false);
-    inDirectory(world, world.roots.db, directory, (dir) => calls.unlink(dir, fileName(`.${file}.backup.r1`)));
-    expect(passes(world, problem!)).toBe(true);
-  });
+  ])(
+    "the startup problem for a corrupted %s/%s persists until the backup of that file is deleted",
+    (directory, file) => {
+      uploadTree(world, { file: "1" });
+      inDirectory(world, world.roots.db, directory, (dir) =>
+        calls.using(calls.createFile(dir, fileName(file)), (handle) =>
+          calls.write(handle, 0, Uint8Array.of(1)),
+        ),
+      );
+      const [problem] = restart(world);
+      expect(passes(world, problem!)).toBe(false);
+      inDirectory(world, world.roots.db, directory, (dir) =>
+        calls.unlink(dir, fileName(`.${file}.backup.r1`)),
+      );
+      expect(passes(world, problem!)).toBe(true);
+    },
+  );
 
   test.each([1, 3])(
-    "with num-levels %i, the depth mismatch persists until all of the affected state files are gone",
+    "with `num-levels` %i, the problem about images at another depth persists until all of their state files are gone",
     (numLevels) => {
       for (const group of ["one", "two"])
         uploadTree(world, { file: "1" }, { place: locationAt(world, `/key/${group}/app` as VPath) });
@@ -118,7 +123,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     },
   );
 
-  test("startup defers a large, partly deleted tree to the garbage collection of its image", () => {
+  test("startup leaves a large, partly deleted tree for garbage collection to finish later", () => {
     uploadTree(world, { file: "1" });
     populateTree(world, world.roots.images, { a: "x", b: "x" }, ["group", ".tmp.old.app.s9"]);
     const { left } = mustRun(world, "adopted", { ...adoptRequest(world), leftEntriesMin: 2 } as DiskRequest);

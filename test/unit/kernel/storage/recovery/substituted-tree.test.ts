@@ -38,21 +38,21 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     inDirectory(world, world.roots.images, "group/app", (tree) => calls.setTimes(tree, 1_000_000));
   }
 
-  test("recognises the committed tree after it is re-signed and across restarts", () => {
+  test("startup does not report the committed tree as substituted after the image is re-signed", () => {
     expect(isSubstituted()).toBe(false);
     const state = signedStateOf(sealed.index.image, 50);
     runDiskRequest(world, { kind: "put_state", place: locationAt(world), state, supersedes: null });
     expect([isSubstituted(), isSubstituted()]).toEqual([false, false]);
   });
 
-  test("reports a restored tree as substituted until the image is committed again", () => {
+  test("startup reports a tree that was restored from backup as substituted, until the image is committed again", () => {
     simulateRestore();
     expect([isSubstituted(), isSubstituted()]).toEqual([true, true]);
     runUpload(world, { sealed, stage: "s2" });
     expect(isSubstituted()).toBe(false);
   });
 
-  test("does not report a substitution when the floor file has no tree time", () => {
+  test("startup cannot detect a substituted tree, and reports none, when the floor file does not record the tree's mtime", () => {
     inDirectory(world, world.roots.db, "signatures/key/group", function* (states) {
       yield* putFloor(states, "app", { ...(yield* readFloor(states, "app")), treeTime: null });
     });

@@ -34,7 +34,7 @@ function setUpInterruptedReplace() {
   return { world, oldImage: oldImage.index.image, newImage: sealed.index.image };
 }
 
-test("changes nothing while the state file is unreadable, and finishes the commit on the next attempt", () => {
+test("recovery of an interrupted replace changes nothing while the state file is unreadable, and finishes the commit on the next attempt", () => {
   const { world, oldImage, newImage } = setUpInterruptedReplace();
   const names = () => [...world.tree(world.roots.images).keys()].filter((name) => !name.includes("/file"));
   const before = names();

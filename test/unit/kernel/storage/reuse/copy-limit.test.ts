@@ -9,7 +9,7 @@ test.each([
   [3 * BLOCK_BYTES, 2 * BLOCK_BYTES],
   [BLOCK_BYTES, 0],
 ])(
-  "with a copy limit of %i bytes, copies %i bytes and still links unchanged files",
+  "preparing a stage with a copy limit of %i bytes copies %i bytes from older files, and still hard-links unchanged files",
   (copyBytesMax, reusedBytes) => {
     const world = createSimWorld("weak");
     const place = locationAt(world);

@@ -38,7 +38,7 @@ function contentAt(index: PackedIndex, path: string): string {
   );
 }
 
-test("the directory walk visits each entry once, in order, with the correct path prefix", () => {
+test("walking an index by directory visits each entry once, in order, with the correct path prefix", () => {
   const siblings = { "/a/b/c": { target: "x" }, "/a-b/c": { target: "x" }, "/ab/c": { target: "x" } };
   fc.assert(
     fc.property(anyTree, (tree) => {
@@ -58,7 +58,7 @@ test("the directory walk visits each entry once, in order, with the correct path
   );
 });
 
-test("an entry's age is the number of previous versions in which it and its descendants were unchanged", () => {
+test("the age of an index entry is the number of previous versions in which it and its descendants were unchanged", () => {
   const change = fc.tuple(fc.oneof(fc.constant<TestTree>({}), anyTree), fc.nat(8));
   fc.assert(
     fc.property(anyTree, fc.array(change, { minLength: 1, maxLength: 4 }), (first, changes) => {

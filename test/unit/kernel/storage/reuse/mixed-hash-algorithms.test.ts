@@ -14,7 +14,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
   const world = useFreshWorld(make);
   afterEach(() => expect(world.openHandles()).toBe(0));
 
-  test("skips a local image that uses a different hash algorithm, and still reuses the others", () => {
+  test("file reuse skips a local image that was indexed with another hash algorithm, and still uses the other local images", () => {
     const sealed = uploadTree(world, { file: "content" });
     const other = mustRun(world, "sealed", {
       kind: "seal_index",

@@ -132,7 +132,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
       calls.using(open(dir, fileName(name)), (file) => calls.write(file, 0, Uint8Array.of(33))),
     );
 
-  test("moves an unchanged directory whole, recreates a changed one, and opens no unchanged file", () => {
+  test("recycling a spare tree moves each unchanged directory into the stage whole, without opening its files", () => {
     uploadVersion(withChangedFile("A"));
     const first = ["app", "app/one", "app/one/inner", "app/two"].map(inodeOf);
     uploadVersion(withChangedFile("B"));
@@ -147,7 +147,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     expect(tree(".tmp.app.s2")).toEqual(expectedEntriesOf(withChangedFile("B")));
   });
 
-  test("reuses the same unchanged directory across several versions", () => {
+  test("recycling spare trees keeps the inode of an unchanged directory across several versions", () => {
     uploadVersion(withChangedFile("A"));
     const two = inodeOf("app/two");
     uploadVersion(withChangedFile("B"));
@@ -155,7 +155,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     expect(inodeOf("app/two")).toBe(two);
   });
 
-  test("trimming leaves only the files that the current version also has", () => {
+  test("trimming a replaced tree into a spare tree leaves only the files that the current version also has", () => {
     uploadVersion({
       ...BASE,
       "gone/secret": "secret",
@@ -175,7 +175,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     ["a file with a new mode", { ...BASE, "two/deep/same": { run: "same in deep" } }],
     ["a file in place of a directory", { ...BASE, "two/nothing": "" }],
   ])(
-    "recreates the directories affected by %s, whether in the new or an intermediate version",
+    "recycling a spare tree recreates the directories affected by %s in any version since that tree",
     (_, treeSpec) => {
       uploadVersion(BASE);
       uploadVersion(withChangedFile("B"));
@@ -197,7 +197,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     expect(statEntry("app/one", "changed").modified).toBe(times[2]);
   });
 
-  test("does not bring back a corrupted file that a later version downloaded again", () => {
+  test("recycling a spare tree does not bring back a corrupted file that a later version downloaded again", () => {
     uploadVersion(withChangedFile("A"));
     write(calls.openForWrite, "app/two/deep", "same");
     uploadVersion(withChangedFile("B"));
@@ -205,7 +205,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
   });
 
   test.each(["two", "two/deep", "one"])(
-    "does not carry over an entry that another process added to %s in the spare tree",
+    "recycling a spare tree does not carry over an entry that another process added to its directory %s",
     (directory) => {
       uploadVersion(withChangedFile("A"));
       uploadVersion(withChangedFile("B"));
@@ -218,7 +218,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     },
   );
 
-  test("does not move a file that another process replaced in the spare tree", () => {
+  test("recycling a spare tree does not reuse a file that another process has replaced in it", () => {
     uploadVersion(withChangedFile("A"));
     uploadVersion(withChangedFile("B"));
     at(".tmp.app.s1/one", (dir) => calls.unlink(dir, fileName("same")));
@@ -226,7 +226,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     uploadVersion(withChangedFile("C"), trimSpare(0));
   });
 
-  test("falls back to hard links when an entry cannot be moved or the spare tree is gone", () => {
+  test("a stage falls back to hard links when an entry cannot be moved out of the spare tree, or that tree is gone", () => {
     uploadVersion(withChangedFile("A"));
     uploadVersion(withChangedFile("B"));
     isFailing = (call) => call.call === "rename" && ["two", "same"].includes(call.from);
@@ -236,7 +236,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     uploadVersion(withChangedFile("D"), spareOf(1));
   });
 
-  test("probes names that may collide only in directories that have changed", () => {
+  test("a stage built from a spare tree tests for file name collisions only in directories that have changed", () => {
     const colliding = { "two/Name": "1", "two/name": "2" };
     uploadVersion({ ...withChangedFile("A"), ...colliding });
     uploadVersion({ ...withChangedFile("B"), ...colliding });

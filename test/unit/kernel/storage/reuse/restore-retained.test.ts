@@ -55,7 +55,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     entriesBelow(entriesBelow(world.identities(world.roots.images), "group"), name);
   const inodeOf = (name: string, file: string) => inodes(name).get(file)?.split(" ")[0];
 
-  test("links every file from the retained tree, so that no block is missing", () => {
+  test("a rollback hard-links every file from the retained version, so that no block has to be downloaded", () => {
     const first = uploadTree(world, FIRST);
     replace(first);
     expect(restore(first)).toBe(0);
@@ -65,7 +65,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
       expect(inodeOf("app", file)).toBe(inodeOf(".tmp.app.s2", file));
   });
 
-  test("copies a file that another image shares, because its modification time must change", () => {
+  test("a rollback copies a retained file that another image shares instead of linking it, because its mtime must change", () => {
     const first = uploadTree(world, FIRST);
     uploadTree(
       world,
@@ -81,7 +81,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(inodeOf("app", "sub/a")).toBe(inodeOf(".tmp.app.s2", "sub/a"));
   });
 
-  test("reports the blocks of missing or truncated retained files as missing", () => {
+  test("a rollback has to download the blocks of retained files that are missing or truncated", () => {
     const first = uploadTree(world, FIRST);
     replace(first);
     populateTree(world, world.roots.images, { a: "firs" }, ["group", ".tmp.app.s2", "sub"]);

@@ -82,7 +82,7 @@ describe.each(STORAGE_WORLDS)("$world: shifted blocks", ({ make }) => {
     );
   });
 
-  test("the search stops at the first wanted checksum and skips over unwanted blocks", () => {
+  test("the rolling checksum search stops at the first match for a block that is still needed, and skips matches for other blocks", () => {
     fc.assert(
       fc.property(someBytes, someBytes, sizes, fc.nat(255), (blocks, bytes, size, bits) => {
         const whole = blocks.subarray(0, blocks.length - (blocks.length % size));
@@ -152,7 +152,7 @@ describe.each(STORAGE_WORLDS)("$world: shifted blocks", ({ make }) => {
   const at = 2 * BLOCK_BYTES + 7;
   const longer = Buffer.concat([old.subarray(0, at), randomBytes(2, 1_000), old.subarray(at)]);
 
-  test("finds all blocks after an insertion, including the short final block", () => {
+  test("the search finds every block that an insertion has shifted, including the short final block", () => {
     const { search, place } = prepareReplacement(old, longer);
     expect(search()).toEqual([3, 4, 5, 6]);
     const file = {
@@ -164,7 +164,7 @@ describe.each(STORAGE_WORLDS)("$world: shifted blocks", ({ make }) => {
     expect(Buffer.compare(bytes, longer.subarray(3 * BLOCK_BYTES))).toBe(0);
   });
 
-  test("finds all blocks after a deletion", () => {
+  test("the search finds every block that a deletion has shifted", () => {
     const shorter = Buffer.concat([old.subarray(0, at), old.subarray(at + 40_000)]);
     expect(prepareReplacement(old, shorter).search()).toEqual([3, 4]);
   });
@@ -175,7 +175,7 @@ describe.each(STORAGE_WORLDS)("$world: shifted blocks", ({ make }) => {
     const shiftedRange = (block: number, count: number) =>
       long.subarray(block * BLOCK_BYTES + 5, (block + count) * BLOCK_BYTES + 5);
 
-    test("finds a long range from its start, and then a short range after it", () => {
+    test("finds a long run of shifted blocks from its first block, and then a short run after it", () => {
       const { search, sums } = prepareReplacement(
         long,
         Buffer.concat([shiftedRange(21, 5), shiftedRange(30, 1), shiftedRange(0, 0.5)]),
@@ -183,7 +183,7 @@ describe.each(STORAGE_WORLDS)("$world: shifted blocks", ({ make }) => {
       expect(search(sums, SAMPLE_AFTER_BYTES)).toEqual([0, 1, 2, 3, 4, 5]);
     });
 
-    test("misses a range between two samples, but finds one at the end of the file", () => {
+    test("misses a short run of shifted blocks between two samples, but finds one at the end of the file", () => {
       const { search, sums } = prepareReplacement(
         long,
         Buffer.concat([shiftedRange(21, 2), shiftedRange(38, 1), shiftedRange(0, 0.5)]),
@@ -192,7 +192,7 @@ describe.each(STORAGE_WORLDS)("$world: shifted blocks", ({ make }) => {
     });
   });
 
-  test("finds a whole range that is one sixteenth as long as its distance from the last match", () => {
+  test("the sampling search finds a whole run of shifted blocks if it is one sixteenth as long as its distance from the last match", () => {
     const long = randomBytes(4, 128 * BLOCK_BYTES);
     const piece = long.subarray(100 * BLOCK_BYTES + 5, 108 * BLOCK_BYTES + 5);
     const { search, sums } = prepareReplacement(long, Buffer.concat([piece, randomBytes(5, 100)]));
@@ -204,7 +204,7 @@ describe.each(STORAGE_WORLDS)("$world: shifted blocks", ({ make }) => {
     expect(prepareReplacement(old, longer, "larger").search()).toEqual([3, 4, 5, 6]);
   });
 
-  test("never reuses a wrong block when the checksums are false", () => {
+  test("the search never reuses a wrong block, even when the supplied weak checksums are false", () => {
     const { search, sums } = prepareReplacement(old, longer);
     const rotated = Buffer.concat([
       sums.subarray(WEAK_CHECKSUM_BYTES),
@@ -213,7 +213,7 @@ describe.each(STORAGE_WORLDS)("$world: shifted blocks", ({ make }) => {
     expect(search(rotated)).toEqual([6]); // the final block is compared without a checksum
   });
 
-  test("a committed file has the same checksums as its source", () => {
+  test("a server computes the same weak checksums for a committed file as the client does for the original", () => {
     const place = locationAt(world);
     const sealed = sealTree(world, { large: byteString(old) });
     const { image } = sealed.index;

@@ -119,7 +119,7 @@ describe.each(STORAGE_WORLDS)("$world: digest cache", ({ make }) => {
   }
   const name = (text: string) => text as FileName;
 
-  test("lists a directory only if its entries changed, and does not rehash a renamed directory", () => {
+  test("a cached scan lists a directory only if its entries changed, and does not rehash the files of a renamed directory", () => {
     scan();
     expect([scan().digested, listed]).toEqual([0, 0]);
     inSource("1", (dir) => calls.unlink(dir, name("100")));

@@ -157,7 +157,7 @@ describe.each(Object.entries(CHANGES))("files that are %s at any moment of the s
     expectNoMixture(() => withinOneTick(createWorldWithSource(TREE)), change));
 });
 
-test("cached files that change during the scan never produce a mixed image", () => {
+test("a cached scan never produces an image that mixes old and new content when files change while it runs", () => {
   const original = createSimWorld("weak");
   populateTree(original, original.roots.source, LARGE_TREE);
   scan(original, true);
@@ -185,7 +185,7 @@ function withReadCounts(world: StorageWorld, before: (call: FsCall) => void = ()
 
 const isVerifying = (call: FsCall): boolean => call.call === "stat_names" && call.stamped !== undefined;
 
-test("a cached update of one file stats the other files only once", () => {
+test("a cached scan after one file has changed reads only that file, and stats the others only once", () => {
   const world = createWorldWithSource(LARGE_TREE);
   scan(world, true);
   inDirectory(world, world.roots.source, "web", write("pink"));
@@ -194,7 +194,7 @@ test("a cached update of one file stats the other files only once", () => {
   expect(counts).toEqual({ read: ["file"], compared: sealSource(world).index.entryCount + 2 });
 });
 
-test("reports a rescan, and rereads only the files that changed", () => {
+test("when files change during a scan, the client reports that it is scanning again and rereads only those files", () => {
   const world = createWorldWithSource(TREE);
   let isChanged = false;
   const { counted, counts } = withReadCounts(world, (call) => {
@@ -210,7 +210,7 @@ test("reports a rescan, and rereads only the files that changed", () => {
   expect(counts.read).toEqual(["file", "file"]);
 });
 
-test("refuses a source that changes during every scan, even if each read finds the same content", () => {
+test("a scan fails when the source directory changes during every attempt, even if each read finds the same content", () => {
   const world = createWorldWithSource(TREE);
   const { image, reports } = scan(withCallObserver(world, () => changeBoth(world, write("blue"))));
   expect(image).toBeUndefined();
@@ -222,7 +222,7 @@ test("refuses a source that changes during every scan, even if each read finds t
   ]);
 });
 
-test("refuses a source that keeps changing between disk requests after a first change was seen", () => {
+test("a scan that has seen one change fails with `source_changed` if the source directory keeps changing between its disk requests", () => {
   const world = createWorldWithSource(TREE);
   let writes = 0;
   const append = () => changeBoth(world, write("x".repeat(10 + writes++)));
@@ -232,13 +232,13 @@ test("refuses a source that keeps changing between disk requests after a first c
   expect(reports.at(-1)).toMatchObject({ code: "source_changed", detail: "/api/file" });
 });
 
-test("does not delay the scan of a source that has not changed", () => {
+test("a scan finishes without an extra wait when the source directory does not change", () => {
   let ticks = 0;
   scan(createWorldWithSource(TREE), false, () => void (ticks += 1));
   expect(ticks).toBe(1);
 });
 
-test("does not reuse digests that were read while two directories were exchanged", () => {
+test("a scan discards the file hashes that it computed while two directories were being swapped", () => {
   const world = createWorldWithSource({ "a/x": "1", "a/y": "2", "b/x": "3", "b/y": "4" });
   const exchange = () =>
     inDirectory(world, world.roots.source, "", (top) =>
@@ -260,7 +260,7 @@ describe("on a real disk", () => {
   const settle = () => vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 60_000 });
   const nextTick = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 12);
 
-  test("accepts a file that keeps gaining hard links, after reading it twice", () => {
+  test("a scan accepts a file that keeps gaining hard links, after reading it twice", () => {
     populateTree(world, world.roots.source, { large: "x".repeat(2 ** 21) });
     settle();
     let links = 0;
@@ -272,7 +272,7 @@ describe("on a real disk", () => {
     expect(counts.read).toEqual(["large", "large"]);
   });
 
-  test("scans again when the content changes and the mtime is restored", () => {
+  test("a scan is repeated when a file's content changes during it, even if the mtime is restored", () => {
     populateTree(world, world.roots.source, TREE);
     const resetMtime: SourceChange = (dir) =>
       calls.using(calls.openFile(dir, fileName("file")), (file) => calls.setTimes(file, 0));
@@ -291,7 +291,7 @@ describe("on a real disk", () => {
     });
   });
 
-  test("scans the new directory when the source is swapped and the old one deleted, and serves blocks from it", () => {
+  test("the client scans and uploads the new directory when the source directory is swapped for another during the scan", () => {
     const { source } = world.roots;
     populateTree(world, source, TREE);
     populateTree(world, world.roots.images, { new: "new" });

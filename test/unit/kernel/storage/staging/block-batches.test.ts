@@ -66,7 +66,7 @@ describe.each(STORAGE_WORLDS)("$world: block batches", ({ make }) => {
   const write = (bytes: Uint8Array) =>
     runDiskRequest(world, { kind: "write_blocks", place: place(), stage: "s", bytes, ...blocksOf(sealed) });
 
-  test("reads a batch from the source, writes it to a stage, and reads it from the stage and the image", () => {
+  test("a batch of blocks stays identical from the client's source directory through the stage to the committed image", () => {
     begin();
     const bytes = readSourceBlocks();
     expect(bytes.length).toBe(sealed.index.totalBytes);
@@ -122,7 +122,7 @@ describe.each(STORAGE_WORLDS)("$world: block batches", ({ make }) => {
     expect(runDiskRequest(world, other)).toMatchObject({ ok: false, code: "block_hash_mismatch" });
   });
 
-  test("ends a source read before the first block that has changed", () => {
+  test("reading a batch from the source directory returns only the blocks before the first one that has changed", () => {
     const before = readSourceBlocks(2);
     populateTree(world, world.roots.source, { ...TREE_SPEC, "a/two": "2x" });
     const [first = 0] = blocksOf(sealed).lengths;

@@ -80,7 +80,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     });
   }
 
-  test("reports a renamed file as a pending copy, also when the stage is resumed", () => {
+  test("preparing or resuming a stage reports that the commit will have to copy a renamed file", () => {
     const { prepare, commit } = begin(RENAMED, [sourceOf(uploadTree(world, FIRST))]);
     const first = mustRun(world, "stage", prepare);
     expect(first).toMatchObject({
@@ -103,7 +103,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     { age: "older", timestamp: 1_000, pendingCopies: ONE_COPY },
     { age: "newer", timestamp: 8_000, pendingCopies: undefined },
   ])(
-    "predicts whether the commit copies a file that is linked from the $age image",
+    "preparing a stage correctly predicts whether the commit must copy a file that is hard-linked from the $age image",
     ({ timestamp, pendingCopies }) => {
       const other = uploadTree(world, { a: "12345" }, { place: locationAt(world, OTHER), timestamp });
       uploadTree(world, { a: "current" }, { timestamp: 5_000 });
@@ -114,7 +114,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
   );
 
   test.each(["create_file", "write", "rename"])(
-    "keeps the hard link when %s fails while the file is being copied",
+    "a staged file stays a hard link when the %s call fails while the commit is replacing it with a copy",
     (kind) => {
       const treeSpec = { ...RENAMED, "new/.tmp.copy.0": "" };
       const { prepare, commit } = begin(treeSpec, [sourceOf(uploadTree(world, FIRST))]);
@@ -155,7 +155,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
       mustRun(world, "done", commit);
     });
 
-    test("reports a pending copy of a retained file that has another link", () => {
+    test("reports that the commit must copy a retained file that has another hard link", () => {
       const { prepare } = beginRollback();
       addHardLink(".tmp.app.s2/sub/a");
       expect(mustRun(world, "stage", prepare)).toMatchObject({ linkedBytes: 4, pendingCopies: ONE_COPY });
@@ -174,7 +174,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     });
 
     test.each(["not_permitted", "other_device", "too_many_links"] as const)(
-      "copies when link fails with %s",
+      "copies the retained files when hard-linking them fails with %s",
       (code) => {
         const { prepare, commit } = beginRollback();
         const noLinks = withFailingCalls(world, ({ call }) => call === "link", code);
@@ -202,7 +202,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     });
   }
 
-  test("links a file that gets another hard link while it is read", () => {
+  test("preparing a stage still hard-links an unchanged file that gains another hard link while it is being verified", () => {
     const { prepare } = begin({ a: "12345", b: "new" }, [sourceOf(uploadTree(world, { a: "12345" }))]);
     const racing = afterFirstDigest(() => addHardLink("app/a"));
     // The ctime of a real file system may be too coarse to change within this test.

@@ -208,7 +208,7 @@ function callsOf(treeSpec: TreeSpec): readonly string[] {
   return calls;
 }
 
-test("makes no extra calls for ordinary names, and only a few for names that may collide", () => {
+test("the check for file name collisions makes no file-system calls for ordinary names, and only a few for names that may collide", () => {
   const plain = callsOf({
     README: "1",
     "d/readme": "2",
@@ -223,7 +223,7 @@ test("makes no extra calls for ordinary names, and only a few for names that may
   expect(countCreated(colliding) - countCreated(plain)).toBe(2); // both directories have the same pair, probed once
 });
 
-test("yields regularly while probing many names that may collide", () => {
+test("the check for file name collisions regularly lets other disk requests run while it tests many names", () => {
   const world = createSimWorld("weak");
   // Each name is `a` followed by nine invisible characters.
   const invisibleSuffix = (at: number) =>
@@ -254,7 +254,7 @@ test("yields regularly while probing many names that may collide", () => {
 });
 
 test.each(["weak", "ordered"] as const)(
-  "a power cut or I/O error at any call of the name probe leaves nothing after recovery (%s crash model)",
+  "a power cut or I/O error during the check for file name collisions leaves no files behind after recovery (%s crash model)",
   (model) => {
     let cuts = 0;
     for (let at = 0; ; at++) {

@@ -13,7 +13,7 @@ const characters = Array.from({ length: 0x11_0000 }, (_, code) => code)
   .filter((code) => code >= 0x80 && (code < 0xd800 || code >= 0xe000))
   .map((code) => String.fromCodePoint(code));
 
-test("groups each character with its canonical forms, and with compatibility forms that contain no ASCII punctuation", () => {
+test("file names count as possibly colliding when they differ only in Unicode normalisation, unless normalising adds ASCII punctuation", () => {
   const missed: string[] = [];
   let tried = 0;
   for (const each of characters) {
@@ -31,7 +31,7 @@ test("groups each character with its canonical forms, and with compatibility for
   expect(missed).toEqual([]);
 });
 
-test("groups each character with its upper-case and lower-case forms", () => {
+test("file names count as possibly colliding when they differ only in the case of a character", () => {
   const missed: string[] = [];
   for (const each of characters)
     for (const other of [each.toUpperCase(), each.toLowerCase()])
@@ -44,11 +44,11 @@ test.each([
   ["precomposed accented letters", ["über", "uber", "ünï", "plain", "größe", "groess"]],
   ["distinct names in other scripts", ["ключ", "ключи", "鍵", "鎖", "키", "열쇠", "κλειδί", "κλειδα"]],
   ["names that are not UTF-8", ["\xff", "\xfe"]],
-])("does not group %s", (_, names) => {
+])("`groupCollidingNames` finds no possible collision among %s", (_, names) => {
   expect(groupCollidingNames(names.map(nameOf))).toEqual([]);
 });
 
-test("ignores invisible characters, and keeps each group in input order", () => {
+test("`groupCollidingNames` ignores invisible characters, and keeps the names of each group in input order", () => {
   const names = ["A", "B", "a", "b", "foo", "fo\u200do", "c"].map(nameOf);
   const groups = groupCollidingNames(names);
   expect(groups).toContainEqual([

@@ -52,7 +52,7 @@ function commitCutAfterExchange(world: StorageWorld, treeSpec: TreeSpec) {
 describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
   const world = useFreshWorld(make);
 
-  test("a resumed stage counts only the blocks whose hashes match", () => {
+  test("resuming a stage treats a block as already downloaded only if its hash matches", () => {
     const sealed = sealTree(world, {
       file: ["a", "b", "c"].map((each) => each.repeat(BLOCK_BYTES)).join(""),
     });
@@ -67,7 +67,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect([...mustRun(world, "stage", prepare).stored]).toEqual([0b100]);
   });
 
-  test("truncates a staged file that another process has extended", () => {
+  test("resuming a stage truncates a staged file that another process has extended", () => {
     const sealed = sealTree(world, { file: "a".repeat(BLOCK_BYTES) });
     const uploadSpec = { place: locationAt(world), sealed, stage: "s1" };
     const { image } = sealed.index;
@@ -82,7 +82,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(file).toEqual(expectedEntriesOf({ file: "a".repeat(BLOCK_BYTES) }).get("file"));
   });
 
-  test("does not write to a stage that holds the replaced tree, and finishes the commit instead", () => {
+  test("resuming a commit that was interrupted after the directory swap finishes it without writing to the replaced tree", () => {
     const place = locationAt(world);
     uploadTree(world, { file: "a longer file of the image before" }, { place });
     const treeSpec = { file: "content" };

@@ -28,7 +28,7 @@ function uploadsOf(...reports: readonly UploaderReport[]): readonly UploadStatus
   return [...facts.uploads.values()];
 }
 
-test("draws one line with percentage, bytes, rate and remaining time, and one line with server states", () => {
+test("the progress view draws each upload as a bar with its transfer statistics, followed by a line of server states", () => {
   const reports = [progress(), ...received(1, ["n2", "n3"]), rejected("no_config")];
   expect(drawUploads(uploadsOf(...reports), PLAIN_SCREEN)).toEqual([
     "n1.example.org:/s~ [####------------] 25% 50.0 MiB of 200.0 MiB 10.0 MiB/s 0:15",
@@ -40,20 +40,20 @@ test("draws an empty bar for an accepted upload that has sent nothing yet", () =
   expect(drawUploads(uploadsOf(SCANNED, ACCEPTED), PLAIN_SCREEN)[0]).toMatch(/ \[-+\] 0% 0 B of 200.0 MiB$/);
 });
 
-test("shows a server that has aborted, and stops drawing a finished upload", () => {
+test("the progress view lists a server that aborted the download, and omits an upload that has finished", () => {
   const reports = [progress({ waitingFor: ["n1"] }), ABORTED];
   expect(drawUploads(uploadsOf(...reports), PLAIN_SCREEN)[1]).toBe("  waiting for: n1; aborted: n2");
   expect(drawUploads(uploadsOf(progress(), finished(true)), PLAIN_SCREEN)).toEqual([]);
 });
 
-test("summarises server names that do not fit as a count", () => {
+test("the progress view prints 'and N more' when the server names do not fit on the line", () => {
   const waitingFor = Array.from({ length: 100 }, (_, at) => `server-${at}`);
   expect(drawUploads(uploadsOf(progress({ waitingFor })), { ...PLAIN_SCREEN, columns: 50 })[1]).toBe(
     "  waiting for: server-0, server-1 and 98 more",
   );
 });
 
-test("summarises uploads that do not fit on the screen as a count", () => {
+test("the progress view prints 'and N more uploads' when the uploads do not fit on the screen", () => {
   const many = Array.from(
     { length: 20 },
     (_, at) => ({ ...progress(), cluster: `n${at}` }) as UploaderReport,
@@ -63,7 +63,7 @@ test("summarises uploads that do not fit on the screen as a count", () => {
   expect(lines.at(-1)).toBe("and 16 more uploads");
 });
 
-test("uses colour only when it is enabled", () => {
+test("the progress view emits colour codes only when colour is enabled", () => {
   const uploads = uploadsOf(progress());
   expect(drawUploads(uploads, PLAIN_SCREEN).join("")).not.toContain("\u001b");
   expect(drawUploads(uploads, { ...PLAIN_SCREEN, color: true }).join("")).toContain("\u001b[32m");

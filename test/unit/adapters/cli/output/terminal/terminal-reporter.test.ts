@@ -130,7 +130,7 @@ const DOWN = missing(3, {
   silence: { name: "web3", since: "2026-01-01T11:58:00Z", contact: "unreachable", by: null, isGone: false },
 });
 
-test("explains a wait in the progress display, and replaces it with the outcome at the deadline", async () => {
+test("the progress display says what the upload is waiting for, and is replaced by the outcome when the deadline expires", async () => {
   const state = { holders: [server(1), server(2)], missing: [DOWN], unmet: ["hosts" as const] };
   const survey = [
     surveyedServer(1, [holding(IMAGE, 0)]),
@@ -176,7 +176,7 @@ test("keeps the progress display within a narrow terminal", async () => {
   );
 });
 
-test("names both live versions when only some servers reject a version", async () => {
+test("the terminal output names both the old and the new version as live when only some servers reject the upload", async () => {
   const survey = [surveyedServer(1, [holding(IMAGE, 0)]), surveyedServer(2, [holding(PREVIOUS, 9)])];
   const report = finishedReport({
     why: "rejected",
@@ -191,7 +191,7 @@ test("names both live versions when only some servers reject a version", async (
   );
 });
 
-test("escapes hook output, and names no live version if no server responds afterwards", async () => {
+test("the terminal output escapes a rejecting hook's output, and names no live version when no server responds afterwards", async () => {
   const hooks = {
     ...EMPTY_HOOK_REPORT,
     check: "refused",
@@ -218,7 +218,7 @@ test("escapes hook output, and names no live version if no server responds after
   `);
 });
 
-test("keeps the warnings about a source, and groups the servers of a large cluster", async () => {
+test("the terminal output keeps scan warnings on screen, and summarises the servers of a large cluster instead of listing each", async () => {
   const holders = Array.from({ length: 20 }, (_, index) => server(index + 4));
   const screen = await screenAfter(0, (reporter) => {
     reporter.report(SCANNED);
@@ -235,7 +235,7 @@ test("keeps the warnings about a source, and groups the servers of a large clust
   `);
 });
 
-test("prints a shared cause once for several uploads, with failures last", async () => {
+test("the terminal output prints a cause that several uploads share only once, and lists failed uploads last", async () => {
   const screen = await screenAfter(
     3,
     (reporter) => {
@@ -257,7 +257,7 @@ test("prints a shared cause once for several uploads, with failures last", async
   `);
 });
 
-test("reports a lost race as one error, and prints nothing for an attempt that --redo retried", async () => {
+test("the terminal output shows one error when a concurrent upload wins, and nothing for an attempt that --redo retried", async () => {
   const lost = finishedReport({
     why: "rejected",
     missing: [missing(1, { refusal: "replace_doesnt_match_index" })],
@@ -270,7 +270,7 @@ test("reports a lost race as one error, and prints nothing for an attempt that -
   expect(await screenAfter(0, (reporter) => reporter.report(lost))).toBe("");
 });
 
-test("reports whether a deployment continues after an interrupt", async () => {
+test("after SIGINT, the terminal output says whether the servers will continue the deployment", async () => {
   const interrupt = (report: UploaderReport): Promise<string> =>
     screenAfter(130, (reporter) => {
       reporter.report(report);
@@ -282,7 +282,7 @@ test("reports whether a deployment continues after an interrupt", async () => {
   );
 });
 
-test("status shows a rollout in progress, merges problems, and counts only the servers that have the base directory", () => {
+test("`status` output shows a canary rollout in progress and prints a problem that several servers share only once", () => {
   const hold = { waitsFor: ["web1.example.org"], step: 1, steps: 2, isChecked: false };
   const problems = [{ about: "space in /srv", what: "2% free" }];
   const facts: StatusView = {
@@ -459,14 +459,14 @@ test("reports a missing key once on a closed cluster, and that nothing was deplo
   );
 });
 
-test("turns a table that does not fit into labelled lines", () => {
+test("renderTable prints one labelled line per column when the table is wider than the terminal", () => {
   const render = (columns: number): readonly string[] =>
     renderTable(["PATH", "BY", "VERSION"], [["/site/current", "", "19076ed6"]], columns);
   expect(render(80)).toEqual(["PATH           VERSION", "/site/current  19076ed6"]);
   expect(render(20)).toEqual(["PATH     /site/current", "VERSION  19076ed6"]);
 });
 
-test("adds an address only to a server name that is ambiguous", () => {
+test("createServerNames adds a server's address to its name only when the name is ambiguous", () => {
   const servers = [
     server(1),
     { ...server(2), hostname: "web1" },
@@ -482,12 +482,12 @@ test("adds an address only to a server name that is ambiguous", () => {
   ]);
 });
 
-test("lengthens a short ID until it is unambiguous", () => {
+test("shortId uses more digits when two image IDs share a prefix", () => {
   expect(shortId(IMAGE, [IMAGE, PREVIOUS])).toBe("abababab");
   expect(shortId(IMAGE, [`ababababa${"0".repeat(55)}`])).toBe("ababababab");
 });
 
-test("formats relative times and durations", () => {
+test("formats timestamps as relative times such as '1 minute ago', and durations as readable text", () => {
   const ages = [500, 1_000, 119_000, 86_400_000, -30_000, -7_200_000];
   expect(ages.map((ms) => relativeTime(NOW - ms, NOW))).toEqual([
     "just now",

@@ -66,7 +66,7 @@ test("deletes the scan cache of a source when a block does not match its cached 
   expect(cacheFiles()).toEqual([]);
 });
 
-test("ignores a relative XDG_CACHE_HOME, and tolerates a cache directory that cannot be created", async () => {
+test("the scan cache ignores a relative XDG_CACHE_HOME, and a scan succeeds when the cache directory cannot be created", async () => {
   vi.stubEnv("XDG_CACHE_HOME", "caches");
   vi.stubEnv("HOME", "/proc/none");
   expect(scanCacheFileOf(source)?.folder).toBe("/proc/none/.cache/ciruela");

@@ -27,12 +27,12 @@ test.each([
   ["null when the path is not listed", undefined, null, null],
   ["timestamp 0 for an unsigned version", { image: NEW }, null, { image: NEW, signed: 0 }],
   ["null for a malformed entry", { image: "x" }, null, null],
-])("returns %s", (_, listed, download, version) => {
+])("servedVersionOf, given a server's listing and downloads, returns %s", (_, listed, download, version) => {
   const listing = listed === undefined ? {} : { current: listed };
   expect(servedVersionOf(PATH, listing, download === null ? {} : { [PATH]: download })).toEqual(version);
 });
 
-test("orders versions so that a lagging server cannot bring back the previous version", () => {
+test("isNewerServedVersion compares signing times, so `watch` does not report a lagging server's old version as new", () => {
   const [before, now] = [
     { image: OLD, signed: 1 },
     { image: NEW, signed: 2 },

@@ -77,9 +77,12 @@ test.each<[string, string | Buffer, string | RegExp]>([
   ["tabs and indentation", "  # note\n\tremove\t/a\nremove   /b", "remove /a|remove /b"],
   ["a capitalised command", "Remove /A", "remove /A"],
   ["no lines", "", ""],
-])("patch --changes handles a file with %s", (_, text, outcome) => {
-  expect(outcomeOf(text)).toEqual(typeof outcome === "string" ? outcome : expect.stringMatching(outcome));
-});
+])(
+  "`patch --changes` parses the intended changes, or names the cause of the error, for a file with %s",
+  (_, text, outcome) => {
+    expect(outcomeOf(text)).toEqual(typeof outcome === "string" ? outcome : expect.stringMatching(outcome));
+  },
+);
 
 const secret = newKeyPair("test").private;
 const FILE_NAME_ERROR = /^variable CIRUELA_KEY: contains a file name instead of a key: pass the file with -i/;
@@ -90,10 +93,13 @@ test.each<[string, readonly string[], string | undefined, RegExp | null]>([
   ["a file in UTF-16", [file("wide", encodeUtf16(secret))], undefined, /wide: encoded as UTF-16/],
   ["~ in the variable", [], "~/.ssh/id_ed25519", FILE_NAME_ERROR],
   ["a path in the variable", [], join(base, "key"), FILE_NAME_ERROR],
-])("validates a private key given as %s", async (_, files, variable, expectedError) => {
-  const problems = await findKeyErrors({ files, variables: [] }, { CIRUELA_KEY: variable });
-  expect(problems).toEqual(expectedError === null ? [] : [expect.stringMatching(expectedError)]);
-});
+])(
+  "findKeyErrors returns the expected errors (none for a usable key) when the private key is given as %s",
+  async (_, files, variable, expectedError) => {
+    const problems = await findKeyErrors({ files, variables: [] }, { CIRUELA_KEY: variable });
+    expect(problems).toEqual(expectedError === null ? [] : [expect.stringMatching(expectedError)]);
+  },
+);
 
 test.each([
   ["n1.", ["127.0.0.9:1"]],

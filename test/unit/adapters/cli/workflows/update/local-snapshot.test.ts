@@ -35,20 +35,23 @@ test.each<[string, () => void, string | null]>([
   ["a new name", () => fs.writeFileSync(at("tree/new"), ""), "tree"],
   ["a removal", () => fs.rmSync(at("tree/sub/file")), "tree/sub"],
   ["a renamed root", () => fs.renameSync(at("tree"), at("old")), "tree"],
-])("staging after %s reports what changed", async (_, change, changed) => {
-  const expanded = await expandPatch([
-    { kind: "put", local: byteStringOfText(at("tree")), path: byteStringOfText("/to") },
-  ]);
-  const edited = expanded.ok ? applyEdits(EMPTY_INDEX_BODY, expanded.value.edits) : null;
-  if (!expanded.ok || edited?.ok !== true) throw new Error("the tree is readable");
-  change();
-  expect(await stagePatchFiles(edited.value, expanded.value, at("staged"))).toEqual({
-    ok: true,
-    value: changed === null ? null : Buffer.from(at(changed)),
-  });
-});
+])(
+  "`patch` reports which local entry changed, if any, when this happens between listing and copying: %s",
+  async (_, change, changed) => {
+    const expanded = await expandPatch([
+      { kind: "put", local: byteStringOfText(at("tree")), path: byteStringOfText("/to") },
+    ]);
+    const edited = expanded.ok ? applyEdits(EMPTY_INDEX_BODY, expanded.value.edits) : null;
+    if (!expanded.ok || edited?.ok !== true) throw new Error("the tree is readable");
+    change();
+    expect(await stagePatchFiles(edited.value, expanded.value, at("staged"))).toEqual({
+      ok: true,
+      value: changed === null ? null : Buffer.from(at(changed)),
+    });
+  },
+);
 
-test("staging after an earlier change reports a write that follows the copy", async () => {
+test("`patch` detects a write to a local file that happens just after it copied the file", async () => {
   const file = at("tree/sub/file");
   const expanded = await expandPatch([
     { kind: "put", local: byteStringOfText(file), path: byteStringOfText("/to") },
@@ -61,7 +64,7 @@ test("staging after an earlier change reports a write that follows the copy", as
   expect(staged).toEqual({ ok: true, value: Buffer.from(file) });
 });
 
-test("compares a racy file with its copy, because its timestamps prove nothing", () => {
+test("hasLocalEntryChanged compares a file's content with its copy when the file changed too recently for timestamps to be trusted", () => {
   const entry = observeLocalEntry(Buffer.from(at("tree/sub/file")), true);
   const changedWith = (copy: string, isRacy: boolean): boolean => {
     fs.writeFileSync(at("copy"), copy);
@@ -74,7 +77,7 @@ test("compares a racy file with its copy, because its timestamps prove nothing",
   ]);
 });
 
-test("accepts a file of /proc whose content differs at each read", () => {
+test("hasLocalEntryChanged treats a /proc file as unchanged even though its content differs at each read", () => {
   const entry = observeLocalEntry(Buffer.from("/proc/sys/kernel/random/uuid"), true);
   fs.writeFileSync(at("copy"), fs.readFileSync(entry.file));
   expect(hasLocalEntryChanged({ ...entry, isRacy: true }, at("copy"))).toBe(false);

@@ -3,7 +3,7 @@ import { getEventListeners } from "node:events";
 import { expect, test } from "vitest";
 import { sleepUnlessAborted } from "../../../../../../adapters/cli/workflows/update/replace-outcome.ts";
 
-test("pause removes its abort listener after each wait, and returns early when aborted", async () => {
+test("sleepUnlessAborted removes its abort listener after each wait, and returns early when aborted", async () => {
   const controller = new AbortController();
   for (let poll = 0; poll < 3; poll++) await sleepUnlessAborted(1, controller.signal);
   expect(getEventListeners(controller.signal, "abort")).toEqual([]);

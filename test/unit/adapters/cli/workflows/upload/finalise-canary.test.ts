@@ -20,12 +20,12 @@ function finalUploadsAfter(done: readonly MachineId[], ok: boolean, rollback: ty
   return finalisationJobsOf(transfers);
 }
 
-test("re-signs a completed release just after its pre-signed rollback, on condition that it is still current", () => {
+test("after all canary steps finish, the client re-signs the release as a conditional replace that is newer than its pre-signed rollback", () => {
   const job = { path: PATH, known: IMAGE, oldImage: IMAGE, signedAt: 1_003 };
   expect(finalUploadsAfter([FIRST, SECOND], true, ROLLBACK)).toMatchObject([job]);
 });
 
-test("does not re-sign a release that succeeded early, failed, or has no pre-signed rollback", () => {
+test("the client does not re-sign a canary release that has unfinished steps, has failed, or has no pre-signed rollback", () => {
   expect(finalUploadsAfter([FIRST], true, ROLLBACK)).toEqual([]);
   expect(finalUploadsAfter([FIRST, SECOND], false, ROLLBACK)).toEqual([]);
   expect(finalUploadsAfter([FIRST, SECOND], true, null)).toEqual([]);

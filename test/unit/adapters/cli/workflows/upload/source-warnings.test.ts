@@ -33,7 +33,7 @@ async function uploadFiles(name: string): Promise<void> {
   mkdirSync(`${source}/empty/directories`, { recursive: true });
 }
 
-test("requires --allow-empty to replace files with an empty source", async () => {
+test("`sync` requires --allow-empty to replace a non-empty version with an empty directory", async () => {
   await uploadFiles("shop");
   const args = ["--replace", `${source}:/site/shop`, host];
   const refused = await rig.sync(...args);
@@ -58,7 +58,7 @@ test("requires --allow-empty to replace files with an empty source", async () =>
   expect(deployedNames("shop")).toEqual([]);
 });
 
-test("uploads an empty directory to a new path, but not when the current version cannot be read", async () => {
+test("`sync` uploads an empty directory to a new path, but fails when it cannot read the version that it would replace", async () => {
   expect(await rig.sync("--replace", `${source}:/site/new`, host)).toMatchObject({ status: 0 });
   expect(deployedNames("new")).toEqual([]);
   const unreachable = await rig.sync("-t", "5s", "--replace", `${source}:/site/new`, "127.0.72.9");

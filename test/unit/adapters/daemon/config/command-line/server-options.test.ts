@@ -41,7 +41,7 @@ const DEFAULTS = {
   disableFeature: [],
 };
 
-test("uses the defaults of 0.6.12", () => {
+test("`ciruela-server` uses the defaults of 0.6.12 for options that are not given", () => {
   expect(parse(["--override-hostname", "n1"])).toEqual({
     kind: "run",
     options: { ...DEFAULTS, hostname: "n1" },
@@ -161,7 +161,7 @@ test.each<[readonly string[], string]>([
     ["--override-machine-id=abc"],
     "option '--override-machine-id <hex32>' argument 'abc' is invalid. \"abc\" is not 32 hex digits.",
   ],
-])("exits with status 64 and a usage error for %j", (args, message) => {
+])("`ciruela-server` exits with status 64 and a usage error for the arguments %j", (args, message) => {
   const text = `ciruela-server: ${message}\nTry ciruela-server --help\n`;
   expect(parse(args)).toEqual({ kind: "stop", exit: 64, text });
 });

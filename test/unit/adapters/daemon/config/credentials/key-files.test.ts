@@ -51,7 +51,7 @@ function waitForTimestampTick(): void {
   for (const first = touch(); touch() === first; );
 }
 
-test("re-reads new files once, in case a write fell within the same timestamp, and then uses the cache", () => {
+test("the key file poller reads a new file a second time, in case a write did not change its timestamp, and then caches it", () => {
   const { found, opened } = poll();
   expect(opened).toHaveLength(4);
   const next = poll();
@@ -59,7 +59,7 @@ test("re-reads new files once, in case a write fell within the same timestamp, a
   expect(next.found).toBe(found);
 });
 
-test("re-reads only the changed file, even if its size and mtime are unchanged", () => {
+test("the key file poller re-reads only the file that changed, even if its size and mtime are the same", () => {
   fs.utimesSync(pathOf("keys/a.key"), 1, 1);
   poll();
   const before = poll().found;
@@ -92,7 +92,7 @@ test.each<[string, () => void]>([
       fs.renameSync(pathOf("next"), pathOf("data"));
     },
   ],
-])("detects on the next poll that %s", (_, change) => {
+])("the key file poller detects on its next poll that %s", (_, change) => {
   const before = poll().found;
   waitForTimestampTick();
   change();
@@ -101,7 +101,7 @@ test.each<[string, () => void]>([
   expect(found).not.toEqual(before);
 });
 
-test("retries a file after a read error even though it has not changed", () => {
+test("the key file poller reads a file again after a read error, even though the file has not changed", () => {
   vi.mocked(fs.openSync).mockImplementationOnce(() => {
     throw Object.assign(new Error("too many open files"), { code: "EMFILE" });
   });

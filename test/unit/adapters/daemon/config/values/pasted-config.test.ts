@@ -65,21 +65,24 @@ test.each<[string, string, (text: string) => readonly ConfigProblem[]]>([
   ["cluster.key", newClusterKey().line.trim(), (text) => parseClusterKeys("f", Buffer.from(text)).problems],
   ["page-tokens.txt", "# none", tokenProblems],
   ["a keep list", "v1", keepProblems],
-])("reports both Markdown fences around %s, and nothing else", (_, content, problemsOf) => {
-  for (const start of ["```", "```yaml", "\ufeff```text", "  ````"]) {
-    const problems = problemsOf(`${start}\r\n${content}\r\n  \`\`\`\r\n`);
-    const fences = [1, 3].map((line) => ({ line, what: expect.stringContaining("Markdown code fence") }));
-    expect(problems, start).toMatchObject(fences);
-  }
-});
+])(
+  "reports the opening and closing Markdown code fences pasted around %s as the only errors",
+  (_, content, problemsOf) => {
+    for (const start of ["```", "```yaml", "\ufeff```text", "  ````"]) {
+      const problems = problemsOf(`${start}\r\n${content}\r\n  \`\`\`\r\n`);
+      const fences = [1, 3].map((line) => ({ line, what: expect.stringContaining("Markdown code fence") }));
+      expect(problems, start).toMatchObject(fences);
+    }
+  },
+);
 
-test("reports a Markdown fence in the change list of a patch", () => {
+test("reports a Markdown code fence pasted into the file given to `patch --changes`", () => {
   expect(parseChangesFile(byteStringOfText("~~~\nremove /a\n~~~\n"))).toMatchObject({
     detail: expect.stringMatching(/^line 1: a Markdown code fence/),
   });
 });
 
-test("accepts a fence inside a YAML block scalar", () => {
+test("accepts a Markdown code fence inside a YAML block scalar", () => {
   expect(readYaml("option: |\n  ```\n  text\n  ```\n").problems).toEqual([]);
 });
 
@@ -88,7 +91,7 @@ test.each(["true", "True", "TRUE", "false", "False", "FALSE"])("reads %s as a bo
   expect(values === null ? null : optionReaders(values, report).bool("option")).toBe(word.length === 4);
 });
 
-test("warns that from= and command= do not restrict a key, and accepts the key", () => {
+test("accepts a public key with the SSH options from= and command=, but warns that they are ignored", () => {
   const { keys, warnings } = parsePublicKeys("f", Buffer.from(`no-pty,From="192.0.2.1",command="x" ${KEY}`));
   expect(keys).toHaveLength(1);
   expect(warnings.map(({ what }) => what)).toEqual([

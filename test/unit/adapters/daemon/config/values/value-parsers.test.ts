@@ -153,7 +153,7 @@ test.each([
   expect(parseSize(text)).toEqual({ ok: false, code: "bad_integer", detail });
 });
 
-test("parses an integer identically in every base, with and without separators", () => {
+test("parses an integer to the same value in decimal, hex, octal and binary, and with underscore separators", () => {
   fc.assert(
     fc.property(fc.maxSafeNat(), (value) => {
       const decimal = String(value);
@@ -234,7 +234,7 @@ test("quotes, truncates and escapes user text in error messages", () => {
   expect(quoteForMessage("x".repeat(1_000))).toBe(`"${"x".repeat(60)}"...`);
 });
 
-test("reads a whole file even if stat reports no size, as in /proc", () => {
+test("readTextFile reads a whole file even if stat reports a size of 0, as in /proc", () => {
   const read = readTextFile("/proc/version");
   expect(read).toMatchObject({ kind: "read", bytes: readFileSync("/proc/version") });
   expect(readTextFile("package.json")).toMatchObject({ kind: "read", bytes: readFileSync("package.json") });

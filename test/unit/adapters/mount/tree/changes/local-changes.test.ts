@@ -113,7 +113,7 @@ test("writes to and renames a large file without fetching any of its blocks", as
   tree.close();
 });
 
-test("a file that stays open across an upload continues on top of the new version", async () => {
+test("a file that stays open while a mount uploads its changes remains usable on top of the new version", async () => {
   const directory = newDirectory();
   const { tree, changes } = openTree(directory);
   const log = changes.createFile(ROOT_INO, toName("log"), 0o644).ino;
@@ -147,7 +147,7 @@ test("a file that stays open across an upload continues on top of the new versio
   tree.close();
 });
 
-test("discarding changes restores the version, while open files keep their content", async () => {
+test("discarding a mount's local changes restores the mounted version, while open files keep their content", async () => {
   const directory = newDirectory();
   const { tree, changes } = openTree(directory);
   const [text, x] = [find(tree, "text"), find(tree, "guides", "x")];
@@ -169,7 +169,7 @@ test("discarding changes restores the version, while open files keep their conte
   later.close();
 });
 
-test("discarding changes for a new version drops them, even from a file of the same size", async () => {
+test("discarding local changes while switching to a new version also drops an edit that did not change the file's size", async () => {
   const { tree, changes } = openTree(newDirectory());
   const text = find(tree, "text");
   tree.recordLookup(text);
@@ -185,7 +185,7 @@ test("discarding changes for a new version drops them, even from a file of the s
   tree.close();
 });
 
-test("opens an empty changes directory with any version, but pending changes only with their own", () => {
+test("a mount's saved local changes can be reopened only with the version they were made on, unless there are none", () => {
   const directory = newDirectory();
   const other = { text: { bytes: "other" } };
   const first = openTree(directory);
@@ -201,7 +201,7 @@ test("opens an empty changes directory with any version, but pending changes onl
   );
 });
 
-test("reports no changes after every change has been undone", () => {
+test("a mount reports no local changes after every change has been undone", () => {
   const { tree, changes } = openTree(newDirectory());
   changes.createFile(ROOT_INO, toName("lock"), 0o644);
   changes.removeFile(ROOT_INO, toName("lock"));
@@ -240,7 +240,7 @@ test("merges sequential writes into one journal line", () => {
 });
 
 test.each(["torn", "damaged"])(
-  "ignores a %s last journal line, and overwrites it with the next change",
+  "a mount ignores the last line of its journal when that line is %s, and overwrites it with the next change",
   async (damage) => {
     const directory = newDirectory();
     const { tree, changes } = openTree(directory);
@@ -260,7 +260,7 @@ test.each(["torn", "damaged"])(
   },
 );
 
-test("rejects names, link targets, paths and depths that exceed the limits of an index", () => {
+test("a mount rejects names, symlink targets, paths and directory depths that exceed the limits of an index", () => {
   const { tree, changes } = openTree(newDirectory());
   const long = toName("n".repeat(255));
   const expectTooLong = (run: () => unknown): void => expect(errnoOf(run)).toBe("ENAMETOOLONG");
@@ -283,7 +283,7 @@ test("rejects names, link targets, paths and depths that exceed the limits of an
   tree.close();
 });
 
-test("locks the changes directory against a second tree", () => {
+test("a second overlay tree cannot open a directory of local changes that is already in use", () => {
   const directory = newDirectory();
   const { tree } = openTree(directory);
   expect(errnoOf(() => openTree(directory))).toMatch(/^(EAGAIN|EWOULDBLOCK)$/);
@@ -299,7 +299,7 @@ const hasSmallDisk =
 if (hasSmallDisk) mounted.push(smallDisk);
 
 test.runIf(hasSmallDisk)(
-  "a full disk fails a write without changing the tree, and deleting files frees space",
+  "a write to a mount fails without changing any file when the disk is full, and deleting files frees space",
   async () => {
     const { tree, changes } = openTree(smallDisk);
     const bytes = Buffer.alloc(100_000, "b");

@@ -29,7 +29,7 @@ function journalOf(lines: readonly object[]): string {
     .join("");
 }
 
-test("reads a journal of an earlier release, whose times are in fractional milliseconds", () => {
+test("reads a mount journal written by an earlier Ciruela release, which stored times in fractional milliseconds", () => {
   const directory = join(top, String(directoryCount++));
   fs.mkdirSync(join(directory, "data"), { recursive: true });
   fs.writeFileSync(join(directory, "data/1"), "text");

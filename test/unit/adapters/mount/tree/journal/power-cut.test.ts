@@ -117,7 +117,7 @@ test("a file replaced by a rename has either its old or its new content after a 
   expect(await contentOf(openAfterPowerCut())).toEqual({ old: "saved without a sync", other: "synced" });
 });
 
-test("a synced file survives until its deletion is durable, which many later deletions eventually force", async () => {
+test("a synced, then deleted file reappears intact after a power cut, until many later deletions make its deletion durable", async () => {
   const { changes, openAfterPowerCut } = openTree();
   changes.sync(createFile(changes, "kept", "kept"));
   changes.removeFile(ROOT_INO, toName("kept"));
@@ -129,7 +129,7 @@ test("a synced file survives until its deletion is durable, which many later del
   expect(await contentOf(openAfterPowerCut())).toEqual({ old: "of the version" });
 });
 
-test("a sync also covers data written by a previous process", async () => {
+test("syncing a file in a mount also makes data written by an earlier mount process durable", async () => {
   const directory = join(top, "earlier");
   const version = () => withSignatureTimes(createInMemoryVersion(INITIAL_FILES, 1_700_000_000_000));
   const first = createOverlayTree({ ...version(), changes: directory });

@@ -63,7 +63,7 @@ function errnoOf(run: () => unknown): string {
   }
 }
 
-test("a file rewritten with identical content takes the servers' content after a merge", async () => {
+test("a file that was locally rewritten with identical content shows another client's change after the upload merges it", async () => {
   const { tree, changes } = openTree();
   const [rates, log] = [lookUp(tree, "rates"), lookUp(tree, "log")];
   changes.write(rates, 0, Buffer.from("1.08"));
@@ -82,7 +82,7 @@ test("a file rewritten with identical content takes the servers' content after a
   tree.close();
 });
 
-test("unmerged files keep their local mtime after a merge, and merged ones get the new version's", () => {
+test("after an upload merges other clients' changes, files that the merge altered get the new version's mtime and others keep theirs", () => {
   const { tree, changes } = openTree();
   for (const name of ["log", "rates", "guides"]) lookUp(tree, name);
   changes.write(tree.find(ROOT_INO, toName("log")).ino, 0, Buffer.from("LOG"));
@@ -103,7 +103,7 @@ test("unmerged files keep their local mtime after a merge, and merged ones get t
 });
 
 test.each(["settle", "discard"] as const)(
-  "an open file replaced by a %s fails writes with ESTALE, but stays readable",
+  "writes to an open file fail with ESTALE, but reads succeed, after the tree operation %s replaces that file",
   async (operation) => {
     const { tree, changes } = openTree();
     const log = lookUp(tree, "log");
@@ -139,7 +139,7 @@ test("an open file that was deleted stays readable and writable after an upload"
   tree.close();
 });
 
-test("splits hard links into separate files after an upload, and invalidates the affected name", async () => {
+test("hard links in a mount become separate files after an upload, and Linux's cached entry for the split name is invalidated", async () => {
   const { tree, changes } = openTree();
   const log = lookUp(tree, "log");
   expect(changes.addName(log, ROOT_INO, toName("copy"))).toMatchObject({ ino: log, names: 2 });

@@ -99,7 +99,7 @@ test.each([false, true])("reads any byte range of a file (asynchronous blocks: %
   expect(await textOf(tree, find(tree, "a/inner/\xff"))).toBe("byte");
 });
 
-test("rejects invalid operations with the same errno as Linux", () => {
+test("a read-only mount rejects invalid file operations with the same errno as Linux", () => {
   const tree = createOverlayTree({
     ...withSignatureTimes(createInMemoryVersion(FIRST_FILES, SIGNED_MS)),
     changes: null,
@@ -169,7 +169,7 @@ test("gives a directory a different mtime in each version, so that Linux lists i
   expect(new Set(times).size).toBe(3);
 });
 
-test("closes the old version immediately when Linux references none of its inodes", () => {
+test("a mount closes the old version immediately after a switch when Linux references none of its inodes", () => {
   const first = createInMemoryVersion(FIRST_FILES, SIGNED_MS);
   const tree = createOverlayTree({ ...withSignatureTimes(first), changes: null });
   const ino = find(tree, "a-b");

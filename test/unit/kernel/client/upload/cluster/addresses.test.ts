@@ -49,7 +49,7 @@ function createSharedNameBench(): UploaderTestBench {
   return bench;
 }
 
-test("gives servers behind one DNS name their own addresses", () => {
+test("the uploader reports each server with its own address when several servers share one DNS name", () => {
   const bench = createSharedNameBench();
   const list = hostList(1, 1, [
     [2, "pool", SECOND],
@@ -64,14 +64,14 @@ test("gives servers behind one DNS name their own addresses", () => {
   ]);
 });
 
-test("does not guess an address of a shared name when an older server reports none", () => {
+test("the uploader reports no address for a server that shares a DNS name when an older server supplies only that name", () => {
   const bench = createSharedNameBench();
   const conn = accept(bench, FIRST, { hosts: new Map([[id(3), "pool"]]) });
   forwardReceipt(bench, conn, 3, "pool");
   expect(progress(bench).holders).toEqual([{ machine: id(3), address: null, hostname: "pool" }]);
 });
 
-test("uses the port on which servers listen, not the port of a tunnel", () => {
+test("the uploader reports a peer with the port on which servers listen, not the port of the client's tunnel", () => {
   const bench = new UploaderTestBench(["a"]);
   bench.dnsRecords.set("n3", [THIRD]);
   const conn = accept(bench, FIRST, hostList(1, 24783, [[3, "n3", "10.0.0.3:24783"]]));
@@ -80,7 +80,7 @@ test("uses the port on which servers listen, not the port of a tunnel", () => {
   expect([...bench.state.links.dialled.keys()]).not.toContain(THIRD);
 });
 
-test("corrects the port from a survey when an older server behind a tunnel reports none", () => {
+test("the uploader learns a peer's real port from a survey when it reaches an older server through a tunnel", () => {
   const bench = new UploaderTestBench(["a"]);
   const defaultPage = bench.surveyPage;
   const peers = { [id(3)]: { addr: "10.0.0.3:24783", name: "n3" } };
@@ -94,7 +94,7 @@ test("corrects the port from a survey when an older server behind a tunnel repor
   expect(progress(bench).holders).toMatchObject([{ address: "10.0.0.3:24783" }]);
 });
 
-test("shows the listed address of a server on another port", () => {
+test("the uploader reports a peer's listed port when it differs from the port of the entry point", () => {
   const bench = new UploaderTestBench(["a"]);
   const { details } = hostList(1, 1, [[3, "n3:7", "10.0.0.3:7"]]);
   const conn = accept(bench, FIRST, { hosts: new Map(), ...(details && { details }) });
@@ -110,7 +110,7 @@ test("counts a server once when it accepts the upload at two addresses", () => {
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, known: 1 });
 });
 
-test("lists a frozen entry point once when only its peers know its machine id", () => {
+test("the uploader lists an unresponsive entry point only once when it learns that server's machine ID from a peer", () => {
   const bench = new UploaderTestBench(["a"]);
   const defaultPage = bench.surveyPage;
   bench.surveyPage = (address, path) => (address === SECOND ? null : defaultPage(address, path));

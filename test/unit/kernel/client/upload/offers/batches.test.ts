@@ -47,7 +47,7 @@ function serve(bench: UploaderTestBench, counts = new Map<ConnId, number>()): Ma
 const finishReasons = ({ reports }: UploaderTestBench): readonly string[] =>
   reports.flatMap((each) => (each.type === "finished" ? [each.why] : []));
 
-test("announces each destination once per server, within the per-connection limit", () => {
+test("the uploader offers each of many destination paths to each server once, in batches that fit the per-connection limit", () => {
   const bench = createBatchedBench();
   expect([...serve(bench).values()]).toEqual([10, 10, 10, 10, 5, 5]);
   expect([bench.stopped, didUploadsSucceed(bench.state), finishReasons(bench).length]).toEqual([
@@ -77,7 +77,7 @@ test("applies the deadline to the whole command, including batches that have not
   expect([bench.stopped, finishReasons(bench)]).toEqual([true, sources.map(() => "deadline")]);
 });
 
-test("does not wait for unreachable servers again in each batch", () => {
+test("the uploader waits for unreachable servers only once, not again for each batch of destination paths", () => {
   const bench = createBatchedBench(["s0"]);
   bench.refusesConnections = true;
   while (bench.heldDiskRequests.length > 0) bench.completeDiskRequests();

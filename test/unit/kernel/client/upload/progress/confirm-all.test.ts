@@ -35,7 +35,7 @@ const NEVER_SEEN = { addr: THIRD, name: "node3", since: null };
 const finishedReport = ({ reports }: UploaderTestBench) =>
   reports.find((each): each is Extract<UploaderReport, { type: "finished" }> => each.type === "finished");
 
-test("waits until the deadline for a listed server that was never seen, and reports it as missing", () => {
+test("`--confirm all` waits until the deadline for a listed server that no peer has ever seen, and reports it as missing", () => {
   const bench = createConfirmedBench((address, path) =>
     address === THIRD ? null : path === "/status/" ? statusWithSilentPeers([NEVER_SEEN]) : undefined,
   );
@@ -50,7 +50,7 @@ test("waits until the deadline for a listed server that was never seen, and repo
   });
 });
 
-test("succeeds once the silent server is removed from the peer lists", () => {
+test("`--confirm all` succeeds once an unresponsive server is removed from the peer lists", () => {
   let listed = true;
   const bench = createConfirmedBench((address, path) =>
     address === THIRD
@@ -66,7 +66,7 @@ test("succeeds once the silent server is removed from the peer lists", () => {
   expect([bench.stopped, didUploadsSucceed(bench.state)]).toEqual([true, true]);
 });
 
-test("requests a confirmation directly from a silent server that comes online", () => {
+test("`--confirm all` requests a confirmation directly from an unresponsive server once it comes online", () => {
   let isUp = false;
   const bench = createConfirmedBench((address, path) => {
     if (path !== "/status/") return address === THIRD && !isUp ? null : undefined;
@@ -90,7 +90,7 @@ test("requests a confirmation directly from a silent server that comes online", 
 test.each([
   ["a second address of a server that has confirmed", { machine_id: idOf(1) }, { site: {} }],
   ["a server that does not have the base directory", { machine_id: idOf(3) }, { other: {} }],
-])("does not wait for %s", (_, status, configs) => {
+])("`--confirm all` does not wait for %s", (_, status, configs) => {
   const bench = createConfirmedBench((address, path) => {
     if (path === "/status/" && address === FIRST)
       return { machine_id: idOf(1), ...statusWithSilentPeers([NEVER_SEEN]) };
@@ -121,7 +121,7 @@ test("requires a separate confirmation from each of two servers that share a mac
   expect([bench.stopped, didUploadsSucceed(bench.state)]).toEqual([true, true]);
 });
 
-test("reports the silent peers of the only accepting server, even if the upload finishes immediately", () => {
+test("the uploader reports the unresponsive peers of the only server that accepted, even if the upload finishes immediately", () => {
   const bench = new UploaderTestBench(["a"]);
   const [first, second] = bench.uploadRequests.map(({ conn }) => conn) as [ConnId, ConnId];
   bench.surveyPage = (address, path) =>
@@ -138,7 +138,7 @@ test("reports the silent peers of the only accepting server, even if the upload 
   });
 });
 
-test("succeeds when the servers are too old to report silent peers", () => {
+test("`--confirm all` succeeds when the servers are too old to report their unresponsive peers", () => {
   const bench = createConfirmedBench((_, path) =>
     path === "/status/" ? { peers: { listed: 3, known: 1 } } : undefined,
   );
@@ -179,18 +179,21 @@ test.each([
     (each: Address) => (each === SECOND ? -600_000 : 900_000),
     null,
   ],
-] as const)("attributes clock skew to %s", (_, clockOffsetOf, wrongClock) => {
-  const bench = createFutureTimestampBench(clockOffsetOf);
-  expect(bench.reports.filter(({ type }) => type === "clocks")).toMatchObject([
-    { host: SECOND, aheadMs: -600_000, wrong: wrongClock },
-  ]);
-  expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false });
-});
+] as const)(
+  "when a server rejects a timestamp as being in the future, the uploader attributes the clock skew to %s",
+  (_, clockOffsetOf, wrongClock) => {
+    const bench = createFutureTimestampBench(clockOffsetOf);
+    expect(bench.reports.filter(({ type }) => type === "clocks")).toMatchObject([
+      { host: SECOND, aheadMs: -600_000, wrong: wrongClock },
+    ]);
+    expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false });
+  },
+);
 
 test.each([
   ["refuses connections", 0],
   ["drops connection attempts", 2_000],
-])("reports when a dead server that %s was last seen, even if the upload fails immediately", (_, ms) => {
+])("an upload that fails immediately still reports the last-seen time of a dead server that %s", (_, ms) => {
   const bench = new UploaderTestBench(["a"]);
   const since = "2023-11-14T22:10:00.000Z";
   const defaultPage = bench.surveyPage;

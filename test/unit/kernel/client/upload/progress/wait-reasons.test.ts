@@ -182,7 +182,7 @@ test.each<[string, (server: FakeServer) => void]>([
   }
 });
 
-test("keeps waiting when the servers are too old to report silent peers", () => {
+test("an upload keeps waiting for a removed server when the other servers are too old to report their unresponsive peers", () => {
   const cluster = new FakeCluster().deliver();
   for (const number of [1, 2]) cluster.server(number).peerFields = { silent: undefined };
   cluster.remove(3, 1, 2);
@@ -201,7 +201,7 @@ test("--confirm all keeps waiting for a never-seen server when the only peer tha
   expect(cluster.outcome).toBe("waiting");
 });
 
-test("--confirm all waits for a server that has left DNS but is still listed, when a survey misses it", () => {
+test("`--confirm all` keeps waiting for a server that is still in the peer lists but whose name no longer resolves", () => {
   const cluster = new FakeCluster("all", { pool: [1, 2] });
   const [first, second] = [cluster.server(1), cluster.server(2)];
   for (const server of [first, second]) Object.assign(server, { peers: [], silent: [3] });
@@ -230,7 +230,7 @@ test("reports a stopped server as unreachable before a slow survey has ended", (
   expect(cluster.causesOf(3)).toEqual(["unreachable"]);
 });
 
-test("drops servers that are removed together, although they listed each other", () => {
+test("an upload stops waiting for two servers that are removed from the cluster together, although they listed each other", () => {
   const cluster = new FakeCluster();
   cluster.bench.sendReceipt(cluster.conns[1] as ConnId, 1, null);
   cluster.wait(4);
@@ -241,7 +241,7 @@ test("drops servers that are removed together, although they listed each other",
   expect([cluster.outcome, cluster.reports("membership").length]).toEqual(["succeeded", 2]);
 });
 
-test("waits for the server that replaces a removed one", () => {
+test("an upload waits for a new server that joins the cluster in place of a removed one", () => {
   const cluster = new FakeCluster().deliver();
   cluster.wait(4);
   cluster.server(4).isUp = true;
@@ -256,7 +256,7 @@ test("waits for the server that replaces a removed one", () => {
   expect(cluster.outcome).toBe("succeeded");
 });
 
-test("fails a canary release that is held for a server that has left", () => {
+test("a canary release fails when it is waiting for a canary server that has left the cluster", () => {
   const cluster = new FakeCluster();
   const [transfer] = cluster.bench.state.transfers;
   Object.assign(transfer?.signed ?? {}, { canary: { steps: [[idOf(3)]], retreat: null } });
@@ -269,7 +269,7 @@ test("fails a canary release that is held for a server that has left", () => {
   expect(cluster.reports("finished")).toMatchObject([{ ok: false, why: "canary_left" }]);
 });
 
-test("reports an unreachable server once, and never as fetching", () => {
+test("an upload reports once that a server has become unreachable, and no longer shows that server as fetching", () => {
   const cluster = new FakeCluster().deliver();
   const fetching = { [PATH]: { image_id: IMAGE, new_blocks: 4, missing_blocks: 2 } };
   Object.assign(cluster.server(3), { isUp: true, downloading: fetching });
@@ -292,14 +292,14 @@ test.each([
   ["no_source", { downloading: { [PATH]: { image_id: IMAGE, has_source: false } } }],
   ["after", { status: { after_pending: [{ path: PATH, image: IMAGE }] } }],
   ["pending", {}],
-])("reports the cause %s", (cause, state) => {
+])("an upload reports %s as the reason why it is waiting for a server in that state", (cause, state) => {
   const cluster = new FakeCluster().deliver();
   Object.assign(cluster.server(3), { isUp: true, ...state });
   cluster.wait(8);
   expect(cluster.causesOf(3)).toEqual([cause]);
 });
 
-test("names a server that has a receipt but has not confirmed, while waiting and at the deadline", () => {
+test("`--confirm all` reports a server as unconfirmed when its receipt has arrived but the client's own check has not succeeded", () => {
   const cluster = new FakeCluster("all").deliver();
   const receipt = { image: IMAGE, path: PATH, machine: idOf(3), hostname: "pool", forwarded: true };
   const notification = { type: "ReceivedImage", ...receipt } as const;
@@ -314,7 +314,7 @@ test("names a server that has a receipt but has not confirmed, while waiting and
   ]);
 });
 
-test("reports that --confirm requires more servers than remain", () => {
+test("an upload reports the shortfall when `--confirm N` requires more servers than remain in the cluster", () => {
   const cluster = new FakeCluster(3).deliver();
   cluster.remove(3, 1, 2);
   cluster.wait(15);
@@ -341,25 +341,28 @@ function withIndirectServer(confirm: ConfirmRequirement | null, problemSubject: 
   return cluster;
 }
 
-test.each(MODES)("with --confirm %s, offers the upload to a server with a download problem", (confirm) => {
-  for (const abort of ["no_space", null]) {
-    const cluster = withIndirectServer(confirm, `download ${PATH}`);
-    const { bench } = cluster;
-    cluster.wait(15);
-    expect(bench.uploadRequests, "before any server has committed the version").toEqual([]);
-    cluster.deliver().wait(1);
-    expect(bench.uploadRequests).toHaveLength(1);
-    expect(bench.requests.findLast(({ type }) => type === "ReplaceDir")).toMatchObject({ oldImage: null });
-    // If the server does not abort, its reported problem concerned an earlier version.
-    bench.sendReceipt(bench.accept(0), 3, abort);
-    while (bench.confirmRequests.length > 0) bench.respondWithIndex(abort === null ? INDEX : null);
-    cluster.wait(1);
-    expect(cluster.outcome).toBe(abort === null ? "succeeded" : "failed");
-    expect(cluster.reports("aborted").map(({ reason }) => reason)).toEqual(abort === null ? [] : [abort]);
-  }
-});
+test.each(MODES)(
+  "with --confirm %s, the client offers the upload directly to a server that reports a problem downloading it from peers",
+  (confirm) => {
+    for (const abort of ["no_space", null]) {
+      const cluster = withIndirectServer(confirm, `download ${PATH}`);
+      const { bench } = cluster;
+      cluster.wait(15);
+      expect(bench.uploadRequests, "before any server has committed the version").toEqual([]);
+      cluster.deliver().wait(1);
+      expect(bench.uploadRequests).toHaveLength(1);
+      expect(bench.requests.findLast(({ type }) => type === "ReplaceDir")).toMatchObject({ oldImage: null });
+      // If the server does not abort, its reported problem concerned an earlier version.
+      bench.sendReceipt(bench.accept(0), 3, abort);
+      while (bench.confirmRequests.length > 0) bench.respondWithIndex(abort === null ? INDEX : null);
+      cluster.wait(1);
+      expect(cluster.outcome).toBe(abort === null ? "succeeded" : "failed");
+      expect(cluster.reports("aborted").map(({ reason }) => reason)).toEqual(abort === null ? [] : [abort]);
+    }
+  },
+);
 
-test("does not offer the upload to a server whose problem concerns another path", () => {
+test("the client does not offer the upload directly to a server whose download problem concerns another path", () => {
   const cluster = withIndirectServer(null, "download /site/other").deliver();
   cluster.wait(10);
   expect([cluster.outcome, cluster.bench.uploadRequests]).toEqual(["waiting", []]);

@@ -44,7 +44,7 @@ test("returns the requested blocks in one response, up to the first unreadable b
   expect(requestBlocks([0, 2], 1).reply).toMatchObject({ response: { given: Uint8Array.of(0b1) } });
 });
 
-test("rejects an unreadable batch without failing the upload, and reports the cause on a single-block retry", () => {
+test("the uploader responds with an error to a `GetBlocks` request that it cannot read, and reports the cause only when a single block fails", () => {
   const { bench, conn, reply } = requestBlocks([1, 2], 0);
   expect(reply).toMatchObject({ id: 9, response: { type: "Error" } });
   expect(bench.stopped).toBe(false);

@@ -45,7 +45,7 @@ function requestBlock(bench: UploaderTestBench, conn: ConnId | undefined, result
   if (read !== undefined) bench.feed({ kind: "disk_done", op: read.op, result });
 }
 
-test("fails the upload immediately and names the file when a block has changed", () => {
+test("an upload fails immediately and names the local file when that file has changed since it was hashed", () => {
   const { bench, conns } = createAcceptedBench("a");
   requestBlock(bench, conns[0], SOURCE_CHANGED);
   expect(bench.replies.at(-1)).toMatchObject({ id: 9, response: { type: "Error" } });
@@ -63,7 +63,7 @@ test("reports a failed disk read as an I/O error", () => {
   expect(bench.stopped).toBe(true);
 });
 
-test("ignores a changed block when one server already has the whole image", () => {
+test("an upload continues after a local file changes if one server already has the whole image", () => {
   const { bench, conns } = createAcceptedBench("a");
   const [first, second] = conns;
   if (first === undefined || second === undefined)
@@ -84,7 +84,7 @@ test("treats EMFILE as transient and serves the block when the server retries", 
   expect(bench.replies.at(-1)).toMatchObject({ id: 9, response: { type: "GetBlock" } });
 });
 
-test("continues the uploads of sources that do not contain the changed block", () => {
+test("a changed local file fails only the upload of its own source directory, and the other uploads continue", () => {
   const { bench, conns } = createAcceptedBench("a", "b");
   for (const source of bench.state.sources.values())
     if (source.root === "b") source.blocks = new Uint32Array(1);
@@ -97,7 +97,7 @@ test("continues the uploads of sources that do not contain the changed block", (
   expect(bench.stopped).toBe(false);
 });
 
-test("reads a changed block from another source that also contains it", () => {
+test("the uploader reads a block from another source directory that contains it when the first file has changed", () => {
   const { bench, conns } = createAcceptedBench("a", "b");
   requestBlock(bench, conns[0], SOURCE_CHANGED);
   const [read] = bench.heldDiskRequests.splice(0);
@@ -110,7 +110,7 @@ test("reads a changed block from another source that also contains it", () => {
   expect([bench.stopped, bench.reports.some(({ type }) => type === "error")]).toEqual([false, false]);
 });
 
-test("falls back to a source that becomes ready during a failed read, without rereading the first source", () => {
+test("after a failed block read, the uploader tries a source directory that was indexed in the meantime, and not the first one again", () => {
   const { bench, conns } = createAcceptedBench("a", "b");
   const [lateSource] = bench.state.sources.values();
   const [conn] = conns;

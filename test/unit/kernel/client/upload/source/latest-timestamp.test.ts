@@ -94,12 +94,16 @@ test.each([
     [signedBy(TRUSTED, KEY_EXPIRES_AT_MS + 1), {}],
     WALL_CLOCK_MS,
   ],
-] as const)("warns about a far-future timestamp and ignores it when %s", (_, pages, signedAt) => {
-  const bench = createLegacyBench();
-  for (let remaining = 2; remaining > 0; remaining--) bench.respondWithPage("/base-dirs/", BASE_DIRECTORIES);
-  for (const page of pages) bench.respondWithPage("/list-dir/site", page);
-  expect([bench.signedAt, warnings(bench)]).toMatchObject([signedAt, [{ isDoubted: true }]]);
-});
+] as const)(
+  "the uploader warns about a far-future timestamp on a server and does not sign after it when %s",
+  (_, pages, signedAt) => {
+    const bench = createLegacyBench();
+    for (let remaining = 2; remaining > 0; remaining--)
+      bench.respondWithPage("/base-dirs/", BASE_DIRECTORIES);
+    for (const page of pages) bench.respondWithPage("/list-dir/site", page);
+    expect([bench.signedAt, warnings(bench)]).toMatchObject([signedAt, [{ isDoubted: true }]]);
+  },
+);
 
 test("accepts a far-future timestamp signed by a trusted key, even if only one server lists it", () => {
   const bench = createLegacyBench();
@@ -115,7 +119,7 @@ test.each([
   [TRUSTED, FAR_FUTURE_MS + 2],
   [OTHER, WALL_CLOCK_MS],
 ])(
-  "checks the signature of a far-future timestamp that the command has already read (key %i)",
+  "the uploader verifies the signature of a far-future timestamp even if the command read that timestamp earlier (key %i)",
   (key, signedAt) => {
     const bench = createLegacyBench([], FAR_FUTURE_MS);
     for (let remaining = 2; remaining > 0; remaining--)
@@ -126,7 +130,7 @@ test.each([
   },
 );
 
-test("looks up timestamps while the source is being hashed, but not before the directory walk has finished", () => {
+test("the uploader looks up the servers' newest timestamps after it has scanned the source directory, while it hashes the files", () => {
   const bench = createLegacyBench(["a"]);
   expect(bench.pageRequests).toEqual([]);
   bench.wait(10 * LOOKUP_TIMEOUT_MS); // a long walk must not use up the timeout
@@ -142,13 +146,13 @@ test("looks up timestamps while the source is being hashed, but not before the d
   expect(bench.signedAt).toBe(WALL_CLOCK_MS + 4);
 });
 
-test("does not request a listing from a server that does not have the base directory", () => {
+test("the timestamp lookup before signing requests no listing from a server that does not have the base directory", () => {
   const bench = createLegacyBench();
   for (let remaining = 2; remaining > 0; remaining--) bench.respondWithPage("/base-dirs/", { "/other": {} });
   expect([bench.signedAt, bench.pageRequests]).toEqual([WALL_CLOCK_MS, []]);
 });
 
-test("waits only 250 ms for the other servers once one has responded", () => {
+test("the timestamp lookup before signing waits only 250 ms for the other servers once one has responded", () => {
   const bench = createLegacyBench();
   bench.respondWithPage("/base-dirs/", BASE_DIRECTORIES);
   const [silent] = bench.pageRequests.splice(0, 1);
@@ -166,7 +170,7 @@ test("waits only 250 ms for the other servers once one has responded", () => {
   expect(bench.uploadRequests).toHaveLength(2);
 });
 
-test("waits for unresponsive servers exactly until the lookup timeout", () => {
+test("the timestamp lookup before signing waits for unresponsive servers exactly until its timeout", () => {
   const bench = createLegacyBench();
   bench.wait(LOOKUP_TIMEOUT_MS - 1);
   expect(bench.signedAt).toBe(0);
@@ -174,7 +178,7 @@ test("waits for unresponsive servers exactly until the lookup timeout", () => {
   expect(bench.signedAt).toBe(WALL_CLOCK_MS);
 });
 
-test("does not wait for servers that have no /base-dirs/ page", () => {
+test("the timestamp lookup before signing does not wait for servers that have no /base-dirs/ page", () => {
   const bench = createLegacyBench();
   for (let remaining = 2; remaining > 0; remaining--) bench.respondWithPage("/base-dirs/", null);
   expect(bench.signedAt).toBe(WALL_CLOCK_MS);
@@ -184,7 +188,7 @@ test.each([
   ["invalid timestamps", ["soon", "2023-02-31T00:00:00Z"]],
   ["the last representable timestamp", ["9999-12-31T23:59:59.999Z"]],
   ["no signatures", []],
-])("ignores a listing with %s", (_, times) => {
+])("the timestamp lookup before signing ignores a listing with %s", (_, times) => {
   const bench = createLegacyBench();
   for (let remaining = 2; remaining > 0; remaining--) bench.respondWithPage("/base-dirs/", BASE_DIRECTORIES);
   for (let remaining = 2; remaining > 0; remaining--)
@@ -192,12 +196,12 @@ test.each([
   expect(bench.signedAt).toBe(WALL_CLOCK_MS);
 });
 
-test("skips the lookup in a cluster whose newest timestamp the command has already read", () => {
+test("the uploader skips the timestamp lookup when the command has already read the cluster's newest timestamp", () => {
   const bench = createLegacyBench([], WALL_CLOCK_MS + 7);
   expect([bench.pageRequests, bench.signedAt]).toEqual([[], WALL_CLOCK_MS + 10]);
 });
 
-test("waits for a slow DNS lookup as it does for a slow server", () => {
+test("the timestamp lookup before signing waits for a slow DNS response as it does for a slow server", () => {
   const slow = new UploaderTestBench(["a"], [], null, null, LOOKUP_TIMEOUT_MS, ["c"]);
   slow.wait(LOOKUP_TIMEOUT_MS - 1);
   expect(slow.signedAt).toBe(0);
@@ -207,21 +211,21 @@ test("waits for a slow DNS lookup as it does for a slow server", () => {
   expect(slow.signedAt).toBe(WALL_CLOCK_MS);
 });
 
-test("requests no listings from a server that has the /newest/ endpoint", () => {
+test("the timestamp lookup before signing requests no listings from a server that has the /newest/ endpoint", () => {
   const bench = new UploaderTestBench(["a"], [], null, null, LOOKUP_TIMEOUT_MS);
   for (const page of [{}, { "/site/current": listing(WALL_CLOCK_MS + 5).current }])
     bench.respondWithPage(NEWEST_URL, page);
   expect([bench.signedAt, bench.pageRequests]).toEqual([WALL_CLOCK_MS + 8, []]);
 });
 
-test("requires a trusted signature for a far-future timestamp from /newest/ too", () => {
+test("the uploader accepts a far-future timestamp from the /newest/ endpoint only if a trusted key signed it", () => {
   const bench = new UploaderTestBench(["a"], [], null, null, LOOKUP_TIMEOUT_MS);
   for (const { current } of [signedBy(OTHER, FAR_FUTURE_MS + 9), signedBy(TRUSTED, FAR_FUTURE_MS)])
     bench.respondWithPage(NEWEST_URL, { "/site/current": current });
   expect(bench.signedAt).toBe(FAR_FUTURE_MS + 2);
 });
 
-test("batches and escapes many paths, and falls back to one /base-dirs/ request per server", () => {
+test("the timestamp lookup for many paths sends them in escaped batches, and falls back to one /base-dirs/ request per server", () => {
   const names = Array.from({ length: 50 }, (_, at) => `${"ä".repeat(40)} &=?#%41+${at}`);
   const bench = new UploaderTestBench(["a", ...names], [], null, null, LOOKUP_TIMEOUT_MS);
   const targets = bench.pageRequests.map(({ path }) => path);
@@ -234,7 +238,7 @@ test("batches and escapes many paths, and falls back to one /base-dirs/ request 
   expect(bench.pageRequests.map(({ path }) => path)).toEqual(["/base-dirs/", "/base-dirs/"]);
 });
 
-test("never chooses a timestamp that equals the pre-signed rollback time of an independent upload", () => {
+test("the signing timestamp of an upload never collides with the timestamp of another upload's pre-signed rollback", () => {
   const timestamps = [0, 1, 2, 3].flatMap((later) => [
     chooseSigningTime([], { mono: 0 as MonoMs, wall: (WALL_CLOCK_MS + later) as UnixMs }).timestamp,
     new UploaderTestBench(["a"], [], WALL_CLOCK_MS + later, null, 0).signedAt,

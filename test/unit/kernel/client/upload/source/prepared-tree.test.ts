@@ -38,11 +38,11 @@ function outcomeOf(request: Request): unknown {
   return bench.heldDiskRequests.shift()?.request ?? bench.replies.at(-1);
 }
 
-test("does not walk or hash the source", () => {
+test("an upload with a prepared index does not scan or hash the source directory", () => {
   expect(createAcceptedBench().requests).toEqual(["seal_index"]);
 });
 
-test("reads a block from its local file, and immediately rejects a request for a missing block", () => {
+test("an upload with a prepared index serves a block from its local file, and immediately rejects a request for a block that it does not have", () => {
   const read = (block: number) => outcomeOf({ type: "GetBlock", hash: hashOfNumber(block), hint: null });
   expect(read(2)).toMatchObject({
     kind: "read_source",
@@ -57,7 +57,7 @@ test("reads a block from its local file, and immediately rejects a request for a
     });
 });
 
-test("serves a batch only if the client has all of its blocks", () => {
+test("an upload with a prepared index serves a `GetBlocks` request only if the client has all of the requested blocks", () => {
   const read = (blocks: readonly number[]) =>
     outcomeOf({ type: "GetBlocks", image: IMAGE, path: PATH, blocks });
   expect(read([1, 7])).toMatchObject({
@@ -69,7 +69,7 @@ test("serves a batch only if the client has all of its blocks", () => {
   expect(read([1, 3])).toMatchObject({ response: { type: "Error", text: "CantReadBlock" } });
 });
 
-test("returns no weak checksums for a range that the client has only in part", () => {
+test("an upload with a prepared index returns no weak checksums for a range of blocks that the client has only in part", () => {
   const reply = outcomeOf({ type: "GetSums", image: IMAGE, path: PATH, block: 0 });
   expect(reply).toMatchObject({ response: { type: "GetSums", data: null, isComing: false } });
 });

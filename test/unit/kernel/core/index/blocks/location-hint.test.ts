@@ -24,7 +24,7 @@ function indexOf(names: readonly string[]): PackedIndex {
   return { ...body, image: "" } as unknown as PackedIndex;
 }
 
-test("finds a block by its printed hint for any file name, even if the escaped name also exists as a file", () => {
+test("the path and offset hint of a block request locates the block for any file name, even one that looks like the escaped form of another", () => {
   fc.assert(
     fc.property(fc.uniqueArray(name, { minLength: 1, maxLength: 8 }), (names) => {
       const all = [...new Set([...names, "\xe9", "\\xe9"])];

@@ -32,19 +32,22 @@ test.each([
   ["identical files", linesOf(20_000, () => `500 ${"ab".repeat(32)}`)],
   ["empty files", linesOf(100_000, () => "0")],
   ["blocks of one file", Array.from({ length: 20_000 }, (_, at) => ` ${hashOf(at)}`)],
-])("transfers less than a fortieth of the text for one change among %s", (_, lines) => {
-  const before = textOf(lines);
-  for (const [at, removed, ...added] of [
-    [0, 0, "  new f 0\n"],
-    [7_919, 1, "  other f 0\n"],
-    [15_000, 300],
-  ] as const)
-    expect(transferBytes(before, textOf(lines.toSpliced(at, removed, ...added)))).toBeLessThan(
-      before.length / 40,
-    );
-});
+])(
+  "an index delta is less than a fortieth of the size of the index text after one change among %s",
+  (_, lines) => {
+    const before = textOf(lines);
+    for (const [at, removed, ...added] of [
+      [0, 0, "  new f 0\n"],
+      [7_919, 1, "  other f 0\n"],
+      [15_000, 300],
+    ] as const)
+      expect(transferBytes(before, textOf(lines.toSpliced(at, removed, ...added)))).toBeLessThan(
+        before.length / 40,
+      );
+  },
+);
 
-test("reconstructs any text exactly, including one that repeats the old text", () => {
+test("applying an index delta reconstructs the new text exactly, even when it repeats parts of the old text", () => {
   const parts = [...Array.from({ length: 6 }, (_, at) => hashOf(at).repeat(at + 1)), "\n", "0".repeat(700)];
   const anyText = fc
     .array(fc.constantFrom(...parts), { maxLength: 40, size: "max" })
@@ -75,7 +78,7 @@ test.each([
   expect(applyIndexDelta(TEXT, delta)).toBeNull();
 });
 
-test("falls back to the full text when the checksums are malformed or their section size is invalid", () => {
+test("no index delta is computed, so the full text is sent, when the section checksums are malformed", () => {
   const checksums = sectionChecksumsOf(TEXT);
   expect(computeIndexDelta(TEXT, checksums)).toHaveLength(8 + 8 + 65);
   for (const wrong of [

@@ -50,7 +50,7 @@ const anyLine = fc.constantFrom(...DIRECTORY_LINES, ...FILE_LINES);
 /** Generates an edit that removes up to two lines at a random position and may insert one. */
 const anySplice = fc.tuple(fc.nat(12), fc.nat(2), fc.array(anyLine, { maxLength: 1 }));
 
-test("agrees with the strict parser after any edit of the lines", () => {
+test("the incremental index parser gives the same result as the strict parser after random line edits", () => {
   const seen = new Set<string>();
   fc.assert(
     fc.property(anyLines, fc.array(anySplice, { maxLength: 3 }), (old, splices) => {
@@ -64,7 +64,7 @@ test("agrees with the strict parser after any edit of the lines", () => {
     expect(seen).toContain(code);
 });
 
-test("agrees with the strict parser when the two indexes have little in common", () => {
+test("the incremental index parser gives the same result as the strict parser when the old and new indexes have little in common", () => {
   fc.assert(
     fc.property(anyLines, anyLines, (old, lines) => void expectAgreement(old, lines)),
     { numRuns: 100, seed: 51 },
@@ -89,11 +89,14 @@ test.each([
   ["a copied directory without its parent", "/|/a|/a/b|/a/c", "/|/a/b|/a/c", "index_order"],
   ["a range that appears twice", "/|  a f 0|  b f 0", "/|  a f 0|  b f 0|  a f 0|  b f 0", "index_order"],
   ["a repeated last line of a range", "/|/a|  a f 0", "/|/a|  a f 0|  a f 0", "index_duplicate"],
-])("agrees with the strict parser on %s", (_, old, lines, code) => {
-  expect(expectAgreement(old.split("|"), lines.split("|"))).toBe(code);
-});
+])(
+  "the incremental index parser gives the same result as the strict parser for %s",
+  (_, old, lines, code) => {
+    expect(expectAgreement(old.split("|"), lines.split("|"))).toBe(code);
+  },
+);
 
-test("applies size limits to copied and new lines together", () => {
+test("the incremental index parser applies size limits to the whole index, including the lines that it reuses from the old one", () => {
   const large = (name: string): string => `  ${name} f ${2 ** 52} ${HASH}`;
   const old = ["/", "  b f 0", large("c")];
   expect(expectAgreement(old, ["/", large("a"), ...old.slice(1)], 2 ** 52)).toBe("image_too_large");
@@ -102,7 +105,7 @@ test("applies size limits to copied and new lines together", () => {
   expect(expectAgreement(deep, [...deep, `  ${"f".repeat(60)} f 0`])).toBe("index_name_too_long");
 });
 
-test("defers to the strict parser when the image ID or the block size does not match", () => {
+test("the incremental index parser returns null, leaving the work to the strict parser, when the image ID or the block size does not match", () => {
   const before = parseVerified(textOf(["/"]));
   expect(
     parseIndexIncrementally(before.text, ANY_IMAGE, () => new Uint8Array(32).fill(1), before),

@@ -129,7 +129,7 @@ test("rejects a non-default block size unless the caller allows it", () => {
 });
 
 test.each(malformed.cases)(
-  "gives the expected verdict for $name: $why",
+  "the index parser accepts or rejects $name as its test vector specifies: $why",
   ({ text_latin1, strict_parser, name }) => {
     const parsed = parseIndex(Buffer.from(text_latin1, "latin1"), ANY_IMAGE, digestBytes);
     const verdict = parsed.ok ? "accept" : "reject";
@@ -137,7 +137,7 @@ test.each(malformed.cases)(
   },
 );
 
-test("rejects a valid index of a different image before parsing its entries", () => {
+test("the index parser reports a hash mismatch for a valid index that belongs to another image than the expected one", () => {
   const [one, two] = vectors.trees;
   const text = readFileSync(`test/support/vectors/${one?.indexes["blake2b/256"].file}`);
   const image = two?.indexes["blake2b/256"].image_id as ImageId;
@@ -243,7 +243,7 @@ test("rejects truncated indexes and random bytes without throwing", () => {
   );
 });
 
-test("never throws on a random body with a valid footer", () => {
+test("the index parser never throws on random entries that are followed by a valid footer", () => {
   const piece = fc.constantFrom(
     "/",
     "/a",
@@ -278,7 +278,7 @@ test("never throws on a random body with a valid footer", () => {
   expect(reached).toBeGreaterThan(10);
 });
 
-test("accepts only the canonical escaping of a name", () => {
+test("file names in an index round-trip through escaping, and non-canonical escapes are rejected", () => {
   fc.assert(
     fc.property(fc.uint8Array(), (bytes) => {
       const text = escapeBytes(byteString(bytes));

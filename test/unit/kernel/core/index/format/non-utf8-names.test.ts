@@ -30,6 +30,9 @@ test.each([
   ["a file in a Latin-1 directory", LATIN, bytes("b"), 1, "/J\xfcrgen/b"],
   ["an empty Latin-1 file, which has no blocks", bytes("a"), LATIN, 0, null],
   ["a Latin-1 link", bytes("a"), LATIN, null, null],
-])("checks for a non-UTF-8 path in an index with %s", (_, directory, name, size, expected) => {
-  expect(findNonUtf8File(indexOf(directory, name, size))).toBe(expected);
-});
+])(
+  "`findNonUtf8File` reports only non-empty files with non-UTF-8 paths, given an index with %s",
+  (_, directory, name, size, expected) => {
+    expect(findNonUtf8File(indexOf(directory, name, size))).toBe(expected);
+  },
+);

@@ -6,7 +6,7 @@ import { printIndexWithoutFooter } from "../../../../../../kernel/core/index/for
 import { findCommonRanges } from "../../../../../../kernel/core/index/trees/common-ranges.ts";
 import { anyTree, indexOf } from "../../../tree-fixtures.ts";
 
-test("prints the same text with and without reusing the previous index", () => {
+test("printing an index gives the same text whether or not it reuses unchanged lines of the previous index", () => {
   const leaf = { size: 40_000, mark: 9, executable: false };
   fc.assert(
     fc.property(anyTree, anyTree, (one, two) => {

@@ -17,7 +17,7 @@ function linesOf(index: IndexBody): readonly string[] {
   );
 }
 
-test("puts exactly the unchanged entries in common ranges, and all others in gaps", () => {
+test("`findCommonRanges` covers exactly the entries that are identical in two indexes", () => {
   fc.assert(
     fc.property(anyTree, anyTree, fc.nat(5), (one, two, left) => {
       const [before, after] = [indexOf(one), indexOf(mixTrees(one, two, left))];
@@ -34,7 +34,7 @@ test("puts exactly the unchanged entries in common ranges, and all others in gap
   );
 });
 
-test("orders a directory's contents before a sibling whose name extends the directory's name", () => {
+test("`findCommonRanges` follows index order, in which the contents of `/a` come before `/a-b`", () => {
   const file = { size: 1, mark: 1, executable: false };
   const ranges = findCommonRanges(indexOf({ "/a/b/c": file, "/a-b/c": file }), indexOf({ "/a-b/c": file }));
   expect(ranges).toEqual([
@@ -43,7 +43,7 @@ test("orders a directory's contents before a sibling whose name extends the dire
   ]);
 });
 
-test("composes ranges so that they cover the entries common to three indexes", () => {
+test("composing the common ranges of indexes A and B with those of B and C covers the entries that all three share", () => {
   fc.assert(
     fc.property(anyTree, anyTree, anyTree, fc.nat(5), (one, two, three, left) => {
       const between = mixTrees(one, two, left);

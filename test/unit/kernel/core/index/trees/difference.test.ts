@@ -84,7 +84,7 @@ function edited(change: (text: string) => string): Uint8Array {
   return utf8Encode(change(String.fromCharCode(...validIndex.text)));
 }
 
-test("distinguishes a wrong image ID, a missing file, a changed mode and a corrupted byte", () => {
+test("an audit reports a different finding for a wrong image ID, a missing file, a changed mode and a corrupted byte", () => {
   const right = readingOf(validIndex.text, 0);
   if (!right.ok) throw new Error("the unmodified index must be valid");
   const expected: AuditExpectation = { image: right.index.image, index: right.index };
@@ -127,7 +127,7 @@ test("detects a flipped bit in any byte of an index", () => {
   }
 });
 
-test("expects the newest image signed by a known key when the user names none", () => {
+test("an audit compares servers with the newest image signed by a known key when the user specifies no image", () => {
   const other = printIndex(indexOf({}), digestBytes).text;
   const imageOf = (readings: readonly ReadResult[]): ImageId | null =>
     chooseExpectedImage(readings)?.image ?? null;

@@ -87,7 +87,7 @@ const anyEdit: fc.Arbitrary<TreeEdit> = fc.oneof(
   fc.record({ kind: fc.constant("set_exec" as const), path, executable }),
 );
 
-test("matches the reference model for any sequence of edits, and rejects the same edits", () => {
+test("`applyEdits` produces the same tree and rejects the same edits as a reference model, for any sequence of edits", () => {
   let applied = 0;
   fc.assert(
     fc.property(anyTree, fc.array(anyEdit, { maxLength: 6 }), (tree, candidates) => {
@@ -156,7 +156,7 @@ const TREE: TestTree = {
 const bytePath = (text: string) => text as ByteString;
 
 test.each(["/copy/b", "/d/b"])(
-  "edits a directory and its copy independently when %s is removed",
+  "after a directory is copied within an index, removing %s does not affect the other copy",
   (removed) => {
     const copy = { kind: "copy", from: bytePath("/d"), to: bytePath("/copy") } as const;
     const edited = applyEdits(indexOf(TREE), [copy, { kind: "remove", path: bytePath(removed) }]);
@@ -178,7 +178,10 @@ test.each([
   [{ kind: "set_exec", path: bytePath("/l"), executable: true }, "is_a_link"],
   [{ kind: "set_exec", path: bytePath("/d"), executable: true }, "is_a_directory"],
   [{ kind: "remove", path: bytePath("/") }, "is_the_root"],
-] as const)("rejects %j with %s and reports its position", (edit, code) => {
-  const first = { kind: "make_directory", path: bytePath("/new") } as const;
-  expect(applyEdits(indexOf(TREE), [first, edit])).toMatchObject({ ok: false, code, detail: "1" });
-});
+] as const)(
+  "`applyEdits` rejects the edit %j with %s and reports its position in the list of edits",
+  (edit, code) => {
+    const first = { kind: "make_directory", path: bytePath("/new") } as const;
+    expect(applyEdits(indexOf(TREE), [first, edit])).toMatchObject({ ok: false, code, detail: "1" });
+  },
+);

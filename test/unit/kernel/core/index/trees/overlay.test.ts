@@ -59,7 +59,7 @@ const tree = fc.dictionary(
   fc.constantFrom(-1, 0, 1, 32_768, 40_000),
 );
 
-test("contains each path of either tree once, in index order, and prefers the upper tree", () => {
+test("overlaying one index on another yields each path once, in index order, with the upper index winning", () => {
   fc.assert(
     fc.property(tree, tree, (lower, upper) => {
       const both = overlay(indexOf(lower, 1), indexOf(upper, 2));
@@ -101,7 +101,7 @@ test.each([
   ["/d/link", "is_a_link"],
   ["/d/link/x", "not_a_directory"],
   ["/d/lin", null],
-])("finds the obstacle to placing a file at %s: %s", (path, obstacle) => {
+])("`obstacleAt` reports the existing entry that prevents placing a file at %s: %s", (path, obstacle) => {
   const index = indexOf({ "/a": 5, "/d/link": -1, "/d/e/c": 1 }, 1);
   expect(obstacleAt(index, path as ByteString)).toBe(obstacle);
 });

@@ -96,7 +96,7 @@ function referenceMerge(base: TreeModel, own: TreeModel, theirs: TreeModel): Tre
   return conflicts.size > 0 ? conflicts : out;
 }
 
-test("produces the same tree or the same conflicts as a path-by-path merge", () => {
+test("the three-way tree merge produces the same tree or conflicts as a reference implementation that merges path by path", () => {
   const seen = { merged: 0, conflicts: 0, both: 0 };
   fc.assert(
     fc.property(anyMergeInput, ([base, own, theirs]) => {
@@ -122,7 +122,7 @@ test("produces the same tree or the same conflicts as a path-by-path merge", () 
   expect(seen.both).toBeGreaterThan(200);
 });
 
-test("gives the same result when the two sides are swapped", () => {
+test("the three-way tree merge gives the same result when the local and remote sides are swapped", () => {
   fc.assert(
     fc.property(anyMergeInput, ([base, own, theirs]) => {
       expect(mergeTrees(base, own, theirs)).toEqual(mergeTrees(base, theirs, own));
@@ -131,7 +131,7 @@ test("gives the same result when the two sides are swapped", () => {
   );
 });
 
-test("returns the changed side if only one side changed, and accepts identical changes", () => {
+test("the three-way tree merge returns the changed tree when only one side changed or both made the same change", () => {
   fc.assert(
     fc.property(anyMergeInput, ([base, own]) => {
       expect(mergeTrees(base, base, own)).toEqual({ ok: true, tree: own });
@@ -170,7 +170,7 @@ test.each<[string, TestTree, TestTree, TestTree, readonly string[]]>([
     { "/d/a": file(1), "/d/b": file(1) },
     ["/d"],
   ],
-])("reports a conflict for %s", (_, base, own, theirs, conflicts) => {
+])("the three-way tree merge reports a conflict for %s", (_, base, own, theirs, conflicts) => {
   expect(mergeTrees(indexOf(base), indexOf(own), indexOf(theirs))).toEqual({ ok: false, conflicts });
 });
 
@@ -183,7 +183,7 @@ test("combines a content change from one side with an exec bit change from the o
 
 const indexesOf = (trees: readonly TestTree[]): readonly IndexBody[] => trees.map(indexOf);
 
-test("does not treat our own earlier upload as a remote change, and applies later changes on top", () => {
+test("the three-way tree merge does not mistake our own earlier upload for a remote change", () => {
   fc.assert(
     fc.property(anyMergeInput, anyIndex, ([base, sent, own], theirs) => {
       for (const wasCommitted of [false, true])
@@ -204,7 +204,7 @@ test.each<[string, boolean, readonly string[]]>([
   ["others changed it after our upload arrived", true, []],
   ["others changed it and our upload never arrived", false, ["/a"]],
 ])(
-  "merges a file that we uploaded earlier and have not changed since, when %s",
+  "a remote change to a file that we uploaded earlier conflicts only if our upload may not have been committed: %s",
   (_, wasCommitted, conflicts) => {
     const [base, sent, theirs] = indexesOf([{ "/a": file(1) }, { "/a": file(2) }, { "/a": file(3) }]);
     if (base === undefined || sent === undefined || theirs === undefined)
@@ -214,7 +214,7 @@ test.each<[string, boolean, readonly string[]]>([
   },
 );
 
-test("uses whichever of several earlier uploads the remote side has as the merge base", () => {
+test("the three-way tree merge uses our earlier upload as its base when the remote tree equals that upload", () => {
   const [base, first, second, own] = indexesOf([1, 2, 3, 4].map((contentId) => ({ "/a": file(contentId) })));
   if (base === undefined || first === undefined || second === undefined || own === undefined)
     throw new Error("expected four trees");

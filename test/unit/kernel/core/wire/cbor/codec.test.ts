@@ -119,7 +119,7 @@ function countReads(input: Uint8Array): { readonly looked: Uint8Array; readonly 
   return { looked: proxied, at: () => count };
 }
 
-test("rejects a message with more items than the limit", () => {
+test("the CBOR decoder rejects a message that has more items than its limit", () => {
   const input = new Uint8Array(10_000_005);
   input.set(bytes("9a00989680"));
   expect(decodeCbor(input, "refuse")).toMatchObject({ ok: false, code: "cbor_too_many_items" });

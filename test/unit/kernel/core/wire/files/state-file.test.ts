@@ -47,7 +47,7 @@ test.each(states.invalid)("rejects a state file with $note", ({ hex }) => {
   expect(decodeState(bytes(hex))).toMatchObject({ ok: false, code: "state_invalid" });
 });
 
-test("ignores unknown fields, and accepts the long signature lists that 0.6.12 accumulates", () => {
+test("the state file decoder ignores unknown fields, and accepts the long signature lists that 0.6.12 writes", () => {
   const one = states.valid[0]?.hex ?? "";
   expect(decodeState(bytes(`a3${one.slice(2)}617801`)).ok).toBe(true);
   const entry = one.slice(one.indexOf("82", one.indexOf("7369676e617475726573")));
@@ -83,7 +83,7 @@ test.each([
 });
 
 test.each(hashes.base_dir_hash)(
-  "encodes and digests a listing with $note as in the vector",
+  "a listing with $note has the same encoding and digest as its compatibility test vector",
   ({ cbor, hash }) => {
     const decoded = decodeCbor(bytes(cbor), "refuse");
     if (!decoded.ok || !(decoded.value instanceof Map)) throw new Error("the vector must be a map");
@@ -98,7 +98,7 @@ test.each(hashes.base_dir_hash)(
 );
 
 test.each(hashes.your_config_hash_in_gossip)(
-  "digests the config list $paths as in the vector",
+  "the list of configured directories $paths has the same digest as its compatibility test vector",
   ({ paths, hash }) => {
     expect(digestOfConfigList(paths as VPath[])).toBe(hash);
     expect(digestOfConfigList([...paths, ...paths].toReversed() as VPath[])).toBe(hash);

@@ -47,7 +47,7 @@ test.each<Message>([
   expect(decodeFrame(encodeFrame(message))).toEqual({ ok: true, message });
 });
 
-test("rejects a GetTimes request beyond the maximum index size, and an oversized response", () => {
+test("the frame decoder rejects a `GetTimes` request that starts beyond the largest possible index, and a response with too many times", () => {
   const data = new Uint8Array(8 * (MTIMES_PER_RESPONSE + 1));
   for (const message of [
     { kind: "request", id: 1, request: { ...TIMES_REQUEST, from: 2_000_000 } },
@@ -69,14 +69,14 @@ const REFUSED_ON_PURPOSE: ReadonlyMap<string, string> = new Map([
 ]);
 
 test.each(wire.decoding_tolerance.cases)(
-  "handles the non-canonical frame $name (0.6.12: $original)",
+  "the decoder accepts the non-canonical frame $name only if 0.6.12 does ($original) and we do not reject it on purpose",
   ({ name, hex, original }) => {
     const want = original === "accept" && !REFUSED_ON_PURPOSE.has(name);
     expect(`${name}: ${decodeFrame(bytes(hex)).ok}`).toBe(`${name}: ${want}`);
   },
 );
 
-test("lists only frames that 0.6.12 accepts as deliberate differences", () => {
+test("every frame that this suite lists as rejected on purpose is one that 0.6.12 accepts", () => {
   const accepted = wire.decoding_tolerance.cases.filter(({ original }) => original === "accept");
   expect(accepted.map(({ name }) => name)).toEqual(expect.arrayContaining([...REFUSED_ON_PURPOSE.keys()]));
 });
@@ -99,7 +99,7 @@ test("reports the ID of an invalid response so that its pending request fails", 
   });
 });
 
-test("truncates a long string without retaining the original in memory", () => {
+test("a string that is truncated during decoding does not keep the long original in memory", () => {
   setFlagsFromString("--expose-gc");
   const collect: () => void = runInNewContext("gc");
   const retainedBytes = (): number => {

@@ -24,7 +24,7 @@ const MESSAGES = [
 
 const digest = fc.uint8Array({ minLength: 32, maxLength: 32 }).map((bytes) => toHex(bytes) as Digest);
 
-test("returns the same result as the decoder for repeated, corrupted, truncated and extended packets", () => {
+test("the gossip packet cache returns the same result as uncached decoding, even for corrupted or truncated packets", () => {
   const packet = fc
     .record({
       machine: fc.integer({ min: 0, max: 3 }).map(machineOf),
@@ -67,7 +67,7 @@ test("returns the same result as the decoder for repeated, corrupted, truncated 
 });
 
 test.each([{}, { features: FEATURES }, { zone: "north" }, { features: FEATURES, zone: "north" }])(
-  "decodes identical messages from two servers only once, with the extra fields %j",
+  "the gossip packet cache decodes the same message from two servers only once when the packets have the extra fields %j",
   (more) => {
     const [first, second] = [1, 2].map((each) => {
       const sent = { machine: machineOf(each), yourConfig: OWN_CONFIG, message: EMPTY_GOSSIP, ...more };
@@ -79,7 +79,7 @@ test.each([{}, { features: FEATURES }, { zone: "north" }, { features: FEATURES, 
   },
 );
 
-test("does not confuse two messages whose checksums collide", () => {
+test("the gossip packet cache does not confuse two messages whose checksums collide", () => {
   const byChecksum = new Map<number, Uint8Array>();
   const headless = encodePacket({ machine: machineOf(1), yourConfig: null, message: EMPTY_GOSSIP });
   const from = headless.indexOf(0xf6) + 1;
@@ -99,7 +99,7 @@ test("does not confuse two messages whose checksums collide", () => {
   for (const bytes of pair) expect(decodePacketCached(bytes, null, OWN_CONFIG)).toEqual(decodePacket(bytes));
 });
 
-test("reuses a decoded message across servers while keeping each sender's machine ID", () => {
+test("the gossip packet cache reuses a decoded message for another sender, but returns that sender's machine ID", () => {
   const gossipMessage = { ...EMPTY_GOSSIP, baseDirs: new Map([[pathOf("once"), OWN_CONFIG]]) };
   const [one, other] = [1, 2].map((at) =>
     decodePacketCached(

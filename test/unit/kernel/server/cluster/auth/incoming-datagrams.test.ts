@@ -17,7 +17,7 @@ import {
   startServerInMode,
 } from "./fake-peer.ts";
 
-test("ignores sealed datagrams from an unknown incarnation until it responds to a challenge", () => {
+test("a server ignores sealed datagrams from a newly started peer process until that process responds to a challenge", () => {
   const rig = startServerInMode("closed");
   const peer = createFakePeer(rig, 1);
   const [reply] = sealedEnvelopesTo(peer.send(), 1);
@@ -36,7 +36,7 @@ test("does not authenticate a peer that echoes the wrong nonce", () => {
   expect(isKnownPeer(rig, 1)).toBe(false);
 });
 
-test("challenges an authenticated incarnation again when it sends from another address", () => {
+test("a server challenges an authenticated peer again when its datagrams arrive from another address", () => {
   const rig = startServerInMode("closed");
   const peer = createFakePeer(rig, 1);
   peer.prove();
@@ -45,7 +45,7 @@ test("challenges an authenticated incarnation again when it sends from another a
   expect(rig.node.gossip.view.listed.get(addressOf(2))?.currentPeer).toBeNull();
 });
 
-test("accepts each sequence number once, even out of order", () => {
+test("a server accepts each sequence number of a peer's sealed datagrams only once, even when they arrive out of order", () => {
   const rig = startServerInMode("closed");
   const peer = createFakePeer(rig, 1);
   peer.prove(); // This uses sequence numbers 1 and 2.
@@ -60,7 +60,7 @@ test("accepts each sequence number once, even out of order", () => {
   expect([50, 199, 160, 200].map(isReplay)).toEqual([true, true, true, false]);
 });
 
-test("rejects a replayed datagram that predates the challenge response", () => {
+test("a server rejects as a replay any datagram that a peer sent before its response to the challenge", () => {
   const rig = startServerInMode("closed");
   const peer = createFakePeer(rig, 1);
   const [reply] = sealedEnvelopesTo(peer.send({ count: 50 }), 1);
@@ -70,7 +70,7 @@ test("rejects a replayed datagram that predates the challenge response", () => {
   expect(isKnownPeer(rig, 1)).toBe(false);
 });
 
-test("responds to a challenge in a late datagram, which the peer's own response may have overtaken", () => {
+test("a server responds to a peer's challenge even if the datagram that carries it arrives late and counts as a replay", () => {
   const rig = startServerInMode("closed");
   const peer = createFakePeer(rig, 1);
   peer.prove(); // This uses sequence numbers 1 and 2.
@@ -118,7 +118,7 @@ test("challenges an address at most once a second, and reuses the same nonce", (
   expect(challenges()).toEqual([first]);
 });
 
-test("limits the replies to unlisted addresses in each round", () => {
+test("a server sends a limited number of challenge replies to unlisted addresses in each gossip round", () => {
   const rig = startServerInMode("closed");
   const countReplies = (): number => {
     let sent = 0;
@@ -171,7 +171,7 @@ test("uses plaintext with a peer in mixed mode until it authenticates, and only 
   expect(isKnownPeer(rig, 2)).toBe(true);
 });
 
-test("sends a sealed challenge in mixed mode only in reply to an offer to seal", () => {
+test("a mixed-mode server sends a sealed challenge only to a peer whose plaintext packet offers encryption", () => {
   const rig = startServerInMode("mixed");
   expect(sealedEnvelopesTo(rig.gossip(1, EMPTY_GOSSIP), 1)).toEqual([]);
   const offer = rig.all.find((each) => each.kind === "send_datagram" && hasEncryptionOffer(each.bytes));
@@ -184,7 +184,7 @@ test("sends a sealed challenge in mixed mode only in reply to an offer to seal",
   expect(sealedEnvelopesTo(rig.feed({ kind: "datagram", from: addressOf(2), bytes }), 2)).toEqual([]);
 });
 
-test("uses TLS only for peers that have authenticated", () => {
+test("a mixed-mode server uses TLS only with peers that have authenticated", () => {
   const rig = startServerInMode("mixed");
   createFakePeer(rig, 1).prove();
   rig.gossip(2, EMPTY_GOSSIP);
@@ -200,7 +200,7 @@ test("uses TLS only for peers that have authenticated", () => {
   );
 });
 
-test("keeps sealed packets within 1,400 bytes, however many directories there are", () => {
+test("sealed gossip packets stay within 1,400 bytes, however many directories are configured", () => {
   const keys = Array.from({ length: 60 }, (_, at) => `directory-${at}`.padEnd(60, "x"));
   const sizes = (rig: Rig): readonly number[] =>
     rig.all.flatMap((each) =>

@@ -97,7 +97,7 @@ test.each([
   ["closed", false, "closed"],
   ["mixed", true, undefined],
 ] as const)(
-  "a new server queries an older release for its mode before accepting its gossip: %s",
+  "a new server requests the security mode of a peer that runs an older release before accepting its gossip: %s",
   (mode, isAccepted, settled) => {
     const rig = isolatedNewServer();
     rig.wait(1_000);
@@ -112,7 +112,7 @@ test.each([
   },
 );
 
-test("a new server queries its peers again to find a closed server that does not list it", () => {
+test("a new server keeps polling its peers, and so adopts closed mode from a peer that never contacts it", () => {
   const rig = isolatedNewServer();
   rig.wait(11_000);
   respondWithMode(rig, 2, "closed");
@@ -130,7 +130,7 @@ test("a new server settles on mixed mode once every listed peer has authenticate
   expect(settledModes(rig)).toEqual(["mixed"]);
 });
 
-test("a new server ignores its own status page when choosing a mode", () => {
+test("a new server ignores its own status page when it chooses a security mode from those of the listed servers", () => {
   const rig = newServer();
   for (const peer of [1, 2]) respondWithMode(rig, peer, "mixed", rig.node.membership.incarnationId);
   rig.wait(1_500);
@@ -146,7 +146,7 @@ test("a server that has settled on mixed mode does not adopt a peer's closed mod
   expect([isKnownPeer(rig, 1), settledModes(rig)]).toEqual([true, []]);
 });
 
-test("adds the mode to the envelope without moving any bytes that older releases read", () => {
+test("adding the security mode to a datagram envelope moves none of the bytes that older releases read", () => {
   const envelope = {
     ask: "01".repeat(8),
     receiver: "02".repeat(4),
@@ -195,7 +195,7 @@ test.each([
   },
 );
 
-test("queries an older release for its mode as soon as it authenticates, even right after a failed query", () => {
+test("a server requests the security mode of an older peer as soon as that peer authenticates, even right after a failed request", () => {
   const rig = isolatedNewServer();
   rig.feed({ kind: "security_changed", security: securityOf("closed") });
   const peer = createFakePeer(rig, 1);
@@ -205,7 +205,7 @@ test("queries an older release for its mode as soon as it authenticates, even ri
   expect(respondWithMode(rig, 1, "mixed")).toBe(true);
 });
 
-test("reads an older release's mode from its status page, and treats a peer without a key as a mismatch", () => {
+test("a closed-mode server reports a mode mismatch for an older peer whose status page shows mixed mode or that has no cluster key", () => {
   const rig = startServerInMode("closed");
   const peer = createFakePeer(rig, 1);
   peer.mode = null;

@@ -98,7 +98,7 @@ test.each<readonly [string, AuthProof | null, string]>([
   ["an expired key", userProof(EXPIRED), "shut -- -- --"],
   ["a retired key", userProof(RETIRED), "shut -- -- --"],
   ["a key that has not expired yet", userProof(UNEXPIRED), "open -- -w rw"],
-])("grants the expected rights in a closed cluster to %s", (_, proof, expected) => {
+])("a closed-mode server grants the expected read and upload rights to %s", (_, proof, expected) => {
   expect(rights(serverWithKeys(), proof)).toBe(expected);
 });
 
@@ -108,7 +108,7 @@ test.each(["open", "mixed"] as const)("allows everything without authentication 
   expect(authorisePageRequest(rig.node, null, "/status/")).toBe("/status/");
 });
 
-test("serves the unfiltered status page only to users who may read every directory, and other unfiltered pages only to servers", () => {
+test("a user needs read access to every directory for the unfiltered `/status/` page, and only servers get the other pages unfiltered", () => {
   const { node } = serverWithKeys();
   const pages = (proof: AuthProof | null): readonly string[] =>
     [
@@ -246,7 +246,7 @@ test("serves listings, indexes and blocks only to users who may read the directo
   expect(rig.pending).toHaveLength(before);
 });
 
-test("accepts an upload without read access, and reveals no hosts and watches no path without upload access", () => {
+test("a user with only upload access can upload, and a user without it learns no host names and gets no receipts", () => {
   const rig = serverWithKeys();
   const upload = (conn: number, path: string): Request => ({
     type: "AppendDir",

@@ -59,7 +59,7 @@ test.each(["closed", "mixed"] as const)(
   },
 );
 
-test("rejects a request on a revoked connection that has not closed yet", () => {
+test("a server rejects a request on a connection whose cluster key was removed, even before that connection has closed", () => {
   const rig = startServerInMode("closed");
   accept(rig, 2, server(K1));
   rig.feed({ kind: "security_changed", security: securityOf("closed", K2) });
@@ -124,7 +124,7 @@ test("rejects a user's queued requests after access to their directory is revoke
   expect(JSON.stringify(sentFrames(rig.all, 2)).match(/may_not_read/g)).toHaveLength(requestCount - started);
 });
 
-test("sends a user no receipts for an announced image at paths the user may not access", () => {
+test("a user who announces an image gets no receipts for it at paths that the user may not access", () => {
   const rig = withTeam();
   rig.feed({ kind: "config_changed", directories: teamDirectories("other") });
   const image = imageOf(2);

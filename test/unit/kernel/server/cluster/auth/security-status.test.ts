@@ -26,7 +26,7 @@ const advance = (rig: Rig, seconds: number, each: () => void = () => {}): void =
   }
 };
 
-test("lists each peer with its authentication state, its current key and the keys it accepts", () => {
+test("the security status lists each peer with its authentication state, its current cluster key and the keys that it accepts", () => {
   const rig = startServerInMode("mixed");
   createFakePeer(rig, 2).prove([K1, K2]);
   expect(securityStatusOf(rig)).toEqual({
@@ -49,7 +49,7 @@ test("lists each peer with its authentication state, its current key and the key
   });
 });
 
-test("suggests closed mode once every peer has authenticated, and names peers that are still in mixed mode", () => {
+test("the security status suggests closed mode once every peer has authenticated, and then names the peers still in mixed mode", () => {
   const rig = startServerInMode("mixed");
   const peers = [createFakePeer(rig, 1), createFakePeer(rig, 2)] as const;
   for (const peer of peers) peer.prove();
@@ -61,7 +61,7 @@ test("suggests closed mode once every peer has authenticated, and names peers th
   expect(nextStep(rig)).toBeNull();
 });
 
-test("names the servers that each step of a key rotation is waiting for", () => {
+test("the security status names the servers that each step of a cluster key rotation is waiting for", () => {
   const rig = startServerInMode("closed");
   const peers = [createFakePeer(rig, 1), createFakePeer(rig, 2)] as const;
   for (const peer of peers) peer.prove();
@@ -86,7 +86,7 @@ test("names the servers that each step of a key rotation is waiting for", () => 
   expect(nextStep(rig)).toBeNull();
 });
 
-test("advises adding the key, not reordering it, for a server that missed the first rotation step", () => {
+test("the security status advises adding the new cluster key on a server that missed the first step of a key rotation", () => {
   const rig = startServerInMode("closed");
   const peers = [createFakePeer(rig, 1), createFakePeer(rig, 2)] as const;
   for (const peer of peers) peer.prove();
@@ -96,7 +96,7 @@ test("advises adding the key, not reordering it, for a server that missed the fi
 });
 
 test.each(["mixed", "closed"] as const)(
-  "names a peer that uses an unknown key in the next step of a %s server",
+  "the security status of a %s server names a peer that uses an unknown cluster key",
   (mode) => {
     const rig = startServerInMode(mode);
     const peers = [createFakePeer(rig, 1), createFakePeer(rig, 2)] as const;
@@ -110,7 +110,7 @@ test.each(["mixed", "closed"] as const)(
   },
 );
 
-test("reports a server that was down during a rotation as still using the removed key", () => {
+test("the security status names a server that was down during a key rotation as still using the removed cluster key", () => {
   const rig = startServerInMode("closed");
   const peers = [createFakePeer(rig, 1), createFakePeer(rig, 2)] as const;
   for (const peer of peers) peer.prove();
@@ -142,7 +142,7 @@ test("reports a peer without a key as a problem in closed mode", () => {
   expect(keyProblemOf(rig, 1)).toBeNull();
 });
 
-test("reports a peer that stops using its key, but not forged plaintext datagrams", () => {
+test("a server reports a peer that stops using its cluster key, but not one for which plaintext datagrams are merely forged", () => {
   const rig = startServerInMode("mixed");
   const peer = createFakePeer(rig, 1);
   peer.prove();
@@ -155,7 +155,7 @@ test("reports a peer that stops using its key, but not forged plaintext datagram
   expect(keyProblemOf(rig, 1)).toMatch(/^n1 .* has stopped using the cluster key, .*copy cluster\.key/);
 });
 
-test("ignores a peer that reverts to plaintext until a reload, and explains this in the next step", () => {
+test("a server ignores an authenticated peer that reverts to plaintext until the configuration is reloaded, and its security status says so", () => {
   const rig = startServerInMode("mixed");
   const peers = [createFakePeer(rig, 1), createFakePeer(rig, 2)] as const;
   for (const peer of peers) peer.prove();
@@ -178,7 +178,7 @@ test("ignores a peer that reverts to plaintext until a reload, and explains this
   expect(nextStep(rig)).toBe("wait until these servers have authenticated with a cluster key: n1");
 });
 
-test("reports on a server without a key that a peer uses one, until the key is installed", () => {
+test("a server without a cluster key reports a problem when a peer uses one, until the key is installed", () => {
   const rig = startServerInMode("open", { security: { mode: "open", keys: [] } });
   advance(rig, 7, () => rig.feed({ kind: "datagram_unopened", from: addressOf(1) }));
   expect(keyProblemOf(rig, 1)).toMatch(/^n1 .* but this server has none: copy cluster\.key from that server/);
@@ -198,7 +198,7 @@ test("mentions the cluster key as a possible cause of a silent peer in closed mo
   for (const [, message] of problems) expect(message).toContain("both servers have the same cluster.key");
 });
 
-test("checks clock skew over TLS in closed mode", () => {
+test("a closed-mode server uses TLS for the requests that check its peers' clocks", () => {
   const rig = startServerInMode("closed");
   const peers = [createFakePeer(rig, 1), createFakePeer(rig, 2)];
   for (const peer of peers) peer.prove();

@@ -26,7 +26,7 @@ const listOf = (keys: readonly string[]) => keys.map((key) => `/${key}` as VPath
 const isOversized = (effect: Effect) =>
   effect.kind === "send_datagram" && effect.bytes.length > packetBytesMax;
 
-test("servers with hundreds of directories learn each other's config lists without oversized datagrams", () => {
+test("servers with hundreds of directories learn which directories the others have without sending oversized datagrams", () => {
   const oversized: string[] = [];
   const world = createWorld({
     seed: "lists",
@@ -104,7 +104,7 @@ function receivePacket(
   return rig.feed({ kind: "datagram", from, bytes });
 }
 
-test("sends the full list to a peer that does not acknowledge the digest, such as 0.6.12", () => {
+test("a server sends its full list of configured directories to a peer, such as 0.6.12, that does not acknowledge the list's digest", () => {
   const keys = keysOf("a");
   const rig = createRig({ keys, peers: 1 });
   rig.start();
@@ -117,7 +117,7 @@ test("sends the full list to a peer that does not acknowledge the digest, such a
   expect(lists).toMatchObject([{ to: addressOf(1), packet: { message: { paths: listOf(keys) } } }]);
 });
 
-test("keeps sending the digest to a peer that acknowledges it, and sends the full list once it stops", () => {
+test("a server sends only the digest of its list of configured directories for as long as the peer acknowledges that digest", () => {
   const rig = createRig({ keys: keysOf("a"), peers: 1 });
   rig.start();
   const nextExchange = () => {
@@ -135,7 +135,7 @@ test("keeps sending the digest to a peer that acknowledges it, and sends the ful
   ]);
 });
 
-test("fetches a list once for all peers with the same digest, and retries at another peer after a failure", () => {
+test("a server fetches a list of configured directories once for all peers with the same digest, and tries another peer after a failure", () => {
   const peers = 20;
   const rig = createRig({ peers });
   rig.start();
@@ -173,7 +173,7 @@ test("fetches a list once for all peers with the same digest, and retries at ano
   );
 });
 
-test("fetches at most eight different lists at a time, and never directly in reaction to a datagram", () => {
+test("a server fetches at most eight peers' lists of configured directories at a time, and never in direct response to a datagram", () => {
   const rig = createRig({ peers: 30 });
   rig.start();
   const effects = Array.from({ length: 30 }, (_, at) =>
@@ -192,7 +192,7 @@ test("fetches at most eight different lists at a time, and never directly in rea
   ).toHaveLength(8);
 });
 
-test("sends the new config list to a peer that still has the old one", () => {
+test("after a configuration change, a server sends its new list of directories to a peer that still has the old list", () => {
   const { scene, run } = createStory("start");
   const { rig } = scene;
   const before = rig.node.directories.digest;

@@ -55,7 +55,7 @@ const loggedProblems = (rig: Rig) =>
     effect.kind === "trace" && effect.mark === "problem" ? [String(effect.fields["what"])] : [],
   );
 
-test("attributes a silent IPv6 address to the 0.6.12 server that gossips from the same name's IPv4 address", () => {
+test("a 0.6.12 peer that gossips from its IPv4 address is not reported as silent at the IPv6 address of the same host name", () => {
   const rig = createRig();
   rig.start();
   const peers = [addressOf(1), "[fd00::1]:24783" as Address].map((address) => ({ address, name: "old" }));
@@ -69,26 +69,29 @@ test.each([
   ["one IPv4 and one IPv6 address, neither active", [], [1]],
   ["two servers, one active on IPv4 and one on IPv6", [1, 12], []],
   ["two servers, only one of them active", [1], [2]],
-] as const)("reports the silent servers behind a host name with %s", (description, active, silent) => {
-  const rig = createRig();
-  rig.start();
-  const addressAt = (number: number): Address =>
-    number > 10 ? (`[fd00::${number - 10}]:24783` as Address) : addressOf(number);
-  const numbers = description.startsWith("one") ? [1, 11] : [1, 2, 11, 12];
-  const peers = numbers.map((number) => ({ address: addressAt(number), name: "node" }));
-  const other = { address: addressOf(3), name: "other" };
-  rig.feed({ kind: "peers_resolved", peers: [...peers, other] });
-  for (let round = 0; round < 100; round++) {
-    for (const number of active)
-      rig.feed({ kind: "datagram", from: addressAt(number), bytes: packetOf(machineOf(number)) });
-    advance(rig, 1, [3], (address) => {
-      const number = [3, ...active].find((each) => addressAt(each) === address);
-      return number === undefined ? null : statusOfServer(number);
-    });
-  }
-  expect(silentOf(rig)).toMatchObject(silent.map((number) => ({ addr: addressAt(number) })));
-  expect(Object.keys(problemsOf(rig))).toEqual(silent.map((number) => `peer ${addressAt(number)}`));
-});
+] as const)(
+  "the failure detector reports each silent server once when a host name has %s",
+  (description, active, silent) => {
+    const rig = createRig();
+    rig.start();
+    const addressAt = (number: number): Address =>
+      number > 10 ? (`[fd00::${number - 10}]:24783` as Address) : addressOf(number);
+    const numbers = description.startsWith("one") ? [1, 11] : [1, 2, 11, 12];
+    const peers = numbers.map((number) => ({ address: addressAt(number), name: "node" }));
+    const other = { address: addressOf(3), name: "other" };
+    rig.feed({ kind: "peers_resolved", peers: [...peers, other] });
+    for (let round = 0; round < 100; round++) {
+      for (const number of active)
+        rig.feed({ kind: "datagram", from: addressAt(number), bytes: packetOf(machineOf(number)) });
+      advance(rig, 1, [3], (address) => {
+        const number = [3, ...active].find((each) => addressAt(each) === address);
+        return number === undefined ? null : statusOfServer(number);
+      });
+    }
+    expect(silentOf(rig)).toMatchObject(silent.map((number) => ({ addr: addressAt(number) })));
+    expect(Object.keys(problemsOf(rig))).toEqual(silent.map((number) => `peer ${addressAt(number)}`));
+  },
+);
 
 test("never reports itself as silent, even if it cannot reach its own address", () => {
   const rig = createRig({ peers: 1 });
@@ -129,7 +132,7 @@ test("reports no peer as silent in a large cluster where peers gossip rarely but
 
 const alwaysResponds = (address: Address) => statusOfServer(numberAt(address));
 
-test("reports the `network` problem in a large cluster without first probing every peer", () => {
+test("a server that stops receiving gossip in a large cluster reports the `network` problem without first probing every peer", () => {
   const rig = createRig({ peers: 200 });
   rig.start();
   for (let at = 1; at <= 200; at++) rig.gossip(at, EMPTY_GOSSIP);
@@ -138,7 +141,7 @@ test("reports the `network` problem in a large cluster without first probing eve
   expect([Object.keys(problemsOf(rig)), loggedProblems(rig).length]).toEqual([["network"], 1]);
 });
 
-test("reports only a key problem for a peer that was downgraded to a version without keys, and clears it on reload", () => {
+test("a peer that was downgraded to a release without cluster keys is reported as a key problem, not as silent, until a reload", () => {
   const rig = startServerInMode("mixed", { peers: 1 });
   createFakePeer(rig, 1).prove();
   advance(rig, 400, [1], () => null); // 0.6.12 does not support TLS.

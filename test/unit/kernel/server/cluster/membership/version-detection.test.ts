@@ -154,7 +154,7 @@ function requestIndex(rig: Rig, conn: number, id: number, pages: Readonly<Record
   return sentFrames(rig.done("read_index", { kind: "bytes", bytes: new Uint8Array(3) }))[0];
 }
 
-test("serves an index with a non-UTF-8 path only to a peer whose version was checked after it connected", () => {
+test("a server sends an index with a non-UTF-8 path to a peer only after checking, since it connected, that it does not run 0.6.12", () => {
   const rig = createRig();
   rig.start([foundImage(pathOf("x"), stateOf(A, START_WALL_MS))]);
   rig.wait(1_000);

@@ -12,9 +12,12 @@ test.each([
   [32_000_000, 999_999, true],
   [32_000_000, 1_000_000, false],
   [0, 0, false],
-])("checks a disk of %i bytes with %i free for low space: %s", (totalBytes, freeBytes, expected) => {
-  expect(isBelowReserve({ root: null, totalBytes, freeBytes })).toBe(expected);
-});
+])(
+  "`isBelowReserve` for a disk of %i bytes with %i bytes free returns %s",
+  (totalBytes, freeBytes, expected) => {
+    expect(isBelowReserve({ root: null, totalBytes, freeBytes })).toBe(expected);
+  },
+);
 
 test("names the database directory and the remedy when a read-only disk prevents start-up", () => {
   const routine = routineFor({ kind: "recover", keys: [], tag: "a" }, { db: "/srv/db" as RootName });

@@ -67,7 +67,7 @@ test.each([
   ["more recent images than keep-max", 150],
   ["fewer recent images than keep-max", 60],
 ])(
-  "removes the same unlisted images on every server, and none until the keep list is read, with %s",
+  "retention removes the same images on servers with different clocks, and none before the keep list is read, with %s",
   (_, recent) => {
     const all = images(recent);
     const stored = all.map(({ name, age }, at) =>

@@ -10,7 +10,7 @@ import { createStory } from "../../../../../support/story/interpreter.ts";
 const { scrubAfterMs, scrubBlocks } = DEFAULT_LIMITS;
 const A = pathOf("a");
 
-test("loads an image's index once, and passes only the relevant hashes with each batch", () => {
+test("a scrub loads an image's index once, and passes each disk request only the hashes of the blocks that it checks", () => {
   const { scene } = createStory(
     "has a A@0; start scrubBlocks=4 wasClean=false; wait 1s",
     "done scrub_shape blocks=12; wait 1s; done scrub_blocks; wait 1s",
@@ -21,14 +21,14 @@ test("loads an image's index once, and passes only the relevant hashes with each
   expect([hashes.byteLength, hashes.getUint32(28), scene.counts.get("scrub_shape")]).toEqual([4 * 32, 4, 1]);
 });
 
-test("lists the images of one base directory at a time", () => {
+test("a scrub holds the image list of only one base directory in memory at a time", () => {
   const { scene } = createStory(
     "has x/a A@0; has x/b A@0; has y/c A@0; start numLevels=2 scrubAfterMs=1s; wait 2s",
   );
   expect(scene.rig.node.scrub).toMatchObject({ bases: ["/site/y"], images: ["/site/x/b"] });
 });
 
-test("moves 20,000 base directories to the back of the queue quickly", () => {
+test("requeueing 20,000 base directories for scrubbing does not take quadratic time", () => {
   const scrub = createScrubState(0 as MonoMs, scrubAfterMs);
   const bases = () => Array.from({ length: 20_000 }, (_, at) => pathOf(`group-${at}`));
   scrubBases(scrub, bases());
@@ -46,14 +46,14 @@ test.each([
   [3_000, true],
   [21_000, false],
 ])(
-  "decides whether to verify a 40 MiB image of %i mostly short blocks while its uploader waits: %s",
+  "whether a server verifies a stored 40 MiB image of %i mostly short blocks immediately, while its uploader waits: %s",
   (blockCount, isRead) => {
     const index = { ...indexOf(imageOf(1), 1), blockCount, totalBytes: 40 * 2 ** 20 };
     expect(tryVerifyInline(createRig().node, A, index)).toBe(isRead);
   },
 );
 
-test("limits immediate verification to the average scrub rate, however often a client uploads", () => {
+test("a server verifies re-uploaded images no faster than the average scrub rate, however often a client uploads them", () => {
   const { node } = createRig({ limits: { readAtOnceBlocks: 2_048 } });
   const seconds = 100;
   let read = 0;

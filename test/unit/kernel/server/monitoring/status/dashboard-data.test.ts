@@ -17,7 +17,7 @@ import {
 
 const START_TIME = new Date(START_WALL_MS).toISOString();
 
-test("includes the versions of the requested paths and the running downloads", () => {
+test("the dashboard summary includes the versions of the requested paths and the running downloads", () => {
   const rig = createRig();
   rig.start([foundImage(pathOf("a"), stateOf(imageOf(1), START_WALL_MS))]);
   rig.open(2);
@@ -38,7 +38,7 @@ test("includes the versions of the requested paths and the running downloads", (
   });
 });
 
-test("includes the security mode and the rounded free space of the base directory's disk", () => {
+test("the dashboard summary includes the security mode and the rounded free space of the base directory's disk", () => {
   const rig = createRig();
   rig.start();
   const [{ root } = { root: null }] = rig.node.config.directories;
@@ -50,7 +50,7 @@ test("includes the security mode and the rounded free space of the base director
   expect(overviewOf(rig.node, [])).toMatchObject({ mode: "open", free_bytes: 1.23e12 });
 });
 
-test("paginates through all paths exactly once, whatever their directories are named", () => {
+test("paging through the dashboard's path list returns every path exactly once, whatever the directories are named", () => {
   const names = ["a/b", "a/b c", "a/a", "a b/c", "a-b/c", "b/c", "ü/a"];
   const rig = createRig({ settings: { numLevels: 2 } });
   rig.start(names.map((name, at) => foundImage(pathOf(name), stateOf(imageOf(at + 1), START_WALL_MS))));
@@ -72,7 +72,7 @@ test("keeps a problem's start time when its message changes", () => {
   expect(overviewOf(rig.node, [])).toMatchObject({ problems });
 });
 
-test("still shows the network problem when a hundred silent peers exceed the problem limit", () => {
+test("the dashboard summary still shows the `network` problem when problems for a hundred silent peers exceed its limit", () => {
   const rig = createRig();
   rig.start();
   for (let at = 0; at < 100; at++) setProblem(rig.node, `peer 10.0.1.${at}:1`, "does not answer");
@@ -81,7 +81,7 @@ test("still shows the network problem when a hundred silent peers exceed the pro
   expect([problems.length, problems[0]?.about]).toEqual([50, "network"]);
 });
 
-test("includes the listed addresses that the server has identified as its own", () => {
+test("the dashboard summary includes the addresses in the peer list that the server has identified as its own", () => {
   const rig = createRig();
   rig.start();
   expect(overviewOf(rig.node, [])).toMatchObject({ addresses: [] });

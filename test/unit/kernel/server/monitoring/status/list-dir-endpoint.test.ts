@@ -32,7 +32,7 @@ test.each([
   ["a%20b", "/list-dir/a%20b"],
   ["größe #1?", "/list-dir/gr%C3%B6%C3%9Fe%20%231%3F"],
   ["100% of", "/list-dir/100%25%20of"],
-])("requests the listing of a directory named %j as %s", (key, url) => {
+])("the listing of a directory named %j is served at the URL %s", (key, url) => {
   const path = `/${key}` as VPath;
   expect(listPagePath(path)).toBe(url);
   const rig = createRig({ keys: [key] });

@@ -21,7 +21,7 @@ function valueOf({ node }: Rig, name: string, label?: string): number | undefine
   return samples?.find(({ labels }) => label === undefined || Object.values(labels).includes(label))?.value;
 }
 
-test("counts an upload in progress as a download, not as an image", () => {
+test("`/metrics` counts an upload in progress as a download, not as an image", () => {
   const rig = createRig({ keys: ["other", "site"] });
   rig.start();
   expect(valueOf(rig, "ciruela_last_change_timestamp_seconds", "/site")).toBe(0);
@@ -63,7 +63,7 @@ test("counts transferred bytes from the start of the process, excluding totals f
   expect(valueOf(rig, "ciruela_fetched_bytes_total")).toBe(200);
 });
 
-test("counts problems by kind, and exports 0 for kinds that have none", () => {
+test("`/metrics` counts problems by kind, and reports 0 for a kind that has no problems", () => {
   const rig = createRig();
   rig.start();
   rig.node.problems.list.set("space in /srv", "little");
@@ -77,7 +77,7 @@ test("counts problems by kind, and exports 0 for kinds that have none", () => {
   for (const { labels } of kinds) expect(labels["kind"]).toMatch(/^[a-z]+(_[a-z]+)*$/);
 });
 
-test("reports ready between start-up and shutdown, and live unless the server has failed", () => {
+test("`/readyz` succeeds only between start-up and shutdown, and `/livez` succeeds unless the server has failed", () => {
   const rig = createRig();
   expect(healthOf(rig.node, "/readyz")).toMatchObject({
     ok: false,

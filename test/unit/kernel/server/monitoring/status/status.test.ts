@@ -71,7 +71,7 @@ test("serves a status page only at its exact path", () => {
   }
 });
 
-test("counts an image only once it is committed", () => {
+test("`/status/` counts an uploaded image only once it is committed", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -96,7 +96,7 @@ test("parses a base directory page with the maximum number of entries", () => {
 });
 
 test.each(["[{},", '{"', '{"\\"', "{ ", '{"a":{"hash":"', '{"/a":{},'])(
-  "quickly rejects a page of 40 MB of repeated %s",
+  "the `/base-dirs/` parser quickly rejects a 40 MB page that consists of repeated %s",
   (text) => {
     const start = process.cpuUsage();
     expect(parseBaseDirsPage(Buffer.alloc(BASES_PAGE_BYTES_MAX, text))).toEqual([]);

@@ -10,12 +10,12 @@ const ROW = {
   signatures: [{ timestamp: "2026-12-22T10:00:00.000Z", signature: "ssh-ed25519 AAAA" }],
 } as const;
 
-test("reconstructs the payload that a row's signatures cover", () => {
+test("`signedBytes` reconstructs the signed upload payload from a row of the version history page", () => {
   const timestamp = Date.parse("2026-12-22T10:00:00.000Z");
   expect(signedBytes(pathOf("a"), ROW)).toEqual(uploadPayload(pathOf("a"), imageOf(1), timestamp));
 });
 
-test("returns null for a row without a valid image ID or timestamp", () => {
+test("`signedBytes` returns null for a version history row without a valid image ID or timestamp", () => {
   expect(signedBytes(pathOf("a"), { ...ROW, image: "no image" })).toBeNull();
   expect(signedBytes(pathOf("a"), { ...ROW, signatures: [] })).toBeNull();
 });

@@ -118,7 +118,7 @@ function* generateCases(): Generator<AdmissionCase> {
   }
 }
 
-test("decides every combination as the decision table does, without modifying its input", () => {
+test("`decideAdmission` agrees with an independent decision table for every combination of stored state and upload", () => {
   const reached = new Map<string, number>();
   for (const testCase of generateCases()) {
     const before = JSON.stringify(testCase);
@@ -155,7 +155,7 @@ test("decides every combination as the decision table does, without modifying it
   expect(new Set(reached.keys())).toEqual(new Set(DECISION_TABLE.map(([expected]) => expected)));
 });
 
-test("replaces an image's signatures with newer ones, merges those of the same timestamp and ignores older ones", () => {
+test("uploading the same image again replaces its signatures if the timestamp is newer, merges them if equal, and changes nothing if older", () => {
   const entry: CatalogEntry = { ...EMPTY_CATALOG_ENTRY, committed: version(5, "0a", 1) };
   const submit = (timestamp: number, seed: number) =>
     decideAdmission(

@@ -63,7 +63,7 @@ test.each<readonly [string, boolean, Partial<ExpiringKey>, UploadOrigin, number,
     EXPIRY_MS * 2,
   ],
 ])(
-  "decides whether to trust an expiring key for %s: %s",
+  "whether a server trusts a signature from an expiring upload key for %s: %s",
   (_, expected, overrides, origin, timestamp, wall) => {
     expect(isKeyTrusted(overrides, origin, timestamp, wall)).toBe(expected);
   },

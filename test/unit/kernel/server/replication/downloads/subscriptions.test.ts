@@ -135,7 +135,7 @@ function requestedBlocks(effects: readonly Effect[], conn: number): readonly num
 const sendHave = (rig: Rig, conn: number, number: number, have: BlockAvailability) =>
   rig.frame(conn, { kind: "notification", notification: { type: "Have", number, have } });
 
-test("requests its own share from the client, and announced blocks from neighbours", () => {
+test("a downloading server requests its own share of blocks from the client, and other blocks from the neighbours that announce them", () => {
   const { rig, effects } = startDownload();
   expect(requestedBlocks(effects, CLIENT)).toHaveLength(16); // These come from its third of the image.
   const { conn, number, follow } = openDialled(rig, effects, 0);
@@ -202,7 +202,7 @@ test("ignores a Follow from an unlisted host, whichever features it offers", () 
   expect(rig.node.downloads.subscriptions.incoming.size).toBe(0);
 });
 
-test("requests other servers' shares from the client when no peer has them", () => {
+test("a downloading server requests blocks outside its own share from the client when no peer has them", () => {
   const { rig, effects } = startDownload({ part: 0, parts: 2 });
   const requested = new Set<number>();
   const respondToAll = (from: readonly Effect[]): void => {
@@ -247,7 +247,7 @@ test("requests more blocks at a time when latency is high", () => {
   expect(Math.max(...slow)).toBe(8);
 });
 
-test("announces a rare block to only some followers while busy, and to all of them once idle", () => {
+test("a busy server announces a block that few peers have to only some followers, and to the rest once it is idle", () => {
   const { rig, effects } = startDownload({ part: 0, parts: 1 });
   const blockRequests = sentFrames(effects, CLIENT).flatMap((each) =>
     each.kind === "request" ? [each] : [],
@@ -333,7 +333,7 @@ test("announces a large set of blocks as bitmaps of at most 524,288 blocks each"
   ]);
 });
 
-test("ignores a Follow for a path that cannot hold an image without crashing", () => {
+test("a server ignores a `Follow` notification for a path that cannot hold an image, and does not crash", () => {
   const { rig } = startDownload();
   const conn = 8 as ConnId;
   rig.feed({ kind: "conn_open", conn, address: "10.0.0.1:50000" as Address, side: "accepted", offer: OFFER });

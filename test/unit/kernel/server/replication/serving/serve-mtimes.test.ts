@@ -26,7 +26,7 @@ function rigWithImage(): Rig {
   return rig;
 }
 
-test("reads the modification times of a committed version from disk, and charges the response to flow control", () => {
+test("`GetTimes` returns the file modification times of a committed version from disk, and its response uses flow-control credit", () => {
   const rig = rigWithImage();
   expect(responsesIn(rig.request(2, 1, TIMES_REQUEST))).toEqual([]);
   expect(rig.pending.at(-1)?.request).toMatchObject({ kind: "list_times", image: IMAGE, from: 7 });
@@ -37,7 +37,7 @@ test("reads the modification times of a committed version from disk, and charges
   expect(rig.node.serving.credit.unlistedBytes).toBe(0);
 });
 
-test("returns no times for another version, a path without an image, or a tree that cannot be read", () => {
+test("`GetTimes` returns no modification times for another version, a path without an image, or a tree that cannot be read", () => {
   const rig = rigWithImage();
   const none = { type: "GetTimes", data: null };
   const others = [{ image: imageOf(2) }, { path: pathOf("b") }, { path: "/other/a" }, { path: "/site" }];
@@ -47,7 +47,7 @@ test("returns no times for another version, a path without an image, or a tree t
   expect(responsesIn(rig.disk("list_times", { ok: false, code: "missing", detail: "" }))).toEqual([none]);
 });
 
-test("returns no times if the version is replaced while they are being read", () => {
+test("`GetTimes` returns no modification times if the version is replaced while they are being read", () => {
   const rig = rigWithImage();
   rig.request(2, 1, TIMES_REQUEST);
   rig.upload(2, 2, "a", imageOf(2), START_WALL_MS + 1);

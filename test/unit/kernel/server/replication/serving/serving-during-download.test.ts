@@ -5,7 +5,7 @@ import { BLOCK_BYTES } from "../../../../../../kernel/core/index/packed.ts";
 import { imageOf, indexOf } from "../../../node-rig.ts";
 import { createStory } from "../../../../../support/story/interpreter.ts";
 
-test("serves an index to peers before it has been written to disk", () => {
+test("a downloading server serves the image's index to peers before it has written that index to disk", () => {
   const { scene, run, lines } = createStory(
     "start; gossip n1 features=all; connect c1 offer=all; upload a A@0; fail load_index index_missing; connect c2 from=n1 offer=all",
     "send c2 Follow image=A number=9; done GetIndex data=0..100; watch Have=[number have] GetIndex=data",
@@ -24,18 +24,21 @@ test("serves an index to peers before it has been written to disk", () => {
 test.each([
   ["many-blocks", 8],
   ["many-blocks, long-answers", 32],
-])("limits a response to a requester that offers %s to %i full blocks", (offer, count) => {
-  const { scene } = createStory(
-    `start; connect c1 offer="${offer}"; upload a A@0; done put_promise load_index blocks=41`,
-    "done prepare_stage missing=[40]; send c1 GetBlocks image=A blocks=0..40",
-  );
-  expect(scene.take("read_blocks").fields["offsets"]).toEqual(
-    Array.from({ length: count }, (_, at) => at * BLOCK_BYTES),
-  );
-  expect(scene.rig.node.serving.credit.unlistedBytes).toBe(count * BLOCK_BYTES);
-});
+])(
+  "a `GetBlocks` response to a requester that offers the features %s contains at most %i full blocks",
+  (offer, count) => {
+    const { scene } = createStory(
+      `start; connect c1 offer="${offer}"; upload a A@0; done put_promise load_index blocks=41`,
+      "done prepare_stage missing=[40]; send c1 GetBlocks image=A blocks=0..40",
+    );
+    expect(scene.take("read_blocks").fields["offsets"]).toEqual(
+      Array.from({ length: count }, (_, at) => at * BLOCK_BYTES),
+    );
+    expect(scene.rig.node.serving.credit.unlistedBytes).toBe(count * BLOCK_BYTES);
+  },
+);
 
-test("does not read blocks of the committed image while it is being replaced, or after that commit fails", () => {
+test("a server serves no blocks from the old image while the commit that replaces it is running, or after that commit fails", () => {
   const { scene, run, lines } = createStory(
     "has a A@0; start; upload a B@1; done put_promise load_index prepare_stage",
   );

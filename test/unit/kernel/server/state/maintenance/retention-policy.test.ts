@@ -66,7 +66,7 @@ const arbitraryRules = fc.record({
   keepRecentMs: fc.integer({ min: 0, max: 60 }),
 });
 
-test("keeps the newest and all listed images within the limits, regardless of input order", () => {
+test("retention keeps the newest images up to its limits and every image on the keep list, regardless of input order", () => {
   const given = fc.tuple(arbitraryImages, fc.func(fc.boolean()), arbitraryRules);
   fc.assert(
     fc.property(given, ([images, listed, rules]) => {
@@ -85,7 +85,7 @@ test("keeps the newest and all listed images within the limits, regardless of in
   );
 });
 
-test("breaks ties between images of the same age identically on every server", () => {
+test("retention chooses among images of the same age in the same way on every server", () => {
   const images = ["c", "a", "e", "b", "d"].map((name) => ({ name, since: NOW - 1_000 }));
   const retained = (some: readonly ImageAge[]) =>
     [

@@ -35,7 +35,7 @@ function describeBlock(index: PackedIndex, block: number): string {
   return `${fileOf(index, entry)} ${offset / BLOCK_BYTES}`;
 }
 
-test("resumes a cursor at its file, or at the next file in index order if that one is gone", () => {
+test("a scrub resumes in a new version at the file that it had reached, or at the next file if that one is gone", () => {
   const before = indexWith(1, "z", "/a", "b", "z", "/a/b", "c", "/a-", "d");
   const resumePositions = (after: PackedIndex): readonly string[] =>
     [1, 3, 5, 7, 9].map((block) => describeBlock(after, blockAtCursor(after, scrubCursorAt(before, block))));
@@ -78,12 +78,12 @@ function scrubbedPositions(isCached: boolean, isBusy: boolean, isInheriting = tr
   return read.filter((each) => !each.includes("new"));
 }
 
-test("reads each unchanged block once, however often new versions arrive", () => {
+test("a scrub reads each unchanged block exactly once, however often new versions replace the image", () => {
   expect(scrubbedPositions(true, false)).toEqual(["names", "/a 0", "/a 1", "/b 0", "/b 1"]);
   expect(scrubbedPositions(true, true)).toEqual(["names", "/a 0", "/a 1", "/b 0", "/b 1"]);
 });
 
-test("reloads an uncached index with the directory check, and resumes at the same file", () => {
+test("a scrub resumes at the same file after an image is replaced, even if the new index is not cached", () => {
   expect(scrubbedPositions(false, false).filter((each) => each !== "names")).toEqual([
     "/a 0",
     "/a 1",
@@ -92,6 +92,6 @@ test("reloads an uncached index with the directory check, and resumes at the sam
   ]);
 });
 
-test("stops scrubbing a small image when it is replaced, since the commit reads all of it", () => {
+test("a scrub stops when a small image is replaced, since the commit of the new version reads all of it", () => {
   expect(scrubbedPositions(true, false, false)).toEqual(["names"]);
 });

@@ -35,14 +35,14 @@ function rigWithFullProblemList() {
   return { rig, lines };
 }
 
-test("accepts a server or directory problem when the list is full, and logs it once", () => {
+test("a problem list that is full of start-up problems still accepts a problem with a keep list, and logs it once", () => {
   const { rig, lines } = rigWithFullProblemList();
   rig.feed(keepList(null));
   for (let minute = 0; minute < 60; minute++) rig.wait(60_000);
   expect([rig.node.problems.list.has("keep list of site"), lines("keep")]).toEqual([true, 1]);
 });
 
-test("updates a problem's message when the list is full", () => {
+test("the message of an existing problem is updated even when the problem list is full", () => {
   const { rig } = rigWithFullProblemList();
   for (const why of ["peers.txt:1: wrong", "peers.txt:9: wrong"]) {
     rig.feed({ kind: "files_kept", files: "peers", why });
@@ -50,7 +50,7 @@ test("updates a problem's message when the list is full", () => {
   }
 });
 
-test("drops excess problems of one kind without logging them, and still accepts other kinds", () => {
+test("the problem list silently drops further problems of a kind that has reached its limit, but still accepts other kinds", () => {
   const { rig, lines } = rigWithFullProblemList();
   const older = "start: /site/one-more";
   const report = (about: ProblemSubject, message: string) => {
@@ -63,7 +63,7 @@ test("drops excess problems of one kind without logging them, and still accepts 
   expect([rig.node.problems.list.has("damage of /site/v1"), lines("lost blocks")]).toEqual([true, 1]);
 });
 
-test("handles 100,000 start-up problems quickly", () => {
+test("adding 100,000 start-up problems to a full problem list takes less than three seconds", () => {
   const { rig } = rigWithFullProblemList();
   const start = process.cpuUsage();
   for (let at = 0; at < 100_000; at++) setProblem(rig.node, `start: /site/more-${at}`, "older");

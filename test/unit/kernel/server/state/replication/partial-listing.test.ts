@@ -71,7 +71,7 @@ function reconciledRig(features: Features = FEATURES): Rig {
   return rig;
 }
 
-test("discovers a peer's new upload from a partial listing, even after an idle hour", () => {
+test("anti-entropy finds a peer's new upload by requesting only the newest entries of its listing, even after an idle hour", () => {
   const rig = reconciledRig();
   let all = LOCAL_LISTING;
   for (const name of ["a", "b"]) {
@@ -84,7 +84,7 @@ test("discovers a peer's new upload from a partial listing, even after an idle h
   expect(reconcileWith(rig, all)).toBeNull();
 });
 
-test("requests the full listing to find an old entry if the digest still differs after two rounds", () => {
+test("anti-entropy requests the full listing when the digests still differ two rounds after it fetched the newest entries", () => {
   const rig = reconciledRig();
   const all = [entry("0", 1), ...LOCAL_LISTING];
   expect([reconcileWith(rig, all), reconcileWith(rig, all), rig.verifies.length]).toEqual([
@@ -96,7 +96,7 @@ test("requests the full listing to find an old entry if the digest still differs
   expect([reconcileWith(rig, all), rig.verifies.length]).toEqual(["whole", 1]);
 });
 
-test("requests the full listing after a minute from a peer whose digest keeps changing", () => {
+test("anti-entropy requests the full listing after a minute from a peer whose digest keeps changing", () => {
   const rig = reconciledRig();
   const requests = Array.from({ length: 7 }, (_, at) => {
     rig.wait(10_000);
@@ -109,7 +109,7 @@ test.each([
   ["this release", FEATURES, 0],
   ["an older release", [], 8],
 ] as const)(
-  "rarely requests the full listing from a joining server that runs %s",
+  "anti-entropy rarely requests the full listing from a peer that is still catching up and runs %s",
   (_, features, fullListings) => {
     const rig = reconciledRig(features);
     const requests = Array.from({ length: 150 }, (__, at) => {

@@ -51,7 +51,7 @@ test("shows a server's download progress only while the server responds", () => 
   expect(rolloutFor("silent")).toEqual(["old", 1, [], ["n2"]]);
 });
 
-test("describes what a downloaded but held version is waiting for", () => {
+test("the dashboard says what a fully downloaded version is waiting for when its commit is held", () => {
   const cluster = createClusterState();
   const held = {
     ...downloading.running[0],
@@ -166,12 +166,15 @@ test.each([
     [serves(1), { run: undefined }],
     "v1 on 1 of 1, 1 unknown",
   ],
-] as const)("treats the most recently signed version as the newest: %s", (_, [self, ...others], expected) => {
-  const found = clusterOf(self, ...others).spreadOf(PATH);
-  expect(`${found.image} ${formatRolloutCount(found)}`).toBe(expected);
-});
+] as const)(
+  "the dashboard treats the most recently signed version of a path as the newest: %s",
+  (_, [self, ...others], expected) => {
+    const found = clusterOf(self, ...others).spreadOf(PATH);
+    expect(`${found.image} ${formatRolloutCount(found)}`).toBe(expected);
+  },
+);
 
-test("shows each version's own signing time, and reports a hook rejection until a newer version arrives", () => {
+test("the dashboard shows a check hook's rejection, with the live version's signing time, until a newer version arrives", () => {
   const rejecting = { ...serves(1), refused: { [PATH]: version(2) } };
   const before = clusterOf(rejecting, serves(1)).spreadOf(PATH);
   expect([before.signed, formatRejection(before)]).toEqual([
@@ -188,7 +191,7 @@ const withProblems = (...subjects: readonly string[]) => ({
 const rowsOf = ({ servers }: ReturnType<typeof clusterOf>) =>
   groupProblems(servers).map((each) => `${each.servers.map(({ name }) => name).join()} ${each.about}`);
 
-test("lists causes before their consequences, and shows an isolated server as one problem row", () => {
+test("the dashboard's problem list puts causes before their consequences, and shows a server that reaches no peer as one row", () => {
   const cluster = clusterOf(
     withProblems("peer 10.0.0.2:1", "download /site/x", "space in /srv"),
     withProblems("peer 10.0.0.1:1", "peer 10.0.0.3:1", "network"),
@@ -205,7 +208,7 @@ test("lists causes before their consequences, and shows an isolated server as on
   expect(rowsOf(many)).toEqual(["n2,n3,n4,n5 unreachable", "n1 clock"]);
 });
 
-test("shows a server with a different cluster key as one row about the key, not as unreachable", () => {
+test("the dashboard reports a server with a different cluster key as a key problem, not as unreachable", () => {
   const others = clusterOf(
     withProblems("key of 10.0.0.3:1"),
     withProblems("key of 10.0.0.3:1", "clock"),
@@ -224,30 +227,33 @@ test.each([
   ["space in", describeDiskError({ code: "no_space", detail: "ENOSPC" })],
   ["disk of", describeDiskError({ code: "read_only", detail: "" })],
   ["frozen disk", "no data has arrived for several minutes: the disk of /a is not responding: thaw it"],
-])("merges `%s` problems of one disk into one row, with the downloads that report: %s", (kind, what) => {
-  const { problems: own } = withProblems(`${kind} /a`, `${kind} /b`, `${kind} /c`, "download /c/other");
-  const waiting = ["/a/x", "/b/y"].map((path) => ({ about: `download ${path}`, what }));
-  expect(groupProblems(clusterOf({ problems: [...own, ...waiting] }).servers)).toMatchObject([
-    { about: `${kind} /a, /b, /c`, what: "so; this blocks /a/x, /b/y" },
-    { about: "download /c/other" },
-  ]);
-});
+])(
+  "the dashboard merges the `%s` problems of one disk into one row, together with the downloads that they block: %s",
+  (kind, what) => {
+    const { problems: own } = withProblems(`${kind} /a`, `${kind} /b`, `${kind} /c`, "download /c/other");
+    const waiting = ["/a/x", "/b/y"].map((path) => ({ about: `download ${path}`, what }));
+    expect(groupProblems(clusterOf({ problems: [...own, ...waiting] }).servers)).toMatchObject([
+      { about: `${kind} /a, /b, /c`, what: "so; this blocks /a/x, /b/y" },
+      { about: "download /c/other" },
+    ]);
+  },
+);
 
-test("distinguishes a rejected token from a server that does not respond", () => {
+test("the dashboard's connection-lost message distinguishes a rejected access token from a server that does not respond", () => {
   expect(formatConnectionLost("n1", "noon", 401)).toMatch(
     /^Your token is no longer valid: n1 .* enter a valid token\.$/,
   );
   expect(formatConnectionLost("n1", "noon", 502)).toBe("n1 has not responded since noon (HTTP status 502).");
 });
 
-test("dates a problem shared by several servers from its earliest occurrence", () => {
+test("the dashboard shows the earliest start time for a problem that several servers report", () => {
   const since = (day: number) => ({ problems: [{ about: "clock", what: "so", since: dayOf(day) }] });
   expect(groupProblems(clusterOf(since(3), since(2), withProblems("clock")).servers)).toMatchObject([
     { since: Date.parse(dayOf(2)) },
   ]);
 });
 
-test("does not advise starting a server whose gossip packets still arrive", () => {
+test("the dashboard does not advise starting an unresponsive server whose gossip packets still arrive", () => {
   const cluster = clusterOf({}, "silent");
   const adviceAt = (now: number, lastSeen: number) => {
     cluster.take(parseServersResponse({ now, self: overview({}), heard: { "10.0.0.2:1": lastSeen } }));
@@ -258,7 +264,7 @@ test("does not advise starting a server whose gossip packets still arrive", () =
   expect(adviceAt(99_000, 1_900)).toContain("start it");
 });
 
-test("reports all servers as healthy only while the data is current", () => {
+test("the dashboard summary says 'all healthy' only while its data is up to date", () => {
   const { servers } = clusterOf({});
   expect([formatClusterSummary([], false), formatClusterSummary([], true)]).toEqual([
     "waiting for the server",
@@ -289,7 +295,7 @@ test("converts timestamps in problem messages to local time, but not those insid
   expect(text).toBe(`/backup/${dayOf(1)} (last seen ${formatFullTime(Date.parse(dayOf(2)))})`);
 });
 
-test("counts the changes of a period per path, most recent first", () => {
+test("the dashboard's summary of recent changes counts them per path, most recently changed path first", () => {
   const rows = [
     [9, "/a", "given_up"],
     [8, "/b", "removed"],
@@ -308,7 +314,7 @@ test("counts the changes of a period per path, most recent first", () => {
   expect(summariseRecent(classifyChanges(changes), 10)).toEqual({ words: "no changes", paths: [] });
 });
 
-test("counts the dashboard's own server once, even before it has polled its own address", () => {
+test("the dashboard lists the server that hosts it only once, even before that server has polled its own address", () => {
   const { servers } = clusterOf({ addresses: ["10.0.0.2:1"] }, "unasked", "unasked");
   expect(servers.map(({ name, address }) => `${name} ${address}`)).toEqual([
     "n1 10.0.0.2:1",

@@ -43,16 +43,16 @@ test.each([
   [["stored A", "removed A"], "removed"],
   [["stored A", "given_up B check_refused"], "rejected"],
   [["stored A", "given_up B no_source"], "aborted"],
-])("labels the last change of %j as %s", (steps, outcome) => {
+])("given the change history %j, the dashboard labels the last change as %s", (steps, outcome) => {
   expect(outcomesOf(parseHistory(steps)).at(-1)).toBe(outcome);
 });
 
-test("does not call a version a rollback because another path had it earlier", () => {
+test("the dashboard does not label a deployment as a rollback when the same image was earlier deployed to a different path", () => {
   const entries = [...parseHistory(["stored A", "stored B"]), ...parseHistory(["stored A"], "/site/next")];
   expect(outcomesOf(entries)).toEqual(["deployed", "deployed", "deployed"]);
 });
 
-test("recognises a rollback when the older changes are loaded after it", () => {
+test("the dashboard recognises a rollback even when the earlier changes are loaded after the rollback itself", () => {
   const changes = numbered(parseHistory(["stored A", "stored B", "given_up C check_refused", "stored A"]));
   const cluster = createClusterState();
   cluster.takeChanges(SOURCE, changes.slice(-1));
@@ -67,17 +67,20 @@ test.each([
   [["open", undefined], "Traffic is not encrypted"],
   [["closed", "mixed", "open"], "Unencrypted traffic is accepted by web2, web3"],
   [["closed", "closed"], ""],
-])("warns about encryption for servers in the modes %j", (modes, warning) => {
-  const [self, ...others] = modes.map((mode, index) => ({
-    hostname: `web${index + 1}`,
-    run: `${index}`,
-    mode,
-  }));
-  const servers = others.map((page) => ({ address: `${page.hostname}:1`, state: "answers", page }));
-  const cluster = createClusterState();
-  cluster.take(parseServersResponse({ self, servers }));
-  expect(encryptionWarning(cluster.servers)).toBe(warning);
-});
+])(
+  "the dashboard shows the expected encryption warning, or none, when the servers are in the security modes %j",
+  (modes, warning) => {
+    const [self, ...others] = modes.map((mode, index) => ({
+      hostname: `web${index + 1}`,
+      run: `${index}`,
+      mode,
+    }));
+    const servers = others.map((page) => ({ address: `${page.hostname}:1`, state: "answers", page }));
+    const cluster = createClusterState();
+    cluster.take(parseServersResponse({ self, servers }));
+    expect(encryptionWarning(cluster.servers)).toBe(warning);
+  },
+);
 
 test("marks text between backticks as code, and keeps a lone backtick and markup as text", () => {
   expect(splitInlineCode("`check` failed: <b>it`s</b>")).toEqual([
