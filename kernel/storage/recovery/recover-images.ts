@@ -1,0 +1,188 @@
+/**
+ * Compares the database records of one base directory with the trees on disk, and completes the commits and removals
+ * that a crash interrupted. The header of `startup-recovery.ts` lists the cases.
+ */
+import { type VPath, nameOf, parentOf } from "../../core/model/ids.ts";
+import { compareVersions, versionOf } from "../../reconciliation/version.ts";
+import type { Tombstone } from "../../core/wire/files/floor-file.ts";
+import type { FileName, FileStat, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
+import { checkpoint, imagesRoot, statName, sync, unless, usingPath } from "../io/syscalls.ts";
+import { recordCommit, preserveForeignTree } from "../commit/commit.ts";
+import { loadIndex } from "../database/index-file.ts";
+import type { StoredUploadRecord } from "../database/state-files.ts";
+import { directoriesBelowRoot, imageName, stageName, stateFile, statePathOf } from "../io/on-disk-names.ts";
+import { finishRemoval } from "../commit/remove-image.ts";
+import { StorageRefusal } from "../io/storage-error.ts";
+import type { ImageLocation } from "../disk-requests.ts";
+import { isDurableImage } from "../commit/sync-tree.ts";
+import { treeMatchesImage } from "./verify-tree.ts";
+import { type RecoveryContext, attempt, reportUnusable, attemptSweep } from "./recovery-context.ts";
+import { type PathRecords, type BaseDirectoryRecords, readRecords } from "./read-path-records.ts";
+
+const DOT_NAME_MESSAGE =
+  "this state file has no version and is under a name with a leading dot, which is no longer allowed: the server ignores it, and you can delete it";
+
+export function* recoverBase(
+  recovery: RecoveryContext,
+  states: Handle,
+  path: VPath,
+  images: RootName,
+  isInsideImage: boolean,
+): StorageRoutine<void> {
+  const read = yield* readRecords(recovery, states, path);
+  yield* attempt(recovery, path, sync(states)); // The process that wrote these files may have died before syncing them.
+  const recovered = yield* attempt(
+    recovery,
+    path,
+    unless(
+      "missing",
+      inBase(images, path, (base) =>
+        recoverImages(recovery, base, states, { path, root: images }, read, isInsideImage),
+      ),
+    ),
+  );
+  if (recovered !== true)
+    for (const each of read.records) addToInventory(recovery, each, each.committed !== null, false);
+}
+
+/**
+ * Recovers every image in a base directory, and deletes its leftovers. Returns true, to distinguish success from a
+ * failed attempt.
+ */
+function* recoverImages(
+  recovery: RecoveryContext,
+  base: Handle,
+  states: Handle,
+  { path, root: images }: ImageLocation,
+  { records, unreadable, otherDepthNames }: BaseDirectoryRecords,
+  isInsideImage: boolean,
+): StorageRoutine<true> {
+  for (const each of records) yield* attempt(recovery, each.path, recoverImage(recovery, base, states, each));
+  const live = new Set(records.map((each) => liveStage(recovery, each)).filter((stage) => stage !== null));
+  for (const retained of recovery.records ?? [])
+    if (parentOf(retained.path) === path) live.add(stageName(nameOf(retained.path), retained.stage));
+  const { leftovers, leftEntriesMin: entriesMin } = recovery;
+  const deferral = entriesMin === null ? undefined : { base: path, entriesMin, left: leftovers };
+  const directory = { root: images, names: directoriesBelowRoot(path) };
+  // Do not delete leftovers if any record was unreadable, because that record could refer to any of the stages in this
+  // directory.
+  const preserved = new Set([...live, ...otherDepthNames]);
+  if (!unreadable && !isInsideImage)
+    yield* attemptSweep(recovery, path, directory, base, preserved, deferral);
+  return true;
+}
+
+function* inBase<T>(
+  images: RootName,
+  path: VPath,
+  use: (base: Handle) => StorageRoutine<T>,
+): StorageRoutine<T> {
+  return yield* usingPath(yield* imagesRoot(images), directoriesBelowRoot(path), use, "cross");
+}
+
+function liveStage(recovery: RecoveryContext, { path, pending }: PathRecords): FileName | null {
+  return pending === null ? null : stageName(nameOf(path), pending.stage ?? recovery.tag);
+}
+
+/** Rolls forward a commit or removal that a crash interrupted, and adds the path to the inventory. */
+function* recoverImage(
+  recovery: RecoveryContext,
+  base: Handle,
+  states: Handle,
+  record: PathRecords,
+): StorageRoutine<void> {
+  const { path, pending } = record;
+  const name = nameOf(path);
+  // If there is also an upload record, the tree on disk may be either the committed or the pending image. Treat the
+  // committed image as missing until we know which.
+  let missing = record.committed !== null && pending !== null;
+  let isOther = false;
+  try {
+    // If the state file is unreadable, we cannot tell whether the replaced tree is our old image or a foreign tree, so
+    // change nothing.
+    if (pending !== null && !record.stateUnread && (yield* isCommitted(recovery, base, record, pending))) {
+      if (record.committed === null) yield* preserveForeignTree(base, name, pending.stage ?? recovery.tag);
+      record.published = (yield* recordCommit(base, states, name, pending.state)) ?? record.published;
+      record.committed = pending.state;
+      record.canary = pending.canary ?? null;
+      record.pending = null;
+      record.treeTime = null; // The tree was verified just now, so skip the mtime comparison.
+    }
+    const { floor } = record;
+    if (floor !== null && isBeingRemoved(record, floor)) {
+      yield* finishRemoval(base, states, name, floor, recovery.tag);
+      record.committed = null;
+    }
+    const status = yield* unless("missing", statName(base, imageName(name)));
+    missing = record.committed !== null && status?.kind !== "directory";
+    isOther = isOtherTree(record, status);
+  } finally {
+    addToInventory(recovery, record, missing, isOther);
+  }
+  yield* checkpoint();
+}
+
+/**
+ * Returns true if the image's directory seems to have been replaced, because its mtime differs from the one that the
+ * last commit recorded.
+ */
+function isOtherTree({ committed, treeTime }: PathRecords, status: FileStat | null): boolean {
+  return committed !== null && treeTime !== null && status !== null && status.modified !== treeTime;
+}
+
+/** Returns true if a removal was interrupted after it wrote the tombstone but before it deleted the state file. */
+function isBeingRemoved({ committed, pending }: PathRecords, floor: Tombstone): boolean {
+  const version = committed === null ? null : versionOf(committed);
+  return floor.removing && pending === null && version !== null && compareVersions(version, floor) <= 0;
+}
+
+function* isCommitted(
+  recovery: RecoveryContext,
+  base: Handle,
+  record: PathRecords,
+  pending: StoredUploadRecord,
+): StorageRoutine<boolean> {
+  const isSame = record.committed === null ? isDurableImage : treeMatchesImage;
+  try {
+    return yield* isSame(
+      base,
+      imageName(nameOf(record.path)),
+      yield* loadIndex(recovery.db, pending.state.image),
+    );
+  } catch (failure) {
+    // The pending image's index was never stored, so that image cannot have been committed.
+    if (failure instanceof StorageRefusal) return false;
+    throw failure;
+  }
+}
+
+function addToInventory(
+  recovery: RecoveryContext,
+  record: PathRecords,
+  missing: boolean,
+  isOther: boolean,
+): void {
+  const { path, committed, pending, floor, published } = record;
+  // Leave a path out of the inventory if its records are unreadable. Fetching its image again could bring back a
+  // removed version, and hide that version's tombstone from later startups.
+  const nothing = committed === null && pending === null && floor === null && published === null;
+  if ((record.floorUnread || record.stateUnread) && nothing) return;
+  if (record.floorUnread && missing && pending === null) return;
+  if (missing && pending === null && path.includes("/.")) {
+    // A path component starts with a dot and the tree is missing. The state file may be in an operator's backup copy of
+    // a state directory, so report it instead of fetching its image.
+    reportUnusable(recovery, `${path}: ${DOT_NAME_MESSAGE}`, statePathOf(path), stateFile(nameOf(path)));
+    recovery.complete = false;
+    return;
+  }
+  recovery.found.push({
+    path,
+    committed,
+    missing,
+    isOther,
+    promised: pending === null ? null : { ...pending, stage: pending.stage ?? recovery.tag },
+    ...(record.canary === null || committed === null ? {} : { canary: record.canary }),
+    floor: floor === null ? null : { ...floor, removing: floor.removing && committed !== null },
+    published,
+  });
+}
