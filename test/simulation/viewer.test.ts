@@ -80,8 +80,8 @@ describe("recording a run for the viewer", () => {
     const list = states["n2"] ?? [];
     expect(snapshotAt(list, at("crash n2 weak")).get("process")).toBe("running");
     expect(snapshotAt(list, at("crash n2 weak") + 1).get("process")).toBe("down");
-    expect(snapshotAt(list, at("crash n2 weak") + 1).has("life.phase")).toBe(false);
-    expect(snapshotAt(list, entries.length).get("life.phase")).toBe("running");
+    expect(snapshotAt(list, at("crash n2 weak") + 1).has("runtime.phase")).toBe(false);
+    expect(snapshotAt(list, entries.length).get("runtime.phase")).toBe("running");
     const disk = snapshotAt(disks["n2"] ?? [], entries.length);
     expect(disk.get("/srv/site/current/number")).toMatch(/^\w+ file 1$/);
   });

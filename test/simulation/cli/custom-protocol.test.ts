@@ -57,7 +57,7 @@ test("the simulator explains the error when a --cast file has no `cast` export, 
   expect(without.err).toContain('import "cast"');
   const empty = await sim("compare", "--b", `kernel=${directory}`, "--seeds", "1..1");
   expect(empty.code).toBe(64);
-  expect(empty.err).toContain("has no kernel/server/dispatch/step.ts: give the path of a Ciruela checkout");
+  expect(empty.err).toContain("has no kernel/api.ts: give the path of a Ciruela checkout");
 });
 
 test.each([
