@@ -184,11 +184,11 @@ async function createConciseReporter({
     isCanary: canary !== null,
     now: Date.now,
     async surveyAfter(upload, awaitsRevert) {
-      const { surveyAfterFailure } = await import("./workflows/cluster/summary-queries.ts");
+      const { surveyAfterFailure } = await import("./workflows/cluster/post-upload-queries.ts");
       return surveyAfterFailure({ port, clusters }, upload, awaitsRevert);
     },
     async lookUpNames(servers) {
-      const { lookUpHostnames } = await import("./workflows/cluster/summary-queries.ts");
+      const { lookUpHostnames } = await import("./workflows/cluster/post-upload-queries.ts");
       return lookUpHostnames(servers, port);
     },
   });

@@ -17,8 +17,8 @@ import type { DataAmount, DiskRequest, DeltaCandidate } from "../storage/disk-re
 import type { MonoMs } from "../core/model/ids.ts";
 import { randomBelow } from "../core/base/prng.ts";
 import { CREDIT_UNIT_BYTES } from "../core/wire/limits.ts";
-import type { Request } from "../core/wire/messages/message.ts";
-import { MASK_INDEX, MASK_WHOLE } from "../core/wire/packets/packet.ts";
+import type { Request } from "../core/wire/messages/message-types.ts";
+import { MASK_INDEX, MASK_WHOLE } from "../core/wire/packets/packet-codec.ts";
 import { requestBlockBatch } from "./blocks/block-transfer.ts";
 import { isSearchingShiftedBlocks, deferShiftedBlocks, planDeltaTransfer } from "./blocks/delta-transfer.ts";
 import { countCopies } from "./sources/neighbours.ts";

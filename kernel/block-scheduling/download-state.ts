@@ -13,8 +13,8 @@ import type { PackedIndex } from "../core/index/packed.ts";
 import type { LogLine } from "../boundary/log-events.ts";
 import type { Prng } from "../core/base/prng.ts";
 import type { PersistedHookState } from "../core/wire/files/hook-file.ts";
-import type { Request } from "../core/wire/messages/message.ts";
-import { MASK_INDEX, MASK_WHOLE } from "../core/wire/packets/packet.ts";
+import type { Request } from "../core/wire/messages/message-types.ts";
+import { MASK_INDEX, MASK_WHOLE } from "../core/wire/packets/packet-codec.ts";
 import {
   type BlockSourceId,
   type BlockSlots,

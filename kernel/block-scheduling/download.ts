@@ -26,8 +26,8 @@ import { bytesOfIndex } from "../core/index/cache.ts";
 import type { PackedIndex } from "../core/index/packed.ts";
 import { findNonUtf8File } from "../core/index/format/non-utf8-names.ts";
 import { logLine } from "../boundary/log-events.ts";
-import type { BlockAvailability, Response } from "../core/wire/messages/message.ts";
-import { MASK_WHOLE } from "../core/wire/packets/packet.ts";
+import type { BlockAvailability, Response } from "../core/wire/messages/message-types.ts";
+import { MASK_WHOLE } from "../core/wire/packets/packet-codec.ts";
 import {
   requestCommit,
   startEarlyFetch,

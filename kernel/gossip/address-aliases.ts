@@ -16,7 +16,7 @@ import type { Effect } from "../boundary/effect.ts";
 import type { Address, Digest, MonoMs, VPath } from "../core/model/ids.ts";
 import { type Prng, nextUint32 } from "../core/base/prng.ts";
 import { compareText } from "../core/base/text.ts";
-import { type Packet, encodePacket } from "../core/wire/packets/packet.ts";
+import { type Packet, encodePacket } from "../core/wire/packets/packet-codec.ts";
 import type { PeerListEntry, PeerTable } from "./peer-table.ts";
 
 const CHALLENGE_INTERVAL_MS = 1_500; // minimum interval between challenges to one address

@@ -24,7 +24,7 @@ import {
   levelOf,
 } from "../core/model/ids.ts";
 import { compareText } from "../core/base/text.ts";
-import { type BaseDirs, MASK_WHOLE, type GossipedProgress } from "../core/wire/packets/packet.ts";
+import { type BaseDirs, MASK_WHOLE, type GossipedProgress } from "../core/wire/packets/packet-codec.ts";
 
 export type Peer = {
   readonly machine: MachineId;

@@ -1,7 +1,7 @@
 /** A server's gossip state: the peer table, the state of its rounds, and the recent deletions that it advertises. */
 import type { Config, Limits } from "../boundary/config.ts";
 import type { ImageId, MonoMs, Now, VPath } from "../core/model/ids.ts";
-import type { GossipMessage } from "../core/wire/packets/packet.ts";
+import type { GossipMessage } from "../core/wire/packets/packet-codec.ts";
 import { createRounds, type RoundState } from "./rounds.ts";
 import { createPeerTable, UNLISTED_BUDGET_PER_ROUND, type PeerTable } from "./peer-table.ts";
 

@@ -21,7 +21,7 @@ import {
   createIncrementalListing,
   updateListingEntry,
 } from "../core/wire/messages/incremental-listing.ts";
-import type { ListingPart } from "../core/wire/messages/message.ts";
+import type { ListingPart } from "../core/wire/messages/message-types.ts";
 import type { Listing, SignedState } from "../core/wire/signed-state.ts";
 import { encodeListing } from "../core/wire/files/state-file.ts";
 import { stateOf } from "./version.ts";

@@ -18,10 +18,10 @@ import type { ConnSide, Event } from "../boundary/event.ts";
 import { type Feature, type Features, commonFeatures, supportsFeature } from "../core/features/feature.ts";
 import { parseFeaturesHeader } from "../core/features/handshake-header.ts";
 import type { Address, ConnId, MonoMs } from "../core/model/ids.ts";
-import { encodeFrame } from "../core/wire/messages/frame.ts";
+import { encodeFrame } from "../core/wire/messages/frame-codec.ts";
 import { BLOCKS_RESPONSE_BYTES_MAX, LONG_RESPONSE_BYTES_MAX } from "../core/wire/limits.ts";
 import type { AuthProof } from "../boundary/security-mode.ts";
-import type { Message, Request, RequestId } from "../core/wire/messages/message.ts";
+import type { Message, Request, RequestId } from "../core/wire/messages/message-types.ts";
 import { TRACKED_FRAME_BYTES_MIN } from "./flow-control.ts";
 
 type OutstandingRequest<Tag> = { readonly tag: Tag; until: MonoMs };

@@ -14,7 +14,7 @@ import { FsFailure, type RootName, type StorageRoutine } from "./io/syscall-type
 import { listChanges } from "./commit/changed-files.ts";
 import { writeCleanShutdownMarker } from "./database/clean-shutdown.ts";
 import { commitStage, finishInterruptedCommit, finaliseWithoutCommit } from "./commit/commit.ts";
-import { copyBlock, dropCopy, finishCopy } from "./source/local-copy.ts";
+import { copyBlock, dropCopy, finishCopy } from "./source/write-download.ts";
 import { writeHookState, readHookStates } from "./database/hook-state.ts";
 import { encodeIndexDelta, reconstructIndex, loadIndexOrChecksums } from "./database/index-delta.ts";
 import {

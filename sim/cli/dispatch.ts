@@ -1,7 +1,7 @@
 /** The table of simulator commands, and the dispatcher that selects and runs one from the command line. */
 import { gaps, mutants } from "./mutation/mutation-commands.ts";
 import { type SimCommand, EXIT, helpSection, type PreparedCommand, SimUsageError } from "./command-spec.ts";
-import { compare } from "./commands/compare.ts";
+import { compare } from "./commands/compare-parameters.ts";
 import { demo } from "./commands/demo.ts";
 import { keep, property, replay, shrink, why } from "./commands/debug-failure.ts";
 import { fork } from "./commands/fork.ts";

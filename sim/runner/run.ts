@@ -14,7 +14,7 @@ import { type SimulatedCluster, coreServers, createCluster, isCore } from "./clu
 import { MachineFailure } from "../world/hosts/machine-failure.ts";
 import { performAction } from "./faults/perform-action.ts";
 import { healCluster } from "./faults/heal.ts";
-import { checkVersionHistories } from "./checks/version-history.ts";
+import { checkVersionHistories } from "./checks/collect-version-history.ts";
 import type { Host } from "../world/hosts/host-types.ts";
 import { withDeterminismGuard } from "../world/hosts/determinism-guard.ts";
 import {

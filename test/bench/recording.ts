@@ -9,7 +9,7 @@ import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate as letOthersRun } from "node:timers/promises";
 import { inflateRawSync } from "node:zlib";
-import { createRecorder } from "../../adapters/daemon/recording/flight-recorder.ts";
+import { createRecorder } from "../../adapters/daemon/recording/in-memory-recorder.ts";
 import type { Machine } from "../../adapters/runtime/ports.ts";
 import { createNode, type NodeState, step, wakeAt } from "../../kernel/server/dispatch/step.ts";
 import {

@@ -22,7 +22,7 @@ import { okResult, errorResult, type Result } from "../../../kernel/core/base/re
 import { errnoOf } from "../../process/io/os-error.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
-import { withTrustedKeys } from "../session/setup.ts";
+import { withTrustedKeys } from "../session/load-credentials.ts";
 import { jsonObject } from "../output/json/json-schema.ts";
 import { originToJson, formatOrigin } from "../output/notices/version-origin.ts";
 import {

@@ -2,7 +2,7 @@
 import { errorResult } from "../../../kernel/core/base/result.ts";
 import { defineCommand } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
-import { withTrustedKeys } from "../session/setup.ts";
+import { withTrustedKeys } from "../session/load-credentials.ts";
 import { jsonObject } from "../output/json/json-schema.ts";
 import { quoted, textOfPath } from "../output/text-formatting.ts";
 import { combineResults, parseDirOption, parseFileOption } from "../args/path-arguments.ts";

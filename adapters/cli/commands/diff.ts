@@ -3,7 +3,7 @@ import { findPredecessor } from "../../../kernel/client/survey/release-history.t
 import { okResult } from "../../../kernel/core/base/result.ts";
 import { defineCommand } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
-import { withTrustedKeys } from "../session/setup.ts";
+import { withTrustedKeys } from "../session/load-credentials.ts";
 import { parseReadArguments } from "../args/path-arguments.ts";
 import { DIR_OPTION, optional, readOptions, parseImageIdPrefix } from "../args/options.ts";
 import { changesBetween, printEntryChanges } from "../workflows/read/version-diff.ts";

@@ -7,7 +7,7 @@ import { basename, dirname, join } from "node:path";
 import { isPipe } from "../../crypto/ssh-keys/piped-keys.ts";
 import { defineCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
-import { withSigningKeys } from "../session/setup.ts";
+import { withSigningKeys } from "../session/load-credentials.ts";
 import { quoted, shellQuote } from "../output/text-formatting.ts";
 import type { Reporter } from "../output/reporter.ts";
 import { formatHostArguments } from "../args/hosts.ts";

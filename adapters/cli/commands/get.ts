@@ -7,7 +7,7 @@ import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { defineCommand } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
-import { withTrustedKeys } from "../session/setup.ts";
+import { withTrustedKeys } from "../session/load-credentials.ts";
 import { createFetchProgress } from "../output/plain/download-progress.ts";
 import { jsonObject } from "../output/json/json-schema.ts";
 import { formatBytes, quoted } from "../output/text-formatting.ts";

@@ -5,7 +5,7 @@ import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { defineCommand } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
-import { withTrustedKeys } from "../session/setup.ts";
+import { withTrustedKeys } from "../session/load-credentials.ts";
 import { jsonObject } from "../output/json/json-schema.ts";
 import { formatServerNames } from "../output/notices/server-descriptions.ts";
 import { type HistoryEntry, renderHistory } from "../output/terminal/history-table.ts";

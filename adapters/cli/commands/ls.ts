@@ -3,7 +3,7 @@ import { entryOf } from "../../../kernel/core/index/accessors.ts";
 import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { defineCommand } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
-import { withTrustedKeys } from "../session/setup.ts";
+import { withTrustedKeys } from "../session/load-credentials.ts";
 import { quoted, textOfPath } from "../output/text-formatting.ts";
 import { combineResults, parseDirOption, parseFileOption } from "../args/path-arguments.ts";
 import { parseEntryPoints } from "../args/hosts.ts";

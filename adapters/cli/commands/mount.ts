@@ -101,7 +101,7 @@ export default defineCommand({
     context.behaviour.keepsStatusOnSignal = true;
     context.behaviour.reportsUploads = wanted.kind === "commit" || wanted.kind === "end";
     if (wanted.kind === "begin")
-      return (await import("../mount/prepare.ts")).startMount(command, wanted, context);
+      return (await import("../mount/start-mount.ts")).startMount(command, wanted, context);
     if (wanted.kind === "list") return (await import("../mount/list.ts")).printMountList(context);
     if (wanted.kind === "status")
       return (await import("../mount/list.ts")).printMountStatus(wanted.directory, context);

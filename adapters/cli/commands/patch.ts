@@ -23,7 +23,7 @@ import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { errnoOf, removeQuietly } from "../../process/io/os-error.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
-import { withSigningKeys } from "../session/setup.ts";
+import { withSigningKeys } from "../session/load-credentials.ts";
 import { pluralise } from "../../plural.ts";
 import { jsonObject } from "../output/json/json-schema.ts";
 import { newestTimestampOf } from "../output/notices/version-origin.ts";

@@ -4,7 +4,7 @@ import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { defineCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
-import { withSigningKeys } from "../session/setup.ts";
+import { withSigningKeys } from "../session/load-credentials.ts";
 import { quoted } from "../output/text-formatting.ts";
 import type { Reporter } from "../output/reporter.ts";
 import {
@@ -24,7 +24,7 @@ import {
   parseFileCommand,
   describeStagingError,
 } from "../workflows/update/change-file.ts";
-import { isPrivateEntry } from "../workflows/local/private-files.ts";
+import { isPrivateEntry } from "../workflows/local/permission-exposure.ts";
 import { copyContent } from "../workflows/update/copy-content.ts";
 import {
   awaitRescan,

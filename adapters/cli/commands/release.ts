@@ -15,7 +15,7 @@ import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
-import { withSigningKeys } from "../session/setup.ts";
+import { withSigningKeys } from "../session/load-credentials.ts";
 import { formatServerNames } from "../output/notices/server-descriptions.ts";
 import { printable } from "../output/text-formatting.ts";
 import { displayId, type Reporter } from "../output/reporter.ts";

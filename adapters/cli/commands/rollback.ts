@@ -14,7 +14,7 @@ import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
-import { withSigningKeys } from "../session/setup.ts";
+import { withSigningKeys } from "../session/load-credentials.ts";
 import { formatServerNames } from "../output/notices/server-descriptions.ts";
 import { printable, shortId } from "../output/text-formatting.ts";
 import type { ReleaseOperation } from "../output/terminal/operation-messages.ts";

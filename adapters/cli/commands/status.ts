@@ -9,7 +9,7 @@ import { parseVPath } from "../../../kernel/core/model/ids.ts";
 import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { defineCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
-import { withTrustedKeys } from "../session/setup.ts";
+import { withTrustedKeys } from "../session/load-credentials.ts";
 import { jsonObject, type JsonFields, type NestedJsonFields } from "../output/json/json-schema.ts";
 import {
   formatServerName,
@@ -69,7 +69,7 @@ export default defineCommand({
       const newest = latestSignatureTimes(servers);
       for (const server of servers) printServer(server, newest, reporter);
     } else {
-      const { fetchClusterDetails } = await import("../workflows/cluster/cluster-details.ts");
+      const { fetchClusterDetails } = await import("../workflows/cluster/fetch-status-details.ts");
       const details = await fetchClusterDetails(servers, command.port);
       const facts = { ...details, servers, path: command.path, nowMs: Date.now() };
       reporter.terminal.conclude(renderStatus(facts, reporter.terminal.columns()));

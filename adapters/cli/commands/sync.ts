@@ -5,7 +5,7 @@ import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
-import { setUpUploadAccess, withSigningKeys } from "../session/setup.ts";
+import { setUpUploadAccess, withSigningKeys } from "../session/load-credentials.ts";
 import { quoted } from "../output/text-formatting.ts";
 import { sameClusterHint } from "../workflows/cluster/duplicate-cluster-hint.ts";
 import type { Reporter } from "../output/reporter.ts";

@@ -7,7 +7,7 @@ import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
-import { withSigningKeys } from "../session/setup.ts";
+import { withSigningKeys } from "../session/load-credentials.ts";
 import { quoted } from "../output/text-formatting.ts";
 import { parseClusters } from "../args/hosts.ts";
 import {

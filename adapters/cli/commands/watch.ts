@@ -13,7 +13,7 @@ import { type Version, watchVersions } from "../../../readers/ciruela-reader.js"
 import { errnoOf } from "../../process/io/os-error.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT, type ErrorClass } from "../session/exit-status.ts";
-import { withClusterAccess } from "../session/setup.ts";
+import { withClusterAccess } from "../session/load-credentials.ts";
 import { jsonObject, type JsonFields } from "../output/json/json-schema.ts";
 import { printable, quoted } from "../output/text-formatting.ts";
 import { describeLatestAuthFailure } from "../output/notices/auth-failures.ts";

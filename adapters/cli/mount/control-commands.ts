@@ -33,15 +33,15 @@ import {
   type MountLocation,
   locateMount,
   withSavedOptions,
-} from "./context.ts";
+} from "./subcommand-setup.ts";
 import {
   readUncommittedChanges,
   failDamagedChanges,
   type UncommittedChanges,
   formatChangesLocation,
   uploadMountChanges,
-} from "./upload.ts";
-import { rebaseTree, type MountVersionSource, createMountVersionSource } from "./versions.ts";
+} from "./upload-changes.ts";
+import { rebaseTree, type MountVersionSource, createMountVersionSource } from "./open-and-rebase.ts";
 import { NO_TRUST } from "../workflows/trust/trusted-keys.ts";
 import { runWithCleanup } from "../workflows/local/temporary-directory.ts";
 

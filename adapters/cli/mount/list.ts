@@ -10,8 +10,8 @@ import { SYSEXIT } from "../session/exit-status.ts";
 import { jsonObject } from "../output/json/json-schema.ts";
 import { printable, quoted } from "../output/text-formatting.ts";
 import { printDifferences } from "../workflows/read/version-diff.ts";
-import { failNotMounted, isMounted, locateMount } from "./context.ts";
-import { readUncommittedChanges, failDamagedChanges, type UncommittedChanges } from "./upload.ts";
+import { failNotMounted, isMounted, locateMount } from "./subcommand-setup.ts";
+import { readUncommittedChanges, failDamagedChanges, type UncommittedChanges } from "./upload-changes.ts";
 
 export async function printMountList({ reporter }: CommandContext): Promise<number> {
   for (const stateDirectory of listStateDirectories()) {

@@ -9,9 +9,9 @@ import { SYSEXIT } from "../session/exit-status.ts";
 import { UPLOAD_OUTCOME_TEXTS } from "../output/reason-codes.ts";
 import { quoted } from "../output/text-formatting.ts";
 import { withFail } from "../output/reporter.ts";
-import { loadMountKeys, type ActiveMount } from "./context.ts";
-import { uploadMountChanges } from "./upload.ts";
-import { rebaseTree } from "./versions.ts";
+import { loadMountKeys, type ActiveMount } from "./subcommand-setup.ts";
+import { uploadMountChanges } from "./upload-changes.ts";
+import { rebaseTree } from "./open-and-rebase.ts";
 
 /** Uploads or keeps the changes of an unmounted tree, and returns the exit status. */
 export async function finishUnmount(

@@ -8,7 +8,7 @@ import {
   encodeRecordingHeader,
   frameRecordingPart,
 } from "./file-format.ts";
-import type { RecordingSink } from "./flight-recorder.ts";
+import type { RecordingSink } from "./in-memory-recorder.ts";
 
 const BUFFERED_BYTES_MAX = 8 * 1024 * 1024; // Write buffer for a disk that is slower than the server.
 const MAGIC = "ciruela recording";

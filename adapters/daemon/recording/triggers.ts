@@ -5,7 +5,7 @@ import { errnoOf } from "../../process/io/os-error.ts";
 import type { Machine, Tracer } from "../../runtime/ports.ts";
 import { writeRecording } from "./rotation.ts";
 import type { RecordingHeader } from "./file-format.ts";
-import { createRecorder } from "./flight-recorder.ts";
+import { createRecorder } from "./in-memory-recorder.ts";
 import { openRecordingFile } from "./file-sink.ts";
 
 const FAILURE_LENGTH_MAX = 500;

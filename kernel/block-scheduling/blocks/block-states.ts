@@ -15,7 +15,7 @@ import { assert } from "../../core/base/assert.ts";
 import type { OpId } from "../../core/model/ids.ts";
 import { type Prng, shuffle } from "../../core/base/prng.ts";
 import { CREDIT_UNIT_BYTES } from "../../core/wire/limits.ts";
-import { MASK_WHOLE } from "../../core/wire/packets/packet.ts";
+import { MASK_WHOLE } from "../../core/wire/packets/packet-codec.ts";
 
 /**
  * Maximum number of slots (blocks to fetch) in one download, which limits its memory. This is five times the number of

@@ -16,8 +16,8 @@ import {
   BLOCKS_PER_REQUEST_MAX,
   CREDIT_UNIT_BYTES,
 } from "../../core/wire/limits.ts";
-import type { Request } from "../../core/wire/messages/message.ts";
-import { MASK_WHOLE } from "../../core/wire/packets/packet.ts";
+import type { Request } from "../../core/wire/messages/message-types.ts";
+import { MASK_WHOLE } from "../../core/wire/packets/packet-codec.ts";
 import { printHintPath } from "../../core/index/blocks/location-hint.ts";
 import { pieceLayoutOf, positionInShare } from "../sources/image-shares.ts";
 import {

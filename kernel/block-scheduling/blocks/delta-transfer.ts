@@ -8,13 +8,13 @@
  * match against the block's hash. A download caches the checksums for other servers, and fetches on their behalf any
  * ranges that it does not need itself.
  */
-import type { Request } from "../../core/wire/messages/message.ts";
+import type { Request } from "../../core/wire/messages/message-types.ts";
 import type { DiskResult } from "../../storage/disk-requests.ts";
 import type { MonoMs, OpId } from "../../core/model/ids.ts";
 import { type PackedIndex, WEAK_CHECKSUM_BYTES } from "../../core/index/packed.ts";
 import { firstBlockOf, locateBlock } from "../../core/index/accessors.ts";
 import { CHECKSUMS_PER_RESPONSE } from "../../core/wire/limits.ts";
-import { MASK_WHOLE } from "../../core/wire/packets/packet.ts";
+import { MASK_WHOLE } from "../../core/wire/packets/packet-codec.ts";
 import { recordStoredBlocks, rewindScheduler } from "./block-transfer.ts";
 import { deferDuplicateBlocks } from "./deduplication.ts";
 import {

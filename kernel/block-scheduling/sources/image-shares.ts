@@ -8,7 +8,7 @@
  */
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { BLOCKS_PER_REQUEST_MAX, CREDIT_UNIT_BYTES } from "../../core/wire/limits.ts";
-import type { UploadShare } from "../../core/wire/messages/message.ts";
+import type { UploadShare } from "../../core/wire/messages/message-types.ts";
 
 /**
  * Minimum number of requests for a large image. Each request costs a server as much CPU time as several blocks, but

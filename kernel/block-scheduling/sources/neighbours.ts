@@ -7,7 +7,7 @@
  */
 import type { ImageId, MachineId } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
-import type { BlockAvailability } from "../../core/wire/messages/message.ts";
+import type { BlockAvailability } from "../../core/wire/messages/message-types.ts";
 import type { BlockSourceId } from "../blocks/block-states.ts";
 
 /**

@@ -7,8 +7,8 @@
 import type { Limits } from "../../boundary/config.ts";
 import type { MonoMs } from "../../core/model/ids.ts";
 import { type Prng, randomBelow } from "../../core/base/prng.ts";
-import { MASK_WHOLE } from "../../core/wire/packets/packet.ts";
-import type { UploadShare } from "../../core/wire/messages/message.ts";
+import { MASK_WHOLE } from "../../core/wire/packets/packet-codec.ts";
+import type { UploadShare } from "../../core/wire/messages/message-types.ts";
 import type { PieceLayout } from "./image-shares.ts";
 import type { BlockSourceId } from "../blocks/block-states.ts";
 

@@ -7,7 +7,7 @@
  */
 import type { ImageId, MachineId, MonoMs } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
-import type { UploadShare } from "../../core/wire/messages/message.ts";
+import type { UploadShare } from "../../core/wire/messages/message-types.ts";
 import { selectNeighbours } from "./neighbours.ts";
 import { type PieceLayout, pieceLayoutOf, positionInShare } from "./image-shares.ts";
 

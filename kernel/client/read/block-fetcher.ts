@@ -37,7 +37,7 @@ import {
   NO_SUCH_BLOCK,
   type Request,
   type Response,
-} from "../../core/wire/messages/message.ts";
+} from "../../core/wire/messages/message-types.ts";
 import {
   deliverBlockResult,
   failIfGone,
@@ -72,7 +72,7 @@ import {
   type ReaderRequestTag,
   type ReaderOperation,
 } from "./state.ts";
-import { needsMtimes, beginMtimeFetch, cancelMtimeRequest } from "./mtimes.ts";
+import { needsMtimes, beginMtimeFetch, cancelMtimeRequest } from "./fetch-mtimes.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
 
 export const READER_TICK_MS = 250;

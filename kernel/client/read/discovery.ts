@@ -8,7 +8,7 @@ import { withoutLocalAddresses } from "../local-addresses.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
 import { shuffle } from "../../core/base/prng.ts";
 import { resolvePeerName, qualifyPeerName } from "../peer-names.ts";
-import type { HostList } from "../../core/wire/messages/message.ts";
+import type { HostList } from "../../core/wire/messages/message-types.ts";
 import type { ReaderState } from "./state.ts";
 
 /**

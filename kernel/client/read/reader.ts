@@ -71,7 +71,7 @@ import {
   type ReaderRequestTag,
   type ReaderOperation,
 } from "./state.ts";
-import { storeMtimeBatch } from "./mtimes.ts";
+import { storeMtimeBatch } from "./fetch-mtimes.ts";
 import {
   completeRpcRequest,
   sendRpcRequest,
@@ -87,13 +87,13 @@ import { uploadPayload } from "../../signatures/payload.ts";
 import { signatureChecksFor, findSigners } from "../../signatures/signers.ts";
 import type { DiskResult } from "../../storage/disk-requests.ts";
 import { type VersionRank, type Version, versionOf } from "../../reconciliation/version.ts";
-import { decodeFrame } from "../../core/wire/messages/frame.ts";
+import { decodeFrame } from "../../core/wire/messages/frame-codec.ts";
 import {
   type Hosts,
   isTransientError,
   type Request,
   type Response,
-} from "../../core/wire/messages/message.ts";
+} from "../../core/wire/messages/message-types.ts";
 import type { Listing, SignedState } from "../../core/wire/signed-state.ts";
 import { registerOperation, takeOperation } from "../../boundary/pending-operations.ts";
 

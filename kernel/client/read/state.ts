@@ -12,7 +12,7 @@ import type { RootName } from "../../storage/io/syscall-types.ts";
 import type { ByteString } from "../../core/base/text.ts";
 import type { ReportedPeerName } from "../peer-names.ts";
 import type { VersionRank } from "../../reconciliation/version.ts";
-import type { Hosts } from "../../core/wire/messages/message.ts";
+import type { Hosts } from "../../core/wire/messages/message-types.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
 import { type ReaderFetchState, requeueConnectionBlocks, type BlockLookupMethod } from "./block-queue.ts";
 

@@ -5,7 +5,7 @@
  *                `----> through a relay, up to twice ---------------------------+--> silent, once both routes have failed
  *
  * The retry and the relayed request run in parallel, so that a firewall that drops packets costs one timeout in total,
- * not one per page or attempt. `responses.ts` records the results.
+ * not one per page or attempt. `record-responses.ts` records the results.
  */
 import type { Effect } from "../../boundary/effect.ts";
 import type { Address, MachineId, Now } from "../../core/model/ids.ts";

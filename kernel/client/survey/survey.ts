@@ -38,9 +38,9 @@ import {
   parseServerStatus,
   type SilentPeer,
 } from "../../boundary/status/server-status.ts";
-import { buildSurveyResults } from "./results.ts";
+import { buildSurveyResults } from "./merge-results.ts";
 import { advanceSurveyRequests, createRoute, isPastFirstAttempts, refetchPage } from "./routing.ts";
-import { type HttpResponseEvent, receiveSurveyResponse } from "./responses.ts";
+import { type HttpResponseEvent, receiveSurveyResponse } from "./record-responses.ts";
 import { parseRefusedVersion, parseListedVersions } from "./history-page.ts";
 import type {
   SurveyOperation,

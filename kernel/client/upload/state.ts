@@ -155,7 +155,7 @@ export type UploadSource = {
   blocks: BlockTable | null;
 };
 
-/** The state of the repeated surveys of a cluster. See `cluster/surveys.ts`. */
+/** The state of the repeated surveys of a cluster. See `cluster/periodic-surveys.ts`. */
 export type ClusterSurveys = {
   survey: SurveyState | null;
   /** The number of surveys that have finished. */

@@ -5,7 +5,7 @@
  *
  *   scanning (and querying the latest timestamps) -> sealing -> signed -> announcing <-> serving -> finished
  *
- * `progress/completion.ts` decides when an upload has finished, and why. Nothing is announced until every source has been
+ * `progress/completion-rules.ts` decides when an upload has finished, and why. Nothing is announced until every source has been
  * scanned and signed, so that an unreadable source leaves the cluster unchanged.
  *
  * Unlike in 0.6.12, a receipt counts only for the image that we uploaded, one accepting server is enough to finish, and
@@ -37,12 +37,12 @@ import {
   handleUploadNotification,
   reportUnreachableEntryPoints,
   handleUploadResponse,
-} from "./offers/announce.ts";
-import { createSurveys, surveyWhenDue, handleSurveyResponse } from "./cluster/surveys.ts";
-import { pollForConfirmations, handleConfirmResponse } from "./progress/confirm.ts";
+} from "./offers/offer-upload.ts";
+import { createSurveys, surveyWhenDue, handleSurveyResponse } from "./cluster/periodic-surveys.ts";
+import { pollForConfirmations, handleConfirmResponse } from "./progress/poll-confirmation.ts";
 import { pollThroughRelays, handleRelayedPollResponse } from "./progress/relayed-confirm.ts";
 import { placeholderIndexFor } from "./source/re-sign.ts";
-import { createClusterMembership } from "./cluster/membership.ts";
+import { createClusterMembership } from "./cluster/track-peer-lists.ts";
 import { createThroughputMeter, recordThroughputSample } from "./progress/throughput.ts";
 import { handleCandidateResolved, resolveEntryPoint, handleEntryPointResolved } from "./cluster/discovery.ts";
 import {
@@ -50,7 +50,7 @@ import {
   queryLatestTimestamps,
   handleTimestampPage,
   handleTimestampVerified,
-} from "./source/latest-timestamp.ts";
+} from "./source/query-latest-signature.ts";
 import {
   advanceScan,
   isRefusedAsEmpty,
@@ -60,8 +60,13 @@ import {
   handleIndexSealed,
   attachSignatures,
   SOURCE_EMPTY,
-} from "./source/scan.ts";
-import { handleBlockRead, handleBlocksRead, handleIndexDelta, serveUploaderRequest } from "./source/serve.ts";
+} from "./source/scan-and-sign.ts";
+import {
+  handleBlockRead,
+  handleBlocksRead,
+  handleIndexDelta,
+  serveUploaderRequest,
+} from "./source/serve-requests.ts";
 import { pollServerProgress, handleProgressResponse } from "./progress/server-progress.ts";
 import { assignShares } from "./offers/share-assignment.ts";
 import {
@@ -76,9 +81,9 @@ import {
 } from "./state.ts";
 import { handleChecksumsRead } from "./source/checksums.ts";
 import { beginBatch, endBatch, createFirstBatch, activeTransfers } from "./offers/batches.ts";
-import { finishIfDecided, transferProgressOf, reportOutcome } from "./progress/completion.ts";
+import { finishIfDecided, transferProgressOf, reportOutcome } from "./progress/completion-rules.ts";
 import { createWaitLog, reportWait } from "./progress/wait-reasons.ts";
-import { type FrameRequestRef, decodeFrame } from "../../core/wire/messages/frame.ts";
+import { type FrameRequestRef, decodeFrame } from "../../core/wire/messages/frame-codec.ts";
 import { INDEX_FRAME_BYTES_MAX } from "../../core/wire/limits.ts";
 import { takeOperation } from "../../boundary/pending-operations.ts";
 

@@ -17,10 +17,10 @@ import {
   handlePushedIndex,
 } from "../replication/downloads/downloads.ts";
 import { trackOrphanedDownloads } from "../replication/downloads/orphaned-downloads.ts";
-import { handleRequest } from "../replication/serving/requests.ts";
+import { handleRequest } from "../replication/serving/handle-requests.ts";
 import { invalidatePeerVersions } from "../cluster/membership/version-detection.ts";
 import { handleLegacyPushResponse } from "../cluster/membership/legacy-push.ts";
-import { reportInvalidListing } from "../monitoring/problems/messages.ts";
+import { reportInvalidListing } from "../monitoring/problems/image-problems.ts";
 import {
   handleFollow,
   dropSubscriptions,
@@ -41,8 +41,8 @@ import {
 import { releaseConnectionCredit } from "../../rpc/flow-control.ts";
 import { recordPeerResponse, startProbingPeer } from "../monitoring/stalls/connectivity-probes.ts";
 import { hasFullAccess } from "../cluster/auth/read-authorisation.ts";
-import { decodeFrame, isResponse } from "../../core/wire/messages/frame.ts";
-import type { Response, Notification } from "../../core/wire/messages/message.ts";
+import { decodeFrame, isResponse } from "../../core/wire/messages/frame-codec.ts";
+import type { Response, Notification } from "../../core/wire/messages/message-types.ts";
 
 export function handleConnectionClosed(node: NodeState, conn: ConnId): void {
   const connection = node.connections.conns.get(conn);

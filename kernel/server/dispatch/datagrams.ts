@@ -45,11 +45,16 @@ import { mayBeAwaited, clientsServing } from "../state/replication/receipts.ts";
 import { ownDigest } from "../replication/anti-entropy/digests.ts";
 import { handlePeerDigest } from "../replication/anti-entropy/anti-entropy.ts";
 import { decodePacketCached } from "../../core/wire/packets/decode-cache.ts";
-import { type GossipMessage, MASK_INDEX, MASK_WHOLE, decodePacket } from "../../core/wire/packets/packet.ts";
+import {
+  type GossipMessage,
+  MASK_INDEX,
+  MASK_WHOLE,
+  decodePacket,
+} from "../../core/wire/packets/packet-codec.ts";
 import { handleConfigDigest, handleConfigList } from "../cluster/membership/config-lists.ts";
 import { notifySourcesChanged } from "../replication/downloads/downloads.ts";
 import { forgetPeerVersion } from "../cluster/membership/version-detection.ts";
-import { requestIdentity, handleOwnIdDatagram } from "../cluster/membership/identity.ts";
+import { requestIdentity, handleOwnIdDatagram } from "../cluster/membership/verify-machine-id.ts";
 import { deletedImages, trackLegacyDownload } from "../cluster/membership/legacy-downloads.ts";
 import { handleMachineMoved } from "../cluster/membership/duplicate-ids.ts";
 import { handleCanaryMessage } from "../releases/canary/canary.ts";

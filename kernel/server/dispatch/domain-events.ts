@@ -48,7 +48,7 @@ import {
   retainUnreleased,
 } from "../releases/history/retained-versions.ts";
 import { isRetainedStage } from "../state/releases/history.ts";
-import { CANARY_FAILED, failCanaryOnAbort, canaryOf } from "../releases/canary/plans.ts";
+import { CANARY_FAILED, failCanaryOnAbort, canaryOf } from "../releases/canary/commit-gate.ts";
 import { CHECK_FAILED, CHECK_REFUSED } from "../../core/model/hook-report.ts";
 import {
   retryAfterHook,
@@ -59,7 +59,7 @@ import {
   hasPendingHook,
 } from "../releases/hooks/persistent-state.ts";
 import { completeMessageOf } from "../releases/hooks/report-results.ts";
-import { updateHookProblem } from "../releases/hooks/failures.ts";
+import { updateHookProblem } from "../releases/hooks/report-failures.ts";
 import { keyOf, parentOf, type VPath } from "../../core/model/ids.ts";
 import { cacheIndex } from "../../core/index/cache.ts";
 import { setProblem } from "../state/monitoring/problems.ts";
@@ -68,7 +68,7 @@ import {
   clearDirectoryProblems,
   resolveMissingImage,
   clearStartupProblem,
-} from "../monitoring/problems/messages.ts";
+} from "../monitoring/problems/image-problems.ts";
 import { sendReceipts, notifyAborted } from "../replication/receipts/receipts.ts";
 import { discardAntiEntropyState, invalidateReconciledBase } from "../state/replication/anti-entropy.ts";
 import { isInKeepList, type ImageRemoval, resetRetentionDecisions } from "../state/maintenance/retention.ts";

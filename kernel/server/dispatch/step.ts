@@ -12,7 +12,7 @@ import { handleSpareTrimmed } from "../maintenance/gc/tree-recycling.ts";
 import { createGcState } from "../state/maintenance/gc.ts";
 import type { Config } from "../../boundary/config.ts";
 import { handleRecoveryResult, handleRestoreResult } from "../maintenance/directories/startup-recovery.ts";
-import { handleStartupCheck } from "../maintenance/directories/startup-problems.ts";
+import { handleStartupCheck } from "../maintenance/directories/clear-startup-problems.ts";
 import { createDirectoriesState } from "../state/maintenance/directories.ts";
 import { dispatchDownloadDiskResult } from "../replication/downloads/downloads.ts";
 import { createDownloadsState, findDownloadByStage } from "../state/replication/downloads.ts";
@@ -57,9 +57,9 @@ import {
   forgetUnlistedPeerVersions,
   handleVersionProbe,
 } from "../cluster/membership/version-detection.ts";
-import { handleIdentityPage } from "../cluster/membership/identity.ts";
-import { saveOnShutdown } from "../maintenance/gc/persisted-state.ts";
-import { serveQueuedRequests } from "../replication/serving/requests.ts";
+import { handleIdentityPage } from "../cluster/membership/verify-machine-id.ts";
+import { saveOnShutdown } from "../maintenance/gc/save-counters-and-clock.ts";
+import { serveQueuedRequests } from "../replication/serving/handle-requests.ts";
 import {
   handleDirectoryScan,
   scanNextDirectory,
@@ -77,7 +77,7 @@ import {
 import { recordIncarnation } from "../cluster/membership/duplicate-ids.ts";
 import { sendPendingSubscriptions, announceNewBlocks } from "../replication/downloads/subscriptions.ts";
 import { recomputeReservations } from "../maintenance/gc/space-reservations.ts";
-import { detectReplacedRoots, handleSpaceMeasurement } from "../maintenance/gc/space.ts";
+import { detectReplacedRoots, handleSpaceMeasurement } from "../maintenance/gc/free-space-monitor.ts";
 import { reportWriteFailures } from "../maintenance/gc/write-failures.ts";
 import { createHistoryState } from "../state/releases/history.ts";
 import { setProblemAndRelog, logProblemChanges } from "../monitoring/problems/logging.ts";

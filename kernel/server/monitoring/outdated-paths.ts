@@ -1,5 +1,5 @@
 /** Finds outdated paths: paths for which this server knows of a newer version than the one it serves. */
-import { awaitedServers, canaryOf } from "../releases/canary/plans.ts";
+import { awaitedServers, canaryOf } from "../releases/canary/commit-gate.ts";
 import { getEntry } from "../../reconciliation/catalog.ts";
 import { compareVersions, type VersionRank } from "../../reconciliation/version.ts";
 import type { VPath } from "../../core/model/ids.ts";

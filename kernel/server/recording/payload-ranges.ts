@@ -1,6 +1,6 @@
 /** Locates the payload in a CBOR frame: the file contents or index text that a recording must omit. */
 import { utf8Encode } from "../../core/base/text.ts";
-import { isResponse } from "../../core/wire/messages/frame.ts";
+import { isResponse } from "../../core/wire/messages/frame-codec.ts";
 
 /** The CBOR-encoded names of the responses whose `data` field holds a payload. */
 const PAYLOAD_RESPONSES = ["GetBlock", "GetBlocks", "GetIndex", "GetIndexAt"].map((name) =>

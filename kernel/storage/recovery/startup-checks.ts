@@ -1,6 +1,6 @@
 /**
  * Recovery attaches a check to each problem that it reports. The server repeats the check with backoff
- * (`directories/startup-problems.ts`), and resolves the problem when the check succeeds (`run-startup-check.ts`).
+ * (`directories/clear-startup-problems.ts`), and resolves the problem when the check succeeds (`run-startup-check.ts`).
  */
 import type { VPath } from "../../core/model/ids.ts";
 import type { FileName, RootName } from "../io/syscall-types.ts";

@@ -8,7 +8,7 @@ import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import type { Address, ConnId, MachineId, OpId } from "../../../kernel/core/model/ids.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
-import { decodeFrame, isResponse } from "../../../kernel/core/wire/messages/frame.ts";
+import { decodeFrame, isResponse } from "../../../kernel/core/wire/messages/frame-codec.ts";
 import type { Process } from "../../world/hosts/host-types.ts";
 import type { Crypto } from "../../world/determinism/cached-crypto.ts";
 import type { ProtocolUnderTest } from "../../runner/protocols/protocol-interface.ts";

@@ -4,7 +4,7 @@
  */
 import type { Address, MachineId } from "../../../kernel/core/model/ids.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
-import type { UploadShare } from "../../../kernel/core/wire/messages/message.ts";
+import type { UploadShare } from "../../../kernel/core/wire/messages/message-types.ts";
 
 /** At time `at`, the server `by` subscribes to the block announcements of the server `of`. */
 export type FollowSubscription = { readonly by: Address; readonly of: Address; readonly at: number };

@@ -2,13 +2,13 @@
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { hashOfBlock, pathOf, locateBlock } from "../../../kernel/core/index/accessors.ts";
-import { encodeFrame } from "../../../kernel/core/wire/messages/frame.ts";
+import { encodeFrame } from "../../../kernel/core/wire/messages/frame-codec.ts";
 import type {
   BlockAvailability,
   Message,
   Request,
   RequestId,
-} from "../../../kernel/core/wire/messages/message.ts";
+} from "../../../kernel/core/wire/messages/message-types.ts";
 import { FRAME_HEADER_BYTES } from "../../world/network/connections.ts";
 
 const SAMPLE_REQUEST_ID = 10_000 as RequestId;

@@ -40,8 +40,8 @@ import {
   markFrameSent,
 } from "../../../kernel/rpc/flow-control.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
-import type { BlockAvailability, UploadShare } from "../../../kernel/core/wire/messages/message.ts";
-import { MASK_INDEX, MASK_WHOLE } from "../../../kernel/core/wire/packets/packet.ts";
+import type { BlockAvailability, UploadShare } from "../../../kernel/core/wire/messages/message-types.ts";
+import { MASK_INDEX, MASK_WHOLE } from "../../../kernel/core/wire/packets/packet-codec.ts";
 import {
   type BandwidthQueue,
   createBandwidthQueue,

@@ -51,7 +51,7 @@ import { createQuiescenceChecker, type QuiescenceReport } from "./replication/qu
 import { createAutoCleanChecker } from "./retention/auto-clean.ts";
 import { createSpareTreeChecker } from "./storage/spare-trees.ts";
 import { createFailureDetectionChecker } from "./membership/failure-detection.ts";
-import { createMessageChecker } from "./network/messages.ts";
+import { createMessageChecker } from "./network/message-limits.ts";
 import {
   createPublishedTreeChecker,
   directoriesInUse,

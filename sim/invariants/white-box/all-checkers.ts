@@ -9,7 +9,7 @@ import { createConfirmationChecker } from "./confirmations.ts";
 import { createAccountingChecker } from "./accounting.ts";
 import { createProblemCauseChecker } from "./problem-causes.ts";
 import { createFailureCauseChecker } from "./failure-causes.ts";
-import { createMetricsChecker } from "./metrics.ts";
+import { createMetricsChecker } from "./metrics-and-history.ts";
 import { createRetentionChecker } from "./retention.ts";
 import { createDownloadTimeChecker } from "./download-time.ts";
 import { createMembershipChecker } from "./client-membership.ts";

@@ -8,7 +8,7 @@
 import { type Content, contentBytes } from "../../world/disk/content/generated-trees.ts";
 import { IMAGES_ROOT } from "../../world/network/addresses.ts";
 import { Violation } from "../black-box/oracle.ts";
-import { committedImageAt } from "../../runner/checks/version-history.ts";
+import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import {
   contentAt,

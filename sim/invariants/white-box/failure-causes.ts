@@ -9,7 +9,7 @@ import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { Violation } from "../black-box/oracle.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
-import { committedImageAt } from "../../runner/checks/version-history.ts";
+import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { Verb } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";

@@ -8,7 +8,7 @@ import type { HookRun } from "../../../kernel/boundary/effect.ts";
 import { utf8Decode } from "../../../kernel/core/base/text.ts";
 import { type Content, changedEntries } from "../../world/disk/content/generated-trees.ts";
 import { Violation } from "../black-box/oracle.ts";
-import { committedImageAt } from "../../runner/checks/version-history.ts";
+import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import {
   contentAt,

@@ -5,7 +5,7 @@
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { NON_UTF8_CONTENT_MIN } from "../../world/disk/content/generated-trees.ts";
 import { Violation } from "../black-box/oracle.ts";
-import { committedImageAt } from "../../runner/checks/version-history.ts";
+import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import { deedOf } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";

@@ -3,7 +3,7 @@
  * its entry point must stop waiting.
  */
 import { Violation } from "../black-box/oracle.ts";
-import { committedImageAt } from "../../runner/checks/version-history.ts";
+import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import { deedOf } from "../../scenarios/script/script.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import type { InspectedCluster, WhiteBoxChecker } from "./checker.ts";

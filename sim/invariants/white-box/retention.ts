@@ -14,7 +14,7 @@ import { DB_ROOT } from "../../world/network/addresses.ts";
 import { isOlderVersion, type LedgerVersion } from "../black-box/upload-ledger.ts";
 import { Violation } from "../black-box/oracle.ts";
 import { serverDirectoryAt } from "../black-box/storage/published-trees.ts";
-import { committedImageAt } from "../../runner/checks/version-history.ts";
+import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import {

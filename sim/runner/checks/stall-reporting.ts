@@ -14,7 +14,7 @@ import type { Line, Script } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import type { World } from "../../world/hosts/world.ts";
-import { committedImageAt } from "./version-history.ts";
+import { committedImageAt } from "./collect-version-history.ts";
 import type { ClientSpec, NodeSpec } from "../protocols/protocol-interface.ts";
 
 type Cluster = {

@@ -9,7 +9,7 @@ import { deedOf, type Script } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import type { World } from "../../world/hosts/world.ts";
-import { committedImageAt } from "../checks/version-history.ts";
+import { committedImageAt } from "../checks/collect-version-history.ts";
 import type { ClientSpec, NodeSpec } from "../protocols/protocol-interface.ts";
 
 /** The parts of the cluster state that these checks need. */

@@ -9,7 +9,7 @@ import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
 import { startSwitchingSource } from "./changing-source.ts";
 import { type SimulatedCluster, secretOf } from "../cluster/cluster.ts";
-import { committedImageAt } from "../checks/version-history.ts";
+import { committedImageAt } from "../checks/collect-version-history.ts";
 import { installDiskErrorHook } from "../faults/disk-errors.ts";
 import {
   updateTreeInPlace,

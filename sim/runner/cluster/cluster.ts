@@ -27,7 +27,7 @@ import {
   checkHistoryAfterRecovery,
   recordHistoryAtExit,
   hasHeldDownload,
-} from "../checks/version-history.ts";
+} from "../checks/collect-version-history.ts";
 import { checkFailedRollback, checkSupersededClientsExit } from "../clients/exit-checks.ts";
 import { createCustomInvariantChecker, type CustomInvariantChecker } from "../protocols/custom-invariants.ts";
 import { createReadingClients, type ReadingClients } from "../clients/reading-clients.ts";

@@ -2,7 +2,7 @@
 import { keepListEvents, formatKeepList } from "../../scenarios/script/keep-lists.ts";
 import type { SigningKey } from "../../scenarios/script/operator-verbs.ts";
 import type { ScriptAction } from "../../scenarios/script/script.ts";
-import { checkedServerOf } from "./server-expectations.ts";
+import { checkedServerOf } from "./checker-config-view.ts";
 import type { SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
 import { IMAGES_ROOT } from "../../world/network/addresses.ts";
 import type { SimulatedCluster } from "./cluster.ts";

@@ -9,7 +9,7 @@ import { DB_ROOT, IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts
 import { makeByzantine } from "./byzantine-server.ts";
 import { addNode, machineOf, peerFileOf } from "../cluster/create-server.ts";
 import type { SimulatedCluster } from "../cluster/cluster.ts";
-import { hasHeldDownload } from "../checks/version-history.ts";
+import { hasHeldDownload } from "../checks/collect-version-history.ts";
 import { setKeepList, setPeers } from "../cluster/config-changes.ts";
 import { changeSecurity } from "./security-changes.ts";
 import { startUpload } from "../clients/uploading-clients.ts";

@@ -16,7 +16,7 @@ import {
   type Script,
 } from "../script/script.ts";
 import { randomLimitOverrides } from "./features/limit-overrides.ts";
-import { addRetryFaults } from "./faults/retries.ts";
+import { addRetryFaults } from "./faults/retry-inducing-faults.ts";
 import { addTargetedFault, TARGETED_FAULTS_MAX } from "./faults/targeted-faults.ts";
 import {
   addAutoClean,

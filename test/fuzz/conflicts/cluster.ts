@@ -23,8 +23,8 @@ import type {
 import { createNode, type NodeState, step, wakeAt } from "../../../kernel/server/dispatch/step.ts";
 import { randomBelow, keyedPrng } from "../../../kernel/core/base/prng.ts";
 import { uploadPayload, type SignatureCheck } from "../../../kernel/signatures/payload.ts";
-import { decodeFrame, encodeFrame } from "../../../kernel/core/wire/messages/frame.ts";
-import type { Message } from "../../../kernel/core/wire/messages/message.ts";
+import { decodeFrame, encodeFrame } from "../../../kernel/core/wire/messages/frame-codec.ts";
+import type { Message } from "../../../kernel/core/wire/messages/message-types.ts";
 import { createEventHeap } from "../../../sim/world/hosts/event-heap.ts";
 import { directoryOf, imageOf, pathOf } from "../../unit/kernel/node-rig.ts";
 import { type PlannedUpload, type ConflictSchedule, START_UNIX_MS } from "./schedule.ts";

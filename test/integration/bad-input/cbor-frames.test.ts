@@ -8,7 +8,7 @@ import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import type { ConnId, VPath } from "../../../kernel/core/model/ids.ts";
 import { MALFORMED_FRAMES_MAX } from "../../../kernel/rpc/connections.ts";
 import { type Cbor, encodeCbor } from "../../../kernel/core/wire/cbor/codec.ts";
-import { decodeFrame, type FrameError } from "../../../kernel/core/wire/messages/frame.ts";
+import { decodeFrame, type FrameError } from "../../../kernel/core/wire/messages/frame-codec.ts";
 import {
   createRig,
   hashOfNumber,

@@ -8,7 +8,7 @@ import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Address, Digest, VPath } from "../../../kernel/core/model/ids.ts";
 import { type Cbor, encodeCbor } from "../../../kernel/core/wire/cbor/codec.ts";
-import type { BaseDirs } from "../../../kernel/core/wire/packets/packet.ts";
+import type { BaseDirs } from "../../../kernel/core/wire/packets/packet-codec.ts";
 import { legacyStatus } from "../../support/rig/legacy/status-pages.ts";
 import {
   addressOf,

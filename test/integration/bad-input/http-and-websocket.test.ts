@@ -8,7 +8,7 @@ import { get as getPage } from "node:http";
 import { type Socket, connect } from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { digestTree } from "../../../adapters/demo/tree-digest.ts";
-import { decodeFrame, encodeFrame } from "../../../kernel/core/wire/messages/frame.ts";
+import { decodeFrame, encodeFrame } from "../../../kernel/core/wire/messages/frame-codec.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { build } from "../../support/ensure-built.ts";
 import { collectOutput, until } from "../../support/rig/child-processes.ts";

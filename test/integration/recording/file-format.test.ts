@@ -7,7 +7,7 @@ import { setImmediate } from "node:timers/promises";
 import { afterAll, expect, test, vi } from "vitest";
 import { writeRecording } from "../../../adapters/daemon/recording/rotation.ts";
 import type { RecordingHeader } from "../../../adapters/daemon/recording/file-format.ts";
-import { createRecorder } from "../../../adapters/daemon/recording/flight-recorder.ts";
+import { createRecorder } from "../../../adapters/daemon/recording/in-memory-recorder.ts";
 import { step, wakeAt } from "../../../kernel/server/dispatch/step.ts";
 import {
   saveRegressionRecording,

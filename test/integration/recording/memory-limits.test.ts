@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { createRecorder, type Recorder } from "../../../adapters/daemon/recording/flight-recorder.ts";
+import { createRecorder, type Recorder } from "../../../adapters/daemon/recording/in-memory-recorder.ts";
 import type { ConnId, MonoMs } from "../../../kernel/core/model/ids.ts";
 import {
   addressOf,

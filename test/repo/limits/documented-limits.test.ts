@@ -53,7 +53,10 @@ test.each([
   [
     "Servers",
     "Free space kept in reserve",
-    formatNumber(valueOf("RESERVE_BYTES_MAX", "kernel/server/maintenance/gc/space.ts") / MIB, "MiB"),
+    formatNumber(
+      valueOf("RESERVE_BYTES_MAX", "kernel/server/maintenance/gc/free-space-monitor.ts") / MIB,
+      "MiB",
+    ),
   ],
   ["Servers", "Uploads waiting for verification", formatNumber(DEFAULT_LIMITS.pendingUploadsMax)],
   [

@@ -9,8 +9,8 @@ import { overviewOf } from "../../../kernel/server/monitoring/status/dashboard-d
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import { statusPage } from "../../../kernel/server/monitoring/status/status.ts";
 import type { FoundImage } from "../../../kernel/storage/disk-requests.ts";
-import type { Notification, Request } from "../../../kernel/core/wire/messages/message.ts";
-import { encodePacket, type GossipMessage } from "../../../kernel/core/wire/packets/packet.ts";
+import type { Notification, Request } from "../../../kernel/core/wire/messages/message-types.ts";
+import { encodePacket, type GossipMessage } from "../../../kernel/core/wire/packets/packet-codec.ts";
 import {
   addressOf,
   createRig,

@@ -8,9 +8,9 @@ import type { Digest, UnixMs } from "../../../kernel/core/model/ids.ts";
 import { BLOCK_BYTES } from "../../../kernel/core/index/packed.ts";
 import type { DiskResult, DiskValue, FoundImage } from "../../../kernel/storage/disk-requests.ts";
 import { DISK_ERROR_EXPLANATIONS } from "../../../kernel/storage/io/error-messages.ts";
-import { encodeFrame } from "../../../kernel/core/wire/messages/frame.ts";
+import { encodeFrame } from "../../../kernel/core/wire/messages/frame-codec.ts";
 import { EMPTY_HOOK_STATE } from "../../../kernel/core/wire/files/hook-file.ts";
-import type { Request, Response } from "../../../kernel/core/wire/messages/message.ts";
+import type { Request, Response } from "../../../kernel/core/wire/messages/message-types.ts";
 import type { Listing } from "../../../kernel/core/wire/signed-state.ts";
 import { digestOfListing } from "../../../kernel/core/wire/files/state-file.ts";
 import {

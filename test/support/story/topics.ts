@@ -2,8 +2,8 @@
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import { LOG_EVENTS } from "../../../kernel/boundary/log-events.ts";
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
-import type { Notification, Request, Response } from "../../../kernel/core/wire/messages/message.ts";
-import type { GossipMessage } from "../../../kernel/core/wire/packets/packet.ts";
+import type { Notification, Request, Response } from "../../../kernel/core/wire/messages/message-types.ts";
+import type { GossipMessage } from "../../../kernel/core/wire/packets/packet-codec.ts";
 import { sentFrames, sentPackets } from "../../unit/kernel/node-rig.ts";
 import type { Fields } from "./notation.ts";
 

@@ -39,15 +39,15 @@ import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import type { SignedState } from "../../../kernel/core/wire/signed-state.ts";
-import { decodeFrame, encodeFrame } from "../../../kernel/core/wire/messages/frame.ts";
-import type { Message, Request, Response } from "../../../kernel/core/wire/messages/message.ts";
+import { decodeFrame, encodeFrame } from "../../../kernel/core/wire/messages/frame-codec.ts";
+import type { Message, Request, Response } from "../../../kernel/core/wire/messages/message-types.ts";
 import {
   type BaseDirs,
   decodePacket,
   encodePacket,
   type GossipMessage,
   type Packet,
-} from "../../../kernel/core/wire/packets/packet.ts";
+} from "../../../kernel/core/wire/packets/packet-codec.ts";
 import { OPEN_SECURITY, type Security } from "../../../kernel/boundary/security-mode.ts";
 
 export const SELF = "00".repeat(16) as MachineId;

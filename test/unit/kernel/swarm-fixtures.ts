@@ -1,6 +1,6 @@
 /** Fixtures for tests of servers that download an image together: the image, peers with features, and connections. */
 import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
-import { encodePacket } from "../../../kernel/core/wire/packets/packet.ts";
+import { encodePacket } from "../../../kernel/core/wire/packets/packet-codec.ts";
 import {
   addressOf,
   createRig,

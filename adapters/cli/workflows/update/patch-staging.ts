@@ -13,7 +13,7 @@ import { type Result, okResult, errorResult } from "../../../../kernel/core/base
 import { type ByteString, byteString, bytesOf } from "../../../../kernel/core/base/text.ts";
 import { openReadStream } from "../../../process/io/open-read-stream.ts";
 import { errnoOf } from "../../../process/io/os-error.ts";
-import { isPrivateEntry, isTemporaryDirectory } from "../local/private-files.ts";
+import { isPrivateEntry, isTemporaryDirectory } from "../local/permission-exposure.ts";
 import { copyContent } from "./copy-content.ts";
 import {
   awaitSettling,

@@ -18,7 +18,7 @@ import type { Storage } from "../../../runtime/ports.ts";
 import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
 import { EXIT } from "../../session/exit-status.ts";
 import type { Reporter } from "../../output/reporter.ts";
-import { omitTemporaryRoot } from "../local/private-files.ts";
+import { omitTemporaryRoot } from "../local/permission-exposure.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 import { NON_UTF8_NAME_CODE, withNonUtf8NameGuard } from "./legacy-servers.ts";
 import { loadTimestampSigners } from "../trust/trusted-keys.ts";

@@ -11,7 +11,7 @@ import {
 import { kindOf, sizeOf } from "../../../../kernel/core/index/accessors.ts";
 import type { ByteString } from "../../../../kernel/core/base/text.ts";
 import type { Draft, DraftEntry } from "../../commit/draft.ts";
-import { findPrivatePaths } from "../changes/private-files.ts";
+import { findPrivatePaths } from "../changes/permission-exposure.ts";
 import { dataPath } from "./data-files.ts";
 import { journalChangesFor, readJournal } from "./journal.ts";
 import { listChildren } from "../list-directory.ts";

@@ -10,7 +10,7 @@ import type { ServerName } from "../../../boundary/upload-events.ts";
 import { isIpAndPort, withoutLocalAddresses } from "../../local-addresses.ts";
 import { asHostname } from "../../../boundary/status/server-status.ts";
 import { unqualifiedPeerName, type ReportedPeerName } from "../../peer-names.ts";
-import type { HostDetails } from "../../../core/wire/messages/message.ts";
+import type { HostDetails } from "../../../core/wire/messages/message-types.ts";
 import type { AddressBook } from "./cluster-view.ts";
 import type { UploadCluster, UploadTransfer } from "../state.ts";
 

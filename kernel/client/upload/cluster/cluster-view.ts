@@ -1,5 +1,5 @@
 /**
- * Types for the uploader's view of a cluster, which `addresses.ts`, `membership.ts`, `progress/server-progress.ts` and `progress/wait-reasons.ts`
+ * Types for the uploader's view of a cluster, which `addresses.ts`, `track-peer-lists.ts`, `progress/server-progress.ts` and `progress/wait-reasons.ts`
  * maintain.
  */
 import type { Address, MachineId, MonoMs } from "../../../core/model/ids.ts";

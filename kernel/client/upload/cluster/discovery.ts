@@ -7,9 +7,9 @@ import type { Address, MachineId } from "../../../core/model/ids.ts";
 import { isIpAndPort, withoutLocalAddresses } from "../../local-addresses.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { resolvePeerName, qualifyPeerName, type ReportedPeerName } from "../../peer-names.ts";
-import type { HostDetails, Hosts } from "../../../core/wire/messages/message.ts";
+import type { HostDetails, Hosts } from "../../../core/wire/messages/message-types.ts";
 import { isSharedName, recordHostDetails, CLUSTER_SERVERS_MAX } from "./addresses.ts";
-import { recordPeerListEntry } from "./membership.ts";
+import { recordPeerListEntry } from "./track-peer-lists.ts";
 import {
   type UploadCluster,
   emitReport,

@@ -11,7 +11,7 @@ import type { Effect } from "../../../boundary/effect.ts";
 import type { Now } from "../../../core/model/ids.ts";
 import { isClusterAddress } from "./share-assignment.ts";
 import type { UploadCluster, UploadTransfer, UploadBatch, UploaderConfig, UploaderState } from "../state.ts";
-import { finishIfDecided } from "../progress/completion.ts";
+import { finishIfDecided } from "../progress/completion-rules.ts";
 
 /**
  * An upload that only awaits more receipts is requeued this long after its early-success time, and within a minute at

@@ -24,8 +24,8 @@ import {
 import { isConnOpen } from "../../../rpc/connections.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
 import { addressesOfMachine, machineIdentifiedAt } from "../cluster/addresses.ts";
-import { countConfirmedServers } from "./confirm.ts";
-import { confirmerOf, recordConfirmation } from "./confirmations.ts";
+import { countConfirmedServers } from "./poll-confirmation.ts";
+import { confirmerOf, recordConfirmation } from "./record-confirmations.ts";
 import {
   type RelayedPoll,
   emitReport,
@@ -116,7 +116,7 @@ function createPoll({ relayedBy }: SurveyedServer, now: Now): RelayedPoll {
   return { isInFlight: false, nextAt, attempts: 0, hadReceipt: false, isOlderServer: false };
 }
 
-/** Returns true if `confirm.ts` is polling this same machine over an open connection. */
+/** Returns true if `poll-confirmation.ts` is polling this same machine over an open connection. */
 function isConnected({ links }: UploaderState, transfer: UploadTransfer, server: SurveyedServer): boolean {
   const machine = server.machine as MachineId;
   const reaches = (address: Address): boolean => {

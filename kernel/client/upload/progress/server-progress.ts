@@ -14,10 +14,10 @@ import {
 } from "../../../boundary/status/status-page-parser.ts";
 import type { UploadProgress } from "../../../boundary/upload-events.ts";
 import { parseRelayResponse, printRelayRequest } from "../../../boundary/status/relay.ts";
-import { MASK_WHOLE } from "../../../core/wire/packets/packet.ts";
+import { MASK_WHOLE } from "../../../core/wire/packets/packet-codec.ts";
 import { parseReportedDownload } from "../../survey/download-status.ts";
 import type { DownloadPoll } from "../cluster/cluster-view.ts";
-import { serversMissingImage } from "../cluster/server-lists.ts";
+import { serversMissingImage } from "../cluster/report-server-lists.ts";
 import {
   emitReport,
   reportSubjectOf,
@@ -25,7 +25,7 @@ import {
   type UploaderState,
   type UploaderOperation,
 } from "../state.ts";
-import { surveyedServerAt } from "../cluster/surveys.ts";
+import { surveyedServerAt } from "../cluster/periodic-surveys.ts";
 
 /** Maximum number of servers polled per round. Larger clusters are polled in rotation. */
 const POLLS_PER_ROUND_MAX = 16;

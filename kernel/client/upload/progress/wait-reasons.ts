@@ -12,11 +12,11 @@ import type { PendingHook } from "../../../boundary/status/server-status.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
 import { addressesOfMachine, machineAtAddress } from "../cluster/addresses.ts";
 import type { DownloadPoll, WaitLog } from "../cluster/cluster-view.ts";
-import { countConfirmedServers } from "./confirm.ts";
-import { confirmerOf } from "./confirmations.ts";
-import { serversWithImage, serversMissingImage } from "../cluster/server-lists.ts";
+import { countConfirmedServers } from "./poll-confirmation.ts";
+import { confirmerOf } from "./record-confirmations.ts";
+import { serversWithImage, serversMissingImage } from "../cluster/report-server-lists.ts";
 import { emitReport, reportSubjectOf, type UploadTransfer, type UploaderState } from "../state.ts";
-import { surveyedServerAt } from "../cluster/surveys.ts";
+import { surveyedServerAt } from "../cluster/periodic-surveys.ts";
 
 /**
  * Delay before we first determine why an upload is still waiting. Most uploads finish sooner, and so report no wait.

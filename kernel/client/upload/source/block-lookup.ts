@@ -12,7 +12,7 @@ import type { PackedIndex } from "../../../core/index/packed.ts";
 import type { IndexRange } from "../../../core/index/trees/common-ranges.ts";
 import { findFile, firstBlockOf, pathOf, locateBlock } from "../../../core/index/accessors.ts";
 import type { ByteString } from "../../../core/base/text.ts";
-import type { BlockHint } from "../../../core/wire/messages/message.ts";
+import type { BlockHint } from "../../../core/wire/messages/message-types.ts";
 import type { SourceBlockRange, UploadSource } from "../state.ts";
 
 /** Returns the number of the source's block with this hash, or -1 if the source does not have it. */

@@ -9,7 +9,7 @@ import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { sendRpcMessage } from "../../../rpc/connections.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { CHECKSUMS_PER_RESPONSE } from "../../../core/wire/limits.ts";
-import type { Request, Response } from "../../../core/wire/messages/message.ts";
+import type { Request, Response } from "../../../core/wire/messages/message-types.ts";
 import { locateInSource } from "./block-lookup.ts";
 import type { UploaderState, UploaderOperation } from "../state.ts";
 

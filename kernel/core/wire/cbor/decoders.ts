@@ -26,7 +26,7 @@ import {
   TIMESTAMP_MAX,
 } from "../limits.ts";
 import type { Cbor } from "./codec.ts";
-import type { Upload } from "../messages/message.ts";
+import type { Upload } from "../messages/message-types.ts";
 import type { Signature, SignedState } from "../signed-state.ts";
 
 /** The fields of a message, by name. Unknown fields are ignored, as in ciruela 0.6.12. */

@@ -7,7 +7,7 @@
 import type { MachineId } from "../../model/ids.ts";
 import { fromHex } from "../../base/text.ts";
 import type { Cbor } from "../cbor/codec.ts";
-import type { HostDetails } from "./message.ts";
+import type { HostDetails } from "./message-types.ts";
 import { readHosts, readMachineId, readCborFields, readUnsigned } from "../cbor/decoders.ts";
 
 const PORT_MAX = 65_535;

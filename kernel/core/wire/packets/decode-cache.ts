@@ -11,7 +11,7 @@ import { dropOldest } from "../../base/bounded-map.ts";
 import type { Digest, MachineId } from "../../model/ids.ts";
 import { type Result, okResult } from "../../base/result.ts";
 import { toHex, utf8Encode } from "../../base/text.ts";
-import { type Packet, type PacketError, decodePacket } from "./packet.ts";
+import { type Packet, type PacketError, decodePacket } from "./packet-codec.ts";
 
 const MACHINE_BYTES = 16;
 const DIGEST_BYTES = 32;

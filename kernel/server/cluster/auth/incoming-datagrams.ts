@@ -9,7 +9,7 @@ import type { Event } from "../../../boundary/event.ts";
 import { peerEntryAt } from "../../../gossip/address-aliases.ts";
 import type { Address } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import { handleOwnIdDatagram } from "../membership/identity.ts";
+import { handleOwnIdDatagram } from "../membership/verify-machine-id.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
 import type { DatagramSeal } from "../../../boundary/security-mode.ts";
 import { hasEncryptionOffer } from "../../../core/wire/packets/encryption-offer.ts";

@@ -22,7 +22,7 @@ import {
 import { compareText } from "../../../core/base/text.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
-import { requestIdentity } from "./identity.ts";
+import { requestIdentity } from "./verify-machine-id.ts";
 import type { PeerIncarnation } from "../../state/cluster/membership.ts";
 
 /** Interval after which we check again that two addresses with the same machine ID really belong to one server. */

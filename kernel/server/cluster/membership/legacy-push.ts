@@ -20,7 +20,7 @@ import type { Peer } from "../../../gossip/peer-table.ts";
 import { type ConnId, type MonoMs, nameOf, parentOf, type VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { sendRpcRequest, awaitsResponse, connectionTo } from "../../../rpc/connections.ts";
-import type { Request, Response } from "../../../core/wire/messages/message.ts";
+import type { Request, Response } from "../../../core/wire/messages/message-types.ts";
 import { legacyPeerOf } from "./legacy-downloads.ts";
 import type { LegacyDownload, LegacyPushTag } from "../../state/cluster/membership.ts";
 

@@ -40,9 +40,9 @@ import type {
 import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import { digestOfConfigList } from "../../../core/wire/files/state-file.ts";
 import { cancelUnservedCleanups } from "../gc/delete-queue.ts";
-import { nextScanAt, mergeScans, SCAN_RETRIES_MAX, reportScanProblems } from "./scans.ts";
+import { nextScanAt, mergeScans, SCAN_RETRIES_MAX, reportScanProblems } from "./retry-scan.ts";
 import { SCAN_FINISHED } from "../../state/maintenance/directories.ts";
-import { forgetDamage, clearDirectoryProblems } from "../../monitoring/problems/messages.ts";
+import { forgetDamage, clearDirectoryProblems } from "../../monitoring/problems/image-problems.ts";
 import { clearExpiringProblem } from "../../monitoring/problems/expiring-problems.ts";
 import { logProblemChanges } from "../../monitoring/problems/logging.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";

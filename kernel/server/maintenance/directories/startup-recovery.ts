@@ -11,7 +11,7 @@ import {
   putFirstSignedAt,
   checkCatalogCapacity,
 } from "../../../reconciliation/catalog.ts";
-import { beginCanary, canaryFieldOf } from "../../releases/canary/plans.ts";
+import { beginCanary, canaryFieldOf } from "../../releases/canary/commit-gate.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import { type VPath, keyOf, levelOf, nameOf } from "../../../core/model/ids.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
@@ -29,9 +29,9 @@ import { requestCleanup } from "../gc/delete-queue.ts";
 import { restoreTransferCounters } from "../gc/transfer-counters.ts";
 import { startPendingDownload } from "../../replication/downloads/downloads.ts";
 import { forgetMissingImage } from "../../dispatch/domain-events.ts";
-import { reportScanProblems } from "./scans.ts";
+import { reportScanProblems } from "./retry-scan.ts";
 import type { ScanFailure } from "../../state/maintenance/directories.ts";
-import { missingImagesSubject, reportStartupFinding } from "../../monitoring/problems/messages.ts";
+import { missingImagesSubject, reportStartupFinding } from "../../monitoring/problems/image-problems.ts";
 import { scheduleRevert } from "../../replication/admission/revert-failed-writes.ts";
 import { notifyAborted } from "../../replication/receipts/receipts.ts";
 import {

@@ -24,7 +24,7 @@ import { clearExpiringProblem, reportExpiringProblem } from "../../monitoring/pr
 import type { RootName } from "../../../storage/io/syscall-types.ts";
 import type { DiskRequest, DiskResult, DiskValue } from "../../../storage/disk-requests.ts";
 import { missingBytes, remainingBytes, stageBytesMax } from "../../../storage/staging/stage-size.ts";
-import { diskReserveOf } from "./space.ts";
+import { diskReserveOf } from "./free-space-monitor.ts";
 import type { SpaceReservation } from "../../state/maintenance/gc.ts";
 
 type PreparedStage = Extract<DiskValue, { kind: "stage" }>;

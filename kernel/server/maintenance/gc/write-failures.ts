@@ -3,9 +3,9 @@ import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts
 import type { DiskSpace } from "../../../boundary/event.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
-import { clearRootProblem } from "../../monitoring/problems/messages.ts";
+import { clearRootProblem } from "../../monitoring/problems/image-problems.ts";
 import { describeDiskError } from "../../../storage/io/error-messages.ts";
-import { volumeNameOf } from "./space.ts";
+import { volumeNameOf } from "./free-space-monitor.ts";
 
 export function reportWriteFailures(node: NodeState, volumes: readonly DiskSpace[]): void {
   const served = new Set(node.config.directories.map(({ root }) => root));

@@ -35,7 +35,7 @@ import { emitDomainEvent } from "../../dispatch/domain-events.ts";
 import { requestDisk, type NodeState, logEvent } from "../../state/node-state.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
-import { clearObsoleteRemovalProblems } from "../../monitoring/problems/messages.ts";
+import { clearObsoleteRemovalProblems } from "../../monitoring/problems/image-problems.ts";
 import { evaluateNextUpload } from "../../replication/admission/admission.ts";
 import { invalidateReconciledDirectory } from "../../state/replication/anti-entropy.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";

@@ -4,7 +4,7 @@
  */
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import { assert } from "../../../core/base/assert.ts";
-import { canaryFieldOf } from "../../releases/canary/plans.ts";
+import { canaryFieldOf } from "../../releases/canary/commit-gate.ts";
 import { getEntry, type PendingUpload, putPendingUpload } from "../../../reconciliation/catalog.ts";
 import { directoryAt, directoryFor } from "../../../boundary/config.ts";
 import type { ImageId, MonoMs, VPath } from "../../../core/model/ids.ts";

@@ -8,7 +8,7 @@
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import { entriesOf, getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
-import { awaitedServers, canaryOf, canaryStepOf } from "../../releases/canary/plans.ts";
+import { awaitedServers, canaryOf, canaryStepOf } from "../../releases/canary/commit-gate.ts";
 import { countSlots } from "../../../block-scheduling/blocks/block-states.ts";
 import { type Health, liveness, readiness } from "./health.ts";
 import { metricsOf } from "./metrics.ts";
@@ -38,7 +38,7 @@ import type { Version } from "../../../reconciliation/version.ts";
 export { type Health, formatHealthSummary } from "./health.ts";
 export { type HistoryPage, type HistoryRow, signedBytes } from "../../releases/history/history-endpoint.ts";
 export { type Metric, metricsOf, printMetrics } from "./metrics.ts";
-export { planRelay, type RelayPlan } from "../../cluster/membership/relay-plan.ts";
+export { planRelay, type RelayPlan } from "../../cluster/membership/relay-authorisation.ts";
 export { authorisationQueryFor } from "../../cluster/auth/remote-authorisation.ts";
 export { renderFilteredPage };
 export type Json = string | number | boolean | null | readonly Json[] | { readonly [key: string]: Json };

@@ -22,7 +22,7 @@ import { sampleMatching } from "../../../core/base/prng.ts";
 import { receiveUpload } from "../../replication/admission/admission.ts";
 import { bitmapOf } from "../../../core/index/blocks/block-batch.ts";
 import { FOLLOW_LISTING_KEY } from "../../state/replication/anti-entropy.ts";
-import type { GossipMessage } from "../../../core/wire/packets/packet.ts";
+import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 import {
   CANARY_FAILED,
   recordCanarySuccess,
@@ -30,7 +30,7 @@ import {
   recordCanaryFailure,
   canaryOf,
   failedServerOf,
-} from "./plans.ts";
+} from "./commit-gate.ts";
 import type { CanaryRelease } from "../../state/releases/canary.ts";
 
 /** Interval between attempts to submit the pre-signed rollback, in case an attempt is rejected. */

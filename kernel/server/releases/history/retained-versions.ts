@@ -12,7 +12,7 @@
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { hasAfterHookFailed } from "../hooks/persistent-state.ts";
-import { canaryOf } from "../canary/plans.ts";
+import { canaryOf } from "../canary/commit-gate.ts";
 import {
   compareVersions,
   type VersionRank,

@@ -11,7 +11,7 @@ import { type HookOutcome, EMPTY_HOOK_REPORT } from "../../../core/model/hook-re
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
 import { EMPTY_HOOK_STATE } from "../../../core/wire/files/hook-file.ts";
-import type { HookHandler } from "./handler.ts";
+import type { HookHandler } from "./handler-interface.ts";
 import {
   isSameOrResigned,
   storeHookReport,
@@ -21,7 +21,7 @@ import {
 } from "./persistent-state.ts";
 import type { HookJob } from "../../state/releases/hooks.ts";
 import { announceHookResults } from "./report-results.ts";
-import { updateHookProblem, describeHookOutcome } from "./failures.ts";
+import { updateHookProblem, describeHookOutcome } from "./report-failures.ts";
 
 export const AFTER_HOOK_HANDLER: HookHandler<"after"> = {
   // If the tree was missing at startup, the hook stays pending. The commit that restores the tree queues it again.

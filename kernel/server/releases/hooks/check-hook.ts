@@ -4,7 +4,7 @@
  *   download complete -> hook runs -> commit
  *                                 \-> rejection persisted -> download aborted
  */
-import { canaryAllowsCommit } from "../canary/plans.ts";
+import { canaryAllowsCommit } from "../canary/commit-gate.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { applyDownloadActions, schedulerView } from "../../replication/downloads/downloads.ts";
 import { commitHeldDownload } from "../../../block-scheduling/download.ts";
@@ -19,7 +19,7 @@ import { emitDomainEvent } from "../../dispatch/domain-events.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { EMPTY_HOOK_STATE } from "../../../core/wire/files/hook-file.ts";
-import type { HookHandler } from "./handler.ts";
+import type { HookHandler } from "./handler-interface.ts";
 import {
   scanForModifications,
   isRejectedByCheck,
@@ -30,7 +30,7 @@ import {
 } from "./persistent-state.ts";
 import type { HookJob } from "../../state/releases/hooks.ts";
 import { gossipRejections } from "./report-results.ts";
-import { checkRejectedMessage, describeHookOutcome } from "./failures.ts";
+import { checkRejectedMessage, describeHookOutcome } from "./report-failures.ts";
 
 export const CHECK_HOOK_HANDLER: HookHandler<"check"> = {
   targetOf(node, job) {

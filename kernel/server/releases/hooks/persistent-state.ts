@@ -5,7 +5,7 @@
  * The hook state is persisted in `NAME.hook` before a version becomes visible, so that a restart reruns interrupted
  * hooks but not finished ones.
  */
-import { canaryOf } from "../canary/plans.ts";
+import { canaryOf } from "../canary/commit-gate.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
 import {

@@ -18,7 +18,7 @@ import { setProblem } from "../../state/monitoring/problems.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { AFTER_HOOK_HANDLER, reportHooksIfLive } from "./after-hook.ts";
 import { CHECK_HOOK_HANDLER, downloadAwaitingCheck, abortCheckedDownload } from "./check-hook.ts";
-import type { HookHandler } from "./handler.ts";
+import type { HookHandler } from "./handler-interface.ts";
 import {
   isHookStateLoaded,
   hasHooks,
@@ -31,7 +31,7 @@ import {
 } from "./persistent-state.ts";
 import type { HookJob } from "../../state/releases/hooks.ts";
 import { announceHookResults } from "./report-results.ts";
-import { updateHookProblem } from "./failures.ts";
+import { updateHookProblem } from "./report-failures.ts";
 
 const HANDLERS: { readonly [Event in HookEvent]: HookHandler<Event> } = {
   check: CHECK_HOOK_HANDLER,

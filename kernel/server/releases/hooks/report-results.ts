@@ -7,7 +7,7 @@ import { watchersOf } from "../../../gossip/peer-table.ts";
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { sendReceipts } from "../../replication/receipts/receipts.ts";
-import type { GossipMessage } from "../../../core/wire/packets/packet.ts";
+import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 import { hasPendingHook, hookReportOf } from "./persistent-state.ts";
 import type { VersionHookReport } from "../../state/releases/hooks.ts";
 import { AFTER_FAILED, type HookReport } from "../../../core/model/hook-report.ts";

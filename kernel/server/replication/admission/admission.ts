@@ -12,7 +12,7 @@
  * `docs/dev/architecture.md` describes these steps: validation, writing the upload record, and the acceptance response.
  */
 import { assert } from "../../../core/base/assert.ts";
-import { beginCanary, canaryFieldOf } from "../../releases/canary/plans.ts";
+import { beginCanary, canaryFieldOf } from "../../releases/canary/commit-gate.ts";
 import {
   abortPendingUpload,
   type CatalogEntry,
@@ -48,7 +48,7 @@ import { requestDisk, type NodeState, logEvent } from "../../state/node-state.ts
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
 import { clearExpiringProblem } from "../../monitoring/problems/expiring-problems.ts";
-import { reportUnstorableOffer, reportUnsignedOffer } from "../../monitoring/problems/messages.ts";
+import { reportUnstorableOffer, reportUnsignedOffer } from "../../monitoring/problems/image-problems.ts";
 import { recordUploader } from "../../state/replication/receipts.ts";
 import {
   recordOfferDecided,
@@ -58,7 +58,7 @@ import {
 import { isInKeepList } from "../../state/maintenance/retention.ts";
 import { connSupports } from "../../../rpc/connections.ts";
 import { recheckUploaded } from "../../maintenance/scrub/repairs.ts";
-import { sendResponse } from "../serving/responses.ts";
+import { sendResponse } from "../serving/send-response.ts";
 import { hostListFor } from "../serving/host-list.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";
 import type { PublicKey } from "../../../signatures/public-key.ts";

@@ -10,7 +10,7 @@
  * Each attempt is built from the current catalog. It must not start while a write is in flight that the catalog does
  * not reflect yet, or it would undo that write. Later writes queue behind it on the path's lock.
  */
-import { canaryFieldOf } from "../../releases/canary/plans.ts";
+import { canaryFieldOf } from "../../releases/canary/commit-gate.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions, type VersionRank, stateOf } from "../../../reconciliation/version.ts";

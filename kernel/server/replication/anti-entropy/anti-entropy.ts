@@ -11,7 +11,7 @@
  * their signatures before any download starts. `docs/dev/architecture.md` traces a digest from the datagram to the
  * download.
  */
-import { hasOverdueCanary, recordListedPlans } from "../../releases/canary/plans.ts";
+import { hasOverdueCanary, recordListedPlans } from "../../releases/canary/commit-gate.ts";
 import type { CatalogEntry } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { directoryAt } from "../../../boundary/config.ts";
@@ -36,9 +36,9 @@ import {
   stringFieldOf,
 } from "../../../boundary/status/status-page-parser.ts";
 import { sample } from "../../../core/base/prng.ts";
-import { reportLevelMismatch } from "../../monitoring/problems/messages.ts";
+import { reportLevelMismatch } from "../../monitoring/problems/image-problems.ts";
 import { sendRpcRequest, connectionTo } from "../../../rpc/connections.ts";
-import type { Request, Response } from "../../../core/wire/messages/message.ts";
+import type { Request, Response } from "../../../core/wire/messages/message-types.ts";
 import type { Listing } from "../../../core/wire/signed-state.ts";
 import { digestOfListing, encodeListing } from "../../../core/wire/files/state-file.ts";
 import type { ListingDecision } from "../../../reconciliation/compare-listing.ts";

@@ -7,7 +7,7 @@ import {
   offeredPlan,
   rememberOfferedPlan,
   reportRejectedCanary,
-} from "../../releases/canary/plans.ts";
+} from "../../releases/canary/commit-gate.ts";
 import { type CatalogEntry, getEntry } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions, stateOf } from "../../../reconciliation/version.ts";
@@ -34,7 +34,7 @@ import type { Upload } from "../../state/replication/admission.ts";
 import { isInKeepList, namesKeptWithOffers } from "../../state/maintenance/retention.ts";
 import { proofOf, connSupports } from "../../../rpc/connections.ts";
 import { mayAcceptPeerUpdates } from "../../cluster/auth/mode-discovery.ts";
-import type { Notification } from "../../../core/wire/messages/message.ts";
+import type { Notification } from "../../../core/wire/messages/message-types.ts";
 import type { Listing } from "../../../core/wire/signed-state.ts";
 import { compareListings, type ListingDecision } from "../../../reconciliation/compare-listing.ts";
 import {

@@ -45,7 +45,7 @@ import type { BlockSourceId } from "../../../block-scheduling/blocks/block-state
 import type { SourceCandidate } from "../../../block-scheduling/sources/source-selection.ts";
 import { broadcastChange } from "../../../gossip/rounds.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
-import { payloadBytesOf } from "../serving/responses.ts";
+import { payloadBytesOf } from "../serving/send-response.ts";
 import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import { mayRevealPath } from "../../cluster/auth/read-authorisation.ts";
 import { withRetainedTree } from "../../releases/history/restore.ts";
@@ -84,8 +84,13 @@ import {
 } from "../../../rpc/connections.ts";
 import { reserveTransfer, finishTransfer } from "../../../rpc/rate-limiter.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
-import { BUSY, type Notification, type Request, type Response } from "../../../core/wire/messages/message.ts";
-import { type GossipMessage, MASK_INDEX, MASK_WHOLE } from "../../../core/wire/packets/packet.ts";
+import {
+  BUSY,
+  type Notification,
+  type Request,
+  type Response,
+} from "../../../core/wire/messages/message-types.ts";
+import { type GossipMessage, MASK_INDEX, MASK_WHOLE } from "../../../core/wire/packets/packet-codec.ts";
 import {
   reserveSpace,
   isMeasured,

@@ -8,7 +8,7 @@
  * there and we back off from that server briefly.
  */
 import { supportsFeature } from "../../../core/features/feature.ts";
-import { canaryOf } from "../../releases/canary/plans.ts";
+import { canaryOf } from "../../releases/canary/commit-gate.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { takeDueAnnouncements } from "../../../block-scheduling/sources/block-announcements.ts";
@@ -20,7 +20,7 @@ import type { Address, ConnId, ImageId } from "../../../core/model/ids.ts";
 import { CREDIT_SHARED_MAX } from "../../../rpc/flow-control.ts";
 import { connectionTo, isConnOpen, sendRpcMessage, connSupports } from "../../../rpc/connections.ts";
 import { BLOCKS_PER_REQUEST_MAX } from "../../../core/wire/limits.ts";
-import type { BlockAvailability, Notification } from "../../../core/wire/messages/message.ts";
+import type { BlockAvailability, Notification } from "../../../core/wire/messages/message-types.ts";
 import { findDownloadByStage } from "../../state/replication/downloads.ts";
 import type { NodeState } from "../../state/node-state.ts";
 

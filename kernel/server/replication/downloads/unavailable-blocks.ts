@@ -33,8 +33,8 @@ import { setProblem } from "../../state/monitoring/problems.ts";
 import { isUploader, clientsServing } from "../../state/replication/receipts.ts";
 import { connSupports } from "../../../rpc/connections.ts";
 import { formatFileList } from "../../../storage/io/error-messages.ts";
-import { INDEX_NOT_FOUND, NO_SUCH_BLOCK, type Response } from "../../../core/wire/messages/message.ts";
-import { MASK_WHOLE } from "../../../core/wire/packets/packet.ts";
+import { INDEX_NOT_FOUND, NO_SUCH_BLOCK, type Response } from "../../../core/wire/messages/message-types.ts";
+import { MASK_WHOLE } from "../../../core/wire/packets/packet-codec.ts";
 import { remainingSourceOf } from "./orphaned-downloads.ts";
 
 /** How long a download may receive no data before the missing blocks are reported as a problem. */

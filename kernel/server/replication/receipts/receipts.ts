@@ -13,8 +13,8 @@ import {
 import { sendRpcMessage, connSupports } from "../../../rpc/connections.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { mayRevealPath } from "../../cluster/auth/read-authorisation.ts";
-import type { Notification } from "../../../core/wire/messages/message.ts";
-import type { GossipMessage } from "../../../core/wire/packets/packet.ts";
+import type { Notification } from "../../../core/wire/messages/message-types.ts";
+import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 
 type ReceiptNotification = Extract<Notification, { type: "ReceivedImage" | "AbortedImage" }>;
 

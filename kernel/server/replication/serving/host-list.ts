@@ -2,7 +2,7 @@
 import { peersServing } from "../../../gossip/peer-table.ts";
 import type { ConnId, VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import type { HostList } from "../../../core/wire/messages/message.ts";
+import type { HostList } from "../../../core/wire/messages/message-types.ts";
 
 export function hostListFor(
   node: NodeState,

@@ -10,7 +10,7 @@ import { hostListFor } from "./host-list.ts";
 import { connSupports } from "../../../rpc/connections.ts";
 import { isDamagedOrRechecking } from "../../state/maintenance/scrub.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
-import { sendResponse, sendErrorResponse } from "./responses.ts";
+import { sendResponse, sendErrorResponse } from "./send-response.ts";
 import type { Requester, BulkRequest, IndexQuery } from "../../state/replication/serving.ts";
 import { hasPendingHook } from "../../releases/hooks/persistent-state.ts";
 import { peerSupportsNonUtf8 } from "../../cluster/membership/version-detection.ts";

@@ -8,7 +8,7 @@
 import { dropOldest, setNewest } from "../../../core/base/bounded-map.ts";
 import type { Limits } from "../../../boundary/config.ts";
 import type { ConnId, ImageId, MachineId, MonoMs, VPath } from "../../../core/model/ids.ts";
-import type { UploadShare } from "../../../core/wire/messages/message.ts";
+import type { UploadShare } from "../../../core/wire/messages/message-types.ts";
 
 type ClientWatches = {
   /**

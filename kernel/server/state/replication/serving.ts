@@ -8,7 +8,7 @@ import type { ConnId, ImageId, MonoMs, VPath } from "../../../core/model/ids.ts"
 import { createIndexCache, type IndexCache } from "../../../core/index/cache.ts";
 import { type FlowControl, createFlowControl } from "../../../rpc/flow-control.ts";
 import { createRateLimiter, type RateLimiter } from "../../../rpc/rate-limiter.ts";
-import type { BlockHint, Request } from "../../../core/wire/messages/message.ts";
+import type { BlockHint, Request } from "../../../core/wire/messages/message-types.ts";
 
 export type ServingState = {
   readonly credit: FlowControl<QueuedRequest>;

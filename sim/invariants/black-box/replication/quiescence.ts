@@ -9,7 +9,7 @@ import type { Checker } from "../checker.ts";
 import { type UploadLedger, locationKey } from "../upload-ledger.ts";
 import type { ListingRequestChecker } from "../network/listing-requests.ts";
 import type { SpareTreeChecker } from "../storage/spare-trees.ts";
-import type { MessageChecker } from "../network/messages.ts";
+import type { MessageChecker } from "../network/message-limits.ts";
 import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
 import { checkRetainedTrees } from "../retention/retained-versions.ts";
 import { Violation } from "../violation.ts";

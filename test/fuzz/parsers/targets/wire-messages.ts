@@ -1,7 +1,7 @@
 /** Fuzz targets for the decoders of WebSocket frames and gossip datagrams. */
-import { decodeFrame, encodeFrame } from "../../../../kernel/core/wire/messages/frame.ts";
-import { decodePacket, encodePacket } from "../../../../kernel/core/wire/packets/packet.ts";
-import type { Request } from "../../../../kernel/core/wire/messages/message.ts";
+import { decodeFrame, encodeFrame } from "../../../../kernel/core/wire/messages/frame-codec.ts";
+import { decodePacket, encodePacket } from "../../../../kernel/core/wire/packets/packet-codec.ts";
+import type { Request } from "../../../../kernel/core/wire/messages/message-types.ts";
 import type { FuzzTarget } from "../engine.ts";
 import {
   CBOR_CODES,
@@ -28,7 +28,7 @@ const FILES = ["kernel/core/wire/cbor/"];
 export const frames: FuzzTarget = {
   name: "frames",
   about: "decodeFrame: returns a message or an error code, with the ID if it is readable, and round-trips",
-  files: [...FILES, "kernel/core/wire/messages/frame.ts"],
+  files: [...FILES, "kernel/core/wire/messages/frame-codec.ts"],
   msPerMiB: 50,
   seeds() {
     const { messages } = readTestVectors("wire.json") as { messages: readonly { hex: string }[] };
@@ -115,7 +115,7 @@ function checkRequestFields(request: Request): void {
 export const gossip: FuzzTarget = {
   name: "gossip",
   about: "decodePacket: returns a packet or an error code, and round-trips",
-  files: [...FILES, "kernel/core/wire/packets/packet.ts"],
+  files: [...FILES, "kernel/core/wire/packets/packet-codec.ts"],
   msPerMiB: 50,
   seeds() {
     const { packets } = readTestVectors("gossip.json") as { packets: readonly { hex: string }[] };

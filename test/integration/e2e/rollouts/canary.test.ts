@@ -12,7 +12,7 @@ import { ROLLBACK_OFFSET_MS } from "../../../../kernel/reconciliation/version.ts
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import { uploadPayload } from "../../../../kernel/signatures/payload.ts";
 import type { HistoryPage } from "../../../../kernel/server/monitoring/status/status.ts";
-import { decodeFrame, encodeFrame } from "../../../../kernel/core/wire/messages/frame.ts";
+import { decodeFrame, encodeFrame } from "../../../../kernel/core/wire/messages/frame-codec.ts";
 import { build } from "../../../support/ensure-built.ts";
 import { collectOutput, pause, until } from "../../../support/rig/child-processes.ts";
 import { writeFileTree, ClusterRig } from "../../../support/rig/cluster-rig.ts";

@@ -29,9 +29,9 @@ import {
   sizeOf,
 } from "../../../../kernel/core/index/accessors.ts";
 import { type ByteString, byteStringOfText, textOfByteString } from "../../../../kernel/core/base/text.ts";
-import { decodeFrame, encodeFrame } from "../../../../kernel/core/wire/messages/frame.ts";
-import type { Message, Request, Response } from "../../../../kernel/core/wire/messages/message.ts";
-import { type BaseDirs, MASK_INDEX } from "../../../../kernel/core/wire/packets/packet.ts";
+import { decodeFrame, encodeFrame } from "../../../../kernel/core/wire/messages/frame-codec.ts";
+import type { Message, Request, Response } from "../../../../kernel/core/wire/messages/message-types.ts";
+import { type BaseDirs, MASK_INDEX } from "../../../../kernel/core/wire/packets/packet-codec.ts";
 import type { Listing, Signature } from "../../../../kernel/core/wire/signed-state.ts";
 import { digestOfListing } from "../../../../kernel/core/wire/files/state-file.ts";
 import { LEGACY_BASE_DIRECTORY, LegacyGossip } from "./gossip.ts";

@@ -7,7 +7,7 @@ import {
   decodePacket,
   encodePacket,
   type GossipMessage,
-} from "../../../../kernel/core/wire/packets/packet.ts";
+} from "../../../../kernel/core/wire/packets/packet-codec.ts";
 import { digestOfConfigList } from "../../../../kernel/core/wire/files/state-file.ts";
 
 export const LEGACY_BASE_DIRECTORY = "/site" as VPath;

@@ -9,7 +9,7 @@ import { afterEach, beforeAll, expect, test } from "vitest";
 import { splitAddress } from "../../../../adapters/net/address.ts";
 import type { PeerEntry } from "../../../../adapters/daemon/config/peers-file.ts";
 import type { LiveConfig, ConfigChanges } from "../../../../adapters/daemon/watchers/live-config.ts";
-import { type ServeOptions, type RunningServer, serve } from "../../../../adapters/daemon/serve.ts";
+import { type ServeOptions, type RunningServer, serve } from "../../../../adapters/daemon/assemble-server.ts";
 import type { Machine } from "../../../../adapters/runtime/ports.ts";
 import { openChangeLog } from "../../../../adapters/daemon/dashboard/change-log-file.ts";
 import { openUdp } from "../../../../adapters/net/udp/socket.ts";

@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import type { Effect } from "../../../../kernel/boundary/effect.ts";
 import type { Address, MachineId } from "../../../../kernel/core/model/ids.ts";
 import { statusPage } from "../../../../kernel/server/monitoring/status/status.ts";
-import { encodePacket, type Packet } from "../../../../kernel/core/wire/packets/packet.ts";
+import { encodePacket, type Packet } from "../../../../kernel/core/wire/packets/packet-codec.ts";
 import { addressOf, createRig, machineOf, EMPTY_GOSSIP, type Rig, sentPackets } from "../node-rig.ts";
 
 const ALIAS = "192.168.7.1:4000" as Address;

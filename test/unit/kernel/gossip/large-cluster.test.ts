@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../../kernel/boundary/config.ts";
 import type { Effect } from "../../../../kernel/boundary/effect.ts";
 import type { Digest, VPath } from "../../../../kernel/core/model/ids.ts";
-import { encodePacket } from "../../../../kernel/core/wire/packets/packet.ts";
+import { encodePacket } from "../../../../kernel/core/wire/packets/packet-codec.ts";
 import {
   addressOf,
   createRig,

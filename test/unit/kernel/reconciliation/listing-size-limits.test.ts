@@ -17,8 +17,8 @@ import {
   LISTING_ENTRIES_MAX,
 } from "../../../../kernel/core/wire/limits.ts";
 import type { ConnId, Digest, VPath } from "../../../../kernel/core/model/ids.ts";
-import { decodeFrame, encodeFrame } from "../../../../kernel/core/wire/messages/frame.ts";
-import type { Message } from "../../../../kernel/core/wire/messages/message.ts";
+import { decodeFrame, encodeFrame } from "../../../../kernel/core/wire/messages/frame-codec.ts";
+import type { Message } from "../../../../kernel/core/wire/messages/message-types.ts";
 import { type Listing, listedBytes } from "../../../../kernel/core/wire/signed-state.ts";
 import { encodeListing } from "../../../../kernel/core/wire/files/state-file.ts";
 import { VERSION_SIGNATURES_MAX } from "../../../../kernel/reconciliation/version.ts";

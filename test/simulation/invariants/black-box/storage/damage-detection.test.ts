@@ -5,7 +5,7 @@
 import { expect, test } from "vitest";
 import type { Effect } from "../../../../../kernel/boundary/effect.ts";
 import type { ImageId, VPath } from "../../../../../kernel/core/model/ids.ts";
-import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame.ts";
+import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
 import {
   createDamageDetectionChecker,
   type DamageDetectionChecker,

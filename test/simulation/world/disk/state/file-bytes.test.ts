@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { equalBytes } from "../../../../../kernel/core/base/text.ts";
-import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame.ts";
+import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
 import {
   equalFileBytes,
   fileBytesOf,

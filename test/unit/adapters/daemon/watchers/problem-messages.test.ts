@@ -24,7 +24,7 @@ import type { Digest, UnixMs, VPath } from "../../../../../kernel/core/model/ids
 import type { RootName } from "../../../../../kernel/storage/io/syscall-types.ts";
 import type { DiskRequest } from "../../../../../kernel/storage/disk-requests.ts";
 import type { ByteString } from "../../../../../kernel/core/base/text.ts";
-import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame.ts";
+import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
 import { EMPTY_HOOK_STATE } from "../../../../../kernel/core/wire/files/hook-file.ts";
 import {
   createRig,

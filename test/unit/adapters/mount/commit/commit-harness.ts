@@ -7,7 +7,7 @@
 import { mkdirSync } from "node:fs";
 import { createSourceStorage } from "../../../../../adapters/cli/workflows/local/source-storage.ts";
 import { parseTrustedIndex, serialiseTree } from "../../../../../adapters/cli/workflows/local/local-index.ts";
-import { rebaseTree, type MountVersionSource } from "../../../../../adapters/cli/mount/versions.ts";
+import { rebaseTree, type MountVersionSource } from "../../../../../adapters/cli/mount/open-and-rebase.ts";
 import { stubReporter } from "../../cli/output/report-fixtures.ts";
 import { createBlake2b } from "../../../../../adapters/crypto/primitives/blake2b.ts";
 import { ErrnoError } from "../../../../../adapters/disk/linux/libc.ts";

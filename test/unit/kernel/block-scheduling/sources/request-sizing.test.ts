@@ -5,7 +5,7 @@
 import { describe, expect, test } from "vitest";
 import type { Limits } from "../../../../../kernel/boundary/config.ts";
 import { BLOCK_BYTES } from "../../../../../kernel/core/index/packed.ts";
-import type { Request } from "../../../../../kernel/core/wire/messages/message.ts";
+import type { Request } from "../../../../../kernel/core/wire/messages/message-types.ts";
 import { SWARM_IMAGE, acceptConnection, startRigWithPeers } from "../../swarm-fixtures.ts";
 import { fullBlocksResponse, imageOf, type Rig, sentFrames } from "../../node-rig.ts";
 

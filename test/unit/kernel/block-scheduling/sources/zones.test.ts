@@ -5,7 +5,7 @@ import { pieceAt, pieceLayoutOf } from "../../../../../kernel/block-scheduling/s
 import { selectZoneNeighbours } from "../../../../../kernel/block-scheduling/sources/zones.ts";
 import { BLOCK_BYTES, type PackedIndex } from "../../../../../kernel/core/index/packed.ts";
 import { keyedPrng, nextUint32 } from "../../../../../kernel/core/base/prng.ts";
-import { decodePacket, encodePacket } from "../../../../../kernel/core/wire/packets/packet.ts";
+import { decodePacket, encodePacket } from "../../../../../kernel/core/wire/packets/packet-codec.ts";
 import type { MachineId } from "../../../../../kernel/core/model/ids.ts";
 import { imageOf, machineOf, EMPTY_GOSSIP } from "../../node-rig.ts";
 

@@ -29,9 +29,9 @@ import {
 } from "../../../../../kernel/client/read/reader.ts";
 import { bitmapOf } from "../../../../../kernel/core/index/blocks/block-batch.ts";
 import { type ByteString, toHex } from "../../../../../kernel/core/base/text.ts";
-import { decodeFrame, encodeFrame } from "../../../../../kernel/core/wire/messages/frame.ts";
+import { decodeFrame, encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
 import { MTIMES_PER_RESPONSE } from "../../../../../kernel/core/wire/limits.ts";
-import type { Request, Response } from "../../../../../kernel/core/wire/messages/message.ts";
+import type { Request, Response } from "../../../../../kernel/core/wire/messages/message-types.ts";
 
 const BLOCK_BYTES = 32_768;
 const CONTENT = new Uint8Array(3 * BLOCK_BYTES).map((_, at) => (at * at) >> 7);

@@ -29,8 +29,8 @@ import { uploadPayload } from "../../../../../kernel/signatures/payload.ts";
 import { publicKeyOf, signWithSeed, verifySignature } from "../../../../../kernel/signatures/verify.ts";
 import type { RootName } from "../../../../../kernel/storage/io/syscall-types.ts";
 import { type ByteString, toHex, utf8Encode } from "../../../../../kernel/core/base/text.ts";
-import { decodeFrame, encodeFrame } from "../../../../../kernel/core/wire/messages/frame.ts";
-import type { Request, Response } from "../../../../../kernel/core/wire/messages/message.ts";
+import { decodeFrame, encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
+import type { Request, Response } from "../../../../../kernel/core/wire/messages/message-types.ts";
 
 const CONTENT = new Uint8Array(70_000).map((_, at) => (at * at) >> 7);
 const BLOCKS = [0, 32_768, 65_536].map((start) => CONTENT.subarray(start, start + 32_768));

@@ -5,7 +5,7 @@
 import { expect, test } from "vitest";
 import type { Address, MachineId } from "../../../../../kernel/core/model/ids.ts";
 import { UPLOADER_DEFAULTS } from "../../../../../kernel/client/upload/uploader.ts";
-import { unmetRules } from "../../../../../kernel/client/upload/progress/completion.ts";
+import { unmetRules } from "../../../../../kernel/client/upload/progress/completion-rules.ts";
 import { ADDRESSES, UploaderTestBench, IMAGE, PATH } from "./uploader-test-bench.ts";
 
 test("the uploader rejects incoming requests that only a server can handle, and continues its upload", () => {

@@ -29,8 +29,8 @@ import {
   type UploaderState,
   type UploadMode,
 } from "../../../../../kernel/client/upload/uploader.ts";
-import { decodeFrame, encodeFrame } from "../../../../../kernel/core/wire/messages/frame.ts";
-import type { Message, Receipt, Request } from "../../../../../kernel/core/wire/messages/message.ts";
+import { decodeFrame, encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
+import type { Message, Receipt, Request } from "../../../../../kernel/core/wire/messages/message-types.ts";
 
 export const IMAGE = "ab".repeat(32) as ImageId;
 export const PATH = "/site/current" as VPath;

@@ -8,8 +8,8 @@ import {
   didUploadsSucceed,
   UPLOADER_DEFAULTS,
 } from "../../../../../kernel/client/upload/uploader.ts";
-import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame.ts";
-import type { Response } from "../../../../../kernel/core/wire/messages/message.ts";
+import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
+import type { Response } from "../../../../../kernel/core/wire/messages/message-types.ts";
 import { ADDRESSES, UploaderTestBench, EMPTY_INDEX_BODY, IMAGE, PATH } from "./uploader-test-bench.ts";
 
 test("reports a server's hook results even if its receipt has already arrived", () => {

@@ -17,7 +17,7 @@ import {
 } from "../../../../../kernel/rpc/connections.ts";
 import { statusPage } from "../../../../../kernel/server/monitoring/status/status.ts";
 import { type Cbor, decodeCbor, encodeCbor } from "../../../../../kernel/core/wire/cbor/codec.ts";
-import { encodePacket } from "../../../../../kernel/core/wire/packets/packet.ts";
+import { encodePacket } from "../../../../../kernel/core/wire/packets/packet-codec.ts";
 import {
   addressOf,
   createRig,

@@ -3,8 +3,8 @@ import { expect, test } from "vitest";
 import type { CanaryPlan } from "../../../../../kernel/core/model/canary-plan.ts";
 import type { Digest } from "../../../../../kernel/core/model/ids.ts";
 import { readCanaryPlan, cborOfCanaryPlan } from "../../../../../kernel/core/wire/canary-plan.ts";
-import { decodeFrame, encodeFrame } from "../../../../../kernel/core/wire/messages/frame.ts";
-import type { Message } from "../../../../../kernel/core/wire/messages/message.ts";
+import { decodeFrame, encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
+import type { Message } from "../../../../../kernel/core/wire/messages/message-types.ts";
 import { decodeStateFile, encodeState } from "../../../../../kernel/core/wire/files/state-file.ts";
 import { imageOf, machineOf, pathOf, stateOf, START_WALL_MS } from "../../node-rig.ts";
 

@@ -16,14 +16,14 @@ import type { ConnId, Digest, ImageId, MachineId, VPath } from "../../../../../k
 import { randomBelow, chance, keyedPrng, type Prng } from "../../../../../kernel/core/base/prng.ts";
 import { overviewOf, pathsAfter } from "../../../../../kernel/server/monitoring/status/dashboard-data.ts";
 import { statusPage } from "../../../../../kernel/server/monitoring/status/status.ts";
-import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame.ts";
+import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
 import type {
   Message,
   Notification,
   Request,
   Response,
-} from "../../../../../kernel/core/wire/messages/message.ts";
-import { encodePacket, type GossipMessage } from "../../../../../kernel/core/wire/packets/packet.ts";
+} from "../../../../../kernel/core/wire/messages/message-types.ts";
+import { encodePacket, type GossipMessage } from "../../../../../kernel/core/wire/packets/packet-codec.ts";
 import type { Listing } from "../../../../../kernel/core/wire/signed-state.ts";
 import {
   addressOf,

@@ -7,7 +7,7 @@ import { BASE_ENTRIES_MAX, BASES_MAX, putCommitted } from "../../../../../kernel
 import { DEFAULT_LIMITS } from "../../../../../kernel/boundary/config.ts";
 import type { ConnId, Digest, VPath } from "../../../../../kernel/core/model/ids.ts";
 import { PARKED_MAX } from "../../../../../kernel/rpc/flow-control.ts";
-import { encodePacket, type GossipMessage } from "../../../../../kernel/core/wire/packets/packet.ts";
+import { encodePacket, type GossipMessage } from "../../../../../kernel/core/wire/packets/packet-codec.ts";
 import {
   addressOf,
   createRig,

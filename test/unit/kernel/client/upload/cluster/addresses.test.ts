@@ -1,9 +1,9 @@
 /** Tests that the uploader reports each server once, with that server's own address and port. */
 import { expect, test } from "vitest";
 import type { Address, ConnId, MachineId } from "../../../../../../kernel/core/model/ids.ts";
-import { transferProgressOf } from "../../../../../../kernel/client/upload/progress/completion.ts";
+import { transferProgressOf } from "../../../../../../kernel/client/upload/progress/completion-rules.ts";
 import type { UploadProgress } from "../../../../../../kernel/boundary/upload-events.ts";
-import type { HostList } from "../../../../../../kernel/core/wire/messages/message.ts";
+import type { HostList } from "../../../../../../kernel/core/wire/messages/message-types.ts";
 import { ADDRESSES, UploaderTestBench, IMAGE, PATH } from "../uploader-test-bench.ts";
 
 const [FIRST, SECOND] = ADDRESSES as [Address, Address];

@@ -4,7 +4,7 @@
  */
 import { expect, test } from "vitest";
 import { ROLLBACK_OFFSET_MS } from "../../../../../../kernel/reconciliation/version.ts";
-import { chooseSigningTime } from "../../../../../../kernel/client/upload/source/latest-timestamp.ts";
+import { chooseSigningTime } from "../../../../../../kernel/client/upload/source/query-latest-signature.ts";
 import type { MonoMs, UnixMs } from "../../../../../../kernel/core/model/ids.ts";
 import { parsePathParameters } from "../../../../../../kernel/boundary/status/status-page-parser.ts";
 import { UploaderTestBench, KEY_EXPIRES_AT_MS, EMPTY_WALK_RESULT } from "../uploader-test-bench.ts";

@@ -3,7 +3,7 @@
  * differ from those in the image.
  */
 import { expect, test } from "vitest";
-import type { Request } from "../../../../../../kernel/core/wire/messages/message.ts";
+import type { Request } from "../../../../../../kernel/core/wire/messages/message-types.ts";
 import { hashOfNumber, indexOf } from "../../../node-rig.ts";
 import type { ByteString } from "../../../../../../kernel/core/base/text.ts";
 import { UploaderTestBench, IMAGE, PATH } from "../uploader-test-bench.ts";

@@ -7,10 +7,10 @@ import { runInNewContext } from "node:vm";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { ImageId, MachineId, VPath } from "../../../../../../kernel/core/model/ids.ts";
-import { decodeFrame, encodeFrame } from "../../../../../../kernel/core/wire/messages/frame.ts";
+import { decodeFrame, encodeFrame } from "../../../../../../kernel/core/wire/messages/frame-codec.ts";
 import { TEXT_LENGTH_MAX, MTIMES_PER_RESPONSE } from "../../../../../../kernel/core/wire/limits.ts";
-import type { Message } from "../../../../../../kernel/core/wire/messages/message.ts";
-import { decodePacket, encodePacket } from "../../../../../../kernel/core/wire/packets/packet.ts";
+import type { Message } from "../../../../../../kernel/core/wire/messages/message-types.ts";
+import { decodePacket, encodePacket } from "../../../../../../kernel/core/wire/packets/packet-codec.ts";
 
 type Vector = { name: string; hex: string };
 const read = (file: string) => JSON.parse(readFileSync(`test/support/vectors/${file}`, "utf8"));

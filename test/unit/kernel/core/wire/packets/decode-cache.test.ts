@@ -12,7 +12,7 @@ import {
   decodePacketCached,
   hashBytesFrom,
 } from "../../../../../../kernel/core/wire/packets/decode-cache.ts";
-import { decodePacket, encodePacket } from "../../../../../../kernel/core/wire/packets/packet.ts";
+import { decodePacket, encodePacket } from "../../../../../../kernel/core/wire/packets/packet-codec.ts";
 import { machineOf, EMPTY_GOSSIP, pathOf } from "../../../node-rig.ts";
 
 const OWN_CONFIG = "c0".repeat(32) as Digest;

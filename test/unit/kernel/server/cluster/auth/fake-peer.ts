@@ -18,7 +18,7 @@ import {
   encodeEnvelope,
 } from "../../../../../../kernel/server/state/cluster/auth-envelope.ts";
 import { announcedMode } from "../../../../../../kernel/server/state/cluster/auth.ts";
-import { encodePacket, type GossipMessage } from "../../../../../../kernel/core/wire/packets/packet.ts";
+import { encodePacket, type GossipMessage } from "../../../../../../kernel/core/wire/packets/packet-codec.ts";
 import {
   addressOf,
   createRig,

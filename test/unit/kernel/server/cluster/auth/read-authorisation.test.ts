@@ -13,7 +13,7 @@ import {
   mayUploadTo,
   authorisePageRequest,
 } from "../../../../../../kernel/server/cluster/auth/read-authorisation.ts";
-import type { Request } from "../../../../../../kernel/core/wire/messages/message.ts";
+import type { Request } from "../../../../../../kernel/core/wire/messages/message-types.ts";
 import {
   addressOf,
   createRig,

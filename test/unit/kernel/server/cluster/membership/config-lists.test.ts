@@ -10,7 +10,7 @@ import type { Address, Digest, VPath } from "../../../../../../kernel/core/model
 import type { NodeState } from "../../../../../../kernel/server/state/node-state.ts";
 import type { RootName } from "../../../../../../kernel/storage/io/syscall-types.ts";
 import { utf8Encode } from "../../../../../../kernel/core/base/text.ts";
-import { encodePacket, type Packet } from "../../../../../../kernel/core/wire/packets/packet.ts";
+import { encodePacket, type Packet } from "../../../../../../kernel/core/wire/packets/packet-codec.ts";
 import { digestOfConfigList } from "../../../../../../kernel/core/wire/files/state-file.ts";
 import { kernelCast } from "../../../../../../sim/runner/protocols/kernel-protocol.ts";
 import { SECOND } from "../../../../../../sim/world/hosts/timeline.ts";

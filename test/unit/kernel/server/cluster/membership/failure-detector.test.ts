@@ -7,7 +7,7 @@ import type { Effect } from "../../../../../../kernel/boundary/effect.ts";
 import type { Address, MachineId } from "../../../../../../kernel/core/model/ids.ts";
 import { statusPage } from "../../../../../../kernel/server/monitoring/status/status.ts";
 import { legacyStatus } from "../../../../../support/rig/legacy/status-pages.ts";
-import { encodePacket } from "../../../../../../kernel/core/wire/packets/packet.ts";
+import { encodePacket } from "../../../../../../kernel/core/wire/packets/packet-codec.ts";
 import { addressOf, createRig, machineOf, EMPTY_GOSSIP, type Rig, SELF } from "../../../node-rig.ts";
 import { createFakePeer, startServerInMode } from "../auth/fake-peer.ts";
 

@@ -12,7 +12,7 @@ import {
 } from "../../../../../../kernel/server/cluster/membership/version-detection.ts";
 import { statusPage } from "../../../../../../kernel/server/monitoring/status/status.ts";
 import { utf8Encode } from "../../../../../../kernel/core/base/text.ts";
-import { encodePacket } from "../../../../../../kernel/core/wire/packets/packet.ts";
+import { encodePacket } from "../../../../../../kernel/core/wire/packets/packet-codec.ts";
 import { legacyStatus } from "../../../../../support/rig/legacy/status-pages.ts";
 import {
   type Rig,

@@ -1,6 +1,9 @@
 /** Tests the threshold for low disk space, and the start-up error for an unwritable database disk. */
 import { expect, test } from "vitest";
-import { isBelowReserve, RESERVE_BYTES_MAX } from "../../../../../../kernel/server/maintenance/gc/space.ts";
+import {
+  isBelowReserve,
+  RESERVE_BYTES_MAX,
+} from "../../../../../../kernel/server/maintenance/gc/free-space-monitor.ts";
 import { FsFailure, type RootName } from "../../../../../../kernel/storage/io/syscall-types.ts";
 import { routineFor } from "../../../../../../kernel/storage/request-table.ts";
 

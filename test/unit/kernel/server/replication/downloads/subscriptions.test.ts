@@ -12,8 +12,11 @@ import {
 import type { Address, ConnId, MachineId, VPath } from "../../../../../../kernel/core/model/ids.ts";
 import { BLOCK_BYTES } from "../../../../../../kernel/core/index/packed.ts";
 import { keyedPrng, nextUint32 } from "../../../../../../kernel/core/base/prng.ts";
-import { decodeFrame, encodeFrame } from "../../../../../../kernel/core/wire/messages/frame.ts";
-import type { BlockAvailability, Notification } from "../../../../../../kernel/core/wire/messages/message.ts";
+import { decodeFrame, encodeFrame } from "../../../../../../kernel/core/wire/messages/frame-codec.ts";
+import type {
+  BlockAvailability,
+  Notification,
+} from "../../../../../../kernel/core/wire/messages/message-types.ts";
 import { SWARM_IMAGE, acceptConnection, startRigWithPeers, SWARM_VERSION } from "../../../swarm-fixtures.ts";
 import { fullBlocksResponse, pathOf, type Rig, sentFrames } from "../../../node-rig.ts";
 

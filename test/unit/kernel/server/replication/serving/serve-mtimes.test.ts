@@ -1,7 +1,7 @@
 /** Tests `GetTimes`, which returns the modification times of the files of a committed version. */
 import { expect, test } from "vitest";
 import type { Effect } from "../../../../../../kernel/boundary/effect.ts";
-import type { Request } from "../../../../../../kernel/core/wire/messages/message.ts";
+import type { Request } from "../../../../../../kernel/core/wire/messages/message-types.ts";
 import {
   createRig,
   foundImage,

@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { FEATURES, type Features } from "../../../../../../kernel/core/features/feature.ts";
 import { formatFeaturesHeader } from "../../../../../../kernel/core/features/handshake-header.ts";
 import type { VPath } from "../../../../../../kernel/core/model/ids.ts";
-import { encodePacket } from "../../../../../../kernel/core/wire/packets/packet.ts";
+import { encodePacket } from "../../../../../../kernel/core/wire/packets/packet-codec.ts";
 import type { Listing } from "../../../../../../kernel/core/wire/signed-state.ts";
 import { digestOfListing } from "../../../../../../kernel/core/wire/files/state-file.ts";
 import {

@@ -28,8 +28,8 @@ import {
   CHECKSUMS_PER_RESPONSE,
   MTIMES_PER_RESPONSE,
 } from "../limits.ts";
-import type { CanaryPlansByName, Message, Request, RequestId, Response, Upload } from "./message.ts";
-import { cborOfNotification, readNotification } from "./notification.ts";
+import type { CanaryPlansByName, Message, Request, RequestId, Response, Upload } from "./message-types.ts";
+import { cborOfNotification, readNotification } from "./notification-codec.ts";
 import { listingRequestIdOf, readStreamedListing } from "./streaming-listing.ts";
 import {
   type CborFields,

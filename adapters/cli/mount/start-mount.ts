@@ -8,7 +8,7 @@ import type { MountRecord } from "../../mount/lifecycle/state-directory.ts";
 import { readUtf8 } from "../../process/io/utf8-file.ts";
 import type { CommandContext } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
-import { setUpReadAccess } from "../session/setup.ts";
+import { setUpReadAccess } from "../session/load-credentials.ts";
 import { quoted } from "../output/text-formatting.ts";
 import type { MountCommand } from "./options.ts";
 import { failRead } from "../workflows/read/read-image.ts";
@@ -22,11 +22,11 @@ import {
   type MountLocation,
   locateMount,
   withFallbackServers,
-} from "./context.ts";
-import { serveMount } from "./serve.ts";
-import { checkMountedSigner, mountSignatureOf } from "./signer.ts";
-import { readUncommittedChanges, failDamagedChanges } from "./upload.ts";
-import { createMountVersionSource } from "./versions.ts";
+} from "./subcommand-setup.ts";
+import { serveMount } from "./serve-mount.ts";
+import { checkMountedSigner, mountSignatureOf } from "./verify-signer.ts";
+import { readUncommittedChanges, failDamagedChanges } from "./upload-changes.ts";
+import { createMountVersionSource } from "./open-and-rebase.ts";
 import { loadTrustPolicy } from "../workflows/trust/trusted-keys.ts";
 import { findFallbackServers } from "../workflows/cluster/fallback-servers.ts";
 

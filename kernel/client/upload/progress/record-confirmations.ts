@@ -6,7 +6,7 @@
  */
 import type { Address, MachineId } from "../../../core/model/ids.ts";
 import type { UploadTransfer } from "../state.ts";
-import { surveyedServerAt } from "../cluster/surveys.ts";
+import { surveyedServerAt } from "../cluster/periodic-surveys.ts";
 
 /**
  * Records a confirmation that arrived from `address`.

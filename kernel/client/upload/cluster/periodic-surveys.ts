@@ -25,7 +25,7 @@ import {
   currentMembers,
   discoverServerAt,
   dropDepartedServers,
-} from "./membership-changes.ts";
+} from "./apply-membership-changes.ts";
 import { sharedNames } from "./discovery.ts";
 import type {
   ClusterSurveys,

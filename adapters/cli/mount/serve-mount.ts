@@ -23,11 +23,11 @@ import { formatOrigin } from "../output/notices/version-origin.ts";
 import { READ_REASONS } from "../output/reason-codes.ts";
 import { quoted } from "../output/text-formatting.ts";
 import { recordUploadArrival } from "./await-upload.ts";
-import { followVersions, type VersionFollower } from "./follow.ts";
+import { followVersions, type VersionFollower } from "./follow-new-versions.ts";
 import { finishUnmount } from "./unmount.ts";
-import { failStateDirectoryWrite, createMountRecord, type ActiveMount } from "./context.ts";
-import { type MountSignature, mountSignatureOf } from "./signer.ts";
-import { openNewestWithTimeout, rebaseTree } from "./versions.ts";
+import { failStateDirectoryWrite, createMountRecord, type ActiveMount } from "./subcommand-setup.ts";
+import { type MountSignature, mountSignatureOf } from "./verify-signer.ts";
+import { openNewestWithTimeout, rebaseTree } from "./open-and-rebase.ts";
 
 export async function serveMount(
   first: VersionReader,

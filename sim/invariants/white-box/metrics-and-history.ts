@@ -7,7 +7,7 @@ import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { historyPagePath } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { HistoryPage, Metric } from "../../../kernel/server/monitoring/status/status.ts";
 import { contentBytes, changedEntries } from "../../world/disk/content/generated-trees.ts";
-import { committedImageAt } from "../../runner/checks/version-history.ts";
+import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import { Violation } from "../black-box/oracle.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";

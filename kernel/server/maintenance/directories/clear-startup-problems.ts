@@ -11,7 +11,7 @@ import { keyOf, type MonoMs } from "../../../core/model/ids.ts";
 import { requestDisk, type NodeState } from "../../state/node-state.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
 import type { StartFinding } from "../../state/monitoring/problems.ts";
-import { setStartFindings } from "../../monitoring/problems/messages.ts";
+import { setStartFindings } from "../../monitoring/problems/image-problems.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { describeLeftover, type StartCheck } from "../../../storage/recovery/startup-checks.ts";
 

@@ -15,11 +15,11 @@ import {
 import { errnoOf, isDiskFull } from "../../process/io/os-error.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import type { CommandContext } from "../command.ts";
-import { setUpReadAccess, loadSigningKeys } from "../session/setup.ts";
+import { setUpReadAccess, loadSigningKeys } from "../session/load-credentials.ts";
 import { quoted } from "../output/text-formatting.ts";
 import type { Reporter } from "../output/reporter.ts";
 import type { MountCommand, MountRequest } from "./options.ts";
-import type { MountVersionSource } from "./versions.ts";
+import type { MountVersionSource } from "./open-and-rebase.ts";
 
 /**
  * The signing keys are loaded once and cached, because there may be no terminal for a passphrase prompt at unmount

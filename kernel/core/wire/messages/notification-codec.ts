@@ -9,7 +9,7 @@ import { cborOfCanaryPlan, readCanaryPlan } from "../canary-plan.ts";
 import type { Cbor } from "../cbor/codec.ts";
 import { cborOfHookReport, readHookReport } from "../hook-report.ts";
 import { DETAIL_LENGTH_MAX, PUSHED_INDEX_BYTES_MAX, PARTS_MAX } from "../limits.ts";
-import type { BlockAvailability, Notification, UploadShare, Receipt } from "./message.ts";
+import type { BlockAvailability, Notification, UploadShare, Receipt } from "./message-types.ts";
 import {
   type CborFields,
   bytesOfBlockNumbers,

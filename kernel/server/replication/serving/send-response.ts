@@ -5,7 +5,7 @@
 import { markResponseQueued } from "../../../rpc/flow-control.ts";
 import { endIncomingRequest, sendRpcMessage } from "../../../rpc/connections.ts";
 import { finishTransfer } from "../../../rpc/rate-limiter.ts";
-import type { Response } from "../../../core/wire/messages/message.ts";
+import type { Response } from "../../../core/wire/messages/message-types.ts";
 import type { Requester } from "../../state/replication/serving.ts";
 import type { NodeState } from "../../state/node-state.ts";
 

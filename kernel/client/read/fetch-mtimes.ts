@@ -9,7 +9,7 @@ import type { ConnId, MonoMs, Now } from "../../core/model/ids.ts";
 import { type PackedIndex, MTIME_BYTES } from "../../core/index/packed.ts";
 import { completeRpcRequest, sendRpcRequest, connSupports } from "../../rpc/connections.ts";
 import { MTIMES_PER_RESPONSE } from "../../core/wire/limits.ts";
-import type { Response } from "../../core/wire/messages/message.ts";
+import type { Response } from "../../core/wire/messages/message-types.ts";
 import type { VersionRank } from "../../reconciliation/version.ts";
 import type { VerifiedIndex, ReaderState, MtimeFetch } from "./state.ts";
 

@@ -4,7 +4,7 @@ import { type VersionRank, versionOf } from "../../../reconciliation/version.ts"
 import { joinVPath, type MachineId, nameOf, parentOf, type VPath } from "../../../core/model/ids.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
 import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
-import type { CanaryPlansByName } from "../../../core/wire/messages/message.ts";
+import type { CanaryPlansByName } from "../../../core/wire/messages/message-types.ts";
 import type { Listing } from "../../../core/wire/signed-state.ts";
 import type { CanaryRelease } from "../../state/releases/canary.ts";
 

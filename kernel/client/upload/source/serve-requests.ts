@@ -21,7 +21,7 @@ import {
   NO_SUCH_BLOCK,
   type Request,
   type Response,
-} from "../../../core/wire/messages/message.ts";
+} from "../../../core/wire/messages/message-types.ts";
 import { findSourceBlock, locateInSource } from "./block-lookup.ts";
 import { emitReport, type UploadSource, type UploaderState, type UploaderOperation } from "../state.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";

@@ -10,7 +10,7 @@
 import type { MonoMs } from "../../../core/model/ids.ts";
 import type { DirectoryInventory } from "../../../storage/disk-requests.ts";
 import { disableIndexGc } from "../../state/maintenance/gc.ts";
-import { rootLabelOf, reportStartupFinding } from "../../monitoring/problems/messages.ts";
+import { rootLabelOf, reportStartupFinding } from "../../monitoring/problems/image-problems.ts";
 import { SCAN_FINISHED } from "../../state/maintenance/directories.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
 

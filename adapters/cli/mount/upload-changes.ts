@@ -14,8 +14,8 @@ import type { Reporter } from "../output/reporter.ts";
 import { quoted } from "../output/text-formatting.ts";
 import type { MountCommand } from "./options.ts";
 import { parseTrustedIndex } from "../workflows/local/local-index.ts";
-import type { MountLocation } from "./context.ts";
-import { checkMountedSigner } from "./signer.ts";
+import type { MountLocation } from "./subcommand-setup.ts";
+import { checkMountedSigner } from "./verify-signer.ts";
 import { loadTrustPolicy } from "../workflows/trust/trusted-keys.ts";
 
 export type UncommittedChanges = {

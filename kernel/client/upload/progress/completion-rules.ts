@@ -10,17 +10,21 @@ import type { Address, MachineId, Now } from "../../../core/model/ids.ts";
 import type { EarlyRule, UploadProgress, UploadEndReason } from "../../../boundary/upload-events.ts";
 import { unqualifiedPeerName } from "../../peer-names.ts";
 import { addressesOfMachine, machineIdentifiedAt } from "../cluster/addresses.ts";
-import { awaitsClocks, awaitsPeerDiscovery, awaitsFailureDiagnosis } from "../cluster/surveys.ts";
+import { awaitsClocks, awaitsPeerDiscovery, awaitsFailureDiagnosis } from "../cluster/periodic-surveys.ts";
 import { reportLaggingRejections } from "../offers/lagging-servers.ts";
 import {
   isUploadConfirmed,
   hasPermanentRejection,
   haveAllServersDecided,
   isUnconfirmable,
-} from "./confirm.ts";
-import { isHeldForDepartedCanary } from "../cluster/membership-changes.ts";
+} from "./poll-confirmation.ts";
+import { isHeldForDepartedCanary } from "../cluster/apply-membership-changes.ts";
 import { bytesPerSecond, estimateRemainingMs } from "./throughput.ts";
-import { countAcceptingServers, serversWithImage, serversMissingImage } from "../cluster/server-lists.ts";
+import {
+  countAcceptingServers,
+  serversWithImage,
+  serversMissingImage,
+} from "../cluster/report-server-lists.ts";
 import { updateOverallPercent } from "./server-progress.ts";
 import { emitReport, reportSubjectOf, type UploadTransfer, type UploaderState } from "../state.ts";
 import { explainMissing, unconfirmedServersOf } from "./wait-reasons.ts";

@@ -1,5 +1,5 @@
 /**
- * Applies the membership changes that `membership.ts` detects to the running uploads, so that they wait for the same
+ * Applies the membership changes that `track-peer-lists.ts` detects to the running uploads, so that they wait for the same
  * servers as an upload that starts now. Departed servers are dropped, new ones are added, and a server that has moved
  * gets its new address.
  *
@@ -19,7 +19,7 @@ import {
   recordListedAddress,
 } from "./addresses.ts";
 import type { ClusterMember } from "./cluster-view.ts";
-import { updateMembership } from "./membership.ts";
+import { updateMembership } from "./track-peer-lists.ts";
 import { discoverServer, setServerName } from "./discovery.ts";
 import { type UploadCluster, emitReport, type UploadTransfer, type UploaderState } from "../state.ts";
 

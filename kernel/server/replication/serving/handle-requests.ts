@@ -2,7 +2,7 @@
  * Handles requests from clients and peers: checks permissions, passes uploads to admission, and queues requests for
  * indexes, blocks and listings behind flow control and the upload bandwidth limit.
  */
-import { canariesIn } from "../../releases/canary/plans.ts";
+import { canariesIn } from "../../releases/canary/commit-gate.ts";
 import { unreachable } from "../../../core/base/assert.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
@@ -31,9 +31,14 @@ import {
 } from "../../../rpc/connections.ts";
 import { reserveTransfer, availableBytesAt } from "../../../rpc/rate-limiter.ts";
 import { CREDIT_UNIT_BYTES, MTIMES_PER_RESPONSE } from "../../../core/wire/limits.ts";
-import { BUSY, type Request, type Response, TOO_MANY_REQUESTS } from "../../../core/wire/messages/message.ts";
+import {
+  BUSY,
+  type Request,
+  type Response,
+  TOO_MANY_REQUESTS,
+} from "../../../core/wire/messages/message-types.ts";
 import { digestOfKeepList } from "../../../core/wire/files/state-file.ts";
-import { sendResponse, sendErrorResponse } from "./responses.ts";
+import { sendResponse, sendErrorResponse } from "./send-response.ts";
 import { serveBlocks } from "./serve-blocks.ts";
 import { trimQueuedRequest, serveIndex } from "./serve-indexes.ts";
 import { handleChecksumRequest } from "./serve-checksums.ts";

@@ -6,7 +6,7 @@ import type { MachineId } from "../../../core/model/ids.ts";
 import type { OutstandingServer, ServerName } from "../../../boundary/upload-events.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
 import { addressesOfMachine, machineIdentifiedAt, machineAtAddress, serverNameOf } from "./addresses.ts";
-import { duplicateIdServersOf, surveyedServerAt } from "./surveys.ts";
+import { duplicateIdServersOf, surveyedServerAt } from "./periodic-surveys.ts";
 import type { UploadTransfer } from "../state.ts";
 
 /** Counts the servers that accepted the upload. A server that accepted it at two addresses counts once. */

@@ -19,9 +19,9 @@ import { isUndecidedConflict } from "../replace-outcome.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
 import { MAY_NOT_READ } from "../../../boundary/security-mode.ts";
 import { equalBytes } from "../../../core/base/text.ts";
-import type { Response } from "../../../core/wire/messages/message.ts";
-import { confirmerOf, recordConfirmation } from "./confirmations.ts";
-import { duplicateIdServersOf, surveyedServerAt } from "../cluster/surveys.ts";
+import type { Response } from "../../../core/wire/messages/message-types.ts";
+import { confirmerOf, recordConfirmation } from "./record-confirmations.ts";
+import { duplicateIdServersOf, surveyedServerAt } from "../cluster/periodic-surveys.ts";
 import { addressesOfMachine } from "../cluster/addresses.ts";
 import { discoverHosts, resolveCandidate, sharedNames } from "../cluster/discovery.ts";
 import {

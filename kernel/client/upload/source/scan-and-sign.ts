@@ -25,7 +25,7 @@ import {
   scanProgress,
 } from "../../../storage/source/source-scan.ts";
 import { type ByteString, textOfByteString } from "../../../core/base/text.ts";
-import { chooseSigningTime } from "./latest-timestamp.ts";
+import { chooseSigningTime } from "./query-latest-signature.ts";
 import { blockTableOfFiles, blockTableOfRanges } from "./block-lookup.ts";
 import {
   emitReport,

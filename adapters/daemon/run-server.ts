@@ -1,5 +1,5 @@
 /**
- * Runs the server as a process: creates the kernel node, connects it to the I/O adapters (`serve.ts`), handles signals
+ * Runs the server as a process: creates the kernel node, connects it to the I/O adapters (`assemble-server.ts`), handles signals
  * and crashes, and chooses the exit status.
  */
 import { randomBytes } from "node:crypto";
@@ -39,7 +39,7 @@ import { type Recording, openRecording } from "./recording/triggers.ts";
 import type { Keyring } from "../crypto/auth/keyring.ts";
 import type { LiveConfig } from "./watchers/live-config.ts";
 import { isThreadRefused } from "../disk/storage-threads.ts";
-import { type ServerOutcome, type RunningServer, serve } from "./serve.ts";
+import { type ServerOutcome, type RunningServer, serve } from "./assemble-server.ts";
 import { restrictLockFile } from "./lifecycle/database-directory.ts";
 import { createServiceNotifier } from "./lifecycle/systemd-notify.ts";
 import type { OnHangup } from "./lifecycle/signals.ts";
