@@ -13,7 +13,7 @@ export type RunOptions = {
   readonly marked?: (host: string, mark: string, fields: TraceFields) => void;
   readonly reader?: TraceListener;
   /** Called for each message that a network fault affects. `cause` is the ID of the event that sent it. */
-  readonly mishap?: (fault: NetworkFault, cause: number) => void;
+  readonly onNetworkFault?: (fault: NetworkFault, cause: number) => void;
   /** A positive seed that shuffles the order of servers and peer files. The shuffle must not change the run. */
   readonly shuffle?: number;
   /**

@@ -76,7 +76,10 @@ const UPWARD: Readonly<Record<string, readonly string[]>> = {
   "releases/history/eviction.ts": ["maintenance/gc/space-reservations.ts"],
   "releases/history/retained-versions.ts": ["maintenance/gc/free-space-monitor.ts"],
   "releases/hooks/persistent-state.ts": ["releases/canary/canary.ts", "replication/receipts/receipts.ts"],
-  "replication/admission/admission.ts": ["releases/canary/canary.ts", "replication/serving/handle-requests.ts"],
+  "replication/admission/admission.ts": [
+    "releases/canary/canary.ts",
+    "replication/serving/handle-requests.ts",
+  ],
   "replication/downloads/downloads.ts": [
     "releases/hooks/check-hook.ts",
     "replication/serving/serve-checksums.ts",

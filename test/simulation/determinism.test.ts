@@ -96,16 +96,16 @@ describe("detection of nondeterminism", { timeout: 240_000 }, () => {
     runTask({ mutant: [bug] }, { of: { script: SCRIPT }, twice: true });
 
   test("reports a call to Date.now in the kernel, with the event that caused it", async () => {
-    const { trouble } = await runWithBug(BUGS.clock);
-    if (trouble?.kind !== "violation") throw new Error("not found");
-    expect(trouble.failure.code).toBe("machine_failed");
-    expect(trouble.failure.detail).toMatch(/Date\.now inside a simulated run\n\d+ [\d.]+ms n\d < datagram/);
+    const { defect } = await runWithBug(BUGS.clock);
+    if (defect?.kind !== "violation") throw new Error("not found");
+    expect(defect.failure.code).toBe("machine_failed");
+    expect(defect.failure.detail).toMatch(/Date\.now inside a simulated run\n\d+ [\d.]+ms n\d < datagram/);
   });
 
   test("reports which state field differs between two runs when the kernel reads the real clock through a saved function reference", async () => {
-    const { trouble } = await runWithBug(BUGS.clockTaken);
-    if (trouble?.kind !== "nondeterminism") throw new Error("not found");
-    expect(trouble.where).toMatch(
+    const { defect } = await runWithBug(BUGS.clockTaken);
+    if (defect?.kind !== "nondeterminism") throw new Error("not found");
+    expect(defect.where).toMatch(
       /^the runs diverge at event 1 at 0s, in state\.(?:\w+\.)*view\.read \(\d+ and \d+\):\n {2}1 /,
     );
   });
@@ -113,9 +113,9 @@ describe("detection of nondeterminism", { timeout: 240_000 }, () => {
   test.each(["addresses", "peers"] as const)(
     "reports which effect differs between two runs when gossip iterates over its %s in unsorted order",
     async (name) => {
-      const { trouble } = await runWithBug(BUGS[name]);
-      if (trouble?.kind !== "nondeterminism") throw new Error("not found");
-      expect(trouble.where).toMatch(
+      const { defect } = await runWithBug(BUGS[name]);
+      if (defect?.kind !== "nondeterminism") throw new Error("not found");
+      expect(defect.where).toMatch(
         /^the runs diverge at event \d+ at \d+\w+, in effects\.\d+\.\S+:\n {2}\d+ /,
       );
     },
@@ -127,9 +127,9 @@ describe("detection of nondeterminism", { timeout: 240_000 }, () => {
   ])(
     "reports the event being processed when a driver uses `await` in the middle of a step: %s",
     async (_, bug, where) => {
-      const { trouble } = await runWithBug(bug);
-      if (trouble?.kind !== "violation") throw new Error("not found");
-      expect(trouble.failure.detail).toMatch(where);
+      const { defect } = await runWithBug(bug);
+      if (defect?.kind !== "violation") throw new Error("not found");
+      expect(defect.failure.detail).toMatch(where);
     },
   );
 });

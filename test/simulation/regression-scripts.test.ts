@@ -34,7 +34,7 @@ test.each(files)("regression script %s violates no invariant", (name) => {
   // Opt-in, because `scenarios/kernel-properties.test.ts` already compares two runs of generated scenarios.
   const twice = directiveValues(text, "runs").includes("twice");
   const finding = checkScript(scriptOf(text), kernelCast, { crypto, twice, shrinkRunsMax: 0 });
-  expect(finding.trouble).toBeNull();
+  expect(finding.defect).toBeNull();
   expect(finding.convergedAfter).not.toBeNull();
   expect(finding.excused).toBe(Number(directiveValues(text, "excused")[0] ?? 0));
   for (const mark of directiveValues(text, "seen")) expect(finding.marks, mark).toHaveProperty(mark);

@@ -34,7 +34,7 @@ export function comparisonMetrics(marks: readonly string[]): readonly Comparison
 export const FAILURE_METRIC: ComparisonMetric = {
   name: "failing seeds",
   column: "failed",
-  of: ({ trouble }) => (trouble === null ? 0 : 1),
+  of: ({ defect }) => (defect === null ? 0 : 1),
 };
 
 export type MetricsRow = Readonly<Record<string, number>>;

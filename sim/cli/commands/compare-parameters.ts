@@ -57,7 +57,7 @@ checkout) or cast=FILE (another protocol).`,
     const measures = comparisonMetrics(marks ?? []);
     printLine(describeComparison(variants, reports, seeds, measures));
     if (rows !== null) await writeMetricsRows(rows, toMetricsRows(reports, seeds.from, measures));
-    return reports.flat().every(({ trouble }) => trouble === null) ? EXIT.ok : EXIT.violation;
+    return reports.flat().every(({ defect }) => defect === null) ? EXIT.ok : EXIT.violation;
   },
 });
 
@@ -128,10 +128,10 @@ export function describeComparison(
 ): string {
   const pairs = left.flatMap((a, at) => {
     const b = right[at];
-    return b === undefined || a.trouble !== null || b.trouble !== null ? [] : [[a, b] as const];
+    return b === undefined || a.defect !== null || b.defect !== null ? [] : [[a, b] as const];
   });
   const describeFailedSeeds = (reports: readonly RunReport[]): string => {
-    const names = reports.flatMap(({ trouble }, at) => (trouble === null ? [] : [String(seeds.from + at)]));
+    const names = reports.flatMap(({ defect }, at) => (defect === null ? [] : [String(seeds.from + at)]));
     return names.length === 0 ? "" : `; ${names.length} seeds failed: ${names.join(", ")}`;
   };
   const head = [

@@ -53,9 +53,9 @@ export const property = defineCommand({
   },
   async run(args) {
     const report = await runTask(args, { of: { runs: args.runs, drawnFrom: args.first } });
-    const { trouble, script } = report;
-    const detail = trouble?.kind === "violation" ? trouble.failure.detail : "";
-    if (trouble === null) printLine(`// ${args.runs} scripts passed`);
+    const { defect, script } = report;
+    const detail = defect?.kind === "violation" ? defect.failure.detail : "";
+    if (defect === null) printLine(`// ${args.runs} scripts passed`);
     else
       process.stdout.write(`${detail.replace(/^/gm, "// ")}\n// fails: ${failureCodeOf(report)}\n${script}`);
     return exitStatusOfRun(report);
@@ -103,7 +103,7 @@ Prints the reduced script to standard output.`,
   async run(args) {
     const work = await createWorkload(args.what);
     const report = await runTask(args, { of: work.of(0), shrinkRunsMax: SHRINK_RUNS_MAX });
-    if (report.trouble === null) printLine("the run passed, so there is nothing to shrink");
+    if (report.defect === null) printLine("the run passed, so there is nothing to shrink");
     else {
       const script = smallestScriptOf(report);
       const cast = args.cast === null ? "" : `// cast: ${quoteShellArgument(args.cast)}\n`;
@@ -125,7 +125,7 @@ Lines with * come from the script, and lines with ! are messages that a fault af
   async run(args) {
     const work = await createWorkload(args.what);
     const report = await runTask(args, { of: work.of(0), story: true });
-    if (report.trouble === null) printLine(`${work.nameOf(0)}: passed, so there is nothing to explain`);
+    if (report.defect === null) printLine(`${work.nameOf(0)}: passed, so there is nothing to explain`);
     else {
       printLine((report.story ?? []).join("\n"));
       await showViews(args, work.of(0), work.nameOf(0));
@@ -168,9 +168,9 @@ of a real server that crashed, it is saved as test/integration/recording/regress
     }
     const work = await createWorkload(what);
     const report = await runTask({ mutant }, { of: work.of(0), shrinkRunsMax: SHRINK_RUNS_MAX });
-    if (report.trouble?.kind !== "violation")
+    if (report.defect?.kind !== "violation")
       throw new SimUsageError(`${work.nameOf(0)} does not fail, so there is nothing to keep`);
-    const { detail, code } = report.trouble.failure;
+    const { detail, code } = report.defect.failure;
     const found = `${work.nameOf(0)}${mutant === null ? "" : ` with ${mutant} planted`}`;
     await writeFile(
       file,

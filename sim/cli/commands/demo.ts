@@ -32,7 +32,7 @@ async function runDemo({ file, before, after }: Mutant, jobs: number | null): Pr
   const reports = await runTasks(workerOptions, generateTasks(work));
   const last = reports.length - 1;
   const found = reports[last];
-  if (found?.trouble?.kind !== "violation") {
+  if (found?.defect?.kind !== "violation") {
     printLine("No seed found the planted bug. This is a bug in the simulator.");
     return EXIT.violation;
   }
@@ -54,7 +54,7 @@ async function runDemo({ file, before, after }: Mutant, jobs: number | null): Pr
   );
 
   const unmutated = await runTask({}, { of: { script: shrunkScript } });
-  printLine(`Without the bug, the same script ${unmutated.trouble === null ? "passes" : "also fails"}.\n`);
+  printLine(`Without the bug, the same script ${unmutated.defect === null ? "passes" : "also fails"}.\n`);
   const seed = `--seed ${first} --mutant ${DEMO_MUTANT}`;
   printLine(`Next, search for a real bug:
   npm run sim -- hunt --minutes 5

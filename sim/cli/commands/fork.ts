@@ -62,7 +62,7 @@ prefix, the number of continuations that fail, and one script for each kind of f
     const tasks = futures.map((future) => ({ of: { script: printScript(future.script) }, past: at }));
     const reports = await runTasks(workerOptions, tasks, { count: tasks.length, all: true });
     printLine(describeFork(futures, reports, at));
-    return reports.every(({ trouble }) => trouble === null) ? EXIT.ok : EXIT.violation;
+    return reports.every(({ defect }) => defect === null) ? EXIT.ok : EXIT.violation;
   },
 });
 
@@ -99,7 +99,7 @@ export function describeFork(
   at: number,
 ): string {
   const prefixDigests = new Set(reports.map(({ past }) => past ?? "of a run that failed already"));
-  const failing = reports.filter(({ trouble }) => trouble !== null).length;
+  const failing = reports.filter(({ defect }) => defect !== null).length;
   const kinds = [...new Set(reports.map((report) => failureCodeOf(report) ?? ""))].filter(
     (code) => code !== "",
   );
@@ -109,8 +109,8 @@ export function describeFork(
     const [report, future] = [reports[first], futures[first]];
     if (report === undefined || future === undefined) return [];
     const names = indices.map((nth) => futures[nth]?.name ?? "").join(", ");
-    const { trouble } = report;
-    const detail = trouble?.kind === "violation" ? trouble.failure.detail : code;
+    const { defect } = report;
+    const detail = defect?.kind === "violation" ? defect.failure.detail : code;
     return [`\n${code}: ${indices.length}: ${names}`, `${future.name}: ${detail}`, report.script.trimEnd()];
   });
   return [

@@ -106,7 +106,7 @@ rate, and lists the marks, faults, phases and kernel functions that the search d
     const summary = [results, seconds, reach, work.shares()] as const;
     printLine(json ? JSON.stringify(huntSummaryJson(...summary)) : describeHunt(...summary));
     if (out !== null) await writeResultFile(out, { results, reach });
-    const firstFailedAt = reports.findIndex(({ trouble }) => trouble !== null);
+    const firstFailedAt = reports.findIndex(({ defect }) => defect !== null);
     const firstFailure = reports[firstFailedAt];
     if (firstFailure === undefined || json) return exitStatusOfRun(firstFailure);
     const reproductionOf = (at: number): ReproductionArgs => ({ ...args, what: work.argumentsOf(at) });

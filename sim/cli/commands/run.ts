@@ -72,7 +72,7 @@ runs twice to check determinism. You can omit the word \`run\` before an option.
     const reports = await runTasks(args, tasks, { count: work.count });
     const last = reports.length - 1;
     const lastReport = reports[last];
-    if (lastReport?.trouble == null) {
+    if (lastReport?.defect == null) {
       printLine(describePassedRuns(work.name, reports, (performance.now() - startedAt) / 1000));
       if (what.kind === "script") for (const line of describeIneffectiveLines(reports)) printLine(line);
     } else

@@ -13,8 +13,8 @@ export type ScriptLineCounts = { readonly done: CoverageCounts; readonly idle: C
  * Counts the script lines of a run by kind. A failed run counts nothing, because it ended before all its lines could
  * take effect.
  */
-export function countLineKinds({ script, idle, trouble }: RunReport): ScriptLineCounts {
-  if (trouble !== null) return { done: {}, idle: {} };
+export function countLineKinds({ script, idle, defect }: RunReport): ScriptLineCounts {
+  if (defect !== null) return { done: {}, idle: {} };
   return {
     done: countOccurrences(script.split("\n").flatMap(lineKindsOf)),
     idle: countOccurrences(idle.flatMap(lineKindsOf)),

@@ -159,10 +159,9 @@ function createSearch(
     const reports = await runTasks({ mutant: bugs, jobs }, tasks(), {
       spent: (each) => (seconds += each),
     });
-    const failure = reports.at(-1)?.trouble ?? null;
+    const failure = reports.at(-1)?.defect ?? null;
     if (failure === null) return { tried, oracle: null };
-    const oracle =
-      failure.kind === "nondeterminism" ? "two_runs_differ" : failureCodeOf({ trouble: failure });
+    const oracle = failure.kind === "nondeterminism" ? "two_runs_differ" : failureCodeOf({ defect: failure });
     return { tried: indices[reports.length - 1] ?? tried, oracle };
   };
 }

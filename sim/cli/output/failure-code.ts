@@ -3,18 +3,18 @@ import type { RunReport } from "../../runner/checking/check-script.ts";
 import { EXIT } from "../command-spec.ts";
 
 /** Returns the code of the violated invariant, `nondeterminism`, or null if the run passed. */
-export function failureCodeOf({ trouble }: Pick<RunReport, "trouble">): string | null {
-  if (trouble === null) return null;
-  return trouble.kind === "violation" ? trouble.failure.code : trouble.kind;
+export function failureCodeOf({ defect }: Pick<RunReport, "defect">): string | null {
+  if (defect === null) return null;
+  return defect.kind === "violation" ? defect.failure.code : defect.kind;
 }
 
 export function exitStatusOfRun(report: RunReport | null | undefined): number {
-  return report?.trouble == null ? EXIT.ok : EXIT[report.trouble.kind];
+  return report?.defect == null ? EXIT.ok : EXIT[report.defect.kind];
 }
 
 /** Returns the shrunk script, or the original if it could not be shrunk. */
-export function smallestScriptOf({ trouble, script }: RunReport): string {
-  return (trouble?.kind === "violation" ? trouble.shrunk : null) ?? script;
+export function smallestScriptOf({ defect, script }: RunReport): string {
+  return (defect?.kind === "violation" ? defect.shrunk : null) ?? script;
 }
 
 /** Counts the lines of a script, excluding the mandatory `seed` and `cluster` lines. */

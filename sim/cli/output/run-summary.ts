@@ -93,21 +93,21 @@ function countVerbs(script: string): CoverageCounts {
 }
 
 export function describeRunFailure(name: string, report: RunReport, reproduction: ReproductionArgs): string {
-  const { trouble, script, steps, time } = report;
-  if (trouble === null) return `${name}: passed`;
+  const { defect, script, steps, time } = report;
+  if (defect === null) return `${name}: passed`;
   const command = `npm run sim -- ${reproduction.what}${protocolFlags(reproduction)}`;
-  if (trouble.kind === "nondeterminism") {
+  if (defect.kind === "nondeterminism") {
     return [
       `${name}: two runs differed after ${steps} steps, ${printTime(time)} of simulated time`,
-      trouble.again === report.digest
+      defect.again === report.digest
         ? `  both have the digest ${report.digest}, but the internal state of a server or client differed`
-        : `  ${report.digest} and ${trouble.again}`,
-      ...(trouble.where === null ? [] : [trouble.where]),
+        : `  ${report.digest} and ${defect.again}`,
+      ...(defect.where === null ? [] : [defect.where]),
       `script:\n${indent(script)}`,
       `to replay: ${command}`,
     ].join("\n");
   }
-  const { failure, events, shrunk } = trouble;
+  const { failure, events, shrunk } = defect;
   return [
     `${name}: ${failure.detail}`,
     `Invariant violated: ${INVARIANTS[failure.code]}`,

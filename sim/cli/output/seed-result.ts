@@ -31,8 +31,8 @@ export type SeedResult = CopiedFields & {
 };
 
 export function toSeedResult(name: string, report: RunReport): SeedResult {
-  const { trouble } = report;
-  const detail = trouble?.kind === "violation" ? trouble.failure.detail : "two runs differed";
+  const { defect } = report;
+  const detail = defect?.kind === "violation" ? defect.failure.detail : "two runs differed";
   const copied = [...MEASUREMENT_FIELDS, ...COVERAGE_FIELDS]
     .filter((key) => key in report)
     .map((key) => [key, report[key]]);
@@ -40,7 +40,7 @@ export function toSeedResult(name: string, report: RunReport): SeedResult {
   const code = failureCodeOf(report);
   return {
     name,
-    trouble: trouble === null ? null : detail,
+    trouble: defect === null ? null : detail,
     ...(code === null ? {} : { code }),
     ...(Object.fromEntries(copied) as CopiedFields),
     lines,

@@ -97,8 +97,8 @@ export async function runTasks(
     await forEachInParallel(numbered(), workerOptions.jobs ?? null, async ([at, task]) => {
       const { finding, seconds } = await pool.run({ ...task, versions: versions ?? [] });
       reports[at] = finding;
-      if (options.all !== true && finding.trouble !== null) reportLimit = Math.min(reportLimit, at + 1);
-      if (finding.trouble !== null) options.failed?.(finding, at);
+      if (options.all !== true && finding.defect !== null) reportLimit = Math.min(reportLimit, at + 1);
+      if (finding.defect !== null) options.failed?.(finding, at);
       progress?.count((done += 1));
       options.spent?.(seconds, at);
     });

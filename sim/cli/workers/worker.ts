@@ -107,10 +107,10 @@ async function handleTask({
  * Selects the hosts whose state is recorded. A long run records only the failed host; the HTML report recomputes the
  * others.
  */
-function selectRecordedHosts(record: "all" | "events", { steps, trouble }: RunReport): HostSelection {
+function selectRecordedHosts(record: "all" | "events", { steps, defect }: RunReport): HostSelection {
   if (record === "events") return [];
   if (steps <= FULL_RECORDING_STEPS_MAX) return "all";
-  return trouble?.kind === "violation" && trouble.failure.host !== null ? [trouble.failure.host] : [];
+  return defect?.kind === "violation" && defect.failure.host !== null ? [defect.failure.host] : [];
 }
 
 /** Searches for a failing script with fast-check, which is imported lazily because most tasks do not need it. */

@@ -82,17 +82,17 @@ export function createScriptPanel(store: ReportStore, runner: EmbeddedSimulator)
         return store.show(message.recording, true);
       case "refused":
         return store.set({
-          running: { kind: "trouble", what: `Line ${message.line} of the script: ${message.what}` },
+          running: { kind: "error", what: `Line ${message.line} of the script: ${message.what}` },
         });
       default:
-        return store.set({ running: { kind: "trouble", what: `The simulator failed: ${message.error}` } });
+        return store.set({ running: { kind: "error", what: `The simulator failed: ${message.error}` } });
     }
   }
 
   function draw(state: ReportState): void {
     const { running, recording, ranHere } = state;
     runButton.disabled = running.kind === "running";
-    status.className = running.kind === "trouble" ? "trouble" : "quiet";
+    status.className = running.kind === "error" ? "error" : "quiet";
     status.textContent = statusText(state);
     const isOriginalScript = recording.script === embedded.recording.script;
     const browserDigest = ranHere ? recording.digest : "not run yet";
@@ -111,7 +111,7 @@ export function createScriptPanel(store: ReportStore, runner: EmbeddedSimulator)
     switch (running.kind) {
       case "running":
         return `Running: ${running.steps} events`;
-      case "trouble":
+      case "error":
         return running.what;
       default:
         return ranHere ? "Computed in this browser." : "Computed on Node.";

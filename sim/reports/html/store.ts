@@ -15,7 +15,7 @@ export type ReportTab = (typeof REPORT_TABS)[number];
 export type BrowserRunStatus =
   | { readonly kind: "idle" }
   | { readonly kind: "running"; readonly steps: number }
-  | { readonly kind: "trouble"; readonly what: string };
+  | { readonly kind: "error"; readonly what: string };
 
 export type ReportState = {
   readonly embedded: ReportPayload;

@@ -59,9 +59,9 @@ export function recordRun(
         recorder.note(note);
       },
     },
-    mishap(mishap, cause) {
-      tracer.mishap(mishap, cause);
-      recorder.mishap(mishap, cause);
+    onNetworkFault(fault, cause) {
+      tracer.mishap(fault, cause);
+      recorder.mishap(fault, cause);
     },
   });
   const recording = buildRunRecording(

@@ -45,7 +45,7 @@ export type CausalTrace = {
 /** Observes a run, and afterwards explains its failure. */
 export type CausalTracer = {
   readonly reader: TraceListener;
-  readonly mishap: (mishap: NetworkFault, cause: number) => void;
+  readonly mishap: (fault: NetworkFault, cause: number) => void;
   explain(failure: RunFailure): CausalTrace;
 };
 
@@ -86,7 +86,11 @@ export function explainFailure(
   crypto: Crypto,
 ): readonly string[] {
   const tracer = createCausalTracer(protocol.speaks);
-  const { failure } = runScript(script, protocol, { crypto, reader: tracer.reader, mishap: tracer.mishap });
+  const { failure } = runScript(script, protocol, {
+    crypto,
+    reader: tracer.reader,
+    onNetworkFault: tracer.mishap,
+  });
   return failure === null ? [] : formatCausalTrace(tracer.explain(failure), failure);
 }
 
@@ -127,7 +131,7 @@ export function createCausalTracer(isKernelProtocol = true): CausalTracer {
         add(note.id, note.host, { kind: "note", note });
       },
     },
-    mishap: (mishap, cause) => void networkFaults.push({ mishap, time: now, cause }),
+    mishap: (fault, cause) => void networkFaults.push({ mishap: fault, time: now, cause }),
     explain(failure) {
       const past = causalPastOf(failure.host, lastAt, itemsById, previousAtHost);
       const images = nameImages(itemsById);
@@ -318,8 +322,8 @@ function summariseNetworkFaults(
   host: string | null,
 ): readonly CausalTraceLine[] {
   const found = new Map<string, { time: number; id: number; count: number }>();
-  for (const { mishap, time, cause } of networkFaults) {
-    const { kind, what, from, to, bytes } = mishap;
+  for (const { mishap: fault, time, cause } of networkFaults) {
+    const { kind, what, from, to, bytes } = fault;
     if (host !== null && from.name !== host && to.name !== host) continue;
     const name = `${messageLabelOf(what, bytes)} from ${from.name} to ${to.name} ${NETWORK_FAULT_PHRASES[kind]}`;
     const known = found.get(name);

@@ -24,7 +24,7 @@ export function traceAsJsonLines(
       moment: (moment) => void lines.push(JSON.stringify({ type: "event", ...moment }, jsonReplacer)),
       note: (note) => void lines.push(JSON.stringify({ type: "fault", ...note }, jsonReplacer)),
     },
-    mishap({ kind, what, from, to, bytes }, cause) {
+    onNetworkFault({ kind, what, from, to, bytes }, cause) {
       const endpoints = { from: from.name, to: to.name };
       lines.push(JSON.stringify({ type: "mishap", kind, what, ...endpoints, bytes, cause }, jsonReplacer));
     },

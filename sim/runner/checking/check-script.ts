@@ -55,7 +55,7 @@ export type RunReport = {
   readonly story?: readonly string[];
   readonly recording?: RunRecording;
   /** The invariant violation or nondeterminism that was found, or null if the run passed. */
-  readonly trouble: CheckFailure | null;
+  readonly defect: CheckFailure | null;
 };
 
 /**
@@ -145,7 +145,7 @@ export function checkScript(script: Script, cast: ProtocolUnderTest, options: Ch
     script: printScript(script),
     ...(options.sent === true ? { sent: meter.sent() } : {}),
     ...(past === null ? {} : { past }),
-    trouble:
+    defect:
       (twice ? checkDeterminism(script, cast, crypto, digest, states.sum()) : null) ??
       reportViolation(outcome),
   };

@@ -311,7 +311,7 @@ export function createCluster(
     if (kind !== "silent") baseCoverage.hit(kind, world.host(to.name) ?? null);
     else if (from.state === "paused" || from.stalledUntil > world.timeline.now())
       coverage.countRareEvent("slow_reader_closed");
-    options.mishap?.(fault, world.timeline.cause());
+    options.onNetworkFault?.(fault, world.timeline.cause());
   });
 
   world.network.onChange(() => readers.changed(cluster));

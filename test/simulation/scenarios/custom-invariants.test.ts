@@ -69,9 +69,9 @@ describe("leader lease example", () => {
     const file = leaseWith(({ state }) => (state.vote.until = 0));
     const { cast } = playedOf(file);
     const found = firstFailing(file, 300) ?? scriptOf("");
-    const { trouble } = checkScript(found, cast, { crypto, twice: false, shrinkRunsMax: 40 });
-    if (trouble?.kind !== "violation") throw new Error("no seed has failed");
-    const causalTrace = explainFailure(scriptOf(trouble.shrunk ?? ""), cast, crypto).join("\n");
+    const { defect } = checkScript(found, cast, { crypto, twice: false, shrinkRunsMax: 40 });
+    if (defect?.kind !== "violation") throw new Error("no seed has failed");
+    const causalTrace = explainFailure(scriptOf(defect.shrunk ?? ""), cast, crypto).join("\n");
     expect(causalTrace).toMatch(
       /\* start n\d[^]* n\d leads forMs=\d+\n.*Invariant violated: own_promise .*: n\d and n\d lead at once$/,
     );

@@ -38,7 +38,7 @@ function runSeed(seed: number, ...lines: readonly string[]): RunResult {
     crypto,
     marked: (host, mark, { reason }) =>
       void traceEvents.push(`${host} ${mark}${reason === undefined ? "" : ` ${String(reason)}`}`),
-    mishap: ({ kind }) => void networkFaults.push(kind),
+    onNetworkFault: ({ kind }) => void networkFaults.push(kind),
     reader: { moment: ({ host, time, event }) => void received.push({ host, time, event }) },
   });
   expect(outcome.failure).toBeNull();

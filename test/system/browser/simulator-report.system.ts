@@ -150,7 +150,7 @@ test("the browser computes the same digest as Node for the original and for an e
 
   await page.fill("#script", script.replace("cluster 2", "cluster none"));
   await page.click("text=Run in the browser");
-  await page.waitForSelector("#status.trouble");
+  await page.waitForSelector("#status.error");
   expect(await textOf(page, "#status")).toMatch(/^Line 2 of the script/);
 
   await page.click("text=Restore the original script");

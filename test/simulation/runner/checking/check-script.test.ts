@@ -28,7 +28,7 @@ at 4s upload c2 /site/current #8 files=5 to n2
 
 test("a passing run reports its trace event counts and a digest that depends on the seed", () => {
   const finding = checkScript(SCRIPT, kernelCast, OPTIONS);
-  expect(finding.trouble).toBeNull();
+  expect(finding.defect).toBeNull();
   expect(finding.marks).toMatchObject({ recovered: 3, signing: 2, download_done: 6 });
   expect(finding.digest).toMatch(/^[0-9a-f]{32}$/);
   expect(finding.digest).not.toBe(checkScript({ ...SCRIPT, seed: 2 }, kernelCast, OPTIONS).digest);
@@ -44,11 +44,11 @@ test("reports nondeterminism when two runs of the same script differ", () => {
     },
   };
   const finding = checkScript(SCRIPT, nondeterministic, OPTIONS);
-  expect(finding.trouble?.kind).toBe("nondeterminism");
+  expect(finding.defect?.kind).toBe("nondeterminism");
   const text = describeRunFailure("seed 1", finding, { what: "--seed 1", mutant: null });
   expect(text).toContain(finding.digest);
   expect(text).toContain("to replay: npm run sim -- --seed 1");
-  expect(checkScript(SCRIPT, nondeterministic, { ...OPTIONS, twice: false }).trouble).toBeNull();
+  expect(checkScript(SCRIPT, nondeterministic, { ...OPTIONS, twice: false }).defect).toBeNull();
 });
 
 test("a run without trace hashing reports the same failure as a hashed run", () => {
@@ -62,10 +62,10 @@ test("a run without trace hashing reports the same failure as a hashed run", () 
 
 test("reports an invariant violation with its step, a shrunk script and a replay command", () => {
   const finding = checkScript(SCRIPT, toyCast("no_gossip"), OPTIONS);
-  const { trouble } = finding;
-  if (trouble?.kind !== "violation") throw new Error("the bug was not found");
-  expect(trouble.failure.code).toBe("not_converged");
-  expect(trouble.shrunk?.split("\n").filter((line) => line.startsWith("at "))).toHaveLength(1);
+  const { defect } = finding;
+  if (defect?.kind !== "violation") throw new Error("the bug was not found");
+  expect(defect.failure.code).toBe("not_converged");
+  expect(defect.shrunk?.split("\n").filter((line) => line.startsWith("at "))).toHaveLength(1);
   const text = describeRunFailure("seed 1", finding, { what: "--seed 1", mutant: "x" });
   expect(text).toMatch(/^seed 1: not_converged: n\d has /);
   expect(text).toMatch(/at step \d+, /);
