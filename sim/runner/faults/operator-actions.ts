@@ -1,5 +1,5 @@
 /**
- * Executes the operator actions that `life.ts` defines, such as reloading the configuration, changing keys or mounting
+ * Executes the operator actions that `script/operator-verbs.ts` defines, such as reloading the configuration, changing keys or mounting
  * a volume.
  */
 import { unreachable } from "../../../kernel/core/base/assert.ts";

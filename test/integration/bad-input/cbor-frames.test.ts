@@ -247,13 +247,10 @@ function listing(dirs: Fields): Uint8Array {
   return response("GetBaseDir", { config_hash: hash, keep_list_hash: hash, dirs: mapOf(dirs) });
 }
 
-test.each(MALFORMED_FRAMES)(
-  "%s the frame decoder rejects a malformed frame with the expected reason code: %s",
-  (_, __, frame, code) => {
-    const decoded = decodeFrame(frame);
-    expect(decoded.ok ? null : decoded.code).toBe(code);
-  },
-);
+test.each(MALFORMED_FRAMES)("%s %s is rejected by the frame decoder", (_, __, frame, code) => {
+  const decoded = decodeFrame(frame);
+  expect(decoded.ok ? null : decoded.code).toBe(code);
+});
 
 describe.each(appendixF)("BC2 malformed CBOR from RFC 8949: $kind", ({ hex: items }) => {
   test.each(items)("rejects a message that contains the malformed CBOR item %s", (item) => {

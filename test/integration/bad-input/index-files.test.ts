@@ -145,13 +145,10 @@ const INDEX_CASES: readonly Row[] = [
   ["BI27", "a non-hexadecimal digit", rootIndex(`  a f 1 ${HASH.replace("a", "g")}\n`), "index_bad_hash"],
 ];
 
-test.each(INDEX_CASES)(
-  "%s parseIndex accepts the index or returns the expected reason code: %s",
-  (_, __, text, code) => {
-    const parsed = parseIndex(latin1Bytes(text), { image: null }, digestBytes);
-    expect(parsed.ok ? null : parsed.code).toBe(code);
-  },
-);
+test.each(INDEX_CASES)("%s %s gives the expected result when the index is parsed", (_, __, text, code) => {
+  const parsed = parseIndex(latin1Bytes(text), { image: null }, digestBytes);
+  expect(parsed.ok ? null : parsed.code).toBe(code);
+});
 
 test("storing a malformed index returns its reason code and leaves the disk unchanged", () => {
   const world = createSimWorld("weak");
