@@ -292,7 +292,8 @@ function compare(
   if (expectedVersions.length > 0)
     return expectedVersions.map((each) => compareWith(withIndexFromServers(each, readings), each.image));
   return [
-    compareWith(newest === null ? null : { ...newest, name: "the most recently signed version" }, null),
+    // `--json` prints this name in the field `by`, so its wording is frozen.
+    compareWith(newest === null ? null : { ...newest, name: "the newest signature" }, null),
   ];
 }
 
