@@ -141,7 +141,7 @@ export type CreditRequest = {
 export function acquireCredit<Parked>(
   credit: FlowControl<Parked>,
   conn: ConnId,
-  role: "stranger" | "peer" | "follower",
+  role: "unlisted" | "peer" | "follower",
   request: Parked,
   { bytes = CREDIT_UNIT_BYTES, imageBytes = Infinity, isHeld = false }: CreditRequest = {},
 ): CreditDecision {
@@ -259,11 +259,11 @@ export function stuckConnections<Parked>(credit: FlowControl<Parked>, now: MonoM
 function accountOf<Parked>(
   credit: FlowControl<Parked>,
   conn: ConnId,
-  role: "stranger" | "peer" | "follower",
+  role: "unlisted" | "peer" | "follower",
 ): Account<Parked> {
   let account = credit.accounts.get(conn);
   if (account === undefined) {
-    const [isPeer, isShared] = [role !== "stranger", role === "follower"];
+    const [isPeer, isShared] = [role !== "unlisted", role === "follower"];
     account = { isPeer, isShared, reading: 0, readingBytes: 0, unsent: [], since: 0 as MonoMs, parked: [] };
     credit.accounts.set(conn, account);
   }

@@ -98,7 +98,7 @@ export type HttpOptions = {
 
 /** Starts listening, or rejects with the operating system's error (EADDRINUSE, EACCES, ...). */
 export async function openHttpServer(options: HttpOptions): Promise<HttpServer> {
-  const queues: PageQueues = { peers: createPageQueue(options), strangers: createPageQueue(options) };
+  const queues: PageQueues = { peers: createPageQueue(options), unlisted: createPageQueue(options) };
   const slots = new WeakMap<Duplex, ConnectionSlot>();
   const keyring = options.access?.keyring ?? createKeyring();
   const access = createAccessControl(options.access ?? { keyring, verifier: createVerifier() });
@@ -228,7 +228,7 @@ const UNKNOWN_HOST_MESSAGE =
   "Unknown host name. Use the server's IP address, or add the name to page-names in server.yaml and reload the server.\n";
 
 /** Separate queues, so that a peer's request for a status page never waits behind requests from unlisted hosts. */
-type PageQueues = { readonly peers: PageQueue; readonly strangers: PageQueue };
+type PageQueues = { readonly peers: PageQueue; readonly unlisted: PageQueue };
 
 const pendingResponses = new WeakMap<Duplex, Set<ServerResponse>>();
 
@@ -303,7 +303,7 @@ function respond(
   }
   if (document !== null) return sendDashboard(response, document);
   const isPeer = options.isPeer?.(unmapIPv4(request.socket.remoteAddress ?? "")) === true;
-  const queue = queues[isPeer ? "peers" : "strangers"];
+  const queue = queues[isPeer ? "peers" : "unlisted"];
   queue.request(url, response, (page) => {
     if (page === "failed") return sendText(response, 500, "Internal Server Error");
     if (page === null) return redirectToTrailingSlash(queue, url, response);

@@ -60,8 +60,8 @@ export function recordRun(
       },
     },
     onNetworkFault(fault, cause) {
-      tracer.mishap(fault, cause);
-      recorder.mishap(fault, cause);
+      tracer.onNetworkFault(fault, cause);
+      recorder.onNetworkFault(fault, cause);
     },
   });
   const recording = buildRunRecording(
@@ -277,7 +277,7 @@ export function createRunRecorder(
         calls.clear(); // the fault may have changed any host's disk
       else calls.delete(host);
     },
-    mishap({ kind, what, from, to, bytes }: NetworkFault, cause: number): void {
+    onNetworkFault({ kind, what, from, to, bytes }: NetworkFault, cause: number): void {
       const entryIndex = entries.length;
       if (!faultEntryIndices.has(cause)) faultEntryIndices.set(cause, entryIndex);
       const word = messageLabelOf(what, bytes);

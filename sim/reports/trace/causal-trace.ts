@@ -45,7 +45,7 @@ export type CausalTrace = {
 /** Observes a run, and afterwards explains its failure. */
 export type CausalTracer = {
   readonly reader: TraceListener;
-  readonly mishap: (fault: NetworkFault, cause: number) => void;
+  readonly onNetworkFault: (fault: NetworkFault, cause: number) => void;
   explain(failure: RunFailure): CausalTrace;
 };
 
@@ -89,7 +89,7 @@ export function explainFailure(
   const { failure } = runScript(script, protocol, {
     crypto,
     reader: tracer.reader,
-    onNetworkFault: tracer.mishap,
+    onNetworkFault: tracer.onNetworkFault,
   });
   return failure === null ? [] : formatCausalTrace(tracer.explain(failure), failure);
 }
@@ -110,8 +110,7 @@ export function createCausalTracer(isKernelProtocol = true): CausalTracer {
   const itemsById = new Map<number, TraceItem>();
   const previousAtHost = new Map<number, number>(); // maps an event to the previous one at its host
   const lastAt = new Map<string, number>();
-  const networkFaults: { readonly mishap: NetworkFault; readonly time: number; readonly cause: number }[] =
-    [];
+  const networkFaults: { readonly fault: NetworkFault; readonly time: number; readonly cause: number }[] = [];
   let now = 0;
   const add = (id: number, host: string | null, each: TraceItem): void => {
     itemsById.set(id, each);
@@ -131,7 +130,7 @@ export function createCausalTracer(isKernelProtocol = true): CausalTracer {
         add(note.id, note.host, { kind: "note", note });
       },
     },
-    mishap: (fault, cause) => void networkFaults.push({ mishap: fault, time: now, cause }),
+    onNetworkFault: (fault, cause) => void networkFaults.push({ fault, time: now, cause }),
     explain(failure) {
       const past = causalPastOf(failure.host, lastAt, itemsById, previousAtHost);
       const images = nameImages(itemsById);
@@ -318,11 +317,11 @@ const NETWORK_FAULT_PHRASES: Readonly<Record<NetworkFault["kind"], string>> = {
 
 /** Summarises the network faults that hit messages to or from the failed host. */
 function summariseNetworkFaults(
-  networkFaults: readonly { readonly mishap: NetworkFault; readonly time: number; readonly cause: number }[],
+  networkFaults: readonly { readonly fault: NetworkFault; readonly time: number; readonly cause: number }[],
   host: string | null,
 ): readonly CausalTraceLine[] {
   const found = new Map<string, { time: number; id: number; count: number }>();
-  for (const { mishap: fault, time, cause } of networkFaults) {
+  for (const { fault, time, cause } of networkFaults) {
     const { kind, what, from, to, bytes } = fault;
     if (host !== null && from.name !== host && to.name !== host) continue;
     const name = `${messageLabelOf(what, bytes)} from ${from.name} to ${to.name} ${NETWORK_FAULT_PHRASES[kind]}`;

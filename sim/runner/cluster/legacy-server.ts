@@ -22,7 +22,7 @@ export function asLegacyStatusPage(page: Json): Json {
  * Returns true if the server does not serve this URL: the query for a path's newest version needs the `short-listings`
  * feature.
  */
-export function lacksEndpoint({ features }: { readonly features: Features }, path: string): boolean {
+export function isEndpointMissing({ features }: { readonly features: Features }, path: string): boolean {
   return path.startsWith(`${NEWEST_ROUTE}?`) && !features.includes("short-listings");
 }
 

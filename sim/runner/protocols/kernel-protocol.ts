@@ -21,7 +21,7 @@ import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import type { FileName } from "../../../kernel/storage/io/syscall-types.ts";
 import { routineFor } from "../../../kernel/storage/request-table.ts";
 import { createHttpHandler } from "../cluster/http-handler.ts";
-import { asLegacyStatusPage, asLegacyDiskRequest, lacksEndpoint } from "../cluster/legacy-server.ts";
+import { asLegacyStatusPage, asLegacyDiskRequest, isEndpointMissing } from "../cluster/legacy-server.ts";
 import { renderEndpoint } from "../cluster/status-endpoints.ts";
 import { utf8Encode } from "../../../kernel/core/base/text.ts";
 import * as uploader from "../../../kernel/client/upload/uploader.ts";
@@ -137,7 +137,7 @@ function nodeProcess(spec: NodeSpec, { seed, now }: Start, limits: Limits): Proc
   const servePage: NonNullable<Process["page"]> = (path, proof) => {
     const allowedPath = proof === undefined ? path : node.authorisePageRequest(state, proof, path);
     const page =
-      allowedPath === null || lacksEndpoint(spec, path) ? null : renderEndpoint(state, allowedPath);
+      allowedPath === null || isEndpointMissing(spec, path) ? null : renderEndpoint(state, allowedPath);
     if (page === null) return null;
     return utf8Encode(
       JSON.stringify(spec.isOld === true && path === "/status/" ? asLegacyStatusPage(page) : page),

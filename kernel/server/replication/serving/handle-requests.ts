@@ -189,9 +189,9 @@ function prioritySizeOf(node: NodeState, message: BulkRequest): number {
   return index?.totalBytes ?? Infinity;
 }
 
-function classifyRequester(node: NodeState, conn: ConnId): "stranger" | "peer" | "follower" {
+function classifyRequester(node: NodeState, conn: ConnId): "unlisted" | "peer" | "follower" {
   const address = node.connections.conns.get(conn)?.address;
-  if (address === undefined || !isPeerHost(node.gossip.view, address)) return "stranger";
+  if (address === undefined || !isPeerHost(node.gossip.view, address)) return "unlisted";
   return connSupports(node.connections, conn, "follow") ? "follower" : "peer";
 }
 

@@ -32,7 +32,7 @@ export function trimQueuedRequest(
   const supportsDeltas = connSupports(node.connections, conn, "index-differences");
   if (
     supportsDeltas &&
-    (requesterKind !== "stranger" || node.connections.conns.get(conn)?.incomingRequests === 1)
+    (requesterKind !== "unlisted" || node.connections.conns.get(conn)?.incomingRequests === 1)
   )
     return request;
   if (request.type === "GetIndex") return { type: request.type, image: request.image, hint: request.hint };

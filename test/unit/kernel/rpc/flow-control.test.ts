@@ -42,11 +42,11 @@ const at = (ms: number): MonoMs => ms as MonoMs;
 test("flow control queues a request when its connection has too many unsent responses, until one of them is sent", () => {
   const credit: FlowControl<number> = createFlowControl();
   const results = Array.from({ length: RESPONSES_PER_CONN_MAX + 2 }, (_, nth) =>
-    acquireCredit(credit, conn(1), "stranger", nth),
+    acquireCredit(credit, conn(1), "unlisted", nth),
   );
   expect(results.filter((each) => each === "now")).toHaveLength(RESPONSES_PER_CONN_MAX);
   expect(resumeNextParked(credit)).toBe(null);
-  expect(acquireCredit(credit, conn(2), "stranger", 99)).toBe("now"); // Each connection has its own window.
+  expect(acquireCredit(credit, conn(2), "unlisted", 99)).toBe("now"); // Each connection has its own window.
   markResponseQueued(credit, conn(1), BLOCK_BYTES, at(0));
   expect(resumeNextParked(credit)).toBe(null); // The block is read but not yet sent.
   markFrameSent(credit, conn(1), at(1));
@@ -60,17 +60,17 @@ test("flow control still serves peers when unlisted hosts have used up their sha
   let id = 1;
   for (; credit.unlistedBytes < CREDIT_BYTES_MAX; id++)
     for (let nth = 0; nth < RESPONSES_PER_CONN_MAX && credit.unlistedBytes < CREDIT_BYTES_MAX; nth++)
-      acquireCredit(credit, conn(id), "stranger", "");
-  expect(acquireCredit(credit, conn(id), "stranger", "stranger")).toBe("later");
+      acquireCredit(credit, conn(id), "unlisted", "");
+  expect(acquireCredit(credit, conn(id), "unlisted", "unlisted")).toBe("later");
   expect(acquireCredit(credit, conn(id + 1), "peer", "peer")).toBe("now");
   releaseConnectionCredit(credit, conn(1));
-  expect(resumeNextParked(credit)).toBe("stranger");
+  expect(resumeNextParked(credit)).toBe("unlisted");
 });
 
 test("flow control limits how many requests unlisted hosts may queue, but sets no such limit for peers", () => {
   const credit: FlowControl<number> = createFlowControl();
   const request = (id: number, isPeer = false) =>
-    acquireCredit(credit, conn(id), isPeer ? "peer" : "stranger", 0);
+    acquireCredit(credit, conn(id), isPeer ? "peer" : "unlisted", 0);
   for (let nth = 0; nth < RESPONSES_PER_CONN_MAX; nth++) for (const id of [1, 2]) request(id, id === 2);
   for (let nth = 0; nth < PARKED_MAX; nth++) expect(request(1)).toBe("later");
   expect([request(1), request(2, true), request(3)]).toEqual(["never", "later", "now"]);
@@ -85,7 +85,7 @@ test("serves queued requests round-robin across connections", () => {
   const credit: FlowControl<string> = createFlowControl();
   for (const each of [1, 2])
     for (let nth = 0; nth < RESPONSES_PER_CONN_MAX + 2; nth++)
-      acquireCredit(credit, conn(each), "stranger", `${each}`);
+      acquireCredit(credit, conn(each), "unlisted", `${each}`);
   for (const each of [1, 1, 2, 2]) markResponseQueued(credit, conn(each), 0, at(0));
   expect([
     resumeNextParked(credit),
@@ -99,8 +99,8 @@ test("serves queued requests round-robin across connections", () => {
 test("flow control reports a connection as stuck only if none of its queued responses gets sent", () => {
   const credit: FlowControl<number> = createFlowControl();
   for (const each of [1, 2]) {
-    acquireCredit(credit, conn(each), "stranger", 0);
-    acquireCredit(credit, conn(each), "stranger", 0);
+    acquireCredit(credit, conn(each), "unlisted", 0);
+    acquireCredit(credit, conn(each), "unlisted", 0);
     markResponseQueued(credit, conn(each), BLOCK_BYTES, at(0));
     markResponseQueued(credit, conn(each), BLOCK_BYTES, at(0));
   }
@@ -112,7 +112,7 @@ test("flow control reports a connection as stuck only if none of its queued resp
 
 test("flow control does not report a connection as stuck while a slow link could still be sending a large index", () => {
   const credit: FlowControl<number> = createFlowControl();
-  acquireCredit(credit, conn(1), "stranger", 0);
+  acquireCredit(credit, conn(1), "unlisted", 0);
   markResponseQueued(credit, conn(1), 32_000_000, at(0));
   expect(stuckConnections(credit, at(1_000_000))).toEqual([]);
   expect(stuckConnections(credit, at(1_000_000 + UNSENT_MS_MAX))).toEqual([1]);
@@ -130,7 +130,7 @@ test("the credit in use always equals the bytes of responses being read or unsen
       for (const { what: action, conn: number, bytes } of steps) {
         const id = conn(number);
         const account = credit.accounts.get(id);
-        if (action === "ask") acquireCredit(credit, id, number === 1 ? "peer" : "stranger", id);
+        if (action === "ask") acquireCredit(credit, id, number === 1 ? "peer" : "unlisted", id);
         else if (action === "end") releaseConnectionCredit(credit, id);
         else if (action === "sent") markFrameSent(credit, id, at(0));
         else if ((account?.reading ?? 0) > 0)
@@ -226,9 +226,9 @@ const SMALL = { imageBytes: 100_000 };
 test("flow control serves queued requests for a small image first, but gives every fourth response to a large image", () => {
   const credit: FlowControl<string> = createFlowControl();
   for (let nth = 0; nth < RESPONSES_PER_CONN_MAX; nth++)
-    acquireCredit(credit, conn(1), "stranger", "", LARGE);
-  for (const name of ["large 1", "large 2"]) acquireCredit(credit, conn(1), "stranger", name, LARGE);
-  for (let nth = 1; nth <= 6; nth++) acquireCredit(credit, conn(1), "stranger", `small ${nth}`, SMALL);
+    acquireCredit(credit, conn(1), "unlisted", "", LARGE);
+  for (const name of ["large 1", "large 2"]) acquireCredit(credit, conn(1), "unlisted", name, LARGE);
+  for (let nth = 1; nth <= 6; nth++) acquireCredit(credit, conn(1), "unlisted", `small ${nth}`, SMALL);
   const order = Array.from({ length: 8 }, () => {
     markResponseQueued(credit, conn(1), 0, at(0));
     return resumeNextParked(credit);

@@ -11,7 +11,7 @@ import { makeTraceInput } from "../../../support/checker-inputs.ts";
 const PATH = "/site/current";
 const SITE = { host: "n1", append: false, keys: ["known"], levels: 1 } as unknown as CheckedServer;
 const EMPTY_DISK = {
-  shownAt: () => ({ ids: [], spoilt: false }),
+  shownAt: () => ({ ids: [], isCorrupted: false }),
   hasLost: () => false,
 } as unknown as PublishedTreeChecker;
 
