@@ -20,19 +20,21 @@ import {
 } from "../../gossip/address-aliases.ts";
 import {
   type Peer,
-  recordPeerCompletion,
-  recordPeerDownload,
   recordPeerSeen,
   countUndecodable,
   belongsToOtherMachine,
   isLargeCluster,
-  hasNoGossipState,
   tryReserveConfigSync,
+} from "../../gossip/peer-table.ts";
+import {
+  recordPeerCompletion,
+  recordPeerDownload,
+  hasNoGossipState,
   replacePeerState,
   endPeerWatch,
   recordPeerWatch,
   pathsWantedByPeers,
-} from "../../gossip/peer-table.ts";
+} from "../../gossip/peer-activity.ts";
 import {
   type Address,
   type ImageId,

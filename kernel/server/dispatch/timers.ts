@@ -15,7 +15,7 @@ import { retryRemovals, runRetention } from "../maintenance/retention/retention.
 import { runScrub } from "../maintenance/scrub/repairs.ts";
 import { type NodeState, requestDisk } from "../state/node-state.ts";
 import { advanceRound, sendRound } from "../../gossip/rounds.ts";
-import { expirePeerState } from "../../gossip/peer-table.ts";
+import { expirePeerState } from "../../gossip/peer-activity.ts";
 import type { MonoMs } from "../../core/model/ids.ts";
 import { fetchUnknownConfigs } from "../cluster/membership/config-lists.ts";
 import { SWEEP_INTERVAL_MS, sweepDownloads } from "../replication/downloads/downloads.ts";

@@ -3,7 +3,7 @@ import { getEntry } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
 import { sendTo, broadcastChange } from "../../../gossip/rounds.ts";
-import { watchersOf } from "../../../gossip/peer-table.ts";
+import { watchersOf } from "../../../gossip/peer-activity.ts";
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { sendReceipts } from "../../replication/receipts/receipts.ts";

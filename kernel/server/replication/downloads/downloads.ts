@@ -60,9 +60,8 @@ import {
   mayServePath,
   peersOf,
   unresponsiveAddressesOf,
-  activePeersOf,
-  watchersOf,
 } from "../../../gossip/peer-table.ts";
+import { activePeersOf, watchersOf } from "../../../gossip/peer-activity.ts";
 import {
   type Address,
   type ConnId,
