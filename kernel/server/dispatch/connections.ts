@@ -11,11 +11,11 @@ import { handleBlockAnnouncement, handleSourcesChanged } from "../../block-sched
 import type { ConnId } from "../../core/model/ids.ts";
 import {
   applyDownloadActions,
-  schedulerView,
   handleSourceResponse,
   handleSourceFailure,
   handlePushedIndex,
 } from "../replication/downloads/downloads.ts";
+import { schedulerView } from "../replication/downloads/scheduler-view.ts";
 import { trackOrphanedDownloads } from "../replication/downloads/orphaned-downloads.ts";
 import { handleRequest } from "../replication/serving/handle-requests.ts";
 import { invalidatePeerVersions } from "../cluster/membership/version-detection.ts";

@@ -6,7 +6,8 @@
  */
 import { canaryAllowsCommit } from "../canary/commit-gate.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
-import { applyDownloadActions, schedulerView } from "../../replication/downloads/downloads.ts";
+import { applyDownloadActions } from "../../replication/downloads/downloads.ts";
+import { schedulerView } from "../../replication/downloads/scheduler-view.ts";
 import { commitHeldDownload } from "../../../block-scheduling/download.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import {

@@ -11,7 +11,8 @@ import type { Download } from "../../../block-scheduling/download-state.ts";
 import type { MonoMs } from "../../../core/model/ids.ts";
 import { nextAvailableAt, availableBytesAt } from "../../../rpc/rate-limiter.ts";
 import { CREDIT_UNIT_BYTES } from "../../../core/wire/limits.ts";
-import { applyDownloadActions, schedulerView } from "./downloads.ts";
+import { applyDownloadActions } from "./downloads.ts";
+import { schedulerView } from "./scheduler-view.ts";
 import type { NodeState } from "../../state/node-state.ts";
 
 const LARGEST_FIRST_INTERVAL = 4;

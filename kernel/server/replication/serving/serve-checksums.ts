@@ -10,7 +10,7 @@ import { connSupports } from "../../../rpc/connections.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import type { Request } from "../../../core/wire/messages/message-types.ts";
 import { sendResponse, sendErrorResponse } from "./send-response.ts";
-import { schedulerView } from "../downloads/downloads.ts";
+import { schedulerView } from "../downloads/scheduler-view.ts";
 import type { Requester } from "../../state/replication/serving.ts";
 import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
 
