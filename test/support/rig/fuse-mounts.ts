@@ -1,8 +1,11 @@
 /** Manages FUSE mounts of an uploaded directory for a test, using the real client. */
 import { execFileSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import type { ProcessResult } from "./child-processes.ts";
 import { type ClusterRig, type JsonRow, parseJsonRows } from "./cluster-rig.ts";
+
+/** True if tests can mount a FUSE file system, which needs `/dev/fuse` and root. */
+export const canMount = existsSync("/dev/fuse") && process.geteuid?.() === 0;
 
 export class FuseMounts {
   readonly #rig: ClusterRig;

@@ -1,14 +1,12 @@
 /** Runs our client against a cluster that consists only of (emulated) 0.6.12 servers. */
-import { appendFileSync, chmodSync, existsSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { appendFileSync, chmodSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { afterEach, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
-import { FuseMounts } from "../../../support/rig/fuse-mounts.ts";
+import { canMount, FuseMounts } from "../../../support/rig/fuse-mounts.ts";
 import { FakeLegacyServer } from "../../../support/rig/legacy/fake-server.ts";
 import { writeFileTree, ClusterRig } from "../../../support/rig/cluster-rig.ts";
 
 const LARGE = "0123456789abcdef".repeat(4_096); // Two blocks long.
-
-const canMount = existsSync("/dev/fuse") && process.getuid?.() === 0;
 
 let rig: ClusterRig;
 let legacyServer: FakeLegacyServer;

@@ -29,14 +29,12 @@ import { SYSEXIT } from "../../../../adapters/cli/session/exit-status.ts";
 import { connectToMount } from "../../../../adapters/mount/lifecycle/control-socket.ts";
 import { build } from "../../../support/ensure-built.ts";
 import { collectOutput, pause, until } from "../../../support/rig/child-processes.ts";
-import { FuseMounts } from "../../../support/rig/fuse-mounts.ts";
+import { canMount, FuseMounts } from "../../../support/rig/fuse-mounts.ts";
 import { ClusterRig } from "../../../support/rig/cluster-rig.ts";
 
-const isRoot = process.geteuid?.() === 0;
 /**
  * Mounting needs FUSE and root. `test/system/fuse-mount.system.ts` tests the error messages on machines that cannot mount.
  */
-const canMount = existsSync("/dev/fuse") && isRoot;
 
 describe.runIf(canMount)("ciruela mount", () => {
   let rig: ClusterRig;

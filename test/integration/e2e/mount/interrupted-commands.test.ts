@@ -6,11 +6,10 @@ import { SYSEXIT } from "../../../../adapters/cli/session/exit-status.ts";
 import { MOUNT_BUSY_MESSAGE, connectToMount } from "../../../../adapters/mount/lifecycle/control-socket.ts";
 import { openStateLock } from "../../../../adapters/mount/lifecycle/state-lock.ts";
 import { build } from "../../../support/ensure-built.ts";
-import { FuseMounts } from "../../../support/rig/fuse-mounts.ts";
+import { canMount, FuseMounts } from "../../../support/rig/fuse-mounts.ts";
 import { collectOutput, until } from "../../../support/rig/child-processes.ts";
 import { writeFileTree, ClusterRig } from "../../../support/rig/cluster-rig.ts";
 
-const canMount = existsSync("/dev/fuse") && process.geteuid?.() === 0;
 const SERVERS = [1, 2, 3];
 
 describe.runIf(canMount)("mount with an uncommitted change", () => {

@@ -24,11 +24,8 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest"
 import { SYSEXIT } from "../../../../adapters/cli/session/exit-status.ts";
 import { build } from "../../../support/ensure-built.ts";
 import { collectOutput, until } from "../../../support/rig/child-processes.ts";
-import { FuseMounts } from "../../../support/rig/fuse-mounts.ts";
+import { canMount, FuseMounts } from "../../../support/rig/fuse-mounts.ts";
 import { ClusterRig } from "../../../support/rig/cluster-rig.ts";
-
-const isRoot = process.geteuid?.() === 0;
-const canMount = existsSync("/dev/fuse") && isRoot;
 
 describe.runIf(canMount)("writable mount", () => {
   let rig: ClusterRig;

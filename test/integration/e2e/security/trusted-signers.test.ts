@@ -8,13 +8,12 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest"
 import { parsePublicKeys, printFingerprint } from "../../../../adapters/crypto/ssh-keys/public-keys.ts";
 import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { build } from "../../../support/ensure-built.ts";
-import { FuseMounts } from "../../../support/rig/fuse-mounts.ts";
+import { canMount, FuseMounts } from "../../../support/rig/fuse-mounts.ts";
 import { type ProcessResult, until } from "../../../support/rig/child-processes.ts";
 import { writeFileTree, ClusterRig, parseJsonRows } from "../../../support/rig/cluster-rig.ts";
 import type { UploadKeyPair } from "../../../support/rig/server-processes.ts";
 
 const PATH = "/site/current";
-const canMount = existsSync("/dev/fuse") && process.getuid?.() === 0;
 
 let rig: ClusterRig;
 let other: UploadKeyPair;

@@ -2,7 +2,7 @@
  * Runs real servers and clients on disks that return errors. `test/integration/os-errors/` contains the fault injection and the
  * tests of individual system calls.
  */
-import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { constants } from "node:os";
 import { fileURLToPath } from "node:url";
@@ -10,7 +10,7 @@ import { buildSync } from "esbuild";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import type { FaultPlan } from "../../os-errors/preload-fault-injection.ts";
-import { FuseMounts } from "../../../support/rig/fuse-mounts.ts";
+import { canMount, FuseMounts } from "../../../support/rig/fuse-mounts.ts";
 import {
   type ProcessResult,
   collectOutput,
@@ -21,7 +21,6 @@ import { writeFileTree, ClusterRig } from "../../../support/rig/cluster-rig.ts";
 
 const { EDQUOT, ESTALE } = constants.errno;
 const EUCLEAN = 117;
-const canMount = existsSync("/dev/fuse") && process.geteuid?.() === 0;
 let rig: ClusterRig;
 let host: string;
 let faultInjectionEnv: Environment;

@@ -9,8 +9,8 @@ import { type MountSession, mountTree } from "../../../../../adapters/mount/life
 import { createOverlayTree, type OverlayTree } from "../../../../../adapters/mount/tree/overlay-tree.ts";
 import type { ByteString } from "../../../../../kernel/core/base/text.ts";
 import { withSignatureTimes, type FixtureEntry, createInMemoryVersion } from "../reader/in-memory-version.ts";
+import { canMount } from "../../../../support/rig/fuse-mounts.ts";
 
-const canMount = fs.existsSync("/dev/fuse") && process.geteuid?.() === 0;
 const RECORDS = "r".repeat(8_000);
 const INITIAL_FILES: Readonly<Record<string, FixtureEntry>> = {
   log: { bytes: "log\n" },
