@@ -80,7 +80,8 @@ const UPWARD: Readonly<Record<string, readonly string[]>> = {
     "releases/canary/canary.ts",
     "replication/serving/handle-requests.ts",
   ],
-  "replication/downloads/downloads.ts": [
+  "replication/downloads/downloads.ts": ["releases/hooks/check-hook.ts"],
+  "replication/downloads/scheduler-view.ts": [
     "releases/hooks/check-hook.ts",
     "replication/serving/serve-checksums.ts",
   ],
