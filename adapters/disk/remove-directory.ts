@@ -6,10 +6,13 @@
 import { existsSync, readdirSync, realpathSync, rmSync } from "node:fs";
 import { constants } from "node:os";
 import { basename, dirname, join } from "node:path";
+import { IS_LINUX } from "../process/platform.ts";
 import { readMountTable } from "./linux/mount-table.ts";
 
 /** Removes a file or directory. If it contains mount points, removes everything else and throws EBUSY. */
 export function removeRecursively(path: string): void {
+  // Only Linux has a mount table. The retries are for Windows, where a virus scanner may have a new file open.
+  if (!IS_LINUX) return rmSync(path, { recursive: true, force: true, maxRetries: 3 });
   if (!existsSync(dirname(path))) return;
   const top = join(realpathSync(dirname(path), "latin1"), Buffer.from(basename(path)).toString("latin1"));
   const mounts = readMountTable()

@@ -20,7 +20,7 @@ import { routineFor, type StorageContext } from "../../kernel/storage/request-ta
 import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
 import { flattenRoutine, resumeRoutine } from "../../kernel/storage/io/interpreter.ts";
 import { createBufferReleaser, type TrackedBuffer } from "../process/buffer-release.ts";
-import { createFileSystem } from "./port/file-system.ts";
+import { selectFileSystem } from "./select-file-system.ts";
 import { indexSizeBytes, shareIndex } from "./shared-index-cache.ts";
 import { freeBuffer } from "../net/websocket/frame-transfer.ts";
 import { viewOfAllocation } from "./buffer-pool.ts";
@@ -60,7 +60,7 @@ type RunningRequest = {
 async function main(port: MessagePort, start: StorageThreadData): Promise<void> {
   const module = start.program === undefined ? kernelRoutines : loadModule(start.program);
   const releaser = createBufferReleaser();
-  const fs = await createFileSystem(start.watched, (buffer) =>
+  const fs = await selectFileSystem(start.watched, (buffer) =>
     current?.readBuffers.push(...releaser.track(buffer)),
   );
   let running: readonly RunningRequest[] = [];

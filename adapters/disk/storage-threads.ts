@@ -41,7 +41,7 @@ import {
   type StorageThreadOptions,
   type StorageRequestBatch,
 } from "./storage-message.ts";
-import { SYNC_WATCH_TABLE_BYTES } from "./port/sync-watches.ts";
+import { SYNC_WATCH_TABLE_BYTES } from "./port/sync-watch-table.ts";
 
 const QUICK_PER_THREAD_MAX = 16; // About 0.5 ms of block writes, which is enough to hide the latency of a message.
 /**

@@ -2,11 +2,12 @@
  * BLAKE2b-256, the protocol's hash function, which Node's OpenSSL does not provide.
  *
  * We prefer libsodium, which uses SIMD instructions and takes less than half the time of the WebAssembly fallback. It
- * is used only if it is installed and reproduces a known test vector.
+ * is used only with the native bindings, and if it is installed and reproduces a known test vector.
  */
 import { createBLAKE2b } from "hash-wasm";
-import koffi from "koffi";
+import type Koffi from "koffi";
 import { equalBytes } from "../../../kernel/core/base/text.ts";
+import { hasNativeBindings } from "../../process/native-bindings.ts";
 
 /** Hashes `bytes` and writes the 32-byte digest to `into` at offset `at`. */
 export type Blake2b = (bytes: Uint8Array, into: Uint8Array, at: number) => void;
@@ -21,15 +22,16 @@ const ABC_DIGEST_HEX = "bddd813c634239723171ef3fee98579b94964e3bb1cb3e427262c8c0
 export async function createBlake2b(
   native = process.env["CIRUELA_NO_SODIUM"] === undefined,
 ): Promise<Blake2b> {
-  const sodiumHash = native ? loadSodium() : null;
+  const sodiumHash = native && (await hasNativeBindings()) ? await loadSodium() : null;
   if (sodiumHash !== null) return sodiumHash;
   const hasher = await createBLAKE2b(DIGEST_BYTES * 8);
   return (bytes, into, at) => into.set(hasher.init().update(bytes).digest("binary"), at);
 }
 
-export function loadSodium(names: readonly string[] = LIBRARIES): Blake2b | null {
+export async function loadSodium(names: readonly string[] = LIBRARIES): Promise<Blake2b | null> {
+  const { default: koffi } = await import("koffi");
   for (const name of names) {
-    const hash = loadLibrary(name);
+    const hash = loadLibrary(koffi, name);
     const digest = new Uint8Array(DIGEST_BYTES);
     hash?.(Buffer.from("abc"), digest, 0);
     if (hash !== null && equalBytes(digest, Buffer.from(ABC_DIGEST_HEX, "hex"))) return hash;
@@ -37,7 +39,7 @@ export function loadSodium(names: readonly string[] = LIBRARIES): Blake2b | null
   return null;
 }
 
-function loadLibrary(name: string): Blake2b | null {
+function loadLibrary(koffi: typeof Koffi, name: string): Blake2b | null {
   try {
     const sodium = koffi.load(name);
     if (sodium.func("int sodium_init()")() < 0) return null;

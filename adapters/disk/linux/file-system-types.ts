@@ -1,7 +1,7 @@
 /** The statfs(2) magic numbers that we need in order to decide whether a file system's timestamps can be trusted. */
 
 /** Magic number of overlayfs, where a directory has the timestamps of one layer but the entries of all layers. */
-export const OVERLAYFS_MAGIC = 0x794c7630;
+const OVERLAYFS_MAGIC = 0x794c7630;
 
 /**
  * File systems whose timestamps and inode numbers are assigned locally: ext2 to ext4, XFS, Btrfs, F2FS, ZFS, bcachefs,
@@ -17,3 +17,11 @@ export const LOCAL_FILE_SYSTEM_TYPES: ReadonlySet<number> = new Set([
   0x01021994,
   OVERLAYFS_MAGIC,
 ]);
+
+/** The entries of a file system whose unchanged timestamps prove unchanged contents. */
+export type TimestampTrust = "all" | "except_directories" | "none";
+
+export function timestampTrustOf(type: number): TimestampTrust {
+  if (type === OVERLAYFS_MAGIC) return "except_directories";
+  return LOCAL_FILE_SYSTEM_TYPES.has(type) ? "all" : "none";
+}

@@ -47,7 +47,6 @@ function checkResult(result: number): number {
 }
 
 const libc = koffi.load("libc.so.6");
-guardExit(libc);
 const openatC = libc.func("int openat(int dir, uint8_t *name, int flags, uint32_t mode)");
 const mkdiratC = libc.func("int mkdirat(int dir, uint8_t *name, uint32_t mode)");
 const linkatC = libc.func("int linkat(int fromDir, uint8_t *from, int toDir, uint8_t *to, int flags)");
@@ -74,6 +73,7 @@ const flockC = libc.func("int flock(int fd, int operation)");
 const accept4C = libc.func("int accept4(int fd, uint8_t *address, uint32_t *length, int flags)");
 const inetPtonC = libc.func("int inet_pton(int family, uint8_t *text, uint8_t *into)");
 const inetNtopC = libc.func("void *inet_ntop(int family, uint8_t *address, uint8_t *into, uint32_t length)");
+guardExit(libc); // Runs last, because with another C library one of the bindings above throws.
 
 export function openat(dir: number, name: string, flags: number, mode: number): number {
   return checkResult(openatC(dir, encodeName(name), flags, mode));

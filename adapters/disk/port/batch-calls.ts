@@ -8,7 +8,6 @@ import * as fs from "node:fs";
 import { assert, unreachable } from "../../../kernel/core/base/assert.ts";
 import {
   type FileKind,
-  type FileName,
   type FsValue,
   type BatchCall,
   type BatchStat,
@@ -22,25 +21,35 @@ import {
   settledAtMs,
 } from "../../../kernel/storage/source/stat-fingerprints.ts";
 import type { Blake2b } from "../../crypto/primitives/blake2b.ts";
-import { closeQuietly } from "../../process/io/os-error.ts";
-import { LOCAL_FILE_SYSTEM_TYPES, OVERLAYFS_MAGIC } from "../linux/file-system-types.ts";
-import { ErrnoError, openat } from "../linux/libc.ts";
-import type { MountGuard } from "../linux/mount-guard.ts";
-import { lastStat, loadStatAt, loadStatByFd } from "../linux/stat.ts";
+import { closeQuietly, ErrnoError, osErrorName } from "../../process/io/os-error.ts";
+import type { TimestampTrust } from "../linux/file-system-types.ts";
 
-const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = fs.constants;
-const O_CLOEXEC = 0o2000000; // Node's `fs.constants` does not include this flag.
 const EXECUTABLE_BIT = 0o100;
 const DIGEST_BYTES = 32;
 
-const typeByDevice = new Map<number, number>();
+/** Accessors for the result of the most recent stat call. */
+export type StatView = {
+  kind(): FileKind;
+  mode(): number;
+  size(): number;
+  device(): number;
+  changedMs(): number;
+  modifiedMs(): number;
+  /** Writes the stat fingerprint as `FINGERPRINT_WORDS` words. */
+  putStamp(into: Uint32Array, at: number): void;
+};
 
-/** Returns the file system type of a directory. The result is cached per device. */
-function fileSystemTypeOf(dir: number, device: number): number {
-  const type = typeByDevice.get(device) ?? fs.statfsSync(`/proc/self/fd/${dir}`).type;
-  typeByDevice.set(device, type);
-  return type;
-}
+/** The system calls that a batch needs, which the native and the portable adapter each supply. */
+export type BatchSyscalls = {
+  readonly lastStat: StatView;
+  readonly loadStatAt: (dir: number, name: string) => void;
+  readonly loadStatByFd: (handle: number) => void;
+  /** Opens a file for reading. This also succeeds for a directory or FIFO, which the following stat detects. */
+  readonly open: (dir: number, name: string) => number;
+  /** Returns true if opening `name` crossed a mount point. Leaves the status of `fd` in `lastStat`. */
+  readonly hasCrossedMount: (dir: number, name: string, fd: number) => boolean;
+  readonly timestampTrust: (dir: number, device: number) => TimestampTrust;
+};
 
 type BatchCallOf<Call extends BatchCall["call"]> = Extract<BatchCall, { readonly call: Call }>;
 
@@ -48,8 +57,9 @@ type BatchCallOf<Call extends BatchCall["call"]> = Extract<BatchCall, { readonly
 export function createBatchCallHandler(
   blake2b: Blake2b,
   buffer: Buffer,
-  guard: MountGuard,
+  syscalls: BatchSyscalls,
 ): (call: BatchCall, isConfined: boolean) => FsValue {
+  const { lastStat, loadStatByFd, open, hasCrossedMount } = syscalls;
   const digest = new Uint8Array(DIGEST_BYTES);
 
   function readFile(
@@ -77,7 +87,7 @@ export function createBatchCallHandler(
     for (let at = 0; at < names.length; at++) {
       const size = sizes[at] ?? 0;
       assert(size <= buffer.length, "every file in a batch fits in the read buffer");
-      const fd = open(dir, names[at]);
+      const fd = open(dir, names[at] ?? "");
       try {
         readFile(fd, call, at);
       } finally {
@@ -103,9 +113,9 @@ export function createBatchCallHandler(
         if (at === 0 || names[at] !== names[at - 1]) {
           if (fd >= 0) closeQuietly(fd);
           fd = -1;
-          fd = open(dir, names[at]);
+          fd = open(dir, names[at] ?? "");
           if (!isConfined) loadStatByFd(fd);
-          else if (guard.hasCrossed(dir, names[at] ?? "", fd, false)) failBatch();
+          else if (hasCrossedMount(dir, names[at] ?? "", fd)) failBatch();
           if (lastStat.kind() !== "file") failBatch(); // Without this check, we could read from a device.
         }
         const start = end;
@@ -125,7 +135,9 @@ export function createBatchCallHandler(
   return (call, isConfined) => {
     switch (call.call) {
       case "stat_names":
-        return call.stamped === undefined ? statNames(call) : compareFingerprints(call.dir, call.stamped);
+        return call.stamped === undefined
+          ? statNames(syscalls, call)
+          : compareFingerprints(syscalls, call.dir, call.stamped);
       case "digest_names":
         return digestNames(call);
       case "read_names":
@@ -136,7 +148,10 @@ export function createBatchCallHandler(
   };
 }
 
-function statNames({ dir, names }: BatchCallOf<"stat_names">): BatchStat {
+function statNames(
+  { lastStat, loadStatAt, loadStatByFd, timestampTrust }: BatchSyscalls,
+  { dir, names }: BatchCallOf<"stat_names">,
+): BatchStat {
   const kinds: FileKind[] = [];
   const modes: number[] = [];
   const sizes: number[] = [];
@@ -148,8 +163,8 @@ function statNames({ dir, names }: BatchCallOf<"stat_names">): BatchStat {
   const nowMs = Date.now();
   loadStatByFd(dir);
   const device = lastStat.device();
-  const type = fileSystemTypeOf(dir, device);
-  const isLocal = LOCAL_FILE_SYSTEM_TYPES.has(type);
+  const trust = timestampTrust(dir, device);
+  const isLocal = trust !== "none";
   for (let at = 0; at < count; at++) {
     if (names.length > 0) loadStatAt(dir, names[at] ?? "");
     const kind = lastStat.kind();
@@ -163,7 +178,7 @@ function statNames({ dir, names }: BatchCallOf<"stat_names">): BatchStat {
     cacheable.push(
       isLocal &&
         lastStat.device() === device && // A different device means a mount of unknown type.
-        !(type === OVERLAYFS_MAGIC && kind === "directory") &&
+        !(trust === "except_directories" && kind === "directory") &&
         // Do not cache a file whose ctime is a whole second. Reproducibly built file systems, such as squashfs layers,
         // use the same such time in every release.
         hasFraction(changedMs) &&
@@ -176,6 +191,7 @@ function statNames({ dir, names }: BatchCallOf<"stat_names">): BatchStat {
 const currentFingerprint = new Uint32Array(FINGERPRINT_WORDS);
 
 function compareFingerprints(
+  { lastStat, loadStatAt, loadStatByFd }: BatchSyscalls,
   dir: number,
   { starts, bytes, stamps, plain: { set, clear } }: FingerprintQuery,
 ): Uint8Array {
@@ -188,7 +204,7 @@ function compareFingerprints(
       if (name === "") loadStatByFd(dir);
       else loadStatAt(dir, name);
     } catch (error) {
-      if (error instanceof ErrnoError) continue;
+      if (osErrorName(error) !== null) continue;
       throw error;
     }
     if (name !== "" && (lastStat.mode() & (set | clear)) !== set) continue;
@@ -199,13 +215,6 @@ function compareFingerprints(
     if (word === FINGERPRINT_WORDS && currentFingerprint[0] !== 0) same[nth] = 1;
   }
   return same;
-}
-
-/**
- * Opens a file for reading. This also succeeds for a directory or FIFO, which the following stat or first read detects.
- */
-function open(dir: number, name: FileName | undefined): number {
-  return openat(dir, name ?? "", O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC, 0);
 }
 
 function readExactly(fd: number, into: Uint8Array, start: number, length: number, offset: number): void {

@@ -1,13 +1,11 @@
 /**
- * Implements the file-system port with real file descriptors.
+ * Implements the file-system port with real file descriptors, on Linux with glibc.
  *
  * Every call takes an open directory and a single path component, and none interprets file content. The calls are
  * synchronous because they run on storage threads.
  */
-import { createHash } from "node:crypto";
 import * as fs from "node:fs";
 import { unreachable } from "../../../kernel/core/base/assert.ts";
-import { type HashName, WEAK_CHECKSUM_BYTES } from "../../../kernel/core/index/packed.ts";
 import {
   type FileName,
   type FileSystem,
@@ -23,13 +21,15 @@ import { closeQuietly, osErrorName } from "../../process/io/os-error.ts";
 import { codeOfErrno } from "../linux/errno.ts";
 import * as libc from "../linux/libc.ts";
 import { createBatchCallHandler } from "./batch-calls.ts";
+import { createContentCallHandler, isContentCall, READ_BUFFER_BYTES } from "./content-calls.ts";
+import { type TimestampTrust, timestampTrustOf } from "../linux/file-system-types.ts";
 import { createMountGuard, type MountGuard } from "../linux/mount-guard.ts";
 import { mountPointsBelow } from "../linux/mount-table.ts";
 import { createOpenFiles } from "./open-files.ts";
-import { lastStat, statAt, statOpen } from "../linux/stat.ts";
+import { lastStat, loadStatAt, loadStatByFd, statAt, statOpen } from "../linux/stat.ts";
 import { checkWriteBack, syncFileSystem } from "../linux/sync-file-system.ts";
-import { createSyncWatches, SYNC_WATCH_TABLE_BYTES } from "./sync-watches.ts";
-import { createBlockFinder, computeWeakChecksums } from "./weak-checksums.ts";
+import { createSyncWatches } from "./sync-watches.ts";
+import { SYNC_WATCH_TABLE_BYTES } from "./sync-watch-table.ts";
 
 const { O_CLOEXEC, O_NOFOLLOW, O_DIRECTORY, O_NONBLOCK, O_RDONLY, O_RDWR, O_CREAT, O_EXCL } = {
   ...fs.constants,
@@ -37,8 +37,6 @@ const { O_CLOEXEC, O_NOFOLLOW, O_DIRECTORY, O_NONBLOCK, O_RDONLY, O_RDWR, O_CREA
 };
 const FILE_MODE = 0o644;
 const DIRECTORY_MODE = 0o755;
-const DIGEST_BYTES = 32;
-const DIGEST_BUFFER_BYTES = 1024 * 1024;
 
 export type RealFileSystem = FileSystem & {
   /**
@@ -64,60 +62,17 @@ export async function createFileSystem(
   const unpinnedRoots = new Map<RootName, OpenRoot>();
   const staleHandles: Handle[] = [];
   const syncWatches = createSyncWatches(watchMemory);
-  const buffer = Buffer.alloc(DIGEST_BUFFER_BYTES);
-  const find = createBlockFinder();
-  let searchBuffer = Buffer.alloc(0);
-  const manyFiles = createBatchCallHandler(blake2b, buffer, guard);
+  const buffer = Buffer.alloc(READ_BUFFER_BYTES);
+  const performContentCall = createContentCallHandler(blake2b, buffer, onRead);
+  const manyFiles = createBatchCallHandler(blake2b, buffer, {
+    lastStat,
+    loadStatAt,
+    loadStatByFd,
+    open: (dir, name) => libc.openat(dir, name, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC, 0),
+    hasCrossedMount: (dir, name, fd) => guard.hasCrossed(dir, name, fd, false),
+    timestampTrust,
+  });
   const files = createOpenFiles(guard);
-
-  function digest(algorithm: HashName, bytes: Uint8Array): Uint8Array {
-    if (algorithm === "sha512/256") return createHash("sha512-256").update(bytes).digest();
-    const hash = new Uint8Array(DIGEST_BYTES);
-    blake2b(bytes, hash, 0);
-    return hash;
-  }
-
-  function digestBlocks(handle: number, offset: number, length: number, blockBytes: number): Uint8Array {
-    const hashes = new Uint8Array(Math.ceil(length / blockBytes) * DIGEST_BYTES);
-    // Read a whole number of blocks at a time: as many as fit in the buffer.
-    const chunkBytes = Math.max(1, Math.floor(buffer.length / blockBytes)) * blockBytes;
-    const into = chunkBytes <= buffer.length ? buffer : Buffer.alloc(chunkBytes);
-    for (let at = 0, block = 0; at < length; at += chunkBytes) {
-      const wanted = Math.min(chunkBytes, length - at);
-      const bytesRead = readFully(handle, into, wanted, offset + at);
-      if (bytesRead < wanted) throw new libc.ErrnoError("EIO"); // The file was truncated while we were reading it.
-      for (let start = 0; start < wanted; start += blockBytes, block++) {
-        const bytes = into.subarray(start, Math.min(start + blockBytes, wanted));
-        blake2b(bytes, hashes, block * DIGEST_BYTES);
-      }
-    }
-    return hashes;
-  }
-
-  function checksumBlocks(handle: number, offset: number, length: number, blockBytes: number): Uint8Array {
-    const sums = new Uint8Array(Math.ceil(length / blockBytes) * WEAK_CHECKSUM_BYTES);
-    const chunkBytes = Math.floor(buffer.length / blockBytes) * blockBytes;
-    for (let at = 0; at < length; at += chunkBytes) {
-      const wanted = Math.min(chunkBytes, length - at);
-      if (readFully(handle, buffer, wanted, offset + at) < wanted) throw new libc.ErrnoError("EIO");
-      computeWeakChecksums(
-        buffer.subarray(0, wanted),
-        blockBytes,
-        sums,
-        (at / blockBytes) * WEAK_CHECKSUM_BYTES,
-      );
-    }
-    return sums;
-  }
-
-  function findBlock(call: Extract<FsCall, { call: "find_block" }>): FsValue {
-    const { handle, offset, length, blockBytes, sums, wanted } = call;
-    const bytes = length + blockBytes - 1;
-    if (searchBuffer.length < bytes) searchBuffer = Buffer.alloc(bytes);
-    const bytesRead = readFully(handle, searchBuffer, bytes, offset);
-    const found = find(searchBuffer.subarray(0, bytesRead), blockBytes, sums, wanted);
-    return found === null ? undefined : { offset: offset + found.offset, block: found.block };
-  }
 
   function root(name: RootName): Handle {
     const cached = pinnedRoots.get(name);
@@ -162,6 +117,7 @@ export async function createFileSystem(
     // it usually is, reuse that result.
     if (call.call !== "check_written" && files.takeFreshStatus(call.call === "stat" ? call.handle : null))
       return lastStat.status();
+    if (isContentCall(call)) return performContentCall(call);
     switch (call.call) {
       case "root":
         if (call.repins === true) unpinIfReplaced(call.root);
@@ -188,15 +144,6 @@ export async function createFileSystem(
         return listDirectory(call.dir);
       case "list_mounts":
         return mountPointsBelow(call.dir) as readonly ByteString[];
-      case "read": {
-        const bytes = Buffer.alloc(call.length);
-        onRead(bytes.buffer);
-        return bytes.subarray(0, readFully(call.handle, bytes, call.length, call.offset));
-      }
-      case "write":
-        return writeFully(call.handle, call.bytes, call.offset);
-      case "truncate":
-        return fs.ftruncateSync(call.handle, call.size);
       case "set_mode":
         return fs.fchmodSync(call.handle, call.mode);
       case "set_times":
@@ -229,14 +176,6 @@ export async function createFileSystem(
         return libc.rmdirat(call.dir, call.name);
       case "lock":
         return libc.flockExclusive(call.handle);
-      case "digest_blocks":
-        return digestBlocks(call.handle, call.offset, call.length, call.blockBytes);
-      case "sum_blocks":
-        return checksumBlocks(call.handle, call.offset, call.length, call.blockBytes);
-      case "find_block":
-        return findBlock(call);
-      case "digest":
-        return digest(call.algorithm, call.bytes);
       case "stat_names":
       case "digest_names":
       case "read_names":
@@ -265,6 +204,14 @@ export async function createFileSystem(
       }
     },
   };
+}
+
+const trustByDevice = new Map<number, TimestampTrust>();
+
+function timestampTrust(dir: number, device: number): TimestampTrust {
+  const trust = trustByDevice.get(device) ?? timestampTrustOf(fs.statfsSync(`/proc/self/fd/${dir}`).type);
+  trustByDevice.set(device, trust);
+  return trust;
 }
 
 function openRoot(name: RootName): Handle {
@@ -309,20 +256,4 @@ function listDirectory(dir: number): readonly FileName[] {
   // Latin-1 maps each byte to one character.
   const names = fs.readdirSync(`/proc/self/fd/${dir}`, { encoding: "latin1" });
   return (names as FileName[]).toSorted((a, b) => (a < b ? -1 : 1));
-}
-
-function readFully(fd: number, into: Buffer, length: number, offset: number): number {
-  let bytesRead = 0;
-  while (bytesRead < length) {
-    const count = fs.readSync(fd, into, bytesRead, length - bytesRead, offset + bytesRead);
-    if (count === 0) break;
-    bytesRead += count;
-  }
-  return bytesRead;
-}
-
-function writeFully(fd: number, bytes: Uint8Array, offset: number): void {
-  for (let done = 0; done < bytes.length; ) {
-    done += fs.writeSync(fd, bytes, done, bytes.length - done, offset + done);
-  }
 }

@@ -12,12 +12,6 @@ import { openat } from "../linux/libc.ts";
 
 /** Flags for opening a directory. 0o2000000 is O_CLOEXEC, which Node's `fs.constants` does not include. */
 const FLAGS = constants.O_RDONLY | constants.O_DIRECTORY | 0o2000000;
-/**
- * Maximum number of directory descriptors to keep open. It exceeds the number of stages that a server downloads into at
- * once.
- */
-const WATCHES_MAX = 64;
-export const SYNC_WATCH_TABLE_BYTES = WATCHES_MAX * Int32Array.BYTES_PER_ELEMENT;
 
 export type SyncWatches = {
   /** Opens a second descriptor for the directory and stores it. Does nothing if the table is full. */

@@ -5,7 +5,7 @@
 import type { BlockErrorCode } from "../../../kernel/boundary/effect.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { type Result, okResult } from "../../../kernel/core/base/result.ts";
-import { ErrnoError } from "../../disk/linux/libc.ts";
+import { ErrnoError } from "../../process/io/os-error.ts";
 import type { BlockCache } from "../cache/block-cache.ts";
 import { HASH_BYTES } from "../cache/block-location-table.ts";
 import type { MaybePromise } from "../file-system-interface.ts";

@@ -9,8 +9,12 @@
 import { closeSync } from "node:fs";
 import { constants } from "node:os";
 import { removeRecursively } from "../../disk/remove-directory.ts";
+import { IS_LINUX } from "../platform.ts";
 
-/** Error numbers that Node does not list, but that file systems, encryption and block devices return. */
+/**
+ * Error numbers that Node does not list, but that file systems, encryption and block devices return. Other systems
+ * give these numbers other meanings.
+ */
 const LINUX_ERRNOS = {
   EBADE: 52,
   ENONET: 64,
@@ -28,7 +32,9 @@ const LINUX_ERRNOS = {
 };
 /** Alternative names for EAGAIN and ENOTSUP. */
 const ALIASES: ReadonlySet<string> = new Set(["EWOULDBLOCK", "EOPNOTSUPP"]);
-const NUMBERS: ReadonlyMap<string, number> = new Map(Object.entries({ ...constants.errno, ...LINUX_ERRNOS }));
+const NUMBERS: ReadonlyMap<string, number> = new Map(
+  Object.entries({ ...constants.errno, ...(IS_LINUX ? LINUX_ERRNOS : {}) }),
+);
 const NAMES: ReadonlyMap<number, string> = new Map(
   [...NUMBERS].filter(([name]) => !ALIASES.has(name)).map(([name, number]) => [number, name]),
 );

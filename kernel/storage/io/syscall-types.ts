@@ -26,6 +26,8 @@ export type FileStat = {
   readonly size: number;
   /** Permission bits, mode & 0o7777. */
   readonly mode: number;
+  /** True on Windows, where access control lists protect a file and `mode` is not stored. */
+  readonly isModeEmulated?: boolean;
   readonly links: number;
   /** True if the file is owned by the user of this process. */
   readonly own: boolean;

@@ -96,8 +96,8 @@ export function* readScanCache({ folder, file }: ScanCacheLocation): StorageRout
 
 /** Reads the file only if it is private to this user, because another user could have forged its contents. */
 function* readPrivateFile(file: Handle): StorageRoutine<Uint8Array | null> {
-  const { kind, size, mode, own } = yield* stat(file);
-  const isOurs = kind === "file" && own && mode === MODE && size <= SCAN_CACHE_BYTES_MAX;
+  const { kind, size, mode, own, isModeEmulated = false } = yield* stat(file);
+  const isOurs = kind === "file" && own && (mode === MODE || isModeEmulated) && size <= SCAN_CACHE_BYTES_MAX;
   return isOurs ? yield* read(file, 0, size) : null;
 }
 

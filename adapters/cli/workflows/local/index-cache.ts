@@ -15,7 +15,7 @@ import {
   writeScanCache,
 } from "../../../../kernel/storage/source/scan-cache-file.ts";
 import { byteString } from "../../../../kernel/core/base/text.ts";
-import { createFileSystem } from "../../../disk/port/file-system.ts";
+import { selectFileSystem } from "../../../disk/select-file-system.ts";
 import type { Storage } from "../../../runtime/ports.ts";
 import { createCacheDirectory, touchCacheFile, indexCacheFileOf } from "./scan-cache.ts";
 import { createSourceStorage } from "./source-storage.ts";
@@ -34,7 +34,7 @@ export async function openIndexCache(path: VPath, isEnabled: boolean): Promise<P
   const disk = await createSourceStorage(1);
   const cacheFile = isEnabled ? indexCacheFileOf(path) : null;
   if (cacheFile === null) return { last: {}, storage: disk };
-  const fs = await createFileSystem();
+  const fs = await selectFileSystem();
   const cached = runRoutine(fs, readScanCache(cacheFile));
   let previous: ParsedIndexText | null =
     cached === null || cached.text.length === 0 ? null : { text: cached.text, index: cached.tree };
@@ -65,7 +65,7 @@ export async function openIndexCache(path: VPath, isEnabled: boolean): Promise<P
  */
 export async function cacheUploadedIndex(path: VPath, uploaded: ParsedIndexText): Promise<void> {
   const cacheFile = indexCacheFileOf(path);
-  if (cacheFile !== null) writeToCache(await createFileSystem(), cacheFile, uploaded);
+  if (cacheFile !== null) writeToCache(await selectFileSystem(), cacheFile, uploaded);
 }
 
 /** Writes an index to the cache. Returns false if the index is too small or has an unsupported format. */

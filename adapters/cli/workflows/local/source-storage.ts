@@ -8,7 +8,7 @@ import type { RootName, FlattenedRoutine } from "../../../../kernel/storage/io/s
 import { routineFor } from "../../../../kernel/storage/request-table.ts";
 import type { DiskRequest, DiskResult } from "../../../../kernel/storage/disk-requests.ts";
 import { flattenRoutine, resumeRoutine } from "../../../../kernel/storage/io/interpreter.ts";
-import { createFileSystem } from "../../../disk/port/file-system.ts";
+import { selectFileSystem } from "../../../disk/select-file-system.ts";
 import type { Storage } from "../../../runtime/ports.ts";
 import { deleteCacheFile, createCacheDirectory, touchCacheFile, scanCacheFileOf } from "./scan-cache.ts";
 import { isInRemovedWorkingDirectory } from "./working-directory.ts";
@@ -35,7 +35,7 @@ type RunningRoutine = {
  * @param usesCache if true, block hashes are cached for the next upload of the same directory
  */
 export async function createSourceStorage(threads: number, usesCache = false): Promise<Storage> {
-  const fs = await createFileSystem();
+  const fs = await selectFileSystem();
   const workerCount = Math.max(0, threads - 1);
   let running: RunningRoutine[] = [];
   let isScheduled = false;

@@ -7,6 +7,7 @@
 import { open } from "node:fs/promises";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import type { PackedIndex } from "../../../../kernel/core/index/packed.ts";
+import { ErrnoError } from "../../../process/io/os-error.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 import { findLegacyServers } from "./legacy-servers.ts";
 import { NO_TRUST } from "../trust/trusted-keys.ts";
@@ -43,7 +44,6 @@ export async function copyFromVersion(
   use: (copy: BlockCopier) => Promise<void>,
 ): Promise<boolean> {
   const { openVersion } = await import("../../../mount/reader/open-version.ts");
-  const { ErrnoError } = await import("../../../disk/linux/libc.ts");
   const from = { port, features, entryPoints, deadlineMs, version: index.image };
   const opened = await openVersion(path, from, NO_TRUST, { text });
   if (!opened.ok) return false;

@@ -34,6 +34,6 @@ test("libsodium and WebAssembly produce the same digest for any length and buffe
     );
 });
 
-test("loadSodium returns null for a missing library or one that is not libsodium", () => {
-  expect(loadSodium(["libno-such-thing.so.1", "libc.so.6"])).toBeNull();
+test("loadSodium returns null for a missing library or one that is not libsodium", async () => {
+  expect(await loadSodium(["libno-such-thing.so.1", "libc.so.6"])).toBeNull();
 });

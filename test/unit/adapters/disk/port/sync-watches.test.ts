@@ -15,7 +15,8 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { createSyncWatches, SYNC_WATCH_TABLE_BYTES } from "../../../../../adapters/disk/port/sync-watches.ts";
+import { SYNC_WATCH_TABLE_BYTES } from "../../../../../adapters/disk/port/sync-watch-table.ts";
+import { createSyncWatches } from "../../../../../adapters/disk/port/sync-watches.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "ciruela-watches-"));
 afterAll(() => rmSync(directory, { recursive: true, force: true }));

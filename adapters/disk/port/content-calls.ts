@@ -1,0 +1,130 @@
+/** The file-system calls that read, write or hash an open file. They are the same in the native and the portable adapter. */
+import { createHash } from "node:crypto";
+import * as fs from "node:fs";
+import { unreachable } from "../../../kernel/core/base/assert.ts";
+import { type HashName, WEAK_CHECKSUM_BYTES } from "../../../kernel/core/index/packed.ts";
+import type { FsCall, FsValue } from "../../../kernel/storage/io/syscall-types.ts";
+import type { Blake2b } from "../../crypto/primitives/blake2b.ts";
+import { ErrnoError } from "../../process/io/os-error.ts";
+import { createBlockFinder, computeWeakChecksums } from "./weak-checksums.ts";
+
+const DIGEST_BYTES = 32;
+export const READ_BUFFER_BYTES = 1024 * 1024;
+
+const CONTENT_CALLS = [
+  "read",
+  "write",
+  "truncate",
+  "digest_blocks",
+  "sum_blocks",
+  "find_block",
+  "digest",
+] as const;
+const CONTENT_CALL_SET: ReadonlySet<string> = new Set(CONTENT_CALLS);
+type ContentCall = Extract<FsCall, { readonly call: (typeof CONTENT_CALLS)[number] }>;
+
+export function isContentCall(call: FsCall): call is ContentCall {
+  return CONTENT_CALL_SET.has(call.call);
+}
+
+/**
+ * @param buffer  scratch space of `READ_BUFFER_BYTES`
+ * @param onRead  called with the buffer that each `read` allocates
+ */
+export function createContentCallHandler(
+  blake2b: Blake2b,
+  buffer: Buffer,
+  onRead: (buffer: ArrayBuffer) => void,
+): (call: ContentCall) => FsValue {
+  const find = createBlockFinder();
+  let searchBuffer = Buffer.alloc(0);
+
+  function digest(algorithm: HashName, bytes: Uint8Array): Uint8Array {
+    if (algorithm === "sha512/256") return createHash("sha512-256").update(bytes).digest();
+    const hash = new Uint8Array(DIGEST_BYTES);
+    blake2b(bytes, hash, 0);
+    return hash;
+  }
+
+  function digestBlocks(handle: number, offset: number, length: number, blockBytes: number): Uint8Array {
+    const hashes = new Uint8Array(Math.ceil(length / blockBytes) * DIGEST_BYTES);
+    // Read a whole number of blocks at a time: as many as fit in the buffer.
+    const chunkBytes = Math.max(1, Math.floor(buffer.length / blockBytes)) * blockBytes;
+    const into = chunkBytes <= buffer.length ? buffer : Buffer.alloc(chunkBytes);
+    for (let at = 0, block = 0; at < length; at += chunkBytes) {
+      const wanted = Math.min(chunkBytes, length - at);
+      const bytesRead = readFully(handle, into, wanted, offset + at);
+      if (bytesRead < wanted) throw new ErrnoError("EIO"); // The file was truncated while we were reading it.
+      for (let start = 0; start < wanted; start += blockBytes, block++) {
+        const bytes = into.subarray(start, Math.min(start + blockBytes, wanted));
+        blake2b(bytes, hashes, block * DIGEST_BYTES);
+      }
+    }
+    return hashes;
+  }
+
+  function checksumBlocks(handle: number, offset: number, length: number, blockBytes: number): Uint8Array {
+    const sums = new Uint8Array(Math.ceil(length / blockBytes) * WEAK_CHECKSUM_BYTES);
+    const chunkBytes = Math.floor(buffer.length / blockBytes) * blockBytes;
+    for (let at = 0; at < length; at += chunkBytes) {
+      const wanted = Math.min(chunkBytes, length - at);
+      if (readFully(handle, buffer, wanted, offset + at) < wanted) throw new ErrnoError("EIO");
+      computeWeakChecksums(
+        buffer.subarray(0, wanted),
+        blockBytes,
+        sums,
+        (at / blockBytes) * WEAK_CHECKSUM_BYTES,
+      );
+    }
+    return sums;
+  }
+
+  function findBlock(call: Extract<FsCall, { call: "find_block" }>): FsValue {
+    const { handle, offset, length, blockBytes, sums, wanted } = call;
+    const bytes = length + blockBytes - 1;
+    if (searchBuffer.length < bytes) searchBuffer = Buffer.alloc(bytes);
+    const bytesRead = readFully(handle, searchBuffer, bytes, offset);
+    const found = find(searchBuffer.subarray(0, bytesRead), blockBytes, sums, wanted);
+    return found === null ? undefined : { offset: offset + found.offset, block: found.block };
+  }
+
+  return (call) => {
+    switch (call.call) {
+      case "read": {
+        const bytes = Buffer.alloc(call.length);
+        onRead(bytes.buffer);
+        return bytes.subarray(0, readFully(call.handle, bytes, call.length, call.offset));
+      }
+      case "write":
+        return writeFully(call.handle, call.bytes, call.offset);
+      case "truncate":
+        return fs.ftruncateSync(call.handle, call.size);
+      case "digest_blocks":
+        return digestBlocks(call.handle, call.offset, call.length, call.blockBytes);
+      case "sum_blocks":
+        return checksumBlocks(call.handle, call.offset, call.length, call.blockBytes);
+      case "find_block":
+        return findBlock(call);
+      case "digest":
+        return digest(call.algorithm, call.bytes);
+      default:
+        return unreachable(call);
+    }
+  };
+}
+
+function readFully(fd: number, into: Buffer, length: number, offset: number): number {
+  let bytesRead = 0;
+  while (bytesRead < length) {
+    const count = fs.readSync(fd, into, bytesRead, length - bytesRead, offset + bytesRead);
+    if (count === 0) break;
+    bytesRead += count;
+  }
+  return bytesRead;
+}
+
+function writeFully(fd: number, bytes: Uint8Array, offset: number): void {
+  for (let done = 0; done < bytes.length; ) {
+    done += fs.writeSync(fd, bytes, done, bytes.length - done, offset + done);
+  }
+}

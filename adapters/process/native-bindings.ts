@@ -1,0 +1,30 @@
+/**
+ * Detects whether the native bindings work on this system.
+ *
+ * The bindings need Linux, glibc 2.28 or later, and the optional koffi package. The server and `ciruela mount` require
+ * them. Every other client command must import them only behind `hasNativeBindings`.
+ */
+import { getEnvironmentData, isMainThread, setEnvironmentData } from "node:worker_threads";
+import { IS_LINUX } from "./platform.ts";
+
+/** Completes a sentence that begins with the name of a program which cannot run without the bindings. */
+export const NEEDS_NATIVE_BINDINGS = "needs Linux with glibc 2.28 or later, and the npm package koffi";
+
+const PORTABLE_KEY = "ciruela.portable";
+let detection: Promise<boolean> | null = null;
+
+/**
+ * Returns true if the native bindings can be used. Worker threads inherit the main thread's result, so a server's
+ * storage thread that cannot load them fails instead of continuing with weaker guarantees.
+ */
+export function hasNativeBindings(): Promise<boolean> {
+  if (!isMainThread) return Promise.resolve(getEnvironmentData(PORTABLE_KEY) !== true);
+  return (detection ??= detectNativeBindings());
+}
+
+async function detectNativeBindings(): Promise<boolean> {
+  // The module binds all of its functions as it loads, so it also throws with musl, which lacks some of them.
+  const isLoaded = IS_LINUX && (await import("../disk/linux/libc.ts").catch(() => null)) !== null;
+  setEnvironmentData(PORTABLE_KEY, !isLoaded);
+  return isLoaded;
+}

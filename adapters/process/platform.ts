@@ -1,0 +1,4 @@
+/** Identifies the operating system. Code that tests neither constant treats the system as POSIX, which macOS is. */
+
+export const IS_WINDOWS = process.platform === "win32";
+export const IS_LINUX = process.platform === "linux";
