@@ -6,10 +6,11 @@
  * of the file and crashes on corrupted code, so each file ends with a checksum.
  */
 import * as fs from "node:fs";
-import { basename, dirname, join } from "node:path";
+import { basename, dirname, join, relative } from "node:path";
 import { cachedDataVersionTag } from "node:v8";
 import * as zlib from "node:zlib";
 import { closeQuietly, removeQuietly } from "./io/os-error.ts";
+import { cacheDirectoryOf } from "./user-directories.ts";
 
 const DISABLE_VARIABLE = "CIRUELA_NO_CODE_CACHE";
 const CHECKSUM_BYTES = 4;
@@ -96,7 +97,10 @@ function cacheLocationsOf(program: string, user: number, environment: Environmen
   if (service) return [nextToProgram, userLocation(service)]; // systemd sets CACHE_DIRECTORY.
   // The XDG specification says to ignore relative paths.
   if (caches?.startsWith("/")) return [nextToProgram, userLocation(caches, "ciruela")];
-  return home ? [nextToProgram, userLocation(home, ".cache", "ciruela")] : [nextToProgram];
+  const directory = cacheDirectoryOf(environment);
+  return home && directory !== null
+    ? [nextToProgram, userLocation(home, relative(home, directory))]
+    : [nextToProgram];
 }
 
 /** Returns the user ID of a directory's owner, or -1, which matches no user, if the directory cannot be examined. */

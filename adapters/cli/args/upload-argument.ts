@@ -17,6 +17,7 @@ import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { UploadJob, UploadMode } from "../../../kernel/client/upload/uploader.ts";
 import { quoted } from "../output/text-formatting.ts";
 import { URL_SCHEME } from "./hosts.ts";
+import { findPathSeparator } from "./windows-paths.ts";
 
 export const FLAG_BY_UPLOAD_MODE: Readonly<Record<UploadMode, string>> = {
   append: "--append",
@@ -36,7 +37,7 @@ export function parseUploadArgument(mode: UploadMode, text: string): Result<Uplo
   const id = OLD_ID_PATTERN.exec(text);
   if (id !== null && mode !== "replace") return invalid("only --replace accepts an image ID", example);
   const pair = id === null ? text : text.slice(0, id.index);
-  const at = pair.lastIndexOf(":/");
+  const at = findPathSeparator(pair);
   if (at < 0) return invalid("the destination is missing or does not start with a slash", example);
   const source = pair.slice(0, at);
   const destination = pair.slice(at + 1);

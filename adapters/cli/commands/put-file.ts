@@ -1,5 +1,6 @@
 /** `ciruela put-file`: adds one local file to a deployed image, or replaces an existing file. */
-import { chmodSync, statSync } from "node:fs";
+import { createWriteStream, statSync } from "node:fs";
+import { pipeline } from "node:stream/promises";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { defineCommand } from "../command.ts";
@@ -32,6 +33,8 @@ import {
   hasLocalEntryChanged,
   observeLocalEntry,
 } from "../workflows/update/local-snapshot.ts";
+import { setExecutable } from "../../disk/portable/file-modes.ts";
+import { IS_WINDOWS } from "../../process/platform.ts";
 
 const SOURCE_OPTION = required("-s, --source <FILE>", "local file to upload");
 
@@ -91,10 +94,12 @@ async function stageLocalFile(
   reporter: Reporter,
 ): Promise<FileChangeResult | null> {
   try {
+    if (isWindowsStdin(local))
+      return await pipeline(process.stdin, createWriteStream(staged)).then(() => null);
     for (let attempt = 1; ; attempt++) {
       const entry = observeLocalEntry(Buffer.from(local), true);
       await copyContent(local, staged);
-      chmodSync(staged, (entry.stats.mode & 0o100) === 0 ? 0o644 : 0o755);
+      setExecutable(staged, (entry.stats.mode & 0o100) !== 0);
       await awaitSettling(attempt);
       if (!entry.stats.isFile() || !hasLocalEntryChanged(entry, staged)) return null;
       const message = await awaitRescan(entry.file, attempt, reporter);
@@ -125,11 +130,17 @@ function withPrivateFileWarning(report: UploaderReport, local: string): Uploader
  * allowed.
  */
 function validateSourceFile(file: string): string | null {
+  if (isWindowsStdin(file)) return null;
   try {
     return statSync(file).isDirectory() ? `--source ${quoted(file)} is a directory: specify a file` : null;
   } catch (error) {
     return formatUnreadableSource(file, error);
   }
+}
+
+/** Windows has no path for stdin, so we accept the one that other systems use. */
+function isWindowsStdin(file: string): boolean {
+  return IS_WINDOWS && file === "/dev/stdin";
 }
 
 function formatUnreadableSource(file: string, error: unknown): string {

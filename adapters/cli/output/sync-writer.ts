@@ -5,14 +5,16 @@
  * are reported.
  */
 import { writeSync } from "node:fs";
+import { isatty } from "node:tty";
 import { errnoOf } from "../../process/io/os-error.ts";
+import { IS_WINDOWS } from "../../process/platform.ts";
 
 const RETRY_DELAY_MS = 5;
 /**
  * Error codes that mean the reader has exited: EPIPE for a pipe, ECONNRESET for a socket that was closed with unread
- * data.
+ * data, and EOF for a pipe on Windows.
  */
-const READER_CLOSED_CODES = ["EPIPE", "ECONNRESET"];
+const READER_CLOSED_CODES = ["EPIPE", "ECONNRESET", "EOF"];
 
 export type Output = { write(text: string | Uint8Array): void };
 
@@ -22,6 +24,10 @@ export type Output = { write(text: string | Uint8Array): void };
  * @param onFailure called once when writing fails, with the error code, or with null if the reader has exited
  */
 export function createOutput(fd: number, onFailure: (code: string | null) => void = () => {}): Output {
+  // A Windows console would decode raw bytes in its legacy code page. Node's stream converts them, enables escape
+  // sequences, and blocks until they are written.
+  if (IS_WINDOWS && isatty(fd))
+    return { write: (text) => void (fd === 1 ? process.stdout : process.stderr).write(text) };
   let isClosed = false;
   return {
     write(text) {

@@ -7,6 +7,7 @@ import { type ByteString, textOfByteString } from "../../../kernel/core/base/tex
 import { formatBytes } from "../../format-bytes.ts";
 import { UNSAFE_CHARACTERS, escapeForTerminal } from "../../process/io/terminal-escaping.ts";
 import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
+import { IS_WINDOWS } from "../../process/platform.ts";
 
 const TEXT_LENGTH_MAX = 1_024; // Maximum number of characters printed from one untrusted string.
 
@@ -33,6 +34,7 @@ export function textOfPath(path: ByteString): string {
  * Quotes an argument so that it can be pasted into a shell. Control characters require a shell that supports `$'\n'`.
  */
 export function shellQuote(text: string): string {
+  if (IS_WINDOWS) return quoteWindowsArgument(text);
   if (text.search(UNSAFE_CHARACTERS) < 0) return quoteShellArgument(text);
   const escaped = text.replace(/['\\]/g, (character) => `\\${character}`).replace(UNSAFE_CHARACTERS, octalOf);
   return `$'${escaped}'`;
@@ -92,4 +94,13 @@ export function displayWidthOf(text: string): number {
   for (const character of text)
     width += WIDE_PATTERN.test(character) ? 2 : ZERO_WIDTH_PATTERN.test(character) ? 0 : 1;
   return width;
+}
+
+/** Uses double quotes where cmd.exe and PowerShell read them alike, and otherwise PowerShell's literal strings. */
+function quoteWindowsArgument(text: string): string {
+  if (/^[\w+:./\\-]+$/.test(text)) return text;
+  const safe = escapeForTerminal(text);
+  return /["$%`!\u201c-\u201e]|\\$/.test(safe)
+    ? `'${safe.replace(/['\u2018-\u201b]/g, "$&$&")}'`
+    : `"${safe}"`;
 }

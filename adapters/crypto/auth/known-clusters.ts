@@ -21,6 +21,7 @@ import { isIPv6, isMalformedIPv4, normaliseHost, normaliseDnsName } from "../../
 import { splitHostPort } from "../../net/dns/host-lookup.ts";
 import { errnoOf, removeQuietly } from "../../process/io/os-error.ts";
 import { writeUtf8 } from "../../process/io/utf8-file.ts";
+import { configDirectoryOf } from "../../process/user-directories.ts";
 
 export type KnownClusters = {
   /** Path of the `known_clusters` file, or null if the user has no home directory. */
@@ -69,11 +70,8 @@ export function parseFingerprints(text: string): readonly KeyId[] | null {
 }
 
 export function knownClustersFile(environment: Environment): string | null {
-  const home = environment["HOME"] ?? "";
-  const config = environment["XDG_CONFIG_HOME"] ?? "";
-  // The XDG Base Directory Specification requires us to ignore a relative path.
-  if (config.startsWith("/")) return join(config, "ciruela", "known_clusters");
-  return home === "" ? null : join(home, ".config", "ciruela", "known_clusters");
+  const directory = configDirectoryOf(environment);
+  return directory === null ? null : join(directory, "known_clusters");
 }
 
 export function readKnownClusters(file: string | null): KnownClusters {

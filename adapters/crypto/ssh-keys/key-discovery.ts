@@ -15,8 +15,13 @@ import {
   type KeyUnlockers,
   type SigningKey,
 } from "./private-keys.ts";
+import { IS_WINDOWS } from "../../process/platform.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
+
+/** The OpenSSH agent of Windows is a service with a fixed address, and sets no environment variable. */
+const WINDOWS_AGENT_PIPE = String.raw`\\.\pipe\openssh-ssh-agent`;
+const NAMED_PIPE = /^[\\/]{2}[.?][\\/]pipe[\\/]/i;
 
 export async function discoverSigningKeys(
   choice: KeySelection,
@@ -26,8 +31,7 @@ export async function discoverSigningKeys(
 ): Promise<FoundKeys> {
   const unencrypted = findPrivateKeys(choice, environment);
   if (unencrypted.problems.length === 0 && unencrypted.keys.length > 0) return unencrypted;
-  const socket = environment["SSH_AUTH_SOCK"] ?? "";
-  const agentResult = socket === "" ? [] : await listAgentKeys(socket, !hasExplicitKeys(choice));
+  const agentResult = await queryAgent(choice, environment);
   const keysInAgent = typeof agentResult === "string" ? [] : agentResult;
   const found = findPrivateKeys(choice, environment, {
     findInAgent: (key) => keysInAgent.find(({ publicKey }) => publicKey === key),
@@ -66,8 +70,7 @@ export async function findUnlockedKeys(
 ): Promise<readonly SigningKey[]> {
   const unencrypted = findPrivateKeys(choice, environment);
   if (unencrypted.problems.length === 0 && unencrypted.keys.length > 0) return unencrypted.keys;
-  const socket = environment["SSH_AUTH_SOCK"] ?? "";
-  const agentResult = socket === "" ? [] : await listAgentKeys(socket, !hasExplicitKeys(choice));
+  const agentResult = await queryAgent(choice, environment);
   const keysInAgent = typeof agentResult === "string" ? [] : agentResult;
   const unlockers: KeyUnlockers = {
     findInAgent: (key) => keysInAgent.find(({ publicKey }) => publicKey === key),
@@ -75,6 +78,22 @@ export async function findUnlockedKeys(
   };
   const { keys } = findPrivateKeys(choice, environment, unlockers);
   return keys.length > 0 || hasExplicitKeys(choice) ? keys : keysInAgent;
+}
+
+/** Returns the keys in the user's agent, or an error message if `SSH_AUTH_SOCK` names one that does not respond. */
+async function queryAgent(
+  choice: KeySelection,
+  environment: Environment,
+): Promise<readonly SigningKey[] | string> {
+  const socket = environment["SSH_AUTH_SOCK"] ?? "";
+  const isOptional = !hasExplicitKeys(choice);
+  if (!IS_WINDOWS || NAMED_PIPE.test(socket)) return socket === "" ? [] : listAgentKeys(socket, isOptional);
+  // The agent of Git Bash uses an emulated socket, to which Node.js cannot connect.
+  const keys = await listAgentKeys(WINDOWS_AGENT_PIPE, isOptional);
+  if (typeof keys !== "string") return keys;
+  return socket === ""
+    ? []
+    : "on Windows, the agent must listen on a named pipe, as the OpenSSH service does";
 }
 
 function hasExplicitKeys({ files, variables }: KeySelection): boolean {

@@ -11,6 +11,8 @@ import { spawnSync, type SpawnSyncReturns } from "node:child_process";
 import { openSync } from "node:fs";
 import { closeQuietly } from "../../process/io/os-error.ts";
 import { escapeForTerminal } from "../../process/io/terminal-escaping.ts";
+import { IS_WINDOWS } from "../../process/platform.ts";
+import { hasConsoleUser, promptAtConsole } from "./windows-console.ts";
 
 const SLOW_ROUNDS = 48; // This many KDF rounds take a second or two. ssh-keygen uses 16 or 24 by default.
 
@@ -47,7 +49,8 @@ export function promptForPassphrase(
   const preferred = rule === "force" || (rule === "prefer" && hasDisplay);
   if (preferred && askpass !== "") return runAskpass(askpass, prompt);
   if (rule === "force") return null;
-  const terminal = openTerminal();
+  if (IS_WINDOWS && hasConsoleUser()) return promptAtConsole(prompt);
+  const terminal = IS_WINDOWS ? null : openTerminal();
   if (terminal === null) return askpass === "" || rule === "never" ? null : runAskpass(askpass, prompt);
   try {
     const shell = spawnSync("/bin/sh", ["-c", PROMPT_SCRIPT, "sh", prompt], {

@@ -11,6 +11,8 @@ import { readKeyFile } from "./piped-keys.ts";
 import { type LockedKey, parsePrivateKeys } from "./private-key-parser.ts";
 import { parsePublicKeys } from "./public-keys.ts";
 import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
+import { IS_WINDOWS } from "../../process/platform.ts";
+import { homeDirectoryOf } from "../../process/user-directories.ts";
 
 /** A key that can sign, whether we hold the private key or an ssh-agent does. */
 export type SigningKey = {
@@ -61,7 +63,7 @@ export type FoundKeys = {
 };
 
 const DEFAULT_KEY_VARIABLE = "CIRUELA_KEY";
-/** Default key files, relative to $HOME, in search order. */
+/** Default key files, relative to the home directory, in search order. */
 const DEFAULT_KEY_FILES = [".ssh/id_ed25519", ".ssh/id_ciruela", ".ciruela/id_ed25519"];
 const NO_UNLOCKERS: KeyUnlockers = { findInAgent: () => undefined, promptPassphrase: () => null };
 const PASSPHRASE_ATTEMPTS = 3; // The same number as in ssh.
@@ -100,7 +102,8 @@ export function findPrivateKeys(
       problems.push(`${file}: ${read.what}: ${read.remedy}`);
       return;
     }
-    if ((read.mode & OTHERS_MAY_READ) !== 0) {
+    // On Windows, the mode says nothing about who can read a file.
+    if (!IS_WINDOWS && (read.mode & OTHERS_MAY_READ) !== 0) {
       warnings.push(
         `${file}: this key is readable by other users: run \`chmod 600 ${quoteShellArgument(file)}\``,
       );
@@ -124,10 +127,9 @@ export function findPrivateKeys(
     for (const file of choice.files) addFile(file, true);
     for (const name of choice.variables) addVariable(name, true);
   } else {
-    const home = environment["HOME"];
+    const home = homeDirectoryOf(environment);
     addVariable(DEFAULT_KEY_VARIABLE, false);
-    if (home !== undefined && home !== "")
-      for (const file of DEFAULT_KEY_FILES) addFile(join(home, file), false);
+    if (home !== null) for (const file of DEFAULT_KEY_FILES) addFile(join(home, file), false);
   }
   return { keys: [...found.values()], problems, warnings };
 }

@@ -34,6 +34,7 @@ export function isValidWindowsName(name: string): boolean {
 /** Returns true if Windows stores this link target unchanged. An absolute target could name another machine. */
 export function isValidWindowsTarget(target: string): boolean {
   return target
+    .replace(/(?<=.)\/$/, "")
     .split("/")
     .every((name) => name === "." || name === ".." || (name !== "" && isValidWindowsName(name)));
 }

@@ -5,6 +5,8 @@
  * 2. DNS servers, queried directly over sockets.
  * 3. The system resolver, for names that only it knows (search domains, other name services). Each such lookup occupies
  *    one of Node's four pool threads, so only a few run at a time.
+ *
+ * On macOS and Windows, only the system resolver knows the hosts file and the DNS servers of a VPN, so only it is used.
  */
 import { lookup } from "node:dns/promises";
 import { statSync } from "node:fs";
@@ -20,6 +22,7 @@ import {
 } from "../address.ts";
 import type { NameResolver } from "../../runtime/ports.ts";
 import { createDnsClient } from "./resolver.ts";
+import { IS_LINUX } from "../../process/platform.ts";
 
 const CONCURRENT_DNS_QUERIES_MAX = 32; // Limits the number of open sockets.
 const CONCURRENT_SYSTEM_LOOKUPS_MAX = 2; // Half of Node's thread pool; the rest verifies signatures.
@@ -77,6 +80,7 @@ export function createHostResolver(options: HostResolverOptions): HostResolver {
   }
 
   async function find(host: string): Promise<readonly string[]> {
+    if (!IS_LINUX) return (await limitSystem(() => lookUpWithSystem(host))) ?? [];
     const listed = lookUpInHostsFile(hostsFile, host);
     if (listed.length > 0) return listed;
     const dnsAddresses = await limitDns(() => queryDns(host));

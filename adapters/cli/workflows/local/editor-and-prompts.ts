@@ -5,8 +5,9 @@ import { delimiter, join } from "node:path";
 import { createInterface } from "node:readline/promises";
 import { isatty } from "node:tty";
 import { escapeForTerminal } from "../../../process/io/terminal-escaping.ts";
-import { startProgram } from "../../../process/spawn.ts";
+import { type SpawnResult, startProgram } from "../../../process/spawn.ts";
 import { formatBytes, printable, quoted } from "../../output/text-formatting.ts";
+import { IS_WINDOWS } from "../../../process/platform.ts";
 
 const EDITOR_VARIABLES = ["CIRUELA_EDITOR", "VISUAL", "EDITOR"];
 const EDITORS = ["vim", "vi", "nano", "editor"];
@@ -30,24 +31,33 @@ export async function editFile(file: string): Promise<string | null> {
 
 /**
  * Returns the full value of the first editor variable that is set, as 0.6.12 does, or else the first known editor in
- * PATH.
+ * PATH, which on Windows is Notepad.
  */
 function findEditor(): string | null {
   for (const name of EDITOR_VARIABLES) {
     const editor = process.env[name] ?? "";
     if (editor !== "") return editor;
   }
+  if (IS_WINDOWS) return "notepad";
   const directories = (process.env["PATH"] ?? "").split(delimiter);
   return EDITORS.find((name) => directories.some((directory) => existsSync(join(directory, name)))) ?? null;
 }
 
 /**
- * Returns the command line that starts the editor. A program name or an existing path, even one with spaces, is run
- * directly, as in 0.6.12. Anything else, such as `code --wait`, is run through the shell, as git does.
+ * Starts the editor. A program name or an existing path, even one with spaces, is run directly, as in 0.6.12. Anything
+ * else, such as `code --wait`, is run through the shell, as git does.
  */
-function editorCommandOf(editor: string): readonly string[] {
-  if (!/\s/.test(editor.trim()) || existsSync(editor)) return [editor];
-  return ["sh", "-c", `${editor} "$@"`, "sh"];
+function startEditor(editor: string, file: string): Promise<SpawnResult> {
+  if (IS_WINDOWS) {
+    // Many editors are batch files, which only cmd.exe can start. It does not interpret a quoted variable's value.
+    const command = `${existsSync(editor) ? `"${editor}"` : editor} "%CIRUELA_EDITED_FILE%"`;
+    const env = { ...process.env, CIRUELA_EDITED_FILE: file };
+    return startProgram([command], { stdio: "inherit", shell: true, env });
+  }
+  const isProgram = !/\s/.test(editor.trim()) || existsSync(editor);
+  return startProgram([...(isProgram ? [editor] : ["sh", "-c", `${editor} "$@"`, "sh"]), file], {
+    stdio: "inherit",
+  });
 }
 
 /**
@@ -60,7 +70,7 @@ async function runEditor(editor: string, file: string): Promise<string | null> {
   process.removeAllListeners("SIGINT");
   process.on("SIGINT", ignore);
   try {
-    const started = await startProgram([...editorCommandOf(editor), file], { stdio: "inherit" });
+    const started = await startEditor(editor, file);
     if (!started.ok) return started.detail;
     return await new Promise((done) => {
       started.value.once("close", (status, signal) => {

@@ -6,6 +6,7 @@ import type { Stats } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, resolve } from "node:path";
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
+import { IS_WINDOWS } from "../../../process/platform.ts";
 
 type ScanReport = Extract<UploaderReport, { type: "scanned" }>;
 
@@ -18,6 +19,7 @@ const PUBLIC_DIRECTORY_MODE = 0o005;
 const ROOT = "/";
 
 export function isPrivateEntry(stats: Stats): boolean {
+  if (IS_WINDOWS) return false; // The mode does not reflect access control lists.
   const needed = stats.isDirectory() ? PUBLIC_DIRECTORY_MODE : stats.isFile() ? PUBLIC_FILE_MODE : 0;
   return (stats.mode & needed) !== needed;
 }

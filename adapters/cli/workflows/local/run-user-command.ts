@@ -1,6 +1,7 @@
 /** Runs a user-specified program as a child process, without a shell. */
 import { closeSync, openSync, readFileSync } from "node:fs";
 import { sendSignal, startProgramWithRetry } from "../../../process/spawn.ts";
+import { IS_WINDOWS } from "../../../process/platform.ts";
 
 export type UserCommandResult =
   | { readonly kind: "ended"; readonly status: number | null; readonly signal: string | null }
@@ -30,8 +31,8 @@ export async function runUserCommand(
   const inherited = Object.entries(process.env).filter(([name]) => !VERSION_VARIABLES.includes(name));
   const env = { ...Object.fromEntries(inherited), ...environment };
   // Give the child its own process group only if there is no terminal. With a terminal, it must stay in the foreground
-  // group to receive Ctrl-C and read input.
-  const hasOwnGroup = !hasTerminal();
+  // group to receive Ctrl-C and read input. Windows would open a new console window for it.
+  const hasOwnGroup = !IS_WINDOWS && !hasTerminal();
   const started = await startProgramWithRetry(
     args,
     { env, stdio: ["ignore", stdout, "inherit"], detached: hasOwnGroup },
@@ -67,6 +68,6 @@ function processTreeOf(pid: number): readonly number[] {
     const children = readFileSync(`/proc/${pid}/task/${pid}/children`, "latin1").match(/\d+/g) ?? [];
     return [pid, ...children.map(Number).flatMap(processTreeOf)];
   } catch {
-    return [pid]; // The process has just exited.
+    return [pid]; // The process has just exited, or this system has no /proc.
   }
 }

@@ -11,14 +11,14 @@ import { dirname, isAbsolute, join, resolve } from "node:path";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import type { FileName, RootName } from "../../../../kernel/storage/io/syscall-types.ts";
 import { type ScanCacheLocation, SCAN_CACHE_SUFFIX } from "../../../../kernel/storage/source/digest-cache.ts";
+import { cacheDirectoryOf } from "../../../process/user-directories.ts";
 
 /** Returns ciruela's cache directory, or null if the user has no cache directory. */
 export function clientCacheDirectory(): string | null {
   try {
-    const { XDG_CACHE_HOME: cacheHome = "" } = process.env;
-    // The XDG Base Directory Specification requires that a relative path be ignored.
-    const cacheRoot = isAbsolute(cacheHome) ? cacheHome : join(homedir(), ".cache");
-    return isAbsolute(cacheRoot) ? join(cacheRoot, "ciruela") : null;
+    const { env } = process;
+    const directory = cacheDirectoryOf(env) ?? cacheDirectoryOf({ HOME: homedir() });
+    return directory !== null && isAbsolute(directory) ? directory : null;
   } catch {
     return null; // HOME is unset and the user has no passwd entry.
   }

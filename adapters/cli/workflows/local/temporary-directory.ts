@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { type Result, okResult, errorResult } from "../../../../kernel/core/base/result.ts";
 import { errnoOf } from "../../../process/io/os-error.ts";
 import { quoted } from "../../output/text-formatting.ts";
+import { IS_WINDOWS } from "../../../process/platform.ts";
 
 /** Error codes that only a write can cause. EFBIG results from exceeding `ulimit -f`. */
 const WRITE_ERROR_CODES = ["ENOSPC", "EDQUOT", "EFBIG", "EROFS"];
@@ -45,5 +46,5 @@ export function isWriteError(error: unknown): boolean {
 
 export function formatTemporaryFileError(error: unknown): string {
   const directory = quoted(tmpdir());
-  return `temporary files cannot be written in ${directory} (${errnoOf(error)}): free some disk space, or set TMPDIR to another directory`;
+  return `temporary files cannot be written in ${directory} (${errnoOf(error)}): free some disk space, or set ${IS_WINDOWS ? "TEMP" : "TMPDIR"} to another directory`;
 }

@@ -10,6 +10,7 @@ import {
 import { nonTextProblem } from "../../../daemon/config/values/text-file.ts";
 import { quoted, textOfPath } from "../../output/text-formatting.ts";
 import { parseImageFilePath } from "../../args/path-arguments.ts";
+import { findPathSeparator } from "../../args/windows-paths.ts";
 
 /** One change, as the user specified it. */
 export type PatchChange = (
@@ -44,7 +45,7 @@ export function parsePatchChange(
 ): Result<PatchChange, "usage"> {
   switch (name) {
     case "put": {
-      const at = text.lastIndexOf(":/");
+      const at = findPathSeparator(text);
       const path = at < 1 ? null : parseImageFilePath(sliceBytes(text, at + 1));
       return path === null
         ? usageError(`expected a form such as ${dashes}put ./file:/path/of/file`)

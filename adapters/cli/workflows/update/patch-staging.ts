@@ -2,7 +2,7 @@
  * Stages the local files for `ciruela patch`: expands directories into individual entries, and copies them to their new
  * paths in a temporary directory.
  */
-import { chmodSync, mkdirSync, readlinkSync, symlinkSync, writeFileSync } from "node:fs";
+import { type PathLike, readlinkSync, symlinkSync, writeFileSync } from "node:fs";
 import { buffer } from "node:stream/consumers";
 import type { TreeEdit, EditResult } from "../../../../kernel/core/index/trees/edit.ts";
 import type { IndexBody } from "../../../../kernel/core/index/builder.ts";
@@ -26,6 +26,8 @@ import type { PatchChange } from "./patch-changes.ts";
 import { isWriteError, formatTemporaryFileError } from "../local/temporary-directory.ts";
 import { quoted, textOfPath } from "../../output/text-formatting.ts";
 import type { BlockCopier } from "../upload/legacy-block-prefetch.ts";
+import { setExecutable } from "../../../disk/portable/file-modes.ts";
+import { createPathStager, UnstageablePath } from "./staged-paths.ts";
 
 const SLASH = Buffer.from("/");
 
@@ -177,15 +179,17 @@ export async function stagePatchFiles(
   attempt = 1,
 ): Promise<Result<Buffer | null, "source" | "local_disk">> {
   if (vanished !== null) return okResult(vanished);
-  const copies = new Map<number, Buffer>();
+  const copies = new Map<number, PathLike>();
+  const stagePath = createPathStager(directory);
   for (const { edit, path, executable } of puts) {
     const local = locals.get(edit);
     if (local === undefined) continue; // Every put edit has a local source.
-    const target = Buffer.concat([Buffer.from(directory), bytesOf(path)]);
-    copies.set(edit, target);
     try {
+      const target = stagePath(path);
+      copies.set(edit, target);
       await copyLocal(local, target, executable);
     } catch (error) {
+      if (error instanceof UnstageablePath) return errorResult("local_disk", error.message);
       if (isWriteError(error)) return errorResult("local_disk", formatTemporaryFileError(error));
       const changed = findChangedEntry(entries, new Map());
       return changed.ok && changed.value !== null ? changed : copyError(local.file, error);
@@ -195,17 +199,16 @@ export async function stagePatchFiles(
   return findChangedEntry(entries, copies);
 }
 
-async function copyLocal(local: LocalSource, target: Buffer, executable: boolean): Promise<void> {
-  mkdirSync(parentOf(target), { recursive: true });
+async function copyLocal(local: LocalSource, target: PathLike, executable: boolean): Promise<void> {
   if (local.kind === "link") return symlinkSync(readlinkSync(local.file, { encoding: "buffer" }), target);
   if (local.kind === "piped") writeFileSync(target, local.bytes);
   else await copyContent(local.file, target);
-  chmodSync(target, executable ? 0o755 : 0o644);
+  setExecutable(target, executable);
 }
 
 function findChangedEntry(
   entries: ExpandedPatch["entries"],
-  copies: ReadonlyMap<number, Buffer>,
+  copies: ReadonlyMap<number, PathLike>,
 ): Result<Buffer | null, "source"> {
   for (const [edit, entry] of entries) {
     try {
@@ -226,7 +229,7 @@ function copyError(file: Buffer, error: unknown): Result<never, "source"> {
 
 /**
  * Stages the unchanged files that 0.6.12 servers will request from the client even though their previous version
- * contains them.
+ * contains them. Throws `UnstageablePath` if the local file system cannot hold one of them.
  */
 export async function stageRequestedFiles(
   tree: IndexBody,
@@ -234,18 +237,13 @@ export async function stageRequestedFiles(
   directory: string,
   copy: BlockCopier,
 ): Promise<void> {
+  const stagePath = createPathStager(directory);
   for (const { entry, blocks } of files) {
-    const target = Buffer.concat([Buffer.from(directory), bytesOf(pathOf(tree, entry))]);
-    mkdirSync(parentOf(target), { recursive: true });
+    const target = stagePath(pathOf(tree, entry));
     await copy(
       target,
       blocks.map(({ before }) => before),
     );
-    chmodSync(target, kindOf(tree, entry) === KIND_EXECUTABLE ? 0o755 : 0o644);
+    setExecutable(target, kindOf(tree, entry) === KIND_EXECUTABLE);
   }
-}
-
-/** Returns the parent directory of a path, working on bytes because the path may not be valid UTF-8. */
-function parentOf(path: Buffer): Buffer {
-  return path.subarray(0, path.lastIndexOf(0x2f));
 }
