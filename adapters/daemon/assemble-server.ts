@@ -22,6 +22,7 @@ import {
 import { formatAddress, splitAddress } from "../net/address.ts";
 import { createClock } from "../runtime/clock.ts";
 import { createDigester } from "../crypto/primitives/digester.ts";
+import { createCompressor } from "../net/compression/brotli.ts";
 import { createDriver } from "../runtime/driver.ts";
 import { createHookRunner } from "./hook-runner.ts";
 import { type HttpServer, openHttpServer } from "../net/http/http-server.ts";
@@ -188,6 +189,7 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
     links,
     storage,
     digester: await createDigester(),
+    compressor: createCompressor(),
     hooks,
     verifier,
     names,

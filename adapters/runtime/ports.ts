@@ -49,6 +49,14 @@ export type Storage = {
 
 export type Digester = { digest(bytes: Uint8Array, done: (digest: Digest) => void): void };
 
+/** Compresses and decompresses the data of responses. `done` is called exactly once, and jobs may finish in any order. */
+export type Compressor = {
+  /** The result is null if the data does not shrink enough to be worth decompressing. */
+  compress(bytes: Uint8Array, level: number, done: (compressed: Uint8Array | null) => void): void;
+  /** The result is null unless `bytes` is a valid stream of exactly `length` bytes. */
+  decompress(bytes: Uint8Array, length: number, done: (data: Uint8Array | null) => void): void;
+};
+
 export type Verifier = {
   verify(checks: readonly SignatureCheck[], done: (valid: readonly boolean[]) => void): void;
 };
@@ -93,6 +101,7 @@ export type Ports = {
   readonly links: ConnectionPort;
   readonly storage: Storage;
   readonly digester: Digester;
+  readonly compressor: Compressor;
   readonly verifier: Verifier;
   readonly names: NameResolver;
   readonly pages: HttpPort;

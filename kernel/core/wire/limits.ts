@@ -50,6 +50,15 @@ export const CHECKSUMS_PER_RESPONSE = 8_192;
 export const MTIMES_PER_RESPONSE = 32_768;
 /** Maximum size of an index that a client pushes with its upload. Servers request larger ones themselves. */
 export const PUSHED_INDEX_BYTES_MAX = 64 * 1024;
+/**
+ * The same limit with the `compression` feature. A larger index is cheaper as a compressed response, and would not fit
+ * into the first flight of a TCP connection anyway.
+ */
+export const PUSHED_INDEX_COMPRESSION_BYTES_MAX = 12 * 1024;
+/** The highest brotli quality that we use. Higher ones are much slower and save little more. */
+export const COMPRESSION_LEVEL_MAX = 5;
+/** Base-2 logarithm of the largest brotli window, which a decoder must allocate. It covers a long response. */
+export const COMPRESSION_WINDOW_BITS = 20;
 /** Maximum number of servers among which a client splits an upload. */
 export const PARTS_MAX = 64;
 /** Maximum number of entries in any list or map of a message, except a listing. */

@@ -30,6 +30,7 @@ import { Violation } from "../../invariants/black-box/violation.ts";
 import { shuffleUnorderedCollections, type InspectableState } from "../determinism/state-digest.ts";
 import { createSimStorage, type SimStorage } from "../disk/storage-threads.ts";
 import { formatTraceStep, type Trace } from "../determinism/trace.ts";
+import { codecMicros, fakeCompress, fakeDecompress } from "../network/fake-compression.ts";
 
 export type HostEnvironment = {
   readonly network: Network;
@@ -324,6 +325,17 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
       digester: {
         digest: counting((bytes, done) =>
           schedule(DIGEST_MICROS_MIN + (bytes.length >> 9), () => done(crypto.digest(bytes))),
+        ),
+      },
+      compressor: {
+        compress: counting((bytes, level, done) => {
+          const compressed = fakeCompress(bytes);
+          // Like the real port, recognise incompressible data without delay.
+          if (compressed === null) done(null);
+          else schedule(codecMicros(bytes.length, level), () => done(compressed));
+        }),
+        decompress: counting((bytes, length, done) =>
+          schedule(codecMicros(length, 0), () => done(fakeDecompress(bytes, length))),
         ),
       },
       verifier: {

@@ -18,6 +18,7 @@ import type { UploaderReport } from "../../../../kernel/boundary/upload-events.t
 import { currentClusterAccess } from "../../session/cluster-access.ts";
 import { createClock, now } from "../../../runtime/clock.ts";
 import { createDigester } from "../../../crypto/primitives/digester.ts";
+import { createCompressor } from "../../../net/compression/brotli.ts";
 import { createDriver, type Driver } from "../../../runtime/driver.ts";
 import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
 import { createKeySigner } from "../../../crypto/ssh-keys/key-signer.ts";
@@ -77,6 +78,7 @@ export async function runClientMachine(
         links,
         storage,
         digester,
+        compressor: createCompressor(),
         names: access?.wrapResolver(names) ?? names,
         signer: {
           sign: (payloads, done) => void signAll(keys, payloads).then(done, reject),

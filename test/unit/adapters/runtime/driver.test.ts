@@ -23,6 +23,7 @@ function createRecordingPorts(calls: string[]): Ports {
         done("d" as Digest);
       },
     },
+    compressor: { compress: record("compress"), decompress: record("decompress") },
     verifier: { verify: record("verify") },
     names: { resolve: record("resolve") },
     pages: { get: record("page") },
