@@ -93,6 +93,8 @@ export type Event =
       readonly troubles?: readonly NameResolutionError[];
       /** Set if at least one host name has not been resolved yet. */
       readonly isPartial?: true;
+      /** The entries that have not been resolved yet. */
+      readonly unresolved?: readonly string[];
     }
   /** Reports the free space and writability of each directory that the server stores data in. */
   | { readonly kind: "space"; readonly places: readonly DiskSpace[] }

@@ -57,6 +57,8 @@ export type UploaderReport =
        * reported only once.
        */
       readonly shortfall: { readonly required: number; readonly confirmed: number } | null;
+      /** Each kind of notice is reported only once. */
+      readonly majority?: MajorityNotice;
     } & UploadSubject)
   /** The set of servers that the uploads to a cluster wait for has changed. */
   | {
@@ -193,6 +195,15 @@ export type OutstandingServer = ServerName & {
 /** The conditions, set by the `--early-*` options, for succeeding before all servers have the image. */
 export type EarlyRule = "hosts" | "fraction" | "timeout";
 
+/** Explains how the majority of the servers bears on an upload that is waiting. */
+export type MajorityNotice =
+  /** The upload has no `--confirm`, and waits only for a minority that is down. */
+  | { readonly kind: "suggested" }
+  /** Every server that is up has confirmed, but they are not a majority. */
+  | { readonly kind: "short"; readonly confirmed: number; readonly total: number }
+  /** No server has reported its whole peer list, so the size of a majority is unknown. */
+  | { readonly kind: "uncounted" };
+
 export type UploadProgress = {
   /** Bytes of block data that servers have fetched from us. */
   readonly bytes: number;
@@ -207,6 +218,7 @@ export type UploadProgress = {
   readonly unconfirmed?: readonly OutstandingServer[];
   /** The conditions for early success (the `--early-*` options) that are not met yet. */
   readonly unmet?: readonly EarlyRule[];
+  readonly majority?: MajorityNotice;
   /** Percentage of the new data that the servers collectively have, or null while that is unknown. */
   readonly held?: number | null;
   /** Upload rate, averaged over the last few seconds. */

@@ -47,6 +47,8 @@ export type PeerListUpdate = {
   readonly troubles: readonly NameResolutionError[];
   /** Set if at least one name has not been resolved yet. */
   readonly isPartial?: true;
+  /** The entries that have not been resolved yet. Absent if there are none. */
+  readonly unresolved?: readonly string[];
 };
 
 const REFRESH_INTERVAL_MS = 60_000;
@@ -189,8 +191,11 @@ export function takePeerListUpdate(list: PeerList, now: MonoMs): PeerListUpdate 
     const what = resolutionErrorOf(resolution, now);
     if (what !== null) troubles.push({ name: text, what });
   }
-  const isPartial = [...list.resolutions.values()].some(({ addresses }) => addresses.size === 0);
-  const update = { peers: [...peers.values()], troubles, ...(isPartial ? { isPartial } : {}) };
+  const unresolved = [...list.resolutions].flatMap(([text, { addresses }]) =>
+    addresses.size === 0 ? [text] : [],
+  );
+  const isPartial = unresolved.length > 0;
+  const update = { peers: [...peers.values()], troubles, ...(isPartial ? { isPartial, unresolved } : {}) };
   const serialised = JSON.stringify(update);
   if (serialised === list.lastReported) return null;
   list.lastReported = serialised;

@@ -117,12 +117,12 @@ export function parseImageIdPrefix(text: string): string {
   throw new InvalidArgumentError("Expected an image ID, or a prefix of at least 4 hexadecimal digits.");
 }
 
-/** Parses `--confirm`: the number of servers that must confirm that they have the image, or "all". */
+/** Parses `--confirm`: the number of servers that must confirm that they have the image, "all" or "majority". */
 function parseConfirmCount(text: string): ConfirmRequirement {
-  if (text === "all") return text;
+  if (text === "all" || text === "majority") return text;
   const value = /^[0-9]{1,9}$/.test(text) ? Number(text) : 0;
   if (value >= 1 && value <= HOSTS_MAX) return value;
-  throw new InvalidArgumentError(`Expected "all" or a whole number from 1 to ${HOSTS_MAX}.`);
+  throw new InvalidArgumentError(`Expected "all", "majority" or a whole number from 1 to ${HOSTS_MAX}.`);
 }
 
 /** Parses a fraction from 0 to 1 into thousandths, so that thresholds can be compared with integer arithmetic. */
@@ -246,8 +246,8 @@ export const SUCCESS_CRITERIA_OPTIONS = {
   ),
   deadlineMs: deadlineOption("30min"),
   confirm: optional(
-    "--confirm <all|N>",
-    "succeed only when all servers configured for the path, or N of them, confirm that they have the version; disables early success",
+    "--confirm <all|majority|N>",
+    "succeed only when all servers configured for the path, or N of them, confirm that they have the version; majority needs more than half, and every server that is up; disables early success",
     parseConfirmCount,
   ),
   progressMs: optional(

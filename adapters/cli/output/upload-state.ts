@@ -6,6 +6,7 @@ import type { HookReport } from "../../../kernel/core/model/hook-report.ts";
 import type { Address, ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type {
   EarlyRule,
+  MajorityNotice,
   OutstandingServer,
   UploaderReport,
   ServerName,
@@ -41,6 +42,7 @@ export type UploadStatus = {
   unconfirmed: readonly OutstandingServer[];
   /** The rules for early success (finishing before every server has the image) that the upload does not satisfy yet. */
   unmet: readonly EarlyRule[];
+  majority?: MajorityNotice;
   /** Addresses of the servers that confirmed, when queried, that they have the image. */
   readonly confirmed: string[];
   /** For each server whose confirmation arrived through a relay, maps its address to that relay. */
@@ -139,6 +141,8 @@ export function applyReport(state: OutputState, report: UploaderReport): UploadS
       upload.missing = report.missing ?? [];
       upload.unconfirmed = report.unconfirmed ?? [];
       upload.unmet = report.unmet ?? [];
+      if (report.majority === undefined) delete upload.majority;
+      else upload.majority = report.majority;
       if (report.type === "finished") upload.finished = report;
       break;
   }

@@ -87,6 +87,8 @@ export type ServerStatus = {
   readonly copies: readonly DuplicateIdPeer[];
   /** Whether every name in the server's `peers.txt` has resolved, or null if its release does not report that. */
   readonly isListResolved: boolean | null;
+  /** The names that have not resolved, or null if its release does not report them. */
+  readonly unresolved: readonly string[] | null;
   readonly afterPending: readonly PendingHook[];
   /** The protocol extensions that the server supports, including any that this client does not recognise. */
   readonly features: readonly string[];
@@ -105,7 +107,7 @@ export function asHostname(text: string | null): string | null {
 
 export function parseServerStatus(page: JsonPage): ServerStatus {
   const { problems, features } = page;
-  const { silent, copies, known, resolved } = asObject(page["peers"]);
+  const { silent, copies, known, resolved, unresolved } = asObject(page["peers"]);
   const { start_time: startedAt, timestamp: at } = asObject(page["process"]);
   return {
     isOurs: isNonLegacyStatus(page),
@@ -129,6 +131,7 @@ export function parseServerStatus(page: JsonPage): ServerStatus {
     hasSeenNoPeers: known === 0,
     knownPeers: typeof known === "number" ? known : null,
     isListResolved: typeof resolved === "boolean" ? resolved : null,
+    unresolved: Array.isArray(unresolved) ? asArray(unresolved).slice(0, ROWS_MAX).filter(isText) : null,
     afterPending: rowsOf(page["after_pending"]).flatMap((row) => {
       const [path, image] = [stringFieldOf(row, "path"), stringFieldOf(row, "image")];
       return path === null || image === null ? [] : [{ path, image }];

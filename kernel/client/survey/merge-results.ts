@@ -151,7 +151,12 @@ function buildRow(
     isHeard: isSeenByMostPeers(state, server),
     ...(answered && page !== null && page.afterPending.length > 0 ? { afterPending: page.afterPending } : {}),
     ...routeOf(state, server),
+    ...(isUntried(server) ? { isUntried: true } : {}),
   };
+}
+
+function isUntried({ phase, direct }: SurveyTarget): boolean {
+  return phase === "waiting" || (phase === "asked" && direct.attempts === 1 && direct.state === "working");
 }
 
 function routeOf(

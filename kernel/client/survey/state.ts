@@ -88,6 +88,8 @@ export type SurveyedServer = {
   readonly relayRoute?: RelayRoute;
   /** Set if a direct connection to `address` reaches a different machine. */
   readonly isMisrouted?: true;
+  /** Set if the survey ended before any request to this server had failed, so that `answered` proves nothing. */
+  readonly isUntried?: true;
 };
 
 export type RelayRoute = { readonly relay: Address; readonly target: RelayTarget };

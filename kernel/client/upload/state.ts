@@ -95,7 +95,7 @@ export type ClusterJob = {
 };
 
 /** How many servers must confirm to the client that they have the image (`--confirm`). */
-export type ConfirmRequirement = "all" | number;
+export type ConfirmRequirement = "all" | "majority" | number;
 
 export type UploaderConfig = {
   readonly uploads: readonly UploadJob[];
@@ -168,6 +168,11 @@ export type ClusterSurveys = {
    * the upload.
    */
   areEntryPointsDown: boolean;
+  /**
+   * The `peers.txt` entries for which the latest finished survey found no address. Null if there is no such survey, or
+   * if it could not read a whole peer list.
+   */
+  unaddressed: readonly string[] | null;
   /** The results of the latest survey, for each path that is being uploaded. */
   readonly seen: Map<VPath, PathSurveyResult>;
 };

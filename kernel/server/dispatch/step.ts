@@ -269,7 +269,7 @@ function handle(node: NodeState, event: Event): void {
     case "peers_resolved":
       setPeerList(node.gossip.view, event.peers);
       updatePeerListProblems(node, event);
-      setPeerListResolved(node.auth, event.isPartial !== true);
+      setPeerListResolved(node.auth, event.isPartial !== true, event.unresolved ?? []);
       forgetUnlistedPeerVersions(node);
       scheduleRoundNow(node.gossip, node.now);
       node.runtime.pollAt = node.now.mono;

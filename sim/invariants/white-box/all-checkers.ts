@@ -14,6 +14,7 @@ import { createRetentionChecker } from "./retention.ts";
 import { createDownloadTimeChecker } from "./download-time.ts";
 import { createMembershipChecker } from "./client-membership.ts";
 import { createRelayedConfirmChecker } from "./relayed-confirmations.ts";
+import { createMajorityChecker } from "./majority-confirmations.ts";
 import { createReleaseChecker } from "./hooks-and-canaries.ts";
 import { createDiskReserveChecker } from "./disk-reserve.ts";
 import { createReconfigurationChecker } from "./reconfiguration.ts";
@@ -29,6 +30,7 @@ const CHECKER_FACTORIES: readonly ((cluster: InspectedCluster, has: HasFault) =>
   createDownloadTimeChecker,
   createMembershipChecker,
   createRelayedConfirmChecker,
+  createMajorityChecker,
   createReleaseChecker,
   createDiskReserveChecker,
   createReconfigurationChecker,

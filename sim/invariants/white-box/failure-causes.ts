@@ -224,7 +224,7 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
       if (has("*", ...UNCONFIRMABLE_CAUSES)) return null;
       const waiting = [...cluster.clients.values()].find(
         ({ name, upload: { path, confirm } }) =>
-          (confirm === "all" || (confirm ?? Infinity) <= nodes.size) &&
+          (typeof confirm === "string" || (confirm ?? Infinity) <= nodes.size) &&
           world.host(name)?.state() === "running" &&
           [...nodes.keys()].every(
             (each) => committedImageAt(cluster, each, path) === cluster.signedBy(name)?.image,

@@ -38,7 +38,7 @@ export function createRelayedConfirmChecker(cluster: InspectedCluster): WhiteBox
       const servers = [...nodes.keys()];
       for (const { name, upload } of clients.values()) {
         const isConfirmable =
-          upload.confirm === "all" &&
+          typeof upload.confirm === "string" &&
           world.host(name)?.state() === "running" &&
           upload.to.some((entry) => areConnected(name, entry)) &&
           new Set([...nodes.values()].map(({ security }) => JSON.stringify(security))).size === 1 &&

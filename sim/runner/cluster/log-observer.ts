@@ -12,7 +12,7 @@ import {
   type CheckedServer,
   Violation,
 } from "../../invariants/black-box/oracle.ts";
-import { deedOf, type Script } from "../../scenarios/script/script.ts";
+import { deedOf, type Script, type Verb } from "../../scenarios/script/script.ts";
 import type { DeliveryTracker } from "../../experiments/performance/traffic.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { World } from "../../world/hosts/world.ts";
@@ -72,6 +72,12 @@ const MEMBERSHIP_VERBS: readonly string[] = [
   "start",
 ];
 
+/** Returns true if the action may change the number of servers that a client must count. */
+function changesMembership(action: Verb, confirm: "all" | "majority"): boolean {
+  if (confirm === "majority" && action.kind === "start") return action.machine !== null;
+  return MEMBERSHIP_VERBS.includes(action.kind);
+}
+
 /**
  * Creates the observer of server and client logs. `nodes` maps names to the run's servers, including those that join
  * later.
@@ -119,7 +125,7 @@ export function createLogObserver(
   }
 
   /**
-   * Returns how many servers must confirm an upload. With `--confirm all`, the number is certain only if the membership
+   * Returns how many servers must confirm an upload. With `all` or `majority`, the number is certain only if the membership
    * never changes.
    */
   function requiredConfirmations(
@@ -127,9 +133,10 @@ export function createLogObserver(
     { upload: { confirm = 0 } }: ClientSpec,
   ): { readonly hosts: readonly string[]; readonly count: number } {
     const hosts = [...nodes.keys()];
-    if (confirm !== "all") return { hosts, count: confirm };
-    const hasStableMembership = !lines.some(({ verb }) => MEMBERSHIP_VERBS.includes(deedOf(verb).kind));
-    return { hosts, count: hasStableMembership ? hosts.length : 1 };
+    if (typeof confirm === "number") return { hosts, count: confirm };
+    const hasStableMembership = !lines.some(({ verb }) => changesMembership(deedOf(verb), confirm));
+    const count = confirm === "all" ? hosts.length : Math.floor(hosts.length / 2) + 1;
+    return { hosts, count: hasStableMembership ? count : 1 };
   }
 
   function recordSignature(

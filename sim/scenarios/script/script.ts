@@ -304,7 +304,7 @@ const ACTIONS = {
     ),
     optionalOption(
       "confirm",
-      orKeyword(integerWord(1, NODES_MAX), "all", "all"),
+      orKeyword(orKeyword(integerWord(1, NODES_MAX), "all", "all"), "majority", "majority"),
       "number of servers that must confirm the image",
     ),
     optionalOption("canary", listOf(HOSTS, "/"), "canary servers, in steps"),

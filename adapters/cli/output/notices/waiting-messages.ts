@@ -2,7 +2,9 @@
  * Formats messages about which servers an upload is waiting for and why, and about servers that join or leave the
  * cluster.
  */
+import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import {
+  type MajorityNotice,
   type OutstandingServer,
   type UploaderReport,
   WAIT_CAUSES,
@@ -49,7 +51,21 @@ export function formatWaitingLines(
     ];
   });
   if (report.shortfall !== null) lines.push(formatServerShortfall(report.shortfall));
+  if (report.majority !== undefined) lines.push(formatMajorityNotice(report.majority));
   return lines.map((line) => `${formatUploadName(report)}: ${line}`);
+}
+
+export function formatMajorityNotice(notice: MajorityNotice): string {
+  switch (notice.kind) {
+    case "suggested":
+      return "use --confirm majority to succeed without the servers that are down";
+    case "short":
+      return `no majority: ${notice.confirmed} of ${notice.total} servers confirmed; start another server, or use --confirm ${notice.confirmed}`;
+    case "uncounted":
+      return "cannot count a majority, because no server has reported its whole peer list; check `ciruela status`, or use --confirm N";
+    default:
+      return unreachable(notice);
+  }
 }
 
 export function formatServerShortfall({
@@ -74,13 +90,13 @@ export function formatMembershipChange(
  * Creates a filter that reports each unreachable server only once per command, instead of once for every uploaded path.
  */
 export function createOutageFilter(): (report: WaitingReport) => readonly OutstandingServer[] {
-  const unreachable = new Set<string>();
+  const reported = new Set<string>();
   return ({ cluster, changed }) =>
-    changed.filter(({ address, cause }) => {
-      const key = `${cluster} ${address}`;
-      if (cause !== "unreachable") unreachable.delete(key);
-      else if (unreachable.has(key)) return false;
-      else unreachable.add(key);
+    changed.filter(({ address, hostname, cause }) => {
+      const key = `${cluster} ${address ?? hostname}`;
+      if (cause !== "unreachable") reported.delete(key);
+      else if (reported.has(key)) return false;
+      else reported.add(key);
       return true;
     });
 }

@@ -14,6 +14,7 @@ import { outstandingServersOf, type UploadStatus } from "../upload-state.ts";
 import { describeUncheckedServers } from "../plain/messages.ts";
 import { formatBytes, printable, shellQuote, shortId } from "../text-formatting.ts";
 import { authFailureAt } from "../notices/auth-failures.ts";
+import { formatMajorityNotice } from "../notices/waiting-messages.ts";
 import { CANARY_FAILED, describeFailureCauses, rejectionsOf, TAKEN_BACK } from "./failure-causes.ts";
 import { alignColumns, compareNames, formatDuration, groupBy, joinNames } from "./format.ts";
 import { describeLiveVersion } from "./live-version.ts";
@@ -80,9 +81,13 @@ export function serverNamesOf(upload: UploadStatus, preferred: readonly NamedSer
   return createServerNames([...preferred, ...upload.holders, ...upload.missing]);
 }
 
-/** Suggests `--confirm N` when only unreachable servers keep an upload from succeeding. */
+/** Suggests a `--confirm` value when only unreachable servers keep an upload from succeeding. */
 export function adviseFewerServers(upload: UploadStatus): readonly string[] {
-  const { holders, missing, unmet } = upload;
+  const { holders, missing, unmet, majority } = upload;
+  if (majority !== undefined) {
+    const notice = formatMajorityNotice(majority);
+    return [`${notice.charAt(0).toUpperCase()}${notice.slice(1)}.`];
+  }
   const isBlocked = missing.length > 0 && missing.every(({ cause }) => cause === "unreachable");
   if (!isBlocked || unmet.length === 0) return [];
   return [`Use --confirm ${holders.length} to succeed with ${pluralise(holders.length, "server")}.`];

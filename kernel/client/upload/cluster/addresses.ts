@@ -12,7 +12,7 @@ import { asHostname } from "../../../boundary/status/server-status.ts";
 import { unqualifiedPeerName, type ReportedPeerName } from "../../peer-names.ts";
 import type { HostDetails } from "../../../core/wire/messages/message-types.ts";
 import type { AddressBook } from "./cluster-view.ts";
-import type { UploadCluster, UploadTransfer } from "../state.ts";
+import type { UploadCluster, UploaderState, UploadTransfer } from "../state.ts";
 
 /** The size of the largest supported cluster. */
 export const CLUSTER_SERVERS_MAX = 10_000;
@@ -152,4 +152,9 @@ export function machineAtAddress(transfer: UploadTransfer, address: Address): Ma
   for (const machine of transfer.discovered.keys())
     if (addressesOfMachine(transfer, machine).includes(address)) return machine;
   return null;
+}
+
+/** Returns true if a connection to this address has failed, and none has opened since. */
+export function hasDialFailed({ links }: UploaderState, address: Address): boolean {
+  return links.failures.has(address);
 }

@@ -3,7 +3,7 @@
  * maintain.
  */
 import type { Address, MachineId, MonoMs } from "../../../core/model/ids.ts";
-import type { OutstandingServer, WaitCause } from "../../../boundary/upload-events.ts";
+import type { MajorityNotice, OutstandingServer, WaitCause } from "../../../boundary/upload-events.ts";
 
 export type AddressBook = {
   /** The machine that last identified itself at each dialled address. */
@@ -59,6 +59,7 @@ export type WaitLog = {
   /** For each server, the summary of its wait reason (see `summaryOf`) that was last reported to the user. */
   readonly reported: Map<string, string>;
   isShortfallReported: boolean;
+  readonly reportedNotices: Set<MajorityNotice["kind"]>;
   reports: number;
   servedBytes: number;
   evaluateAt: MonoMs;

@@ -19,6 +19,7 @@ import {
   type SurveyState,
   wakeAt,
 } from "../../survey/survey.ts";
+import { unaddressedPeers } from "../../survey/unaddressed-peers.ts";
 import { areRefusingClocksKnown, reportClockSkew } from "./clock-skew.ts";
 import {
   addJoinedServers,
@@ -62,6 +63,7 @@ export function createSurveys(now: Now): ClusterSurveys {
     nextAt: now.mono,
     isFollowUp: false,
     areEntryPointsDown: false,
+    unaddressed: null,
     seen: new Map(),
   };
 }
@@ -92,7 +94,8 @@ function needsSurvey({ config }: UploaderState, transfer: UploadTransfer, now: N
   const { signed, finished, accepted, rejected, clocks, startedAt } = transfer;
   if (signed === null || finished !== null || accepted.size + rejected.size === 0) return false;
   const isLong = now.mono - startedAt >= FIRST_SURVEY_DELAY_MS;
-  return config.confirm === "all" || clocks === "wanted" || isLong || hasSingleServer(transfer);
+  const countsServers = config.confirm === "all" || config.confirm === "majority";
+  return countsServers || clocks === "wanted" || isLong || hasSingleServer(transfer);
 }
 
 /**
@@ -219,6 +222,7 @@ function handleSurveyEnded(
   const { surveys } = cluster;
   surveys.survey = null;
   surveys.completedCount += 1;
+  surveys.unaddressed = unaddressedPeers(survey);
   surveys.areEntryPointsDown = ![...cluster.initial].some((each) => survey.servers.get(each)?.hasResponded);
   surveys.isFollowUp = dropDepartedServers(state, cluster, survey, now, out) && !surveys.isFollowUp;
   const longest = Math.max(PAUSE_MS_SMALL_CLUSTER, PAUSE_MS_PER_SERVER * survey.servers.size);

@@ -18,6 +18,7 @@ import {
   haveAllServersDecided,
   isUnconfirmable,
 } from "./poll-confirmation.ts";
+import { hasConfirmedMajority, haveLiveServersDecided, majorityNoticeOf } from "./majority.ts";
 import { isHeldForDepartedCanary } from "../cluster/apply-membership-changes.ts";
 import { bytesPerSecond, estimateRemainingMs } from "./throughput.ts";
 import {
@@ -101,6 +102,7 @@ export function transferProgressOf(state: UploaderState, transfer: UploadTransfe
   const bytesTotal = transfer.source.index?.totalBytes ?? 0;
   const servers = { holders: serversWithImage(transfer), missing: explainMissing(state, transfer) };
   const percentDone = updateOverallPercent(transfer, servers);
+  const majority = majorityNoticeOf(state, transfer, servers.missing);
   return {
     bytes: transfer.servedBytes,
     bytesTotal,
@@ -110,6 +112,7 @@ export function transferProgressOf(state: UploaderState, transfer: UploadTransfe
     ...servers,
     unconfirmed: unconfirmedServersOf(state, transfer),
     unmet: unmetRules(config, countReceipts(transfer), countKnownServers(transfer)),
+    ...(majority === null ? {} : { majority }),
     held: percentDone,
     bytesPerSecond: bytesPerSecond(transfer.meter),
     remainingMs: estimateRemainingMs(transfer.meter, bytesTotal, percentDone),
@@ -211,10 +214,13 @@ function decideOutcome(state: UploaderState, transfer: UploadTransfer, now: Now)
   const hasOfferInFlight = [...transfer.conns.values()].includes("asked");
   const { accepted, rejected } = transfer;
   if (config.confirm !== null && !transfer.foundExistingImage) {
-    if (isUploadConfirmed(transfer, config.confirm)) return "received";
-    if (hasPermanentRejection(transfer) && !hasOfferInFlight && haveAllServersDecided(transfer))
-      return "rejected";
-    if (isUnconfirmable(transfer, config.confirm)) return "may_not_read";
+    const { confirm } = config;
+    if (confirm === "majority" ? hasConfirmedMajority(state, transfer) : isUploadConfirmed(transfer, confirm))
+      return "received";
+    const isDecided = (): boolean =>
+      haveAllServersDecided(transfer) || (confirm === "majority" && haveLiveServersDecided(state, transfer));
+    if (hasPermanentRejection(transfer) && !hasOfferInFlight && isDecided()) return "rejected";
+    if (isUnconfirmable(transfer, confirm)) return "may_not_read";
   } else if (isReceived(state, transfer, now.mono - (transfer.begunAt ?? now.mono))) return "received";
   if (transfer.hasLostBlock) return "source";
   if (isHeldForDepartedCanary(transfer)) return "canary_left";

@@ -153,7 +153,10 @@ function isMember(
  * Returns true if the required servers have confirmed the image, and no server has a conflicting upload that may
  * replace it.
  */
-export function isUploadConfirmed(transfer: UploadTransfer, required: ConfirmRequirement): boolean {
+export function isUploadConfirmed(
+  transfer: UploadTransfer,
+  required: Exclude<ConfirmRequirement, "majority">,
+): boolean {
   const unconfirmed = [...serversToConfirm(transfer)].filter(
     ([server, serverAddresses]) => !hasConfirmed(transfer, server, serverAddresses),
   );
@@ -189,7 +192,7 @@ export function isUnconfirmable(transfer: UploadTransfer, required: ConfirmRequi
   const deniesRead = (serverAddresses: readonly Address[]): boolean =>
     serverAddresses.some((address) => unreadable.has(address));
   return (
-    required === "all" ||
+    typeof required !== "number" ||
     [...serversToConfirm(transfer).values()].filter((serverAddresses) => !deniesRead(serverAddresses))
       .length < required
   );
@@ -197,18 +200,24 @@ export function isUnconfirmable(transfer: UploadTransfer, required: ConfirmRequi
 
 /** Returns true if every server has either confirmed the image, rejected it permanently or aborted its download. */
 export function haveAllServersDecided(transfer: UploadTransfer): boolean {
-  const { aborted, rejected, confirmed: confirmedAddresses } = transfer;
-  const refuses = (address: Address) =>
-    rejected.get(address)?.fatal === true && !mayStillAdopt(transfer, address);
-  const hasFailed = (server: string, serverAddresses: readonly Address[]) =>
-    aborted.has(server as MachineId) || serverAddresses.some(refuses);
   return (
-    confirmedAddresses.size > 0 &&
+    transfer.confirmed.size > 0 &&
     [...serversToConfirm(transfer)].every(
       ([server, serverAddresses]) =>
-        hasConfirmed(transfer, server, serverAddresses) || hasFailed(server, serverAddresses),
+        hasConfirmed(transfer, server, serverAddresses) || hasFailedAt(transfer, server, serverAddresses),
     )
   );
+}
+
+/** Returns true if this server has aborted its download or permanently rejected the upload. */
+export function hasFailedAt(
+  transfer: UploadTransfer,
+  server: string,
+  serverAddresses: readonly Address[],
+): boolean {
+  const refuses = (address: Address): boolean =>
+    transfer.rejected.get(address)?.fatal === true && !mayStillAdopt(transfer, address);
+  return transfer.aborted.has(server as MachineId) || serverAddresses.some(refuses);
 }
 
 /**
@@ -231,7 +240,7 @@ export function hasPermanentRejection(transfer: UploadTransfer): boolean {
  * Returns true if this server rejected our upload because of a competing version, but may still adopt ours later
  * through anti-entropy.
  */
-function mayStillAdopt({ rejected }: UploadTransfer, address: Address): boolean {
+export function mayStillAdopt({ rejected }: UploadTransfer, address: Address): boolean {
   return isUndecidedConflict(rejected.get(address)?.reason ?? "");
 }
 
@@ -256,7 +265,7 @@ function hasConfirmed(
  *
  * @param server a key of `serversToConfirm`: a machine ID or an address
  */
-function confirmerFor(
+export function confirmerFor(
   transfer: UploadTransfer,
   server: string,
   serverAddresses: readonly Address[],
@@ -276,7 +285,7 @@ function confirmerFor(
  * Other servers that accepted the upload, or may still adopt it, are keyed by address. So are servers with a duplicate
  * machine ID, and the unidentified addresses of a shared name, so that one server cannot confirm on behalf of another.
  */
-function serversToConfirm(transfer: UploadTransfer): ReadonlyMap<string, readonly Address[]> {
+export function serversToConfirm(transfer: UploadTransfer): ReadonlyMap<string, readonly Address[]> {
   const { cluster, discovered, machineAt, accepted, rejected } = transfer;
   const servers = new Map<string, Address[]>();
   const shared = sharedNames(transfer);

@@ -10,8 +10,9 @@ import type { Address, MachineId, MonoMs, Now } from "../../../core/model/ids.ts
 import type { OutstandingServer } from "../../../boundary/upload-events.ts";
 import type { PendingHook } from "../../../boundary/status/server-status.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
-import { addressesOfMachine, machineAtAddress } from "../cluster/addresses.ts";
+import { addressesOfMachine, hasDialFailed, machineAtAddress } from "../cluster/addresses.ts";
 import type { DownloadPoll, WaitLog } from "../cluster/cluster-view.ts";
+import { majorityNoticeOf, unaddressedServersOf } from "./majority.ts";
 import { countConfirmedServers } from "./poll-confirmation.ts";
 import { confirmerOf } from "./record-confirmations.ts";
 import { serversWithImage, serversMissingImage } from "../cluster/report-server-lists.ts";
@@ -36,6 +37,7 @@ export function createWaitLog(): WaitLog {
     previous: new Map(),
     reported: new Map(),
     isShortfallReported: false,
+    reportedNotices: new Set(),
     reports: 0,
     servedBytes: 0,
     evaluateAt: never,
@@ -65,14 +67,24 @@ export function reportWait(state: UploaderState, transfer: UploadTransfer, now: 
     (server) => log.reported.get(keyOf(server)) !== summaryOf(transfer, server) && isWorthReporting(server),
   );
   const shortfall = log.isShortfallReported ? null : shortfallOf(state, transfer, awaited);
-  if ((changed.length === 0 && shortfall === null) || now.mono < log.reportAt) return;
+  const notice = awaited.length === stable.length ? majorityNoticeOf(state, transfer, awaited) : null;
+  const majority = notice === null || log.reportedNotices.has(notice.kind) ? null : notice;
+  if ((changed.length === 0 && shortfall === null && majority === null) || now.mono < log.reportAt) return;
 
   for (const server of changed) log.reported.set(keyOf(server), summaryOf(transfer, server));
   log.isShortfallReported ||= shortfall !== null;
+  if (majority !== null) log.reportedNotices.add(majority.kind);
   log.reports += 1;
   log.reportAt = (now.mono +
     Math.min(REPORT_INTERVAL_MS_MAX, log.reports * EVALUATION_INTERVAL_MS)) as MonoMs;
-  emitReport(out, { type: "waiting", servers: awaited, changed, shortfall, ...subject });
+  emitReport(out, {
+    type: "waiting",
+    servers: awaited,
+    changed,
+    shortfall,
+    ...(majority === null ? {} : { majority }),
+    ...subject,
+  });
 }
 
 /**
@@ -90,8 +102,8 @@ function hasResponded({ polls }: UploadTransfer, address: Address | null): boole
   return address !== null && polls.get(address)?.failures === 0;
 }
 
-function keyOf({ machine, address }: Pick<OutstandingServer, "machine" | "address">): string {
-  return address ?? machine ?? "";
+function keyOf({ machine, address, hostname }: OutstandingServer): string {
+  return address ?? machine ?? hostname ?? "";
 }
 
 /**
@@ -146,12 +158,14 @@ export function explainMissing(state: UploaderState, transfer: UploadTransfer): 
       isUnread: true,
     });
   }
-  return missing.map((server) =>
-    server.refusal === null ? { ...server, ...explain(transfer, server, inFlight) } : server,
+  const explained = missing.map((server) =>
+    server.refusal === null ? { ...server, ...explain(state, transfer, server, inFlight) } : server,
   );
+  return [...explained, ...unaddressedServersOf(state, transfer)];
 }
 
 function explain(
+  state: UploaderState,
   transfer: UploadTransfer,
   { machine, address }: OutstandingServer,
   inFlight: readonly Address[],
@@ -161,7 +175,8 @@ function explain(
   const known = transfer.cluster.surveys.seen.get(transfer.job.path)?.byMachine.get(machine ?? "");
   const surveyedServer = known?.isCopy === false ? known : surveyedServerAt(transfer, address);
   // Omit the progress of an unreachable server, because its last report may be stale.
-  if (isUnreachable(transfer, surveyedServer, poll)) return { cause: "unreachable" };
+  if (isUnreachable(transfer, surveyedServer, poll, hasDialFailed(state, address)))
+    return { cause: "unreachable" };
   const share = transfer.serverProgress.get(address);
   const progress = share === undefined ? {} : { share };
   if (poll !== undefined && poll.download !== null) return { ...poll.download, ...progress };
@@ -183,15 +198,18 @@ function isUnreachable(
   transfer: UploadTransfer,
   surveyedServer: SurveyedServer | null,
   poll: DownloadPoll | undefined,
+  isDialFailing: boolean,
 ): boolean {
   if (surveyedServer?.answered === false) return true;
-  if ((poll?.failures ?? 0) < POLL_FAILURES_MAX) return false;
+  // An upload can finish before the first poll and survey. A failed connection is then the only evidence.
+  const isRefusing = isDialFailing && surveyedServer === null && poll?.failures !== 0;
+  if (!isRefusing && (poll?.failures ?? 0) < POLL_FAILURES_MAX) return false;
   // If we reach the cluster through a tunnel, every direct poll fails. So a failed poll shows that the server is down
   // only after a survey has also tried a relay.
   const { book } = transfer.cluster;
   const isDirect = (dialled: Address): boolean =>
     book.listedAt.get(book.machineAt.get(dialled) as MachineId) === dialled;
-  return surveyedServer !== null || [...transfer.accepted].some(isDirect);
+  return surveyedServer !== null || [...transfer.accepted, ...transfer.confirmed].some(isDirect);
 }
 
 /** Returns the addresses at which the upload request is in flight. */

@@ -113,6 +113,7 @@ function summaryPage(node: NodeState): Json {
       listed: view.listed.size,
       known: countServers(view),
       resolved: node.auth.isPeerListResolved,
+      unresolved: node.auth.unresolvedPeerNames.slice(0, SILENT_MAX),
       silent: silentPeers(node),
       copies: duplicateIdPeers(node),
       other_features: peersWithOtherFeatures(node),

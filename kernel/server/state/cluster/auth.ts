@@ -41,6 +41,7 @@ export type AuthState = {
   modeQueriesInFlight: number;
   /** True if every name in the peer list has resolved to an address. */
   isPeerListResolved: boolean;
+  unresolvedPeerNames: readonly string[];
   /**
    * Set while a new server must send no plaintext. `until` is the end of that period, which starts after the disk scan.
    */
@@ -109,6 +110,7 @@ export function createAuthState({ keys, follows }: Security): AuthState {
     modeQueriedAt: new Map(),
     modeQueriesInFlight: 0,
     isPeerListResolved: false,
+    unresolvedPeerNames: [],
     quiet: follows === true ? { until: null } : null,
     unlistedBudget: UNLISTED_RESPONSES_MAX,
     refused: { plain: 0, unproved: 0, repeated: 0, misdirected: 0, unopened: 0 },
@@ -120,8 +122,13 @@ export function setUserKeys(auth: AuthState, keys: KeyRing): void {
   auth.keys = keys;
 }
 
-export function setPeerListResolved(auth: AuthState, isResolved: boolean): void {
+export function setPeerListResolved(
+  auth: AuthState,
+  isResolved: boolean,
+  unresolved: readonly string[],
+): void {
   auth.isPeerListResolved = isResolved;
+  auth.unresolvedPeerNames = unresolved;
 }
 
 /** Returns the mode to announce in sealed datagrams, or null in open mode. */

@@ -174,10 +174,30 @@ ${fault.startsWith("secure") ? "at 85s secure * closed keys=K1" : "run until 85s
 }
 
 /**
+ * Template: a client requires a majority while some servers are down. The others may have restarted since, and so have
+ * never seen them.
+ */
+function majorityTemplate({ at, below, pick }: TemplateRandom): string {
+  const servers = 2 + below(4);
+  const up = 1 + below(servers);
+  const outages = Array.from({ length: servers }, (_, index) => {
+    const name = `n${index + 1}`;
+    if (index < up) return pick("", `at 7s restart ${name}`);
+    return `${at(below(3) === 0 ? 10_000 : 2_000)} ${pick(`crash ${name} disk=kept`, `crash ${name} disk=weak`, `pause ${name}`)}`;
+  });
+  return `cluster ${servers} ${pick("", "", "after=yes hook-takes=3s")}
+${outages.join("\n")}
+${at(10_000)} upload c1 /site/a #1 ${SMALL_TREE} confirm=majority to n1 ${pick("", `n${servers}`)}
+run until 50s`;
+}
+
+/**
  * Template: one server rejects or abandons an upload and may get it later, while a slow server keeps the client
  * waiting.
  */
-export function waitingClientTemplate({ at, below, pick }: TemplateRandom): string {
+export function waitingClientTemplate(random: TemplateRandom): string {
+  const { at, below, pick } = random;
+  if (below(2) === 0) return majorityTemplate(random);
   const options = `${pick("", "", "confirm=all", "confirm=2", "look=yes")} ${pick("", "cache=yes")}`;
   const fault = pick(
     "when n2 committing fail n2 rename unsupported count=2",

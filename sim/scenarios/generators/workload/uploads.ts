@@ -36,8 +36,8 @@ type UploadPattern = (typeof PATTERNS)[number] | "clean";
 const UNUSUAL_NAMES = ["foreign.x", "foreign.x", "new", "für-alle", `long${"-name".repeat(47)}`] as const;
 const UNUSUAL_NAME_ONE_IN = 10; // One in this many runs uses an unusual image name.
 
-/** Choices for the `confirm` option. Only one client in ten requires servers to confirm the image directly. */
-const CONFIRM_CHOICES = [...Array.from({ length: 27 }, () => null), 1, 2, "all"] as const;
+/** Choices for the `confirm` option. Only a few clients require servers to confirm the image directly. */
+const CONFIRM_CHOICES = [...Array.from({ length: 26 }, () => null), "majority", 1, 2, "all"] as const;
 const QUERY_FIRST_ONE_IN = 6; // One in this many clients queries the current version before it signs.
 const BLOCK_BYTES = 32_768;
 

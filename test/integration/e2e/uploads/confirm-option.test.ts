@@ -41,7 +41,7 @@ test("sync, put-file and patch exit with status 0 once all three servers have co
   expect(confirmedBy(patched)).toEqual(addresses(1, 2, 3));
 });
 
-test("--confirm all waits for a dead server to restart, while --confirm 2 succeeds without it", async () => {
+test("--confirm all waits for a dead server to restart, while 2 and majority succeed and name it", async () => {
   await until("server 1 knows server 3", async () =>
     Object.keys((await rig.page(1, "/peers/")) as object).includes("3".padStart(32, "0")),
   );
@@ -49,7 +49,10 @@ test("--confirm all waits for a dead server to restart, while --confirm 2 succee
   writeFileSync(`${source}/c`, "four");
   const replace = ["--replace", `${source}:/site/current`] as const;
   const two = await client("sync", ...replace, "--confirm", "2");
-  expect(two).toMatchObject({ status: 0 });
+  const withoutThird = { uploads: [{ missing: [{ address: addresses(3)[0], cause: "unreachable" }] }] };
+  expect([two.status, parseJsonResult(two)]).toMatchObject([0, withoutThird]);
+  const majority = await client("sync", ...replace, "--confirm", "majority");
+  expect([majority.status, parseJsonResult(majority)]).toMatchObject([0, withoutThird]);
   for (const [command, status, ...args] of [
     ["sync", 3, ...replace],
     ["patch", 75, "-d", "/site/current", "--remove", "/c"],

@@ -367,3 +367,56 @@ test("the client does not offer the upload directly to a server whose download p
   cluster.wait(10);
   expect([cluster.outcome, cluster.bench.uploadRequests]).toEqual(["waiting", []]);
 });
+
+const noticesOf = (cluster: FakeCluster) =>
+  cluster.reports("waiting").flatMap(({ majority }) => majority ?? []);
+
+test.each([true, false])(
+  "--confirm majority succeeds with two of three servers (third seen: %s)",
+  (isThirdKnown) => {
+    const cluster = new FakeCluster("majority", { isThirdKnown }).deliver();
+    cluster.wait(15); // the first survey's requests to server 3 hang until its deadline
+    expect(cluster.outcome).toBe("succeeded");
+    expect(cluster.reports("finished")[0]?.missing).toMatchObject([
+      { address: addressOf(3), cause: "unreachable" },
+    ]);
+  },
+);
+
+test("--confirm majority waits for a server that is up", () => {
+  const cluster = new FakeCluster("majority");
+  cluster.server(3).isUp = true;
+  cluster.deliver().wait(20);
+  expect([cluster.outcome, noticesOf(cluster)]).toEqual(["waiting", []]);
+});
+
+test.each([
+  ["has never been seen", { silent: [{ addr: addressOf(4), name: "web4" }] }],
+  ["has a name that does not resolve", { resolved: false, unresolved: ["web4"] }],
+])("--confirm majority does not accept two of four servers when the fourth %s", (_, peerFields) => {
+  const cluster = new FakeCluster("majority");
+  cluster.server(2).peerFields = peerFields;
+  cluster.deliver().wait(20);
+  expect([cluster.outcome, noticesOf(cluster)]).toEqual([
+    "waiting",
+    [{ kind: "short", confirmed: 2, total: 4 }],
+  ]);
+});
+
+test("--confirm majority waits until a server has resolved its peer list", () => {
+  const cluster = new FakeCluster("majority");
+  for (const number of [1, 2]) cluster.server(number).peerFields = { resolved: false, unresolved: [] };
+  cluster.deliver().wait(20);
+  expect([cluster.outcome, noticesOf(cluster)]).toEqual(["waiting", [{ kind: "uncounted" }]]);
+  cluster.server(1).peerFields = {};
+  cluster.wait(10);
+  expect(cluster.outcome).toBe("succeeded");
+});
+
+test("an upload without --confirm suggests `majority` once, within seconds", () => {
+  const cluster = new FakeCluster().deliver();
+  cluster.wait(6);
+  expect(noticesOf(cluster)).toEqual([{ kind: "suggested" }]);
+  cluster.wait(20);
+  expect([cluster.outcome, noticesOf(cluster).length]).toEqual(["waiting", 1]);
+});
