@@ -7,6 +7,7 @@ import type { ClientCommand } from "./command.ts";
 type CommandEntry = readonly [about: string, load: () => Promise<{ readonly default: unknown }>];
 
 export const COMMANDS: Readonly<Record<string, CommandEntry>> = {
+  init: ["Write ciruela.yaml, so that commands need no host or path.", () => import("./commands/init.ts")],
   sync: ["Deploy local directories to a cluster.", () => import("./commands/sync.ts")],
   status: ["Show which version each server has.", () => import("./commands/status.ts")],
   history: ["List the current and earlier versions of a path.", () => import("./commands/history.ts")],

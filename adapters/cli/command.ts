@@ -8,12 +8,14 @@ import type { ExitStatusMap, ErrorClass } from "./session/exit-status.ts";
 import type { Reporter } from "./output/reporter.ts";
 import type { CommandHelp } from "./args/help.ts";
 import type { CommandModel } from "./args/help-model.ts";
-import type { GlobalOptions, OptionSpecs, OptionValues } from "./args/options.ts";
+import type { ConnectionOptions, GlobalOptions, OptionSpecs, OptionValues } from "./args/options.ts";
+import type { HostArguments } from "./project/apply-target.ts";
+import type { SelectedTarget } from "./project/target.ts";
 
 export type ClientCommand<OwnOptions extends OptionSpecs = OptionSpecs, Parsed = object> = CommandHelp & {
   /** The text after the command name in the usage line of `--help`. The default shows options and hosts. */
   readonly usage?: string;
-  /** The command's positional argument. The default is a list of hosts. */
+  /** The command's positional argument. The default is a list of hosts, which also adds `--target` and `--proxy`. */
   readonly argument?: Argument;
   /** The command's options, in `--help` order. Each parsed value is stored under the same key as its option. */
   readonly options: OwnOptions;
@@ -24,16 +26,29 @@ export type ClientCommand<OwnOptions extends OptionSpecs = OptionSpecs, Parsed =
    */
   readonly uploads?: true;
   /**
+   * Finds the hosts among the positional arguments, or returns null if this form of the command takes none. By default,
+   * every argument is a host. If there are none, a target of the project file supplies them.
+   */
+  locateHosts?(values: OptionValues<OwnOptions>, words: readonly string[]): HostArguments | null;
+  /**
    * Validates the positional arguments and combinations of options. Must not perform any I/O.
    *
    * @param words the positional arguments, including the first `--` and everything after it
+   * @param target the selected target, whose hosts and settings are already in `words` and `values`
    */
-  parse(values: OptionValues<OwnOptions>, words: readonly string[]): Result<Parsed, ErrorClass | "see_help">;
+  parse(
+    values: OptionValues<OwnOptions>,
+    words: readonly string[],
+    target: SelectedTarget | null,
+  ): Result<Parsed, ErrorClass | "see_help">;
   /** Runs the command and returns its exit status. */
   run(command: CommandInput<OptionValues<OwnOptions>, Parsed>, context: CommandContext): Promise<number>;
 };
 
-type CommandInput<GivenValues, Parsed> = Omit<GivenValues, keyof Parsed> & Parsed & GlobalOptions;
+type CommandInput<GivenValues, Parsed> = Omit<GivenValues, keyof Parsed> &
+  Parsed &
+  GlobalOptions &
+  ConnectionOptions;
 
 /** The input of a command's run method: the option values, overlaid with the result of its parse method. */
 export type ParsedCommand<

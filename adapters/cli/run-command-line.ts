@@ -17,6 +17,7 @@ import { loadAllCommands, parseCommandLine, type CommandInvocation } from "./arg
 import { buildHelpModel } from "./args/help-model.ts";
 import type { ClusterOptions } from "./args/options.ts";
 import { checkArgumentEncoding } from "./args/raw-argv.ts";
+import type { CommandEnvironment } from "./project/apply-target.ts";
 
 const STDOUT = 1;
 const STDERR = 2;
@@ -30,6 +31,10 @@ const JSON_INTERVAL_MS = 1_000;
 const REDRAW_INTERVAL_MS = 250;
 
 const version = readVersion();
+const environment: CommandEnvironment = {
+  variables: process.env,
+  findTarget: async (name) => (await import("./project/find-target.ts")).findTargetFromWorkingDirectory(name),
+};
 const stop = new AbortController();
 const behaviour: CommandContext["behaviour"] = {
   reportsUploads: false,
@@ -59,7 +64,10 @@ export async function runCli(args: readonly string[]): Promise<number> {
 
 async function parseAndRun(args: readonly string[]): Promise<number> {
   const unreadable = checkArgumentEncoding(args);
-  const line = unreadable === null ? await parseCommandLine(args, version) : errorResult("usage", unreadable);
+  const line =
+    unreadable === null
+      ? await parseCommandLine(args, version, environment)
+      : errorResult("usage", unreadable);
   if (!line.ok) return reportUsageError(args, line);
   if (!("text" in line.value)) return executeCommand(line.value);
   (line.value.kind === "text" ? stdout : stderr).write(line.value.text);
@@ -79,7 +87,8 @@ async function reportUsageError(
   // Ignore `--json` after `--`, where the arguments are hosts or belong to another program.
   const json = args.find((arg) => arg === "--json" || arg === "--") === "--json";
   const reporter = await createReporter({ json, progressMs: 0 }, exits === EXIT_BY_ERROR);
-  return printResult(reporter, reporter.fail(code, detail, exits[code]));
+  for (const line of code === "project" ? detail.split("\n") : [detail]) reporter.error(code, line);
+  return printResult(reporter, exits[code]);
 }
 
 async function executeCommand(invocation: CommandInvocation): Promise<number> {

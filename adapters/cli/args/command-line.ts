@@ -1,4 +1,4 @@
-/** Parses the command line into a validated command, without performing any I/O. */
+/** Parses the command line into a validated command. Its only I/O is the caller's lookup of the project file. */
 import { Argument, Command, CommanderError } from "commander";
 import { type Features, featuresWithout } from "../../../kernel/core/features/feature.ts";
 import { type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
@@ -7,8 +7,23 @@ import { COMMANDS, findCommandName, loadCommand } from "../command-list.ts";
 import type { ClientCommand } from "../command.ts";
 import type { ErrorClass } from "../session/exit-status.ts";
 import { quoted } from "../output/text-formatting.ts";
+import {
+  applyTarget,
+  chooseTarget,
+  type CommandEnvironment,
+  type HostArguments,
+  missingSettingError,
+} from "../project/apply-target.ts";
+import { PROJECT_FILE_NAME, type SelectedTarget } from "../project/target.ts";
+import { checkProxy, CONNECTION_OPTIONS } from "./connection-options.ts";
 import { addHelp, PROGRAM_HELP } from "./help.ts";
-import { addOptions, GLOBAL_OPTIONS, type GlobalOptions, readOptionValues } from "./options.ts";
+import {
+  addOptions,
+  GLOBAL_OPTIONS,
+  type GlobalOptions,
+  type OptionSpecs,
+  readOptionValues,
+} from "./options.ts";
 
 type Write = (text: string) => void;
 
@@ -24,9 +39,12 @@ export type CommandInvocation = GlobalOptions & {
  */
 export type CommandLine = CommandInvocation | { readonly kind: "text" | "hint"; readonly text: string };
 
+const EMPTY_ENVIRONMENT: CommandEnvironment = { variables: {}, findTarget: async () => okResult(null) };
+
 export async function parseCommandLine(
   rawArgs: readonly string[],
   version: string,
+  environment = EMPTY_ENVIRONMENT,
 ): Promise<Result<CommandLine, ErrorClass>> {
   const args = expandHelpCommand(rawArgs);
   // The arguments after the first `--` are hosts or a command to run. Do not pass them to the commander library,
@@ -38,8 +56,10 @@ export async function parseCommandLine(
   const program = describeProgram(version, (text) => (helpText += text));
   program.hook("preSubcommand", async (_, subcommand) => {
     const command = await loadCommand(subcommand.name());
-    describeCommand(subcommand, command).action(() => {
-      result = parseSubcommand(program, subcommand, command, args.slice(end));
+    describeCommand(subcommand, command).action(async () => {
+      const words = [...subcommand.args, ...args.slice(end)];
+      const parsed = await parseSubcommand(subcommand, command, words, environment);
+      result = completeInvocation(program, subcommand.name(), parsed);
     });
   });
   try {
@@ -96,21 +116,76 @@ function describeProgram(version: string, write: Write): Command {
 
 function describeCommand(subcommand: Command, command: ClientCommand): Command {
   const hosts =
-    "a server to connect to, as HOST, HOST:PORT, [IPv6] or [IPv6]:PORT; the client discovers the rest of its cluster";
-  return addOptions(addHelp(subcommand, command), command.options, command.common)
-    .usage(command.usage ?? "[options] [--] HOST...")
+    "a server to connect to, as HOST, HOST:PORT, [IPv6] or [IPv6]:PORT; the client discovers the rest of its cluster; without HOST, the client uses ciruela.yaml";
+  return addOptions(addHelp(subcommand, command), optionsOf(command), command.common)
+    .usage(command.usage ?? "[options] [--] [HOST...]")
     .addArgument(command.argument ?? new Argument("[HOST...]", hosts));
 }
 
-function parseSubcommand(
-  program: Command,
+function optionsOf({ argument, options }: ClientCommand): OptionSpecs {
+  return argument === undefined ? { ...options, ...CONNECTION_OPTIONS } : options;
+}
+
+type ParsedValues = Result<object, ErrorClass | "see_help">;
+
+async function parseSubcommand(
   subcommand: Command,
   command: ClientCommand,
-  trailingArgs: readonly string[],
+  words: readonly string[],
+  environment: CommandEnvironment,
+): Promise<ParsedValues> {
+  const given = readOptionValues(subcommand, command.options);
+  if (command.argument !== undefined) return parseValues(command, given, words, null);
+  const { target: name, proxy } = readOptionValues(subcommand, CONNECTION_OPTIONS);
+  const checked = checkProxy(proxy, environment.variables["CIRUELA_PROXY"]);
+  if (!checked.ok) return checked;
+  const own = proxy === null ? given : { ...given, proxy };
+  const located =
+    command.locateHosts === undefined
+      ? { hosts: words.filter((word) => word !== "--") }
+      : command.locateHosts(given, words);
+  const chosen = await chooseTarget(located, name, environment);
+  if (!chosen.ok) return chosen;
+  if (chosen.value === null) return parseValues(command, own, words, null);
+  if (chosen.value === "not_found") {
+    const parsed = parseValues(command, own, words, null);
+    if (parsed.ok || parsed.code !== "see_help" || !INCOMPLETE_PATTERN.test(parsed.detail)) return parsed;
+    return errorResult(
+      parsed.code,
+      `${parsed.detail}; no ${PROJECT_FILE_NAME} was found (\`ciruela init\` creates one)`,
+    );
+  }
+  const isGiven = (option: string): boolean => subcommand.getOptionValueSource(option) === "cli";
+  const { values, target } = applyTarget(chosen.value, own, isGiven, environment.variables);
+  const { before = [], after = [] }: HostArguments = located ?? { hosts: [] };
+  return parseValues(command, values, [...before, ...target.hosts, ...after], target);
+}
+
+/** Matches the errors about a missing argument that a project file would have supplied. */
+const INCOMPLETE_PATTERN = /^(?:no server given|nothing to upload|required option)/;
+
+function parseValues(
+  command: ClientCommand,
+  values: Readonly<Record<string, unknown>>,
+  words: readonly string[],
+  target: SelectedTarget | null,
+): ParsedValues {
+  // The commander library cannot enforce a required `--dir`, because a target may supply it.
+  if ("dir" in values && values["dir"] === undefined)
+    return target === null
+      ? errorResult("see_help", 'required option "-d, --dir <PATH>" not specified')
+      : missingSettingError(target, "destination", "-d PATH");
+  const parsed = command.parse(values, words, target);
+  return parsed.ok
+    ? okResult({ ...values, ...parsed.value, ...(target === null ? {} : { project: target }) })
+    : parsed;
+}
+
+function completeInvocation(
+  program: Command,
+  kind: string,
+  parsed: ParsedValues,
 ): Result<CommandInvocation, ErrorClass> {
-  const kind = subcommand.name();
-  const values = readOptionValues(subcommand, command.options);
-  const parsed = command.parse(values, [...subcommand.args, ...trailingArgs]);
   if (!parsed.ok) {
     const { code, detail } = parsed;
     return code === "see_help"
@@ -118,13 +193,7 @@ function parseSubcommand(
       : errorResult(code, detail);
   }
   const features = featuresWithout(program.getOptionValue("disableFeature") as Features);
-  return okResult({
-    ...values,
-    ...parsed.value,
-    ...readOptionValues(program, GLOBAL_OPTIONS),
-    features,
-    kind,
-  });
+  return okResult({ ...parsed.value, ...readOptionValues(program, GLOBAL_OPTIONS), features, kind });
 }
 
 function helpHint(name?: string): string {

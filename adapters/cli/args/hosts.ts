@@ -12,10 +12,10 @@ const HOST_NAME_LENGTH_MAX = 253; // Maximum length of a DNS name.
 const HOST_NAME_PATTERN = /^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9_])?\.?$/;
 const HOST_PORT_PATTERN = /^(?:\[([^\]]*)\]|([^:[\]]*))(?::([0-9]*))?$/;
 export const URL_SCHEME = /^[a-z]+:\/\//i;
-const EXAMPLES = "expected HOST or HOST:PORT, such as web1, 10.0.0.1:24783 or [fd00::1]:24783";
+export const HOST_EXAMPLES = "expected HOST or HOST:PORT, such as web1, 10.0.0.1:24783 or [fd00::1]:24783";
 
 /** Returns a description of the syntax error in a host argument, or null if it is valid. */
-function validateHost(text: string): string | null {
+export function validateHost(text: string): string | null {
   if (isIPv6(text) && !text.includes("%")) return null;
   const match = HOST_PORT_PATTERN.exec(text);
   if (match === null) return "not a valid host";
@@ -30,10 +30,10 @@ function validateHost(text: string): string | null {
 
 /** Returns a hint for an invalid host argument: the user's likely intent, or else the expected syntax. */
 function hintFor(text: string): string {
-  if (URL_SCHEME.test(text)) return `remove the URL scheme: ${EXAMPLES}`;
+  if (URL_SCHEME.test(text)) return `remove the URL scheme: ${HOST_EXAMPLES}`;
   if (text.includes(":/"))
     return `to deploy a directory, use \`ciruela sync --replace SRC:DEST HOST\`; other commands take the path as -d PATH`;
-  return text.startsWith("/") ? "to give a path, use -d PATH" : EXAMPLES;
+  return text.startsWith("/") ? "to give a path, use -d PATH" : HOST_EXAMPLES;
 }
 
 function isValidHostName(name: string): boolean {

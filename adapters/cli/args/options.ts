@@ -7,6 +7,8 @@ import { assert } from "../../../kernel/core/base/assert.ts";
 import type { ClusterJob, ConfirmRequirement } from "../../../kernel/client/upload/uploader.ts";
 import type { Features } from "../../../kernel/core/features/feature.ts";
 import { parseDuration } from "../../daemon/config/values/duration.ts";
+import type { SelectedTarget } from "../project/target.ts";
+import { findPatternMistake } from "./exclude-pattern.ts";
 
 /**
  * Declares one command-line setting and the flags that set it. `absent` is its value when the user gives none of the
@@ -118,7 +120,7 @@ export function parseImageIdPrefix(text: string): string {
 }
 
 /** Parses `--confirm`: the number of servers that must confirm that they have the image, "all" or "majority". */
-function parseConfirmCount(text: string): ConfirmRequirement {
+export function parseConfirmCount(text: string): ConfirmRequirement {
   if (text === "all" || text === "majority") return text;
   const value = /^[0-9]{1,9}$/.test(text) ? Number(text) : 0;
   if (value >= 1 && value <= HOSTS_MAX) return value;
@@ -183,7 +185,14 @@ export function accessOptions(keyUse: string) {
     json: flag("--json", "print one JSON object per line on stdout; the last one has the type `result`"),
   };
 }
-export type AccessOptions = OptionValues<ReturnType<typeof accessOptions>>;
+/** The values that come from `--target` and `--proxy`, which the parser adds to every command that takes hosts. */
+export type ConnectionOptions = {
+  /** The target of the project file that supplied the hosts, if any. */
+  readonly project?: SelectedTarget | undefined;
+  /** The URL from `--proxy` or from the target. */
+  readonly proxy?: string | undefined;
+};
+export type AccessOptions = OptionValues<ReturnType<typeof accessOptions>> & ConnectionOptions;
 
 /**
  * The `--plain` option, which turns off the concise terminal output. Only commands that have this option use the
@@ -207,7 +216,14 @@ function deadlineOption(defaultText: string): OptionSpec<number> {
   );
 }
 
-export const DIR_OPTION = required("-d, --dir <PATH>", "path on the servers, such as /site/current");
+/** Declares `--dir` for a command that needs it. The parser fails unless the user or a target supplies a value. */
+export function dirOption(description: string): OptionSpec<string> {
+  return { options: [new Option("-d, --dir <PATH>", description)] };
+}
+
+export const DIR_OPTION = dirOption(
+  "path on the servers, such as /site/current (default without HOST: the target's destination)",
+);
 
 /**
  * Returns the options of read-only commands. These sign nothing, but use the user's keys to recognise the user's own
@@ -222,6 +238,7 @@ export function readOptions(defaultDeadline: string) {
 }
 /** The parsed options of a read-only command, whose hosts all belong to one cluster. */
 export type ReadOptions = GlobalOptions &
+  ConnectionOptions &
   OptionValues<ReturnType<typeof readOptions>> & { readonly entryPoints: readonly string[] };
 
 /** Options that determine when enough servers have the image for an upload to succeed. */
@@ -290,6 +307,19 @@ export type ClusterOptions = GlobalOptions &
     readonly cache?: boolean;
   };
 
+export const EXCLUDE_OPTION: OptionSpec<readonly string[]> = {
+  options: [
+    new Option(
+      "--exclude <PATTERN>",
+      "leave out the local files that match PATTERN (gitignore syntax), in addition to those in .ciruelaignore; can be repeated",
+    ).argParser((pattern: string, before: readonly string[] = []) => {
+      const mistake = findPatternMistake(pattern);
+      if (mistake !== null) throw new InvalidArgumentError(`The pattern ${mistake.what}: ${mistake.remedy}.`);
+      return [...before, pattern];
+    }),
+  ],
+  absent: [],
+};
 export const ALLOW_EMPTY_OPTION = flag(
   "--allow-empty",
   "allow a source with no files to replace a version that has files; without this option, the client prompts on a terminal and otherwise fails",

@@ -5,6 +5,7 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { isPipe } from "../../crypto/ssh-keys/piped-keys.ts";
+import { proxyWithoutCredentials } from "../../net/proxy/proxy-url.ts";
 import { defineCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
@@ -161,17 +162,20 @@ function hasUnsavedEdits(file: string, downloadedBytes: Uint8Array | null): bool
 /** Builds a message that gives the location of the user's edits and a `put-file` command that uploads them. */
 function formatRecoveryHint(command: FileCommand, paths: StagingPaths): string {
   const file = editorCopyPath(paths);
-  const { port, identityFiles, identityVariables, path, confirm, clusters, trustedKeys } = command;
+  const { port, identityFiles, identityVariables, path, confirm, clusters, trustedKeys, project } = command;
+  const proxy = proxyWithoutCredentials(command.proxy);
   const options = [
     // Omit key files that are pipes from the suggested command, because a pipe cannot be read a second time.
     ...identityFiles.filter((each) => !isPipe(each)).flatMap((each) => ["-i", each]),
     ...identityVariables.flatMap((each) => ["-k", each]),
     ...(trustedKeys === null || isPipe(trustedKeys) ? [] : ["--trusted-keys", trustedKeys]),
     ...(confirm === null ? [] : ["--confirm", String(confirm)]),
+    ...(proxy === undefined ? [] : ["--proxy", proxy]),
   ];
   const change = ["-d", path, "-s", file, "-f", paths.name];
   const global = port === DEFAULT_PORT ? [] : ["--port", String(port)];
-  const args = ["ciruela", ...global, "put-file", ...options, ...change, ...formatHostArguments(clusters)];
+  const servers = project === undefined ? formatHostArguments(clusters) : ["--target", project.name];
+  const args = ["ciruela", ...global, "put-file", ...options, ...change, ...servers];
   const line = args.map(shellQuote).join(" ");
   return `your edits are kept in ${quoted(file)}; to overwrite the deployed file with them, run: ${line}`;
 }

@@ -63,7 +63,7 @@ const OPTIONS = {
 };
 
 export default defineCommand({
-  usage: "[options] -d PATH DIR HOST... | status DIR | commit DIR | discard DIR | end DIR | list",
+  usage: "[options] [-d PATH] DIR [HOST...] | status DIR | commit DIR | discard DIR | end DIR | list",
   options: OPTIONS,
   common: ["--dir", "--write", "--follow"],
   examples: [
@@ -92,6 +92,11 @@ export default defineCommand({
     [SYSEXIT.again]:
       "another change was deployed first, the deadline passed, or an `after` hook failed; your changes are kept, so try again or use `--redo`",
     [SYSEXIT.refused]: "a server rejected the changes (they are kept), or none of your keys has read access",
+  },
+  locateHosts({ dir }, words) {
+    const [first, ...hosts] = words.filter((word) => word !== "--");
+    const isSubcommand = dir === null && [...MOUNT_SUBCOMMANDS, "list"].some((name) => name === first);
+    return first === undefined || isSubcommand ? null : { before: [first], hosts };
   },
   parse,
   async run(command, context) {

@@ -66,7 +66,7 @@ const OPTIONS = {
 type ReleaseCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
 
 export default defineCommand({
-  usage: "[options] stop|retry -d PATH [--] HOST...",
+  usage: "[options] stop|retry [-d PATH] [--] [HOST...]",
   options: OPTIONS,
   common: ["--dir", "--identity", "--dry-run"],
   examples: [
@@ -90,6 +90,10 @@ export default defineCommand({
   },
   uploads: true,
   exits: EXIT_BY_ERROR,
+  locateHosts(_, words) {
+    const args = words.filter((word) => word !== "--");
+    return args.length === 0 ? null : { before: args.slice(0, 1), hosts: args.slice(1) };
+  },
   parse,
   run: withSigningKeys(async (command: ReleaseCommand, reporter, keys) => {
     const state = await fetchReleaseState(command, keys, reporter);

@@ -2,6 +2,7 @@
 import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
@@ -23,7 +24,10 @@ import {
   type OptionValues,
 } from "../args/options.ts";
 import { checkMisplacedUpload, parseUploadArgument } from "../args/upload-argument.ts";
+import { missingSettingError } from "../project/apply-target.ts";
+import type { SelectedTarget } from "../project/target.ts";
 
+const UPLOAD_MODES = ["append", "append_weak", "replace"] as const;
 const OPTIONS = {
   ...UPLOAD_OPTIONS,
   append: repeated(
@@ -55,12 +59,14 @@ export default defineCommand({
   options: OPTIONS,
   common: ["--replace", "--append", "--identity", "--confirm", "--canary", "--dry-run"],
   examples: [
+    "ciruela sync --target production",
     "ciruela sync --replace ./build:/site/current web1",
     "ciruela sync --replace ./build:/site/current --canary 1,all web1",
     "ciruela sync --replace ./build:/site/current -m web1 web2 web3",
     "ciruela sync --append ./build:/site/v1.2.3 -m -- eu1 eu2 -- us1 us2",
   ],
   remarks: [
+    "Without HOST and SRC:DEST, the client deploys the source of a target in ciruela.yaml to its destination, as --replace does. `ciruela init` creates that file. To deploy another SRC:DEST to the hosts of a target, add --target.",
     "One HOST is enough, because the servers replicate the version among themselves. If you name several hosts without -m, the client treats each host as a separate cluster and uploads to each one. To name several servers of the same cluster, in case one is down, add -m.",
     "The optional OLD_ID in --replace is the full image ID of the version that you expect to replace, as printed by `ciruela status --plain`. OLD_ID is not a cluster-wide lock. Each server compares OLD_ID only with its own current version, so an upload to an outdated or isolated server can overwrite a newer version. See docs/guarantees.md.",
   ],
@@ -74,6 +80,10 @@ export default defineCommand({
   },
   uploads: true,
   exits: EXIT_BY_ERROR,
+  locateHosts: (values, words) => ({
+    hosts: words.filter((word) => word !== "--"),
+    needsTargetOption: UPLOAD_MODES.some((mode) => values[mode].length > 0),
+  }),
   parse,
   async run(command, context) {
     if (!command.dryRun) return withSigningKeys(sync)(command, context);
@@ -86,9 +96,13 @@ export default defineCommand({
  * Parses the uploads and hosts. Uploads are ordered `--append`, `--append-weak`, `--replace`, and by position within
  * each group.
  */
-function parse(values: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
+function parse(
+  values: OptionValues<typeof OPTIONS>,
+  hosts: readonly string[],
+  target: SelectedTarget | null,
+) {
   const uploads = new Map<VPath, UploadJob>();
-  for (const mode of ["append", "append_weak", "replace"] as const)
+  for (const mode of UPLOAD_MODES)
     for (const text of values[mode]) {
       const upload = parseUploadArgument(mode, text);
       if (!upload.ok) return upload;
@@ -104,10 +118,20 @@ function parse(values: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
   if (misplaced !== null) return errorResult("host", misplaced);
   const clusters = parseClusters(hosts, values.multiple);
   if (!clusters.ok) return clusters;
+  if (uploads.size === 0 && target !== null) {
+    const { source, destination: path } = target;
+    if (source === null || path === null)
+      return missingSettingError(
+        target,
+        source === null ? "source" : "destination",
+        `--target ${target.name} --replace SRC:DEST`,
+      );
+    uploads.set(path, { source: source as RootName, path, mode: "replace", oldImage: null });
+  }
   if (uploads.size === 0)
     return errorResult("see_help", "nothing to upload: add --replace SRC:DEST or --append SRC:DEST");
   if (clusters.value.length === 0)
-    return errorResult("see_help", "no server given: add a host at the end of the command");
+    return errorResult("see_help", "no server given: add a host at the end of the command, or --target NAME");
   return okResult({ uploads: [...uploads.values()], clusters: clusters.value });
 }
 

@@ -19,6 +19,8 @@ import {
   type OptionValues,
 } from "../args/options.ts";
 import { parseDestination } from "../args/upload-argument.ts";
+import { missingSettingError } from "../project/apply-target.ts";
+import type { SelectedTarget } from "../project/target.ts";
 
 const OPTIONS = {
   ...UPLOAD_OPTIONS,
@@ -57,6 +59,7 @@ export default defineCommand({
   },
   uploads: true,
   exits: EXIT_BY_ERROR,
+  locateHosts: (_, words) => ({ hosts: words.filter((word) => word !== "--"), needsTargetOption: true }),
   parse,
   run: withSigningKeys(async (command: ParsedCommand<typeof OPTIONS, typeof parse>, reporter, keys) => {
     const { uploadSources } = await import("../workflows/upload/run-upload.ts");
@@ -70,14 +73,14 @@ export default defineCommand({
 });
 
 /** Groups the `HOST:/PATH` arguments by path, and creates one upload job for each path and its hosts. */
-function parse(
-  { directory, replace, failOnConflict }: OptionValues<typeof OPTIONS>,
-  args: readonly string[],
-) {
+function parse(values: OptionValues<typeof OPTIONS>, args: readonly string[], target: SelectedTarget | null) {
+  const { replace, failOnConflict } = values;
+  const directory = values.directory ?? target?.source ?? null;
   if (directory === null) return errorResult("destination", "no directory given: add -d DIR");
   const mode: UploadMode = replace ? "replace" : failOnConflict ? "append" : "append_weak";
   const hosts = new Map<string, string[]>();
-  for (const arg of args) {
+  if (target?.destination === null) return missingSettingError(target, "destination", "HOST:/PATH");
+  for (const arg of target === null ? args : args.map((host) => `${host}:${target.destination}`)) {
     const at = arg.indexOf(":/");
     if (at < 1) return errorResult("usage", `${quoted(arg)} is not HOST:/PATH; for example: web1:/site/v1`);
     const path = arg.slice(at + 1);
@@ -89,7 +92,7 @@ function parse(
   for (const [text, names] of hosts) {
     const path = parseDestination(text);
     if (!path.ok) return errorResult("usage", `${path.detail}; for example: HOST:${path.code}`);
-    const clusters = parseClusters(names, false);
+    const clusters = parseClusters(names, target !== null);
     if (!clusters.ok) return clusters;
     const job = { source: directory as RootName, path: path.value, mode, oldImage: null };
     parts.push({ job, clusters: clusters.value });

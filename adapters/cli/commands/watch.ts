@@ -20,7 +20,7 @@ import { describeLatestAuthFailure } from "../output/notices/auth-failures.ts";
 import type { Reporter } from "../output/reporter.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseClusters } from "../args/hosts.ts";
-import { accessOptions, flag, required, type OptionValues } from "../args/options.ts";
+import { accessOptions, dirOption, flag, type OptionValues } from "../args/options.ts";
 import { type VersionPollResult, createVersionPoller } from "../workflows/read/poll-version.ts";
 import { READ_ACCESS_DENIED, formatReadError } from "../workflows/read/read-image.ts";
 import { runUserCommand } from "../workflows/local/run-user-command.ts";
@@ -44,8 +44,7 @@ type VersionHandler = (event: VersionEvent) => Promise<number | null>;
 
 const OPTIONS = {
   ...accessOptions("authenticate to closed clusters with"),
-  dir: required(
-    "-d, --dir <PATH>",
+  dir: dirOption(
     "local directory, such as /srv/ciruela/site/current, or with HOST a path on the servers, such as /site/current",
   ),
   onlyNew: flag("--only-new", "skip the version that is already deployed when the command starts"),
@@ -65,7 +64,7 @@ export default defineCommand({
     "ciruela watch -d /site/current --json web1",
   ],
   remarks: [
-    "Without HOST, the client watches a local directory that a server on this machine manages, and makes no network connection. With HOST, the client polls one server of the cluster for a new version every second.",
+    "Without HOST or --target, the client watches a local directory that a server on this machine manages, and makes no network connection. With HOST, the client polls one server of the cluster for a new version every second.",
     "COMMAND runs once at start-up if a version is deployed, and then once for each new version. If several versions arrive while COMMAND is running, COMMAND runs once more afterwards, for the newest version only. If COMMAND fails, the client reports the failure and waits for the next version. Without COMMAND, the client prints a line for each version.",
     "COMMAND runs without a shell. The client replaces {} in the arguments of COMMAND with the value of -d. When you watch a local directory, COMMAND receives that directory in the environment variable CIRUELA_DIR. When you watch a HOST, COMMAND receives the environment variables CIRUELA_PATH, CIRUELA_IMAGE and CIRUELA_OLD_IMAGE (empty for the first version).",
   ],
@@ -76,6 +75,10 @@ export default defineCommand({
       "the local directory cannot be watched, no server is configured for the path, or COMMAND cannot be started for the first version",
     [SYSEXIT.unreachable]: "no server responded at start-up",
     [SYSEXIT.local]: "stdout could not be written",
+  },
+  locateHosts(_, words) {
+    const end = words.includes("--") ? words.indexOf("--") : words.length;
+    return { hosts: words.slice(0, end), after: words.slice(end), needsTargetOption: true };
   },
   parse,
   run(command, context) {

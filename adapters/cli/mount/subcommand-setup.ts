@@ -12,6 +12,7 @@ import {
   type MountRecord,
   canonicalMountPoint,
 } from "../../mount/lifecycle/state-directory.ts";
+import { proxyWithoutCredentials } from "../../net/proxy/proxy-url.ts";
 import { errnoOf, isDiskFull } from "../../process/io/os-error.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import type { CommandContext } from "../command.ts";
@@ -127,13 +128,13 @@ export function withAbsolutePaths(command: MountCommand): MountCommand {
 
 /** Builds the mount record, which stores the options that a later command needs to upload the mount's changes. */
 export function createMountRecord(
-  { clusters, port, redo, cluster, identityFiles, identityVariables, trustedKeys }: MountCommand,
+  { clusters, port, redo, cluster, identityFiles, identityVariables, trustedKeys, proxy }: MountCommand,
   { isCommitOnly, cacheBytes }: Pick<MountRecord, "isCommitOnly" | "cacheBytes">,
   others: readonly string[],
   own: Pick<MountRecord, "directory" | "path" | "isWritable" | "image" | "signedMs" | "unproved">,
 ): MountRecord {
   const entryPoints = clusters[0]?.entryPoints ?? [];
-  const connection = { entryPoints, others, port, redo };
+  const connection = { entryPoints, others, port, redo, proxy: proxyWithoutCredentials(proxy) };
   const keys = { cluster, identityFiles, identityVariables, trustedKeys };
   return { format: 1, ...own, isCommitOnly, cacheBytes, ...connection, ...keys, pid: process.pid };
 }
@@ -159,6 +160,7 @@ export function withSavedOptions(command: MountCommand, record: MountRecord): Mo
     ...withFallbackServers({ ...command, clusters }, others),
     redo: Math.max(command.redo, redo),
     port: record.port,
+    proxy: command.proxy ?? (process.env["CIRUELA_PROXY"] || record.proxy),
     cluster: command.cluster ?? record.cluster,
     trustedKeys: command.trustedKeys ?? record.trustedKeys,
     ...(hasKeyOptions

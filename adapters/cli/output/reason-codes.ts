@@ -268,6 +268,10 @@ export const COMMAND_REASONS = {
   usage: ["the command line is invalid", "see the command's `--help`"],
   host: ["a host on the command line is invalid", "use HOST or HOST:PORT"],
   destination: ["a path on the command line is invalid, or `--output` already exists", "correct the path"],
+  project: [
+    "ciruela.yaml is invalid, or does not have the target or setting that the command needs",
+    "fix the line given in the message",
+  ],
   keys: ["a key cannot be read or cannot sign", "fix the problem described in the message"],
   source: ["a local file or directory cannot be read", "fix the problem described in the message"],
   remote: [

@@ -1,5 +1,6 @@
 /**
- * TLS configuration of the client process: which cluster keys it trusts, and which private keys authenticate the user.
+ * Connection settings of the client process: which cluster keys it trusts, which private keys authenticate the user,
+ * and which proxy it connects through.
  *
  * A process runs a single command, so the configuration is a global that is set once, before the first connection.
  */
@@ -17,12 +18,16 @@ import type { NameResolver } from "../../runtime/ports.ts";
 import { createClientDialler, type TrustNotice } from "../../crypto/tls/client-dialler.ts";
 import type { Dialler } from "../../crypto/tls/dialler.ts";
 import { knownClustersFile, parseFingerprints, readKnownClusters } from "../../crypto/auth/known-clusters.ts";
+import { parseProxyUrl, type Proxy } from "../../net/proxy/proxy-url.ts";
+import { openTunnel, resolveAtProxy, type Tunnel } from "../../net/proxy/tunnel.ts";
+import { recordDirectAccess, recordTunnelAttempt } from "../output/notices/proxy-advice.ts";
 import { quoted } from "../output/text-formatting.ts";
 import { recordAuthFailure, recordConnectionAttempt } from "../output/notices/auth-failures.ts";
 
 export type ClusterAccess = {
   readonly dialler: Dialler;
-  /** Wraps a name resolver so that it records which host name led to each address. */
+  readonly proxy: Proxy | null;
+  /** Wraps a name resolver so that it records which host name led to each address, and leaves names to a proxy. */
   readonly wrapResolver: (names: NameResolver) => NameResolver;
   /**
    * Returns true if a prompt may have made this process miss server responses since `since`, a `performance.now()`
@@ -40,6 +45,12 @@ export type ClusterAccess = {
 export type ClusterAccessOptions = KeySelection & {
   /** The value of the `--cluster` option: the expected cluster key fingerprints, or a file that contains them. */
   readonly cluster: string | null;
+  /** True if `cluster` comes from the project file, and therefore cannot override `known_clusters`. */
+  readonly isClusterFromProject: boolean;
+  /** The URL from `--proxy` or the project file. An empty string overrides `CIRUELA_PROXY`. */
+  readonly proxy: string | undefined;
+  /** The port for hosts that are given without one. */
+  readonly port: number;
   readonly isOneCluster: boolean;
   /**
    * The user's private keys if they are already loaded. If null, they are loaded when a server first requires
@@ -81,6 +92,11 @@ export function openClusterAccess(
   const pinnedKeys =
     value === "" && options.cluster === null ? okResult(null) : loadFingerprints(name, value);
   if (!pinnedKeys.ok) return pinnedKeys;
+  const proxyUrl = options.proxy ?? environment["CIRUELA_PROXY"] ?? "";
+  const parsedProxy = proxyUrl === "" ? okResult(null) : parseProxyUrl(proxyUrl);
+  if (!parsedProxy.ok) return errorResult("usage", `the proxy ${parsedProxy.detail}`);
+  const proxy = parsedProxy.value;
+  if (proxy === null) recordDirectAccess(environment);
   const file = knownClustersFile(environment);
   const hosts = new Map<Address, string>();
   const keyCache = new Map<boolean, Promise<readonly SigningKey[]>>();
@@ -105,6 +121,7 @@ export function openClusterAccess(
     printedWarnings.add(warning.message);
   };
   access = {
+    proxy,
     warn,
     isKeyRefused: () => isKeyRefused,
     async wasBlockedByPrompt(since) {
@@ -122,12 +139,14 @@ export function openClusterAccess(
           for (const address of addresses) if (!hosts.has(address)) hosts.set(address, hostOf(text, address));
           done(addresses);
         };
-        names.resolve(text, recordHosts, port);
+        (proxy === null ? names : resolveAtProxy(names, options.port)).resolve(text, recordHosts, port);
       },
     }),
     dialler: createClientDialler({
       known: readKnownClusters(file),
       named: pinnedKeys.value,
+      isNamedByProject: options.isClusterFromProject,
+      tunnel: proxy === null ? undefined : createRecordingTunnel(proxy),
       isOneCluster: options.isOneCluster,
       hostOf: (address) => hosts.get(address) ?? address,
       keys(mayPrompt) {
@@ -149,6 +168,20 @@ export function openClusterAccess(
   return okResult(null);
 }
 
+/** The state machines learn only that a connection failed, so record the proxy's reason for the error message. */
+function createRecordingTunnel(proxy: Proxy): Tunnel {
+  return async (address) => {
+    try {
+      const socket = await openTunnel(address, proxy);
+      recordTunnelAttempt(address, null);
+      return socket;
+    } catch (error) {
+      recordTunnelAttempt(address, error instanceof Error ? error.message : String(error));
+      throw error;
+    }
+  };
+}
+
 /**
  * Returns the host name as the user typed it, with the port of the resolved address. For an IP literal, returns the
  * address.
@@ -165,7 +198,7 @@ const FINGERPRINT_PATTERN = /SHA256:[A-Za-z0-9+/]{43}/g;
  * Parses `value` as a list of fingerprints, or else as the path of a file that contains some, such as the output of
  * `ciruela-server keygen`.
  */
-function loadFingerprints(name: string, value: string): Result<readonly KeyId[], "usage"> {
+export function loadFingerprints(name: string, value: string): Result<readonly KeyId[], "usage"> {
   const fingerprints = parseFingerprints(value);
   if (fingerprints !== null) return okResult(fingerprints);
   const advice = "give the fingerprint printed by `ciruela-server keygen`, or a file that contains it";

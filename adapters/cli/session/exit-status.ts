@@ -18,7 +18,7 @@ export const EXIT = {
 } as const;
 
 /** The classes of error that can end a command. Each command maps them to exit statuses. */
-export type ErrorClass = "source" | "destination" | "usage" | "host" | "keys" | "remote" | "bug";
+export type ErrorClass = "source" | "destination" | "usage" | "host" | "project" | "keys" | "remote" | "bug";
 
 /** Exit statuses for commands added after 0.6.12: those of sysexits(3), plus 2 when a comparison finds differences. */
 export const SYSEXIT = {
@@ -44,6 +44,7 @@ export const SYSEXIT_BY_ERROR: ExitStatusMap = {
   destination: SYSEXIT.usage,
   usage: SYSEXIT.usage,
   host: SYSEXIT.usage,
+  project: SYSEXIT.config,
   keys: SYSEXIT.config,
   remote: SYSEXIT.unreachable,
   bug: SYSEXIT.bug,
@@ -54,6 +55,7 @@ export const EXIT_BY_ERROR: ExitStatusMap = {
   destination: EXIT.destination,
   usage: EXIT.usage,
   host: EXIT.usage,
+  project: EXIT.usage,
   keys: EXIT.usage,
   remote: EXIT.upload,
   bug: EXIT.bug,
@@ -97,12 +99,12 @@ export const DEFAULT_STATUSES: StatusDescriptions = {
   [SYSEXIT.unreachable]: "no server responded",
   [SYSEXIT.bug]: BUG_DESCRIPTION,
   [SYSEXIT.refused]: "the cluster is closed and none of your keys has read access",
-  [SYSEXIT.config]: "a key or key file is invalid",
+  [SYSEXIT.config]: "a key, key file or project file is invalid",
 };
 /** Default exit status descriptions for commands that use the exit statuses of 0.6.12. */
 export const LEGACY_STATUSES: StatusDescriptions = {
   ...COMMON_STATUSES,
-  [EXIT.usage]: "an option, host or key is invalid; nothing was uploaded",
+  [EXIT.usage]: "an option, host, key or project file is invalid; nothing was uploaded",
   [EXIT.bug]: BUG_DESCRIPTION,
 };
 

@@ -11,7 +11,8 @@ import { SYSEXIT } from "./exit-status.ts";
 import { jsonObject } from "../output/json/json-schema.ts";
 import type { TlsNoticeMessage } from "../output/notices/tls-notices.ts";
 import type { Reporter } from "../output/reporter.ts";
-import type { AccessOptions, ClusterOptions, ReadOptions } from "../args/options.ts";
+import type { AccessOptions, ClusterOptions, GlobalOptions, ReadOptions } from "../args/options.ts";
+import { announceTarget } from "../project/announce-target.ts";
 import type { TrustPolicy } from "../workflows/trust/trusted-keys.ts";
 
 type SigningKeys = readonly SigningKey[];
@@ -50,7 +51,7 @@ export function withTrustedKeys<Command extends ReadOptions & { readonly path: V
  * "refused" exit status.
  */
 export async function withClusterAccess(
-  options: AccessOptions,
+  options: AccessOptions & GlobalOptions,
   context: CommandContext,
   isOneCluster: boolean,
   perform: () => Promise<number>,
@@ -63,9 +64,10 @@ export async function withClusterAccess(
 
 /** Loads the signing keys and, if there were no errors, prints their public keys. */
 export async function loadSigningKeys(
-  { identityFiles: files, identityVariables: variables }: AccessOptions,
+  { identityFiles: files, identityVariables: variables, project }: AccessOptions,
   reporter: Reporter,
 ): Promise<{ readonly keys: SigningKeys; readonly problems: readonly string[] }> {
+  announceTarget(project, reporter);
   await readPipes(files);
   const { discoverSigningKeys } = await import("../../crypto/ssh-keys/key-discovery.ts");
   const { printPublicKey } = await import("../../crypto/ssh-keys/public-keys.ts");
@@ -98,7 +100,7 @@ export function setUpUploadAccess(
  * @param keys the user's keys if they are already loaded, or null to load them when a server requires authentication
  */
 export async function setUpReadAccess(
-  options: AccessOptions,
+  options: AccessOptions & GlobalOptions,
   context: CommandContext,
   keys: SigningKeys | null,
   isOneCluster = true,
@@ -111,17 +113,26 @@ export async function setUpReadAccess(
 }
 
 async function setUpAccess(
-  { cluster, identityFiles: files, identityVariables: variables }: AccessOptions,
+  {
+    cluster,
+    identityFiles: files,
+    identityVariables: variables,
+    project,
+    proxy,
+    port,
+  }: AccessOptions & GlobalOptions,
   { reporter, exits }: CommandContext,
   keys: SigningKeys | null,
   isOneCluster: boolean,
   notify: (line: TlsNoticeMessage) => void,
 ): Promise<number | null> {
+  announceTarget(project, reporter);
   const { openClusterAccess } = await import("./cluster-access.ts");
   const { formatTlsNotice } = await import("../output/notices/tls-notices.ts");
   const warn = (warning: AgentWarning): void =>
     reporter.note(`warning: ${warning.message}`, jsonObject("warning", warning));
-  const options = { files, variables, cluster, isOneCluster, keys, warn };
+  const isClusterFromProject = project !== undefined && project.cluster !== null;
+  const options = { files, variables, cluster, isClusterFromProject, proxy, port, isOneCluster, keys, warn };
   const opened = openClusterAccess(
     { ...options, notify: (notice, file) => notify(formatTlsNotice(notice, file)) },
     process.env,

@@ -15,7 +15,11 @@ import { type TlsConnection, connectTls, NO_SESSION } from "./connect.ts";
 import type { Dialler } from "./dialler.ts";
 import { type KnownClusters, parseFingerprints } from "../auth/known-clusters.ts";
 import { FIRST_KEY_NAME, serverNameOf } from "./sni-name.ts";
+import type { Tunnel } from "../../net/proxy/tunnel.ts";
 import { createSessionProver } from "../auth/proof-signer.ts";
+
+/** Where the expected cluster keys come from: `--cluster`, the project file, `known_clusters`, or this command. */
+type KeyOrigin = "named" | "project" | "known" | "met";
 
 export type TrustNotice =
   /**
@@ -23,17 +27,14 @@ export type TrustNotice =
    * saved, and is null if it was saved.
    */
   | { readonly kind: "new_cluster"; readonly host: string; readonly key: KeyId; readonly why: string | null }
-  /**
-   * The server's key is not trusted. `expected` names the source of our keys: `--cluster`, `known_clusters`, or this
-   * command.
-   */
+  /** The server's key is not trusted. */
   | {
       readonly kind: "other_cluster";
       readonly host: string;
       readonly key: KeyId;
-      readonly expected: "named" | "known" | "met";
+      readonly expected: KeyOrigin;
     }
-  | { readonly kind: "no_tls"; readonly host: string; readonly expected: "named" | "known" | "met" }
+  | { readonly kind: "no_tls"; readonly host: string; readonly expected: KeyOrigin }
   | { readonly kind: "key_not_allowed"; readonly host: string; readonly keys: readonly SigningKey[] };
 
 export type TrustFailure = Exclude<TrustNotice["kind"], "new_cluster">;
@@ -42,6 +43,12 @@ export type ClientTrustOptions = {
   readonly known: KnownClusters;
   /** The keys given with `--cluster`, or null without that option. */
   readonly named: readonly KeyId[] | null;
+  /**
+   * True if `named` comes from the project file. Anyone may have written that, so a server must then also match the
+   * keys that are remembered for its host.
+   */
+  readonly isNamedByProject?: boolean;
+  readonly tunnel?: Tunnel | undefined;
   /**
    * True if every host that this command contacts must belong to the same cluster. This includes hosts that it learns
    * about from servers.
@@ -64,7 +71,15 @@ export type ClientTrustOptions = {
 };
 
 export function createClientDialler(trust: ClientTrustOptions): Dialler {
-  const { known, named, hostOf, onAttempt = () => {}, warn = () => {} } = trust;
+  const {
+    known,
+    named,
+    isNamedByProject = false,
+    tunnel,
+    hostOf,
+    onAttempt = () => {},
+    warn = () => {},
+  } = trust;
   const prover = createSessionProver(warn, trust.failed);
   const seenKeys = new Set<KeyId>();
   const presentedKeys = new Map<Address, KeyId>();
@@ -91,11 +106,24 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
    * Returns the cluster keys that we accept from a host, and where we learnt them. Returns null on the first connection
    * to a cluster.
    */
-  function expectedAt(host: string): readonly ["named" | "known" | "met", readonly KeyId[]] | null {
-    if (named !== null) return ["named", named];
+  function expectedAt(host: string): readonly [KeyOrigin, readonly KeyId[]] | null {
+    if (named !== null) return [isNamedByProject ? "project" : "named", named];
     const before = known.keysOf(host);
     if (before !== null) return ["known", before];
     return trust.isOneCluster && seenKeys.size > 0 ? ["met", [...seenKeys]] : null;
+  }
+
+  /** Returns the origin of the expected keys that rule out the key that a host presented, or null if it is trusted. */
+  function findContradiction(
+    host: string,
+    key: KeyId,
+    [origin, keys]: readonly [KeyOrigin, readonly KeyId[]],
+  ): KeyOrigin | null {
+    const remembered = origin === "project" ? known.keysOf(host) : null;
+    if (remembered !== null && !known.withSameCluster(remembered).has(key)) return "known";
+    return (named === null ? known.withSameCluster(keys) : known.withSuccessors(keys)).has(key)
+      ? null
+      : origin;
   }
 
   async function connect(
@@ -105,7 +133,7 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
   ): Promise<TlsConnection> {
     const host = hostOf(address);
     const expected = expectedAt(host);
-    if (expected === null && known.problem !== null)
+    if ((expected === null || isNamedByProject) && known.problem !== null)
       return failCommandOnError(Promise.reject(new KeysWrong(formatConfigProblem(known.problem))));
     // A host may have several `known_clusters` lines. Request a key from each line in turn, because a server presents
     // the requested key if it has it.
@@ -115,21 +143,20 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
         : (expected?.[1].slice(0, 1) ?? []);
     const [first, next] = [...new Set(firsts)].slice(attempt);
     const serverName = first === undefined ? FIRST_KEY_NAME : serverNameOf(first);
-    const connected = await connectTls({ address, localAddress, serverName }).catch((error: unknown) => {
-      onAttempt(address, expected !== null && isNoTls(error) ? "no_tls" : null);
-      if (expected !== null && isNoTls(error)) notify({ kind: "no_tls", host, expected: expected[0] });
-      throw error;
-    });
+    const connected = await connectTls({ address, localAddress, serverName, tunnel }).catch(
+      (error: unknown) => {
+        onAttempt(address, expected !== null && isNoTls(error) ? "no_tls" : null);
+        if (expected !== null && isNoTls(error)) notify({ kind: "no_tls", host, expected: expected[0] });
+        throw error;
+      },
+    );
     const { socket, server: key } = connected;
-    const trustedKeys =
-      expected?.[0] === "named"
-        ? known.withSuccessors(expected[1])
-        : known.withSameCluster(expected?.[1] ?? []);
-    if (expected !== null && !trustedKeys.has(key)) {
+    const contradiction = expected === null ? null : findContradiction(host, key, expected);
+    if (contradiction !== null) {
       socket.destroy();
       if (next !== undefined) return connect(address, localAddress, attempt + 1);
       onAttempt(address, "other_cluster");
-      notify({ kind: "other_cluster", host, key, expected: expected[0] });
+      notify({ kind: "other_cluster", host, key, expected: contradiction });
       throw new Error(`${host} presented the untrusted cluster key ${key}`);
     }
     const isNew = expected === null && !known.has(key) && !seenKeys.has(key);
@@ -153,6 +180,7 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
   }
 
   return {
+    tunnel,
     wantsTls: (address) =>
       closed.has(address) || expectedAt(hostOf(address)) !== null || known.problem !== null,
     plainRefused(address) {

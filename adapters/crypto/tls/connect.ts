@@ -9,6 +9,7 @@ import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { KeyId } from "../../../kernel/boundary/security-mode.ts";
 import { splitAddress } from "../../net/address.ts";
 import { startTimeout } from "../../net/pause-aware-timeout.ts";
+import type { Tunnel } from "../../net/proxy/tunnel.ts";
 import { clusterFingerprintOf } from "../auth/cluster-key.ts";
 
 /** Time limit for the TCP and TLS handshakes together. It allows for two retransmissions of a lost SYN. */
@@ -44,6 +45,7 @@ export type TlsConnectOptions = {
    * chooses.
    */
   readonly serverName?: string | undefined;
+  readonly tunnel?: Tunnel | undefined;
 };
 
 /**
@@ -54,9 +56,13 @@ export async function connectTls({
   address,
   localAddress,
   serverName,
+  tunnel,
 }: TlsConnectOptions): Promise<TlsConnection> {
   const { host, port } = splitAddress(address);
-  const raw = connect({ host, port, noDelay: true, ...(localAddress === undefined ? {} : { localAddress }) });
+  const raw =
+    tunnel !== undefined
+      ? await tunnel(address)
+      : connect({ host, port, noDelay: true, ...(localAddress === undefined ? {} : { localAddress }) });
   const socket = secure({
     socket: raw,
     minVersion: TLS_VERSION,

@@ -6,6 +6,7 @@ import type { IncomingMessage } from "node:http";
 import type { TLSSocket } from "node:tls";
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { AuthProof } from "../../../kernel/boundary/security-mode.ts";
+import type { Tunnel } from "../../net/proxy/tunnel.ts";
 
 /**
  * Response header for authenticated clients: the space-separated fingerprints of all cluster keys that the server
@@ -22,6 +23,8 @@ export type TlsSession = {
 };
 
 export type Dialler = {
+  /** Opens connections through a proxy. `open` already uses it; a caller needs it only for plaintext. */
+  readonly tunnel?: Tunnel | undefined;
   /**
    * Returns true if a connection to this address should use TLS. `requested` is true if the state machine has requested
    * TLS for it.

@@ -47,6 +47,8 @@ export type MountRecord = {
   /** Servers that host the directory, besides the entry points. */
   readonly others?: readonly string[] | undefined;
   readonly port: number;
+  /** The value of `--proxy`, unless it contains credentials. */
+  readonly proxy?: string | undefined;
   /** The value of `--redo`: how many times the changes may be reapplied on top of a newer version. */
   readonly redo?: number | undefined;
   /**

@@ -8,6 +8,7 @@ import { BASES_PAGE_BYTES_MAX } from "../../../kernel/boundary/status/status-pag
 import { type Address, parseMachineId, type UnixMs } from "../../../kernel/core/model/ids.ts";
 import { MACHINE_HEADER, type ResponseInfo } from "../../../kernel/boundary/status/relay.ts";
 import { isUsablePort, splitAddress, normaliseAddress } from "../address.ts";
+import type { Tunnel } from "../proxy/tunnel.ts";
 import { startTimeout } from "../pause-aware-timeout.ts";
 import type { HttpPort } from "../../runtime/ports.ts";
 import { isHandshakeTimeout } from "../../crypto/tls/connect.ts";
@@ -90,10 +91,31 @@ class SessionAgent extends Agent {
   }
 }
 
+/** An HTTP agent for plaintext requests through a proxy. */
+class TunnelAgent extends Agent {
+  readonly #tunnel: Tunnel;
+
+  constructor(tunnel: Tunnel, keepAlive: boolean) {
+    super({ keepAlive, timeout: IDLE_TIMEOUT_MS, maxFreeSockets: 1 });
+    this.#tunnel = tunnel;
+  }
+
+  override createConnection(
+    { host, port }: ClientRequestArgs,
+    created: (error: Error | null, socket: Duplex) => void,
+  ): undefined {
+    this.#tunnel(normaliseAddress(host ?? "", Number(port))).then(
+      (socket) => created(null, socket),
+      (error: Error) => created(error, undefined as never),
+    );
+  }
+}
+
 export function createPageClient(options: PageClientOptions): HttpPort {
   const { dialler, keepAlive = false, pageMs = PAGE_TIMEOUT_MS } = options;
   const bytesMax = options.bytesMax ?? BASES_PAGE_BYTES_MAX;
-  const plain = keepAlive ? new Agent({ keepAlive, timeout: IDLE_TIMEOUT_MS, maxFreeSockets: 1 }) : false;
+  const direct = keepAlive ? new Agent({ keepAlive, timeout: IDLE_TIMEOUT_MS, maxFreeSockets: 1 }) : false;
+  const plain = dialler?.tunnel === undefined ? direct : new TunnelAgent(dialler.tunnel, keepAlive);
   const secure = dialler === undefined ? null : new SessionAgent(dialler);
   /**
    * Connections that have carried a request. Node's `reusedSocket` is wrongly false if the request had to wait for the

@@ -1,12 +1,14 @@
 /** Opens an outgoing WebSocket connection, in plaintext or inside a TLS session. */
 import { randomFillSync } from "node:crypto";
 import type { IncomingMessage } from "node:http";
+import type { Socket } from "node:net";
 import { WebSocket } from "ws";
 import { FEATURES_HEADER } from "../../../kernel/core/features/handshake-header.ts";
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import { FRAME_BYTES_MAX } from "../../../kernel/core/wire/limits.ts";
 import type { TlsSession } from "../../crypto/tls/dialler.ts";
 import { PROOF_HEADER } from "../../crypto/auth/proof-header.ts";
+import type { Tunnel } from "../proxy/tunnel.ts";
 
 export const FRAGMENTS_MAX = 16; // Our protocol never fragments messages, but RFC 6455 allows it.
 
@@ -19,6 +21,8 @@ export type DialOptions = {
   readonly remoteOffer: () => string | undefined;
   /** Opens the TLS session, or is null for a plaintext connection. */
   readonly session: (() => Promise<TlsSession>) | null;
+  /** Opens a plaintext connection through a proxy. */
+  readonly tunnel?: Tunnel | undefined;
 };
 
 /**
@@ -31,9 +35,11 @@ export function dialSocket({
   offer,
   remoteOffer,
   session,
+  tunnel,
 }: DialOptions): WebSocket | null {
   const url = `ws://${address}/`;
   if (!URL.canParse(url)) return null;
+  const connection = session?.() ?? tunnel?.(address).then((socket) => ({ socket, proof: null }));
   return new WebSocket(url, {
     generateMask: (key) => maskKey(key, remoteOffer()),
     perMessageDeflate: false,
@@ -46,17 +52,16 @@ export function dialSocket({
       origin: "http://ciruela_internal/",
       ...(offer === "" ? {} : { [FEATURES_HEADER]: offer }),
     },
-    ...(session === null ? {} : overTls(session())),
+    ...(connection === undefined ? {} : overConnection(connection)),
   });
 }
 
-/** Delays the upgrade request until the TLS session is ready, and adds the session's proof as a header. */
-function overTls(session: Promise<TlsSession>): WebSocket.ClientOptions {
+/** Delays the upgrade request until the TLS session or tunnel is ready, and adds the session's proof as a header. */
+function overConnection(
+  session: Promise<Pick<TlsSession, "proof"> & { readonly socket: Socket }>,
+): WebSocket.ClientOptions {
   return {
-    createConnection: ((
-      _: unknown,
-      created: (error: Error | null, socket?: TlsSession["socket"]) => void,
-    ) => {
+    createConnection: ((_: unknown, created: (error: Error | null, socket?: Socket) => void) => {
       session.then(({ socket }) => created(null, socket), created);
     }) as never, // `ws` passes this to node:http, which allows an asynchronous callback.
     finishRequest(request) {

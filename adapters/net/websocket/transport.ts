@@ -351,7 +351,14 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       return session;
     };
     const session = tls && dialler !== undefined ? () => open(dialler) : null;
-    const socket = dialSocket({ address, localAddress, offer: ownOffer, remoteOffer: () => offer, session });
+    const socket = dialSocket({
+      address,
+      localAddress,
+      offer: ownOffer,
+      remoteOffer: () => offer,
+      session,
+      tunnel: dialler?.tunnel,
+    });
     if (socket === null) {
       setImmediate(() => events.closed(conn, "refused"));
       return;

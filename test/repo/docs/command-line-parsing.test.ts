@@ -1,6 +1,9 @@
 /** Runs every command line in the manual through the real argument parser of the client or the server. */
 import { expect, test } from "vitest";
 import { loadAllCommands, parseCommandLine } from "../../../adapters/cli/args/command-line.ts";
+import type { CommandEnvironment } from "../../../adapters/cli/project/apply-target.ts";
+import { okResult } from "../../../kernel/core/base/result.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { parseServerOptions } from "../../../adapters/daemon/config/command-line/server-options.ts";
 import { parseShellCommands, isShell } from "./command-checker.ts";
 import { type MarkdownPage, parseMarkdown } from "./markdown-parser.ts";
@@ -17,6 +20,21 @@ const PLACEHOLDERS: Readonly<Record<string, string>> = {
   $id: "1".padStart(32, "0"),
   "127.0.0.$1": "127.0.0.1",
 };
+/** A command without a host runs in a project like the one that `ciruela init` creates. */
+const findTarget: CommandEnvironment["findTarget"] = async (name) =>
+  okResult({
+    name: name ?? "production",
+    file: "ciruela.yaml",
+    directory: ".",
+    hosts: ["node1"],
+    exclude: [],
+    source: "build",
+    destination: "/site/current" as VPath,
+    cluster: null,
+    identity: null,
+    confirm: null,
+    proxy: null,
+  });
 const REDIRECTION = /^\d?[<>]/;
 const HOST = /^(?:HOST|(?:node|web|mirror)\d.*|127\.0\.0\.1)$/;
 /**
@@ -31,7 +49,7 @@ async function parseErrorOf([program, ...args]: readonly string[]): Promise<stri
   const end = args.findIndex((word) => REDIRECTION.test(word));
   const words = (end < 0 ? args : args.slice(0, end)).map((word) => PLACEHOLDERS[word] ?? word);
   if (program === "ciruela") {
-    const parsed = await parseCommandLine(words, "1.2.3");
+    const parsed = await parseCommandLine(words, "1.2.3", { variables: {}, findTarget });
     return parsed.ok ? null : parsed.detail;
   }
   const parsed = parseServerOptions(words, { version: "1.2.3", machineIdFile: "/dev/null" });
@@ -83,6 +101,6 @@ test.each([
 );
 
 test("the docs checker allows an incomplete command in inline code, but not in a fenced block", async () => {
-  expect(await findParseErrors([parseMarkdown("a.md", "`ciruela rollback`")])).toEqual([]);
-  expect(await findParseErrors([parseMarkdown("a.md", "```\nciruela rollback\n```")])).toHaveLength(1);
+  expect(await findParseErrors([parseMarkdown("a.md", "`ciruela cat`")])).toEqual([]);
+  expect(await findParseErrors([parseMarkdown("a.md", "```\nciruela cat\n```")])).toHaveLength(1);
 });

@@ -138,6 +138,7 @@ export const JSON_SCHEMAS = {
     "hooks?": "hooks or null",
     ...ADVICE_FIELDS,
   },
+  target: { name: "string", file: "string", hosts: "string[]", "changed?": "boolean" },
   error: {
     reason: "string",
     message: "string",

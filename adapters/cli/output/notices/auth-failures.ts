@@ -8,6 +8,7 @@ import type { ReadErrorCode } from "../../../../kernel/client/read/reader.ts";
 import type { Address } from "../../../../kernel/core/model/ids.ts";
 import type { TrustFailure, TrustNotice } from "../../../crypto/tls/client-dialler.ts";
 import { READ_REASONS, type ClientErrorCode, type ReasonText } from "../reason-codes.ts";
+import { withProxyAdvice } from "./proxy-advice.ts";
 
 const DENIAL_DESCRIPTIONS = {
   other_cluster: "has an unexpected cluster key",
@@ -82,10 +83,15 @@ export function authFailureAdvice(address?: string): string | null {
   return `${address === undefined ? "a" : "the"} server is running, but ${DENIAL_DESCRIPTIONS[kind]}: see the earlier error`;
 }
 
+/** Returns the advice for a server, or a whole cluster, that did not respond. `advice` applies if no cause is known. */
+export function unreachableAdvice(advice: string, address?: string): string {
+  return authFailureAdvice(address) ?? withProxyAdvice(advice, address);
+}
+
 export function readErrorTextOf(code: ReadErrorCode, detail = ""): ReasonText {
   if (code === "incomplete" && detail.endsWith(": other_device")) return HIDDEN_BY_MOUNT_TEXT;
   const [meaning, remedy] = READ_REASONS[code];
-  return [meaning, (code === "unreachable" ? authFailureAdvice() : null) ?? remedy];
+  return [meaning, code === "unreachable" ? unreachableAdvice(remedy) : remedy];
 }
 
 const HIDDEN_BY_MOUNT_TEXT: ReasonText = [

@@ -35,6 +35,8 @@ export function formatTlsNotice(notice: TrustNotice, file: string | null): TlsNo
     case "other_cluster": {
       const advice = {
         named: "--cluster specifies a different key: check the host and the fingerprint",
+        project:
+          "the project file specifies a different key: check the hosts and the `cluster` line of the target",
         known: `${knownClustersPath} lists a different key: ask the cluster's operator whether the key was replaced; if so, remove the line for ${name} from the file, and every line with the same fingerprints`,
         met: "the cluster that lists this server uses a different key: check peers.txt on its servers",
       }[notice.expected];
@@ -44,6 +46,8 @@ export function formatTlsNotice(notice: TrustNotice, file: string | null): TlsNo
     case "no_tls": {
       const advice = {
         named: "--cluster requires it: check the host, or omit the option for an open cluster",
+        project:
+          "the project file requires it: check the hosts, or remove the target's `cluster` line for an open cluster",
         known: `it did before: ask the cluster's operator whether the cluster is now open; only then remove the line for ${name} from ${knownClustersPath}`,
         met: "the other servers of its cluster do: check its cluster.key and its log",
       }[notice.expected];

@@ -20,7 +20,7 @@ import {
   printable,
   quoted,
 } from "../text-formatting.ts";
-import { authFailureAdvice } from "../notices/auth-failures.ts";
+import { unreachableAdvice } from "../notices/auth-failures.ts";
 
 const NAMES_MAX = 3;
 /**
@@ -243,8 +243,10 @@ function outstandingNamesOf({ missing, waitingFor }: UploadStatus): readonly str
 }
 
 export function formatConnectionFailure(report: Extract<UploaderReport, { type: "unreachable" }>): string {
-  const remedy =
-    authFailureAdvice(report.host) ?? "check the host name and port, and that ciruela-server is running";
+  const remedy = unreachableAdvice(
+    "check the host name and port, and that ciruela-server is running",
+    report.host,
+  );
   return `${printable(clusterLabelOf(report.cluster))}: cannot connect to ${printable(report.host)}: ${printable(report.reason)}; ${remedy}`;
 }
 

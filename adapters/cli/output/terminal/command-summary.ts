@@ -9,7 +9,8 @@ import type { UploadStatus } from "../upload-state.ts";
 import type { ClientErrorCode } from "../reason-codes.ts";
 import { printable } from "../text-formatting.ts";
 import { authFailureAdvice } from "../notices/auth-failures.ts";
-import { compareNames, groupBy, joinNames } from "./format.ts";
+import { withProxyAdvice } from "../notices/proxy-advice.ts";
+import { capitalise, compareNames, groupBy, joinNames } from "./format.ts";
 import { summariseUpload, type UploadContext, type UploadSummary } from "./upload-summary.ts";
 
 export type CommandError = { readonly reason: string; readonly message: string };
@@ -131,8 +132,12 @@ function describeConnectionFailures({ uploads, connectionFailures }: CommandOutc
   const failures = connectionFailures.filter(
     ({ host }) => !listed.has(host) && authFailureAdvice(host) === null,
   );
-  return [...groupBy(failures, ({ reason }) => reason)].map(([reason, group]) => {
+  const describe = ({ host, reason }: ConnectionFailure): string => {
+    const advice = withProxyAdvice("check the host name and port, and that ciruela-server is running", host);
+    return `(${printable(reason)}). ${capitalise(advice)}.`;
+  };
+  return [...groupBy(failures, describe)].map(([description, group]) => {
     const hosts = joinNames([...new Set(group.map(({ host }) => printable(host)))].toSorted());
-    return `Cannot connect to ${hosts} (${printable(reason)}). Check the host name and port, and that ciruela-server is running.`;
+    return `Cannot connect to ${hosts} ${description}`;
   });
 }

@@ -15,3 +15,12 @@ export function isInRemovedWorkingDirectory(path: string): boolean {
     return errnoOf(error) === "ENOENT";
   }
 }
+
+/** Returns the working directory, or null if it has been removed or cannot be determined. */
+export function workingDirectory(): string | null {
+  try {
+    return process.cwd();
+  } catch {
+    return null;
+  }
+}

@@ -16,7 +16,7 @@ import { formatUploadName } from "../../output/plain/messages.ts";
 import { formatServerName, formatServerNames } from "../../output/notices/server-descriptions.ts";
 import { createServerNames } from "../../output/terminal/server-names.ts";
 import { quoted } from "../../output/text-formatting.ts";
-import { authFailureAdvice } from "../../output/notices/auth-failures.ts";
+import { unreachableAdvice } from "../../output/notices/auth-failures.ts";
 import type { Reporter } from "../../output/reporter.ts";
 import { checkBaseSigner } from "../trust/check-base-signer.ts";
 import { groupByFailureCause, isReadAccessDenied } from "../cluster/access-denials.ts";
@@ -55,7 +55,7 @@ export async function planCanaryRollout(
     if (responding.length === 0)
       return errorResult(
         "unreachable",
-        `${uploadName}: no server responded: ${authFailureAdvice() ?? "check the host and port"}`,
+        `${uploadName}: no server responded: ${unreachableAdvice("check the host and port")}`,
       );
     const unsupported = responding.filter((server) => !server.features.includes("canary"));
     if (unsupported.length > 0)

@@ -19,7 +19,7 @@ import { formatServerName } from "../../output/notices/server-descriptions.ts";
 import { formatUploadName } from "../../output/plain/messages.ts";
 import { renderSyncPreview } from "../../output/terminal/sync-preview.ts";
 import { formatBytes, quoted } from "../../output/text-formatting.ts";
-import { authFailureAdvice, describeDenial } from "../../output/notices/auth-failures.ts";
+import { unreachableAdvice, describeDenial } from "../../output/notices/auth-failures.ts";
 import type { Reporter } from "../../output/reporter.ts";
 
 const READ_TIMEOUT_MS = 30_000;
@@ -41,7 +41,7 @@ export async function previewSync(command: SyncCommand, reporter: Reporter): Pro
     for (const cluster of command.clusters) {
       if (await previewUpload(command, job, cluster, sourceIndex, reporter)) continue;
       const uploadName = formatUploadName({ cluster: cluster.name, path: job.path });
-      const advice = authFailureAdvice() ?? "check the host and port";
+      const advice = unreachableAdvice("check the host and port");
       status = reporter.fail("unreachable", `${uploadName}: no server responded: ${advice}`, EXIT.upload);
     }
   }

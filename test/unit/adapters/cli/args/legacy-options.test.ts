@@ -174,6 +174,9 @@ describe("client options", () => {
     "`%s` has no options other than those of 0.6.12 and the additions listed in this test",
     (name) => {
       const ADDED_OPTIONS = [
+        "--target",
+        "--proxy",
+        "--exclude",
         "--json",
         "--cluster",
         "--confirm",

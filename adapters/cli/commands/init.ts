@@ -1,0 +1,80 @@
+/** `ciruela init`: writes the project file, or adds a target to it. It contacts no server. */
+import { Argument, InvalidArgumentError } from "commander";
+import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
+import { defineCommand } from "../command.ts";
+import { EXIT, SYSEXIT } from "../session/exit-status.ts";
+import { parseEntryPoints } from "../args/hosts.ts";
+import {
+  EXCLUDE_OPTION,
+  flag,
+  optional,
+  type OptionValues,
+  parseConfirmCount,
+  withDefault,
+} from "../args/options.ts";
+import { combineResults, parseDirOption } from "../args/path-arguments.ts";
+import { parseDestination } from "../args/upload-argument.ts";
+import { parseProxyUrl } from "../../net/proxy/proxy-url.ts";
+import { TARGET_NAME_PATTERN, TARGET_NAME_RULE } from "../project/target.ts";
+
+const OPTIONS = {
+  source: withDefault(".", "-s, --source <DIR>", "directory to deploy, inside this directory", String),
+  dir: withDefault("/site/current", "-d, --dir <PATH>", "path on the servers", String),
+  cluster: optional(
+    "--cluster <FINGERPRINT|FILE>",
+    "fingerprint of the cluster key, which may be read from FILE (default: $CIRUELA_CLUSTER, or the key remembered for the hosts)",
+  ),
+  identity: optional("-i, --identity <FILE>", "private key to sign with (default: each user's own keys)"),
+  name: withDefault("production", "--target <NAME>", "name of the new target", parseTargetName),
+  exclude: EXCLUDE_OPTION,
+  confirm: withDefault(
+    "majority",
+    "--confirm <all|majority|N>",
+    "servers that must confirm a deployment",
+    parseConfirmCount,
+  ),
+  proxy: optional("--proxy <URL>", "HTTP proxy through which to connect, without credentials"),
+  json: flag("--json", "print one JSON object per line on stdout; the last one has the type `result`"),
+};
+
+export default defineCommand({
+  argument: new Argument("[HOST...]", "servers of one cluster; a command works if any of them responds"),
+  options: OPTIONS,
+  common: ["--source", "--dir", "--cluster", "--identity", "--target"],
+  examples: [
+    "ciruela init -s build -d /site/current web1 web2 web3",
+    "ciruela init --target staging -s build -d /site/staging web1",
+  ],
+  remarks: [
+    "The client writes ciruela.yaml in the current directory. In that directory and below it, a command that names no host uses the file, so `ciruela sync`, `ciruela status` and `ciruela rollback` need no arguments. The file contains no secrets: commit it with your project.",
+    "The new target excludes .git, .env and .env.* from deployments. If the file exists, the client adds the target to it, and never changes an existing target. See docs/reference/project-file.md.",
+  ],
+  statuses: {
+    [SYSEXIT.ok]: "the file has the target",
+    [SYSEXIT.usage]: "an option, host or path is invalid",
+    [SYSEXIT.bug]: "internal error: please report it",
+    [SYSEXIT.local]: "the file or stdout could not be written",
+    [SYSEXIT.config]: "the existing project file is invalid, or has a different target of this name",
+    [EXIT.hungUp]: "interrupted by SIGHUP, SIGINT or SIGTERM",
+  },
+  parse,
+  async run(command, { reporter }) {
+    return (await import("../project/init-project.ts")).initProject(command, reporter);
+  },
+});
+
+function parseTargetName(text: string): string {
+  if (TARGET_NAME_PATTERN.test(text)) return text;
+  throw new InvalidArgumentError(`Expected a name: ${TARGET_NAME_RULE}.`);
+}
+
+function parse({ dir, proxy }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
+  const url = proxy === null ? okResult(null) : parseProxyUrl(proxy);
+  if (!url.ok) return errorResult("see_help", `--proxy ${url.detail}`);
+  if (url.value !== null && url.value.credentials !== null)
+    return errorResult(
+      "usage",
+      "--proxy contains credentials: keep them in CIRUELA_PROXY, not in the project",
+    );
+  return combineResults({ hosts: parseEntryPoints(hosts), path: parseDirOption(dir, parseDestination) });
+}

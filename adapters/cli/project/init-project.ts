@@ -1,0 +1,175 @@
+/**
+ * Implements `ciruela init`. The new text is parsed before it is written, so the command never leaves a file that other
+ * commands reject, and a repeated run changes nothing.
+ */
+import { existsSync, realpathSync, renameSync, statSync } from "node:fs";
+import { resolve } from "node:path";
+import { isDeepStrictEqual } from "node:util";
+import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { knownClustersFile, readKnownClusters } from "../../crypto/auth/known-clusters.ts";
+import { normaliseAddress } from "../../net/address.ts";
+import { splitHostPort } from "../../net/dns/host-lookup.ts";
+import { errnoOf, removeQuietly } from "../../process/io/os-error.ts";
+import { pathWithin } from "../../process/io/path-within.ts";
+import { writeUtf8 } from "../../process/io/utf8-file.ts";
+import { homeDirectoryOf } from "../../process/user-directories.ts";
+import { DEFAULT_PORT } from "../args/options.ts";
+import { jsonObject } from "../output/json/json-schema.ts";
+import type { Reporter } from "../output/reporter.ts";
+import { printable, quoted } from "../output/text-formatting.ts";
+import { loadFingerprints } from "../session/cluster-access.ts";
+import { SYSEXIT, SYSEXIT_BY_ERROR } from "../session/exit-status.ts";
+import { type ProjectFile, projectError, readProjectFile } from "./find-target.ts";
+import { NO_TARGET_PROBLEM, parseProjectFile, TARGET_KEYS } from "./project-file.ts";
+import { PROJECT_FILE_NAME, type Target } from "./target.ts";
+import { addTarget, formatNewProject } from "./write-project-file.ts";
+
+/** The command line of `ciruela init`. Local paths are as the user typed them, and `path` is the destination. */
+type InitCommand = Omit<Target, "source" | "destination"> & {
+  readonly source: string;
+  readonly path: VPath;
+  readonly port: number;
+};
+
+const DEFAULT_EXCLUSIONS = [".git", ".env", ".env.*", ".ciruelaignore"];
+
+export function initProject(command: InitCommand, reporter: Reporter): number {
+  const directory = process.cwd();
+  const fail = ({ code, detail }: { code: "usage" | "project"; detail: string }): number => {
+    for (const line of detail.split("\n")) reporter.error(code, line);
+    return SYSEXIT_BY_ERROR[code];
+  };
+  const existing = readProjectFile(directory, directory);
+  if (!existing.ok) return fail(existing);
+  const file = existing.value?.file ?? PROJECT_FILE_NAME;
+  const target = buildTarget(command, directory, file);
+  if (!target.ok) return fail(target);
+  const text =
+    existing.value === null ? okResult(formatNewProject(target.value)) : extend(existing.value, target.value);
+  if (!text.ok) return fail(text);
+  const parsed = parseProjectFile(file, Buffer.from(text.value ?? existing.value?.bytes ?? ""));
+  if (parsed.project === null) {
+    const detail = parsed.problems.map(({ what, remedy }) => printable(`${what}: ${remedy}`)).join("\n");
+    return fail({ code: "usage", detail });
+  }
+  const failure = text.value === null ? null : writeAtomically(file, text.value);
+  if (failure !== null) {
+    const message = `${quoted(file)} cannot be written (${failure}): check the directory's permissions and free space`;
+    return reporter.fail("local_disk", message, SYSEXIT.local);
+  }
+  const { targets, defaultTarget } = parsed.project;
+  const isDefault = targets.length === 1 || defaultTarget === command.name;
+  printSummary(target.value, { file, isChanged: text.value !== null, isDefault }, reporter);
+  return SYSEXIT.ok;
+}
+
+function buildTarget(command: InitCommand, directory: string, file: string): Result<Target, "usage"> {
+  const real = (path: string): string => (existsSync(path) ? realpathSync(path) : resolve(directory, path));
+  const source = pathWithin(directory, resolve(command.source));
+  if (source === null || pathWithin(real(directory), real(command.source)) === null)
+    return errorResult(
+      "usage",
+      `--source ${quoted(command.source)} is outside this directory: run \`ciruela init\` in a directory that contains it`,
+    );
+  if (existsSync(command.source) && !statSync(command.source).isDirectory())
+    return errorResult("usage", `--source ${quoted(command.source)} is not a directory`);
+  const { identity, port } = command;
+  if (identity !== null && !(existsSync(identity) && statSync(identity).isFile()))
+    return errorResult(
+      "usage",
+      `--identity ${quoted(identity)} is not a file: give the path of a private key`,
+    );
+  const addresses = command.hosts.map((each) => {
+    const split = splitHostPort(each, port);
+    return normaliseAddress(split.host, split.port);
+  });
+  const cluster = findFingerprints(command.cluster, addresses);
+  if (!cluster.ok) return cluster;
+  const ownFiles = [file, ...(identity === null ? [] : [identity])].flatMap((each) => {
+    const inner = pathWithin(resolve(command.source), resolve(each));
+    return inner === null ? [] : [`/${inner.replace(/[\\*?[{ ]/g, "\\$&")}`];
+  });
+  return okResult({
+    name: command.name,
+    hosts: port === DEFAULT_PORT ? command.hosts : addresses,
+    cluster: cluster.value,
+    identity: identity === null ? null : portablePathOf(resolve(identity), directory),
+    source: source || ".",
+    destination: command.path,
+    exclude: [...new Set([...DEFAULT_EXCLUSIONS, ...ownFiles, ...command.exclude])],
+    confirm: command.confirm,
+    proxy: command.proxy,
+  });
+}
+
+/** Returns the fingerprints given by the user, or else those remembered for the first host that has any. */
+function findFingerprints(
+  option: string | null,
+  addresses: readonly string[],
+): Result<string | null, "usage"> {
+  const value = option ?? (process.env["CIRUELA_CLUSTER"] || null);
+  if (value !== null) {
+    const keys = loadFingerprints(option === null ? "CIRUELA_CLUSTER" : "--cluster", value);
+    return keys.ok ? okResult([...new Set(keys.value)].join(" ")) : keys;
+  }
+  const known = readKnownClusters(knownClustersFile(process.env));
+  const remembered = addresses.map((address) => known.keysOf(address)?.join(" ") ?? "");
+  return okResult(remembered.find((keys) => keys !== "") ?? null);
+}
+
+/** Writes a path so that it also works in another user's clone. */
+function portablePathOf(path: string, directory: string): string {
+  const home = homeDirectoryOf(process.env);
+  const [inProject, inHome] = [pathWithin(directory, path), home === null ? null : pathWithin(home, path)];
+  if (inProject !== null && inProject !== inHome) return inProject;
+  return inHome === null ? path : `~/${inHome}`;
+}
+
+/** Returns the text of the file with the target added, or null if the file already has exactly this target. */
+function extend({ file, bytes }: ProjectFile, target: Target): Result<string | null, "project"> {
+  const parsed = parseProjectFile(file, bytes);
+  if (parsed.project === null && parsed.problems[0]?.what !== NO_TARGET_PROBLEM)
+    return projectError(parsed.problems);
+  const before = parsed.project?.targets.find(({ name }) => name === target.name);
+  if (before === undefined) return okResult(addTarget(bytes.toString("utf8"), parsed.project, target));
+  const different = TARGET_KEYS.filter((key) => !isDeepStrictEqual(before[key], target[key]));
+  if (different.length === 0) return okResult(null);
+  return errorResult(
+    "project",
+    `${quoted(file)} already has a target ${target.name} with different settings (${different.join(", ")}): edit the file, or add another target with --target NAME`,
+  );
+}
+
+/** Returns an error code, or null on success. */
+function writeAtomically(file: string, text: string): string | null {
+  const temporary = `.${file}.${process.pid}.tmp`;
+  try {
+    writeUtf8(temporary, text, { flag: "wx" });
+    renameSync(temporary, file);
+    return null;
+  } catch (error) {
+    removeQuietly(temporary);
+    return errnoOf(error);
+  }
+}
+
+function printSummary(
+  { name, hosts, cluster, source, destination, exclude }: Target,
+  { file, isChanged, isDefault }: { file: string; isChanged: boolean; isDefault: boolean },
+  reporter: Reporter,
+): void {
+  const heading = isChanged
+    ? `Wrote the target ${name} to ${file}:`
+    : `${file} already has the target ${name}:`;
+  reporter.data(heading, jsonObject("target", { name, file, hosts, changed: isChanged }));
+  const option = isDefault ? "" : ` --target ${name}`;
+  const lines = [
+    `  deploys   ${source} to ${destination}`,
+    `  hosts     ${hosts.join(", ")}`,
+    `  cluster   ${cluster ?? "no fingerprint; if the cluster is closed, add one to the file"}`,
+    `  excludes  ${exclude.join(" ")}`,
+    `Preview with \`ciruela sync${option} --dry-run\`, and deploy with \`ciruela sync${option}\`.`,
+  ];
+  for (const line of lines) reporter.data(printable(line), null);
+}

@@ -1,0 +1,35 @@
+/**
+ * The types of the project file, `ciruela.yaml`. They are separate from its parser, so that a command that is given a
+ * host never loads the YAML library.
+ */
+import type { ConfirmRequirement } from "../../../kernel/client/upload/uploader.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+
+export const PROJECT_FILE_NAME = "ciruela.yaml";
+export const TARGET_NAME_PATTERN = /^[A-Za-z0-9][\w.-]{0,63}$/;
+export const TARGET_NAME_RULE = "use up to 64 letters, digits, dots, hyphens and underscores";
+
+/** A named deployment, with the values of the project file. A setting that the file omits is null or empty. */
+export type Target = {
+  readonly name: string;
+  /** Entry points of one cluster. */
+  readonly hosts: readonly string[];
+  /** Fingerprints of the cluster key, separated by spaces. */
+  readonly cluster: string | null;
+  /** A private key file. The path starts with `~/`, is absolute, or is relative to the project directory. */
+  readonly identity: string | null;
+  /** The directory to deploy, relative to the project directory. */
+  readonly source: string | null;
+  readonly destination: VPath | null;
+  readonly exclude: readonly string[];
+  readonly confirm: ConfirmRequirement | null;
+  readonly proxy: string | null;
+};
+
+/** The target that a command uses. Its paths are relative to the working directory, or absolute. */
+export type SelectedTarget = Target & {
+  /** The project file. */
+  readonly file: string;
+  /** The directory that contains the project file. */
+  readonly directory: string;
+};

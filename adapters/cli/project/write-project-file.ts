@@ -1,0 +1,43 @@
+/** Generates the text of `ciruela.yaml` for `ciruela init`: a new file, or an existing one with another target. */
+import { Document, isMap, isSeq, parseDocument } from "yaml";
+import { type Project, TARGET_KEYS } from "./project-file.ts";
+import type { Target } from "./target.ts";
+
+const HEADER = " Ciruela uses this file when a command names no host. See `ciruela help init`.";
+const FORMAT = { lineWidth: 0, flowCollectionPadding: false } as const;
+
+export function formatNewProject(target: Target): string {
+  const document = new Document({});
+  document.commentBefore = HEADER;
+  return formatWithTarget(document, target);
+}
+
+/**
+ * Adds a target to a file, and preserves its comments and line endings. If the file had a single target, that becomes
+ * the default, so that a command without `--target` keeps its meaning.
+ *
+ * @param project null if the file has no targets yet
+ */
+export function addTarget(text: string, project: Project | null, target: Target): string {
+  const document: Document = parseDocument(text.replace(/\r\n?/g, "\n"), { schema: "failsafe" });
+  const [only, second] = project?.targets ?? [];
+  const { contents } = document;
+  if (only !== undefined && second === undefined && project?.defaultTarget === null && isMap(contents))
+    contents.items.unshift(document.createPair("default", only.name));
+  return formatWithTarget(document, target).replaceAll("\n", text.includes("\r\n") ? "\r\n" : "\n");
+}
+
+function formatWithTarget(document: Document, target: Target): string {
+  const settings = TARGET_KEYS.flatMap((key) => {
+    const value = target[key];
+    if (value === null || (Array.isArray(value) && value.length === 0)) return [];
+    return [[key, typeof value === "number" && document.schema.name === "failsafe" ? `${value}` : value]];
+  });
+  const node = document.createNode(Object.fromEntries(settings));
+  const hosts = isMap(node) ? node.get("hosts") : null;
+  if (isSeq(hosts)) hosts.flow = true;
+  if (!isMap(document.contents)) document.contents = document.createNode({});
+  if (!isMap(document.get("targets"))) document.set("targets", document.createNode({}));
+  document.setIn(["targets", target.name], node);
+  return document.toString(FORMAT);
+}

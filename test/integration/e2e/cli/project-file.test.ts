@@ -1,0 +1,114 @@
+/** Runs `ciruela init`, and commands without a host, against a closed cluster: directly and through an HTTP proxy. */
+import { spawn } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { build } from "../../../support/ensure-built.ts";
+import { collectOutput, type Environment } from "../../../support/rig/child-processes.ts";
+import { configureClosedMode, TEST_CLUSTER_KEY } from "../../../support/rig/closed-mode.ts";
+import {
+  ClusterRig,
+  parseJsonResult,
+  parseJsonRows,
+  writeFileTree,
+} from "../../../support/rig/cluster-rig.ts";
+import { type ConnectProxy, startConnectProxy } from "../../../support/rig/connect-proxy.ts";
+import { CLIENT_PROGRAM } from "../../../support/rig/server-config.ts";
+
+const OPEN_SERVER = 4;
+let rig: ClusterRig;
+let proxy: ConnectProxy;
+let project: string;
+let hosts: readonly string[];
+
+beforeAll(async () => {
+  await build();
+  rig = await ClusterRig.create("127.0.226");
+  for (const each of [1, 2, 3]) {
+    rig.configure(each, [1, 2, 3]);
+    configureClosedMode(rig.configOf(each));
+  }
+  rig.configure(OPEN_SERVER, []);
+  await rig.startAll(4);
+  proxy = await startConnectProxy(rig, "deploy:p@ss");
+  project = writeFileTree(rig.path("project"), { "build/index.html": "one" });
+  hosts = [1, 2, 3].map((each) => `${rig.addressOf(each)}:${rig.port}`);
+});
+afterAll(async () => {
+  proxy.close();
+  await rig.close();
+});
+
+function run(args: readonly string[], environment: Environment = {}, cwd = project) {
+  const env = rig.environment(environment);
+  return collectOutput(spawn(process.execPath, [CLIENT_PROGRAM, ...args], { cwd, env }));
+}
+
+const proxyVariable = (): Environment => ({ CIRUELA_PROXY: `http://deploy:p%40ss@${proxy.address}` });
+const deployedOn = (server: number): string =>
+  readFileSync(join(rig.rootOf(server), "current/index.html"), "utf8");
+
+test("init writes a target once, and never changes it", async () => {
+  const args = ["init", "-s", "build", "-i", rig.keyFile, "--cluster", TEST_CLUSTER_KEY.id, ...hosts];
+  expect(await run(args)).toMatchObject({ status: 0, stderr: "" });
+  const text = readFileSync(join(project, "ciruela.yaml"), "utf8");
+  expect(text).toContain("confirm: majority");
+  const [same, different] = await Promise.all([
+    run([...args, "--json"]),
+    run([...args, "-d", "/site/other"]),
+  ]);
+  expect(parseJsonRows(same)).toMatchObject([{ type: "target", changed: false }, { status: 0 }]);
+  expect(different).toMatchObject({ status: 78, stderr: expect.stringContaining("(destination)") });
+  expect(readFileSync(join(project, "ciruela.yaml"), "utf8")).toBe(text);
+});
+
+test("sync deploys through a proxy that allows only one server of a cluster, or that resolves its name", async () => {
+  const args = ["-i", rig.keyFile, "--replace", "build:/site/current", "--confirm", "all"];
+  const [closed, open] = await Promise.all(
+    [hosts[0] ?? "", `server${OPEN_SERVER}.invalid:${rig.port}`].map((host) =>
+      run(["sync", ...args, host], proxyVariable()),
+    ),
+  );
+  expect([closed, open]).toMatchObject([{ status: 0 }, { status: 0 }]);
+  expect([1, 2, 3, 4].map(deployedOn)).toEqual(["one", "one", "one", "one"]);
+  expect(proxy.requested).toContain(hosts[1]); // Discovered servers are not contacted directly either.
+});
+
+test("a failed connection names the proxy's reason, or the option if HTTPS_PROXY is set", async () => {
+  const list = ["ls", "-d", "/site/current", "-t", "2s"];
+  const results = await Promise.all([
+    run([...list, "--proxy", `deploy:wrong@${proxy.address}`, `server1.invalid:${rig.port}`]),
+    run([...list, "server1.invalid:1"], proxyVariable()),
+    run([...list, `${rig.addressOf(9)}:${rig.port}`], { HTTPS_PROXY: proxy.address }),
+    run([...list, "--proxy", "socks5://deploy:wrong@proxy", "web1"]),
+  ]);
+  expect(results.map(({ stderr }) => stderr)).toEqual([
+    expect.stringContaining(`the proxy http://${proxy.address} rejected the credentials (HTTP 407)`),
+    expect.stringContaining("forbids connections to server1.invalid:1 (HTTP 403)"),
+    expect.stringContaining('add --proxy "$HTTPS_PROXY"'),
+    expect.stringContaining("only HTTP CONNECT is supported"),
+  ]);
+  expect(JSON.stringify(results)).not.toMatch(/wrong|p%40ss|p@ss/);
+});
+
+test("the project file cannot override a remembered fingerprint", async () => {
+  const remembered = `${hosts.join(",")} SHA256:${"A".repeat(43)}\n`;
+  const XDG_CONFIG_HOME = writeFileTree(rig.path("config"), { "ciruela/known_clusters": remembered });
+  const ended = await run(["ls", "--json", "-t", "2s"], { XDG_CONFIG_HOME });
+  expect(parseJsonResult(ended)).toMatchObject({
+    reason: "other_cluster_key",
+    message: expect.stringContaining("known_clusters"),
+  });
+  expect(ended.status).not.toBe(0);
+  expect(readFileSync(join(XDG_CONFIG_HOME, "ciruela/known_clusters"), "utf8")).toBe(remembered);
+});
+
+test("sync succeeds and names the first host of the target when that server is down", async () => {
+  await rig.stop(1);
+  writeFileSync(join(project, "build/index.html"), "two");
+  const ended = await run(["sync"], {}, join(project, "build"));
+  expect(ended.status).toBe(0);
+  expect(ended.stderr).toContain(`Using the target production from ../ciruela.yaml: ${hosts.join(", ")}.`);
+  expect(ended.stderr).toMatch(new RegExp(`^missing: .*${rig.addressOf(1)}`, "m"));
+  expect([2, 3].map(deployedOn)).toEqual(["two", "two"]);
+});
