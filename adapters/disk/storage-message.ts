@@ -29,6 +29,7 @@ export type StorageThreadOptions = {
 export type StorageThreadData = StorageThreadOptions & {
   readonly slots: SharedArrayBuffer;
   readonly watched: SharedArrayBuffer;
+  readonly verified: SharedArrayBuffer;
 };
 
 export type StorageRequestBatch = readonly {

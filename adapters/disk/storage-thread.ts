@@ -60,9 +60,8 @@ type RunningRequest = {
 async function main(port: MessagePort, start: StorageThreadData): Promise<void> {
   const module = start.program === undefined ? kernelRoutines : loadModule(start.program);
   const releaser = createBufferReleaser();
-  const fs = await selectFileSystem(start.watched, (buffer) =>
-    current?.readBuffers.push(...releaser.track(buffer)),
-  );
+  const onRead = (buffer: ArrayBuffer): unknown => current?.readBuffers.push(...releaser.track(buffer));
+  const fs = await selectFileSystem(start.watched, onRead, undefined, start.verified);
   let running: readonly RunningRequest[] = [];
   let progressSentAt = 0;
   /** The request whose routine is currently executing. */

@@ -24,6 +24,7 @@ import {
   startNextRequest,
 } from "../../kernel/storage/lock-scheduler.ts";
 import { requestSpecOf } from "../../kernel/storage/request-table.ts";
+import { VERIFIED_TABLE_BYTES } from "../../kernel/storage/io/verified-file-table.ts";
 import type { DiskResult } from "../../kernel/storage/disk-requests.ts";
 import { compiledUrl } from "../process/worker-url.ts";
 import { limitYoungGeneration } from "../process/v8-flags.ts";
@@ -98,6 +99,7 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
   const indexes = createSharedIndexCache();
   const releaser = createBufferReleaser();
   const watched = new SharedArrayBuffer(SYNC_WATCH_TABLE_BYTES);
+  const verified = new SharedArrayBuffer(VERIFIED_TABLE_BYTES);
   let startAllowedAt = 0;
   let closing = false;
   let dispatchScheduled = false;
@@ -116,6 +118,7 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
         context,
         slots,
         watched,
+        verified,
       } satisfies StorageThreadData,
       resourceLimits: { maxYoungGenerationSizeMb: YOUNG_GENERATION_MIB },
       trackUnmanagedFds: false, // Descriptors come from our own `openat`, which Node cannot track.

@@ -229,8 +229,11 @@ export const DEFAULT_LIMITS = {
   // exceed the budget waits, without keeping its index in memory.
   downloadIndexBytesMax: 64 * 1024 * 1024,
   baseDirsInPacketMax: 10, // maximum digests per gossip packet; ciruela 0.6.12 may accept no more
+  // Unchanged files are linked without being read if the image has at least this many bytes, counting one page for each
+  // entry. Reading a smaller image takes about a millisecond, and also detects bit rot.
+  verifiedCacheBytesMin: 256 * 1024,
   // A replaced tree is only recycled as the next stage if it has at least this many entries. For a smaller image,
-  // linking and reading all files takes under 0.1 s.
+  // linking all files takes under 0.1 s.
   spareEntriesMin: 1_000,
   // A listing with at least this many entries counts as long. Long listings are cached in encoded form, and their
   // newest entries are fetched from peers first.

@@ -30,6 +30,7 @@ import type {
   CurrentVersionAges,
   SpareTree,
 } from "./reuse/file-generations.ts";
+import type { VerifiedCacheMode } from "./reuse/verified-files.ts";
 import type { DigestCacheLookup, ScanCacheLocation } from "./source/digest-cache.ts";
 import type { Observations } from "./source/stat-fingerprints.ts";
 import type { CheckedProblem, StartCheck } from "./recovery/startup-checks.ts";
@@ -174,6 +175,8 @@ type DiskRequestFields = {
      * stage.
      */
     heritage?: RecyclingInput;
+    /** How to use the verified-file cache. If this is absent, every linked file is read and the cache is not updated. */
+    verifiedCache?: VerifiedCacheMode;
     /**
      * Files missing at least this many bytes are returned as candidates for `find_moved`, if an older version of them
      * exists locally.
@@ -245,6 +248,7 @@ type DiskRequestFields = {
     wall: UnixMs;
     comeback?: RestoreSource;
     inherited?: InheritedEntries;
+    verifiedCache?: "trust";
     copyBytesMax?: number;
   };
   /** Finalises, syncs and verifies a stage, switches it into place, and renames the upload record to the state file. */
@@ -263,6 +267,8 @@ type DiskRequestFields = {
      * ages (`descent`).
      */
     inherited?: InheritedEntries;
+    /** If set, linked files with a record in the verified-file cache are not read, and new files get a record. */
+    verifiedCache?: "trust";
     /** Disk space in bytes that is reserved for replacing hard links with copies. */
     copyBytesMax?: number;
     /** Set if `ready_stage` has finalised the stage and nothing has modified it since. */
@@ -330,7 +336,7 @@ type DiskRequestFields = {
   save_transfer: { transfer: TransferCounters };
   /** Persists a trusted wall-clock reading, so that the next startup can detect a clock change. */
   save_time: { time: UnixMs; listed: PreviousRunState["listed"] };
-  /** Writes the clean-shutdown marker. Sent at shutdown, once no other write is in progress. */
+  /** Saves the verified-file cache and writes the clean-shutdown marker. Sent at shutdown, once no other write is in progress. */
   mark_clean: object;
   /**
    * Lists an uploader's source directory without hashing any files. Hashes are filled in only from the scan cache

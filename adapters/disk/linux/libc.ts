@@ -69,6 +69,7 @@ const attachFilterC = libc.func(
   "int setsockopt(int fd, int level, int name, FilterProgram *value, uint32_t length)",
 );
 const futimensC = libc.func("int futimens(int fd, int64_t *times)");
+const utimensatC = libc.func("int utimensat(int dir, uint8_t *name, int64_t *times, int flags)");
 const flockC = libc.func("int flock(int fd, int operation)");
 const accept4C = libc.func("int accept4(int fd, uint8_t *address, uint32_t *length, int flags)");
 const inetPtonC = libc.func("int inet_pton(int family, uint8_t *text, uint8_t *into)");
@@ -77,6 +78,19 @@ guardExit(libc); // Runs last, because with another C library one of the binding
 
 export function openat(dir: number, name: string, flags: number, mode: number): number {
   return checkResult(openatC(dir, encodeName(name), flags, mode));
+}
+/** Like `openat`, but returns -1 on any error. */
+export function tryOpenat(dir: number, name: string, flags: number, mode: number): number {
+  return openatC(dir, encodeName(name), flags, mode);
+}
+/** Returns true if the previous call failed with ENOENT. */
+export function wasMissing(): boolean {
+  return koffi.errno() === constants.errno.ENOENT;
+}
+/** Hard-links a name into another directory, without following a symbolic link. Returns false on any error. */
+export function tryLinkName(fromDir: number, toDir: number, name: string): boolean {
+  const encoded = encodeName(name);
+  return linkatC(fromDir, encoded, toDir, encoded, 0) >= 0;
 }
 export function mkdirat(dir: number, name: string, mode: number): void {
   checkResult(mkdiratC(dir, cString(name), mode));
@@ -118,6 +132,10 @@ export function statxOpen(fd: number, into: Buffer): void {
 export function statxAt(dir: number, name: string, into: Buffer): void {
   checkResult(statxC(dir, encodeName(name), AT_SYMLINK_NOFOLLOW, STATX_BASIC_STATS, into));
 }
+/** Like `statxAt`, or like `statxOpen` of `dir` if the name is empty. Returns false on any error. */
+export function tryStatx(dir: number, name: string, into: Buffer): boolean {
+  return statxC(dir, encodeName(name), AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH, STATX_BASIC_STATS, into) >= 0;
+}
 const AT_NO_AUTOMOUNT = 0x800;
 const AT_STATX_DONT_SYNC = 0x4000;
 /**
@@ -155,9 +173,22 @@ export function setMallocThresholds(bufferBytes: number, endBytes: number): void
  * Sets a file's atime and mtime exactly. Node's API takes seconds as a float, which cannot represent every millisecond.
  */
 export function setTimes(fd: number, ms: number): void {
+  checkResult(futimensC(fd, encodeTimes(ms)));
+}
+/** Like `setTimes` for a directory entry, without following a symbolic link. */
+export function setTimesAt(dir: number, name: string, ms: number): void {
+  checkResult(utimensatC(dir, encodeName(name), encodeTimes(ms), AT_SYMLINK_NOFOLLOW));
+}
+/** Two `struct timespec` values. They are kept between calls, because consecutive files usually get the same time. */
+const TIMES = new BigInt64Array(4);
+let encodedMs = 0;
+function encodeTimes(ms: number): BigInt64Array {
+  if (ms === encodedMs) return TIMES;
   const seconds = Math.floor(ms / 1_000);
-  const ns = (ms - seconds * 1_000) * 1_000_000;
-  checkResult(futimensC(fd, BigInt64Array.from([seconds, ns, seconds, ns].map(BigInt))));
+  TIMES[0] = TIMES[2] = BigInt(seconds);
+  TIMES[1] = TIMES[3] = BigInt((ms - seconds * 1_000) * 1_000_000);
+  encodedMs = ms;
+  return TIMES;
 }
 export function syncfs(fd: number): void {
   checkResult(syncfsC(fd));

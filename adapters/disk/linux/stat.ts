@@ -5,7 +5,7 @@
  * That cost matters, because a client stats every source file, and a server stats every file of an image several times.
  */
 import type { FileKind, FileStat } from "../../../kernel/storage/io/syscall-types.ts";
-import { statxAt, statxCached, statxOpen, statxFollowingLinks } from "./libc.ts";
+import { statxAt, statxCached, statxOpen, statxFollowingLinks, tryStatx } from "./libc.ts";
 
 const STATX_BYTES = 256;
 /** Field offsets in `struct statx` (linux/stat.h), in 32-bit words. Times and sizes take two words, low word first. */
@@ -57,6 +57,10 @@ export function loadStatByFd(fd: number): void {
 export function loadStatAt(dir: number, name: string): void {
   statxAt(dir, name, bytes);
 }
+/** Like `loadStatAt`, or like `loadStatByFd` if the name is empty. Returns false on any error. */
+export function tryLoadStat(dir: number, name: string): boolean {
+  return tryStatx(dir, name, bytes);
+}
 /**
  * Loads cached attributes, after which only `lastStat.isMountRoot` is valid. Returns false if the name cannot be examined.
  */
@@ -82,6 +86,9 @@ export const lastStat = {
   kind: (): FileKind => KINDS.get(word(MODE) & S_IFMT) ?? "other",
   mode: (): number => word(MODE) & 0o7777,
   size: (): number => word(SIZE) + word(SIZE + 1) * TWO_TO_32,
+  links: (): number => word(LINKS),
+  isOwn: (): boolean => word(UID) === EFFECTIVE_UID,
+  hasHoles: (): boolean => (word(SECTORS) + word(SECTORS + 1) * TWO_TO_32) * SECTOR_BYTES < lastStat.size(),
   device: (): number => (word(DEVICE) * 2 ** 20 + word(DEVICE + 1)) >>> 0, // The encoding that Linux uses internally.
   changedMs: (): number => millisecondsAt(CTIME),
   modifiedMs: (): number => millisecondsAt(MTIME),
@@ -106,14 +113,14 @@ function decodeStat(): FileStat {
     kind: lastStat.kind(),
     size: lastStat.size(),
     mode: lastStat.mode(),
-    links: word(LINKS),
-    own: word(UID) === EFFECTIVE_UID,
+    links: lastStat.links(),
+    own: lastStat.isOwn(),
     identity: `${word(DEVICE)}:${word(DEVICE + 1)}:${word(INODE)}:${word(INODE + 1)}`,
     modified: lastStat.modified(),
     modifiedMs: lastStat.modifiedMs(),
     changedMs: lastStat.changedMs(),
     changed: `${timeKeyAt(MTIME)}:${timeKeyAt(CTIME)}`,
-    hasHoles: (word(SECTORS) + word(SECTORS + 1) * TWO_TO_32) * SECTOR_BYTES < lastStat.size(),
+    hasHoles: lastStat.hasHoles(),
   };
 }
 

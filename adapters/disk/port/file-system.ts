@@ -21,6 +21,13 @@ import { closeQuietly, osErrorName } from "../../process/io/os-error.ts";
 import { codeOfErrno } from "../linux/errno.ts";
 import * as libc from "../linux/libc.ts";
 import { createBatchCallHandler } from "./batch-calls.ts";
+import { digestRanges, setTimesOfNames, writeNames } from "./batch-writes.ts";
+import * as verifiedCalls from "./verified-file-calls.ts";
+import {
+  exportRecords,
+  importRecords,
+  VERIFIED_TABLE_BYTES,
+} from "../../../kernel/storage/io/verified-file-table.ts";
 import { createContentCallHandler, isContentCall, READ_BUFFER_BYTES } from "./content-calls.ts";
 import { type TimestampTrust, timestampTrustOf } from "../linux/file-system-types.ts";
 import { createMountGuard, type MountGuard } from "../linux/mount-guard.ts";
@@ -51,11 +58,13 @@ type OpenRoot = { readonly handle: Handle; readonly dev: bigint; readonly ino: b
 /**
  * @param watchMemory  `SYNC_WATCH_TABLE_BYTES` of zeroed memory, shared by all threads of one storage pool
  * @param onRead   called with the buffer that each `read` allocates
+ * @param verifiedMemory  the verified-file table, shared like `watchMemory`
  */
 export async function createFileSystem(
   watchMemory: ArrayBuffer | SharedArrayBuffer = new ArrayBuffer(SYNC_WATCH_TABLE_BYTES),
   onRead: (buffer: ArrayBuffer) => void = () => {},
   guard: MountGuard = createMountGuard(),
+  verifiedMemory: ArrayBuffer | SharedArrayBuffer = new ArrayBuffer(VERIFIED_TABLE_BYTES),
 ): Promise<RealFileSystem> {
   const blake2b = await createBlake2b();
   const pinnedRoots = new Map<RootName, Handle>();
@@ -73,6 +82,7 @@ export async function createFileSystem(
     timestampTrust,
   });
   const files = createOpenFiles(guard);
+  const verified = new Uint32Array(verifiedMemory);
 
   function root(name: RootName): Handle {
     const cached = pinnedRoots.get(name);
@@ -161,6 +171,7 @@ export async function createFileSystem(
       case "make_directory":
         return makeDirectoryAt(call.dir, call.name);
       case "link":
+        if (files.isConfined(call.dir)) return verifiedCalls.linkKeepingRecord(verified, call);
         return libc.linkDescriptor(call.handle, call.dir, call.name);
       case "make_link":
         return libc.symlinkat(call.target, call.dir, call.name);
@@ -168,9 +179,11 @@ export async function createFileSystem(
         return byteString(libc.readlinkat(call.dir, call.name));
       case "rename": {
         const flags = { replace: 0, keep: libc.RENAME_NOREPLACE, exchange: libc.RENAME_EXCHANGE }[call.mode];
+        if (call.keepsRecord === true) return verifiedCalls.renameKeepingRecord(verified, call, flags);
         return libc.renameat2(call.fromDir, call.from, call.toDir, call.to, flags);
       }
       case "unlink":
+        if (files.isConfined(call.dir)) return verifiedCalls.unlinkKeepingRecord(verified, call);
         return libc.unlinkat(call.dir, call.name);
       case "remove_directory":
         return libc.rmdirat(call.dir, call.name);
@@ -180,6 +193,22 @@ export async function createFileSystem(
       case "digest_names":
       case "read_names":
         return manyFiles(call, files.isConfined(call.dir));
+      case "digest_ranges":
+        return digestRanges(blake2b, call);
+      case "write_names":
+        return writeNames(call);
+      case "set_times_names":
+        return setTimesOfNames(call);
+      case "inspect_names":
+        return verifiedCalls.inspectNames(verified, call, timestampTrust);
+      case "link_names":
+        return verifiedCalls.linkNames(verified, call);
+      case "record_verified":
+        return verifiedCalls.recordVerified(verified, call);
+      case "export_verified":
+        return exportRecords(verified);
+      case "import_verified":
+        return importRecords(verified, call.bytes);
       case "checkpoint":
         return undefined;
       default:

@@ -170,6 +170,14 @@ export async function createPortableFileSystem(
         return [];
       case "sync_file_system":
       case "lock":
+      case "digest_ranges":
+      case "write_names":
+      case "set_times_names":
+      case "inspect_names":
+      case "link_names":
+      case "record_verified":
+      case "export_verified":
+      case "import_verified":
         throw new ErrnoError("ENOTSUP");
       case "watch":
       case "take_watch":

@@ -27,6 +27,7 @@ import {
   advanceLineage,
   endRecycling,
 } from "../maintenance/gc/tree-recycling.ts";
+import { usesVerifiedCache } from "../maintenance/scrub/cache-trust.ts";
 import {
   countStoredIndex,
   countRemovedImage,
@@ -61,7 +62,7 @@ import {
 import { completeMessageOf } from "../releases/hooks/report-results.ts";
 import { updateHookProblem } from "../releases/hooks/report-failures.ts";
 import { keyOf, parentOf, type VPath } from "../../core/model/ids.ts";
-import { cacheIndex } from "../../core/index/cache.ts";
+import { cacheIndex, evictIndex } from "../../core/index/cache.ts";
 import { setProblem } from "../state/monitoring/problems.ts";
 import {
   clearRootProblem,
@@ -106,10 +107,10 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateHistory,
     updateHooks,
     updateDownloads,
+    updateIndexCache,
     updateCatalog,
     updateMissing,
     updateProblems,
-    updateIndexCache,
     updateGc,
     logDomainEvent,
     updateReceipts,
@@ -138,6 +139,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
   removed: [
     updateHooks,
     updateHistory,
+    updateIndexCache,
     updateCatalog,
     updateProblems,
     updateGc,
@@ -335,9 +337,11 @@ function updateProblems(
     case "committed":
     case "removed": {
       const { path, directory } = event.kind === "committed" ? event.download : event.removal;
-      // Scrub again if damage was suspected during the commit, because a commit that recycles a tree does not verify
-      // every file.
-      if (node.scrub.damaged.has(path) && node.gc.lineages.has(path)) scrubFirst(node.scrub, [path]);
+      // Scrub again if damage was suspected during the commit, because a commit that recycles a tree or trusts the
+      // verified-file cache does not read every file.
+      const skipsFiles =
+        node.gc.lineages.has(path) || (event.kind === "committed" && usesVerifiedCache(node, event.download));
+      if (node.scrub.damaged.has(path) && skipsFiles) scrubFirst(node.scrub, [path]);
       clearScrubState(node.scrub, path);
       clearDownloadStall(node, path);
       setProblem(node, `damage of ${path}`, null);
@@ -352,8 +356,16 @@ function updateProblems(
   }
 }
 
-function updateIndexCache(node: NodeState, { download: { index } }: EventOfKind<"committed">): void {
-  if (index !== null) cacheIndex(node.serving.indexes, index);
+/**
+ * Caches the new index for serving, and evicts the one that was replaced or removed. Otherwise frequent updates would
+ * fill the whole cache with dead versions. Must run before the catalog handler, which forgets the previous image.
+ */
+function updateIndexCache(node: NodeState, event: EventOfKind<"committed" | "removed">): void {
+  const { path } = event.kind === "committed" ? event.download : event.removal;
+  const { committed } = getEntry(node.catalog, path);
+  if (committed !== null) evictIndex(node.serving.indexes, committed.image);
+  if (event.kind === "committed" && event.download.index !== null)
+    cacheIndex(node.serving.indexes, event.download.index);
 }
 
 function updateGc(

@@ -8,7 +8,7 @@
  *   record     raise the floor, rename the upload record to the state file, and sync their directory
  *
  * The first three steps skip entries that were moved from a spare tree (`reuse/recycle-tree.ts`), because an earlier commit covered
- * them.
+ * them. For the same reason, a hard link with a record in the verified-file cache (`reuse/verified-files.ts`) is not read.
  *
  * A power failure at any point leaves either the complete old image or the complete new one. After the exchange, the
  * replaced tree has the stage's name. A failed sync clears the dirty flags of the affected pages, so such a stage must
@@ -231,7 +231,7 @@ type FinalisedStage = { readonly descent?: FileGenerations };
 function* finaliseNamedStage(
   base: Handle,
   name: string,
-  request: Pick<CommitRequest, "stage" | "comeback" | "inherited" | "copyBytesMax">,
+  request: Pick<CommitRequest, "stage" | "comeback" | "inherited" | "verifiedCache" | "copyBytesMax">,
   index: PackedIndex,
   timesAfter: (before: number) => FileTimes,
   largeBytes: number,
@@ -240,10 +240,14 @@ function* finaliseNamedStage(
   const stageDirectory = stageName(name, stage);
   const before = yield* openPreviousDirectory(base, imageName(name));
   const hidden = comeback === undefined ? null : hiddenTreesOf(base, name, comeback);
+  // A restore links files that it may not have read, so they must not be recorded as verified.
+  const usesCache = request.verifiedCache !== undefined && hidden === null;
   try {
     const times = timesAfter(before === null ? 0 : (yield* stat(before)).modified);
     const descent = yield* using(openDirectory(base, stageDirectory), (dir) =>
-      apart(finaliseStage(dir, index, { times, before, largeBytes, hidden, inherited, copyBytesMax })),
+      apart(
+        finaliseStage(dir, index, { times, before, largeBytes, hidden, inherited, usesCache, copyBytesMax }),
+      ),
     );
     return descent === null ? {} : { descent };
   } catch (failure) {

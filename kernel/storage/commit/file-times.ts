@@ -77,6 +77,9 @@ export type FileTimes = {
   linkedMs: number;
 };
 
+/** The parts of a file's status that decide its time in a new version. */
+type DatedFile = Pick<FileStat, "identity" | "modified" | "modifiedMs">;
+
 export type TimeBounds = Pick<FileTimes, "seen" | "limit">;
 
 /**
@@ -132,7 +135,7 @@ const NOT_A_DIRECTORY_CODES: readonly string[] = ["missing", "not_a_directory", 
  * Assigns and returns the modification time, in milliseconds, for a file with new content. `before` is the file that it
  * replaces.
  */
-export function assignNewFileTime(times: FileTimes, before: FileStat | null): number {
+export function assignNewFileTime(times: FileTimes, before: DatedFile | null): number {
   return msOf(times, recordTime(times, Math.max(times.fresh, (before?.modified ?? 0) + 1)));
 }
 
@@ -151,7 +154,7 @@ function msOf({ signedMs }: FileTimes, seconds: number): number {
 /**
  * Returns true if a file shared with other images already has an acceptable time, so that it can remain a hard link.
  */
-export function canStayLinked(times: TimeBounds, file: FileStat, before: FileStat | null): boolean {
+export function canStayLinked(times: TimeBounds, file: DatedFile, before: DatedFile | null): boolean {
   const isSame = file.identity === before?.identity;
   const isLater = file.modified > Math.max(times.seen, before?.modified ?? 0);
   return isSame || (isLater && file.modified <= times.limit);
@@ -161,7 +164,7 @@ export function canStayLinked(times: TimeBounds, file: FileStat, before: FileSta
  * Returns true if the file can remain a hard link (see `canStayLinked`), and in that case records its modification time
  * in `times`.
  */
-export function acceptSharedFile(times: FileTimes, file: FileStat, before: FileStat | null): boolean {
+export function acceptSharedFile(times: FileTimes, file: DatedFile, before: DatedFile | null): boolean {
   if (!canStayLinked(times, file, before)) return false;
   if (recordTime(times, file.modified) === file.modified)
     times.linkedMs = Math.max(times.linkedMs, Math.floor(file.modifiedMs));

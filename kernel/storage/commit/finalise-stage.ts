@@ -48,6 +48,7 @@ import {
 } from "../io/index-directories.ts";
 import { refuse } from "../io/storage-error.ts";
 import { allocatedBytes } from "../staging/stage-size.ts";
+import { type BatchFinaliseState, finaliseInBatches } from "./finalise-batches.ts";
 import { type UnsyncedEntries, syncTree, syncStage } from "./sync-tree.ts";
 
 const FILES_PER_CHECKPOINT = 64;
@@ -71,6 +72,8 @@ type FinaliseOptions = {
    * version.
    */
   readonly inherited: InheritedEntries | null;
+  /** True if the commit uses the verified-file cache, and handles files in batches. */
+  readonly usesCache: boolean;
   /** Disk space in bytes that is reserved for replacing hard links with copies. */
   readonly copyBytesMax: number;
 };
@@ -87,8 +90,11 @@ export function* finaliseStage(
   const top = rootDirectoryOf(index);
   const hidden = options?.hidden ?? null;
   const inherited = options?.inherited ?? null;
+  const settled = new Uint8Array(index.entryCount);
+  settled.set(inherited?.settled ?? []);
   const state: FinaliseState = {
-    settled: inherited?.settled ?? null,
+    settled,
+    usesCache: options?.usesCache === true,
     renewed: new Set(),
     index,
     hidden,
@@ -119,17 +125,15 @@ export function* finaliseStage(
   return descent;
 }
 
-type FinaliseState = UnsyncedEntries & {
-  readonly index: PackedIndex;
-  readonly hidden: HiddenTrees | null;
-  readonly times: FileTimes | null;
-  readonly written: Uint32Array;
-  readonly known: Uint32Array;
-  /** Entries whose files are not hard links to those of the previous version. */
-  readonly renewed: Set<number>;
-  bytes: number;
-  copyBytesLeft: number;
-};
+type FinaliseState = UnsyncedEntries &
+  BatchFinaliseState & {
+    readonly usesCache: boolean;
+    readonly index: PackedIndex;
+    readonly hidden: HiddenTrees | null;
+    readonly times: FileTimes | null;
+    readonly known: Uint32Array;
+    copyBytesLeft: number;
+  };
 
 /** Handles for the corresponding directory in the tree being replaced, and in the retained tree being restored. */
 type PreviousDirectories = { readonly before: Handle | null; readonly retained: Handle | null };
@@ -143,8 +147,10 @@ function* finaliseFiles(
 ): StorageRoutine<void> {
   state.folders += 1;
   if ((yield* stat(dir)).mode !== DIRECTORY_MODE) yield* setMode(dir, DIRECTORY_MODE);
+  if (state.usesCache && state.times !== null)
+    yield* finaliseInBatches(dir, before, directory, state.times, state);
   for (let at = directory.first; at < directory.end; at++) {
-    if (kindOf(index, at) === KIND_LINK || isRecycled(state.settled, at)) continue;
+    if (state.written[at] !== 0 || isRecycled(state.settled, at) || kindOf(index, at) === KIND_LINK) continue;
     if ((at - directory.first) % FILES_PER_CHECKPOINT === FILES_PER_CHECKPOINT - 1) yield* checkpoint();
     const name = entryName(index, at);
     const old = yield* statPreviousFile(before, name);

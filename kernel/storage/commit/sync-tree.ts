@@ -52,13 +52,15 @@ import {
 const INDIVIDUAL_SYNCS_MAX = 64;
 
 /**
- * The parts of a tree that need syncing: the entry numbers of new files, and the number of directories. Recycled
- * entries (`settled`) are neither synced nor compared.
+ * The parts of a tree that need syncing: the entry numbers of new files, and the number of directories. Entries
+ * that an earlier commit has verified (`settled`) are neither synced nor compared.
  */
 export type UnsyncedEntries = {
   readonly files: Set<number>;
   folders: number;
   readonly settled: Uint8Array | null;
+  /** True if the files that pass verification are recorded in the verified-file cache. */
+  readonly usesCache?: boolean;
   /** Mount points inside the tree, which are not synced. A stage never contains any. */
   readonly mounts?: MountPoints;
 };
@@ -97,10 +99,10 @@ export function* syncStage(
   if (watch !== null) {
     try {
       const isWorthIt = isLarge(unsynced) || unsynced.bytes >= largeBytes;
-      const { known, written, settled } = unsynced;
+      const { known, written } = unsynced;
       for (let at = 0; at < known.length; at++) if (known[at] !== 0) written[at] = known[at] ?? 0;
       if (isWorthIt && (yield* trySyncFileSystem(watch)))
-        return yield* differenceSinceWrite(dir, index, written, settled);
+        return yield* differenceSinceWrite(dir, index, written, unsynced);
     } finally {
       yield* close(watch);
     }
@@ -131,7 +133,7 @@ export function* syncTree(
     yield* syncDirectory(dir, index, rootDirectoryOf(index), unsynced);
   return known === null
     ? yield* differenceAfterSync(dir, index, unsynced.mounts)
-    : yield* differenceSinceWrite(dir, index, known, unsynced.settled);
+    : yield* differenceSinceWrite(dir, index, known, unsynced);
 }
 
 /**

@@ -11,6 +11,7 @@ import {
   type StorageRoutine,
 } from "../io/syscall-types.ts";
 import { root, sync, unlink } from "../io/syscalls.ts";
+import { saveVerifiedFiles } from "./saved-verified-files.ts";
 
 const FILE = "clean" as FileName;
 const TAG = "end";
@@ -31,5 +32,7 @@ export function* takeCleanShutdownMarker(db: Handle): StorageRoutine<boolean> {
 }
 
 export function* writeCleanShutdownMarker(db: RootName): StorageRoutine<void> {
-  yield* replaceFile(yield* root(db), FILE, new Uint8Array(0), TAG);
+  const top = yield* root(db);
+  yield* saveVerifiedFiles(top);
+  yield* replaceFile(top, FILE, new Uint8Array(0), TAG);
 }

@@ -71,6 +71,9 @@ export function cacheParsedIndex(entry: CachedIndex): PackedIndex {
   const { index } = entry;
   if (share !== null && index.textBytes >= SHARED_BYTES_MIN) return share(entry).index;
   if (index.textBytes > CACHE_BYTES_MAX) return index;
+  // The previous version's index is needed until this version is committed, but the one before that is not.
+  const obsolete = entry.since === undefined ? undefined : parsed.get(entry.since.image)?.since?.image;
+  if (obsolete !== undefined) parsed.delete(obsolete);
   parsed.delete(index.image);
   parsed.set(index.image, entry);
   let bytes = 0;

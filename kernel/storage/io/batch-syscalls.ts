@@ -1,5 +1,5 @@
 /**
- * Batched stat, hash and read calls for the small files of one directory.
+ * Batched stat, hash, read and write calls for the small files of one directory.
  *
  * A batch returns null if any file is not as expected or the call fails. The caller must then process each file
  * individually to find the error.
@@ -8,14 +8,15 @@ import { assert } from "../../core/base/assert.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import { KIND_DIRECTORY, KIND_EXECUTABLE, KIND_LINK } from "../../core/index/packed.ts";
 import { kindOf, baseNameOf, pathOf, sizeOf } from "../../core/index/accessors.ts";
-import type { ByteString } from "../../core/base/text.ts";
+import { type ByteString, equalBytes } from "../../core/base/text.ts";
 import {
   type FileName,
+  type FilePart,
   type FileStat,
+  type FsCall,
   BATCH_FILES_MAX,
   type FsValue,
   type Handle,
-  type BatchCall,
   type BatchStat,
   SMALL_FILE_BYTES_MAX,
   type StorageRoutine,
@@ -146,6 +147,29 @@ export function* readSmallFiles(top: Handle, ranges: HashedRanges): StorageRouti
   );
 }
 
+/** Returns true if each of the consecutive ranges of `bytes` has its BLAKE2b-256 digest in `hashes`. */
+export function* hasBlake2bHashes(
+  bytes: Uint8Array,
+  lengths: readonly number[],
+  hashes: Uint8Array,
+): StorageRoutine<boolean> {
+  const digests = yield* orElse(null, perform({ call: "digest_ranges", bytes, lengths }));
+  return digests instanceof Uint8Array && equalBytes(digests, hashes);
+}
+
+/**
+ * Creates a file with the modification time `ms` for each part that starts at offset 0. Returns the parts that remain
+ * to be written: those at other offsets, and those whose file existed or could not be written.
+ */
+export function* createSmallFiles(
+  dir: Handle,
+  parts: readonly FilePart[],
+  ms: number,
+): StorageRoutine<readonly FilePart[]> {
+  const created = yield* orElse(null, perform({ call: "write_names", dir, parts, ms }));
+  return created instanceof Uint8Array ? parts.filter((_, nth) => created[nth] !== 1) : parts;
+}
+
 export function concatChunks(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
   const all = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
   let end = 0;
@@ -170,7 +194,7 @@ function* tryInDirectory(
   return result;
 }
 
-function* perform(call: BatchCall): StorageRoutine<FsValue> {
+function* perform(call: FsCall): StorageRoutine<FsValue> {
   return yield call;
 }
 

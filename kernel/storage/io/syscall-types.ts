@@ -130,6 +130,8 @@ export type FsCall =
        * swaps two existing names.
        */
       readonly mode: "replace" | "keep" | "exchange";
+      /** If true, the file keeps its record in the verified-file cache, at the cost of two stat calls. */
+      readonly keepsRecord?: boolean;
     }
   | { readonly call: "unlink"; readonly dir: Handle; readonly name: FileName }
   | { readonly call: "remove_directory"; readonly dir: Handle; readonly name: FileName }
@@ -172,6 +174,7 @@ export type FsCall =
   /** Hashes a buffer, and returns the 32-byte digest. */
   | { readonly call: "digest"; readonly algorithm: "blake2b/256" | "sha512/256"; readonly bytes: Uint8Array }
   | BatchCall
+  | ServerCall
   /** A yield point at which a long routine lets other routines run. */
   | { readonly call: "checkpoint" };
 
@@ -223,6 +226,88 @@ export type BatchCall =
       readonly lengths: readonly number[];
       readonly hashes: Uint8Array;
     };
+
+/** Calls that only a server's routines make. Each is an optimisation, for whose failure the routine has a fallback. */
+export type ServerCall = BatchWriteCall | VerifiedCacheCall;
+
+/** Batched calls for receiving and committing many small files. */
+export type BatchWriteCall =
+  /** Hashes consecutive ranges of a buffer with BLAKE2b-256. Returns 32 bytes per range. */
+  | { readonly call: "digest_ranges"; readonly bytes: Uint8Array; readonly lengths: readonly number[] }
+  /**
+   * For each part at offset 0, creates a file as `create_file` does, writes the part and sets the times to `ms`. Returns
+   * 1 for each part for which all of that succeeded, and 0 for any other.
+   */
+  | {
+      readonly call: "write_names";
+      readonly dir: Handle;
+      readonly parts: readonly FilePart[];
+      readonly ms: number;
+    }
+  /** Like `set_times` for each name, without following a symbolic link. Stops at the first error. */
+  | {
+      readonly call: "set_times_names";
+      readonly dir: Handle;
+      readonly names: readonly FileName[];
+      readonly ms: readonly number[];
+    };
+
+export type FilePart = { readonly name: FileName; readonly offset: number; readonly bytes: Uint8Array };
+
+/**
+ * Calls of the verified-file cache (`reuse/verified-files.ts`), which the port keeps in memory for all threads, and from
+ * which it may drop any record. Below an image directory, `link` and `unlink` preserve a file's record although they
+ * change its ctime. `stamps` has `FINGERPRINT_WORDS` words per file, and `keys` has `CONTENT_KEY_WORDS`.
+ */
+export type VerifiedCacheCall =
+  /**
+   * Stats each name, or the handle itself if there are no names, and returns a `FileInspection`. A missing name is not
+   * an error. If `keys` is empty, the cache is not consulted.
+   */
+  | {
+      readonly call: "inspect_names";
+      readonly dir: Handle;
+      readonly names: readonly FileName[];
+      readonly keys: Uint32Array;
+    }
+  /**
+   * Hard-links the wanted names into `toDir`. Returns 1 for each new link to a file that matches its fingerprint apart
+   * from the ctime, and 0 for any other name, for which no link is left.
+   */
+  | {
+      readonly call: "link_names";
+      readonly dir: Handle;
+      readonly toDir: Handle;
+      readonly names: readonly FileName[];
+      readonly stamps: Uint32Array;
+      readonly isWanted: readonly boolean[];
+    }
+  /** Records each verified file's fingerprint with its content key, and removes the records of the other files. */
+  | {
+      readonly call: "record_verified";
+      readonly stamps: Uint32Array;
+      readonly keys: Uint32Array;
+      readonly isVerified: readonly boolean[];
+    }
+  /** Returns all records as bytes for `import_verified`, or no bytes if there are none. */
+  | { readonly call: "export_verified" }
+  | { readonly call: "import_verified"; readonly bytes: Uint8Array };
+
+export const CONTENT_KEY_WORDS = 2;
+
+/** The result of `inspect_names`. An item of `files` is null if the name is missing or is not a regular file. */
+export type FileInspection = {
+  readonly files: readonly (InspectedFile | null)[];
+  readonly stamps: Uint32Array;
+};
+
+/** `identity` is comparable only with that of another inspected file. */
+export type InspectedFile = Omit<FileStat, "kind" | "changed" | "changedMs"> & {
+  /** True if the file system is local and has sub-second timestamps, so that any change alters the fingerprint. */
+  readonly isCacheable: boolean;
+  /** True if the cache has a record of this fingerprint with the given content key. */
+  readonly isVerified: boolean;
+};
 
 /**
  * Any number of names in the packed format of an index, with their expected stat fingerprints. Returning a full result
@@ -356,6 +441,7 @@ export type FsValue =
   | Handle
   | FileStat
   | BatchStat
+  | FileInspection
   | ChecksumMatch
   | Uint8Array
   | ByteString

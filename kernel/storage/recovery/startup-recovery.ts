@@ -65,6 +65,7 @@ import {
   reportUndeleted,
   attemptSweep,
 } from "./recovery-context.ts";
+import { loadVerifiedFiles } from "../database/saved-verified-files.ts";
 import { lockDatabase } from "./database-lock.ts";
 import { recoverBase } from "./recover-images.ts";
 
@@ -81,6 +82,8 @@ export function* recoverDatabase(
     const recovery = createRecoveryContext(db, tag, { kind: "database" });
     const reportBackup = (what: string, backup: FileName): void => reportUnusable(recovery, what, [], backup);
     const wasClean = (yield* attempt(recovery, "database", takeCleanShutdownMarker(top))) ?? false;
+    // Load the cache before any leftover tree is deleted, so that the records follow the new ctimes of shared files.
+    if (wasClean) yield* loadVerifiedFiles(top);
     yield* attemptSweep(recovery, "database", { root: null, names: [] }, top);
     yield* attempt(
       recovery,

@@ -1,11 +1,17 @@
 /**
- * Compares a directory tree with an index, byte for byte. The comparison is read-only, and skips the mount points that
- * it is given.
+ * Compares a directory tree with an index, byte for byte. The comparison does not modify the tree, and skips the mount
+ * points that it is given.
  */
 import { KIND_LINK, type PackedIndex } from "../../core/index/packed.ts";
 import { entryOf, hashesOf, kindOf, sizeOf } from "../../core/index/accessors.ts";
 import { equalBytes } from "../../core/base/text.ts";
-import { type FileName, FsFailure, type Handle, type StorageRoutine } from "../io/syscall-types.ts";
+import {
+  type FileName,
+  type FileStat,
+  FsFailure,
+  type Handle,
+  type StorageRoutine,
+} from "../io/syscall-types.ts";
 import {
   checkWritten,
   checkpoint,
@@ -35,6 +41,7 @@ import {
   NO_MOUNTS,
   compareOutsideMounts,
 } from "../io/mount-points.ts";
+import { inspectEntries, recordVerdicts, unsettledBatchesOf } from "../reuse/verified-files.ts";
 
 const FILES_PER_CHECKPOINT = 64;
 
@@ -86,17 +93,51 @@ export function differenceAfterSync(
  * Like `differenceAfterSync`, after a sync that proved that no write was lost. A file is not read if it still has the
  * mtime that it was given after its last write.
  * @param written  that mtime for each entry, or 0 if the file must be read
- * @param settled  recycled entries, which are only checked for existence
+ * @param settled  entries that are already verified, and are only checked for existence
  */
 export function differenceSinceWrite(
   tree: Handle,
   index: PackedIndex,
   written: Uint32Array,
-  settled: Uint8Array | null,
+  { settled, usesCache }: { readonly settled: Uint8Array | null; readonly usesCache?: boolean },
 ): StorageRoutine<string | null> {
   const entryDiffers: EntryComparison = (dir, name, _index, at) =>
     differsSince(dir, name, index, at, written[at] ?? 0);
-  return differenceIn(tree, index, rootDirectoryOf(index), entryDiffers, NO_MOUNTS, settled);
+  const settle: DirectoryCheck | null =
+    usesCache === true && settled !== null
+      ? (dir, directory) => verifyAndRecord(dir, directory, written, settled)
+      : null;
+  return differenceIn(tree, index, rootDirectoryOf(index), entryDiffers, NO_MOUNTS, settled, settle);
+}
+
+/**
+ * Verifies the files of one directory in batches, like `differsSince`. Each intact file is set in `settled` and recorded
+ * in the verified-file cache. The others are left to the comparison of single files, which reports them.
+ */
+function* verifyAndRecord(
+  dir: Handle,
+  directory: IndexDirectory,
+  written: Uint32Array,
+  settled: Uint8Array,
+): StorageRoutine<void> {
+  const { index } = directory;
+  for (const batch of unsettledBatchesOf(directory, settled)) {
+    const inspected = yield* inspectEntries(dir, index, batch);
+    if (inspected === null) continue;
+    const verdicts: boolean[] = [];
+    for (let nth = 0; nth < batch.entries.length; nth++) {
+      const at = batch.entries[nth] as number;
+      const file = inspected.files[nth] ?? null;
+      const isIntact =
+        file !== null &&
+        (isAsWritten(file, index, at, written[at] ?? 0) ||
+          !(yield* differsOnDisk(dir, batch.names[nth] as FileName, index, at)));
+      verdicts.push(isIntact);
+      if (isIntact) settled[at] = 1;
+    }
+    yield* recordVerdicts(inspected, verdicts);
+    yield* checkpoint();
+  }
 }
 
 /**
@@ -117,6 +158,9 @@ type EntryComparison = (
   at: number,
 ) => StorageRoutine<boolean>;
 
+/** Runs before the entries of a directory are compared one by one, and may settle some of them. */
+type DirectoryCheck = (dir: Handle, directory: IndexDirectory) => StorageRoutine<void>;
+
 function* differenceIn(
   dir: Handle,
   index: PackedIndex,
@@ -124,6 +168,7 @@ function* differenceIn(
   entryDiffers: EntryComparison,
   mounts: MountPoints,
   settled: Uint8Array | null = null,
+  settle: DirectoryCheck | null = null,
 ): StorageRoutine<string | null> {
   const directories = subdirectoriesIn(directory);
   const names = new Set(entryNames(directory));
@@ -136,6 +181,7 @@ function* differenceIn(
   const extra = present.find((name) => !names.has(name));
   if (extra !== undefined) return `${directory.prefix}${extra} is not in the index`;
   if (present.length !== names.size) return `${directory.prefix} is missing an entry`;
+  if (settle !== null) yield* settle(dir, directory);
   for (let at = directory.first; at < directory.end; at++) {
     if (isRecycled(settled, at) || (mounts.length > 0 && isMounted(mounts, directory, entryName(index, at))))
       continue;
@@ -146,7 +192,7 @@ function* differenceIn(
   for (const inner of directories) {
     if (isRecycled(settled, inner.first - 1) || isMounted(mounts, directory, inner.name)) continue;
     const found = yield* usingPath(dir, [inner.name], (handle) =>
-      differenceIn(handle, index, inner, entryDiffers, mounts, settled),
+      differenceIn(handle, index, inner, entryDiffers, mounts, settled, settle),
     );
     if (found !== null) return found;
   }
@@ -204,11 +250,21 @@ function* differsSince(
   written: number,
 ): StorageRoutine<boolean> {
   if (written !== 0) {
-    const { kind, size, mode, modified, hasHoles } = yield* statName(dir, name);
-    const isSame = kind === "file" && size === sizeOf(index, at) && mode === modeOf(index, at);
-    if (isSame && modified === written && !hasHoles) return false;
+    const file = yield* statName(dir, name);
+    if (file.kind === "file" && isAsWritten(file, index, at, written)) return false;
   }
   return yield* differsOnDisk(dir, name, index, at);
+}
+
+/** Returns true if a file is complete, and still has the mtime `written` that followed its last verified block. */
+function isAsWritten(
+  { size, mode, modified, hasHoles }: Pick<FileStat, "size" | "mode" | "modified" | "hasHoles">,
+  index: PackedIndex,
+  at: number,
+  written: number,
+): boolean {
+  const isSame = size === sizeOf(index, at) && mode === modeOf(index, at);
+  return written !== 0 && isSame && modified === written && !hasHoles;
 }
 
 /**

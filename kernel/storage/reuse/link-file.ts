@@ -6,28 +6,46 @@ import type { FileName, FileStat, Handle, StorageRoutine } from "../io/syscall-t
 import { link, stat, unless, unlink } from "../io/syscalls.ts";
 import { digestFile } from "../io/hash-blocks.ts";
 import { modeOf } from "../io/index-directories.ts";
+import { inspectOpenFile, recordVerdicts, type VerifiedCacheMode } from "./verified-files.ts";
 
 /**
  * Files with this many hard links are not linked again. The value stays safely below every file system's limit (65,000
  * on ext4).
  */
-const LINKS_MAX = 60_000;
+export const LINKS_MAX = 60_000;
 
 /**
- * Verifies an open file against its index entry. Adding or removing a hard link changes only the ctime, but so does a
- * write that restores the mtime. A file whose ctime alone changes during the read is therefore read a second time.
+ * Verifies an open file against its index entry, and updates its record if the verified-file cache is in use.
  * @param isTrusted  check only the metadata, without reading the contents
  */
 export function* isLinkable(
   file: Handle,
   index: PackedIndex,
   entry: number,
+  cache: VerifiedCacheMode | null,
   isTrusted = false,
 ): StorageRoutine<boolean> {
   const before = yield* stat(file);
   if (before.kind !== "file" || !before.own || before.links >= LINKS_MAX) return false;
   if (before.size !== sizeOf(index, entry) || before.mode !== modeOf(index, entry)) return false;
   if (isTrusted) return true;
+  const inspected = cache === null ? null : yield* inspectOpenFile(file, index, entry);
+  if (cache === "trust" && inspected?.files[0]?.isVerified === true) return true;
+  const isIntact = yield* hasContentOf(file, before, index, entry);
+  if (inspected !== null) yield* recordVerdicts(inspected, [isIntact]);
+  return isIntact;
+}
+
+/**
+ * Reads a file and compares it with its index entry. Adding or removing a hard link changes only the ctime, but so does
+ * a write that restores the mtime. A file whose ctime alone changes during the read is therefore read a second time.
+ */
+function* hasContentOf(
+  file: Handle,
+  before: FileStat,
+  index: PackedIndex,
+  entry: number,
+): StorageRoutine<boolean> {
   const digests = yield* digestFile(file, before.size, index.blockBytes, index.hashName);
   if (!equalBytes(digests, hashesOf(index, entry))) return false;
   const after = yield* stat(file);

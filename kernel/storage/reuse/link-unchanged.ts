@@ -16,7 +16,14 @@ import {
   isRecycled,
   rootDirectoryOf,
 } from "../io/index-directories.ts";
-import { isLinkable, linkOpenFile } from "./link-file.ts";
+import { isLinkable, linkOpenFile, LINKS_MAX } from "./link-file.ts";
+import {
+  batchesOf,
+  hasMetadataOf,
+  inspectEntries,
+  linkInspectedFiles,
+  type VerifiedCacheMode,
+} from "./verified-files.ts";
 import { LINKED_NOW } from "../staging/copy-prediction.ts";
 import {
   isFileComplete,
@@ -32,6 +39,7 @@ type LinkContext = {
   readonly index: PackedIndex;
   readonly source: PackedIndex;
   readonly prepared: PreparedStage;
+  readonly cache: VerifiedCacheMode | null;
   /**
    * If true, files are linked without being verified. This is used for a large retained version, which is scrubbed soon
    * after it is restored.
@@ -56,7 +64,10 @@ function* linkDirectory(
   sourceDirectory: IndexDirectory,
   stageDirectory: IndexDirectory,
 ): StorageRoutine<void> {
-  for (const [count, entry] of unchangedEntriesIn(context, sourceDirectory, stageDirectory).entries()) {
+  const unchanged = unchangedEntriesIn(context, sourceDirectory, stageDirectory);
+  const unverified =
+    context.cache === "trust" ? yield* linkVerified(from, to, context, unchanged) : unchanged;
+  for (const [count, entry] of unverified.entries()) {
     if (count % FILES_PER_CHECKPOINT === FILES_PER_CHECKPOINT - 1) yield* checkpoint();
     yield* orElse(undefined, linkOne(from, to, context, entry));
   }
@@ -98,6 +109,34 @@ function unchangedEntriesIn(
   return unchanged;
 }
 
+/** Links the files that have a matching record in the verified-file cache, in batches. Returns the other entries. */
+function* linkVerified(
+  from: Handle,
+  to: Handle,
+  context: LinkContext,
+  entries: readonly number[],
+): StorageRoutine<readonly number[]> {
+  const { index } = context;
+  const remaining: number[] = [];
+  for (const batch of batchesOf(index, entries)) {
+    const inspected = yield* inspectEntries(from, index, batch);
+    const isWanted = batch.entries.map((entry, nth) => {
+      const file = inspected?.files[nth];
+      return file?.isVerified === true && file.links < LINKS_MAX && hasMetadataOf(file, index, entry);
+    });
+    const linked =
+      inspected === null || !isWanted.includes(true)
+        ? []
+        : yield* linkInspectedFiles(from, to, batch.names, inspected, isWanted);
+    batch.entries.forEach((entry, nth) => {
+      if (linked[nth] === 1) recordLink(context, entry);
+      else remaining.push(entry);
+    });
+    yield* checkpoint();
+  }
+  return remaining;
+}
+
 function* linkOne(from: Handle, to: Handle, context: LinkContext, entry: number): StorageRoutine<void> {
   const name = entryName(context.index, entry);
   yield* using(openFile(from, name), (file) => linkIfValid(file, to, name, context, entry));
@@ -107,11 +146,16 @@ function* linkIfValid(
   file: Handle,
   to: Handle,
   name: FileName,
-  { index, prepared, isTrusted, copyCandidates }: LinkContext,
+  context: LinkContext,
   entry: number,
 ): StorageRoutine<void> {
-  if (!(yield* isLinkable(file, index, entry, isTrusted))) return;
+  const { index, prepared, cache, isTrusted } = context;
+  if (!(yield* isLinkable(file, index, entry, cache, isTrusted))) return;
   yield* linkOpenFile(file, to, name, () => markFileMissing(index, entry, prepared.stored));
+  recordLink(context, entry);
+}
+
+function recordLink({ index, prepared, copyCandidates }: LinkContext, entry: number): void {
   markFileLinked(index, entry, prepared);
   if (copyCandidates !== null) copyCandidates[entry] = LINKED_NOW;
 }

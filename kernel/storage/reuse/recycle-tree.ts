@@ -224,7 +224,7 @@ function* moveDirectoryContents(
   for (let nth = 0; nth < names.length; nth++) {
     if (nth % NAMES_PER_CHECKPOINT === NAMES_PER_CHECKPOINT - 1) yield* checkpoint();
     const at = directory.first + nth;
-    if (isShared(recycling, at) && (yield* tryMove(from, to, names[nth] as FileName)))
+    if (isShared(recycling, at) && (yield* tryMove(from, to, names[nth] as FileName, true)))
       markRecycled(recycling, at, at + 1);
   }
   yield* checkpoint();
@@ -253,7 +253,7 @@ function* tryMoveWholeDirectory(
   if (hasSubdirectories(directory))
     yield* using(openDirectory(from, name), (dir) => collectFingerprints(dir, directory, null, stamps));
   if (!stamps.every((fingerprint) => containsFingerprint(recycling.stamps, fingerprint))) return false;
-  if (!(yield* tryMove(from, to, name))) return false;
+  if (!(yield* tryMove(from, to, name, false))) return false;
   markRecycled(recycling, directory.first - 1, directory.endBelow);
   for (const fingerprint of stamps) recycling.newFingerprints.push(fingerprint);
   return true;
@@ -263,9 +263,9 @@ function* tryMoveWholeDirectory(
  * Renames one entry, and returns false on failure. It yields the call directly for speed, because it may run once for
  * every file in the image.
  */
-function* tryMove(fromDir: Handle, toDir: Handle, name: FileName): StorageRoutine<boolean> {
+function* tryMove(fromDir: Handle, toDir: Handle, name: FileName, isFile: boolean): StorageRoutine<boolean> {
   try {
-    yield { call: "rename", fromDir, from: name, toDir, to: name, mode: "keep" };
+    yield { call: "rename", fromDir, from: name, toDir, to: name, mode: "keep", keepsRecord: isFile };
     return true;
   } catch (failure) {
     if (failure instanceof FsFailure) return false;

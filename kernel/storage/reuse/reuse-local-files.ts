@@ -21,7 +21,7 @@ import {
   sizeOf,
 } from "../../core/index/accessors.ts";
 import { type ByteString, byteString } from "../../core/base/text.ts";
-import { usingParentDirectory, writeStagedFile } from "../staging/block-io.ts";
+import { usingParentDirectory, writeWithSentinelTime } from "../staging/block-io.ts";
 import {
   type FileName,
   FsFailure,
@@ -34,6 +34,7 @@ import { sameHash } from "../io/hash-blocks.ts";
 import { loadCachedIndex } from "../database/index-file.ts";
 import { linkUnchangedFiles } from "./link-unchanged.ts";
 import { isLinkable, linkOpenFile } from "./link-file.ts";
+import type { VerifiedCacheMode } from "./verified-files.ts";
 import { imageName, partsOfPath } from "../io/on-disk-names.ts";
 import { LINKED_NOW } from "../staging/copy-prediction.ts";
 import {
@@ -86,6 +87,7 @@ export type ReuseTarget = {
   readonly current: FileName;
   readonly index: PackedIndex;
   readonly prepared: PreparedStage;
+  readonly cache: VerifiedCacheMode | null;
   /** Output: marks the hard links that the commit may have to copy. See `CopyPrediction` in `staging/copy-prediction.ts`. */
   readonly copyCandidates: Uint8Array;
 };
@@ -95,12 +97,12 @@ export type ReuseTarget = {
  * @param isTrusted  link the files without verifying their contents
  */
 export function* linkSamePaths(
-  { base, stage, current, index, prepared, copyCandidates }: ReuseTarget,
+  { base, stage, current, index, prepared, cache, copyCandidates }: ReuseTarget,
   source: ReusedImage,
   isTrusted = false,
 ): StorageRoutine<void> {
   const candidates = source.name === current ? null : copyCandidates;
-  const context = { index, source: source.index, prepared, isTrusted, copyCandidates: candidates };
+  const context = { index, source: source.index, prepared, cache, isTrusted, copyCandidates: candidates };
   const linking = usingPath(base, [source.name], (from) => linkUnchangedFiles(from, stage, context));
   yield* orElse(undefined, linking);
 }
@@ -113,9 +115,10 @@ export type BlockCopy = { readonly entry: number; readonly candidates: readonly 
  * may fill the remaining files.
  */
 export function* linkByContent(
-  { base, stage, index, prepared, copyCandidates }: ReuseTarget,
+  target: ReuseTarget,
   sources: readonly ReusedImage[],
 ): StorageRoutine<readonly BlockCopy[]> {
+  const { index, prepared, copyCandidates } = target;
   const wanted: number[] = [];
   for (let at = 0; at < index.entryCount; at++) {
     if (sizeOf(index, at) > 0 && !isFileComplete(index, prepared.stored, at)) wanted.push(at);
@@ -135,7 +138,7 @@ export function* linkByContent(
     ];
     // Hard links share the executable bit, so a file whose bit differs must be copied instead.
     const linkable = whole.filter((each) => kindOf(each.source.index, each.entry) === kindOf(index, entry));
-    if (yield* linkFirst(base, stage, index, entry, linkable, prepared.stored)) {
+    if (yield* linkFirst(target, entry, linkable)) {
       markFileLinked(index, entry, prepared);
       copyCandidates[entry] = LINKED_NOW;
       continue;
@@ -239,41 +242,25 @@ function filesByFirstBlock(
 }
 
 function* linkFirst(
-  base: Handle,
-  stage: Handle,
-  index: PackedIndex,
+  target: ReuseTarget,
   entry: number,
   candidates: readonly SourceFile[],
-  stored: Uint8Array,
 ): StorageRoutine<boolean> {
-  for (const candidate of candidates) {
-    const linked = yield* orElse(false, linkFile(base, stage, index, entry, candidate, stored));
-    if (linked) return true;
+  for (const { source, entry: from } of candidates) {
+    const linking = usingFile(target.base, source, from, (file) => linkIfValid(file, target, entry));
+    if (yield* orElse(false, linking)) return true;
   }
   return false;
 }
 
-function* linkFile(
-  base: Handle,
-  stage: Handle,
-  index: PackedIndex,
-  entry: number,
-  { source, entry: from }: SourceFile,
-  stored: Uint8Array,
-): StorageRoutine<boolean> {
-  return yield* usingFile(base, source, from, (file) => linkIfValid(file, stage, index, entry, stored));
-}
-
 function* linkIfValid(
   file: Handle,
-  stage: Handle,
-  index: PackedIndex,
+  { stage, index, prepared, cache }: ReuseTarget,
   entry: number,
-  stored: Uint8Array,
 ): StorageRoutine<boolean> {
-  if (!(yield* isLinkable(file, index, entry))) return false;
+  if (!(yield* isLinkable(file, index, entry, cache))) return false;
   yield* usingStageDirectory(stage, index, entry, (dir, name) =>
-    linkOpenFile(file, dir, name, () => markFileMissing(index, entry, stored)),
+    linkOpenFile(file, dir, name, () => markFileMissing(index, entry, prepared.stored)),
   );
   return true;
 }
@@ -308,7 +295,7 @@ function* copyBlocks(
         if (!sameHash(hash, 0, index.hashes, block)) continue;
         // Errors in reading the existing image are ignored, but an error in writing the stage must fail the request.
         yield* usingStageDirectory(stage, index, entry, (dir, name) =>
-          writeStagedFile(dir, name, offset, bytes),
+          writeWithSentinelTime(dir, name, offset, bytes),
         );
         setStored(prepared.stored, block);
         prepared.reusedBlocks += 1;

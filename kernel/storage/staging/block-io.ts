@@ -3,7 +3,13 @@ import { type BlockHash } from "../../core/model/ids.ts";
 import type { FileRange } from "../../core/index/blocks/file-ranges.ts";
 import { type ByteString, equalBytes, fromHex } from "../../core/base/text.ts";
 import { usingTree } from "../io/base-directory.ts";
-import { type FileName, FsFailure, type Handle, type StorageRoutine } from "../io/syscall-types.ts";
+import {
+  type FileName,
+  type FilePart,
+  FsFailure,
+  type Handle,
+  type StorageRoutine,
+} from "../io/syscall-types.ts";
 import {
   apart,
   close,
@@ -21,17 +27,18 @@ import {
   usingPath,
   write,
 } from "../io/syscalls.ts";
-import { mergeAdjacentRanges } from "../io/batch-syscalls.ts";
+import { createSmallFiles, hasBlake2bHashes, mergeAdjacentRanges } from "../io/batch-syscalls.ts";
 import { partsOfPath } from "../io/on-disk-names.ts";
 import { refuse } from "../io/storage-error.ts";
 import type { BlockData, DiskRequest, ImageLocation } from "../disk-requests.ts";
 import { formatFileList } from "../io/error-messages.ts";
 
 const HASH_BYTES = 32;
+/** Fewer blocks or files than this are hashed and written with single calls. */
+const BATCH_PARTS_MIN = 4;
 
-type BlockToWrite = { readonly name: FileName; readonly offset: number; readonly bytes: Uint8Array };
 /** The blocks to write into one directory, with the blocks of each file next to each other. */
-type DirectoryBatch = { readonly folders: readonly FileName[]; readonly parts: BlockToWrite[] };
+type DirectoryBatch = { readonly folders: readonly FileName[]; readonly parts: FilePart[] };
 
 /**
  * Writes a batch of blocks. Each directory and file is opened once, and adjacent blocks are merged into one write. All
@@ -39,13 +46,23 @@ type DirectoryBatch = { readonly folders: readonly FileName[]; readonly parts: B
  */
 export function* writeBlocks(request: DiskRequest<"write_blocks">): StorageRoutine<void> {
   const { place, stage, files, lengths, hashes, bytes } = request;
+  if (files.length < BATCH_PARTS_MIN || !(yield* hasBlake2bHashes(bytes, lengths, hashes)))
+    yield* verifyEachBlock(request);
+  yield* usingTree(place, stage, (dir) => writeGroups(dir, groupByDirectory(request)));
+}
+
+function* verifyEachBlock({
+  files,
+  lengths,
+  hashes,
+  bytes,
+}: DiskRequest<"write_blocks">): StorageRoutine<void> {
   let end = 0;
   for (let at = 0; at < files.length; at++) {
     const block = bytes.subarray(end, (end += lengths[at] ?? 0));
     const hash = hashes.subarray(at * HASH_BYTES, (at + 1) * HASH_BYTES);
     if (!(yield* hasHash(block, hash))) refuse("block_hash_mismatch", files[at] ?? "");
   }
-  yield* usingTree(place, stage, (dir) => writeGroups(dir, groupByDirectory(request)));
 }
 
 function groupByDirectory(request: DiskRequest<"write_blocks">): readonly DirectoryBatch[] {
@@ -74,7 +91,7 @@ function* writeGroups(stage: Handle, groups: readonly DirectoryBatch[]): Storage
 function* writeInCreatedPath(
   dir: Handle,
   directories: readonly FileName[],
-  parts: readonly BlockToWrite[],
+  parts: readonly FilePart[],
 ): StorageRoutine<void> {
   const [first, ...rest] = directories;
   if (first === undefined) yield* writeDirectoryBlocks(dir, parts);
@@ -82,7 +99,9 @@ function* writeInCreatedPath(
     yield* using(openOrCreateDirectory(dir, first), (inner) => apart(writeInCreatedPath(inner, rest, parts)));
 }
 
-function* writeDirectoryBlocks(dir: Handle, parts: readonly BlockToWrite[]): StorageRoutine<void> {
+function* writeDirectoryBlocks(dir: Handle, all: readonly FilePart[]): StorageRoutine<void> {
+  const parts =
+    all.length < BATCH_PARTS_MIN ? all : yield* createSmallFiles(dir, all, SENTINEL_MTIME_SECONDS * 1_000);
   for (let at = 0; at < parts.length; ) {
     const from = at;
     const first = parts[from];

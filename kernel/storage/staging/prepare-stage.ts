@@ -1,7 +1,7 @@
 /**
  * Creates or resumes a stage, and fills it with data that the local disk already has.
  *
- * The contents of a resumed stage are not trusted. Every block is hashed again, and rewritten if a commit had started
+ * The contents of a resumed stage are not trusted. Every block that it has written is hashed again, and rewritten if a commit had started
  * to sync the stage. A new stage first takes the unchanged parts of a spare tree (`reuse/recycle-tree.ts`). Local files are then
  * linked or copied in (`reuse/reuse-local-files.ts`).
  */
@@ -69,6 +69,7 @@ import {
 } from "../reuse/reuse-local-files.ts";
 import { missingBytes, PAGE_BYTES, remainingBytes } from "./stage-size.ts";
 import { recycleSpareTree } from "../reuse/recycle-tree.ts";
+import { inspectOpenFile, recordVerdicts, type VerifiedCacheMode } from "../reuse/verified-files.ts";
 import { treeMatchesImage } from "../recovery/verify-tree.ts";
 
 /**
@@ -97,6 +98,7 @@ export function* prepareStage(
     isKeptTrusted,
     wall,
     heritage,
+    verifiedCache,
     copyBytesMax = Infinity,
   }: DiskRequest<"prepare_stage">,
 ): StorageRoutine<PreparedStage> {
@@ -123,6 +125,7 @@ export function* prepareStage(
     prepared,
     restore,
     predecessor,
+    cache: verifiedCache ?? null,
     wall: wall ?? Infinity,
     copyBytesMax,
   };
@@ -146,6 +149,7 @@ type Preparation = {
   readonly restore: (RestoreSource & { readonly isTrusted: boolean }) | null;
   readonly wall: number;
   readonly predecessor: PredecessorInfo | null;
+  readonly cache: VerifiedCacheMode | null;
   readonly copyBytesMax: number;
 };
 
@@ -231,9 +235,9 @@ function* fillStage(
   before: IndexDirectory | null,
   preparation: Preparation,
 ): StorageRoutine<void> {
-  const { db, place, index, prepared, predecessor } = preparation;
+  const { db, place, index, prepared, predecessor, cache } = preparation;
   const copyCandidates = new Uint8Array(index.entryCount);
-  const resumed: ResumeFindings = { copyCandidates, directories: 0 };
+  const resumed: ResumeFindings = { cache, copyCandidates, directories: 0 };
   // Only watch a new stage for write-back errors. A resumed stage may have lost data before we could start watching it.
   if (before === null) yield* orElse(undefined, watch(dir));
   const isSynced = (yield* stat(dir)).mode !== FILLING_MODE;
@@ -250,7 +254,7 @@ function* fillStage(
   const directories = countUnrecycledDirectories(index, prepared) - resumed.directories;
   if (directories > 0) prepared.directoryBytes = directories * PAGE_BYTES;
   const current = imageName(nameOf(place.path));
-  const target: ReuseTarget = { base, stage: dir, current, index, prepared, copyCandidates };
+  const target: ReuseTarget = { base, stage: dir, current, index, prepared, cache, copyCandidates };
   const copies = yield* linkSources(target, preparation);
   // Predict which hard links the commit will have to copy. A failure here is harmless: the commit then refuses to make
   // the copies, and the stage is prepared again.
@@ -319,8 +323,12 @@ function* predict(target: ReuseTarget, preparation: Preparation, isNewStage: boo
   }
 }
 
-/** The hard links and the number of directories found in a resumed stage. */
-type ResumeFindings = { readonly copyCandidates: Uint8Array; directories: number };
+/** The hard links and the number of directories found in a resumed stage, and the cache with which links are verified. */
+type ResumeFindings = {
+  readonly cache: VerifiedCacheMode | null;
+  readonly copyCandidates: Uint8Array;
+  directories: number;
+};
 
 function* isOwnDirectory(dir: Handle, name: FileName): StorageRoutine<boolean> {
   const { kind, own } = yield* statName(dir, name);
@@ -381,7 +389,9 @@ function* resumeFile(
   if (size > expectedSize) yield* shorten(dir, name, expectedSize);
   const whole = size >= expectedSize ? expectedSize : size - (size % index.blockBytes);
   const digests = yield* using(openFile(dir, name), (file) =>
-    digestFile(file, whole, index.blockBytes, index.hashName),
+    shared && resumed.cache !== null
+      ? digestLinkedFile(file, index, entry, resumed.cache)
+      : digestFile(file, whole, index.blockBytes, index.hashName),
   );
   const expected = hashesOf(index, entry);
   if (shared && !equalBytes(digests, expected)) return false;
@@ -392,6 +402,21 @@ function* resumeFile(
   if (isSynced && !shared)
     yield* using(openForWrite(dir, name), (file) => rewriteBlocks(file, index, entry, prepared.stored));
   return true;
+}
+
+/** Returns the block hashes of a hard-linked file, without reading it if the verified-file cache knows them. */
+function* digestLinkedFile(
+  file: Handle,
+  index: PackedIndex,
+  entry: number,
+  cache: VerifiedCacheMode,
+): StorageRoutine<Uint8Array> {
+  const expected = hashesOf(index, entry);
+  const inspected = yield* inspectOpenFile(file, index, entry);
+  if (cache === "trust" && inspected?.files[0]?.isVerified === true) return expected;
+  const digests = yield* digestFile(file, sizeOf(index, entry), index.blockBytes, index.hashName);
+  if (inspected !== null) yield* recordVerdicts(inspected, [equalBytes(digests, expected)]);
+  return digests;
 }
 
 /** Truncates a staged file that another process has made too long. */

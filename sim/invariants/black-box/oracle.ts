@@ -151,7 +151,7 @@ export type Oracle = Checker<"onStart" | "onClockStep" | "onDiskFault" | "onFsCa
   /**
    * Records that a fault has corrupted a file. Trees that currently contain the file may differ from their image there.
    */
-  damaged(server: CheckedServer, file: string): void;
+  damaged(server: CheckedServer, file: string, isEdit?: boolean): void;
   /** Records that a fault has corrupted an index, so peers cannot fetch its image from this server. */
   indexDamaged(server: CheckedServer): void;
   /** Records that a server's disk was replaced. `from` names the server that it was cloned from, if any. */
@@ -498,9 +498,9 @@ export function createOracle(options: OracleOptions): Oracle {
       clients.reported(upload, report, (host) => (isHostile(host) ? undefined : serverOf(host)), wanted),
     ended: (upload, ok) => clients.ended(upload, ok),
     onPeerListChange: (host, addresses) => all("onPeerListChange")(host, addresses, clock()),
-    damaged(server, file) {
+    damaged(server, file, isEdit) {
       hasCorruptedFile = true;
-      damage.recordFault(server.host, clock());
+      damage.recordFault(server.host, clock(), isEdit);
       trees.damaged(server, file);
       fileWrites.damaged(server.host);
     },

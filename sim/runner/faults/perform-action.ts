@@ -360,7 +360,7 @@ function corruptFile(
   if (path === null) return false;
   cluster.coverage.hit(verb.kind, host);
   cluster.hasDataLoss = true;
-  if (verb.place === "images") cluster.oracle.damaged(server, path);
+  if (verb.place === "images") cluster.oracle.damaged(server, path, verb.kind === "edit");
   else cluster.oracle.indexDamaged(server);
   return true;
 }

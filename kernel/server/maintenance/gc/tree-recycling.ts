@@ -6,7 +6,7 @@
  *
  * Recycling relies on a path's lineage: the in-memory record of which files stayed unchanged across this process's own
  * commits. Whenever the lineage might be wrong, it must be discarded. Its spare trees are then deleted, its other old
- * trees expire normally, and the next version is hard-linked and verified in full.
+ * trees expire normally, and the next version is hard-linked file by file.
  */
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
@@ -268,9 +268,4 @@ export function discardLineages(node: NodeState, matches: (directory: DirectoryC
 /** Returns the stage names of the spare trees at a path. */
 export function spareStagesAt({ gc }: NodeState, path: VPath): readonly string[] {
   return gc.lineages.get(path)?.spares.map(({ spare }) => spare.stage) ?? [];
-}
-
-/** Returns true if a commit at this path may reuse files from a spare tree without verifying them. */
-export function mayRecycleFiles({ gc }: NodeState, path: VPath): boolean {
-  return gc.lineages.has(path) || gc.successors.has(path);
 }

@@ -11,13 +11,12 @@
  * files, so damage in one causes all to be scrubbed again. After an unclean shutdown, the first pass starts
  * immediately.
  *
- * A path with a download in progress is skipped, because the commit of a small image verifies it anyway. The commit of
- * a large image verifies only the changes, so its scrub is postponed and resumes at the same file in the next version.
+ * A commit may read only the changed files. The scrub of a path with a download in progress is therefore postponed,
+ * and resumes at the same file in the next version.
  *
  * Scrubbing issues at most one disk request per gossip round, which leaves most of the disk bandwidth to uploads.
  */
 import { basesOf, entriesOf, getEntry, idleImageAt } from "../../../reconciliation/catalog.ts";
-import { mayRecycleFiles } from "../gc/tree-recycling.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import { type ImageId, joinVPath, type MonoMs, parentOf, type VPath } from "../../../core/model/ids.ts";
 import { cachedIndex } from "../../../core/index/cache.ts";
@@ -120,12 +119,12 @@ function nextInPass(node: NodeState): ScrubProgress | null {
     if (state.damaged.has(path)) continue; // suspects have their own schedule
     const progress = newProgressFor(node, path);
     if (progress !== null) return progress;
-    if (mayRecycleFiles(node, path) && !state.postponed.has(path)) state.postponed.set(path, null);
+    if (!state.postponed.has(path)) state.postponed.set(path, null);
   }
 }
 
 function postpone(node: NodeState, { path, index, from, cursor }: ScrubProgress): void {
-  if (!mayRecycleFiles(node, path) || node.scrub.damaged.has(path)) return;
+  if (node.scrub.damaged.has(path)) return;
   node.scrub.postponed.set(path, index === null ? (cursor ?? null) : scrubCursorAt(index, from));
 }
 

@@ -74,6 +74,7 @@ import {
   withSpaceLimit,
 } from "../../maintenance/gc/space-reservations.ts";
 import { recordRecyclingResult, withSpareTree } from "../../maintenance/gc/tree-recycling.ts";
+import { withVerifiedCache } from "../../maintenance/scrub/cache-trust.ts";
 import { countTransfer } from "../../maintenance/gc/transfer-counters.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
 import { probePeerVersions, nonUtf8NameMessage } from "../../cluster/membership/version-detection.ts";
@@ -354,7 +355,7 @@ export function applyDownloadActions(node: NodeState, actions: readonly Download
       case "disk": {
         const { path, pending } = each.download;
         const sourced = withSpareTree(node, each.download, withRetainedTree(node, path, each.request));
-        const request = withSpaceLimit(node, each.download, sourced);
+        const request = withSpaceLimit(node, each.download, withVerifiedCache(node, each.download, sourced));
         cacheWrittenBlocks(node.downloads.recent, each.download, request);
         requestDisk(node, { kind: "fetch", path, stage: pending.stage, purpose: each.purpose }, request);
         if (each.purpose.kind === "commit") setPathActivity(node.catalog, path, "committing");

@@ -1,6 +1,7 @@
 /**
  * Checks that servers detect damaged images: by the next scrub pass, and before they send a receipt to a client that
- * uploads the same image again.
+ * uploads the same image again. A new version must also replace a file that another program has edited, unless it is
+ * built from a spare tree.
  */
 import { DEFAULT_LIMITS, type Limits } from "../../../../kernel/boundary/config.ts";
 import { byteString, fromHex } from "../../../../kernel/core/base/text.ts";
@@ -13,8 +14,8 @@ import type { CheckedServer, PublishedTreeChecker } from "./published-trees.ts";
 import { Violation } from "../violation.ts";
 
 export type DamageDetectionChecker = Checker<"onStart" | "onTraceEvent" | "onStep"> & {
-  /** Records that a fault has modified a server's files or replaced its disk. */
-  recordFault(host: string, time: number): void;
+  /** Records that a fault has modified a server's files or replaced its disk. An edit also changes the file's times. */
+  recordFault(host: string, time: number, isEdit?: boolean): void;
   /**
    * Returns the path of the first damaged image that the server should have detected. `isRegular` means that scrubs run
    * every few seconds.
@@ -37,6 +38,7 @@ const ACTIVITY_EVENTS: readonly string[] = [
 const INTERRUPTION_EVENTS: readonly string[] = ["download_aborted", "directory_added", "disk_failed"];
 /** The simulation does not wait for a first scrub pass that starts later than this. */
 const FIRST_PASS_MS_MAX = 12_000;
+const PAGE_BYTES = 4_096;
 
 /**
  * Creates the checker. A server may confirm an image of more than `readAtOnceBlocks` blocks before it has verified it
@@ -45,11 +47,18 @@ const FIRST_PASS_MS_MAX = 12_000;
 export function createDamageDetectionChecker(
   ledger: UploadLedger,
   trees: Pick<PublishedTreeChecker, "shownAt">,
-  { readAtOnceBlocks: atOnceBlocks, scrubAfterMs, spareEntriesMin }: Limits = DEFAULT_LIMITS,
+  {
+    readAtOnceBlocks: atOnceBlocks,
+    scrubAfterMs,
+    spareEntriesMin,
+    verifiedCacheBytesMin,
+  }: Limits = DEFAULT_LIMITS,
 ): DamageDetectionChecker {
   /** By server: the time of the last file corruption, and the time at which the server detected an unclean shutdown. */
   const changedAt = new Map<string, number>();
   const uncleanStartAt = new Map<string, number>();
+  /** The servers that may have damaged files whose times are unchanged. */
+  const silentlyDamaged = new Set<string>();
   /**
    * By host and path: the damaged images that the current process has detected, and the time of the last upload
    * activity.
@@ -68,11 +77,12 @@ export function createDamageDetectionChecker(
 
   /**
    * Returns true if the first scrub pass must read this image even if new versions arrive, because a commit that reuses
-   * a spare tree does not verify every file. This applies only if all images use spare trees, and to damage that
-   * precedes the first pass.
+   * a spare tree or the verified-file cache does not read every file. This applies only if all images use one of them,
+   * and to damage that precedes the first pass.
    */
   function mustScrub({ host, append }: CheckedServer, location: string): boolean {
-    if (spareEntriesMin > 1 || scrubAfterMs > FIRST_PASS_MS_MAX || append) return false;
+    if (Math.min(spareEntriesMin, verifiedCacheBytesMin) > 1 || scrubAfterMs > FIRST_PASS_MS_MAX || append)
+      return false;
     const changed = changedAt.get(host) ?? 0;
     return (committedAt.get(location) ?? Infinity) < changed && changed < (firstPassAt.get(host) ?? 0);
   }
@@ -92,12 +102,24 @@ export function createDamageDetectionChecker(
   }
 
   /**
-   * Returns true if a new version may inherit damage from a spare tree, whose unchanged files are not read unless
-   * damage was detected before.
+   * Returns true if a new version may inherit undetected damage: any damage from a spare tree, whose files are not
+   * examined, and bit rot from a file that the verified-file cache vouches for.
    */
-  function mayInherit(location: string, path: string, ids: readonly number[]): boolean {
-    const upload = ledger.uploadsAt(path).find(({ id }) => ids.includes(id));
-    return !detected.has(location) && (upload?.content.size ?? 0) + 1 >= spareEntriesMin;
+  function mayInherit(host: string, path: string, ids: readonly number[]): boolean {
+    if (detected.has(locationKey(host, path))) return false;
+    const entries = [
+      ...(ledger
+        .uploadsAt(path)
+        .find(({ id }) => ids.includes(id))
+        ?.content.values() ?? []),
+    ];
+    const bytes = entries.reduce(
+      (sum, each) => sum + PAGE_BYTES + (each.kind === "file" ? each.bytes.length : 0),
+      PAGE_BYTES,
+    );
+    return (
+      entries.length + 1 >= spareEntriesMin || (silentlyDamaged.has(host) && bytes >= verifiedCacheBytesMin)
+    );
   }
 
   function checkReceipt(host: string, path: string, image: string, isCommit: boolean): void {
@@ -107,7 +129,7 @@ export function createDamageDetectionChecker(
     const { ids, isCorrupted } = trees.shownAt(host, path);
     if (!isCorrupted || since === undefined || since <= (changedAt.get(host) ?? 0) || !fitsImmediateCheck())
       return;
-    if (isCommit && mayInherit(location, path, ids)) return;
+    if (isCommit && mayInherit(host, path, ids)) return;
     const isServed = ids.some((id) => {
       const signed = ledger.signed.get(id);
       return signed !== undefined && byteString(fromHex(signed.image)) === image;
@@ -122,7 +144,10 @@ export function createDamageDetectionChecker(
       for (const map of [detected, acceptedAt, committedAt])
         for (const location of map.keys()) if (location.startsWith(`${host} `)) map.delete(location);
     },
-    recordFault: (host, time) => void changedAt.set(host, time),
+    recordFault(host, time, isEdit = false) {
+      changedAt.set(host, time);
+      if (!isEdit) silentlyDamaged.add(host);
+    },
     onTraceEvent({ host, mark, path, time }) {
       if (mark === "last_run_cut") uncleanStartAt.set(host, time);
       const location = locationKey(host, path);

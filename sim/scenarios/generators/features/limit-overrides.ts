@@ -61,6 +61,7 @@ const OVERRIDE_VALUES: Readonly<Partial<Record<keyof Limits, readonly number[]>>
   indexCacheBytesMax: [1, 2_000],
   downloadIndexBytesMax: [1],
   baseDirsInPacketMax: [1, 2],
+  verifiedCacheBytesMin: [1],
   spareEntriesMin: [1, 4],
 };
 

@@ -1,6 +1,6 @@
 /**
- * Scenario template: a series of small updates to one image, on servers that recycle replaced trees as stages, with
- * faults that affect those trees and versions.
+ * Scenario template: a series of small updates to one image, on servers that recycle replaced trees as stages or use the
+ * verified-file cache, with faults that affect those trees and versions.
  *
  * Only a few entries vary, so an update often reverts an earlier change.
  */
@@ -27,6 +27,9 @@ const UPDATE_FAULTS: readonly ((context: UpdateContext) => string)[] = [
   ({ at, pick, below, time }) =>
     `${at(time - 100)} when n1 ${pick(`preparing call=rename:${1 + below(8)}`, `committing call=*:${1 + below(150)}`, `cleaning call=*:${1 + below(40)}`)} ${pick(...CRASHES)}\n${at(time + 2_500)} start n1`,
   ({ at, time }) => `${at(time + 400)} crash n1 disk=weak\n${at(time + 500)} start n1`,
+  // Restart the server cleanly, so that it saves and loads the verified-file cache. A file may be edited meanwhile.
+  ({ at, pick, below, time }) =>
+    `${at(time + 400)} restart n1${pick("", `\n${at(time + 450)} edit n1 images nth=${below(40)}`)}`,
   // Fail a disk call while the server prepares, commits or cleans up.
   ({ at, pick, below, time }) =>
     `${at(time - 100)} when n1 ${pick("preparing", "committing", "cleaning")} call=*:${1 + below(60)} fail n1 ${pick("rename", "sync", "*")} ${pick("io", "no_space")} count=${1 + below(2)}`,
@@ -90,7 +93,8 @@ export function incrementalUpdatesTemplate(random: TemplateRandom): string {
   );
   const rejected = SMALL_CHANGE_CONTENTS.from + (contents[3] ?? 0);
   const settings = [
-    `cluster ${servers} spareEntriesMin=1`,
+    `cluster ${servers} `,
+    pick("spareEntriesMin=1", "spareEntriesMin=1 verifiedCacheBytesMin=1", "verifiedCacheBytesMin=1"),
     isQuick ? pick(" oldTreeGraceMs=1", " oldTreeGraceMs=1", "") : "",
     pick("", "", " versions=1", " versions=2"),
     pick("", "", "", " check=yes", ` check=${rejected}`, " after=yes"),

@@ -11,19 +11,23 @@ import {
   type FsValue,
   type Handle,
   type BatchCall,
+  type BatchWriteCall,
   FINGERPRINT_WORDS,
   type FingerprintQuery,
   type StorageRoutine,
 } from "../../../../kernel/storage/io/syscall-types.ts";
 import {
+  createFile,
   digest,
   digestBlocks,
   openFile,
   orElse,
   read,
+  setTimes,
   stat,
   statName,
   using,
+  write,
 } from "../../../../kernel/storage/io/syscalls.ts";
 import { concatChunks } from "../../../../kernel/storage/io/batch-syscalls.ts";
 import { runRoutine } from "../../../../kernel/storage/io/interpreter.ts";
@@ -90,6 +94,41 @@ function* runBatch(call: BatchCall, now: number): StorageRoutine<FsValue> {
   }
 }
 
+export function performBatchWrite(call: BatchWriteCall, perform: (call: FsCall) => FsValue): FsValue {
+  return runRoutine({ perform }, runBatchWrite(call));
+}
+
+function* runBatchWrite(call: BatchWriteCall): StorageRoutine<FsValue> {
+  switch (call.call) {
+    case "digest_ranges": {
+      const digests: Uint8Array[] = [];
+      let end = 0;
+      for (const length of call.lengths)
+        digests.push(yield* digest("blake2b/256", call.bytes.subarray(end, (end += length))));
+      return concatChunks(digests);
+    }
+    case "write_names": {
+      const created = new Uint8Array(call.parts.length);
+      for (const [nth, { name, offset, bytes }] of call.parts.entries()) {
+        if (offset !== 0) continue;
+        const create = using(createFile(call.dir, name), function* (file) {
+          yield* write(file, 0, bytes);
+          yield* setTimes(file, call.ms);
+          created[nth] = 1;
+        });
+        yield* orElse(undefined, create);
+      }
+      return created;
+    }
+    case "set_times_names":
+      for (const [nth, name] of call.names.entries())
+        yield* using(openFile(call.dir, name), (file) => setTimes(file, call.ms[nth] ?? 0));
+      return undefined;
+    default:
+      return unreachable(call);
+  }
+}
+
 function* compareFingerprints(
   dir: Handle,
   { starts, bytes, stamps, plain }: FingerprintQuery,
@@ -112,7 +151,7 @@ function* compareFingerprints(
 /**
  * Builds the stat fingerprint of a file. The simulated clock ticks on every change, so a fingerprint never misses one.
  */
-function fingerprintOf({ identity, changed, size }: FileStat): readonly number[] {
+export function fingerprintOf({ identity, changed, size }: FileStat): readonly number[] {
   const [mtime, ctime] = changed.split(":");
   const words = [...identity.split(":"), 0, size, 0, mtime, 0, ctime].map(Number);
   return Array.from({ length: FINGERPRINT_WORDS }, (_, at) => words[at] ?? 0);

@@ -14,7 +14,8 @@ import type { Crypto } from "../../determinism/cached-crypto.ts";
 import { equalBytesFast } from "../../determinism/byte-interning.ts";
 import { sampleErrorCount, withErrorReported } from "../state/writeback-errors.ts";
 import { type DiskLog, syncFile } from "../state/write-log.ts";
-import { performBatchCall } from "./batch-calls.ts";
+import { performBatchCall, performBatchWrite } from "./batch-calls.ts";
+import { createSimVerifiedFiles } from "./verified-files.ts";
 import { handleModifiedBy, type Mount, type MountTable } from "../state/mounts.ts";
 import {
   type DirectoryNode,
@@ -82,7 +83,7 @@ export type FaultHook = (call: FsCall) => FsCode | null;
 export type DiskCalls = {
   readonly perform: (call: FsCall) => FsValue;
   readonly handles: ReadonlyMap<Handle, OpenHandle>;
-  /** Closes all handles and releases all locks. */
+  /** Closes all handles, releases all locks and forgets the verified-file cache, as the end of a process does. */
   readonly closeAllHandles: () => void;
   readonly setFaultHook: (hook: FaultHook | null) => void;
   readonly setNames: (root: RootName, rule: FileNameRule) => void;
@@ -121,6 +122,7 @@ export function createDiskCalls(
   const handles = new Map<Handle, OpenHandle>();
   const locks = new Map<Inode, Handle>();
   const watches = new Map<Inode, Handle>();
+  const verified = createSimVerifiedFiles(perform);
   let hook: FaultHook | null = null;
   const rules = new Map<RootName, FileNameRule>();
   let calls = 0;
@@ -337,7 +339,7 @@ export function createDiskCalls(
         if (node.kind !== "file") return fail("not_permitted");
         if (node.links === 0) return fail("missing");
         if (node.links >= LINKS_MAX) return fail("too_many_links");
-        touch(node, false);
+        verified.keepRecord(node, () => touch(node, false));
         applyEdits([{ dir, name: call.name, from: null, to: node }]);
         return undefined;
       }
@@ -372,7 +374,8 @@ export function createDiskCalls(
           if (to.kind === "directory" && to.entries.size > 0) return fail("exists");
         }
         if ((mountAt(call.fromDir, call.from) ?? mountAt(call.toDir, call.to)) !== null) return fail("busy");
-        touch(from, false);
+        if (call.keepsRecord === true) verified.keepRecord(from, () => touch(from, false));
+        else touch(from, false);
         if (to !== null) touch(to, false);
         applyEdits([
           {
@@ -389,7 +392,8 @@ export function createDiskCalls(
         const from = existing(call.dir, call.name);
         if (from.kind === "directory") return fail("is_a_directory");
         if (mountAt(call.dir, call.name) !== null) return fail("busy");
-        touch(from, false);
+        if (handleState(call.dir).isConfined) verified.keepRecord(from, () => touch(from, false));
+        else touch(from, false);
         applyEdits([{ dir: directory(call.dir), name: call.name, from, to: null }]);
         return undefined;
       }
@@ -438,6 +442,16 @@ export function createDiskCalls(
       case "digest_names":
       case "read_names":
         return performBatchCall(call, perform, log.now());
+      case "digest_ranges":
+      case "write_names":
+      case "set_times_names":
+        return performBatchWrite(call, perform);
+      case "inspect_names":
+      case "link_names":
+      case "record_verified":
+      case "export_verified":
+      case "import_verified":
+        return verified.perform(call);
       case "checkpoint":
         return undefined;
       default:
@@ -532,6 +546,7 @@ export function createDiskCalls(
       rootHandles.clear();
       locks.clear();
       watches.clear();
+      verified.clear();
     },
     setFaultHook(next) {
       hook = next;

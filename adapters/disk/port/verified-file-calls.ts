@@ -1,0 +1,134 @@
+/**
+ * The file-system calls that use the verified-file table (`kernel/storage/io/verified-file-table.ts`).
+ *
+ * Linking, renaming and unlinking a file change its ctime, which would invalidate its record. Each such call is
+ * therefore bracketed by two stat calls, and the record is carried from the first fingerprint to the second. An error in
+ * those extra calls only loses the record.
+ */
+import { constants } from "node:fs";
+import {
+  FINGERPRINT_WORDS,
+  type FileInspection,
+  type FileName,
+  type FsCall,
+  type InspectedFile,
+} from "../../../kernel/storage/io/syscall-types.ts";
+import {
+  addRecord,
+  carryRecord,
+  hasRecord,
+  isRecorded,
+  removeRecord,
+  type VerifiedFileTable,
+} from "../../../kernel/storage/io/verified-file-table.ts";
+import { hasFraction } from "../../../kernel/storage/source/stat-fingerprints.ts";
+import { closeQuietly } from "../../process/io/os-error.ts";
+import type { TimestampTrust } from "../linux/file-system-types.ts";
+import * as libc from "../linux/libc.ts";
+import { lastStat, loadStatAt, loadStatByFd, tryLoadStat } from "../linux/stat.ts";
+
+const O_PATH_NOFOLLOW_CLOEXEC = 0o10000000 | constants.O_NOFOLLOW | 0o2000000; // Node has only the second flag.
+
+type CallOf<Name extends FsCall["call"]> = Extract<FsCall, { readonly call: Name }>;
+
+const before = new Uint32Array(FINGERPRINT_WORDS);
+const after = new Uint32Array(FINGERPRINT_WORDS);
+
+export function inspectNames(
+  table: VerifiedFileTable,
+  { dir, names, keys }: CallOf<"inspect_names">,
+  timestampTrust: (dir: number, device: number) => TimestampTrust,
+): FileInspection {
+  const count = Math.max(1, names.length);
+  const stamps = new Uint32Array(count * FINGERPRINT_WORDS);
+  const files: (InspectedFile | null)[] = [];
+  loadStatByFd(dir);
+  const isLocal = timestampTrust(dir, lastStat.device()) !== "none";
+  for (let nth = 0; nth < count; nth++) {
+    if ((names.length > 0 && !loadStatIfPresent(dir, names[nth] as FileName)) || lastStat.kind() !== "file") {
+      files.push(null);
+      continue;
+    }
+    const at = nth * FINGERPRINT_WORDS;
+    lastStat.putStamp(stamps, at);
+    files.push({
+      size: lastStat.size(),
+      mode: lastStat.mode(),
+      links: lastStat.links(),
+      own: lastStat.isOwn(),
+      identity: `${stamps[at]}:${stamps[at + 1]}:${stamps[at + 2]}`,
+      modified: lastStat.modified(),
+      modifiedMs: lastStat.modifiedMs(),
+      hasHoles: lastStat.hasHoles(),
+      isCacheable: isLocal && hasFraction(lastStat.changedMs()),
+      isVerified: keys.length > 0 && isRecorded(table, stamps, keys, nth),
+    });
+  }
+  return { files, stamps };
+}
+
+function loadStatIfPresent(dir: number, name: FileName): boolean {
+  if (tryLoadStat(dir, name)) return true;
+  if (libc.wasMissing()) return false;
+  loadStatAt(dir, name); // This throws the error, unless it was transient.
+  return true;
+}
+
+export function recordVerified(
+  table: VerifiedFileTable,
+  { stamps, keys, isVerified }: CallOf<"record_verified">,
+): void {
+  for (let nth = 0; nth < isVerified.length; nth++) {
+    if (isVerified[nth] === true) addRecord(table, stamps, keys, nth);
+    else removeRecord(table, stamps, nth);
+  }
+}
+
+export function linkNames(
+  table: VerifiedFileTable,
+  { dir, toDir, names, stamps, isWanted }: CallOf<"link_names">,
+): Uint8Array {
+  const linked = new Uint8Array(names.length);
+  for (let nth = 0; nth < names.length; nth++) {
+    const name = names[nth] as FileName;
+    if (isWanted[nth] !== true || !libc.tryLinkName(dir, toDir, name)) continue;
+    if (loadFingerprint(toDir, name, after) && carryRecord(table, stamps, nth, after)) linked[nth] = 1;
+    else libc.unlinkat(toDir, name);
+  }
+  return linked;
+}
+
+export function linkKeepingRecord(table: VerifiedFileTable, { handle, dir, name }: CallOf<"link">): void {
+  const isKnown = loadFingerprint(handle, "", before) && hasRecord(table, before);
+  libc.linkDescriptor(handle, dir, name);
+  if (isKnown && loadFingerprint(handle, "", after)) carryRecord(table, before, 0, after);
+}
+
+export function renameKeepingRecord(table: VerifiedFileTable, call: CallOf<"rename">, flags: number): void {
+  const isKnown = loadFingerprint(call.fromDir, call.from, before) && hasRecord(table, before);
+  libc.renameat2(call.fromDir, call.from, call.toDir, call.to, flags);
+  if (isKnown && loadFingerprint(call.toDir, call.to, after)) carryRecord(table, before, 0, after);
+}
+
+export function unlinkKeepingRecord(table: VerifiedFileTable, { dir, name }: CallOf<"unlink">): void {
+  if (!loadFingerprint(dir, name, before) || !hasRecord(table, before)) return libc.unlinkat(dir, name);
+  // We do not know the file's other names, so only a descriptor can show its new ctime.
+  const fd = lastStat.links() > 1 ? libc.tryOpenat(dir, name, O_PATH_NOFOLLOW_CLOEXEC, 0) : -1;
+  if (fd < 0) {
+    removeRecord(table, before, 0);
+    return libc.unlinkat(dir, name);
+  }
+  try {
+    libc.unlinkat(dir, name);
+    if (loadFingerprint(fd, "", after)) carryRecord(table, before, 0, after);
+  } finally {
+    closeQuietly(fd);
+  }
+}
+
+/** Loads the fingerprint of a name, or of `dir` itself if the name is empty. Returns false on any error. */
+function loadFingerprint(dir: number, name: string, into: Uint32Array): boolean {
+  if (!tryLoadStat(dir, name)) return false;
+  lastStat.putStamp(into, 0);
+  return true;
+}

@@ -1,0 +1,40 @@
+/**
+ * Decides whether a download may skip reading files that the verified-file cache vouches for
+ * (`kernel/storage/reuse/verified-files.ts`).
+ *
+ * The cache detects writes but not bit rot. A download therefore reads every file that it links whenever there is a
+ * reason to suspect one. Its commit can always trust the cache, because the preparation has just renewed or removed the
+ * records.
+ */
+import type { Download } from "../../../block-scheduling/download-state.ts";
+import { getEntry } from "../../../reconciliation/catalog.ts";
+import type { DiskRequest } from "../../../storage/disk-requests.ts";
+import { PAGE_BYTES } from "../../../storage/staging/stage-size.ts";
+import type { NodeState } from "../../state/node-state.ts";
+
+/** Extends a download's disk request with the way in which it may use the cache. */
+export function withVerifiedCache(node: NodeState, download: Download, request: DiskRequest): DiskRequest {
+  if (request.kind !== "prepare_stage" && request.kind !== "ready_stage" && request.kind !== "commit")
+    return request;
+  if (!usesVerifiedCache(node, download)) return request;
+  if (request.kind !== "prepare_stage") return { ...request, verifiedCache: "trust" };
+  return { ...request, verifiedCache: isSuspect(node, download, request) ? "refresh" : "trust" };
+}
+
+/** Returns true if the image is large enough for the cache. Each entry counts as one page, for the cost of opening it. */
+export function usesVerifiedCache({ config }: NodeState, { index }: Download): boolean {
+  return (
+    index !== null && index.totalBytes + index.entryCount * PAGE_BYTES >= config.limits.verifiedCacheBytesMin
+  );
+}
+
+function isSuspect(
+  { catalog, scrub }: NodeState,
+  { path, pending, failures }: Download,
+  { sources, kept }: DiskRequest<"prepare_stage">,
+): boolean {
+  const isRepair = getEntry(catalog, path).committed?.image === pending.image;
+  // Retained versions are not scrubbed, so nothing would have noticed bit rot in them.
+  const isRestore = kept !== undefined;
+  return failures > 0 || isRepair || isRestore || sources.some((source) => scrub.damaged.has(source.path));
+}
