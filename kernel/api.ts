@@ -21,6 +21,10 @@ export * as reader from "./client/read/reader.ts";
 /** A client that discovers the servers of a cluster and collects their status. */
 export * as survey from "./client/survey/survey.ts";
 
+// A conditional change is a routine that combines runs of the three clients. See `client/update/routine.ts`.
+export { applyChange } from "./client/update/change.ts";
+export { commitMountChanges } from "./client/update/mount-commit.ts";
+
 // To perform a `disk` effect, `routineFor` turns its request into a generator of file-system calls, and `runRoutine`
 // executes that generator.
 export { routineFor } from "./storage/request-table.ts";

@@ -105,6 +105,7 @@ const KERNEL_INTERFACE = [
   "client/survey/audit.ts",
   "client/survey/release-history.ts",
   "client/survey/survey.ts",
+  "client/update/",
   "client/upload/replace-outcome.ts",
   "client/upload/uploader.ts",
   "core/base/assert.ts",

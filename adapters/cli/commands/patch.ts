@@ -3,11 +3,12 @@
  *
  * The command downloads and verifies the index, applies the changes to it, and uploads the result as one conditional
  * replace. The client needs only the files that `--put` adds.
- *
- *   read -> changed -> staged -> uploading <-> polling the servers -> deployed | superseded (-> read, with --redo)
+ * `kernel/client/update/change.ts` decides when to read, upload and redo.
  */
 import { buffer } from "node:stream/consumers";
 import { Option } from "commander";
+import { applyChange, type PreparedChange } from "../../../kernel/client/update/change.ts";
+import type { BaseVersion } from "../../../kernel/client/update/read-base.ts";
 import { unreachable } from "../../../kernel/core/base/assert.ts";
 import { differencesBetween } from "../../../kernel/core/index/trees/difference.ts";
 import { applyEdits, type EditResult } from "../../../kernel/core/index/trees/edit.ts";
@@ -26,7 +27,6 @@ import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
 import { pluralise } from "../../plural.ts";
 import { jsonObject } from "../output/json/json-schema.ts";
-import { newestTimestampOf } from "../output/notices/version-origin.ts";
 import { CHANGE_REASONS, READ_REASONS, formatReasonText } from "../output/reason-codes.ts";
 import { formatDeployedThenReplaced, formatSuperseded } from "../output/plain/messages.ts";
 import { formatBytes, quoted, shortId, textOfPath } from "../output/text-formatting.ts";
@@ -67,26 +67,37 @@ import {
   findSuspiciousSource,
   findSuspiciousTarget,
 } from "../workflows/update/suspicious-names.ts";
+import { failRead } from "../workflows/read/read-image.ts";
 import {
-  withEntryPoints,
-  failRead,
-  type BaseVersionRead,
-  checkOldImage,
-  readBaseVersion,
-} from "../workflows/read/read-image.ts";
-import { replaceVersion } from "../workflows/update/conditional-replace.ts";
+  createReplaceSession,
+  formatOldImageMismatch,
+  replaceExitStatusOf,
+  replaceSettingsOf,
+} from "../workflows/update/conditional-replace.ts";
+import { locally, runUpdateRoutine } from "../workflows/update/run-routine.ts";
 import {
   isWriteError,
   runWithCleanup,
   createTemporaryDirectory,
   formatTemporaryFileError,
 } from "../workflows/local/temporary-directory.ts";
-import { trustScopeOf, loadTrustPolicy } from "../workflows/trust/trusted-keys.ts";
+import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../workflows/trust/trusted-keys.ts";
 import { areAllServersLegacy, copyFromVersion } from "../workflows/upload/legacy-block-prefetch.ts";
 
 const PRIVATE_NAMES_MAX = 100; // Maximum number of private file names in a warning, the same limit as for a directory upload.
 
-type BaseVersion = Extract<BaseVersionRead, { ok: true }>;
+/** The state of one `ciruela patch` across its attempts. */
+type PatchRun = {
+  readonly command: PatchCommand;
+  readonly reporter: Reporter;
+  readonly changes: readonly PatchChange[];
+  readonly trust: TrustPolicy;
+  expanded: ExpandedPatch;
+  /** The number of the current scan of the local files. A scan is repeated if a file changes during it. */
+  scans: number;
+  /** The staging directory of the current attempt. */
+  directory: string | null;
+};
 type ChangeArguments = readonly { readonly name: string; readonly text: string }[];
 
 /**
@@ -167,114 +178,134 @@ async function patch(
   if (!first.ok) return reporter.fail("source", first.detail, SYSEXIT.noInput);
   const trust = await loadTrustPolicy(command, command.path, keys);
   if (!trust.ok) return reporter.fail("keys", trust.detail, SYSEXIT.config);
-  const { path } = command;
-  let expanded = first.value;
-  let redosLeft = command.redo;
-  let scans = 1;
-  /**
-   * Scans the local files again after one has changed. Returns null if the attempt can be retried, or else an exit
-   * status.
-   */
-  const rescan = async (changed: Buffer): Promise<number | null> => {
-    const refusal = await awaitRescan(changed, scans++, reporter);
-    if (refusal !== null) return reporter.fail("source_changed", refusal, SYSEXIT.local);
-    const rescanned = await expandPatch(changes, expanded);
-    if (!rescanned.ok) return reporter.fail("source", rescanned.detail, SYSEXIT.noInput);
-    expanded = rescanned.value;
-    return null;
+  const run: PatchRun = {
+    command,
+    reporter,
+    changes,
+    trust: trust.value,
+    expanded: first.value,
+    scans: 1,
+    directory: null,
   };
-  for (;;) {
-    const baseVersion = await readBaseVersion(
-      command,
-      { kind: "index" },
-      trust.value,
-      reporter,
-      command.dryRun ? { waitMs: 0 } : {},
-    );
-    if (!baseVersion.ok) return failRead(reporter, path, baseVersion);
-    if (baseVersion.index.hashName !== "blake2b/256" || baseVersion.index.blockBytes !== BLOCK_BYTES)
-      return failRead(reporter, path, errorResult("unsupported"));
-    const mismatch = checkOldImage(command, baseVersion.index.image);
-    if (mismatch !== null)
-      return reporter.fail("superseded", mismatch, SYSEXIT.again, { winner: baseVersion.index.image });
-    const suspiciousName = findSuspiciousTarget(changes, baseVersion.index);
-    if (suspiciousName !== null)
-      return reporter.fail(
-        "usage",
-        `--changes ${quoted(command.changesFile ?? "")}: ${suspiciousName}`,
-        SYSEXIT.usage,
-      );
-    const edited = applyEdits(baseVersion.index, expanded.edits);
-    if (!edited.ok) {
-      const change = changes[expanded.changeOf[Number(edited.detail)] ?? 0];
-      const advice = edited.code === "no_such_entry" ? suspiciousNameHint(change) : "";
-      const message = `${path}: ${formatChange(change)}: ${edited.code}: ${formatReasonText(CHANGE_REASONS[edited.code])}${advice}`;
-      return reporter.fail(
-        edited.code,
-        message,
-        edited.code === "no_such_entry" ? SYSEXIT.noInput : SYSEXIT.data,
-      );
-    }
-    const refusal = await checkSignerOfRead(trustScopeOf(command, path), baseVersion, trust.value, reporter);
-    if (refusal !== null) return reporter.fail("not_signed", refusal, SYSEXIT.data);
-    const temporary = createTemporaryDirectory("ciruela-patch-");
-    if (!temporary.ok) return reporter.fail(temporary.code, temporary.detail, SYSEXIT.local);
-    const directory = temporary.value;
-    /** Stages and uploads the patch once. Returns the exit status, or null if the patch must be applied again. */
-    const attempt = async (): Promise<number | null> => {
-      const staged = await stagePatchFiles(edited.value, expanded, directory, scans);
-      if (!staged.ok) {
-        const status = staged.code === "source" ? SYSEXIT.noInput : SYSEXIT.local;
-        return reporter.fail(staged.code, staged.detail, status);
-      }
-      if (staged.value !== null) return await rescan(staged.value);
-      scans = 1;
-      if (command.dryRun) return await dryRun(baseVersion, edited.value, directory, reporter);
-      const missing = await stageForLegacyServers(command, baseVersion, edited.value, directory);
-      if (missing !== null) {
-        const status = missing.code === "local_disk" ? SYSEXIT.local : SYSEXIT.unreachable;
-        return reporter.fail(missing.code, missing.detail, status);
-      }
-      const { index, origin, entryPoints } = baseVersion;
-      const source = {
-        source: directory as RootName,
-        base: edited.value.base,
-        baseText: { text: baseVersion.text, runs: edited.value.runs },
-        newest: newestTimestampOf(origin),
-        oldImage: index.image,
-      };
-      const result = await replaceVersion(withEntryPoints(command, entryPoints), source, keys, {
-        reporter,
-        redosLeft,
-        arriving: origin.arriving?.image ?? null,
-        change: { before: index, base: edited.value.base, directory, trust: trust.value },
-        rewriteReport: (report) => rewriteScanReport(report, path, expanded),
-      });
-      if (!("by" in result)) return result.status;
-      const message = formatSuperseded(path, displayId(reporter, result.by));
-      if (result.kind === "superseded")
-        return reporter.fail(
-          "superseded",
-          `${message}: run the command again, or use --redo`,
-          SYSEXIT.again,
-          {
-            winner: result.by,
-          },
+  return runWithCleanup(
+    () => applyPatch(run, keys),
+    () => removeStagingDirectory(run),
+  );
+}
+
+async function applyPatch(run: PatchRun, keys: readonly SigningKey[]): Promise<number> {
+  const { command, reporter } = run;
+  const { path, redo, oldImage } = command;
+  const session = createReplaceSession(command, {
+    keys,
+    reporter,
+    trust: () => run.trust,
+    connections: 1,
+    rewriteReport: (report) => rewriteScanReport(report, path, run.expanded),
+  });
+  const settings = {
+    ...replaceSettingsOf(command),
+    redo,
+    oldImage,
+    ...(command.dryRun ? { waitMs: 0 } : {}),
+  };
+  const change = await runUpdateRoutine(
+    applyChange(settings, {
+      prepare: (base) => locally(() => stagePatch(run, base)),
+      beforeRedo({ result, winner, isIncluded }) {
+        session.reportFinished(result);
+        // A competing deployment won but already contains our edits. Drop the edits, so that a rename is not applied
+        // twice, and retry only to collect the servers' confirmations.
+        if (isIncluded) run.expanded = { ...run.expanded, edits: [], entries: new Map() };
+        reporter.note(
+          isIncluded
+            ? formatDeployedThenReplaced(path, displayId(reporter, winner))
+            : `${formatSuperseded(path, displayId(reporter, winner))}: reapplying your change on top of it`,
         );
-      // A competing deployment won but already contains our edits. Drop the edits, so that a rename is not applied
-      // twice, and retry only to collect the servers' confirmations.
-      if (result.isIn === true) expanded = { ...expanded, edits: [], entries: new Map() };
-      redosLeft -= 1;
-      reporter.note(
-        result.isIn === true
-          ? formatDeployedThenReplaced(path, displayId(reporter, result.by))
-          : `${message}: reapplying your change on top of it`,
-      );
-      return null;
-    };
-    const status = await runWithCleanup(attempt, () => removeQuietly(directory));
-    if (status !== null) return status;
+      },
+    }),
+    session.performers,
+  );
+  if (change.kind === "exit") return change.exit;
+  if (change.kind === "unreadable") return failRead(reporter, path, change.error);
+  if (change.kind === "mismatch") {
+    const winner = change.current;
+    return reporter.fail("superseded", formatOldImageMismatch(command, winner), SYSEXIT.again, { winner });
   }
+  session.reportResult(change.result, change.base);
+  const { outcome } = change.result;
+  if (!("by" in outcome)) return replaceExitStatusOf(change.result);
+  const message = `${formatSuperseded(path, displayId(reporter, outcome.by))}: run the command again, or use --redo`;
+  return reporter.fail("superseded", message, SYSEXIT.again, { winner: outcome.by });
+}
+
+/** Applies the changes to a version, and copies the local files that they need to a new staging directory. */
+async function stagePatch(run: PatchRun, base: BaseVersion): Promise<PreparedChange<number>> {
+  const { command, reporter, expanded } = run;
+  const fail = (...args: Parameters<Reporter["fail"]>): PreparedChange<number> => ({
+    kind: "exit",
+    exit: reporter.fail(...args),
+  });
+  const edited = editBaseVersion(run, base);
+  if (typeof edited === "number") return { kind: "exit", exit: edited };
+  const refusal = await checkSignerOfRead(trustScopeOf(command, command.path), base, run.trust, reporter);
+  if (refusal !== null) return fail("not_signed", refusal, SYSEXIT.data);
+  removeStagingDirectory(run);
+  const temporary = createTemporaryDirectory("ciruela-patch-");
+  if (!temporary.ok) return fail(temporary.code, temporary.detail, SYSEXIT.local);
+  const directory = temporary.value;
+  run.directory = directory;
+  const staged = await stagePatchFiles(edited, expanded, directory, run.scans);
+  if (!staged.ok)
+    return fail(staged.code, staged.detail, staged.code === "source" ? SYSEXIT.noInput : SYSEXIT.local);
+  if (staged.value !== null) {
+    // A local file changed while it was being copied.
+    const message = await awaitRescan(staged.value, run.scans++, reporter);
+    if (message !== null) return fail("source_changed", message, SYSEXIT.local);
+    const rescanned = await expandPatch(run.changes, expanded);
+    if (!rescanned.ok) return fail("source", rescanned.detail, SYSEXIT.noInput);
+    run.expanded = rescanned.value;
+    return { kind: "retry" };
+  }
+  run.scans = 1;
+  if (command.dryRun) return { kind: "exit", exit: await dryRun(base, edited, directory, reporter) };
+  const missing = await stageForLegacyServers(command, base, edited, directory);
+  if (missing !== null)
+    return fail(
+      missing.code,
+      missing.detail,
+      missing.code === "local_disk" ? SYSEXIT.local : SYSEXIT.unreachable,
+    );
+  const baseText = { text: base.text, runs: edited.runs };
+  return { kind: "ready", source: { source: directory as RootName, base: edited.base, baseText } };
+}
+
+/** Applies the changes to the index of a version. If that is impossible, reports why and returns the exit status. */
+function editBaseVersion(
+  { command, reporter, changes, expanded }: PatchRun,
+  { index }: BaseVersion,
+): EditResult | number {
+  const { path, changesFile } = command;
+  if (index.hashName !== "blake2b/256" || index.blockBytes !== BLOCK_BYTES)
+    return failRead(reporter, path, errorResult("unsupported"));
+  const suspiciousName = findSuspiciousTarget(changes, index);
+  if (suspiciousName !== null)
+    return reporter.fail("usage", `--changes ${quoted(changesFile ?? "")}: ${suspiciousName}`, SYSEXIT.usage);
+  const edited = applyEdits(index, expanded.edits);
+  if (edited.ok) return edited.value;
+  const change = changes[expanded.changeOf[Number(edited.detail)] ?? 0];
+  const advice = edited.code === "no_such_entry" ? suspiciousNameHint(change) : "";
+  const message = `${path}: ${formatChange(change)}: ${edited.code}: ${formatReasonText(CHANGE_REASONS[edited.code])}${advice}`;
+  return reporter.fail(
+    edited.code,
+    message,
+    edited.code === "no_such_entry" ? SYSEXIT.noInput : SYSEXIT.data,
+  );
+}
+
+function removeStagingDirectory(run: PatchRun): void {
+  if (run.directory !== null) removeQuietly(run.directory);
+  run.directory = null;
 }
 
 /** Returns the changes from the command line followed by those in the `--changes` file, or an error message. */

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { blocksOf } from "../../../kernel/core/index/builder.ts";
 import { BLOCKS_MAX, ENTRIES_MAX } from "../../../kernel/core/index/limits.ts";
 import { BLOCK_BYTES } from "../../../kernel/core/index/packed.ts";
+import { isSameTree } from "../../../kernel/core/index/trees/same-tree.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { SOURCE_EMPTY } from "../../../kernel/client/upload/uploader.ts";
 import { serialiseTree } from "../../cli/workflows/local/local-index.ts";
@@ -18,15 +19,15 @@ import { ErrnoError } from "../../disk/linux/libc.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { describeOsError, errnoOf, osErrorName, removeQuietly } from "../../process/io/os-error.ts";
 import { computeChangedTree } from "./changed-tree.ts";
-import { isSameTree, withVersionReads } from "./block-sources.ts";
+import { withVersionReads } from "./block-sources.ts";
 import type { Draft } from "./draft.ts";
 import { cacheUploadedBlocks } from "./cache-uploaded-blocks.ts";
 import { detectEmptiedTree, emptiedTreeMessage } from "./empty-tree-guard.ts";
-import { type CommitOutcome, failCommit, type CommitSource, uploadWithRetries } from "./commit-retry.ts";
-import { type CommitOptions, createCommitCluster } from "./cluster-operations.ts";
+import { type CommitOutcome, failCommit, type CommitSource, runCommit } from "./run-commit.ts";
+import { type CommitOptions, createCommitCluster, DOWNLOADED_BLOCKS_FILE } from "./cluster-operations.ts";
 
 export type { CommitOptions } from "./cluster-operations.ts";
-export type { CommitOutcome } from "./commit-retry.ts";
+export type { CommitOutcome } from "./run-commit.ts";
 
 const REPORTED_NAMES_MAX = 100; // Maximum number of private files to name in a report, as for an ordinary upload.
 /** Name of the scratch file for partly modified blocks, which exists in the changes directory during an upload. */
@@ -86,20 +87,17 @@ export async function commitChanges(
         storage: (disk) => withVersionReads(disk, version),
         adaptReport: (report) => adaptReport(report, mounted),
       });
-      const end = await uploadWithRetries(
-        options,
-        mounted,
-        { ...changed, printed: encoded },
-        servers,
-        reporter,
-      );
+      const end = await runCommit(options, mounted, { ...changed, printed: encoded }, servers, reporter);
       if (end.kind === "made") await cacheUploadedBlocks(changed, changes, mounted.cacheBytes);
       return end;
     } catch (error) {
       return reportIoError(error, options, mounted, reporter);
     }
   };
-  return runWithCleanup(attempt, () => removeQuietly(completed));
+  return runWithCleanup(attempt, () => {
+    removeQuietly(completed);
+    removeQuietly(join(changes, DOWNLOADED_BLOCKS_FILE));
+  });
 }
 
 function fitsInIndex({ entries }: Draft, blockBytes: number): boolean {

@@ -33,14 +33,6 @@ export function originToJson({
 }
 
 /**
- * Returns the timestamp of the server's newest version, including one that it is still downloading, in Unix
- * milliseconds. A change must be signed with a later timestamp.
- */
-export function newestTimestampOf({ timestamp, arriving }: IndexOrigin): number {
-  return Math.max(timestamp ?? 0, arriving?.timestamp ?? 0);
-}
-
-/**
  * Formats the notice that a change is waiting for a newer version to finish deploying, so that neither overwrites the
  * other.
  */

@@ -1,6 +1,5 @@
 /** Reads images and surveys servers by running the kernel's client state machines, and reports read failures. */
 import { randomBytes } from "node:crypto";
-import { setTimeout } from "node:timers/promises";
 import type { Address, ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import {
   READ_RESPONSE_TIMEOUT_MS,
@@ -16,11 +15,9 @@ import type { UploaderReport } from "../../../../kernel/boundary/upload-events.t
 import { type SurveyConfig, surveyResults } from "../../../../kernel/client/survey/survey.ts";
 import { now } from "../../../runtime/clock.ts";
 import { currentClusterAccess } from "../../session/cluster-access.ts";
-import { findServerWithNewerVersion } from "../update/stale-base-check.ts";
 import { type SurveyedServerAccess, annotateAccessDenials } from "../cluster/access-denials.ts";
 import { PAGE_TIMEOUT_MS, type PageClientOptions } from "../../../net/http/page-client.ts";
 import { EXIT_BY_READ_ERROR } from "../../session/exit-status.ts";
-import { formatWaitingForNewerVersion } from "../../output/notices/version-origin.ts";
 import type { Reporter } from "../../output/reporter.ts";
 import type { ClusterOptions, ReadOptions } from "../../args/options.ts";
 import { formatReasonText } from "../../output/reason-codes.ts";
@@ -93,18 +90,6 @@ export async function refineReadFailure(result: FailedRead, startedAt: number): 
   return isRefused ? { ...result, code: "may_not_read" } : result;
 }
 
-const READ_TIMEOUT_MS = 60_000;
-/** How long to wait for a newer version before telling the user why the command is waiting. */
-const WAIT_NOTICE_DELAY_MS = 3_000;
-const RETRY_DELAY_MS = 500;
-const RETRY_DELAY_MAX_MS = 5_000; // Maximum delay between reads. The delay grows because an index can be several megabytes.
-
-/**
- * The result of reading the version that a change will be based on, plus the hosts that have it. The change should be
- * uploaded to those hosts.
- */
-export type BaseVersionRead = ReadResult & { readonly entryPoints: readonly string[] };
-
 /** Derives read options from an upload command's options, for the given cluster or else the first one. */
 export function readSourceOf(
   options: ClusterOptions,
@@ -127,50 +112,6 @@ export function withEntryPoints<Command extends Pick<ClusterOptions, "clusters">
 ): Command {
   const [first, ...others] = command.clusters;
   return first === undefined ? command : { ...command, clusters: [{ ...first, entryPoints }, ...others] };
-}
-
-/**
- * Reads the version on which a change will be based: the newest one, even if the specified server is behind.
- *
- * If the servers are downloading a newer version, this waits for it, because otherwise one version would overwrite the
- * other. It does not wait if no client or server can supply the rest of that version, since servers then accept a
- * change to the current one.
- *
- * @param readMs the timeout for a single read
- * @param waitMs how long to wait for a newer version before returning the current one
- */
-export async function readBaseVersion(
-  command: ClusterOptions & { readonly path: VPath },
-  wanted: ReadTarget,
-  trust: TrustPolicy,
-  reporter: Reporter,
-  { readMs = READ_TIMEOUT_MS, waitMs = command.deadlineMs } = {},
-): Promise<BaseVersionRead> {
-  const { path } = command;
-  const options = readSourceOf(command, readMs);
-  const startedAt = performance.now();
-  let hasNotified = false;
-  let from = options;
-  for (let retryDelayMs = RETRY_DELAY_MS; ; retryDelayMs = Math.min(retryDelayMs * 1.5, RETRY_DELAY_MAX_MS)) {
-    const result = await readImage(path, wanted, { ...from, keepsIndex: true }, trust);
-    const { entryPoints } = from;
-    if (!result.ok) return { ...result, entryPoints };
-    const { index, origin } = result;
-    const newer =
-      from === options ? await findServerWithNewerVersion(path, index.image, origin, options.port) : null;
-    if (newer !== null) {
-      from = { ...options, entryPoints: [newer] };
-      continue;
-    }
-    const { arriving } = origin;
-    const waitedMs = performance.now() - startedAt;
-    if (arriving?.hasSource !== true || waitedMs >= waitMs) return { ...result, entryPoints };
-    if (!hasNotified && waitedMs >= WAIT_NOTICE_DELAY_MS) {
-      hasNotified = true;
-      reporter.note(formatWaitingForNewerVersion(path, arriving.image));
-    }
-    await setTimeout(retryDelayMs);
-  }
 }
 
 type SurveyOptions = Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs"> &
@@ -243,16 +184,4 @@ export function formatReadError(where: string, { code, detail }: Extract<ReadRes
 /** Reports why an image could not be read, and returns the exit status. */
 export function failRead(reporter: Reporter, where: string, result: FailedRead): number {
   return reporter.fail(result.code, formatReadError(where, result), EXIT_BY_READ_ERROR[result.code]);
-}
-
-/**
- * Returns an error message if the current image does not match `--old-image`. Returns null if it matches or the option
- * is absent.
- */
-export function checkOldImage(
-  { path, oldImage = null }: { readonly path: VPath; readonly oldImage?: string | null },
-  image: ImageId,
-): string | null {
-  if (oldImage === null || image.startsWith(oldImage)) return null;
-  return `${path}: the current version is ${image}, but --old-image expects ${oldImage}: download the files again and redo your change`;
 }

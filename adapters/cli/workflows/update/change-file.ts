@@ -3,24 +3,24 @@
  *
  * It downloads and verifies the index, changes one file, and uploads the result on condition that the directory has not
  * changed meanwhile. The other files are not downloaded, because the servers already have them.
- *
- *   read -> edited | copied -> unchanged | uploaded | superseded (-> read, with --redo)
+ * `kernel/client/update/change.ts` decides when to read, upload and redo.
  */
 import { chmodSync, mkdirSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import { errorResult } from "../../../../kernel/core/base/result.ts";
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
+import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import {
-  recordReplaceReport,
-  areAllConflicts,
-  type ReplaceOutcome,
-  decideReplaceOutcome,
-  type ReplaceConvergence,
-} from "../../../../kernel/client/upload/replace-outcome.ts";
+  applyChange,
+  type ChangeSettings,
+  type PreparedChange,
+} from "../../../../kernel/client/update/change.ts";
+import type { BaseVersion } from "../../../../kernel/client/update/read-base.ts";
+import type { ReplaceResult } from "../../../../kernel/client/update/replace.ts";
+import { areAllConflicts } from "../../../../kernel/client/upload/replace-outcome.ts";
 import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
 import { type ByteString, textOfByteString } from "../../../../kernel/core/base/text.ts";
-import type { UploadJob } from "../../../../kernel/client/upload/uploader.ts";
 import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
 import { errnoOf, removeQuietly } from "../../../process/io/os-error.ts";
 import { EXIT, EXIT_BY_ERROR } from "../../session/exit-status.ts";
@@ -31,15 +31,9 @@ import type { ClusterOptions } from "../../args/options.ts";
 import { parseDestination } from "../../args/upload-argument.ts";
 import { promptYesNo } from "../local/editor-and-prompts.ts";
 import { jsonObject } from "../../output/json/json-schema.ts";
-import { formatNewerVersionConflict, newestTimestampOf } from "../../output/notices/version-origin.ts";
+import { formatNewerVersionConflict } from "../../output/notices/version-origin.ts";
 import { formatDeployedThenReplaced, formatSuperseded } from "../../output/plain/messages.ts";
-import {
-  withEntryPoints,
-  type BaseVersionRead,
-  checkOldImage,
-  readBaseVersion,
-  formatReadError,
-} from "../read/read-image.ts";
+import { formatReadError } from "../read/read-image.ts";
 import { lookUpSigner } from "../trust/identify-signer.ts";
 import {
   isWriteError,
@@ -49,10 +43,15 @@ import {
 } from "../local/temporary-directory.ts";
 import { quoted } from "../../output/text-formatting.ts";
 import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../trust/trusted-keys.ts";
-import { type UploadRunResult, uploadExitStatusOf, runUpload } from "../upload/run-upload.ts";
+import { type UploadRunResult, uploadExitStatusOf } from "../upload/run-upload.ts";
 import { displayId, type Reporter } from "../../output/reporter.ts";
-import { asSuccessReport } from "./conditional-replace.ts";
-import { watchReplaceRace, checkWinnerContainsChange } from "./replace-outcome.ts";
+import {
+  createReplaceSession,
+  formatOldImageMismatch,
+  type ReplaceSession,
+  replaceSettingsOf,
+} from "./conditional-replace.ts";
+import { locally, runUpdateRoutine } from "./run-routine.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
@@ -73,7 +72,6 @@ export type FileChangeResult =
     }
   | { readonly kind: "uploaded"; readonly ended: UploadRunResult };
 
-export type FileChangeBase = Extract<BaseVersionRead, { ok: true }>;
 export type StagingPaths = {
   /** The path of the file within the deployed directory. */
   readonly name: string;
@@ -94,8 +92,8 @@ export type FileChangeStrategy = {
    */
   readonly prepare: (
     paths: StagingPaths,
-    before: FileChangeBase | null,
-    now: FileChangeBase,
+    before: BaseVersion | null,
+    now: BaseVersion,
   ) => Promise<FileChangeResult | null>;
   /** Called after a failure. If it returns a message about unsaved edits, the temporary directory is kept. */
   readonly describeUnsavedEdits?: (paths: StagingPaths) => string | null;
@@ -185,68 +183,68 @@ export function describeStagingError(name: string, error: unknown): string | nul
 }
 
 async function applyAndUpload(context: FileChangeContext): Promise<FileChangeResult> {
-  const { command, reporter, mustExist, staged } = context;
-  const wanted = { kind: "file", file: command.file, mustExist } as const;
-  let before: FileChangeBase | null = null;
-  for (let redosLeft = command.redo; ; redosLeft--) {
-    const trust = await loadTrustPolicy(command, command.path, context.keys);
-    if (!trust.ok) return { kind: "failed", code: trust.code, message: trust.detail };
-    const baseVersion = await readBaseVersion(command, wanted, trust.value, reporter, {
-      readMs: READ_TIMEOUT_MS,
-    });
-    if (!baseVersion.ok) {
-      const message = formatReadError(`${command.path} ${quoted(context.name)}`, baseVersion);
-      return {
-        kind: "failed",
-        code: baseVersion.code === "not_signed" ? baseVersion.code : "remote",
-        message,
-      };
+  const { command, reporter, keys, mustExist, rewriteReport } = context;
+  const trust = await loadTrustPolicy(command, command.path, keys);
+  if (!trust.ok) return { kind: "failed", code: trust.code, message: trust.detail };
+  const settings: ChangeSettings = {
+    ...replaceSettingsOf(command),
+    wanted: { kind: "file", file: command.file, mustExist },
+    readMs: READ_TIMEOUT_MS,
+    redo: command.redo,
+    oldImage: command.oldImage ?? null,
+  };
+  const session = createReplaceSession(command, { keys, reporter, trust: () => trust.value, rewriteReport });
+  const change = await runUpdateRoutine(
+    applyChange(settings, {
+      prepare: (base, previous) => locally(() => stageChange(context, base, previous, trust.value)),
+      beforeRedo({ winner }) {
+        const message = formatSuperseded(command.path, displayId(reporter, winner));
+        reporter.note(`${message}: reapplying your change on top of it`);
+      },
+      confirmRedo: ({ winner }) => locally(() => confirmRedo(context, winner)),
+    }),
+    session.performers,
+  );
+  switch (change.kind) {
+    case "exit":
+      return change.exit;
+    case "unreadable": {
+      const message = formatReadError(`${command.path} ${quoted(context.name)}`, change.error);
+      return { kind: "failed", code: change.error.code === "not_signed" ? "not_signed" : "remote", message };
     }
-    const mismatch = checkOldImage(command, baseVersion.index.image);
-    if (mismatch !== null) {
-      reporter.error("superseded", mismatch, { winner: baseVersion.index.image });
+    case "mismatch":
+      reporter.error("superseded", formatOldImageMismatch(command, change.current), {
+        winner: change.current,
+      });
       return { kind: "uploaded", ended: { succeeded: false, sourceFailed: false } };
-    }
-    const prepared =
-      (await checkSigner(context, baseVersion, trust.value)) ??
-      (await context.prepare(context, before, baseVersion));
-    if (prepared !== null) return prepared;
-    const isExecutable = baseVersion.file?.executable ?? (statSync(staged).mode & 0o100) !== 0;
-    chmodSync(staged, isExecutable ? 0o755 : 0o644);
-    const { ended, seen, finished, isRefused, hasHookFailed } = await uploadReplacement(
-      context,
-      baseVersion,
-      trust.value,
-    );
-    const outcome = decideReplaceOutcome(
-      ended.succeeded,
-      seen,
-      command.confirm !== null || hasHookFailed,
-      redosLeft,
-    );
-    if ("by" in outcome && (await shouldRedo(context, outcome))) {
-      before = baseVersion;
-      continue;
-    }
-    const won = outcome.kind === "made";
-    const { arriving } = baseVersion.origin;
-    if (outcome.kind === "failed" && arriving !== null && isRefused)
-      reporter.error("arriving", formatNewerVersionConflict(command.path, arriving.image));
-    if (outcome.kind === "failed" && isRefused && command.clusters.length > 1)
-      reporter.note(
-        `note: the change was based on the version at ${command.clusters[0]?.name}: if another cluster has a different version, run the command separately for that cluster`,
-      );
-    if (finished !== null) reporter.report(won ? asSuccessReport(finished) : finished);
-    if (won && seen.kind === "superseded")
-      reporter.note(formatDeployedThenReplaced(command.path, displayId(reporter, seen.by)));
-    return { kind: "uploaded", ended: { ...ended, succeeded: won } };
+    case "uploaded":
+      return reportUpload(context, session, change.result);
+    default:
+      return unreachable(change);
   }
+}
+
+/** Writes the changed file to the staging tree, and describes the upload that adds it to the base version. */
+async function stageChange(
+  context: FileChangeContext,
+  base: BaseVersion,
+  previous: BaseVersion | null,
+  trust: TrustPolicy,
+): Promise<PreparedChange<FileChangeResult>> {
+  const exit = (await checkSigner(context, base, trust)) ?? (await context.prepare(context, previous, base));
+  if (exit !== null) return { kind: "exit", exit };
+  const { directory, staged } = context;
+  const { index, text, file } = base;
+  const isExecutable = file?.executable ?? (statSync(staged).mode & 0o100) !== 0;
+  chmodSync(staged, isExecutable ? 0o755 : 0o644);
+  const baseText = { text, runs: [{ before: 0, after: 0, count: index.entryCount }] };
+  return { kind: "ready", source: { source: join(directory, "tree") as RootName, base: index, baseText } };
 }
 
 /** Checks the signer of the base version, prompting if possible. Returns null if the change may proceed. */
 async function checkSigner(
   { command, canPrompt, reporter }: FileChangeContext,
-  { index, origin }: FileChangeBase,
+  { index, origin }: BaseVersion,
   trust: TrustPolicy,
 ): Promise<FileChangeResult | null> {
   const scope = trustScopeOf(command, command.path);
@@ -260,78 +258,30 @@ async function checkSigner(
   return message === null ? null : { kind: "failed", code: "not_signed", message };
 }
 
-/**
- * Uploads the change as a conditional replace. If it conflicts with another change, also determines which one the
- * servers kept.
- */
-async function uploadReplacement(
-  { command, directory, keys, reporter, rewriteReport }: FileChangeContext,
-  { index, text, origin, entryPoints }: FileChangeBase,
-  trust: TrustPolicy,
-): Promise<{
-  readonly ended: UploadRunResult;
-  readonly seen: ReplaceConvergence;
-  readonly finished: Extract<UploaderReport, { type: "finished" }> | null;
-  /** True if at least one server rejected the upload, and every rejection was caused by a conflicting version. */
-  readonly isRefused: boolean;
-  readonly hasHookFailed: boolean;
-}> {
-  const job: UploadJob = {
-    source: join(directory, "tree") as RootName,
-    path: command.path,
-    mode: "replace",
-    oldImage: index.image,
-    base: index,
-    baseText: { text, runs: [{ before: 0, after: 0, count: index.entryCount }] },
-    newest: newestTimestampOf(origin),
-  };
-  const single = command.clusters.length === 1;
-  let finished: Extract<UploaderReport, { type: "finished" }> | null = null;
-  const race = watchReplaceRace(command, index.image);
-  if (!single) race.stop();
-  const ended = await runUpload(
-    [job],
-    withEntryPoints(command, entryPoints),
-    reporter.progressMs,
-    keys,
-    (report) => {
-      recordReplaceReport(race.contest, report);
-      // With several clusters, print each cluster's `finished` report immediately. With one cluster, delay it until we
-      // know whether our change or a competing one won.
-      if (report.type === "finished" && single) finished = report;
-      else reporter.report(rewriteReport?.(report) ?? report);
-    },
-  );
-  const found = await race.after(ended);
-  race.stop();
-  const seen = await checkWinnerContainsChange(command, found, {
-    before: index,
-    base: index,
-    directory: job.source,
-    trust,
-  });
-  return {
-    ended,
-    seen,
-    finished,
-    isRefused: areAllConflicts(race.contest.refusals),
-    hasHookFailed: race.contest.hasHookFailed,
-  };
+function reportUpload(
+  { command, reporter }: FileChangeContext,
+  session: ReplaceSession,
+  result: ReplaceResult,
+): FileChangeResult {
+  const { outcome, winner, blockedBy, refusals, sourceFailed } = result;
+  if (blockedBy !== null) reporter.error("arriving", formatNewerVersionConflict(command.path, blockedBy));
+  if (outcome.kind === "failed" && areAllConflicts(refusals) && command.clusters.length > 1)
+    reporter.note(
+      `note: the change was based on the version at ${command.clusters[0]?.name}: if another cluster has a different version, run the command separately for that cluster`,
+    );
+  session.reportFinished(result);
+  const succeeded = outcome.kind === "made";
+  if (succeeded && winner !== null)
+    reporter.note(formatDeployedThenReplaced(command.path, displayId(reporter, winner)));
+  return { kind: "uploaded", ended: { succeeded, sourceFailed } };
 }
 
-/**
- * Returns true if the change should be reapplied to the winning image, either because of `--redo` or because the user
- * agrees.
- */
-async function shouldRedo(
+/** Returns true if the user agrees to reapply the change to the winning image. */
+async function confirmRedo(
   { command, reporter, canPrompt }: FileChangeContext,
-  { kind, by: winner }: Extract<ReplaceOutcome, { readonly by: ImageId }>,
+  winner: ImageId,
 ): Promise<boolean> {
   const message = formatSuperseded(command.path, displayId(reporter, winner));
-  if (kind === "redo") {
-    reporter.note(`${message}: reapplying your change on top of it`);
-    return true;
-  }
   if (!canPrompt) {
     reporter.error("superseded", `${message}: run the command again, or use --redo`, { winner });
     return false;

@@ -1,108 +1,102 @@
 /**
- * Uploads a conditional replace, which succeeds only over one specific version.
- *
- * Each server accepts whichever competing upload reaches it first, so the client polls the cluster to see which version
- * the servers converge on.
+ * Connects the kernel's conditional replace (`kernel/client/update/replace.ts`) to a command: it supplies the settings
+ * and tasks, prints the reports, and chooses the exit status.
  */
-import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
+import type {
+  FinishedReport,
+  ReplaceResult,
+  ReplaceSettings,
+} from "../../../../kernel/client/update/replace.ts";
+import { isConflict } from "../../../../kernel/client/upload/replace-outcome.ts";
+import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
+import type { ClusterOptions } from "../../args/options.ts";
 import {
-  recordReplaceReport,
-  isConflict,
-  areAllConflicts,
-  type ReplaceOutcome,
-  decideReplaceOutcome,
-} from "../../../../kernel/client/upload/replace-outcome.ts";
-import type { UploadJob } from "../../../../kernel/client/upload/uploader.ts";
-import type { Storage } from "../../../runtime/ports.ts";
-import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
-import { SYSEXIT } from "../../session/exit-status.ts";
-import { createOutputState, type OutputState, applyReport } from "../../output/upload-state.ts";
-import { formatNewerVersionConflict } from "../../output/notices/version-origin.ts";
+  formatNewerVersionConflict,
+  formatWaitingForNewerVersion,
+} from "../../output/notices/version-origin.ts";
 import { formatDeployedThenReplaced } from "../../output/plain/messages.ts";
 import type { Reporter } from "../../output/reporter.ts";
-import type { ClusterOptions } from "../../args/options.ts";
-import { runUpload } from "../upload/run-upload.ts";
-import { type StagedChange, watchReplaceRace, checkWinnerContainsChange } from "./replace-outcome.ts";
+import { applyReport, createOutputState, type OutputState } from "../../output/upload-state.ts";
+import { SYSEXIT } from "../../session/exit-status.ts";
+import type { TrustPolicy } from "../trust/trusted-keys.ts";
+import { entryPointsOf, queryPerformers, uploadPerformer, type UploadTaskOptions } from "./cluster-tasks.ts";
+import type { StepPerformers } from "./run-routine.ts";
 
-type FinishedReport = Extract<UploaderReport, { type: "finished" }>;
+type ReplaceCommand = ClusterOptions & { readonly path: VPath };
 
-export type ReplaceOptions = {
+export type ReplaceSessionOptions = Pick<UploadTaskOptions, "keys" | "connections" | "storage"> & {
   readonly reporter: Reporter;
-  /** The number of `--redo` attempts that remain. */
-  readonly redosLeft: number;
-  /** A newer image that the servers were still downloading when the change was prepared, if any. */
-  readonly arriving: ImageId | null;
-  /** The change being uploaded, used to check whether a competing version already contains it. */
-  readonly change?: StagedChange;
-  readonly storage?: (disk: Storage) => Storage;
+  /** Returns the keys that may have signed the current version. It is called only when a version is read. */
+  readonly trust: () => TrustPolicy;
   /** Rewrites a report before it is shown to the user. */
-  readonly rewriteReport: (report: UploaderReport) => UploaderReport;
+  readonly rewriteReport?: ((report: UploaderReport) => UploaderReport) | undefined;
 };
 
-/**
- * The result of a conditional replace: an exit status with our image ID, if it was computed, or the competing image
- * that won.
- */
-export type ReplaceResult =
-  | { readonly status: number; readonly image: ImageId | null }
-  | Extract<ReplaceOutcome, { readonly by: ImageId }>;
+export type ReplaceSession = {
+  readonly performers: StepPerformers;
+  /** Prints the final report of the latest upload, which is withheld until the outcome is known. */
+  reportFinished(result: ReplaceResult): void;
+  /** Prints the final report, followed by any notes that explain the outcome. `base` is the replaced image. */
+  reportResult(result: ReplaceResult, base: ImageId): void;
+};
 
-export async function replaceVersion(
-  command: ClusterOptions & { readonly path: VPath },
-  source: Omit<UploadJob, "path" | "mode"> & { readonly oldImage: ImageId },
-  keys: readonly SigningKey[],
-  { reporter, redosLeft, arriving, change, storage, rewriteReport }: ReplaceOptions,
-): Promise<ReplaceResult> {
-  const { oldImage } = source;
-  const job: UploadJob = { ...source, path: command.path, mode: "replace" };
-  let finished: FinishedReport | null = null;
-  const state = createOutputState();
-  const startedAt = performance.now();
-  const race = watchReplaceRace(command, oldImage);
-  const stop = new AbortController();
-  const uploading = runUpload(
-    [job],
-    command,
-    reporter.progressMs,
-    keys,
-    (report) => {
-      applyReport(state, report);
-      recordReplaceReport(race.contest, report);
-      // Delay the `finished` report until the servers agree on which of the competing images won.
-      if (report.type === "finished") finished = report;
-      else reporter.report(rewriteReport(report));
-    },
-    // Use one connection, so that the index is sent to a single server, which passes it to the others.
-    { connections: 1, stop: stop.signal, ...(storage === undefined ? {} : { storage }) },
-  );
-  const first = await Promise.race([uploading, race.decided]);
-  const uploadResult = "succeeded" in first ? first : null;
-  const found = "succeeded" in first ? await race.after(first) : first;
-  race.stop();
-  stop.abort();
-  await uploading;
-  const raceResult = change === undefined ? found : await checkWinnerContainsChange(command, found, change);
-  const outcome = decideReplaceOutcome(
-    uploadResult?.succeeded === true,
-    raceResult,
-    command.confirm !== null || race.contest.hasHookFailed,
-    redosLeft,
-  );
-  const won = outcome.kind === "made";
-  const { ours, refusals } = race.contest;
-  const finalReport = finished ?? (won ? synthesiseFinalReport(state, performance.now() - startedAt) : null);
-  if (finalReport !== null) reporter.report(won ? asSuccessReport(finalReport) : finalReport);
-  if (won && raceResult.kind === "superseded")
-    reporter.note(formatDeployedThenReplaced(command.path, raceResult.by));
-  if (won && ours === oldImage)
-    reporter.note("warning: nothing was changed: the result is identical to the current version");
-  if ("by" in outcome) return outcome;
-  if (!won && arriving !== null && areAllConflicts(refusals))
-    reporter.error("arriving", formatNewerVersionConflict(command.path, arriving));
+export function replaceSettingsOf(command: ReplaceCommand): ReplaceSettings {
+  const { path, deadlineMs, confirm, clusters } = command;
   return {
-    status: won ? SYSEXIT.ok : exitStatusOf(uploadResult?.sourceFailed === true, finished, refusals),
-    image: ours,
+    path,
+    entryPoints: entryPointsOf(command),
+    deadlineMs,
+    mustConfirm: confirm !== null,
+    hasOtherClusters: clusters.length > 1,
+  };
+}
+
+export function createReplaceSession(
+  command: ReplaceCommand,
+  options: ReplaceSessionOptions,
+): ReplaceSession {
+  const { reporter, trust, rewriteReport = (report) => report } = options;
+  const { path } = command;
+  // With several clusters, no winner is determined, so each cluster's `finished` report is printed immediately.
+  const withholdsFinished = command.clusters.length === 1;
+  let latest = { state: createOutputState(), startedAt: 0 };
+  const upload = uploadPerformer(command, { ...options, progressMs: reporter.progressMs });
+
+  function reportFinished({ outcome, finished }: ReplaceResult): void {
+    if (!withholdsFinished) return;
+    if (outcome.kind !== "made") return finished === null ? undefined : reporter.report(finished);
+    const report = finished ?? synthesiseFinalReport(latest.state, performance.now() - latest.startedAt);
+    if (report !== null) reporter.report(asSuccessReport(report));
+  }
+
+  return {
+    performers: {
+      ...queryPerformers(command, trust),
+      upload(request, stop) {
+        latest = { state: createOutputState(), startedAt: performance.now() };
+        const onReport = (report: UploaderReport): void => {
+          applyReport(latest.state, report);
+          request.onReport(report);
+          if (report.type !== "finished" || !withholdsFinished) reporter.report(rewriteReport(report));
+        };
+        return upload({ ...request, onReport }, stop);
+      },
+      notify(notice) {
+        if (notice.kind === "awaiting_version")
+          reporter.note(formatWaitingForNewerVersion(path, notice.image));
+      },
+    },
+    reportFinished,
+    reportResult(result, base) {
+      const { outcome, winner, image, blockedBy } = result;
+      reportFinished(result);
+      if (blockedBy !== null) reporter.error("arriving", formatNewerVersionConflict(path, blockedBy));
+      if (outcome.kind !== "made") return;
+      if (winner !== null) reporter.note(formatDeployedThenReplaced(path, winner));
+      if (image === base)
+        reporter.note("warning: nothing was changed: the result is identical to the current version");
+    },
   };
 }
 
@@ -110,7 +104,7 @@ export async function replaceVersion(
  * Converts a final report into a success. Conflict rejections are dropped, because those servers ended up with the
  * change too.
  */
-export function asSuccessReport(finalReport: FinishedReport): FinishedReport {
+function asSuccessReport(finalReport: FinishedReport): FinishedReport {
   const missing = finalReport.missing?.filter(({ refusal }) => refusal === null || !isConflict(refusal));
   return { ...finalReport, ok: true, why: "received", ...(missing === undefined ? {} : { missing }) };
 }
@@ -136,12 +130,17 @@ function synthesiseFinalReport({ uploads }: OutputState, elapsedMs: number): Fin
   };
 }
 
-function exitStatusOf(
-  sourceFailed: boolean,
-  finished: FinishedReport | null,
-  refusals: readonly string[],
-): number {
+/** Returns the exit status of `ciruela patch` or `ciruela mount commit` after an upload. */
+export function replaceExitStatusOf({ outcome, sourceFailed, finished, refusals }: ReplaceResult): number {
+  if (outcome.kind === "made") return SYSEXIT.ok;
   if (sourceFailed) return SYSEXIT.local;
   if (!refusals.every(isConflict) || finished?.why === "may_not_read") return SYSEXIT.refused;
   return finished?.why === "unreachable" ? SYSEXIT.unreachable : SYSEXIT.again;
+}
+
+export function formatOldImageMismatch(
+  { path, oldImage }: { readonly path: VPath; readonly oldImage?: string | null },
+  current: ImageId,
+): string {
+  return `${path}: the current version is ${current}, but --old-image expects ${oldImage}: download the files again and redo your change`;
 }

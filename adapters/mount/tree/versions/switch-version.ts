@@ -9,7 +9,7 @@ import type { IndexBody } from "../../../../kernel/core/index/builder.ts";
 import { KIND_DIRECTORY, KIND_LINK } from "../../../../kernel/core/index/packed.ts";
 import { kindOf, sizeOf } from "../../../../kernel/core/index/accessors.ts";
 import type { ByteString } from "../../../../kernel/core/base/text.ts";
-import { isSameTree } from "../../commit/block-sources.ts";
+import { isSameTree } from "../../../../kernel/core/index/trees/same-tree.ts";
 import type { Ino } from "../../file-system-interface.ts";
 import { modeOfKind } from "../file-modes.ts";
 import { createNameTable, type NameTable } from "../name-table.ts";

@@ -11,11 +11,11 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { type Blake2b, createBlake2b } from "../../../../../adapters/crypto/primitives/blake2b.ts";
 import { computeChangedTree } from "../../../../../adapters/mount/commit/changed-tree.ts";
 import {
-  isSameTree,
   localRangesIn,
   withMovedBlocks,
   withVersionReads,
 } from "../../../../../adapters/mount/commit/block-sources.ts";
+import { isSameTree } from "../../../../../kernel/core/index/trees/same-tree.ts";
 import type { DraftEntry } from "../../../../../adapters/mount/commit/draft.ts";
 import type { VersionReader } from "../../../../../adapters/mount/reader/version-reader.ts";
 import type { SourceBlockRange } from "../../../../../kernel/client/upload/uploader.ts";

@@ -8,6 +8,8 @@ import { mkdirSync } from "node:fs";
 import { createSourceStorage } from "../../../../../adapters/cli/workflows/local/source-storage.ts";
 import { parseTrustedIndex, serialiseTree } from "../../../../../adapters/cli/workflows/local/local-index.ts";
 import { rebaseTree, type MountVersionSource } from "../../../../../adapters/cli/mount/open-and-rebase.ts";
+import { locally } from "../../../../../adapters/cli/workflows/update/run-routine.ts";
+import type { ReplaceResult } from "../../../../../kernel/client/update/replace.ts";
 import { stubReporter } from "../../cli/output/report-fixtures.ts";
 import { createBlake2b } from "../../../../../adapters/crypto/primitives/blake2b.ts";
 import { ErrnoError } from "../../../../../adapters/disk/linux/libc.ts";
@@ -20,7 +22,7 @@ import {
 } from "../../../../../adapters/mount/lifecycle/state-directory.ts";
 import type {
   CommitOptions,
-  CommitCluster,
+  CommitServers,
   createCommitCluster,
 } from "../../../../../adapters/mount/commit/cluster-operations.ts";
 import { readDraft } from "../../../../../adapters/mount/tree/journal/read-draft.ts";
@@ -432,43 +434,55 @@ export class TestMount {
     return { byImageId, newest: () => byImageId(this.#cluster.image), times };
   }
 
-  readonly #serversFor: typeof createCommitCluster = (_, { storage, changes }): CommitCluster => {
+  readonly #serversFor: typeof createCommitCluster = (_, { storage, changes }): CommitServers => {
     const disk = storageOf(storage);
     const cluster = this.#cluster;
+    const resultOf = (image: ImageId, outcome: ReplaceResult["outcome"]): ReplaceResult => ({
+      outcome,
+      image,
+      winner: null,
+      finished: null,
+      refusals: [],
+      sourceFailed: false,
+      blockedBy: null,
+    });
     return {
-      newest: async () => {
-        this.#faultPoint();
-        const { version } = cluster.stored(cluster.image);
-        return { index: version.index, arriving: null };
-      },
-      isOnHalf: async () => true,
-      replacedAt: async () => [], // `replace` detects a newer version instead
-      wasCommitted: async (images) => {
-        this.#faultPoint();
-        return images.some((image) => cluster.history.slice(-RETAINED_VERSIONS).includes(image));
-      },
-      replace: async ({ tree, printed: { index }, runs, there: current }, retriesLeft) => {
-        const { image } = index;
-        this.#faultPoint();
-        if (cluster.image !== current.index.image)
-          return { kind: retriesLeft > 0 ? "redo" : "superseded", by: cluster.image };
-        for (const { block, count, file, offset } of runs)
-          for (let at = 0; at < count; at++) {
-            const hash = hashOfBlock(index, block + at);
-            const request = {
-              root: changes as never,
-              file,
-              offset: offset + at * BLOCK_BYTES,
-              length: TEXT_BYTES,
-              hash,
-            };
-            const read = await disk({ kind: "read_source", ...request });
-            if (read.kind === "bytes") cluster.has(hash, Buffer.from(read.bytes).toString());
-          }
-        await cluster.publish(tree);
-        this.#faultPoint();
-        return { status: 0, image };
-      },
+      performers: {},
+      newest: (entryPoints) =>
+        locally(async () => {
+          this.#faultPoint();
+          const { index, text, origin } = cluster.stored(cluster.image).version;
+          return { ok: true, index, text, file: null, origin: origin as never, entryPoints } as const;
+        }),
+      isCommitted: () => locally(async () => true),
+      replacedAt: () => locally(async () => []), // `replace` detects a newer version instead
+      wasCommitted: (images) =>
+        locally(async () => {
+          this.#faultPoint();
+          return images.some((image) => cluster.history.slice(-RETAINED_VERSIONS).includes(image));
+        }),
+      replace: ({ tree, image, printed: { index }, runs }, replaced, redosLeft) =>
+        locally(async () => {
+          this.#faultPoint();
+          if (cluster.image !== replaced.image)
+            return resultOf(image, { kind: redosLeft > 0 ? "redo" : "superseded", by: cluster.image });
+          for (const { block, count, file, offset } of runs)
+            for (let at = 0; at < count; at++) {
+              const hash = hashOfBlock(index, block + at);
+              const request = {
+                root: changes as never,
+                file,
+                offset: offset + at * BLOCK_BYTES,
+                length: TEXT_BYTES,
+                hash,
+              };
+              const read = await disk({ kind: "read_source", ...request });
+              if (read.kind === "bytes") cluster.has(hash, Buffer.from(read.bytes).toString());
+            }
+          await cluster.publish(tree);
+          this.#faultPoint();
+          return resultOf(image, { kind: "made" });
+        }),
     };
   };
 }

@@ -6,7 +6,9 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { findServerWithNewerVersion } from "../../../../../../adapters/cli/workflows/update/stale-base-check.ts";
+import { statusPerformers } from "../../../../../../adapters/cli/workflows/update/cluster-tasks.ts";
+import { runUpdateRoutine } from "../../../../../../adapters/cli/workflows/update/run-routine.ts";
+import { findServerWithNewerVersion } from "../../../../../../kernel/client/update/stale-base-probe.ts";
 import type { Address, ImageId, VPath } from "../../../../../../kernel/core/model/ids.ts";
 
 const PATH = "/site/current" as VPath;
@@ -20,9 +22,11 @@ async function startPageServer(page: object, delayMs: number): Promise<Address> 
 }
 
 test("finds a newer version on another server when all responses are slow", async () => {
-  const version = { image: "b".repeat(64), timestamp: "2026-01-02T00:00:00Z" };
+  const version = { image: "b".repeat(64), timestamp: "2026-01-02T00:00:00.000Z" };
   const ahead = await startPageServer({ paths: { [PATH]: version } }, SLOW_MS);
   const behind = await startPageServer({ other: { addr: ahead } }, SLOW_MS);
-  const origin = { address: behind, timestamp: Date.parse("2026-01-01T00:00:00Z") };
-  expect(await findServerWithNewerVersion(PATH, "a".repeat(64) as ImageId, origin, 1)).toBe(ahead);
+  const base = { image: "a".repeat(64) as ImageId, timestamp: Date.parse("2026-01-01T00:00:00Z") };
+  expect(await runUpdateRoutine(findServerWithNewerVersion(PATH, base, behind), statusPerformers(1))).toBe(
+    ahead,
+  );
 });

@@ -3,9 +3,9 @@
  * not be sent until every step has finished.
  */
 import { expect, test } from "vitest";
-import { finalisationJobsOf } from "../../../../../../adapters/cli/workflows/upload/finalise-canary.ts";
-import type { ImageId, MachineId } from "../../../../../../kernel/core/model/ids.ts";
-import { UploaderTestBench, IMAGE, PATH } from "../../../../kernel/client/upload/uploader-test-bench.ts";
+import { finalisationJobsOf } from "../../../../../kernel/client/update/finalise-canary.ts";
+import type { ImageId, MachineId } from "../../../../../kernel/core/model/ids.ts";
+import { UploaderTestBench, IMAGE, PATH } from "../upload/uploader-test-bench.ts";
 
 const [FIRST, SECOND] = ["1".repeat(32), "2".repeat(32)] as [MachineId, MachineId];
 const ROLLBACK = { image: "cd".repeat(32) as ImageId, timestamp: 1_001, signatures: [] };

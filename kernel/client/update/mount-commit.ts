@@ -1,0 +1,179 @@
+/**
+ * Replaces the version on the servers with a mount's changed tree. If the servers no longer have the mounted version,
+ * the changes are first merged with the newer one.
+ *
+ *   logged -> replace -> made | failed | superseded (-> merge and retry, with --redo) | conflict
+ *
+ * Every attempt is logged before it starts. If its outcome is unknown, the next commit merges with whatever the servers
+ * have by then.
+ */
+import type { ByteString } from "../../core/base/text.ts";
+import type { IndexBody } from "../../core/index/builder.ts";
+import type { PackedIndex } from "../../core/index/packed.ts";
+import { isSameTree } from "../../core/index/trees/same-tree.ts";
+import { mergeTrees, type SentTree } from "../../core/index/trees/three-way-merge.ts";
+import type { ImageId } from "../../core/model/ids.ts";
+import { mergeReleaseHistories } from "../survey/release-history.ts";
+import type { SurveyedServer } from "../survey/survey.ts";
+import { isServedByHalf, serversThatReplaced, wasServedByHalf } from "../upload/replace-outcome.ts";
+import { type BaseVersion, newestTimestampOf, type UpdateTarget } from "./read-base.ts";
+import { type ReplacedVersion, type ReplaceResult, SURVEY_TIMEOUT_MS } from "./replace.ts";
+import { notify, runTask, type UpdateRoutine } from "./routine.ts";
+
+/** An earlier commit of the same mount whose outcome is not known. */
+export type EarlierCommit = {
+  /** The mount's tree at the time. */
+  readonly index: IndexBody;
+  /** The images that it uploaded. There are several if its changes had to be merged with other versions. */
+  readonly images: readonly ImageId[];
+  /** True if one of the images is known to have reached enough servers. */
+  readonly hasArrived: boolean;
+};
+
+/** A tree together with its image ID. The caller may add whatever it needs to upload the tree. */
+export type SealedTree = { readonly tree: IndexBody; readonly image: ImageId };
+
+/** The local side of a commit. */
+export type MountChanges<Sealed extends SealedTree> = {
+  readonly mounted: PackedIndex;
+  readonly changed: Sealed;
+  /** The earlier commits of changes to the mounted version, newest first. */
+  readonly earlier: readonly EarlierCommit[];
+  seal(tree: IndexBody): UpdateRoutine<Sealed>;
+  /** The write-ahead log. `add` must be durable when it returns. */
+  readonly log: { add(image: ImageId): void; drop(image: ImageId): void };
+};
+
+/** What a survey reveals about the versions of the path. */
+export type VersionQueries = {
+  /** Returns the servers that have an image other than `image`, or an empty list if fewer than half of them do. */
+  replacedAt(image: ImageId): UpdateRoutine<readonly string[]>;
+  /** Returns true if one of these images reached enough servers and was not rolled back. */
+  wasCommitted(images: readonly ImageId[]): UpdateRoutine<boolean>;
+  /** Returns true if enough servers have the image for its upload to count as successful. */
+  isCommitted(image: ImageId): UpdateRoutine<boolean>;
+};
+
+/** The cluster's side of a commit. `Failure` is the caller's description of a version that it cannot read or trust. */
+export type CommitCluster<Sealed, Failure> = VersionQueries & {
+  /** Reads the newest version through these hosts, with `readBaseVersion`. */
+  newest(
+    entryPoints: readonly string[],
+  ): UpdateRoutine<BaseVersion | { readonly ok: false; readonly failure: Failure }>;
+  /** Uploads a tree with `replaceVersion`. `index` is the index of the version that it replaces. */
+  replace(
+    next: Sealed,
+    replaced: ReplacedVersion & { readonly index: PackedIndex },
+    redosLeft: number,
+  ): UpdateRoutine<ReplaceResult>;
+};
+
+export type MountCommitResult<Failure> =
+  | { readonly kind: "made"; readonly image: ImageId }
+  /** The current version already contains the changes, so nothing was uploaded. */
+  | { readonly kind: "present"; readonly image: ImageId }
+  | { readonly kind: "superseded"; readonly by: ImageId }
+  | { readonly kind: "conflict"; readonly paths: readonly ByteString[] }
+  /** The current version has another hash algorithm or block size. */
+  | { readonly kind: "unsupported" }
+  | { readonly kind: "unreadable"; readonly failure: Failure }
+  | { readonly kind: "failed"; readonly result: ReplaceResult };
+
+export function* commitMountChanges<Sealed extends SealedTree, Failure>(
+  { entryPoints, redo }: { readonly entryPoints: readonly string[]; readonly redo: number },
+  changes: MountChanges<Sealed>,
+  cluster: CommitCluster<Sealed, Failure>,
+): UpdateRoutine<MountCommitResult<Failure>> {
+  const { mounted, changed, earlier, log } = changes;
+  const ownImages = new Set([mounted.image, ...earlier.flatMap(({ images }) => images)]);
+  // If at least half of the servers already have another version, a lagging server would still accept our upload, and
+  // it would overwrite that version.
+  let aheadServers = yield* cluster.replacedAt(mounted.image);
+  // Also merge if an earlier upload attempt may have reached the servers.
+  let needsMerge = earlier.length > 0 || aheadServers.length > 0;
+  for (let redosLeft = redo; ; redosLeft--) {
+    let next = changed;
+    let replaced: Omit<ReplacedVersion, "image"> & { readonly index: PackedIndex } = {
+      index: mounted,
+      arriving: null,
+      entryPoints,
+    };
+    if (needsMerge) {
+      const current = yield* cluster.newest(aheadServers.length > 0 ? aheadServers : entryPoints);
+      if (!current.ok) return { kind: "unreadable", failure: current.failure };
+      const { index, origin } = current;
+      if (!ownImages.has(index.image)) {
+        if (redosLeft <= 0) return { kind: "superseded", by: index.image };
+        if (redosLeft === redo) yield* notify({ kind: "merging", winner: index.image });
+      }
+      if (index.hashName !== changed.tree.hashName || index.blockBytes !== changed.tree.blockBytes)
+        return { kind: "unsupported" };
+      const sent: SentTree[] = [];
+      for (const each of earlier)
+        sent.push({
+          tree: each.index,
+          wasCommitted: yield* wasApplied(index.image, mounted.image, each, cluster),
+        });
+      const merged = mergeTrees(mounted, changed.tree, index, sent);
+      if (!merged.ok) return { kind: "conflict", paths: merged.conflicts };
+      const isAlreadyUploaded = isSameTree(merged.tree, index);
+      if (isAlreadyUploaded && (yield* cluster.isCommitted(index.image))) {
+        log.add(index.image);
+        return { kind: "present", image: index.image };
+      }
+      if (isAlreadyUploaded) yield* notify({ kind: "uploading_again" });
+      next = yield* changes.seal(merged.tree);
+      replaced = {
+        // If our earlier upload reached only a minority, the remaining servers still have the mounted version, so the
+        // conditional replace must expect that version.
+        index: isAlreadyUploaded ? mounted : index,
+        newest: newestTimestampOf(origin),
+        arriving: origin.arriving?.image ?? null,
+        entryPoints: current.entryPoints,
+      };
+    }
+    log.add(next.image); // Log the attempt before anything is sent.
+    const result = yield* cluster.replace(next, { ...replaced, image: replaced.index.image }, redosLeft);
+    const { outcome } = result;
+    if (outcome.kind === "made") return { kind: "made", image: next.image };
+    if (outcome.kind === "failed") return { kind: "failed", result };
+    log.drop(next.image);
+    if (outcome.kind === "superseded") return { kind: "superseded", by: outcome.by };
+    yield* notify({ kind: "merging", winner: outcome.by });
+    [needsMerge, aheadServers] = [true, []];
+  }
+}
+
+/**
+ * Returns true if an earlier upload became the current version or an ancestor of it. That is impossible if the servers
+ * still have the mounted version.
+ */
+function* wasApplied(
+  current: ImageId,
+  mounted: ImageId,
+  { images, hasArrived }: EarlierCommit,
+  queries: VersionQueries,
+): UpdateRoutine<boolean> {
+  if (images.includes(current)) return true;
+  return current !== mounted && (hasArrived || (yield* queries.wasCommitted(images)));
+}
+
+export function createVersionQueries({ entryPoints }: Pick<UpdateTarget, "entryPoints">): VersionQueries {
+  const survey = (): UpdateRoutine<readonly SurveyedServer[]> =>
+    runTask("survey", { entryPoints, deadlineMs: SURVEY_TIMEOUT_MS });
+  return {
+    *replacedAt(image) {
+      return serversThatReplaced(yield* survey(), image);
+    },
+    *wasCommitted(images) {
+      const servers = yield* survey();
+      const { versions } = mergeReleaseHistories(servers.filter(({ answered }) => answered));
+      return versions.some(
+        ({ image, isTakenBack }) => images.includes(image) && !isTakenBack && wasServedByHalf(servers, image),
+      );
+    },
+    *isCommitted(image) {
+      return isServedByHalf(yield* survey(), image);
+    },
+  };
+}

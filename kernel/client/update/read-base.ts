@@ -1,0 +1,76 @@
+/** Reads the version on which a change will be based: the newest one, even if the entry point is behind. */
+import type { VPath } from "../../core/model/ids.ts";
+import type { IndexOrigin, ReadResult, ReadTarget } from "../read/reader.ts";
+import { currentTime, notify, runTask, sleep, type UpdateRoutine } from "./routine.ts";
+import { findServerWithNewerVersion } from "./stale-base-probe.ts";
+
+const READ_TIMEOUT_MS = 60_000;
+/** How long to wait for a newer version before telling the user why the command is waiting. */
+const WAIT_NOTICE_DELAY_MS = 3_000;
+const RETRY_DELAY_MS = 500;
+const RETRY_DELAY_MAX_MS = 5_000; // Maximum delay between reads. The delay grows because an index can be several megabytes.
+
+/** The path that an update changes, and the hosts through which it reaches the cluster. */
+export type UpdateTarget = {
+  readonly path: VPath;
+  readonly entryPoints: readonly string[];
+  /** The deadline of each upload, which also limits every other wait. */
+  readonly deadlineMs: number;
+};
+
+export type BaseReadOptions = {
+  /** The default is the index alone. */
+  readonly wanted?: ReadTarget;
+  /** The timeout for a single read. */
+  readonly readMs?: number;
+  /** How long to wait for a newer version before returning the current one. The default is the deadline. */
+  readonly waitMs?: number;
+};
+
+/** A version, and the hosts that have it. A change to that version should be uploaded to those hosts. */
+export type BaseVersion = Extract<ReadResult, { ok: true }> & { readonly entryPoints: readonly string[] };
+export type FailedRead = Extract<ReadResult, { ok: false }>;
+
+/**
+ * If the servers are downloading a newer version, this waits for it, because otherwise one version would overwrite the
+ * other. It does not wait if no client or server can supply the rest of that version, since servers then accept a
+ * change to the current one.
+ */
+export function* readBaseVersion(
+  target: UpdateTarget,
+  { wanted = { kind: "index" }, readMs = READ_TIMEOUT_MS, waitMs = target.deadlineMs }: BaseReadOptions = {},
+): UpdateRoutine<BaseVersion | FailedRead> {
+  const deadlineMs = Math.min(readMs, target.deadlineMs);
+  const startedAt = yield* currentTime();
+  let hasNotified = false;
+  let { entryPoints } = target;
+  for (let retryDelayMs = RETRY_DELAY_MS; ; retryDelayMs = Math.min(retryDelayMs * 1.5, RETRY_DELAY_MAX_MS)) {
+    const result = yield* runTask("read", { entryPoints, wanted, deadlineMs });
+    if (!result.ok) return result;
+    const { index, origin } = result;
+    if (entryPoints === target.entryPoints) {
+      const version = { image: index.image, timestamp: origin.timestamp ?? 0 };
+      const newer = yield* findServerWithNewerVersion(target.path, version, origin.address);
+      if (newer !== null) {
+        entryPoints = [newer];
+        continue;
+      }
+    }
+    const { arriving } = origin;
+    const waitedMs = (yield* currentTime()) - startedAt;
+    if (arriving?.hasSource !== true || waitedMs >= waitMs) return { ...result, entryPoints };
+    if (!hasNotified && waitedMs >= WAIT_NOTICE_DELAY_MS) {
+      hasNotified = true;
+      yield* notify({ kind: "awaiting_version", image: arriving.image });
+    }
+    yield* sleep(retryDelayMs);
+  }
+}
+
+/**
+ * Returns the timestamp of the server's newest version, including one that it is still downloading, in Unix
+ * milliseconds. A change must be signed with a later timestamp.
+ */
+export function newestTimestampOf({ timestamp, arriving }: IndexOrigin): number {
+  return Math.max(timestamp ?? 0, arriving?.timestamp ?? 0);
+}

@@ -1,0 +1,136 @@
+/**
+ * Update routines: the client's logic for changes that depend on the current version of a path.
+ *
+ * Such a change combines several runs of the reader, the survey and the uploader. A routine is a generator that starts
+ * those runs as tasks, and waits for their results. An interpreter performs its steps, with sockets in
+ * `adapters/cli/workflows/update/run-routine.ts` and in memory in the simulator.
+ *
+ * Tasks run concurrently, but deliver their results only while the routine is suspended in a `wait` or `local` step.
+ * A routine records each result in its own state, and decides from that state when it resumes.
+ */
+import type { JsonPage } from "../../boundary/status/status-page-parser.ts";
+import type { UploaderReport } from "../../boundary/upload-events.ts";
+import { assert } from "../../core/base/assert.ts";
+import type { PackedIndex } from "../../core/index/packed.ts";
+import type { Address, ImageId, MonoMs } from "../../core/model/ids.ts";
+import type { ReadResult, ReadTarget } from "../read/reader.ts";
+import type { SurveyedServer } from "../survey/survey.ts";
+import type { UploadJob } from "../upload/uploader.ts";
+
+/** The request and the result of each kind of task. All of them concern the path that is being changed. */
+export type UpdateTasks = {
+  readonly read: {
+    readonly request: ClusterRequest & { readonly wanted: ReadTarget };
+    readonly result: ReadResult;
+  };
+  readonly survey: { readonly request: ClusterRequest; readonly result: readonly SurveyedServer[] };
+  readonly resolve: { readonly request: { readonly name: string }; readonly result: readonly Address[] };
+  /** Fetches one status page. The result is null if the server does not respond or has no such page. */
+  readonly page: {
+    readonly request: { readonly address: Address; readonly target: string };
+    readonly result: JsonPage | null;
+  };
+  readonly upload: { readonly request: UploadRequest; readonly result: UploadResult };
+};
+
+type ClusterRequest = { readonly entryPoints: readonly string[]; readonly deadlineMs: number };
+
+export type UploadRequest = {
+  readonly job: UploadJob;
+  /** The hosts of the first cluster. They may differ from those that the user named. */
+  readonly entryPoints: readonly string[];
+  /** Receives every report of the uploader. The interpreter then resumes a waiting routine. */
+  readonly onReport: (report: UploaderReport) => void;
+};
+
+export type UploadResult = {
+  readonly succeeded: boolean;
+  /** True if a source could not be read, either during the scan or later, when servers requested its blocks. */
+  readonly sourceFailed: boolean;
+  /** The index of the uploaded image, or null if the scan did not finish. */
+  readonly index: PackedIndex | null;
+};
+
+export type TaskKind = keyof UpdateTasks;
+
+/** A task of one kind. The interpreter sets `result` when the task ends, and then resumes a waiting routine. */
+export type TaskOf<Kind extends TaskKind> = {
+  readonly kind: Kind;
+  readonly request: UpdateTasks[Kind]["request"];
+  result?: UpdateTasks[Kind]["result"];
+};
+
+/** Progress that the user should see while a routine runs. */
+export type UpdateNotice =
+  /** The change waits, because the servers are downloading a newer version. */
+  | { readonly kind: "awaiting_version"; readonly image: ImageId }
+  /** A mount's changes are being merged with the version that superseded the mounted one. */
+  | { readonly kind: "merging"; readonly winner: ImageId }
+  /** An earlier upload of a mount's changes reached too few servers, and is being repeated. */
+  | { readonly kind: "uploading_again" };
+
+export type UpdateStep =
+  | { readonly kind: "now" }
+  | { readonly kind: "start"; readonly task: TaskOf<TaskKind> }
+  /** Ends an upload early. The task still delivers a result. */
+  | { readonly kind: "stop"; readonly task: TaskOf<"upload"> }
+  /** Suspends the routine until a task ends or reports, or until the given time. It may resume earlier. */
+  | { readonly kind: "wait"; readonly until: number }
+  | { readonly kind: "notify"; readonly notice: UpdateNotice }
+  /** Suspends the routine during work that its caller has supplied, such as running an editor. */
+  | { readonly kind: "local"; readonly work: () => unknown };
+
+/** A routine with the result `Result`. The interpreter resumes it after every step with the current time. */
+export type UpdateRoutine<Result> = Generator<UpdateStep, Result, MonoMs>;
+
+export function* currentTime(): UpdateRoutine<MonoMs> {
+  return yield { kind: "now" };
+}
+
+export function* notify(notice: UpdateNotice): UpdateRoutine<void> {
+  yield { kind: "notify", notice };
+}
+
+/** Waits until the condition holds or the deadline passes. */
+export function* waitUntil(condition: () => boolean, deadline = Infinity): UpdateRoutine<void> {
+  let now = yield* currentTime();
+  while (!condition() && now < deadline) now = yield { kind: "wait", until: deadline };
+}
+
+export function* sleep(ms: number): UpdateRoutine<void> {
+  yield* waitUntil(() => false, (yield* currentTime()) + ms);
+}
+
+export function* startTask<Kind extends TaskKind>(
+  kind: Kind,
+  request: UpdateTasks[Kind]["request"],
+): UpdateRoutine<TaskOf<Kind>> {
+  const task: TaskOf<Kind> = { kind, request };
+  yield { kind: "start", task };
+  return task;
+}
+
+export function hasEnded(task: TaskOf<TaskKind>): boolean {
+  return task.result !== undefined;
+}
+
+export function* awaitTask<Kind extends TaskKind>(
+  task: TaskOf<Kind>,
+): UpdateRoutine<UpdateTasks[Kind]["result"]> {
+  yield* waitUntil(() => hasEnded(task));
+  assert(task.result !== undefined, "a wait without a deadline ends only when its condition holds");
+  return task.result;
+}
+
+export function* runTask<Kind extends TaskKind>(
+  kind: Kind,
+  request: UpdateTasks[Kind]["request"],
+): UpdateRoutine<UpdateTasks[Kind]["result"]> {
+  return yield* awaitTask(yield* startTask(kind, request));
+}
+
+/** Stops an upload unless it has ended, and returns its result. */
+export function* stopUpload(task: TaskOf<"upload">): UpdateRoutine<UploadResult> {
+  if (!hasEnded(task)) yield { kind: "stop", task };
+  return yield* awaitTask(task);
+}
