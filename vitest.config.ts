@@ -1,4 +1,4 @@
-import { defineConfig } from "vitest/config";
+import { defineConfig, type TestProjectConfiguration } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { BUNDLE_V8_FLAGS } from "./sim/cli/workers/bundle.ts";
 
@@ -27,6 +27,19 @@ const LONG = [
 const ALONE = [
   "test/integration/os-errors/*.test.ts",
   "test/unit/adapters/**/{connection-limiter,datagram-rate-limit,key-files,websocket-and-udp}.test.ts",
+];
+
+/** The end-to-end tests that `npm run test:portable` repeats with koffi hidden. Together they run every client command. */
+const PORTABLE = [
+  "test/integration/e2e/cli/{audit,edit-and-put-file,legacy-upload-and-dry-run,ls-cat-get-status,patch,watch}.test.ts",
+  "test/integration/e2e/compatibility/legacy-only-cluster.test.ts",
+  "test/integration/e2e/rollouts/{canary,history-diff-rollback}.test.ts",
+];
+
+/** The tests of `npm run test:client`. They need no server, so they also run on macOS, Windows and Alpine. */
+const CLIENT = [
+  "test/integration/contract/{batch-calls,file-system,file-system-edge-cases}.test.ts",
+  "test/integration/portable/*.test.ts",
 ];
 
 /** The slowest test files. They start first, because a run that ended with one of them would leave a CPU idle. */
@@ -65,7 +78,13 @@ const STORIES = {
       : null,
 };
 
-export default defineConfig({
+/** Suites that repeat files of the others. Only `--mode` selects one, so that naming a file runs it once. */
+const REPEATED: Readonly<Record<string, TestProjectConfiguration[]>> = {
+  portable: [{ extends: true, test: { name: "portable", include: PORTABLE, env: { CIRUELA_TEST_HIDE_KOFFI: "1" } } }],
+  client: [{ extends: true, test: { name: "client", include: CLIENT } }],
+};
+
+export default defineConfig(({ mode }) => ({
   plugins: [STORIES],
   test: {
     testTimeout: 60_000,
@@ -78,10 +97,10 @@ export default defineConfig({
     // Node.js loads everything except the test files. Vitest turns each use of an import into a call, which makes loops several times slower.
     setupFiles: ["test/support/typescript.setup.ts"],
     server: { deps: { external: [/(?<!\.test|\.setup)\.ts$/] } },
-    projects: [
+    projects: REPEATED[mode] ?? [
       { extends: true, test: { name: "quick", include: ["test/**/*.{test.ts,story}"], exclude: [...LONG, ...ALONE] } },
       { extends: true, test: { name: "alone", include: ALONE, isolate: true, server: { deps: { inline: [/\.ts$/] } } } },
       { extends: true, test: { name: "long", include: LONG } },
     ],
   },
-});
+}));

@@ -1,10 +1,11 @@
 /**
  * Builds `dist/`. Each executable is bundled with all its imports into one file in `dist/code/`, which
- * `adapters/process/start.ts` runs with V8's code cache. The only dependency that users install is the native one.
+ * `adapters/process/start.ts` runs with V8's code cache. The only dependency that users install is the native one, which the client can do without.
  */
 import { createHash } from "node:crypto";
+import { existsSync } from "node:fs";
 import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
-import { dirname, join, relative } from "node:path";
+import { dirname, join, relative, sep } from "node:path";
 import { build, type Plugin } from "esbuild";
 import { buildSbom, licencesOf, readPackageInfo, packagesIn } from "./contents.ts";
 
@@ -23,12 +24,15 @@ const NATIVE = ["koffi"];
 const BUNDLE_BANNER = `"use strict";
 const DIST = require("node:url").pathToFileURL(require("node:path").dirname(__dirname)).href + "/";`;
 
+/** Returns a relative path with forward slashes, so that a build on Windows gives the same files. */
+const relativeUrl = (from: string, to: string): string => relative(from, to).replaceAll(sep, "/");
+
 /** Rewrites `import.meta.url`, so that each module behaves as if `dist/` mirrored the source tree. */
 const rewriteImportMeta: Plugin = {
   name: "places",
   setup(builder) {
     builder.onLoad({ filter: /\.ts$/ }, async ({ path }) => {
-      const own = JSON.stringify(relative(ROOT, path).replace(/\.ts$/, ".js"));
+      const own = JSON.stringify(relativeUrl(ROOT, path).replace(/\.ts$/, ".js"));
       const text = await readFile(path, "utf8");
       return { contents: text.replace(/\bimport\.meta\.url\b/g, `(DIST + ${own})`), loader: "ts" };
     });
@@ -42,7 +46,7 @@ const rewriteImportMeta: Plugin = {
 const noEval: Plugin = {
   name: "no-eval",
   setup(builder) {
-    builder.onLoad({ filter: /cbor-x\/dist\/index-no-eval\.cjs$/ }, async ({ path }) => {
+    builder.onLoad({ filter: /cbor-x[\\/]dist[\\/]index-no-eval\.cjs$/ }, async ({ path }) => {
       const text = await readFile(path, "utf8");
       const contents = text.replace("new BlockedFunction ('')", "throw null");
       return contents === text ? { errors: [{ text: `${path} is another one` }] } : { contents };
@@ -131,8 +135,8 @@ await build({
 for (const [entry, code] of Object.entries(ENTRIES)) {
   const isExecutable = entry.endsWith("/main");
   const directory = join(staging, dirname(entry));
-  const start = `${relative(directory, staging)}/start.js`;
-  const file = `require.resolve("${relative(directory, staging)}/code/${code}.js")`;
+  const start = `${relativeUrl(directory, staging)}/start.js`;
+  const file = `require.resolve("${relativeUrl(directory, staging)}/code/${code}.js")`;
   await mkdir(directory, { recursive: true });
   const text = isExecutable
     ? `#!/usr/bin/env node\nrequire("${start}").start(${file});\n`
@@ -147,7 +151,7 @@ await writeFile(join(staging, "adapters/daemon/dashboard/page.html"), await buil
 const bundled = await packagesIn(ROOT, Object.keys(metafile.inputs));
 const external = await packagesIn(
   ROOT,
-  NATIVE.map((name) => `node_modules/${name}`),
+  NATIVE.map((name) => `node_modules/${name}`).filter((path) => existsSync(join(ROOT, path))),
 );
 await writeFile(join(staging, "LICENCES"), await licencesOf(bundled));
 await writeFile(join(staging, "sbom.cdx.json"), buildSbom(own, [...bundled, ...external]));

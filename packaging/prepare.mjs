@@ -28,7 +28,10 @@ const LOCAL_NPM_OPTIONS = { npm_config_global: "false", npm_config_location: "pr
 
 /** Runs npm, and returns true if it succeeded. */
 function npm(args, cwd = ".") {
-  const { status } = spawnSync("npm", args, { cwd, stdio: ["ignore", 2, 2], env: { ...env, ...LOCAL_NPM_OPTIONS } });
+  const options = { cwd, stdio: ["ignore", 2, 2], env: { ...env, ...LOCAL_NPM_OPTIONS } };
+  // On Windows, npm is a batch file, which only a shell can start.
+  const { status } =
+    process.platform === "win32" ? spawnSync(`npm ${args.join(" ")}`, { ...options, shell: true }) : spawnSync("npm", args, options);
   return status === 0;
 }
 
@@ -38,9 +41,9 @@ const build = () => npm(["run", "--silent", "build"]);
 function buildInClone() {
   const directory = mkdtempSync(".build-");
   try {
-    const { dependencies, devDependencies } = JSON.parse(readFileSync("package.json", "utf8"));
+    const { optionalDependencies, devDependencies } = JSON.parse(readFileSync("package.json", "utf8"));
     const needed = Object.entries(devDependencies).filter(([name]) => !NOT_FOR_BUILDING.test(name));
-    const own = { dependencies, devDependencies: Object.fromEntries(needed) };
+    const own = { optionalDependencies, devDependencies: Object.fromEntries(needed) };
     writeFileSync(join(directory, "package.json"), JSON.stringify(own));
     copyFileSync("package-lock.json", join(directory, "package-lock.json"));
     if (!npm(INSTALL, directory)) return false;

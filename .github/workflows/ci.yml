@@ -21,3 +21,25 @@ jobs:
           node-version: 20
           cache: npm
       - run: .ci/run
+  # Servers need Linux with glibc, so these jobs build the package and run only the client's own tests.
+  client:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { name: macOS, runner: macos-14 }
+          - { name: Windows, runner: windows-2022 }
+          - { name: Alpine, runner: ubuntu-24.04, container: "node:20-alpine" }
+    name: client (${{ matrix.name }})
+    runs-on: ${{ matrix.runner }}
+    container: ${{ matrix.container }}
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+      - if: ${{ !matrix.container }}
+        uses: actions/setup-node@v4
+        with:
+          node-version: 20
+          cache: npm
+      - run: npm ci
+      - run: npm run test:client

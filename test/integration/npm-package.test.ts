@@ -45,11 +45,12 @@ test("the npm package contains every file that its documentation refers to", () 
 });
 
 test("installing the npm package requires no compilation", () => {
-  const { dependencies } = JSON.parse(readFileSync("package.json", "utf8")) as { dependencies: object };
-  expect(Object.keys(dependencies)).toEqual(["koffi"]); // koffi ships prebuilt binaries as separate packages.
+  const manifest = JSON.parse(readFileSync("package.json", "utf8")) as { optionalDependencies: object };
+  expect(manifest).not.toHaveProperty("dependencies");
+  expect(Object.keys(manifest.optionalDependencies)).toEqual(["koffi"]); // koffi ships prebuilt binaries as separate packages.
   const { packages } = JSON.parse(readFileSync("package-lock.json", "utf8")) as {
     packages: Readonly<Record<string, { readonly hasInstallScript?: true; readonly optional?: true }>>;
   };
   const scripts = Object.entries(packages).filter(([, each]) => each.hasInstallScript && !each.optional);
-  expect(scripts.map(([path]) => path)).toEqual(["node_modules/esbuild", "node_modules/koffi"]);
+  expect(scripts.map(([path]) => path)).toEqual(["node_modules/esbuild"]);
 });

@@ -43,7 +43,7 @@ const SHORT_NAME_BYTES = 143;
 const NAMES_PER_CHECKPOINT = 64;
 
 /** Names in one directory of the image that may collide with each other. */
-type CollisionGroup = { readonly prefix: ByteString; readonly names: readonly FileName[] };
+export type CollisionGroup = { readonly prefix: ByteString; readonly names: readonly FileName[] };
 
 /**
  * Fails with `index_conflict` or `index_name_too_long` if the file system cannot store a name in the image, and with
@@ -63,24 +63,44 @@ export function* probeFileNames(
   // Of all the temporary names derived from an image's name, the one for a foreign tree is the longest, so it is the
   // one to test.
   const longestTemporary = foreignName(nameOf(path), stage);
-  const { longest, collisions } = findSuspectNames(index, top, ages);
   if (longestTemporary.length > SHORT_NAME_BYTES && !(yield* acceptsNameLength(base, longestTemporary)))
     throw new FsFailure(
       "name_too_long",
       "stat_name",
       `cannot create a name of ${longestTemporary.length} bytes, such as ${longestTemporary}`,
     );
+  yield* probeIndexNames(base, stage, index, top, ages);
+}
+
+/** Like `probeFileNames`, for the names inside the image only. */
+export function* probeIndexNames(
+  base: Handle,
+  stage: string,
+  index: PackedIndex,
+  top: IndexDirectory,
+  ages: Uint8Array | null,
+): StorageRoutine<void> {
+  const { longest, collisions } = findSuspectNames(index, top, ages);
   if (longest !== null && !(yield* acceptsNameLength(base, longest.name)))
     refuse(
       "index_name_too_long",
       `cannot create a name of ${longest.name.length} bytes, such as ${formatPath(longest.prefix, longest.name)}`,
     );
   if (collisions.size === 0) return;
+  yield* usingProbeDirectory(base, stage, (dir) => probeGroups(dir, collisions.values()));
+}
+
+/** Runs `use` in a new temporary directory, and then removes it. */
+export function* usingProbeDirectory(
+  base: Handle,
+  stage: string,
+  use: (dir: Handle) => StorageRoutine<void>,
+): StorageRoutine<void> {
   const probe = probeName(stage, "names");
   yield* removeTree(base, probe); // An earlier attempt may have left its probe directory behind.
   yield* makeDirectory(base, probe);
   try {
-    yield* using(openDirectory(base, probe), (dir) => probeGroups(dir, collisions.values()));
+    yield* using(openDirectory(base, probe), use);
   } finally {
     yield* orElse(undefined, removeTree(base, probe));
   }
@@ -110,7 +130,7 @@ function* probeGroups(dir: Handle, groups: Iterable<CollisionGroup>): StorageRou
  * Tests a group of similar names by creating them all in one directory. Fails if the file system treats two of them as
  * the same name.
  */
-function* probeGroup(dir: Handle, { prefix, names }: CollisionGroup): StorageRoutine<void> {
+export function* probeGroup(dir: Handle, { prefix, names }: CollisionGroup): StorageRoutine<void> {
   yield* checkpoint();
   for (const [at, name] of names.entries()) {
     if (at % NAMES_PER_CHECKPOINT === NAMES_PER_CHECKPOINT - 1) yield* checkpoint();

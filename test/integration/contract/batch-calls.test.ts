@@ -6,7 +6,6 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
-import { createFileSystem } from "../../../adapters/disk/port/file-system.ts";
 import {
   type FileName,
   type FileSystem,
@@ -24,15 +23,20 @@ import type { ByteString } from "../../../kernel/core/base/text.ts";
 import { createSimDisk } from "../../../sim/world/disk/disk.ts";
 import { digestBytes } from "../../support/reference-hashes.ts";
 import { failureCodeOf } from "./failure-code.ts";
+import { REAL_WORLDS, type World } from "./adapters.ts";
+import { IS_LINUX } from "../../../adapters/process/platform.ts";
 
 const BLOCK_BYTES = 4;
+/** A name that is not ASCII. Only Linux accepts one that is not UTF-8 either. */
+const A = IS_LINUX ? "a\xff" : "a\xc3\xa4";
 const directory = mkdtempSync(join(tmpdir(), "ciruela-many-"));
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
-const worlds = [
-  { world: "real file system", make: () => createFileSystem() },
+const worlds: readonly World[] = [
+  ...REAL_WORLDS,
   {
     world: "simulated disk",
+    lacks: [],
     make: async () => {
       const disk = createSimDisk("weak");
       disk.makeRoot(directory as RootName);
@@ -50,9 +54,10 @@ function* perform(call: BatchCall): StorageRoutine<FsValue> {
   return yield call;
 }
 
-describe.each(worlds)("$world: batch calls", ({ make }) => {
+let next = 0;
+
+describe.each(worlds)("$world: batch calls", ({ make, lacks }) => {
   let fs: FileSystem;
-  let next = 0;
   beforeAll(async () => {
     fs = await make();
   });
@@ -67,13 +72,13 @@ describe.each(worlds)("$world: batch calls", ({ make }) => {
         const top = yield* calls.root(directory as RootName);
         yield* calls.makeDirectory(top, caseName);
         yield* calls.using(calls.openDirectory(top, caseName), function* (dir) {
-          for (const [name, text] of Object.entries({ "a\xff": "one", b: "two and", empty: "" }))
+          for (const [name, text] of Object.entries({ [A]: "one", b: "two and", empty: "" }))
             yield* calls.using(calls.createFile(dir, name as FileName), (file) =>
               calls.write(file, 0, bytes(text)),
             );
           yield* calls.using(calls.openFile(dir, "b" as FileName), (file) => calls.setMode(file, 0o755));
           yield* calls.makeDirectory(dir, "d" as FileName);
-          yield* calls.makeLink(dir, "link" as FileName, "b" as ByteString);
+          if (!lacks.includes("symlinks")) yield* calls.makeLink(dir, "link" as FileName, "b" as ByteString);
           yield* use(dir);
         });
       })(),
@@ -107,7 +112,7 @@ describe.each(worlds)("$world: batch calls", ({ make }) => {
         const { stamps: words } = (yield* perform({
           call: "stat_names",
           dir,
-          names: names("a\xff", "b"),
+          names: names(A, "b"),
         })) as BatchStat;
         return [words.subarray(0, FINGERPRINT_WORDS), words.subarray(FINGERPRINT_WORDS)].map(String);
       };
@@ -134,7 +139,7 @@ describe.each(worlds)("$world: batch calls", ({ make }) => {
     inPopulatedDirectory(function* (dir) {
       const baseCall = { call: "digest_names", dir, blockBytes: BLOCK_BYTES } as const;
       const valid = {
-        names: names("a\xff", "b", "empty"),
+        names: names(A, "b", "empty"),
         sizes: [3, 7, 0],
         executable: [false, true, false],
       };
@@ -144,9 +149,9 @@ describe.each(worlds)("$world: batch calls", ({ make }) => {
         { ...valid, sizes: [3, 6, 0] },
         { ...valid, sizes: [3, 7, 1] },
         { ...valid, executable: [true, true, false] },
-        { ...valid, names: names("a\xff", "b", "none") },
-        { ...valid, names: names("a\xff", "link", "empty") },
-        { ...valid, names: names("a\xff", "b", "d") },
+        { ...valid, names: names(A, "b", "none") },
+        { ...valid, names: names(A, "link", "empty") },
+        { ...valid, names: names(A, "b", "d") },
       ];
       for (const each of invalid)
         expect(yield* failureCodeOf(perform({ ...baseCall, ...each }))).not.toBe("fine");
@@ -157,7 +162,7 @@ describe.each(worlds)("$world: batch calls", ({ make }) => {
     inPopulatedDirectory(function* (dir) {
       const baseCall = { call: "read_names", dir } as const;
       const valid = {
-        names: names("b", "b", "a\xff"),
+        names: names("b", "b", A),
         offsets: [0, 4, 0],
         lengths: [4, 3, 3],
         hashes: hashes("two ", "and", "one"),
@@ -176,18 +181,21 @@ describe.each(worlds)("$world: batch calls", ({ make }) => {
   });
 });
 
-test("marks the fingerprint of a just-modified file as uncacheable on a real disk", async () => {
-  const fs = await createFileSystem();
-  const root = directory as RootName;
-  const found = runRoutine(
-    fs,
-    (function* () {
-      const dir = yield* calls.root(root);
-      yield* calls.using(calls.createFile(dir, "young" as FileName), (file) =>
-        calls.write(file, 0, bytes("y")),
-      );
-      return yield* perform({ call: "stat_names", dir, names: names("young") });
-    })(),
-  );
-  expect(found).toMatchObject({ sizes: [1], cacheable: [false] });
-});
+test.each(REAL_WORLDS)(
+  "$world: marks the fingerprint of a just-modified file as uncacheable on a real disk",
+  async ({ make }) => {
+    const fs = await make();
+    const root = mkdtempSync(join(directory, "young-")) as RootName;
+    const found = runRoutine(
+      fs,
+      (function* () {
+        const dir = yield* calls.root(root);
+        yield* calls.using(calls.createFile(dir, "young" as FileName), (file) =>
+          calls.write(file, 0, bytes("y")),
+        );
+        return yield* perform({ call: "stat_names", dir, names: names("young") });
+      })(),
+    );
+    expect(found).toMatchObject({ sizes: [1], cacheable: [false] });
+  },
+);

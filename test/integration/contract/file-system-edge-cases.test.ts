@@ -6,10 +6,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import { createFileSystem } from "../../../adapters/disk/port/file-system.ts";
 import {
   type FileName,
-  type FileSystem,
   type Handle,
   type RootName,
   type StorageRoutine,
@@ -19,25 +17,32 @@ import { runRoutine } from "../../../kernel/storage/io/interpreter.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import { createSimDisk } from "../../../sim/world/disk/disk.ts";
 import { failureCodeOf } from "./failure-code.ts";
+import { type Capability, REAL_WORLDS, type World } from "./adapters.ts";
 const toFileName = (s: string) => s as FileName;
 const directory = mkdtempSync(join(tmpdir(), "probe-"));
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 const toBytes = (s: string) => Uint8Array.from(Buffer.from(s));
-const worlds: [string, () => Promise<FileSystem>][] = [
-  ["real", () => createFileSystem()],
-  [
-    "simulated",
-    async () => {
+const worlds: readonly World[] = [
+  ...REAL_WORLDS,
+  {
+    world: "simulated disk",
+    lacks: [],
+    async make() {
       const d = createSimDisk("weak");
       d.makeRoot(directory as RootName);
       return d;
     },
-  ],
+  },
 ];
 let caseNumber = 0;
-describe.each(worlds)("%s file system", (_w, make) => {
-  const contractTest = (title: string, expected: unknown, use: (dir: Handle) => StorageRoutine<unknown>) =>
-    test(title, async () => {
+describe.each(worlds)("$world", ({ make, lacks }) => {
+  const contractTest = (
+    title: string,
+    expected: unknown,
+    use: (dir: Handle) => StorageRoutine<unknown>,
+    needs?: Capability,
+  ) =>
+    test.skipIf(needs !== undefined && lacks.includes(needs))(title, async () => {
       const fs = await make();
       caseNumber++;
       const actual = runRoutine(
@@ -81,13 +86,18 @@ describe.each(worlds)("%s file system", (_w, make) => {
     yield* c.unlink(d, toFileName("f"));
     return yield* failureCodeOf(c.link(f, d, toFileName("g")));
   });
-  contractTest("allows relocking a handle, and releases the lock on close", ["fine", "fine"], function* (d) {
-    const f = yield* c.createFile(d, toFileName("f"));
-    yield* c.lock(f);
-    const again = yield* failureCodeOf(c.lock(f));
-    yield* c.close(f);
-    return [again, yield* failureCodeOf(c.lock(yield* c.openForWrite(d, toFileName("f"))))];
-  });
+  contractTest(
+    "allows relocking a handle, and releases the lock on close",
+    ["fine", "fine"],
+    function* (d) {
+      const f = yield* c.createFile(d, toFileName("f"));
+      yield* c.lock(f);
+      const again = yield* failureCodeOf(c.lock(f));
+      yield* c.close(f);
+      return [again, yield* failureCodeOf(c.lock(yield* c.openForWrite(d, toFileName("f"))))];
+    },
+    "lock",
+  );
   contractTest(
     "refuses to write or truncate through a read-only handle",
     ["io", "unsupported"],
@@ -96,6 +106,7 @@ describe.each(worlds)("%s file system", (_w, make) => {
       const f = yield* c.openFile(d, toFileName("f"));
       return [yield* failureCodeOf(c.write(f, 0, toBytes("x"))), yield* failureCodeOf(c.truncate(f, 1))];
     },
+    "linux",
   );
   contractTest("refuses to create a file in a removed directory", "missing", function* (d) {
     yield* c.makeDirectory(d, toFileName("d"));

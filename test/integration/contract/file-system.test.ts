@@ -1,12 +1,11 @@
 /**
- * Contract tests for the file-system calls. Each test runs against both the real file system and the simulated disk,
- * which must behave identically.
+ * Contract tests for the file-system calls. Each test runs against the native adapter, the portable one and the
+ * simulated disk, which must behave identically.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { createFileSystem } from "../../../adapters/disk/port/file-system.ts";
 import {
   type FileName,
   type FileSystem,
@@ -22,6 +21,7 @@ import { createSimDisk } from "../../../sim/world/disk/disk.ts";
 import { digestBytes } from "../../support/reference-hashes.ts";
 import { failureCodeOf } from "./failure-code.ts";
 import { readWhole } from "../../../sim/world/disk/calls/whole-file.ts";
+import { REAL_WORLDS, type World } from "./adapters.ts";
 
 const name = (text: string): FileName => {
   const parsed = parseFileName(text as ByteString);
@@ -44,10 +44,11 @@ function* createFileWith(
   );
 }
 
-const worlds = [
-  { world: "real file system", make: () => createFileSystem() },
+const worlds: readonly World[] = [
+  ...REAL_WORLDS,
   {
     world: "simulated disk",
+    lacks: [],
     make: async () => {
       const disk = createSimDisk("weak");
       disk.makeRoot(directory as RootName);
@@ -56,9 +57,11 @@ const worlds = [
   },
 ];
 
-describe.each(worlds)("$world", ({ make }) => {
+let next = 0;
+
+describe.each(worlds)("$world", ({ make, lacks }) => {
+  const testWithLinks = test.skipIf(lacks.includes("symlinks"));
   let fs: FileSystem;
-  let next = 0;
   beforeAll(async () => {
     fs = await make();
   });
@@ -101,7 +104,10 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("list returns names with arbitrary bytes in byte order, without . and ..", () => {
-    const names = ["b", "a", "a b", "\n", "\\", "\xff\xfe", "\xc3\xa4", "a".repeat(255), ".hidden"];
+    const linuxNames = lacks.includes("linux") ? [] : ["\n", "\\", "\xff\xfe"];
+    // The order of the last two names differs between UTF-8 and UTF-16.
+    const unicodeNames = ["ä", "\u{1f600}", "\uff21"].map(byteStringOfText);
+    const names = ["b", "a", "C", "a b", ...linuxNames, ...unicodeNames, "a".repeat(255), ".hidden"];
     inNewDirectory(function* (dir) {
       for (const each of names) yield* createFileWith(dir, each, each);
       expect(yield* calls.list(dir)).toEqual(names.toSorted((a, b) => (a < b ? -1 : 1)));
@@ -110,7 +116,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("each invalid file-system call fails with the expected error code", () => {
+  testWithLinks("each invalid file-system call fails with the expected error code", () => {
     inNewDirectory(function* (dir) {
       yield* createFileWith(dir, "f", "x");
       yield* calls.makeDirectory(dir, name("d"));
@@ -158,7 +164,17 @@ describe.each(worlds)("$world", ({ make }) => {
       yield* createFileWith(dir, "a", "A");
       yield* createFileWith(dir, "b", "B");
       yield* calls.makeDirectory(dir, name("d"));
-      yield* calls.rename(dir, name("a"), dir, name("d"), "exchange");
+      const swapping = calls.rename(dir, name("a"), dir, name("d"), "exchange");
+      if (!lacks.includes("exchange")) yield* swapping;
+      else {
+        expect(yield* failureCodeOf(swapping)).toBe("unsupported");
+        for (const [from, to] of [
+          ["a", "t"],
+          ["d", "a"],
+          ["t", "d"],
+        ] as const)
+          yield* calls.rename(dir, name(from), dir, name(to), "keep");
+      }
       expect(text(yield* readWhole(dir, name("d"), 9))).toBe("A");
       expect((yield* calls.statName(dir, name("a"))).kind).toBe("directory");
       yield* calls.rename(dir, name("d"), dir, name("b"), "replace");
@@ -183,50 +199,56 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("stores symlink targets as bytes, and does not follow a symlink in stat", () => {
+  testWithLinks("stores symlink targets as bytes, and does not follow a symlink in stat", () => {
     inNewDirectory(function* (dir) {
-      const target = byteStringOfText("../ä/\\ x");
+      const target = byteStringOfText(lacks.includes("linux") ? "../ä/ x" : "../ä/\\ x");
       yield* calls.makeLink(dir, name("l"), target);
       expect(yield* calls.readLink(dir, name("l"))).toBe(target);
       expect((yield* calls.statName(dir, name("l"))).kind).toBe("link");
     });
   });
 
-  test("an open directory handle still refers to the same directory after that is moved and replaced by a symlink", () => {
-    inNewDirectory(function* (dir) {
-      yield* calls.makeDirectory(dir, name("d"));
-      yield* calls.makeDirectory(dir, name("elsewhere"));
-      yield* calls.using(calls.openDirectory(dir, name("d")), function* (openDirectory) {
-        yield* calls.rename(dir, name("d"), dir, name("moved"), "keep");
-        yield* calls.makeLink(dir, name("d"), "elsewhere" as ByteString);
-        yield* createFileWith(openDirectory, "f", "x");
+  testWithLinks(
+    "an open directory handle still refers to the same directory after that is moved and replaced by a symlink",
+    () => {
+      inNewDirectory(function* (dir) {
+        yield* calls.makeDirectory(dir, name("d"));
+        yield* calls.makeDirectory(dir, name("elsewhere"));
+        yield* calls.using(calls.openDirectory(dir, name("d")), function* (openDirectory) {
+          yield* calls.rename(dir, name("d"), dir, name("moved"), "keep");
+          yield* calls.makeLink(dir, name("d"), "elsewhere" as ByteString);
+          yield* createFileWith(openDirectory, "f", "x");
+        });
+        yield* calls.using(calls.openDirectory(dir, name("moved")), function* (moved) {
+          expect(yield* calls.list(moved)).toEqual(["f"]);
+        });
+        yield* calls.using(calls.openDirectory(dir, name("elsewhere")), function* (other) {
+          expect(yield* calls.list(other)).toEqual([]);
+        });
       });
-      yield* calls.using(calls.openDirectory(dir, name("moved")), function* (moved) {
-        expect(yield* calls.list(moved)).toEqual(["f"]);
-      });
-      yield* calls.using(calls.openDirectory(dir, name("elsewhere")), function* (other) {
-        expect(yield* calls.list(other)).toEqual([]);
-      });
-    });
-  });
+    },
+  );
 
-  test("takeWatch returns the handle of a watched directory exactly once, even after the directory is renamed", () => {
-    inNewDirectory(function* (dir) {
-      yield* calls.makeDirectory(dir, name("one"));
-      yield* calls.makeDirectory(dir, name("two"));
-      yield* calls.using(calls.openDirectory(dir, name("one")), calls.watch);
-      yield* calls.rename(dir, name("one"), dir, name("two"), "exchange");
-      expect(yield* calls.using(calls.openDirectory(dir, name("one")), calls.takeWatch)).toBeNull();
-      yield* calls.using(calls.openDirectory(dir, name("two")), function* (two) {
-        const watch = yield* calls.takeWatch(two);
-        if (watch === null) throw new Error("no watch");
-        expect((yield* calls.stat(watch)).identity).toBe((yield* calls.stat(two)).identity);
-        yield* calls.syncFileSystem(watch);
-        yield* calls.close(watch);
-        expect(yield* calls.takeWatch(two)).toBeNull();
+  test.skipIf(lacks.includes("watch"))(
+    "takeWatch returns the handle of a watched directory exactly once, even after the directory is renamed",
+    () => {
+      inNewDirectory(function* (dir) {
+        yield* calls.makeDirectory(dir, name("one"));
+        yield* calls.makeDirectory(dir, name("two"));
+        yield* calls.using(calls.openDirectory(dir, name("one")), calls.watch);
+        yield* calls.rename(dir, name("one"), dir, name("two"), "exchange");
+        expect(yield* calls.using(calls.openDirectory(dir, name("one")), calls.takeWatch)).toBeNull();
+        yield* calls.using(calls.openDirectory(dir, name("two")), function* (two) {
+          const watch = yield* calls.takeWatch(two);
+          if (watch === null) throw new Error("no watch");
+          expect((yield* calls.stat(watch)).identity).toBe((yield* calls.stat(two)).identity);
+          yield* calls.syncFileSystem(watch);
+          yield* calls.close(watch);
+          expect(yield* calls.takeWatch(two)).toBeNull();
+        });
       });
-    });
-  });
+    },
+  );
 
   test("keeps an unlinked file readable while it is open", () => {
     inNewDirectory(function* (dir) {
@@ -238,7 +260,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("refuses a second lock on a locked file", () => {
+  test.skipIf(lacks.includes("lock"))("refuses a second lock on a locked file", () => {
     inNewDirectory(function* (dir) {
       yield* createFileWith(dir, "lock", "");
       const [one, two] = [
@@ -274,7 +296,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("removes a tree without following symlinks, and succeeds if it is already gone", () => {
+  testWithLinks("removes a tree without following symlinks, and succeeds if it is already gone", () => {
     inNewDirectory(function* (dir) {
       yield* calls.makeDirectory(dir, name("outside"));
       yield* calls.using(calls.openDirectory(dir, name("outside")), (outside) =>

@@ -3,7 +3,15 @@ import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { COMPILED_ADAPTERS } from "../ensure-built.ts";
 
-export const CLIENT_PROGRAM = join(COMPILED_ADAPTERS, "cli/main.js");
+export const CLIENT_WITHOUT_KOFFI = join(
+  COMPILED_ADAPTERS,
+  "../../test/support/rig/client-without-koffi.cjs",
+);
+/** `npm run test:portable` sets the variable, so that clients use the portable adapter against ordinary servers. */
+export const CLIENT_PROGRAM =
+  process.env["CIRUELA_TEST_HIDE_KOFFI"] === undefined
+    ? join(COMPILED_ADAPTERS, "cli/main.js")
+    : CLIENT_WITHOUT_KOFFI;
 export const SERVER_PROGRAM = join(COMPILED_ADAPTERS, "daemon/main.js");
 
 /** The settings of one `configs/NAME.yaml` file. */
