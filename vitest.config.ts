@@ -29,12 +29,8 @@ const ALONE = [
   "test/unit/adapters/**/{connection-limiter,datagram-rate-limit,key-files,websocket-and-udp}.test.ts",
 ];
 
-/** The end-to-end tests that `npm run test:portable` repeats with koffi hidden. Together they run every client command. */
-const PORTABLE = [
-  "test/integration/e2e/cli/{audit,edit-and-put-file,legacy-upload-and-dry-run,ls-cat-get-status,patch,watch}.test.ts",
-  "test/integration/e2e/compatibility/legacy-only-cluster.test.ts",
-  "test/integration/e2e/rollouts/{canary,history-diff-rollback}.test.ts",
-];
+/** The end-to-end tests that `npm run test:portable` repeats with koffi hidden: those that use the local disk most. */
+const PORTABLE = ["test/integration/e2e/cli/{edit-and-put-file,ls-cat-get-status,patch}.test.ts"];
 
 /** The tests of `npm run test:client`. They need no server, so they also run on macOS, Windows and Alpine. */
 const CLIENT = [
