@@ -8,6 +8,7 @@
 import {
   BASE_ENTRIES_MAX,
   type Catalog,
+  headOf,
   listedHead,
   listingOf,
   newestEntriesIn,
@@ -69,11 +70,16 @@ export function listingBytes(catalog: Catalog, base: VPath, longListingEntries: 
   return { bytes: incrementalListingBytes(encoded.listing), sameSince };
 }
 
-/** Returns a partial listing, sorted by name: either one named entry or the newest entries. */
+/**
+ * Returns a partial listing, sorted by name: either one named entry or the newest entries.
+ *
+ * A named entry is returned even if it is hidden. Only readers request one, and they need the signatures of an image for
+ * as long as we serve it.
+ */
 export function partOfListing(catalog: Catalog, base: VPath, part: ListingPart): Listing {
   if ("name" in part) {
-    const state = listedState(catalog, base, part.name);
-    return state === null ? [] : [[part.name, state]];
+    const head = headOf(catalog.bases.get(base)?.entries.get(part.name) ?? EMPTY_CATALOG_ENTRY);
+    return head === null ? [] : [[part.name, stateOf(head)]];
   }
   const count = Math.min(part.newest, NEWEST_MAX);
   return newestEntriesIn(catalog, base, count, (entry, name) => listedHead(catalog, base, name, entry))

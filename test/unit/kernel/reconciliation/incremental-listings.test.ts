@@ -105,7 +105,8 @@ test("returns a partial listing that matches the full listing and has at most 25
   const whole = listingOf(catalog, BASE);
   expect(partOfListing(catalog, BASE, { newest: 2 })).toEqual(whole.slice(-2));
   expect(partOfListing(catalog, BASE, { name: "0" })).toEqual(whole.slice(0, 1));
-  for (const part of [{ name: "999" }, { name: "a/b" }, { name: "" }, { newest: 0 }])
+  expect(partOfListing(catalog, BASE, { name: "999" }).map(([name]) => name)).toEqual(["999"]); // hidden, but still served
+  for (const part of [{ name: "absent" }, { name: "a/b" }, { name: "" }, { newest: 0 }])
     expect(partOfListing(catalog, BASE, part)).toEqual([]);
   expect(partOfListing(catalog, BASE, { newest: 2 ** 50 })).toHaveLength(256);
 });
