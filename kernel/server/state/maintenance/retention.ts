@@ -1,7 +1,7 @@
 /**
  * State of retention (`auto-clean`): the keep lists and pending removals, with helpers that select the images to keep.
  */
-import { type Catalog, entriesOf, firstSignedTimeOf } from "../../../reconciliation/catalog.ts";
+import { type Catalog, entriesOf, firstSignedTimeOf, getEntry } from "../../../reconciliation/catalog.ts";
 import type { Version } from "../../../reconciliation/version.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import { joinVPath, keyOf, type MonoMs, type Now, type VPath } from "../../../core/model/ids.ts";
@@ -123,7 +123,8 @@ export function applyRetentionPolicy(
  * Returns the names that retention would keep if the `offered` images were added to the stored ones. Running downloads
  * do not count: their blocks may have no source any more, and they would block available images forever. Images that an
  * ambiguous keep list line may refer to are included, since servers that have them remove nothing until the line is
- * fixed.
+ * fixed. So are stored images that only the keep list's safeguards protect: we keep serving them, so they must not go
+ * stale.
  */
 export function namesKeptWithOffers(
   state: RetentionState,
@@ -137,9 +138,11 @@ export function namesKeptWithOffers(
     if (!images.has(each.name)) images.set(each.name, each);
   const survivors = applyRetentionPolicy(state, base, [...images.values()], directory, now);
   const listed = state.keepLists.get(keyOf(base));
-  const ambiguous = offered.filter(({ name }) => {
+  const exempt = offered.filter(({ name }) => {
     const path = joinVPath(base, name);
-    return listed !== undefined && path !== null && mayReferTo(listed, path);
+    if (listed === undefined || path === null) return false;
+    const isSafeguarded = listed.error !== null || isProtectedByList(listed, path);
+    return mayReferTo(listed, path) || (isSafeguarded && getEntry(catalog, path).committed !== null);
   });
-  return ambiguous.length === 0 ? survivors : new Set([...survivors, ...ambiguous.map(({ name }) => name)]);
+  return exempt.length === 0 ? survivors : new Set([...survivors, ...exempt.map(({ name }) => name)]);
 }
