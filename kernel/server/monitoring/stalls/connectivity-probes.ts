@@ -31,7 +31,7 @@ const PROBED_PEERS_MAX = 16;
  * problem.
  */
 const PROBES_PER_PERIOD = 10;
-/** Minimum number of failed probes before we report a fault, however much time has passed. */
+/** Minimum number of consecutive probes that must find the same fault, however much time has passed. */
 const FAILED_PROBES_MIN = 3;
 /** A response larger than this needs more than one packet on any link. */
 const PACKET_BYTES_MAX = 1_500;
@@ -54,7 +54,7 @@ export function startProbingPeer(node: NodeState, address: Address): void {
   )
     return;
   const initial = { since: node.now.mono, probedAt: null, nextAt: node.now.mono, failures: 0, inFlight: 0 };
-  probes.set(address, { fault: null, ...initial, received: new Set() });
+  probes.set(address, { fault: null, suspected: null, dialFailures: 0, ...initial, received: new Set() });
 }
 
 function isLivePeer(node: NodeState, entry: PeerListEntry): boolean {
@@ -94,6 +94,7 @@ export function runConnectivityProbes(node: NodeState): void {
     probe.probedAt = node.now.mono;
     probe.nextAt = (node.now.mono + node.config.limits.stillMs / PROBES_PER_PERIOD) as MonoMs;
     probe.received.clear();
+    probe.dialFailures = countDialFailures(node, address);
     connectionTo(node.connections, address, node.now.mono, node.effects);
     const isLegacy = entry.currentPeer?.features == null;
     sendProbe(node, address, probe, "short", isLegacy ? LEGACY_PROBE_PATH : PROBE_PATHS.short);
@@ -116,8 +117,16 @@ function evaluateProbe(
   if (clearIfHealthy(node, entry.address, probe)) return;
   if ((lastSeenAtAddress(view, entry) ?? 0) <= triedAt)
     return sendChallenge(view, entry, node.now.mono, node.runtime.prng, node.effects);
-  probe.failures += 1;
-  probe.fault = probe.received.has("long") ? "barred" : probe.received.has("short") ? "narrow" : "closed";
+  const found = probe.received.has("long") ? "barred" : probe.received.has("short") ? "narrow" : "closed";
+  // After any other fault has ended, HTTP works at once, while the next connection attempt waits for its backoff.
+  if (found === "barred" && countDialFailures(node, entry.address) === probe.dialFailures) return;
+  probe.failures = found === probe.suspected ? probe.failures + 1 : 1;
+  probe.suspected = found;
+  if (probe.failures >= FAILED_PROBES_MIN) probe.fault = found;
+}
+
+function countDialFailures({ connections }: NodeState, address: Address): number {
+  return connections.failures.get(address)?.count ?? 0;
 }
 
 /**
@@ -167,7 +176,5 @@ export function connectivityFaultOf(
   thresholdMs: number = config.limits.stillMs,
 ): ConnectivityFault | null {
   const probe = probes.get(address);
-  const isConfirmed =
-    probe !== undefined && now - probe.since >= thresholdMs && probe.failures >= FAILED_PROBES_MIN;
-  return isConfirmed ? probe.fault : null;
+  return probe !== undefined && now - probe.since >= thresholdMs ? probe.fault : null;
 }

@@ -28,11 +28,15 @@ export type ConnectivityFault =
   | "barred";
 
 export type ConnectivityProbe = {
-  /** The fault that the last probe found. Null until the first probe has finished. */
+  /** The latest fault that several consecutive probes agreed on, or null if there is none yet. */
   fault: ConnectivityFault | null;
-  /** When probing started. No probe has succeeded since then, and `failures` probes have failed. */
-  readonly since: MonoMs;
+  /** The fault that the last probe found, and the number of consecutive probes that found it. */
+  suspected: ConnectivityFault | null;
   failures: number;
+  /** When probing started. No probe has succeeded since then. */
+  readonly since: MonoMs;
+  /** The number of failed WebSocket connections to the peer when the last probe started. */
+  dialFailures: number;
   /** When the last probe started, or null before the first. The next starts at `nextAt`. */
   probedAt: MonoMs | null;
   nextAt: MonoMs;
