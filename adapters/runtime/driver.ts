@@ -52,6 +52,9 @@ export function createDriver(machine: Machine, ports: Ports): Driver {
   function onDigested(op: OpId): (digest: Digest) => void {
     return (digest) => feed({ kind: "digested", op, digest });
   }
+  function onCoded(kind: "compressed" | "decompressed", op: OpId): (bytes: Uint8Array | null) => void {
+    return (bytes) => feed({ kind, op, bytes });
+  }
   function onResolved(op: OpId): (addresses: readonly Address[]) => void {
     return (addresses) => feed({ kind: "resolved", op, addresses });
   }
@@ -84,6 +87,10 @@ export function createDriver(machine: Machine, ports: Ports): Driver {
         return ports.verifier.verify(effect.checks, onVerified(effect.op));
       case "digest":
         return ports.digester.digest(effect.bytes, onDigested(effect.op));
+      case "compress":
+        return ports.compressor.compress(effect.bytes, effect.level, onCoded("compressed", effect.op));
+      case "decompress":
+        return ports.compressor.decompress(effect.bytes, effect.length, onCoded("decompressed", effect.op));
       case "resolve":
         return ports.names.resolve(effect.name, onResolved(effect.op), effect.port);
       case "http_get":

@@ -105,6 +105,8 @@ export type ThroughputEstimate = {
    * Estimated number of full-size blocks that the link can transfer in `longRequestMs` milliseconds. May be fractional.
    */
   blocks: number;
+  /** The highest compression ratio of any source in the recent past. */
+  ratio: number;
   /** Total bytes received from all sources in the current sampling interval, which began at `since`. */
   bytes: number;
   since: MonoMs;
@@ -332,6 +334,10 @@ export type DownloadContext = {
   supportsBatches(holder: BlockSourceId): boolean;
   /** Returns true if the source supports responses of up to `LONG_RESPONSE_BYTES_MAX` bytes. */
   supportsLongResponses(holder: BlockSourceId): boolean;
+  /** Returns the factor by which compression has shrunk the source's recent responses. */
+  compressionRatioOf(holder: BlockSourceId): number;
+  /** Returns the speed of the link to the source in bytes per millisecond, or null if it has not been measured. */
+  linkSpeedOf(holder: BlockSourceId): number | null;
   /** True unless the search for shifted blocks (delta transfer) is disabled. */
   readonly isDeltaTransferEnabled: boolean;
   /** Returns true if the source supports requests for weak checksums. */

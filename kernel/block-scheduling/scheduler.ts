@@ -21,7 +21,13 @@ import { type Prng, randomBelow } from "../core/base/prng.ts";
 import { BLOCKS_RESPONSE_BYTES_MAX, BLOCKS_PER_REQUEST_MAX, CREDIT_UNIT_BYTES } from "../core/wire/limits.ts";
 import { requestSlots, buildBlockRequest, markSlotRequested } from "./blocks/block-transfer.ts";
 import { type Neighbour, hasBlock } from "./sources/neighbours.ts";
-import { type PieceLayout, pieceAt, pieceLayoutOf, batchSizeForLatency } from "./sources/image-shares.ts";
+import {
+  type PieceLayout,
+  pieceAt,
+  pieceLayoutOf,
+  batchSizeForLatency,
+  batchSizeOf,
+} from "./sources/image-shares.ts";
 import { type BlockSlots, countSlots, isWanted, wantedSlots } from "./blocks/block-states.ts";
 import { type DownloadSource, typicalResponseMs } from "./sources/source-selection.ts";
 import { longRequestBlocks, inFlightLimitOf, acceptsLongRequests } from "./sources/request-sizing.ts";
@@ -108,16 +114,12 @@ function requestOwnShare(
     const nextSlot = (): number | null => nextInOwnShare(download, slots, source, pieces);
     const slot = nextSlot();
     if (slot === null) return;
-    const pieceOf = (block: number): number => Math.floor(block / pieces.blocks);
-    out.push(
-      buildBatch(
-        download,
-        slots,
-        slot,
-        { source, batchSize, isAvailable: () => true, pieceOf, nextSlot },
-        view,
-      ),
-    );
+    // If the whole image is our share, runs may cross pieces. Adjacent blocks compress better and need fewer writes.
+    const runs =
+      pieces.part.parts === 1 && batchSize > batchSizeOf(index)
+        ? { isAvailable: (block: number): boolean => download.neighbours.copies[block] === 0 }
+        : { isAvailable: () => true, pieceOf: (block: number): number => Math.floor(block / pieces.blocks) };
+    out.push(buildBatch(download, slots, slot, { source, batchSize, nextSlot, ...runs }, view));
   }
 }
 
@@ -132,7 +134,7 @@ function batchSizeForSource(
   usual: number,
   view: DownloadContext,
 ): number {
-  const long = longRequestBlocks(download, slots, view);
+  const long = longRequestBlocks(download, slots, view, view.compressionRatioOf(source.holder));
   return long > usual && acceptsLongRequests(source, view) ? long : usual;
 }
 

@@ -37,6 +37,10 @@ export type Effect =
   | { readonly kind: "verify"; readonly op: OpId; readonly checks: readonly SignatureCheck[] }
   /** Computes the BLAKE2b-256 hash of data that is too large to hash within a kernel step. */
   | { readonly kind: "digest"; readonly op: OpId; readonly bytes: Uint8Array }
+  /** Compresses `bytes` into one brotli stream at this quality level. Completes with `compressed`. */
+  | { readonly kind: "compress"; readonly op: OpId; readonly bytes: Uint8Array; readonly level: number }
+  /** Decompresses an untrusted brotli stream that must yield exactly `length` bytes. Completes with `decompressed`. */
+  | { readonly kind: "decompress"; readonly op: OpId; readonly bytes: Uint8Array; readonly length: number }
   /**
    * Resolves a host name. `port` is used if `name` does not include a port. If both are absent, the port that the user
    * configured is used.

@@ -54,6 +54,10 @@ export type Event =
       readonly signatures: readonly (readonly Uint8Array[])[];
     }
   | { readonly kind: "digested"; readonly op: OpId; readonly digest: Digest }
+  /** Completes a `compress` effect. `bytes` is null if the data does not shrink. */
+  | { readonly kind: "compressed"; readonly op: OpId; readonly bytes: Uint8Array | null }
+  /** Completes a `decompress` effect. `bytes` is null if the stream is invalid or has another length. */
+  | { readonly kind: "decompressed"; readonly op: OpId; readonly bytes: Uint8Array | null }
   /** Completes a `resolve` effect. `addresses` is empty if the name does not resolve. */
   | { readonly kind: "resolved"; readonly op: OpId; readonly addresses: readonly Address[] }
   /** Completes an `http_get` effect. `body` is null unless the server responded with status 200. */

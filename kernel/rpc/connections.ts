@@ -15,16 +15,52 @@ import { setNewest } from "../core/base/bounded-map.ts";
 import type { Limits } from "../boundary/config.ts";
 import type { Effect } from "../boundary/effect.ts";
 import type { ConnSide, Event } from "../boundary/event.ts";
+import type { PendingOperations } from "../boundary/pending-operations.ts";
 import { type Feature, type Features, commonFeatures, supportsFeature } from "../core/features/feature.ts";
 import { parseFeaturesHeader } from "../core/features/handshake-header.ts";
 import type { Address, ConnId, MonoMs } from "../core/model/ids.ts";
 import { encodeFrame } from "../core/wire/messages/frame-codec.ts";
-import { BLOCKS_RESPONSE_BYTES_MAX, LONG_RESPONSE_BYTES_MAX } from "../core/wire/limits.ts";
+import type { DataResponse } from "../core/wire/compression.ts";
+import {
+  BLOCKS_RESPONSE_BYTES_MAX,
+  COMPRESSION_LEVEL_MAX,
+  LONG_RESPONSE_BYTES_MAX,
+} from "../core/wire/limits.ts";
 import type { AuthProof } from "../boundary/security-mode.ts";
 import type { Message, Request, RequestId } from "../core/wire/messages/message-types.ts";
 import { TRACKED_FRAME_BYTES_MIN } from "./flow-control.ts";
+import { createLinkEstimate, type LinkEstimate } from "./link-speed.ts";
 
-type OutstandingRequest<Tag> = { readonly tag: Tag; until: MonoMs };
+type OutstandingRequest<Tag> = {
+  readonly tag: Tag;
+  readonly type: Request["type"];
+  /** When the request was sent, or null if its response is not used to measure the link. */
+  readonly sentAt: MonoMs | null;
+  until: MonoMs;
+  /** True once a compressed response has arrived. */
+  isDecompressing: boolean;
+};
+
+/** A connection's state for `compression.ts`. */
+type ConnCompression = {
+  /** The levels that the remote side has asked of us, and that we have asked of it. */
+  sendLevel: number;
+  receiveLevel: number;
+  /** True if the remote side has sent data that we could not decompress. */
+  hasFailed: boolean;
+  /** The arrival time of each incoming request that we have not responded to yet. */
+  readonly arrivals: Map<RequestId, MonoMs>;
+  readonly link: LinkEstimate;
+};
+
+/** A response whose data is being decompressed. */
+type Decompression = {
+  readonly conn: ConnId;
+  readonly id: RequestId;
+  readonly response: DataResponse;
+  readonly length: number;
+  readonly wireBytes: number;
+};
 
 type Conn<Tag> = {
   readonly address: Address;
@@ -46,6 +82,7 @@ type Conn<Tag> = {
   incomingRequests: number;
   /** Number of malformed frames received. A few are tolerated, but many indicate an attack. */
   malformedFrames: number;
+  readonly compression: ConnCompression;
 };
 
 type DialBackoff = { count: number; until: MonoMs };
@@ -62,6 +99,8 @@ export type ConnectionTable<Tag> = {
   calls: number;
   dialsInSecond: number;
   dialSecond: number;
+  /** The responses that are being decompressed, and their total declared length. */
+  readonly decompression: PendingOperations<Decompression> & { bytes: number };
 };
 
 /** Maximum number of addresses for which we remember a reconnection backoff. The oldest is evicted first. */
@@ -80,6 +119,7 @@ export function createConnectionTable<Tag>(limits: Limits, features: Features): 
     calls: 0,
     dialsInSecond: 0,
     dialSecond: 0,
+    decompression: { nextOp: 1, waiting: new Map(), bytes: 0 },
   };
 }
 
@@ -155,7 +195,10 @@ export function handleConnClosed<Tag>(table: ConnectionTable<Tag>, id: ConnId, n
   return Array.from(conn.calls.values(), (call) => call.tag);
 }
 
-/** Sends a request. Returns false if the connection is closed or has reached its limit of outstanding requests. */
+/**
+ * Sends a request. Returns false if the connection is closed or has reached its limit of outstanding requests.
+ * @param now  the current time, if the response is to be used to measure the link
+ */
 export function sendRpcRequest<Tag>(
   table: ConnectionTable<Tag>,
   id: ConnId,
@@ -163,12 +206,19 @@ export function sendRpcRequest<Tag>(
   until: MonoMs,
   tag: Tag,
   out: Effect[],
+  now: MonoMs | null = null,
 ): boolean {
   const conn = table.conns.get(id);
   if (conn === undefined || isAtRequestLimit(table, id)) return false;
   const number = conn.nextRequest;
   conn.nextRequest += 1;
-  conn.calls.set(number, { tag, until });
+  conn.calls.set(number, {
+    tag,
+    type: request.type,
+    sentAt: conn.open ? now : null,
+    until,
+    isDecompressing: false,
+  });
   table.calls += 1;
   sendRpcMessage(table, id, { kind: "request", id: number, request }, out);
   return true;
@@ -191,6 +241,8 @@ export function sendRpcMessage<Tag>(
   const conn = table.conns.get(id);
   if (conn === undefined) return 0;
   const bytes = encodeFrame(downgradeForPeer(conn, message));
+  if (message.kind === "response" && supportsFeature(conn, "compression"))
+    conn.compression.arrivals.delete(message.id);
   const asksIndex = message.kind === "request" && message.request.type === "GetIndex";
   if (conn.open) out.push(asksIndex ? { ...frameOf(id, bytes), asksIndex } : frameOf(id, bytes));
   else conn.waiting.push(asksIndex ? message : bytes);
@@ -322,6 +374,13 @@ function newConn<Tag>(address: Address, side: ConnSide, open: boolean, openedAt:
     nextRequest: 1,
     incomingRequests: 0,
     malformedFrames: 0,
+    compression: {
+      sendLevel: COMPRESSION_LEVEL_MAX,
+      receiveLevel: COMPRESSION_LEVEL_MAX,
+      hasFailed: false,
+      arrivals: new Map(),
+      link: createLinkEstimate(openedAt),
+    },
   };
   return { address, side, openedAt, open, ...initial };
 }

@@ -71,7 +71,9 @@ export function requestBlockBatch(
   assert(index !== null, "blocks are only requested once the index is loaded");
   const blockOf = (slot: number): number => download.blocks[slot] ?? 0;
   const { window, inflight } = source;
-  const long = acceptsLongRequests(source, view) ? longRequestBlocks(download, slots, view) : 0;
+  const long = acceptsLongRequests(source, view)
+    ? longRequestBlocks(download, slots, view, view.compressionRatioOf(source.holder))
+    : 0;
   const usual = Math.min((window - inflight) * CREDIT_UNIT_BYTES, BLOCKS_RESPONSE_BYTES_MAX);
   // A long multi-block request may exceed the free part of the source's window. Otherwise a request could never be
   // larger than the response that made room for it.

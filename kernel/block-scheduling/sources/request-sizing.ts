@@ -8,10 +8,17 @@
  * There are two throughput samples: the total of all responses in an interval, and one response divided by the time
  * that its source spent on it. Busy sources and CPUs make both underestimate the link, so requests grow quickly and
  * shrink slowly. A response only appears faster than the link if this server paused for as long as the response took,
- * and then a shorter response would not have helped a small image.
+ * and then a shorter response would not have helped a small image. With the `compression` feature there is a third
+ * sample, the link speed of `rpc/link-speed.ts`, which excludes the time that a busy source needs for a response.
+ *
+ * Data that compresses well gets long requests on any link, because a longer brotli stream has a better ratio.
  */
 import type { MonoMs } from "../../core/model/ids.ts";
-import { CREDIT_UNIT_BYTES, LONG_RESPONSE_BYTES_MAX } from "../../core/wire/limits.ts";
+import {
+  BLOCKS_RESPONSE_BYTES_MAX,
+  CREDIT_UNIT_BYTES,
+  LONG_RESPONSE_BYTES_MAX,
+} from "../../core/wire/limits.ts";
 import type { BlockSlots } from "../blocks/block-states.ts";
 import type { DownloadSource } from "./source-selection.ts";
 import type { Download, DownloadContext, ThroughputEstimate } from "../download-state.ts";
@@ -40,9 +47,16 @@ const SERVERS_COUNTED_MAX = 8;
  * A source whose response time exceeds this is assumed to have a slow link, and is not sent long multi-block requests.
  */
 const SLOW_SOURCE_MS = 500;
+/** Below this compression ratio, a longer stream saves too little to justify a longer request. */
+const RATIO_MIN = 1.5;
+/**
+ * A compressed download is split into at least this many requests, times the square of the number of servers. Short
+ * requests cost bytes here, so a small swarm accepts a larger forwarding delay than `longRequestsMin` allows.
+ */
+const COMPRESSED_REQUESTS_MIN = 2;
 
 export function createThroughputEstimate(now: MonoMs): ThroughputEstimate {
-  return { blocks: 1, bytes: 0, since: now };
+  return { blocks: 1, ratio: 1, bytes: 0, since: now };
 }
 
 /** Updates the throughput estimate with a response of `bytes` bytes that has just arrived. */
@@ -50,8 +64,9 @@ export function recordThroughputSample(
   speed: ThroughputEstimate,
   source: DownloadSource,
   bytes: number,
-  { now, limits }: DownloadContext,
+  view: DownloadContext,
 ): void {
+  const { now, limits } = view;
   // Add 1 ms, because the clock rounds down to whole milliseconds.
   let bytesPerMs = bytes / (now - source.busySince + 1);
   source.busySince = now;
@@ -60,9 +75,12 @@ export function recordThroughputSample(
   if (ms >= SAMPLE_INTERVAL_MS) {
     bytesPerMs = Math.max(bytesPerMs, speed.bytes / ms);
     speed.blocks = Math.max(1, speed.blocks * (1 - ms / DECAY_MS));
+    speed.ratio = Math.max(1, speed.ratio * (1 - ms / DECAY_MS));
     speed.bytes = 0;
     speed.since = now;
   }
+  speed.ratio = Math.max(speed.ratio, view.compressionRatioOf(source.holder));
+  bytesPerMs = Math.max(bytesPerMs, view.linkSpeedOf(source.holder) ?? 0);
   const sampledBlocks = (bytesPerMs * limits.longRequestMs) / CREDIT_UNIT_BYTES;
   if (sampledBlocks > speed.blocks)
     speed.blocks = Math.min(BLOCKS_MAX, speed.blocks * GROWTH_FACTOR_MAX, sampledBlocks);
@@ -73,18 +91,26 @@ export function recordThroughputSample(
  *
  * A server forwards only complete responses, so each server in the swarm delays the last one by a few requests, and
  * that delay is never recovered. A download is therefore split into at least `longRequestsMin` requests per server.
+ *
+ * @param ratio  the compression ratio of the source. The default yields the longest request to any source.
  */
 export function longRequestBlocks(
   { speed, scheduler, neighbours }: Download,
   slots: BlockSlots,
   { limits }: DownloadContext,
+  ratio = speed.ratio,
 ): number {
   const capacity = Math.min(limits.longInflightMax, slots.inFlightBytesMax / CREDIT_UNIT_BYTES);
   const capacityPerRequest = capacity / IN_FLIGHT_REQUESTS / Math.max(1, scheduler.clients.length);
   const servers = Math.min(SERVERS_COUNTED_MAX, neighbours.all.size + 1);
-  return Math.floor(
-    Math.min(Math.round(speed.blocks), capacityPerRequest, slots.count / (limits.longRequestsMin * servers)),
+  const forSpeed = Math.min(Math.round(speed.blocks), slots.count / (limits.longRequestsMin * servers));
+  // Compressed, such a response is no larger than an ordinary one.
+  const forRatio = Math.min(
+    BLOCKS_MAX,
+    ratio < RATIO_MIN ? 0 : (ratio * BLOCKS_RESPONSE_BYTES_MAX) / CREDIT_UNIT_BYTES,
+    slots.count / (COMPRESSED_REQUESTS_MIN * servers ** 2),
   );
+  return Math.floor(Math.min(Math.max(forSpeed, forRatio), capacityPerRequest));
 }
 
 /**

@@ -27,6 +27,7 @@ import {
   isAtRequestLimit,
   connSupports,
 } from "../../rpc/connections.ts";
+import { receivedRatioOf } from "../../rpc/compression.ts";
 import { MAY_NOT_READ } from "../../boundary/security-mode.ts";
 import { okResult } from "../../core/base/result.ts";
 import type { DiskResult } from "../../storage/disk-requests.ts";
@@ -217,7 +218,7 @@ function requestBlock(
   if (method === "hash") {
     slot.requestedOn = [...slot.requestedOn, conn];
     const tag = { conn, what: slot.block, way: method } as const;
-    return sendRpcRequest(links, conn, buildHashRequest(state, index, slot.block), until, tag, out);
+    return sendRpcRequest(links, conn, buildHashRequest(state, index, slot.block), until, tag, out, now.mono);
   }
   const batch =
     blockSources === null
@@ -225,7 +226,15 @@ function requestBlock(
       : takeSourceBatch(state, blockSources, fetching, index, slot, conn);
   const blocks = batch.map(({ block }) => block);
   const request = { type: "GetBlocks", image: index.image, path: state.config.path, blocks } as const;
-  return sendRpcRequest(links, conn, request, until, { conn, what: slot.block, way: method, blocks }, out);
+  return sendRpcRequest(
+    links,
+    conn,
+    request,
+    until,
+    { conn, what: slot.block, way: method, blocks },
+    out,
+    now.mono,
+  );
 }
 
 function buildHashRequest({ config }: ReaderState, index: PackedIndex, block: number): Request {
@@ -320,7 +329,12 @@ export function handleBatchResponse(
   const { fetching } = state;
   if (fetching === null) return;
   if (acceptResponseBlocks(state, conn, blocks, response, now, out))
-    return adjustBatchSize(fetching, responseBytesMaxOf(state.links, conn), now.mono);
+    return adjustBatchSize(
+      fetching,
+      responseBytesMaxOf(state.links, conn),
+      receivedRatioOf(state.links, conn),
+      now.mono,
+    );
   if (response.type === "Error" && isTransientError(response.text))
     return deferBlockRequests(state, conn, blocks, now);
   // The server may have switched to another version, which invalidates our block numbers. Request blocks by hash

@@ -82,6 +82,8 @@ import {
   extendRequestDeadlines,
   connSupports,
 } from "../../rpc/connections.ts";
+import { handleDecompressed, receiveResponse, type ResponseOutcome } from "../../rpc/compression.ts";
+import { bytesOfGivenBlocks } from "../../core/index/blocks/block-batch.ts";
 import { MAY_NOT_READ } from "../../boundary/security-mode.ts";
 import { uploadPayload } from "../../signatures/payload.ts";
 import { signatureChecksFor, findSigners } from "../../signatures/signers.ts";
@@ -92,6 +94,7 @@ import {
   type Hosts,
   isTransientError,
   type Request,
+  type RequestId,
   type Response,
 } from "../../core/wire/messages/message-types.ts";
 import type { Listing, SignedState } from "../../core/wire/signed-state.ts";
@@ -184,6 +187,11 @@ function handle(state: ReaderState, event: Event, now: Now, out: Effect[]): void
     case "frame":
       if (state.pendingResult === null) handleFrame(state, event.conn, event.bytes, now, out);
       return;
+    case "decompressed": {
+      const outcome = handleDecompressed(state.links, event, out);
+      if (state.pendingResult === null) handleOutcome(state, outcome, now, out);
+      return;
+    }
     case "disk_done":
       return handleDiskResult(state, event.op, event.result, now, out);
     case "digested": {
@@ -342,21 +350,54 @@ function sendReaderRequest(
   out: Effect[],
 ): void {
   const until = (now.mono + state.limits.requestMs) as MonoMs;
-  sendRpcRequest(state.links, conn, message, until, { conn, what }, out);
+  sendRpcRequest(state.links, conn, message, until, { conn, what }, out, now.mono);
 }
 
 function handleFrame(state: ReaderState, conn: ConnId, bytes: Uint8Array, now: Now, out: Effect[]): void {
   const decoded = decodeFrame(bytes);
   const about = decoded.ok ? decoded.message : decoded.about;
   if (about?.kind !== "response") return;
-  const tag = completeRpcRequest(state.links, conn, about.id);
+  // Treat a malformed response as an error response, because the server will not send another one.
+  if (!decoded.ok || decoded.message.kind !== "response")
+    return routeResponse(state, conn, about.id, INVALID_RESPONSE, now, out);
+  const policy = { expectedBytes: expectedBytesOf(state) };
+  handleOutcome(state, receiveResponse(state.links, conn, decoded.message, policy, now.mono, out), now, out);
+}
+
+const INVALID_RESPONSE: Response = { type: "Error", text: "invalid response" };
+
+/** Returns a function that gives the length of a response to a block request, according to the index. */
+function expectedBytesOf({
+  found,
+}: ReaderState): (tag: ReaderRequestTag, response: Response) => number | null {
+  return ({ what, blocks }, response) => {
+    if (found === null || typeof what !== "number") return null;
+    const requested = blocks ?? [what];
+    // The request may predate a switch to another version, whose block numbers differ.
+    if (requested.some((block) => block >= found.index.blockCount)) return null;
+    return bytesOfGivenBlocks(found.index, requested, "given" in response ? response.given : null);
+  };
+}
+
+function handleOutcome(state: ReaderState, outcome: ResponseOutcome, now: Now, out: Effect[]): void {
+  if (outcome.kind === "none") return;
+  const response = outcome.kind === "ready" ? outcome.response : INVALID_RESPONSE;
+  routeResponse(state, outcome.conn, outcome.id, response, now, out);
+}
+
+function routeResponse(
+  state: ReaderState,
+  conn: ConnId,
+  id: RequestId,
+  response: Response,
+  now: Now,
+  out: Effect[],
+): void {
+  const tag = completeRpcRequest(state.links, conn, id);
   if (tag === null || (conn !== state.conn && state.blockSources === null)) return;
   // Extend the deadlines of the other requests, because a rate-limited server works through its queue slowly.
   extendRequestDeadlines(state.links, conn, (now.mono + state.limits.requestMs) as MonoMs);
   extendResponseTimeout(state, tag, now);
-  // Treat a malformed response as an error response, because the server will not send another one.
-  const refusal: Response = { type: "Error", text: "invalid response" };
-  const response = decoded.ok && decoded.message.kind === "response" ? decoded.message.response : refusal;
   if (state.blockSources === null) return handleResponse(state, tag, response, now, out);
   recordSourceActivity(state.blockSources, conn, now);
   handleSourceResponse(state, state.blockSources, tag, response, now, out);

@@ -58,12 +58,21 @@ export function takeNextBatch(
   return batch;
 }
 
-/** Adjusts the batch size from the time since the previous response. */
-export function adjustBatchSize(fetching: ReaderFetchState, bytesMax: number, now: MonoMs): void {
+/**
+ * Adjusts the batch size from the time since the previous response.
+ * @param ratio  the compression ratio. Compressible data grows its batches sooner, because that improves the ratio.
+ */
+export function adjustBatchSize(
+  fetching: ReaderFetchState,
+  bytesMax: number,
+  ratio: number,
+  now: MonoMs,
+): void {
   const { batchBytes, lastResponseAt } = fetching;
   fetching.lastResponseAt = now;
   if (lastResponseAt === null) return;
-  if (now - lastResponseAt <= FAST_RESPONSE_MS) fetching.batchBytes = Math.min(bytesMax, 2 * batchBytes);
+  const fastMs = Math.min(FAST_RESPONSE_MS * ratio, SLOW_RESPONSE_MS / 2);
+  if (now - lastResponseAt <= fastMs) fetching.batchBytes = Math.min(bytesMax, 2 * batchBytes);
   if (now - lastResponseAt > SLOW_RESPONSE_MS)
     fetching.batchBytes = Math.max(CREDIT_UNIT_BYTES, batchBytes / 2);
 }

@@ -2,6 +2,7 @@
  * The uploader's configuration and state: its sources, its clusters, and one transfer for each pair of upload and
  * cluster.
  */
+import type { Response } from "../../core/wire/messages/message-types.ts";
 import type { Limits } from "../../boundary/config.ts";
 import type { Effect } from "../../boundary/effect.ts";
 import type { Features } from "../../core/features/feature.ts";
@@ -326,6 +327,8 @@ export type UploadTransfer = {
   /** The overall progress that was last reported, in percent, or null until it is known. */
   percent: number | null;
   servedBytes: number;
+  /** Total size of the index and file data sent to servers, after compression. */
+  sentBytes: number;
   readonly meter: ThroughputMeter;
   safe: boolean;
   /**
@@ -375,7 +378,20 @@ export type UploaderOperation =
   | { readonly kind: "scan"; readonly source: UploadSource; readonly step: ScanStep }
   | { readonly kind: "seal"; readonly source: UploadSource }
   | { readonly kind: "keep" }
-  | { readonly kind: "index"; readonly conn: ConnId; readonly request: number; readonly text: Uint8Array }
+  | {
+      readonly kind: "index";
+      readonly conn: ConnId;
+      readonly request: number;
+      readonly source: UploadSource;
+      readonly text: Uint8Array;
+    }
+  | {
+      readonly kind: "compress";
+      readonly conn: ConnId;
+      readonly request: number;
+      readonly source: UploadSource | null;
+      readonly response: Response;
+    }
   | { readonly kind: "resolve"; readonly cluster: UploadCluster; readonly name: string }
   | { readonly kind: "look_up"; readonly cluster: UploadCluster; readonly name: ReportedPeerName }
   | {
@@ -455,6 +471,8 @@ export type UploaderState = {
   readonly links: ConnectionTable<UploaderRequestTag>;
   readonly waiting: Map<OpId, UploaderOperation>;
   nextOp: number;
+  /** The time of the event that is being handled. */
+  now: MonoMs;
   started: boolean;
   ended: boolean;
   failed: boolean;

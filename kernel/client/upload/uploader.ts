@@ -80,6 +80,14 @@ import {
   type UploadJob,
 } from "./state.ts";
 import { handleChecksumsRead } from "./source/checksums.ts";
+import { transmitResponse } from "./source/send-response.ts";
+import {
+  handleDecompressed,
+  receiveResponse,
+  recordRequestArrival,
+  type ResponseOutcome,
+  setSendLevel,
+} from "../../rpc/compression.ts";
 import { beginBatch, endBatch, createFirstBatch, activeTransfers } from "./offers/batches.ts";
 import { finishIfDecided, transferProgressOf, reportOutcome } from "./progress/completion-rules.ts";
 import { createWaitLog, reportWait } from "./progress/wait-reasons.ts";
@@ -158,6 +166,7 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
     links: createConnectionTable(config.limits, config.features),
     waiting: new Map(),
     nextOp: 1,
+    now: now.mono,
     started: false,
     ended: false,
     failed: false,
@@ -223,6 +232,7 @@ function newTransfer(job: UploadJob, cluster: UploadCluster, source: UploadSourc
     waitLog: createWaitLog(),
     percent: null,
     servedBytes: 0,
+    sentBytes: 0,
     meter: createThroughputMeter(),
     safe: false,
     hasLostBlock: false,
@@ -242,6 +252,7 @@ function newTransfer(job: UploadJob, cluster: UploadCluster, source: UploadSourc
 export function step(state: UploaderState, event: Event, now: Now): readonly Effect[] {
   const out: Effect[] = [];
   if (state.ended) return out;
+  state.now = now.mono;
   handle(state, event, now, out);
   if (!state.ended) plan(state, now, out);
   return out;
@@ -268,6 +279,13 @@ function handle(state: UploaderState, event: Event, now: Now, out: Effect[]): vo
       return handleFrame(state, event.conn, event.bytes, now, out);
     case "disk_done":
       return handleDiskResult(state, event.op, event.result, now, out);
+    case "compressed": {
+      const pending = takeOperation(state, event.op);
+      if (pending?.kind === "compress") transmitResponse(state, pending, event.bytes, out);
+      return;
+    }
+    case "decompressed":
+      return routeResponse(state, handleDecompressed(state.links, event, out), now, out);
     case "resolved": {
       const pending = takeOperation(state, event.op);
       if (pending?.kind === "resolve") handleEntryPointResolved(pending, event.addresses, out);
@@ -443,20 +461,30 @@ function handleFrame(state: UploaderState, conn: ConnId, bytes: Uint8Array, now:
   const { message } = decoded;
   switch (message.kind) {
     case "request":
+      recordRequestArrival(state.links, conn, message.id, now.mono);
       return serveUploaderRequest(state, conn, message.id, message.request, out);
-    case "response": {
-      const tag = completeRpcRequest(state.links, conn, message.id);
-      const transfer = tag === null ? undefined : state.transfers[tag.at];
-      if (transfer === undefined) return;
-      if (tag?.kind === "confirm")
-        return handleConfirmResponse(state, transfer, conn, message.response, now, out);
-      return handleUploadResponse(state, transfer, conn, message.response, now, out);
-    }
+    case "response":
+      return routeResponse(state, receiveResponse(state.links, conn, message, {}, now.mono, out), now, out);
     case "notification":
+      if (message.notification.type === "Compression")
+        return setSendLevel(state.links, conn, message.notification.level);
       return handleUploadNotification(state, conn, message.notification, now, out);
     default:
       return unreachable(message);
   }
+}
+
+function routeResponse(state: UploaderState, outcome: ResponseOutcome, now: Now, out: Effect[]): void {
+  if (outcome.kind === "none") return;
+  const { conn, id } = outcome;
+  if (outcome.kind === "failed")
+    return handleMalformedFrame(state, conn, outcome.code, { kind: "response", id }, out);
+  const tag = completeRpcRequest(state.links, conn, id);
+  const transfer = tag === null ? undefined : state.transfers[tag.at];
+  if (transfer === undefined) return;
+  if (tag?.kind === "confirm")
+    return handleConfirmResponse(state, transfer, conn, outcome.response, now, out);
+  handleUploadResponse(state, transfer, conn, outcome.response, now, out);
 }
 
 function stopUploader(state: UploaderState, out: Effect[]): void {

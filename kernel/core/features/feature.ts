@@ -14,6 +14,7 @@ export const FEATURES = [
   "long-answers", // multi-block responses may be four times as large
   "short-listings", // partial listings: request a single entry or only the newest entries
   "index-differences", // an index is sent as a delta against one that the requester already has
+  "compression", // responses that carry indexes or blocks may be compressed with brotli
 ] as const;
 
 export type Feature = (typeof FEATURES)[number];

@@ -15,6 +15,7 @@ import {
   handleSourceFailure,
   handlePushedIndex,
 } from "../replication/downloads/downloads.ts";
+import { responsePolicyOf } from "../replication/downloads/response-policy.ts";
 import { schedulerView } from "../replication/downloads/scheduler-view.ts";
 import { trackOrphanedDownloads } from "../replication/downloads/orphaned-downloads.ts";
 import { handleRequest } from "../replication/serving/handle-requests.ts";
@@ -38,6 +39,12 @@ import {
   proofOf,
   sendRpcMessage,
 } from "../../rpc/connections.ts";
+import {
+  receiveResponse,
+  recordRequestArrival,
+  type ResponseOutcome,
+  setSendLevel,
+} from "../../rpc/compression.ts";
 import { releaseConnectionCredit } from "../../rpc/flow-control.ts";
 import { recordPeerResponse, startProbingPeer } from "../monitoring/stalls/connectivity-probes.ts";
 import { hasFullAccess } from "../cluster/auth/read-authorisation.ts";
@@ -96,14 +103,15 @@ export function handleFrame(node: NodeState, conn: ConnId, bytes: Uint8Array): v
   const { message } = decoded;
   switch (message.kind) {
     case "request":
+      recordRequestArrival(node.connections, conn, message.id, node.now.mono);
       return handleRequest(node, conn, message.id, message.request);
     case "response": {
       recordPeerResponse(node, conn, bytes.length);
-      const tag = completeRpcRequest(node.connections, conn, message.id);
-      if (tag?.kind === "listing") handleListingResponse(node, tag.key, message.response);
-      else if (tag?.kind === "legacy_push") handleLegacyPushResponse(node, conn, tag, message.response);
-      else if (tag !== null) handleSourceResponse(node, tag, message.response);
-      return;
+      const policy = responsePolicyOf(node);
+      return routeResponse(
+        node,
+        receiveResponse(node.connections, conn, message, policy, node.now.mono, node.effects),
+      );
     }
     case "notification":
       return handleNotification(node, conn, message.notification);
@@ -112,7 +120,26 @@ export function handleFrame(node: NodeState, conn: ConnId, bytes: Uint8Array): v
   }
 }
 
+/** Passes a response, or the failure to decompress it, to the module that sent the request. */
+export function routeResponse(node: NodeState, outcome: ResponseOutcome): void {
+  if (outcome.kind === "none" || node.runtime.phase !== "running") return;
+  const { conn } = outcome;
+  const tag = completeRpcRequest(node.connections, conn, outcome.id);
+  if (tag === null) return;
+  if (outcome.kind === "failed") {
+    if (outcome.code === "bad_compression") {
+      logEvent(node, "frame_refused", { code: outcome.code, detail: outcome.detail });
+      countMalformedFrame(node.connections, conn, node.effects);
+    }
+    return handleRequestFailure(node, tag, "lost");
+  }
+  if (tag.kind === "listing") handleListingResponse(node, tag.key, outcome.response);
+  else if (tag.kind === "legacy_push") handleLegacyPushResponse(node, conn, tag, outcome.response);
+  else handleSourceResponse(node, tag, outcome.response, outcome.wireBytes);
+}
+
 function handleNotification(node: NodeState, conn: ConnId, notification: Notification): void {
+  if (notification.type === "Compression") return setSendLevel(node.connections, conn, notification.level);
   if (notification.type === "Follow") {
     if (!hasFullAccess(node, proofOf(node.connections, conn))) return; // clients of a closed cluster may not subscribe
     handleFollow(node, conn, notification);

@@ -95,6 +95,8 @@ import { createReceiptsState } from "../state/replication/receipts.ts";
 import { processListing, readBaseDirsPage } from "../replication/anti-entropy/anti-entropy.ts";
 import { createConnectionTable, handleConnOpened } from "../../rpc/connections.ts";
 import { recordPeerClock } from "../cluster/membership/clock-skew.ts";
+import { handleDecompressed } from "../../rpc/compression.ts";
+import { transmitResponse } from "../replication/serving/send-response.ts";
 import { markFrameSent } from "../../rpc/flow-control.ts";
 import { handleChecksumsRead } from "../replication/serving/serve-checksums.ts";
 import { handleTimesRead } from "../replication/serving/serve-mtimes.ts";
@@ -110,7 +112,7 @@ import { forgetAuthenticatedPeers, handleUndecryptableDatagram } from "../cluste
 import { createAuthState, setPeerListResolved, sealOverheadBytes } from "../state/cluster/auth.ts";
 import { takeOperation } from "../../boundary/pending-operations.ts";
 import { handleWake } from "./timers.ts";
-import { handleConnectionClosed, handleFrame } from "./connections.ts";
+import { handleConnectionClosed, handleFrame, routeResponse } from "./connections.ts";
 
 export type { NodeState } from "../state/node-state.ts";
 export { requiresTls } from "../cluster/auth/authenticated-peers.ts";
@@ -210,6 +212,14 @@ function handle(node: NodeState, event: Event): void {
         processListing(node, waiting.key, waiting.listing, event.digest);
       return;
     }
+    case "compressed": {
+      const waiting = takeOperation(node.runtime.operations, event.op);
+      if (waiting?.kind === "serve_compress")
+        transmitResponse(node, waiting.requester, waiting.response, event.bytes);
+      return;
+    }
+    case "decompressed":
+      return routeResponse(node, handleDecompressed(node.connections, event, node.effects));
     case "resolved":
     case "signed":
     case "arriving":

@@ -21,6 +21,8 @@ const EVENT_FORMAT = {
   datagram: 5,
   frame: 6,
   difference: 7,
+  compressed: 8,
+  decompressed: 9,
 } as const;
 const NO_BYTES = new Uint8Array();
 
@@ -46,6 +48,12 @@ export function writeEvent(writer: RecordingEncoder, event: Event, bytesMax: num
       writer.varint(to - from);
       return writer.bytes(bytes, to);
     }
+    case "compressed":
+    case "decompressed":
+      if (event.bytes === null) break;
+      writer.byte(EVENT_FORMAT[event.kind]);
+      writer.varint(event.op);
+      return writer.varint(event.bytes.length);
     case "disk_done": {
       const value = event.result.ok ? event.result.value : null;
       if (value?.kind === "done") {
@@ -104,6 +112,11 @@ export function readEvent(reader: RecordingDecoder): Event {
       const bytes = length === 0 ? NO_BYTES : new Uint8Array(length);
       const kind = format === EVENT_FORMAT.bytes ? "bytes" : "difference";
       return { kind: "disk_done", op, result: { ok: true, value: { kind, bytes } } };
+    }
+    case EVENT_FORMAT.compressed:
+    case EVENT_FORMAT.decompressed: {
+      const kind = format === EVENT_FORMAT.compressed ? "compressed" : "decompressed";
+      return { kind, op: reader.varint() as OpId, bytes: new Uint8Array(reader.zeros()) };
     }
     default:
       throw new CorruptRecordingError(

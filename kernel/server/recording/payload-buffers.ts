@@ -3,7 +3,7 @@
  */
 import type { NodeState } from "../state/node-state.ts";
 
-export function payloadBuffersOf({ downloads }: NodeState): ReadonlySet<object> {
+export function payloadBuffersOf({ downloads, runtime }: NodeState): ReadonlySet<object> {
   const { recent, pushedIndexes, running, early } = downloads;
   const all = new Set<object>(recent.values());
   for (const { text } of pushedIndexes.values()) all.add(text);
@@ -12,5 +12,7 @@ export function payloadBuffersOf({ downloads }: NodeState): ReadonlySet<object> 
     if (uploadedIndex !== null) all.add(uploadedIndex.text);
     for (const { request } of earlyStart?.held ?? []) if ("bytes" in request) all.add(request.bytes);
   }
+  for (const operation of runtime.operations.waiting.values())
+    if (operation.kind === "serve_compress") all.add(operation.response.data);
   return all;
 }

@@ -428,6 +428,8 @@ function createFetchView(
     candidates,
     supportsBatches: () => true,
     supportsLongResponses: () => true,
+    compressionRatioOf: () => 1,
+    linkSpeedOf: () => null,
     supportsNonUtf8Names: () => true,
     isDeltaTransferEnabled: false,
     supportsChecksums: () => false,

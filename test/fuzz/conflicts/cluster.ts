@@ -180,6 +180,8 @@ export function runSchedule(schedule: ConflictSchedule): ConflictCluster {
             const digest = createHash("sha256").update(effect.bytes).digest("hex") as Digest;
             return { kind: "digested", op: effect.op, digest };
           });
+        case "compress":
+          return completeAfter(1, () => ({ kind: "compressed", op: effect.op, bytes: null }));
         case "http_get":
           return completeAfter(1, () => ({ kind: "http_got", op: effect.op, body: null }));
         case "resolve":

@@ -17,7 +17,7 @@ import {
   sendRpcMessage,
   connSupports,
 } from "../../../rpc/connections.ts";
-import { PUSHED_INDEX_BYTES_MAX } from "../../../core/wire/limits.ts";
+import { PUSHED_INDEX_BYTES_MAX, PUSHED_INDEX_COMPRESSION_BYTES_MAX } from "../../../core/wire/limits.ts";
 import { machineAtAddress, serverNameOf } from "../cluster/addresses.ts";
 import { isLaggingRejection } from "./lagging-servers.ts";
 import { TIMESTAMP_IN_FUTURE } from "../cluster/clock-skew.ts";
@@ -145,13 +145,18 @@ function sendOffer(
     // starts.
     assignShares(state, transfer, out);
     const { text } = source;
-    if (text !== null && text.length <= PUSHED_INDEX_BYTES_MAX && connSupports(state.links, conn, "follow"))
+    const pushedBytesMax = connSupports(state.links, conn, "compression")
+      ? PUSHED_INDEX_COMPRESSION_BYTES_MAX
+      : PUSHED_INDEX_BYTES_MAX;
+    if (text !== null && text.length <= pushedBytesMax && connSupports(state.links, conn, "follow")) {
       sendRpcMessage(
         state.links,
         conn,
         { kind: "notification", notification: { type: "Index", image, text } },
         out,
       );
+      transfer.sentBytes += text.length;
+    }
   }
 }
 

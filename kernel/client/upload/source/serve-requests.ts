@@ -13,19 +13,19 @@ import {
 import type { ConnId } from "../../../core/model/ids.ts";
 import type { PackedIndex } from "../../../core/index/packed.ts";
 import { locateBlock } from "../../../core/index/accessors.ts";
-import { sendRpcMessage, connSupports } from "../../../rpc/connections.ts";
+import { connSupports } from "../../../rpc/connections.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import {
   type BlockHint,
   INDEX_NOT_FOUND,
   NO_SUCH_BLOCK,
   type Request,
-  type Response,
 } from "../../../core/wire/messages/message-types.ts";
 import { findSourceBlock, locateInSource } from "./block-lookup.ts";
 import { emitReport, type UploadSource, type UploaderState, type UploaderOperation } from "../state.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { serveChecksums } from "./checksums.ts";
+import { sendUploaderResponse } from "./send-response.ts";
 import { type ByteString, textOfByteString } from "../../../core/base/text.ts";
 
 export function serveUploaderRequest(
@@ -41,28 +41,28 @@ export function serveUploaderRequest(
       const { text } = source;
       const { sums } = message;
       if (sums === undefined || !connSupports(state.links, conn, "index-differences"))
-        return reply(state, conn, id, { type: "GetIndex", data: text }, out);
-      const op = registerOperation(state, { kind: "index", conn, request: id, text });
+        return sendUploaderResponse(state, conn, id, { type: "GetIndex", data: text }, out, source);
+      const op = registerOperation(state, { kind: "index", conn, request: id, source, text });
       return void out.push({ kind: "disk", op, request: { kind: "cut_index", text, sums } });
     }
-    return reply(state, conn, id, { type: "Error", text: INDEX_NOT_FOUND }, out);
+    return sendUploaderResponse(state, conn, id, { type: "Error", text: INDEX_NOT_FOUND }, out);
   }
   if (message.type === "GetBlock") return serveBlock(state, conn, id, message, out);
   if (message.type === "GetBlocks") return serveBlocks(state, conn, id, message, out);
   if (message.type === "GetSums") return serveChecksums(state, conn, id, message, out);
-  reply(state, conn, id, { type: "Error", text: "not a server" }, out);
+  sendUploaderResponse(state, conn, id, { type: "Error", text: "not a server" }, out);
 }
 
 /** Responds with the delta against the server's index, or with the full index if no delta could be computed. */
 export function handleIndexDelta(
   state: UploaderState,
-  { conn, request, text }: Extract<UploaderOperation, { kind: "index" }>,
+  { conn, request, source, text }: Extract<UploaderOperation, { kind: "index" }>,
   result: DiskResult,
   out: Effect[],
 ): void {
   const delta = result.ok && result.value.kind === "difference" ? result.value.bytes : null;
   const form = delta === null ? { data: text } : ({ data: delta, isDifference: true } as const);
-  reply(state, conn, request, { type: "GetIndex", ...form }, out);
+  sendUploaderResponse(state, conn, request, { type: "GetIndex", ...form }, out, source);
 }
 
 function serveBlock(
@@ -73,7 +73,7 @@ function serveBlock(
   out: Effect[],
 ): void {
   if (readBlock(state, { conn, request: id, hash, tried: [] }, out, hint)) return;
-  reply(state, conn, id, { type: "Error", text: NO_SUCH_BLOCK }, out);
+  sendUploaderResponse(state, conn, id, { type: "Error", text: NO_SUCH_BLOCK }, out);
 }
 
 /**
@@ -92,9 +92,10 @@ function serveBlocks(
   );
   const index = source?.index ?? null;
   if (source === undefined || index === null || blocks.some((block) => block >= index.blockCount))
-    return reply(state, conn, id, { type: "Error", text: "CantReadBlock" }, out);
+    return sendUploaderResponse(state, conn, id, { type: "Error", text: "CantReadBlock" }, out);
   const locations = locateBlocks(source, index, blocks);
-  if (locations === null) return reply(state, conn, id, { type: "Error", text: "CantReadBlock" }, out);
+  if (locations === null)
+    return sendUploaderResponse(state, conn, id, { type: "Error", text: "CantReadBlock" }, out);
   const hashes = hashesOfBlocks(index, blocks);
   out.push({
     kind: "disk",
@@ -153,8 +154,16 @@ export function handleBlocksRead(
 ): void {
   const data = result.ok && result.value.kind === "bytes" ? result.value.bytes : NO_BYTES;
   const count = countWholeBlocks(lengths, data.length);
-  if (count === 0) return reply(state, conn, request, { type: "Error", text: "CantReadBlock" }, out);
-  reply(state, conn, request, { type: "GetBlocks", given: prefixBitmap(count), data }, out);
+  if (count === 0)
+    return sendUploaderResponse(state, conn, request, { type: "Error", text: "CantReadBlock" }, out);
+  sendUploaderResponse(
+    state,
+    conn,
+    request,
+    { type: "GetBlocks", given: prefixBitmap(count), data },
+    out,
+    source,
+  );
   countServed(state, source, conn, data.length);
 }
 
@@ -202,13 +211,13 @@ export function handleBlockRead(
   if (result.ok) {
     assert(result.value.kind === "bytes", "reading a source block returns bytes");
     const data = result.value.bytes;
-    reply(state, conn, request, { type: "GetBlock", data }, out);
+    sendUploaderResponse(state, conn, request, { type: "GetBlock", data }, out, tried.at(-1));
     countServed(state, tried.at(-1), conn, data.length);
     return;
   }
   const isTransient = TRANSIENT_ERRORS.includes(result.code);
   if (!isTransient && readBlock(state, pending, out)) return;
-  reply(state, conn, request, { type: "Error", text: "CantReadBlock" }, out);
+  sendUploaderResponse(state, conn, request, { type: "Error", text: "CantReadBlock" }, out);
   if (!isTransient) handleLostBlock(state, pending, result, out);
 }
 
@@ -242,8 +251,4 @@ function handleLostBlock(
   if (code !== "source_changed") return emitReport(out, { type: "error", code, detail, source });
   const file = textOfByteString(detail as ByteString) ?? detail;
   emitReport(out, { type: "error", code: "changed_while_uploaded", detail: file, source });
-}
-
-function reply(state: UploaderState, conn: ConnId, id: number, response: Response, out: Effect[]): void {
-  sendRpcMessage(state.links, conn, { kind: "response", id, response }, out);
 }

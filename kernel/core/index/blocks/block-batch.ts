@@ -1,6 +1,6 @@
 /** Helpers for batches of blocks that are requested, read or written together. */
 import type { PackedIndex } from "../packed.ts";
-import { type BlockLocation, pathOf } from "../accessors.ts";
+import { type BlockLocation, locateBlock, pathOf } from "../accessors.ts";
 import type { ByteString } from "../../base/text.ts";
 
 /** Converts block locations to the parallel arrays of files, offsets and lengths that disk requests use. */
@@ -31,6 +31,19 @@ export function hashesOfBlocks(index: PackedIndex, blocks: readonly number[]): U
   for (const [at, block] of blocks.entries())
     hashes.set(index.hashes.subarray(block * 32, block * 32 + 32), at * 32);
   return hashes;
+}
+
+/** Returns the total length of the requested blocks whose bit is set in `given`, or of all if `given` is null. */
+export function bytesOfGivenBlocks(
+  index: PackedIndex,
+  blocks: readonly number[],
+  given: Uint8Array | null,
+): number {
+  let bytes = 0;
+  for (const [at, block] of blocks.entries())
+    if (given === null || ((given[at >> 3] ?? 0) & (1 << (at & 7))) !== 0)
+      bytes += locateBlock(index, block).length;
+  return bytes;
 }
 
 /** Given the lengths of consecutive blocks, returns how many of them fit completely into `bytes` bytes. */

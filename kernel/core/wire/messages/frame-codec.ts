@@ -16,6 +16,7 @@ import {
   encodeCborEndingIn,
   encodeCborEndingInMap,
 } from "../cbor/codec.ts";
+import { readDataEncoding, withDataEncoding } from "../compression.ts";
 import type { CborError } from "../cbor/validator.ts";
 import { cborOfHostDetails, cborOfHosts, readHostDetails } from "./host-details.ts";
 import { BLOCKS_MAX, ENTRIES_MAX as INDEX_ENTRIES_MAX } from "../../index/limits.ts";
@@ -28,7 +29,15 @@ import {
   CHECKSUMS_PER_RESPONSE,
   MTIMES_PER_RESPONSE,
 } from "../limits.ts";
-import type { CanaryPlansByName, Message, Request, RequestId, Response, Upload } from "./message-types.ts";
+import type {
+  CanaryPlansByName,
+  Message,
+  Request,
+  RequestId,
+  Response,
+  ResponseMessage,
+  Upload,
+} from "./message-types.ts";
 import { cborOfNotification, readNotification } from "./notification-codec.ts";
 import { listingRequestIdOf, readStreamedListing } from "./streaming-listing.ts";
 import {
@@ -124,9 +133,11 @@ function decodeMessage(bytes: Uint8Array): DecodedFrame {
   }
   if (kind !== RESPONSE) return unknownMessage(truncateText(type));
   const response = readResponse(type, frame[3]);
-  return typeof response === "string"
-    ? { ok: false, code: response, detail: truncateText(type), about: { kind: "response", id } }
-    : { ok: true, message: { kind: "response", id, response } };
+  const about = { kind: "response", id } as const;
+  if (typeof response === "string") return { ok: false, code: response, detail: truncateText(type), about };
+  const encoding = readDataEncoding(response, frame[3]);
+  if (encoding === undefined) return { ok: false, code: "bad_field", detail: truncateText(type), about };
+  return { ok: true, message: encoding === null ? { ...about, response } : { ...about, response, encoding } };
 }
 
 function unknownMessage(detail: string): DecodedFrame {
@@ -343,7 +354,7 @@ export function encodeFrame(message: Message): Uint8Array<ArrayBuffer> {
     case "request":
       return encodeCbor([REQUEST, message.request.type, message.id, cborOfRequest(message.request)]);
     case "response":
-      return encodeResponse(message.id, message.response);
+      return encodeResponse(message);
     case "notification":
       return encodeCbor([NOTIFICATION, message.notification.type, cborOfNotification(message.notification)]);
     default:
@@ -351,8 +362,8 @@ export function encodeFrame(message: Message): Uint8Array<ArrayBuffer> {
   }
 }
 
-function encodeResponse(id: RequestId, response: Response): Uint8Array<ArrayBuffer> {
-  const frame: Cbor = [RESPONSE, response.type, id, cborOfResponse(response)];
+function encodeResponse({ id, response, encoding }: ResponseMessage): Uint8Array<ArrayBuffer> {
+  const frame: Cbor = [RESPONSE, response.type, id, withDataEncoding(cborOfResponse(response), encoding)];
   if (response.type === "GetBaseDir")
     return encodeCborEndingInMap(frame, encodeListingCached(response.listing));
   return isBulk(response) ? encodeCborEndingIn(frame, response.data) : encodeCbor(frame);

@@ -195,6 +195,8 @@ export type Notification =
    */
   | ({ readonly type: "Follow"; readonly number: number } & Upload)
   | { readonly type: "Unfollow"; readonly number: number }
+  /** Asks for later responses to be compressed at this level, or not at all if it is 0. Requires `compression`. */
+  | { readonly type: "Compression"; readonly level: number }
   | { readonly type: "Have"; readonly number: number; readonly have: BlockAvailability }
   | ({ readonly type: "ReceivedImage" } & Receipt)
   /**
@@ -203,7 +205,22 @@ export type Notification =
    */
   | ({ readonly type: "AbortedImage"; readonly reason: string; readonly detail?: string } & Receipt);
 
+/** Describes the `data` of a response. Only sent to a side that supports the `compression` feature. */
+export type DataEncoding = {
+  /** The time between the arrival of the request and the sending of its response. */
+  readonly heldMs: number;
+  /** If set, `data` is a brotli stream that decompresses to exactly this length. */
+  readonly decompressedBytes: number | null;
+};
+
+export type ResponseMessage = {
+  readonly kind: "response";
+  readonly id: RequestId;
+  readonly response: Response;
+  readonly encoding?: DataEncoding;
+};
+
 export type Message =
   | { readonly kind: "request"; readonly id: RequestId; readonly request: Request }
-  | { readonly kind: "response"; readonly id: RequestId; readonly response: Response }
+  | ResponseMessage
   | { readonly kind: "notification"; readonly notification: Notification };

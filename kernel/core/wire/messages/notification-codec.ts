@@ -29,6 +29,10 @@ type NotificationError = "unknown_message" | "bad_field" | "bad_path" | "too_man
 
 export function readNotification(type: string, fields: CborFields): Notification | NotificationError {
   if (type === "Have" || type === "Unfollow") return readFollowUpdate(type, fields);
+  if (type === "Compression") {
+    const level = readUnsigned(fields.get("level"));
+    return level === null ? "bad_field" : { type, level };
+  }
   const image = readImageId(fields.get("id"));
   if (image === null) return "bad_field";
   if (type === "PublishImage") {
@@ -128,6 +132,8 @@ export function cborOfNotification(notification: Notification): Cbor {
           ? []
           : [["canary", cborOfCanaryPlan(notification.canary)] as const]),
       ]);
+    case "Compression":
+      return new Map<string, Cbor>([["level", notification.level]]);
     case "Unfollow":
       return new Map<string, Cbor>([["number", notification.number]]);
     case "Have":

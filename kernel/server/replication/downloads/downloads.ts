@@ -41,7 +41,6 @@ import { cacheWrittenBlocks } from "../../../block-scheduling/blocks/block-cache
 import { grantIndexMemory } from "../../../block-scheduling/index-memory-budget.ts";
 import { broadcastChange } from "../../../gossip/rounds.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
-import { payloadBytesOf } from "../serving/send-response.ts";
 import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import { withRetainedTree } from "../../releases/history/restore.ts";
 import { queueCheckHook } from "../../releases/hooks/persistent-state.ts";
@@ -300,11 +299,19 @@ function reportDiskResult(
   } else if (result.ok && purpose.kind === "commit") setProblem(node, `download ${path}`, null);
 }
 
-/** Handles a server's or client's response to a download's request. */
-export function handleSourceResponse(node: NodeState, tag: DownloadTag, message: Response): void {
+/**
+ * Handles a server's or client's response to a download's request.
+ * @param wireBytes  the size of the response's data before decompression, which is what `download-rate` limits
+ */
+export function handleSourceResponse(
+  node: NodeState,
+  tag: DownloadTag,
+  message: Response,
+  wireBytes: number,
+): void {
   const { purpose } = tag;
   const download = findDownloadByStage(node.downloads, tag.path, tag.stage);
-  if (download === undefined) return finishRequest(node, purpose, payloadBytesOf(message));
+  if (download === undefined) return finishRequest(node, purpose, wireBytes);
   if (purpose.kind === "sums") {
     if (message.type !== "GetSums") return handleSourceFailure(node, tag, "refused");
     return applyDownloadActions(
@@ -319,7 +326,7 @@ export function handleSourceResponse(node: NodeState, tag: DownloadTag, message:
     if (!isBusy) noteRefusal(node, download, purpose, message);
     return handleSourceFailure(node, tag, isBusy ? "lost" : "refused");
   }
-  finishRequest(node, purpose, message.data.length);
+  finishRequest(node, purpose, wireBytes);
   if (purpose.kind === "index" && "isDifference" in message)
     return applyDownloadActions(
       node,
@@ -430,7 +437,10 @@ function sendSourceRequest(
     connectionTo(node.connections, purpose.holder as Address, node.now.mono, node.effects);
   const timeoutMs = purpose.kind === "index" ? node.config.limits.indexFetchMs : node.config.limits.requestMs;
   const deadline = (node.now.mono + timeoutMs) as MonoMs;
-  if (conn !== null && sendRpcRequest(node.connections, conn, request, deadline, tag, node.effects))
+  if (
+    conn !== null &&
+    sendRpcRequest(node.connections, conn, request, deadline, tag, node.effects, node.now.mono)
+  )
     return reserveTransfer(node.downloads.pacing.pace, purpose.kind === "blocks" ? purpose.bytes : 0);
   const isDeferred =
     conn === null

@@ -18,6 +18,7 @@ import { activePeersOf } from "../../../gossip/peer-activity.ts";
 import type { Address, ConnId, ImageId, VPath } from "../../../core/model/ids.ts";
 import { sample, sampleMatching } from "../../../core/base/prng.ts";
 import { isUploader, assignedShareOf, clientsServing } from "../../state/replication/receipts.ts";
+import { linkSpeedOf, receivedRatioOf } from "../../../rpc/compression.ts";
 import { isConnOpen, mayDial, connSupports } from "../../../rpc/connections.ts";
 import { MASK_INDEX, MASK_WHOLE } from "../../../core/wire/packets/packet-codec.ts";
 import { allPeersSupportNonUtf8 } from "../../cluster/membership/version-detection.ts";
@@ -37,6 +38,8 @@ export function schedulerView(node: NodeState, blocks = 0): DownloadContext {
     supportsNonUtf8Names: () => allPeersSupportNonUtf8(node),
     supportsBatches: (holder) => sourceSupports(node, holder, "many-blocks"),
     supportsLongResponses: (holder) => sourceSupports(node, holder, "long-answers"),
+    compressionRatioOf: (holder) => receivedRatioOf(node.connections, connOf(node, holder)),
+    linkSpeedOf: (holder) => linkSpeedOf(node.connections, connOf(node, holder)),
     isDeltaTransferEnabled: node.config.features.includes("moved-blocks"),
     supportsChecksums: (holder) => sourceSupports(node, holder, "moved-blocks"),
     hasIndexMemory: () => fitsIndexBudget(node.downloads.running.values(), node.config.limits),

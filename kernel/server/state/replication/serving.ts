@@ -8,6 +8,7 @@ import type { ConnId, ImageId, MonoMs, VPath } from "../../../core/model/ids.ts"
 import { createIndexCache, type IndexCache } from "../../../core/index/cache.ts";
 import { type FlowControl, createFlowControl } from "../../../rpc/flow-control.ts";
 import { createRateLimiter, type RateLimiter } from "../../../rpc/rate-limiter.ts";
+import type { DataResponse } from "../../../core/wire/compression.ts";
 import type { BlockHint, Request } from "../../../core/wire/messages/message-types.ts";
 
 export type ServingState = {
@@ -59,6 +60,7 @@ export type ServingOperation =
       readonly image: ImageId;
       readonly query: IndexQuery;
     }
+  | { readonly kind: "serve_compress"; readonly requester: Requester; readonly response: DataResponse }
   | { readonly kind: "serve_load"; readonly image: ImageId }
   | {
       readonly kind: "serve_blocks";

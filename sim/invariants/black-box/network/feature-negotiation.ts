@@ -26,6 +26,7 @@ const FEATURE_BY_MESSAGE_TYPE: ReadonlyMap<string, string> = new Map([
   ["Have", "follow"],
   ["GetSums", "moved-blocks"],
   ["GetTimes", "times"],
+  ["Compression", "compression"],
 ]);
 
 /** Parses the feature names from the header that a peer sent when the connection opened. */
@@ -65,6 +66,21 @@ export function checkIndexFields(
     throw new Violation(
       "not_offered",
       `${host} sent ${type} with ${field}, but the peer did not offer index-differences`,
+    );
+}
+
+/** Fails if a response uses a field of the `compression` feature that the peer did not offer. */
+export function checkCompressionFields(
+  host: string,
+  { type, body }: DecodedFrame,
+  peerFeatures: readonly string[],
+): void {
+  if (peerFeatures.includes("compression")) return;
+  const field = ["length", "held"].find((name) => body instanceof Map && body.has(name));
+  if (field !== undefined)
+    throw new Violation(
+      "not_offered",
+      `${host} sent ${type} with ${field}, but the peer did not offer compression`,
     );
 }
 

@@ -9,9 +9,11 @@ import { byteStringOfText, toHex } from "../../../../kernel/core/base/text.ts";
 import type { Content } from "../../../world/disk/content/generated-trees.ts";
 import { equalBytesFast } from "../../../world/determinism/byte-interning.ts";
 import { SECOND } from "../../../world/hosts/timeline.ts";
+import { fakeDecompress } from "../../../world/network/fake-compression.ts";
 import { matchesBlocks, expectedBlocksOf, blocksReadFromTree } from "./expected-blocks.ts";
 import {
   checkBlockRequestSize,
+  checkCompressionFields,
   checkIndexFields,
   checkMessageFeature,
   parseOfferedFeatures,
@@ -94,6 +96,19 @@ function unescapeName(file: string): string {
   return file.replace(/\\x([0-9a-f]{2})/g, (_, digits: string) =>
     String.fromCharCode(Number.parseInt(digits, 16)),
   );
+}
+
+/** Returns the body of a response with its data decompressed. Fails if the data does not have its declared length. */
+function decompressedBodyOf(host: string, { type, body }: DecodedFrame): DecodedCbor {
+  const [length, stream] = [cborFieldOf(body, "length"), cborFieldOf(body, "data")];
+  if (typeof length !== "number" || !(stream instanceof Uint8Array) || !(body instanceof Map)) return body;
+  const data = fakeDecompress(stream, length);
+  if (data === null)
+    throw new Violation(
+      "wrong_answer",
+      `${host} sent ${type} data that does not decompress to ${length} bytes`,
+    );
+  return new Map(body).set("data", data);
 }
 
 export function createMessageChecker({
@@ -214,6 +229,7 @@ export function createMessageChecker({
       return;
     }
     if (frame.kind !== "response") return;
+    checkCompressionFields(host, frame, connection.features);
     const waiting = connection.incoming.get(frame.id);
     const request = waiting?.shift();
     if (waiting?.length === 0) connection.incoming.delete(frame.id);
@@ -226,9 +242,10 @@ export function createMessageChecker({
         "wrong_answer",
         `${host} sent a ${frame.type} response to a ${request.type} request`,
       );
+    const body = decompressedBodyOf(host, frame);
     if (isDamaged(host)) return;
-    if (frame.type === "GetBlock") checkBlock(host, request.body, frame.body);
-    if (frame.type === "GetBlocks") checkBlocks(host, request.body, frame.body);
+    if (frame.type === "GetBlock") checkBlock(host, request.body, body);
+    if (frame.type === "GetBlocks") checkBlocks(host, request.body, body);
   }
 
   /** Compares two blocks, first by interned identity, because the same block may be served a thousand times. */

@@ -24,7 +24,12 @@ beforeAll(async () => {
   await build();
   rig = await ClusterRig.create("127.0.151");
   for (const server of SERVERS) rig.configure(server, SERVERS);
-  await Promise.all([rig.start(1), rig.start(2), rig.start(3, "--disable-feature", "index-differences")]);
+  await Promise.all([
+    // The measured server does not compress, because that would shrink a whole index as much as a delta does.
+    rig.start(1, "--disable-feature", "compression"),
+    rig.start(2),
+    rig.start(3, "--disable-feature", "index-differences"),
+  ]);
   relay = await openCountingRelay(rig.addressOf(9), rig.port, rig.addressOf(1));
   source = writeFileTree(
     rig.path("source"),

@@ -1,0 +1,44 @@
+/**
+ * Wire format of the `compression` feature: the responses whose `data` may be a brotli stream, and the two fields that
+ * describe it. `kernel/rpc/compression.ts` decides when to compress.
+ */
+import type { Cbor } from "./cbor/codec.ts";
+import { readCborFields, readUnsigned } from "./cbor/decoders.ts";
+import { INDEX_FRAME_BYTES_MAX, LONG_RESPONSE_BYTES_MAX } from "./limits.ts";
+import type { DataEncoding, Response } from "./messages/message-types.ts";
+
+/** The responses that may be compressed, each with the maximum length of its decompressed data. */
+export const COMPRESSIBLE_RESPONSES: ReadonlyMap<string, number> = new Map<Response["type"], number>([
+  ["GetIndex", INDEX_FRAME_BYTES_MAX],
+  ["GetIndexAt", INDEX_FRAME_BYTES_MAX],
+  ["GetBlock", LONG_RESPONSE_BYTES_MAX],
+  ["GetBlocks", LONG_RESPONSE_BYTES_MAX],
+]);
+
+export type DataResponse = Extract<Response, { readonly data: unknown }> & { readonly data: Uint8Array };
+
+export function isCompressible(response: Response): response is DataResponse {
+  return COMPRESSIBLE_RESPONSES.has(response.type) && "data" in response && response.data !== null;
+}
+
+/** Decodes the encoding of a response's data. Returns null if the response has none, and undefined if it is invalid. */
+export function readDataEncoding(response: Response, body: unknown): DataEncoding | null | undefined {
+  const fields = readCborFields(body);
+  if (fields === null || !isCompressible(response) || !(fields.has("held") || fields.has("length")))
+    return null;
+  const heldMs = readUnsigned(fields.get("held"));
+  if (heldMs === null) return undefined;
+  if (!fields.has("length")) return { heldMs, decompressedBytes: null };
+  const decompressedBytes = readUnsigned(fields.get("length"));
+  if (decompressedBytes === null || decompressedBytes <= response.data.length) return undefined;
+  const bytesMax = COMPRESSIBLE_RESPONSES.get(response.type) ?? 0;
+  return decompressedBytes > bytesMax ? undefined : { heldMs, decompressedBytes };
+}
+
+/** Adds the fields of `encoding` in front of a response's own, because a bulk response must end with its data. */
+export function withDataEncoding(body: Cbor, encoding: DataEncoding | undefined): Cbor {
+  if (encoding === undefined || !(body instanceof Map)) return body;
+  const { heldMs, decompressedBytes } = encoding;
+  const length = decompressedBytes === null ? [] : [["length", decompressedBytes] as const];
+  return new Map<string, Cbor>([["held", heldMs], ...length, ...(body as ReadonlyMap<string, Cbor>)]);
+}

@@ -1,0 +1,247 @@
+/**
+ * Compression of responses that carry indexes or blocks (the `compression` feature).
+ *
+ *   responder: response -> `compress` effect -> `compressed` event -> frame
+ *   requester: frame -> length checked -> `decompress` effect -> `decompressed` event -> response
+ *
+ * Each response is one brotli stream, so a connection keeps no compression state. A responder starts at the highest
+ * level, because a short transfer ends before the link can be measured. The requester measures the link
+ * (`link-speed.ts`), and asks for a lower level if the CPU would be the bottleneck.
+ *
+ * Only the response to an outstanding request is decompressed, and only if its declared length is plausible. The
+ * request stays outstanding meanwhile, so timeouts and closed connections need no special case.
+ *
+ * Never inspect the data here. A flight recording replaces it with zeros, and its replay must decide the same.
+ */
+import type { Effect } from "../boundary/effect.ts";
+import type { Event } from "../boundary/event.ts";
+import { registerOperation, takeOperation } from "../boundary/pending-operations.ts";
+import type { ConnId, MonoMs } from "../core/model/ids.ts";
+import { type DataResponse, isCompressible } from "../core/wire/compression.ts";
+import { COMPRESSION_LEVEL_MAX, LONG_RESPONSE_BYTES_MAX } from "../core/wire/limits.ts";
+import type { RequestId, Response, ResponseMessage } from "../core/wire/messages/message-types.ts";
+import { type ConnectionTable, connSupports, sendRpcMessage } from "./connections.ts";
+import { compressionRatioOf, type LinkEstimate, recordResponse, speedOf } from "./link-speed.ts";
+import type { RateLimit } from "./rate-limiter.ts";
+
+const BYTES_PER_MS_PER_MBIT = 125;
+/**
+ * The brotli level for links below each speed, in bytes per millisecond. On text, one core compresses about 40 MB/s at
+ * level 5, 120 MB/s at level 2 and 250 MB/s at level 1. Faster links are not compressed.
+ */
+const LEVELS_BY_SPEED = [
+  { below: 150 * BYTES_PER_MS_PER_MBIT, level: COMPRESSION_LEVEL_MAX },
+  { below: 400 * BYTES_PER_MS_PER_MBIT, level: 2 },
+  { below: 800 * BYTES_PER_MS_PER_MBIT, level: 1 },
+] as const;
+/** The level rises again only if the link is slower than a threshold by this factor, so that it does not oscillate. */
+const HYSTERESIS = 2;
+/** Shorter data saves too little to be worth a trip to another thread. */
+const DATA_BYTES_MIN = 256;
+/** Data above this size is an index. It consists mostly of hashes, which higher levels do not shrink any further. */
+const LARGE_DATA_BYTES = 4 * 1024 * 1024;
+const LARGE_DATA_LEVEL = 2;
+/** Limit on the total declared length of the responses that are being decompressed. It fits the largest index. */
+export const DECOMPRESSING_BYTES_MAX = 128 * 1024 * 1024;
+
+/** Returns the level for a link of this speed, in bytes per millisecond. Level 0 means no compression. */
+export function levelForSpeed(speed: number): number {
+  return LEVELS_BY_SPEED.find(({ below }) => speed < below)?.level ?? 0;
+}
+
+/**
+ * Returns the level at which to compress a response, or 0 to send it as it is.
+ * @param uploadRate  our own bandwidth limit, which the requester cannot measure because it counts as held time
+ */
+export function compressionLevelFor<Tag>(
+  table: ConnectionTable<Tag>,
+  id: ConnId,
+  response: Response,
+  uploadRate: RateLimit = null,
+): number {
+  if (!isCompressible(response)) return 0;
+  const { data } = response;
+  const compression = table.conns.get(id)?.compression;
+  if (compression === undefined || !connSupports(table, id, "compression")) return 0;
+  if (data.length < DATA_BYTES_MIN) return 0;
+  const level = Math.max(compression.sendLevel, uploadRate === null ? 0 : levelForSpeed(uploadRate / 1000));
+  return data.length > LARGE_DATA_BYTES ? Math.min(level, LARGE_DATA_LEVEL) : level;
+}
+
+/** Applies the level that the remote side has asked for. */
+export function setSendLevel<Tag>(table: ConnectionTable<Tag>, id: ConnId, level: number): void {
+  const conn = table.conns.get(id);
+  if (conn !== undefined) conn.compression.sendLevel = Math.min(level, COMPRESSION_LEVEL_MAX);
+}
+
+/** Records when a request arrived, so that its response can state how long we held it. */
+export function recordRequestArrival<Tag>(
+  table: ConnectionTable<Tag>,
+  id: ConnId,
+  request: RequestId,
+  now: MonoMs,
+): void {
+  if (connSupports(table, id, "compression")) table.conns.get(id)?.compression.arrivals.set(request, now);
+}
+
+/**
+ * Builds the message for a response.
+ * @param compressed  the result of the `compress` effect for its data, or null to send the data as it is
+ */
+export function responseMessageOf<Tag>(
+  table: ConnectionTable<Tag>,
+  conn: ConnId,
+  id: RequestId,
+  response: Response,
+  compressed: Uint8Array | null,
+  now: MonoMs,
+): ResponseMessage {
+  const message = { kind: "response", id, response } as const;
+  if (!isCompressible(response) || response.data.length < DATA_BYTES_MIN) return message;
+  if (!connSupports(table, conn, "compression")) return message;
+  const heldMs = Math.floor(now - (table.conns.get(conn)?.compression.arrivals.get(id) ?? now));
+  if (compressed === null) return { ...message, encoding: { heldMs, decompressedBytes: null } };
+  return {
+    ...message,
+    response: { ...response, data: compressed },
+    encoding: { heldMs, decompressedBytes: response.data.length },
+  };
+}
+
+export type ResponseOutcome =
+  /** The response can be handled. `wireBytes` is the size that its data had on the link. */
+  | {
+      readonly kind: "ready";
+      readonly conn: ConnId;
+      readonly id: RequestId;
+      readonly response: Response;
+      readonly wireBytes: number;
+    }
+  /** The request has failed. `busy` means that we are decompressing too much, which is not the responder's fault. */
+  | {
+      readonly kind: "failed";
+      readonly conn: ConnId;
+      readonly id: RequestId;
+      readonly code: "bad_compression" | "busy";
+      readonly detail: string;
+    }
+  /** The response is being decompressed, or is not expected. */
+  | { readonly kind: "none" };
+
+/** What a requester knows about the responses to its requests, which it identifies by their tags. */
+export type ResponsePolicy<Tag> = {
+  /** Returns the exact length that the response's data must have, or null if only its maximum is known. */
+  readonly expectedBytes?: (tag: Tag, response: DataResponse) => number | null;
+  /** Returns the speed, in bytes per millisecond, above which the link is limited or expensive. */
+  readonly speedLimit?: (tag: Tag) => number;
+};
+
+/** Examines a response that has just arrived: measures the link, and starts to decompress the data if necessary. */
+export function receiveResponse<Tag>(
+  table: ConnectionTable<Tag>,
+  conn: ConnId,
+  { id, response, encoding }: ResponseMessage,
+  policy: ResponsePolicy<Tag>,
+  now: MonoMs,
+  out: Effect[],
+): ResponseOutcome {
+  const connection = table.conns.get(conn);
+  const call = connection?.calls.get(id);
+  const wireBytes = "data" in response ? (response.data?.length ?? 0) : 0;
+  const ready = { kind: "ready", conn, id, response, wireBytes } as const;
+  if (encoding === undefined || !isCompressible(response)) return ready;
+  if (connection === undefined || call === undefined || call.isDecompressing) return { kind: "none" };
+  const { heldMs, decompressedBytes: length } = encoding;
+  if (!connSupports(table, conn, "compression"))
+    return length === null ? ready : rejectData(table, conn, id, "compression was not negotiated", out);
+  if (length !== null) {
+    if (response.type !== call.type)
+      return rejectData(table, conn, id, `${response.type} does not match the request`, out);
+    const expected = policy.expectedBytes?.(call.tag, response) ?? length;
+    if (length !== expected)
+      return rejectData(table, conn, id, `declared ${length} bytes instead of ${expected}`, out);
+  }
+  if (call.sentAt !== null) {
+    const sample = { wireBytes, dataBytes: length ?? wireBytes, readyAt: call.sentAt + heldMs };
+    recordResponse(connection.compression.link, sample, now);
+    adjustLevel(table, conn, policy.speedLimit?.(call.tag) ?? Infinity, out);
+  }
+  if (length === null) return ready;
+  const { decompression } = table;
+  // Blocks are exempt, because the windows of their requesters already limit them.
+  if (length > LONG_RESPONSE_BYTES_MAX && decompression.bytes + length > DECOMPRESSING_BYTES_MAX)
+    return { kind: "failed", conn, id, code: "busy", detail: "too many indexes are being decompressed" };
+  const pending = { conn, id, response: { ...response, data: NO_BYTES }, length, wireBytes };
+  const op = registerOperation(decompression, pending);
+  decompression.bytes += length;
+  call.isDecompressing = true;
+  out.push({ kind: "decompress", op, bytes: response.data, length });
+  return { kind: "none" };
+}
+
+const NO_BYTES = new Uint8Array();
+
+export function handleDecompressed<Tag>(
+  table: ConnectionTable<Tag>,
+  { op, bytes }: Extract<Event, { kind: "decompressed" }>,
+  out: Effect[],
+): ResponseOutcome {
+  const { decompression } = table;
+  const pending = takeOperation(decompression, op);
+  if (pending === null) return { kind: "none" };
+  const { conn, id, response, length, wireBytes } = pending;
+  decompression.bytes -= length;
+  if (table.conns.get(conn)?.calls.has(id) !== true) return { kind: "none" };
+  if (bytes === null) return rejectData(table, conn, id, `not a brotli stream of ${length} bytes`, out);
+  return { kind: "ready", conn, id, response: { ...response, data: bytes }, wireBytes };
+}
+
+/** Fails a request because of its compressed data, and asks the responder to stop compressing. */
+function rejectData<Tag>(
+  table: ConnectionTable<Tag>,
+  conn: ConnId,
+  id: RequestId,
+  detail: string,
+  out: Effect[],
+): ResponseOutcome {
+  const compression = table.conns.get(conn)?.compression;
+  if (compression !== undefined && connSupports(table, conn, "compression")) {
+    compression.hasFailed = true;
+    requestLevel(table, conn, 0, out);
+  }
+  return { kind: "failed", conn, id, code: "bad_compression", detail };
+}
+
+function adjustLevel<Tag>(table: ConnectionTable<Tag>, id: ConnId, speedLimit: number, out: Effect[]): void {
+  const compression = table.conns.get(id)?.compression;
+  const measured = compression === undefined ? null : speedOf(compression.link);
+  if (compression === undefined || compression.hasFailed || measured === null) return;
+  const highest = levelForSpeed(Math.min(measured, speedLimit));
+  const lowest = levelForSpeed(Math.min(measured * HYSTERESIS, speedLimit));
+  requestLevel(table, id, Math.min(highest, Math.max(lowest, compression.receiveLevel)), out);
+}
+
+function requestLevel<Tag>(table: ConnectionTable<Tag>, id: ConnId, level: number, out: Effect[]): void {
+  const compression = table.conns.get(id)?.compression;
+  if (compression === undefined || compression.receiveLevel === level) return;
+  compression.receiveLevel = level;
+  sendRpcMessage(table, id, { kind: "notification", notification: { type: "Compression", level } }, out);
+}
+
+/** Returns the speed of a connection's link in bytes per millisecond, or null if it has not been measured. */
+export function linkSpeedOf<Tag>(table: ConnectionTable<Tag>, id: ConnId | null): number | null {
+  const link = linkOf(table, id);
+  return link === undefined ? null : speedOf(link);
+}
+
+/** Returns the factor by which compression has shrunk the recent responses on a connection. */
+export function receivedRatioOf<Tag>(table: ConnectionTable<Tag>, id: ConnId | null): number {
+  const link = linkOf(table, id);
+  return link === undefined ? 1 : compressionRatioOf(link);
+}
+
+function linkOf<Tag>(table: ConnectionTable<Tag>, id: ConnId | null): LinkEstimate | undefined {
+  return id !== null && connSupports(table, id, "compression")
+    ? table.conns.get(id)?.compression.link
+    : undefined;
+}
