@@ -39,8 +39,10 @@ async function main(args: readonly string[]): Promise<number> {
     return EXIT_CONFIG;
   }
   if (command.kind === "run") return start(command.options, version);
-  const { runKeyCommand } = await import("./commands/key-commands.ts");
-  const { out, err, exit } = runKeyCommand(command);
+  const { out, err, exit } =
+    command.kind === "init"
+      ? await (await import("./commands/init/init.ts")).runInit(command)
+      : (await import("./commands/key-commands.ts")).runKeyCommand(command);
   print(STDOUT, out);
   print(STDERR, err);
   return exit;

@@ -75,7 +75,7 @@ function hostsOf(line: string): readonly string[] {
 const ANSI_COLOURS = /\u001b\[[0-9;]*m/g;
 
 /** Returns the parsed entry, or an error message. */
-function parsePeer(text: string): PeerEntry | string {
+export function parsePeer(text: string): PeerEntry | string {
   if (isIPv6(text)) return { text, host: text.toLowerCase(), port: null };
   const brackets = BRACKETED_IPV6.exec(text);
   if (brackets !== null) {

@@ -8,6 +8,7 @@ import { type MachineId, parseMachineId } from "../../../../kernel/core/model/id
 import { disableFeatureOption } from "../../../process/feature-option.ts";
 import { errnoOf } from "../../../process/io/os-error.ts";
 import { addExamples } from "../help-examples.ts";
+import { DEFAULT_CONFIG_DIRECTORY, type InitCommand, registerInitCommand } from "./init-command-args.ts";
 import { registerKeyCommands, type KeyCommand } from "./key-command-args.ts";
 import { parseDuration } from "../values/duration.ts";
 import { quoteForMessage } from "../values/config-problem.ts";
@@ -41,9 +42,11 @@ export type ServerOptions = {
   readonly record?: string;
 };
 
+type Subcommand = InitCommand | KeyCommand;
+
 export type ServerCommandLine =
   | { readonly kind: "run"; readonly options: ServerOptions }
-  | KeyCommand
+  | Subcommand
   /** Print `text` to stdout and exit with status 0. */
   | { readonly kind: "print"; readonly text: string }
   /**
@@ -74,11 +77,11 @@ export function parseServerOptions(
   environment: ServerEnvironment,
 ): ServerCommandLine {
   let output = "";
-  let keyCommand: KeyCommand | null = null;
+  let subcommand: Subcommand | null = null;
   const command = defineServerCommand(
     environment.version,
     (text) => (output += text),
-    (each) => (keyCommand = each),
+    (each) => (subcommand = each),
   );
   try {
     command.parse(args, { from: "user" });
@@ -86,9 +89,10 @@ export function parseServerOptions(
     if (!(error instanceof CommanderError)) throw error;
     if (error.exitCode === 0) return { kind: "print", text: output };
     const what = error.message.replace(/^error: /, "");
-    return { kind: "stop", text: `ciruela-server: ${what}\nTry ciruela-server --help\n`, exit: EXIT_USAGE };
+    const help = `ciruela-server ${command.args[0] === "init" ? "init " : ""}--help`;
+    return { kind: "stop", text: `ciruela-server: ${what}\nTry ${help}\n`, exit: EXIT_USAGE };
   }
-  if (keyCommand !== null) return keyCommand;
+  if (subcommand !== null) return subcommand;
   const { overrideMachineId, overrideHostname, overrideClock, ...rest } = command.opts<RawServerOptions>();
   const machine = overrideMachineId ?? readMachineId(environment.machineIdFile);
   const options = {
@@ -114,7 +118,7 @@ export function parseServerOptions(
 export function defineServerCommand(
   version: string,
   write: (text: string) => void,
-  onKeyCommand: (command: KeyCommand) => void = () => {},
+  onSubcommand: (command: Subcommand) => void = () => {},
 ): Command {
   const program = new Command("ciruela-server")
     .description("Run a Ciruela server, which receives deployments and replicates them to its peers.")
@@ -124,7 +128,12 @@ export function defineServerCommand(
       writeOut: write,
       writeErr: () => {}, // The thrown error carries the same message.
     })
-    .option("-c, --config-base-dir <dir>", "configuration directory", nonEmptyArgument("DIR"), "/etc/ciruela")
+    .option(
+      "-c, --config-base-dir <dir>",
+      "configuration directory",
+      nonEmptyArgument("DIR"),
+      DEFAULT_CONFIG_DIRECTORY,
+    )
     .option(
       "--db-dir <dir>",
       "database directory, which must exist",
@@ -215,11 +224,13 @@ export function defineServerCommand(
     .enablePositionalOptions() // A subcommand's option may share a name with a server option.
     .action(() => {}); // With no subcommand, the server itself runs.
   addExamples(program, EXAMPLES);
-  registerKeyCommands(program, nonEmptyArgument, onKeyCommand);
+  registerInitCommand(program, nonEmptyArgument, onSubcommand);
+  registerKeyCommands(program, nonEmptyArgument, onSubcommand);
   return program;
 }
 
 const EXAMPLES = [
+  "ciruela-server init --deploy-key id_ciruela.pub web1 web2 web3",
   "ciruela-server                       # run with /etc/ciruela",
   "ciruela-server --check-config        # validate the configuration",
   "ciruela-server -c etc --db-dir db    # run with other directories",

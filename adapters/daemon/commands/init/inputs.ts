@@ -1,0 +1,110 @@
+/** Reads and validates the keys and the user that the options of `ciruela-server init` name. */
+import { spawnSync } from "node:child_process";
+import { isatty } from "node:tty";
+import { linesOf } from "../../../../kernel/core/base/text.ts";
+import { type ClusterKey, parseClusterKeys } from "../../../crypto/auth/cluster-key.ts";
+import { isPipe } from "../../../crypto/ssh-keys/piped-keys.ts";
+import { parsePublicKeys } from "../../../crypto/ssh-keys/public-keys.ts";
+import { openReadStream } from "../../../process/io/open-read-stream.ts";
+import { errnoOf } from "../../../process/io/os-error.ts";
+import { type ConfigProblem, fileProblem } from "../../config/values/config-problem.ts";
+import { readTextFile, TEXT_FILE_BYTES_MAX } from "../../config/values/text-file.ts";
+import type { DeployKey } from "./plan.ts";
+
+export type FileOwner = { readonly uid: number; readonly gid: number };
+
+const STDIN = "-";
+const DEFAULT_USER = "ciruela";
+const PUBLIC_KEY_REMEDY = "give the .pub file of a key from `ssh-keygen -t ed25519`";
+
+/** Returns the distinct keys of all files, and appends any errors to `problems`. */
+export async function readDeployKeys(
+  files: readonly string[],
+  problems: ConfigProblem[],
+): Promise<readonly DeployKey[]> {
+  const found = new Map<string, DeployKey>();
+  for (const file of files) {
+    const bytes = await readInput(file, PUBLIC_KEY_REMEDY, problems);
+    if (bytes === null) continue;
+    const label = labelOf(file);
+    if (bytes.includes("PRIVATE KEY-----")) {
+      const remedy = file === STDIN ? PUBLIC_KEY_REMEDY : `give its public key, usually ${file}.pub`;
+      problems.push(fileProblem(label, "this is a private key, which must stay on the client", remedy));
+      continue;
+    }
+    const parsed = parsePublicKeys(label, bytes);
+    // A warning means that a key or one of its restrictions would be ignored, which a new configuration should not do.
+    const errors = [...parsed.problems, ...parsed.warnings];
+    const keys = linesOf(bytes.toString("utf8").replace(/^\ufeff/, "")).flatMap((line) => {
+      const { keys: permanent, ending } = parsePublicKeys(label, Buffer.from(line));
+      const valid = [...permanent, ...ending.flatMap(({ key, until }) => (until > Date.now() ? [key] : []))];
+      return valid.map((key) => ({ key, line: line.trim() }));
+    });
+    if (errors.length === 0 && keys.length === 0)
+      errors.push(fileProblem(label, "contains no valid public key", PUBLIC_KEY_REMEDY));
+    problems.push(...errors);
+    for (const each of keys) if (!found.has(each.key)) found.set(each.key, each);
+  }
+  return [...found.values()];
+}
+
+export async function readGivenClusterKeys(
+  file: string | null,
+  problems: ConfigProblem[],
+): Promise<readonly ClusterKey[]> {
+  if (file === null) return [];
+  const bytes = await readInput(file, "give a file from `ciruela-server keygen`", problems);
+  if (bytes === null) return [];
+  const parsed = parseClusterKeys(labelOf(file), bytes);
+  problems.push(...parsed.problems);
+  return parsed.keys;
+}
+
+/** Reads a file, a pipe or standard input. */
+async function readInput(file: string, remedy: string, problems: ConfigProblem[]): Promise<Buffer | null> {
+  const fail = (what: string, advice = remedy): null => {
+    problems.push(fileProblem(labelOf(file), what, advice));
+    return null;
+  };
+  if (file !== STDIN && !isPipe(file)) {
+    const read = readTextFile(file);
+    if (read.kind === "read") return read.bytes;
+    return read.kind === "missing" ? fail("no such file") : fail(read.what);
+  }
+  if (file === STDIN && isatty(0)) return fail("is a terminal", "redirect it from the key file with < FILE");
+  const chunks: Buffer[] = [];
+  let length = 0;
+  try {
+    for await (const chunk of (file === STDIN
+      ? process.stdin
+      : openReadStream(file)) as AsyncIterable<Buffer>) {
+      chunks.push(chunk);
+      length += chunk.length;
+      if (length > TEXT_FILE_BYTES_MAX) return fail(`larger than ${TEXT_FILE_BYTES_MAX} bytes`);
+    }
+  } catch (error) {
+    return fail(`not readable (${errnoOf(error)})`);
+  }
+  return Buffer.concat(chunks);
+}
+
+function labelOf(file: string): string {
+  return file === STDIN ? "stdin" : file;
+}
+
+/**
+ * Returns the user who must own the cluster key and the data, or null to leave them to the current user. Returns
+ * "unknown" if `--user` names a user who does not exist.
+ */
+export function findOwner(user: string | null): FileOwner | "unknown" | null {
+  if (user === null) return process.getuid?.() === 0 ? lookUpUser(DEFAULT_USER) : null;
+  // A container's user has only a number, which is also its group.
+  return lookUpUser(user) ?? (/^\d{1,9}$/.test(user) ? { uid: Number(user), gid: Number(user) } : "unknown");
+}
+
+/** Runs `id`, because Node.js cannot look up another user, and `/etc/passwd` omits users from other name services. */
+function lookUpUser(user: string): FileOwner | null {
+  const { status, stdout } = spawnSync("id", ["--", user], { encoding: "utf8" });
+  const [, uid, gid] = status === 0 ? (/^\S*?=(\d+)\S* \S*?=(\d+)/.exec(stdout) ?? []) : [];
+  return uid === undefined || gid === undefined ? null : { uid: Number(uid), gid: Number(gid) };
+}
