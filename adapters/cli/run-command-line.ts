@@ -18,6 +18,7 @@ import { buildHelpModel } from "./args/help-model.ts";
 import type { ClusterOptions } from "./args/options.ts";
 import { checkArgumentEncoding } from "./args/raw-argv.ts";
 import type { CommandEnvironment } from "./project/apply-target.ts";
+import { pathConversionHint } from "./args/windows-paths.ts";
 
 const STDOUT = 1;
 const STDERR = 2;
@@ -87,7 +88,8 @@ async function reportUsageError(
   // Ignore `--json` after `--`, where the arguments are hosts or belong to another program.
   const json = args.find((arg) => arg === "--json" || arg === "--") === "--json";
   const reporter = await createReporter({ json, progressMs: 0 }, exits === EXIT_BY_ERROR);
-  for (const line of code === "project" ? detail.split("\n") : [detail]) reporter.error(code, line);
+  for (const line of code === "project" ? detail.split("\n") : [detail + pathConversionHint(args)])
+    reporter.error(code, line);
   return printResult(reporter, exits[code]);
 }
 

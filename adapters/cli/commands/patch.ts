@@ -83,6 +83,7 @@ import {
 } from "../workflows/local/temporary-directory.ts";
 import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../workflows/trust/trusted-keys.ts";
 import { areAllServersLegacy, copyFromVersion } from "../workflows/upload/legacy-block-prefetch.ts";
+import { UnstageablePath } from "../workflows/update/staged-paths.ts";
 
 const PRIVATE_NAMES_MAX = 100; // Maximum number of private file names in a warning, the same limit as for a directory upload.
 
@@ -374,6 +375,7 @@ async function stageForLegacyServers(
     if (isRead) return null;
     return errorResult("unreachable", `${path}: unreachable: ${formatReasonText(READ_REASONS.unreachable)}`);
   } catch (error) {
+    if (error instanceof UnstageablePath) return errorResult("local_disk", error.message);
     if (isWriteError(error)) return errorResult("local_disk", formatTemporaryFileError(error));
     throw error;
   }

@@ -1,8 +1,4 @@
 #!/usr/bin/env node
-/** Runs the built client as if the optional package koffi were not installed. */
-const Module = require("node:module");
-
-const resolveFilename = Module._resolveFilename;
-Module._resolveFilename = (name, ...rest) =>
-  resolveFilename(name === "koffi" ? "koffi-is-hidden" : name, ...rest);
+/** Runs the built client without koffi. */
+require("./hide-koffi.cjs");
 require("../../../dist/adapters/cli/main.js");

@@ -50,8 +50,8 @@ function findEditor(): string | null {
 function startEditor(editor: string, file: string): Promise<SpawnResult> {
   if (IS_WINDOWS) {
     // Many editors are batch files, which only cmd.exe can start. It does not interpret a quoted variable's value.
-    const command = `${existsSync(editor) ? `"${editor}"` : editor} "%CIRUELA_EDITED_FILE%"`;
-    const env = { ...process.env, CIRUELA_EDITED_FILE: file };
+    const command = `${existsSync(editor) ? `"${editor}"` : editor} "%FILE_TO_EDIT%"`;
+    const env = { ...process.env, FILE_TO_EDIT: file };
     return startProgram([command], { stdio: "inherit", shell: true, env });
   }
   const isProgram = !/\s/.test(editor.trim()) || existsSync(editor);

@@ -5,8 +5,8 @@
  * changed meanwhile. The other files are not downloaded, because the servers already have them.
  * `kernel/client/update/change.ts` decides when to read, upload and redo.
  */
-import { chmodSync, mkdirSync, statSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { statSync } from "node:fs";
+import { join } from "node:path";
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import { errorResult } from "../../../../kernel/core/base/result.ts";
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
@@ -52,6 +52,8 @@ import {
   replaceSettingsOf,
 } from "./conditional-replace.ts";
 import { locally, runUpdateRoutine } from "./run-routine.ts";
+import { setExecutable } from "../../../disk/portable/file-modes.ts";
+import { createPathStager, UnstageablePath } from "./staged-paths.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
@@ -145,7 +147,7 @@ export async function changeFile(
   let isDone = false;
   const attempt = async (): Promise<FileChangeResult> => {
     try {
-      mkdirSync(dirname(context.staged), { recursive: true });
+      createPathStager(join(directory, "tree"))(command.file);
       const result = await applyAndUpload(context);
       isDone = result.kind === "unchanged" || (result.kind === "uploaded" && result.ended.succeeded);
       return result;
@@ -177,6 +179,7 @@ export async function changeFile(
  * Describes an error in writing the temporary copy of the file. Returns null for an unexpected error, which is a bug.
  */
 export function describeStagingError(name: string, error: unknown): string | null {
+  if (error instanceof UnstageablePath) return error.message;
   if (isWriteError(error)) return formatTemporaryFileError(error);
   if (errnoOf(error) !== "ENAMETOOLONG") return null;
   return `--file ${quoted(name)} is too long for the local file system (ENAMETOOLONG): choose a shorter name`;
@@ -236,7 +239,7 @@ async function stageChange(
   const { directory, staged } = context;
   const { index, text, file } = base;
   const isExecutable = file?.executable ?? (statSync(staged).mode & 0o100) !== 0;
-  chmodSync(staged, isExecutable ? 0o755 : 0o644);
+  setExecutable(staged, isExecutable);
   const baseText = { text, runs: [{ before: 0, after: 0, count: index.entryCount }] };
   return { kind: "ready", source: { source: join(directory, "tree") as RootName, base: index, baseText } };
 }
