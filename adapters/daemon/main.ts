@@ -13,6 +13,7 @@ import { readVersion } from "../process/package-version.ts";
 import { createOffsetClock, readClockOffset } from "./lifecycle/clock-override.ts";
 import { connectionLimitFor, readOpenFilesLimit } from "./lifecycle/descriptor-limit.ts";
 import { installEarlySignalHandlers } from "./lifecycle/signals.ts";
+import { hasNativeBindings, NEEDS_NATIVE_BINDINGS } from "../process/native-bindings.ts";
 
 const EXIT_OK = 0;
 const EXIT_IO = 74;
@@ -39,6 +40,7 @@ async function main(args: readonly string[]): Promise<number> {
     return EXIT_CONFIG;
   }
   if (command.kind === "run") return start(command.options, version);
+  if (!(await hasNativeBindings())) return failPlatform();
   const { out, err, exit } =
     command.kind === "init"
       ? await (await import("./commands/init/init.ts")).runInit(command)
@@ -53,6 +55,7 @@ async function main(args: readonly string[]): Promise<number> {
  */
 async function start(options: ServerOptions, version: string, hasVerdict = true): Promise<number> {
   const onHangup = installEarlySignalHandlers();
+  if (!(await hasNativeBindings())) return failPlatform();
   // The other modules are imported lazily, so that `--help` and `--version` respond at once.
   const path = options.configBaseDir;
   const preflightProblems = [
@@ -184,6 +187,11 @@ function print(fd: number, text: string): void {
   } catch {
     // The process that reads our output has closed the pipe. The exit status still reports the result.
   }
+}
+
+function failPlatform(): number {
+  print(STDERR, `ciruela-server ${NEEDS_NATIVE_BINDINGS}\n`);
+  return EXIT_IO;
 }
 
 /** Reports an operating system error that prevents start-up. Any other exception is a bug, and is rethrown. */
