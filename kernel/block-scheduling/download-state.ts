@@ -334,6 +334,8 @@ export type DownloadContext = {
   supportsBatches(holder: BlockSourceId): boolean;
   /** Returns true if the source supports responses of up to `LONG_RESPONSE_BYTES_MAX` bytes. */
   supportsLongResponses(holder: BlockSourceId): boolean;
+  /** Returns the maximum number of blocks in a long request to the source. */
+  longRequestCountOf(holder: BlockSourceId): number;
   /** Returns the factor by which compression has shrunk the source's recent responses. */
   compressionRatioOf(holder: BlockSourceId): number;
   /** Returns the speed of the link to the source in bytes per millisecond, or null if it has not been measured. */

@@ -66,6 +66,8 @@ const SCAN_STEPS_MAX = 64;
 const EXHAUSTIVE_SEARCH_BLOCKS_MAX = 128;
 /** Blocks up to this size count as small, and one request may carry more of them than of full-size blocks. */
 const SMALL_BLOCK_BYTES = CREDIT_UNIT_BYTES / 2;
+/** Maximum number of consecutive unavailable blocks that a run in a long request may skip. */
+const RUN_GAP_SLOTS_MAX = 32;
 /**
  * How long the number of blocks per request to a neighbour is cached. Recomputing it on every event would scan all
  * neighbours.
@@ -396,7 +398,13 @@ function buildBatch(
   if (source.needsSingleRequests || !view.supportsBatches(source.holder))
     return requestSlots(download, slots, [chosen], source, view);
   const lengthOf = (slot: number): number => locateBlock(index, blocks[slot] ?? 0).length;
-  const blocksMax = lengthOf(chosen) <= SMALL_BLOCK_BYTES ? BLOCKS_PER_REQUEST_MAX : batchSize;
+  const isLong = batchSize * CREDIT_UNIT_BYTES > BLOCKS_RESPONSE_BYTES_MAX;
+  const countMax = isLong ? view.longRequestCountOf(source.holder) : BLOCKS_PER_REQUEST_MAX;
+  // Runs start at a multiple of this, so that they leave few short gaps between them.
+  const alignment = lengthOf(chosen) <= SMALL_BLOCK_BYTES ? countMax : batchSize;
+  const blocksMax = isLong ? countMax : alignment;
+  // A long run skips short gaps, such as duplicate files, because nearby files tend to compress well together.
+  const gapMax = isLong ? RUN_GAP_SLOTS_MAX : 0;
   const batch: number[] = [];
   let bytesLeft = Math.max(BLOCKS_RESPONSE_BYTES_MAX, batchSize * CREDIT_UNIT_BYTES);
   for (let next: number | null = chosen; next !== null && bytesLeft >= lengthOf(next); ) {
@@ -404,16 +412,21 @@ function buildBatch(
     const isOpen = (slot: number): boolean =>
       isWanted(slots, slot) && isAvailable(blocks[slot] ?? 0) && pieceOf?.(blocks[slot] ?? 0) === piece;
     const before = batch.length;
-    let slot = next;
-    while (slot % blocksMax > 0 && isOpen(slot - 1)) slot -= 1;
+    let first = next;
+    const boundary = next - (next % alignment);
+    for (let slot = next - 1; slot >= boundary && first - slot <= gapMax + 1; slot--)
+      if (isOpen(slot)) first = slot;
     for (
-      ;
-      batch.length < blocksMax && slot < slots.count && isOpen(slot) && lengthOf(slot) <= bytesLeft;
+      let slot = first, end = first;
+      batch.length < blocksMax && slot < slots.count && slot - end <= gapMax;
       slot++
     ) {
+      if (!isOpen(slot)) continue;
+      if (lengthOf(slot) > bytesLeft) break;
       bytesLeft -= lengthOf(slot);
       markSlotRequested(download, slots, slot, source, false);
       batch.push(slot);
+      end = slot + 1;
     }
     next = batch.length > before && batch.length < blocksMax ? nextSlot() : null;
   }

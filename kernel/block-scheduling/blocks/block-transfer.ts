@@ -81,7 +81,9 @@ export function requestBlockBatch(
   const batch = [first];
   let bytes = locateBlock(index, blockOf(first)).length;
   let next = batchBytesMax > 0 ? wantedAfter(slots, first) : null;
-  while (next !== null && batch.length < BLOCKS_PER_REQUEST_MAX) {
+  const isLong = long * CREDIT_UNIT_BYTES > BLOCKS_RESPONSE_BYTES_MAX;
+  const blocksMax = isLong ? view.longRequestCountOf(source.holder) : BLOCKS_PER_REQUEST_MAX;
+  while (next !== null && batch.length < blocksMax) {
     const { length } = locateBlock(index, blockOf(next));
     if (bytes + length > batchBytesMax) break;
     batch.push(next);

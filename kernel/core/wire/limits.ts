@@ -34,6 +34,8 @@ export const CREDIT_UNIT_BYTES = 32 * 1024;
  * other disk requests.
  */
 export const BLOCKS_PER_REQUEST_MAX = 64;
+/** The same limit with the `compression` feature, so that files of 4 KiB can fill a long response. */
+export const BLOCKS_PER_LONG_REQUEST_MAX = 256;
 /** Maximum block data per response: eight full blocks, which take two seconds on a 1 Mbit/s link. */
 export const BLOCKS_RESPONSE_BYTES_MAX = 256 * 1024;
 /** Maximum block data per response with the `long-answers` feature: 32 full blocks, or 8 ms at 1 Gbit/s. */

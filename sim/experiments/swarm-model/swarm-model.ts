@@ -428,6 +428,7 @@ function createFetchView(
     candidates,
     supportsBatches: () => true,
     supportsLongResponses: () => true,
+    longRequestCountOf: () => 256,
     compressionRatioOf: () => 1,
     linkSpeedOf: () => null,
     supportsNonUtf8Names: () => true,

@@ -19,7 +19,7 @@ import {
 } from "../../model/ids.ts";
 import { copyOfBytes, utf8Decode, utf8Encode } from "../../base/text.ts";
 import {
-  BLOCKS_PER_REQUEST_MAX,
+  BLOCKS_PER_LONG_REQUEST_MAX,
   ENTRIES_MAX,
   SIGNATURES_MAX,
   TEXT_LENGTH_MAX,
@@ -84,7 +84,7 @@ export function readData(value: unknown): Uint8Array | null {
 /** Decodes a non-empty list of block numbers, packed as 32-bit big-endian integers. */
 export function readBlockNumbers(value: unknown): readonly number[] | null {
   if (!(value instanceof Uint8Array) || value.length % 4 !== 0) return null;
-  if (value.length === 0 || value.length > BLOCKS_PER_REQUEST_MAX * 4) return null;
+  if (value.length === 0 || value.length > BLOCKS_PER_LONG_REQUEST_MAX * 4) return null;
   const view = new DataView(value.buffer, value.byteOffset, value.length);
   const blocks: number[] = [];
   for (let at = 0; at < value.length; at += 4) blocks.push(view.getUint32(at));

@@ -20,6 +20,7 @@ import { sample, sampleMatching } from "../../../core/base/prng.ts";
 import { isUploader, assignedShareOf, clientsServing } from "../../state/replication/receipts.ts";
 import { linkSpeedOf, receivedRatioOf } from "../../../rpc/compression.ts";
 import { isConnOpen, mayDial, connSupports } from "../../../rpc/connections.ts";
+import { BLOCKS_PER_LONG_REQUEST_MAX, BLOCKS_PER_REQUEST_MAX } from "../../../core/wire/limits.ts";
 import { MASK_INDEX, MASK_WHOLE } from "../../../core/wire/packets/packet-codec.ts";
 import { allPeersSupportNonUtf8 } from "../../cluster/membership/version-detection.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -38,6 +39,8 @@ export function schedulerView(node: NodeState, blocks = 0): DownloadContext {
     supportsNonUtf8Names: () => allPeersSupportNonUtf8(node),
     supportsBatches: (holder) => sourceSupports(node, holder, "many-blocks"),
     supportsLongResponses: (holder) => sourceSupports(node, holder, "long-answers"),
+    longRequestCountOf: (holder) =>
+      sourceSupports(node, holder, "compression") ? BLOCKS_PER_LONG_REQUEST_MAX : BLOCKS_PER_REQUEST_MAX,
     compressionRatioOf: (holder) => receivedRatioOf(node.connections, connOf(node, holder)),
     linkSpeedOf: (holder) => linkSpeedOf(node.connections, connOf(node, holder)),
     isDeltaTransferEnabled: node.config.features.includes("moved-blocks"),

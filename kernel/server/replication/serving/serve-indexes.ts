@@ -7,7 +7,9 @@ import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { type ConnId, type ImageId, levelOf } from "../../../core/model/ids.ts";
 import { requestDisk, type NodeState } from "../../state/node-state.ts";
 import { hostListFor } from "./host-list.ts";
+import { BLOCKS_PER_REQUEST_MAX } from "../../../core/wire/limits.ts";
 import { connSupports } from "../../../rpc/connections.ts";
+import { RESPONSES_PER_CONN_MAX } from "../../../rpc/flow-control.ts";
 import { isDamagedOrRechecking } from "../../state/maintenance/scrub.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { sendResponse, sendErrorResponse } from "./send-response.ts";
@@ -20,7 +22,8 @@ const FOOTER_BYTES = 65;
 /**
  * Strips the section checksums from an index request before it is queued, if they must not be kept. They use memory
  * while queued, so an unlisted host may have them in only one request per connection. A requester without the
- * `index-differences` feature gets the full text.
+ * `index-differences` feature gets the full text. For the same reason, an unlisted host with many outstanding requests
+ * receives only the first blocks of a long one.
  */
 export function trimQueuedRequest(
   node: NodeState,
@@ -28,13 +31,12 @@ export function trimQueuedRequest(
   requesterKind: string,
   request: BulkRequest,
 ): BulkRequest {
+  const outstanding = node.connections.conns.get(conn)?.incomingRequests ?? 0;
+  if (request.type === "GetBlocks" && requesterKind === "unlisted" && outstanding > RESPONSES_PER_CONN_MAX)
+    return { ...request, blocks: request.blocks.slice(0, BLOCKS_PER_REQUEST_MAX) };
   if (request.type !== "GetIndex" && request.type !== "GetIndexAt") return request;
   const supportsDeltas = connSupports(node.connections, conn, "index-differences");
-  if (
-    supportsDeltas &&
-    (requesterKind !== "unlisted" || node.connections.conns.get(conn)?.incomingRequests === 1)
-  )
-    return request;
+  if (supportsDeltas && (requesterKind !== "unlisted" || outstanding === 1)) return request;
   if (request.type === "GetIndex") return { type: request.type, image: request.image, hint: request.hint };
   return {
     type: request.type,

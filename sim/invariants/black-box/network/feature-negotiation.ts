@@ -2,7 +2,7 @@
  * Checks protocol feature negotiation: a message that 0.6.12 does not understand may be sent only to a peer that
  * offered its feature.
  */
-import type { DecodedFrame } from "./frame-decoder.ts";
+import { cborFieldOf, type DecodedFrame } from "./frame-decoder.ts";
 import { Violation } from "../violation.ts";
 
 const LEGACY_MESSAGE_TYPES: ReadonlySet<string> = new Set([
@@ -49,6 +49,22 @@ export function checkBlockRequestSize(host: string, bytes: number, peerFeatures:
     throw new Violation(
       "not_offered",
       `${host} requested ${bytes} bytes at once, but the peer did not offer long-answers`,
+    );
+}
+
+/** Fails if a block request names more blocks than the peer can decode. */
+export function checkBlockRequestCount(
+  host: string,
+  { body }: DecodedFrame,
+  peerFeatures: readonly string[],
+): void {
+  const numbers = cborFieldOf(body, "blocks");
+  const count = numbers instanceof Uint8Array ? numbers.length / 4 : 0;
+  if (count > 256) throw new Violation("too_many", `${host} requested ${count} blocks at once`);
+  if (count > 64 && !peerFeatures.includes("compression"))
+    throw new Violation(
+      "not_offered",
+      `${host} requested ${count} blocks at once, but the peer did not offer compression`,
     );
 }
 

@@ -12,6 +12,7 @@ import { SECOND } from "../../../world/hosts/timeline.ts";
 import { fakeDecompress } from "../../../world/network/fake-compression.ts";
 import { matchesBlocks, expectedBlocksOf, blocksReadFromTree } from "./expected-blocks.ts";
 import {
+  checkBlockRequestCount,
   checkBlockRequestSize,
   checkCompressionFields,
   checkIndexFields,
@@ -215,8 +216,10 @@ export function createMessageChecker({
     if (frame.kind !== "response") checkMessageFeature(host, frame.type, connection.features);
     checkIndexFields(host, frame, connection.features);
     if (frame.kind === "request") {
-      if (frame.type === "GetBlocks")
+      if (frame.type === "GetBlocks") {
+        checkBlockRequestCount(host, frame, connection.features);
         checkBlockRequestSize(host, requestedBytes(frame.body), connection.features);
+      }
       connection.outgoing.set(frame.id, time);
       if (connection.outgoing.size <= REQUESTS_IN_FLIGHT_MAX) return;
       for (const [id, at] of connection.outgoing)
