@@ -34,6 +34,9 @@ export type ParsedBenchOptions =
   | { readonly kind: "wrong"; readonly what: string };
 
 const ROWS = BENCHMARK_GROUPS.flatMap(({ rows }) => Object.entries(rows));
+const DEFAULT_ROWS = BENCHMARK_GROUPS.flatMap(({ rows, isOptional }) =>
+  isOptional ? [] : Object.entries(rows),
+);
 
 export const HELP = `Usage: npm run bench [-- OPTIONS]
 
@@ -48,7 +51,7 @@ Options:
   --quick          smoke test: one round at a fortieth of each size
   --files N        number of files in the large directory that is updated, 100 to 2000000 (default: ${UPDATE_FILES})
   --megabytes N    size of the file that is sent to a swarm, 1 to 10000 (default: ${SWARM_MEGABYTES})
-  --before DIR     another built checkout, which alternates with this one in the swarm and rate-limited rows
+  --before DIR     another built checkout, which alternates with this one in the first, swarm and rate-limited rows
   --json           print one JSON object on stdout; progress goes to stderr
   --dir DIR        measure in a temporary directory under DIR (default: ${tmpdir()}); needs 30 GB and 4 million files
   --write-docs     measure the rows of docs/performance.md (${HEADLINE_ROUNDS} rounds by default), and rewrite its table
@@ -138,7 +141,7 @@ function selectRows(only: string | undefined): ReadonlySet<string> | string {
   const found = new Set<string>();
   for (const word of words) {
     const exact = ROWS.filter(([id]) => id === word);
-    const matching = exact.length > 0 ? exact : ROWS.filter(([, title]) => title.includes(word));
+    const matching = exact.length > 0 ? exact : DEFAULT_ROWS.filter(([, title]) => title.includes(word));
     if (matching.length === 0 || (word === "" && only !== undefined))
       return `--only ${only}: no row is called "${word}"; there are ${ROWS.map(([id]) => id).join(", ")}`;
     for (const [id] of matching) found.add(id);

@@ -59,6 +59,8 @@ export type BenchmarkContext = {
 export type BenchmarkGroup = {
   /** Maps each benchmark's ID to its title, in display order. */
   readonly rows: Readonly<Record<string, string>>;
+  /** If true, the group takes so long that it runs only when `--only` names its ID. */
+  readonly isOptional?: true;
   measure(context: BenchmarkContext): Promise<readonly BenchmarkResult[]>;
 };
 

@@ -17,10 +17,14 @@ import { smallUploadBenchmarks } from "./rows/small-upload-latency.ts";
 import { serverStartupBenchmarks } from "./rows/server-startup.ts";
 import { swarmBenchmarks } from "./rows/swarm-cpu.ts";
 import { incrementalUpdateBenchmarks } from "./rows/incremental-update.ts";
+import { steadyDeploymentsBenchmark } from "./rows/steady-deployments.ts";
+import { unchangedFilesBenchmarks } from "./rows/unchanged-files.ts";
 
 export const BENCHMARK_GROUPS: readonly BenchmarkGroup[] = [
   smallFileCopyBenchmarks,
   incrementalUpdateBenchmarks,
+  unchangedFilesBenchmarks,
+  steadyDeploymentsBenchmark,
   largeFileBenchmark,
   insertionBenchmark,
   smallUploadBenchmarks,

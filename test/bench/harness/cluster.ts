@@ -39,6 +39,7 @@ const LOOPBACK: BenchNetwork = { addressOf: (server) => `127.0.0.${server}`, com
 type ClusterSetup = {
   readonly network: BenchNetwork;
   readonly isClosed: boolean;
+  readonly appendOnly: boolean;
   /** Extra command-line options for the servers. */
   readonly options: readonly string[];
   /** Contents of `server.yaml`. */
@@ -52,6 +53,7 @@ type ClusterSetup = {
 const DEFAULT_SETUP: ClusterSetup = {
   network: LOOPBACK,
   isClosed: false,
+  appendOnly: false,
   options: [],
   settings: "",
   settleMs: SETTLE_MS,
@@ -77,14 +79,14 @@ export class BenchCluster extends ServerProcesses {
     overrides: Partial<ClusterSetup> = {},
   ): Promise<BenchCluster> {
     const setup = { ...DEFAULT_SETUP, ...overrides };
-    const { network, isClosed, settings } = setup;
+    const { network, isClosed, appendOnly, settings } = setup;
     mkdirSync(directory, { recursive: true });
     const endpoints = { ...network, port: await freePort("0.0.0.0"), close: () => undefined };
     const cluster = new BenchCluster(endpoints, directory, setup);
     mkdirSync(cluster.path("home"));
     const numbers = Array.from({ length: servers }, (_, at) => at + 1);
     for (const each of numbers) {
-      cluster.writeFiles(each, numbers, { site: {} });
+      cluster.writeFiles(each, numbers, { site: { appendOnly } });
       if (settings !== "") writeFileSync(join(cluster.configOf(each), "server.yaml"), settings);
       if (isClosed) configureClosedMode(cluster.configOf(each));
     }
@@ -111,6 +113,18 @@ export class BenchCluster extends ServerProcesses {
       ["sync", "-i", this.key.file, ...WAIT_FOR_ALL_FLAGS, "--replace", `${source}:/site/${name}`],
       hosts,
     );
+  }
+
+  /** Like `replace`, for a path that does not exist yet. */
+  append(source: string, name: string): Promise<RunCost> {
+    return this.#measured([
+      "sync",
+      "-i",
+      this.key.file,
+      ...WAIT_FOR_ALL_FLAGS,
+      "--append",
+      `${source}:/site/${name}`,
+    ]);
   }
 
   /** Uploads several directories with one client command, each to `/site/` plus its base name. */

@@ -133,6 +133,11 @@ export function memoryMiBOf(pid: number, field: "VmHWM" | "VmRSS"): number {
   return Number(new RegExp(`${field}:\\s+([0-9]+) kB`).exec(status)?.[1] ?? 0) / 1024;
 }
 
+/** Returns the number of bytes that a running process has read so far, from files, sockets or the page cache. */
+export function bytesReadBy(pid: number): number {
+  return Number(/^rchar: ([0-9]+)$/m.exec(readFileSync(`/proc/${pid}/io`, "latin1"))?.[1]);
+}
+
 /** Returns the CPU time of all exited children of this process, including their descendants. */
 function exitedChildrenCpuSeconds(): number {
   return sumTicks(readFileSync("/proc/self/stat", "latin1"), 13, 15) / TICKS_PER_SECOND;

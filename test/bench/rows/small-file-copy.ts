@@ -5,12 +5,14 @@ import { join } from "node:path";
 import { BenchCluster } from "../harness/cluster.ts";
 import {
   allProcessorSeconds,
+  BASELINE_CHECKOUT,
   CostsByTool,
   type BenchmarkGroup,
   memoryCheck,
   CIRUELA_TOOL,
   type BenchmarkContext,
   type BenchmarkResult,
+  type RunCost,
 } from "../results.ts";
 import {
   measureCopy,
@@ -55,6 +57,11 @@ async function measure(context: BenchmarkContext): Promise<readonly BenchmarkRes
       first.add(tool.name, await measureCopy(tool, source, targetOf(tool.name)));
       await check(targetOf(tool.name));
     }
+    if (context.baselineCheckout !== null)
+      first.add(
+        BASELINE_CHECKOUT,
+        await measureOtherCheckout(context.baselineCheckout, source, roundDirectory),
+      );
     const cluster = await BenchCluster.open(join(roundDirectory, "cluster"), 1);
     try {
       await flushAndWarmCache(source);
@@ -79,8 +86,24 @@ async function measure(context: BenchmarkContext): Promise<readonly BenchmarkRes
   return [firstRow(first), changedRow(changed)];
 }
 
+async function measureOtherCheckout(checkout: string, source: string, directory: string): Promise<RunCost> {
+  const cluster = await BenchCluster.open(join(directory, "other-cluster"), 1, { checkout });
+  try {
+    await flushAndWarmCache(source);
+    return await cluster.replace(source, "current");
+  } finally {
+    await cluster.close();
+  }
+}
+
 function firstRow(costs: CostsByTool): BenchmarkResult {
   const { name } = RSYNC;
+  const values = costs.compareByRound(
+    CIRUELA_TOOL,
+    BASELINE_CHECKOUT,
+    (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b),
+  );
+  const relative = { what: `CPU time / ${BASELINE_CHECKOUT}`, unit: "x", most: 0.8, values } as const;
   return {
     id: "first",
     title: ROWS.first,
@@ -108,6 +131,7 @@ function firstRow(costs: CostsByTool): BenchmarkResult {
         most: 1,
         values: costs.compareByRound(CIRUELA_TOOL, RSYNC_FSYNC.name, (a, b) => a.seconds / b.seconds),
       },
+      ...(values.length === 0 ? [] : [relative]),
       memoryCheck(costs),
     ],
   };
