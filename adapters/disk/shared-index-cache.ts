@@ -9,7 +9,7 @@ import type { ImageId } from "../../kernel/core/model/ids.ts";
 import type { PackedIndex } from "../../kernel/core/index/packed.ts";
 import type { CachedIndex } from "../../kernel/storage/database/parsed-index-cache.ts";
 import { requestSpecOf } from "../../kernel/storage/request-table.ts";
-import type { DiskRequest } from "../../kernel/storage/disk-requests.ts";
+import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
 import { freeBuffer } from "../net/websocket/frame-transfer.ts";
 
 /**
@@ -100,4 +100,9 @@ export function indexSizeBytes(index: PackedIndex): number {
     (sum, field) => sum + (ArrayBuffer.isView(field) ? field.byteLength : 0),
     0,
   );
+}
+
+/** Returns the size of the parsed index in a result, or 0 if it has none. */
+export function resultIndexBytes(result: DiskResult): number {
+  return result.ok && "index" in result.value ? indexSizeBytes(result.value.index) : 0;
 }

@@ -21,7 +21,7 @@ import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests
 import { flattenRoutine, resumeRoutine } from "../../kernel/storage/io/interpreter.ts";
 import { createBufferReleaser, type TrackedBuffer } from "../process/buffer-release.ts";
 import { selectFileSystem } from "./select-file-system.ts";
-import { indexSizeBytes, shareIndex } from "./shared-index-cache.ts";
+import { indexSizeBytes, resultIndexBytes, shareIndex } from "./shared-index-cache.ts";
 import { freeBuffer } from "../net/websocket/frame-transfer.ts";
 import { viewOfAllocation } from "./buffer-pool.ts";
 import {
@@ -78,6 +78,7 @@ async function main(port: MessagePort, start: StorageThreadData): Promise<void> 
       if (result === null) unfinished.push(each);
       else {
         results.push({ op: each.op, result, parsed: each.parsed });
+        releaser.trackSmall(resultIndexBytes(result));
         for (const buffer of each.readBuffers) finishedBuffers.push(buffer);
         if (each.exclusiveBuffer !== null) freeBuffer(each.exclusiveBuffer);
         for (const index of [...each.sharedIndexes, ...each.parsed]) returnBorrowedIndex(index);

@@ -30,7 +30,7 @@ import { compiledUrl } from "../process/worker-url.ts";
 import { limitYoungGeneration } from "../process/v8-flags.ts";
 import { createBufferReleaser } from "../process/buffer-release.ts";
 import { errnoOf } from "../process/io/os-error.ts";
-import { indexSizeBytes, createSharedIndexCache } from "./shared-index-cache.ts";
+import { indexSizeBytes, resultIndexBytes, createSharedIndexCache } from "./shared-index-cache.ts";
 import type { Storage } from "../runtime/ports.ts";
 import { createSharedBufferPool, type PoolAllocation } from "./buffer-pool.ts";
 import { prepare } from "../process/start.ts";
@@ -152,6 +152,7 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
             // behind, and it may have made an older index unreachable.
             releaser.trackShared(each.index.image, indexSizeBytes(each.index));
           }
+          releaser.trackSmall(resultIndexBytes(result));
           completeRequest(op, result);
         }
       });

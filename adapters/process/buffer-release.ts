@@ -41,6 +41,11 @@ export type BufferReleaser = {
    */
   readonly trackShared: (name: string, bytes: number) => void;
   /**
+   * Counts a parsed index that is too small for `trackShared`. Such indexes live for a few updates, after which only a
+   * full collection frees them, so frequent updates would otherwise accumulate tens of megabytes.
+   */
+  readonly trackSmall: (bytes: number) => void;
+  /**
    * Call when a routine yields. Collects if enough has accumulated, since the routine may have dropped its input while
    * it still holds the parsed result.
    */
@@ -52,6 +57,7 @@ export type BufferReleaser = {
 export function createBufferReleaser(idleDelayMs = IDLE_COLLECT_DELAY_MS): BufferReleaser {
   const names = new Set<string>();
   let uncollectedBytes = 0;
+  let smallBytes = 0;
   let collections = 0;
   let isCollectionPending = false;
   let timer: NodeJS.Timeout | null = null;
@@ -61,6 +67,7 @@ export function createBufferReleaser(idleDelayMs = IDLE_COLLECT_DELAY_MS): Buffe
     if (timer !== null) clearTimeout(timer);
     timer = null;
     uncollectedBytes = 0;
+    smallBytes = 0;
     collections += 1;
     names.clear();
     collect ??= exposeGc();
@@ -86,6 +93,9 @@ export function createBufferReleaser(idleDelayMs = IDLE_COLLECT_DELAY_MS): Buffe
       names.add(name);
       uncollectedBytes += bytes;
     },
+    trackSmall(bytes) {
+      if (bytes < LARGE_BUFFER_BYTES) smallBytes += bytes;
+    },
     onYield() {
       if (uncollectedBytes < COLLECT_THRESHOLD_BYTES) return;
       runCollection();
@@ -93,7 +103,8 @@ export function createBufferReleaser(idleDelayMs = IDLE_COLLECT_DELAY_MS): Buffe
     },
     onIdle() {
       if (uncollectedBytes >= COLLECT_THRESHOLD_BYTES || isCollectionPending) runCollection();
-      else if (uncollectedBytes > 0) timer ??= setTimeout(runCollection, idleDelayMs).unref();
+      else if (uncollectedBytes > 0 || smallBytes >= LARGE_BUFFER_BYTES)
+        timer ??= setTimeout(runCollection, idleDelayMs).unref();
       isCollectionPending = false;
     },
   };

@@ -11,6 +11,7 @@ import {
   createItemWriter,
   recordingOnlyIndexBytes,
 } from "../../../kernel/server/recording/recording.ts";
+import { bytesOfIndex } from "../../../kernel/core/index/cache.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { Now } from "../../../kernel/core/model/ids.ts";
@@ -21,6 +22,7 @@ const PART_BYTES = 128 * 1024;
 const EVENTS_BYTES_MAX = 4 * 1024 * 1024; // Compressed, per snapshot: an hour of gossip, or minutes of uploads.
 const ITEM_BYTES_MAX = 12 * 1024 * 1024; // A snapshot with 10,000 images needs a third of this.
 const INDEX_BYTES_MAX = 6 * 1024 * 1024; // Limit for indexes that only the recording still holds.
+const INDEX_CHECK_BYTES = 1024 * 1024; // A small update records few events, so their size cannot trigger that check.
 const IMAGES_MAX = 10_000;
 const SNAPSHOT_RETRY_MS = 600_000; // Retry delay after a snapshot was too large.
 const EVENT_RETRY_MS = 10_000; // Retry delay after an event was too large.
@@ -63,8 +65,11 @@ export function createRecorder({ machine, node, sink }: RecorderOptions): Record
    */
   const indexesInSink = new Set<string>();
   const pendingIndexes: PackedIndex[] = [];
+  /** Size of the indexes that the recording has gained since their memory was last checked. */
+  let uncheckedIndexBytes = 0;
 
   function onIndex(index: PackedIndex): void {
+    if (segments.at(-1)?.indexes.has(index.image) === false) uncheckedIndexBytes += bytesOfIndex(index);
     segments.at(-1)?.indexes.set(index.image, index);
     if (sink === null || indexesInSink.has(index.image)) return;
     indexesInSink.add(index.image);
@@ -114,6 +119,7 @@ export function createRecorder({ machine, node, sink }: RecorderOptions): Record
   }
 
   function limitIndexMemory(now: Now): void {
+    uncheckedIndexBytes = 0;
     const all = new Map(segments.flatMap(({ indexes }) => [...indexes]));
     if (recordingOnlyIndexBytes(node, all.values()) <= INDEX_BYTES_MAX) return;
     startSegment(now);
@@ -137,7 +143,7 @@ export function createRecorder({ machine, node, sink }: RecorderOptions): Record
         flushPart();
         if (isFull(last)) startSegment(now);
         limitIndexMemory(now);
-      }
+      } else if (uncheckedIndexBytes > INDEX_CHECK_BYTES) limitIndexMemory(now);
     } catch (error) {
       suspend(error, SNAPSHOT_RETRY_MS, now);
       return false;

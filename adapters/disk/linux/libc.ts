@@ -136,6 +136,19 @@ export function statxAt(dir: number, name: string, into: Buffer): void {
 export function tryStatx(dir: number, name: string, into: Buffer): boolean {
   return statxC(dir, encodeName(name), AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH, STATX_BASIC_STATS, into) >= 0;
 }
+/** Like `tryStatx`, for a name that is a range of a byte array, which saves creating a string. */
+export function tryStatxOfBytes(
+  dir: number,
+  names: Uint8Array,
+  start: number,
+  end: number,
+  into: Buffer,
+): boolean {
+  if (end - start > NAME_BYTES_MAX) return false;
+  for (let at = start; at < end; at++) NAME_BUFFER[at - start] = names[at] as number;
+  NAME_BUFFER[end - start] = 0;
+  return statxC(dir, NAME_BUFFER, AT_SYMLINK_NOFOLLOW, STATX_BASIC_STATS, into) >= 0;
+}
 const AT_NO_AUTOMOUNT = 0x800;
 const AT_STATX_DONT_SYNC = 0x4000;
 /**

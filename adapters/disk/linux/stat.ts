@@ -5,7 +5,7 @@
  * That cost matters, because a client stats every source file, and a server stats every file of an image several times.
  */
 import type { FileKind, FileStat } from "../../../kernel/storage/io/syscall-types.ts";
-import { statxAt, statxCached, statxOpen, statxFollowingLinks, tryStatx } from "./libc.ts";
+import { statxAt, statxCached, statxOpen, statxFollowingLinks, tryStatx, tryStatxOfBytes } from "./libc.ts";
 
 const STATX_BYTES = 256;
 /** Field offsets in `struct statx` (linux/stat.h), in 32-bit words. Times and sizes take two words, low word first. */
@@ -60,6 +60,10 @@ export function loadStatAt(dir: number, name: string): void {
 /** Like `loadStatAt`, or like `loadStatByFd` if the name is empty. Returns false on any error. */
 export function tryLoadStat(dir: number, name: string): boolean {
   return tryStatx(dir, name, bytes);
+}
+/** Like `tryLoadStat`, for a name that is a range of a byte array. */
+export function tryLoadStatOfBytes(dir: number, names: Uint8Array, start: number, end: number): boolean {
+  return tryStatxOfBytes(dir, names, start, end, bytes);
 }
 /**
  * Loads cached attributes, after which only `lastStat.isMountRoot` is valid. Returns false if the name cannot be examined.

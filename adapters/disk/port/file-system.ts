@@ -201,6 +201,8 @@ export async function createFileSystem(
         return setTimesOfNames(call);
       case "inspect_names":
         return verifiedCalls.inspectNames(verified, call, timestampTrust);
+      case "find_modified":
+        return verifiedCalls.findModified(verified, call, timestampTrust);
       case "link_names":
         return verifiedCalls.linkNames(verified, call);
       case "record_verified":

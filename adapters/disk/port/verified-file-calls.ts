@@ -25,11 +25,12 @@ import { hasFraction } from "../../../kernel/storage/source/stat-fingerprints.ts
 import { closeQuietly } from "../../process/io/os-error.ts";
 import type { TimestampTrust } from "../linux/file-system-types.ts";
 import * as libc from "../linux/libc.ts";
-import { lastStat, loadStatAt, loadStatByFd, tryLoadStat } from "../linux/stat.ts";
+import { lastStat, loadStatAt, loadStatByFd, tryLoadStat, tryLoadStatOfBytes } from "../linux/stat.ts";
 
 const O_PATH_NOFOLLOW_CLOEXEC = 0o10000000 | constants.O_NOFOLLOW | 0o2000000; // Node has only the second flag.
 
 type CallOf<Name extends FsCall["call"]> = Extract<FsCall, { readonly call: Name }>;
+type TimestampTrustLookup = (fd: number, device: number) => TimestampTrust;
 
 const before = new Uint32Array(FINGERPRINT_WORDS);
 const after = new Uint32Array(FINGERPRINT_WORDS);
@@ -37,7 +38,7 @@ const after = new Uint32Array(FINGERPRINT_WORDS);
 export function inspectNames(
   table: VerifiedFileTable,
   { dir, names, keys }: CallOf<"inspect_names">,
-  timestampTrust: (dir: number, device: number) => TimestampTrust,
+  timestampTrust: TimestampTrustLookup,
 ): FileInspection {
   const count = Math.max(1, names.length);
   const stamps = new Uint32Array(count * FINGERPRINT_WORDS);
@@ -72,6 +73,43 @@ function loadStatIfPresent(dir: number, name: FileName): boolean {
   if (libc.wasMissing()) return false;
   loadStatAt(dir, name); // This throws the error, unless it was transient.
   return true;
+}
+
+export function findModified(
+  table: VerifiedFileTable,
+  { dir, subdirectory, index: { names, nameStarts, sizes }, entries, modes, keys }: CallOf<"find_modified">,
+  timestampTrust: TimestampTrustLookup,
+): Uint32Array {
+  const parent =
+    subdirectory === null
+      ? dir
+      : libc.openat(dir, subdirectory, O_PATH_NOFOLLOW_CLOEXEC | constants.O_DIRECTORY, 0);
+  const modified: number[] = [];
+  try {
+    for (let nth = 0; nth < entries.length; nth++) {
+      const entry = entries[nth] as number;
+      const size = sizes[entry];
+      const isFile =
+        tryLoadStatOfBytes(parent, names, nameStarts[entry] as number, nameStarts[entry + 1] as number) &&
+        lastStat.kind() === "file";
+      if (!isFile || !lastStat.isOwn() || lastStat.size() !== size || lastStat.mode() !== modes[nth]) {
+        modified.push(entry);
+        continue;
+      }
+      lastStat.putStamp(before, 0);
+      if (size === 0 || isRecorded(table, before, keys, 0, nth)) continue;
+      if (isCacheable(parent, timestampTrust)) modified.push(entry);
+    }
+  } finally {
+    if (parent !== dir) closeQuietly(parent);
+  }
+  return modified.length === 0 ? NO_ENTRIES : Uint32Array.from(modified);
+}
+const NO_ENTRIES = new Uint32Array(0);
+
+/** Returns true if any change to the file in `lastStat` alters its fingerprint. `fd` is on the same file system. */
+function isCacheable(fd: number, timestampTrust: TimestampTrustLookup): boolean {
+  return hasFraction(lastStat.changedMs()) && timestampTrust(fd, lastStat.device()) !== "none";
 }
 
 export function recordVerified(

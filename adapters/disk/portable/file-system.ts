@@ -174,6 +174,7 @@ export async function createPortableFileSystem(
       case "write_names":
       case "set_times_names":
       case "inspect_names":
+      case "find_modified":
       case "link_names":
       case "record_verified":
       case "export_verified":

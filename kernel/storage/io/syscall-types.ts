@@ -10,6 +10,7 @@
  */
 import type { Brand } from "../../core/base/brand.ts";
 import { escapeBytes } from "../../core/index/format/escape.ts";
+import type { PackedIndex } from "../../core/index/packed.ts";
 import { type ByteString, textOfByteString } from "../../core/base/text.ts";
 
 /** An open file or directory. In production, this is a file descriptor. */
@@ -282,6 +283,20 @@ export type VerifiedCacheCall =
       readonly stamps: Uint32Array;
       readonly isWanted: readonly boolean[];
     }
+  /**
+   * Stats the files of the given index entries in `dir`, or in its `subdirectory`. Returns a Uint32Array of the entries
+   * whose file is missing, has another size, mode or owner, or has no matching record although it is cacheable and not
+   * empty. It allocates nothing per file, because it runs on every file of a large image.
+   */
+  | {
+      readonly call: "find_modified";
+      readonly dir: Handle;
+      readonly subdirectory: FileName | null;
+      readonly index: Pick<PackedIndex, "names" | "nameStarts" | "sizes">;
+      readonly entries: readonly number[];
+      readonly modes: readonly number[];
+      readonly keys: Uint32Array;
+    }
   /** Records each verified file's fingerprint with its content key, and removes the records of the other files. */
   | {
       readonly call: "record_verified";
@@ -444,6 +459,7 @@ export type FsValue =
   | FileInspection
   | ChecksumMatch
   | Uint8Array
+  | Uint32Array
   | ByteString
   | readonly ByteString[];
 /** A storage routine: a generator that yields file-system calls and returns a `T`. */

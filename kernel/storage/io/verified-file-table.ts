@@ -35,19 +35,20 @@ export function verifiedTableBytes(slots: number): number {
   return Math.ceil(slots / GROUP_SLOTS) * GROUP_SLOTS * SLOT_WORDS * Uint32Array.BYTES_PER_ELEMENT;
 }
 
-/** Returns true if the `nth` fingerprint is recorded with the `nth` content key. */
+/** Returns true if the `nth` fingerprint is recorded with the content key number `key`. */
 export function isRecorded(
   table: VerifiedFileTable,
   stamps: Uint32Array,
   keys: Uint32Array,
   nth: number,
+  key = nth,
 ): boolean {
   const slot = findSlot(table, stamps, nth);
   if (slot < 0) return false;
   hashFingerprint(stamps, nth);
   return (
-    table[slot + 1] === (hashLow ^ (keys[nth * CONTENT_KEY_WORDS] as number)) >>> 0 &&
-    table[slot + 2] === (hashHigh ^ (keys[nth * CONTENT_KEY_WORDS + 1] as number)) >>> 0
+    table[slot + 1] === (hashLow ^ (keys[key * CONTENT_KEY_WORDS] as number)) >>> 0 &&
+    table[slot + 2] === (hashHigh ^ (keys[key * CONTENT_KEY_WORDS + 1] as number)) >>> 0
   );
 }
 

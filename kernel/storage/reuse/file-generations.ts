@@ -97,6 +97,12 @@ export function agesAfter(current: PackedIndex, currentAges: Uint8Array, index: 
   return ages;
 }
 
+/** Resets the age of a file, and of the directories above it, to 0. */
+export function resetAge(index: PackedIndex, ages: Uint8Array, entry: number): void {
+  if (ages[entry] !== 0) resetDirectoryAge(index, ages, parentPathOf(index, entry));
+  ages[entry] = 0;
+}
+
 /** Returns the path of an entry's parent directory, without a trailing slash. */
 function parentPathOf(index: PackedIndex, entry: number): string {
   const path = pathOf(index, entry);
@@ -129,8 +135,7 @@ export function* computeGenerations(
   const ages = new Uint8Array(index.entryCount);
   ages.set(inherited.ages);
   for (const entry of renewed) {
-    if (ages[entry] !== 0) resetDirectoryAge(index, ages, parentPathOf(index, entry));
-    ages[entry] = 0;
+    resetAge(index, ages, entry);
   }
   const stamps = [directoryFingerprintOf(top, yield* stat(dir))];
   yield* collectFingerprints(dir, top, inherited.settled, stamps);

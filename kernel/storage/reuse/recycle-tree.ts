@@ -7,7 +7,8 @@
  *          directory ever holds two versions, and move its unchanged files one by one
  *
  * Only hard links to the current version's files are moved, and only from directories whose fingerprints show that no
- * other process has changed them (`file-generations.ts`). The files are not read. Anything that cannot be moved is linked or
+ * other process has changed them (`file-generations.ts`). The files are not read, but one that has been modified is left
+ * behind (`modified-spare-files.ts`). Anything that cannot be moved is linked or
  * downloaded as usual. The current version is never touched, so after a power failure the stage is resumed normally and
  * the spare tree is deleted.
  *
@@ -51,6 +52,7 @@ import {
   type DirectoryFingerprints,
   mergeFingerprints,
 } from "./file-generations.ts";
+import { excludeModifiedFiles } from "./modified-spare-files.ts";
 import { openPreviousDirectory } from "../commit/file-times.ts";
 import { loadCachedIndex } from "../database/index-file.ts";
 import { deleteRetainedRecord } from "../database/retained-versions.ts";
@@ -83,7 +85,8 @@ type SpareComparison = {
   readonly newFingerprints: number[];
 };
 
-type RecyclingState = SpareComparison & { readonly prepared: PreparedStage; readonly settled: Uint8Array };
+type RecyclingState = SpareComparison &
+  Pick<RecyclingTarget, "prepared" | "usesCache"> & { readonly settled: Uint8Array };
 
 /**
  * Deletes everything from a spare tree that the current version does not share. Returns the tree's updated directory
@@ -122,6 +125,7 @@ function* moveTree(
   recycling: RecyclingState,
 ): StorageRoutine<void> {
   yield* failOnMounts(from);
+  if (recycling.usesCache) yield* apart(excludeModifiedFiles(from, top, recycling));
   yield* moveDirectoryContents(from, to, top, recycling);
 }
 
@@ -182,6 +186,8 @@ export type RecyclingTarget = {
   readonly index: PackedIndex;
   readonly ages: Uint8Array;
   readonly prepared: PreparedStage;
+  /** True if the files have records in the verified-file cache, against which they can be checked. */
+  readonly usesCache: boolean;
 };
 
 /**
@@ -192,7 +198,7 @@ export function* recycleSpareTree(
   db: RootName,
   base: Handle,
   spare: SpareTree | null,
-  { place, dir, index, ages, prepared }: RecyclingTarget,
+  { place, dir, index, ages, prepared, usesCache }: RecyclingTarget,
 ): StorageRoutine<InheritedEntries> {
   const settled = new Uint8Array(index.entryCount);
   if (spare === null) return { ...NOTHING_INHERITED, ages, settled };
@@ -204,6 +210,7 @@ export function* recycleSpareTree(
     stamps,
     newFingerprints: [],
     prepared,
+    usesCache,
     settled,
   };
   const tree = stageName(nameOf(place.path), spare.stage);

@@ -130,21 +130,30 @@ export function* linkInspectedFiles(
 }
 
 /** Folds the first eight bytes of each block hash into one key per file. The fingerprint covers the file's size. */
-function contentKeysOf(index: PackedIndex, entries: readonly number[]): Uint32Array {
+export function contentKeysOf(index: PackedIndex, entries: readonly number[]): Uint32Array {
   const keys = new Uint32Array(entries.length * CONTENT_KEY_WORDS);
-  const hashes = new DataView(index.hashes.buffer, index.hashes.byteOffset, index.hashes.byteLength);
+  const { hashes } = index;
   for (let nth = 0; nth < entries.length; nth++) {
     const entry = entries[nth] as number;
     let low = 0;
     let high = 0;
     for (let block = firstBlockOf(index, entry), end = firstBlockOf(index, entry + 1); block < end; block++) {
-      low = Math.imul(low ^ (low >>> 15), 0x2c1b_3c6d) ^ hashes.getInt32(block * 32, true);
-      high = Math.imul(high ^ (high >>> 15), 0x297a_2d39) ^ hashes.getInt32(block * 32 + 4, true);
+      low = Math.imul(low ^ (low >>> 15), 0x2c1b_3c6d) ^ wordAt(hashes, block * 32);
+      high = Math.imul(high ^ (high >>> 15), 0x297a_2d39) ^ wordAt(hashes, block * 32 + 4);
     }
     keys[nth * CONTENT_KEY_WORDS] = low;
     keys[nth * CONTENT_KEY_WORDS + 1] = high;
   }
   return keys;
+}
+
+function wordAt(bytes: Uint8Array, at: number): number {
+  return (
+    (bytes[at] as number) |
+    ((bytes[at + 1] as number) << 8) |
+    ((bytes[at + 2] as number) << 16) |
+    ((bytes[at + 3] as number) << 24)
+  );
 }
 
 function* perform(call: FsCall): StorageRoutine<FsValue> {

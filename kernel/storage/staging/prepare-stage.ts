@@ -1,8 +1,8 @@
 /**
  * Creates or resumes a stage, and fills it with data that the local disk already has.
  *
- * The contents of a resumed stage are not trusted. Every block that it has written is hashed again, and rewritten if a commit had started
- * to sync the stage. A new stage first takes the unchanged parts of a spare tree (`reuse/recycle-tree.ts`). Local files are then
+ * The contents of a resumed stage are not trusted. Every written block is hashed again, and rewritten if a commit had
+ * started to sync the stage. A new stage first takes the unchanged parts of a spare tree (`reuse/recycle-tree.ts`). Local files are then
  * linked or copied in (`reuse/reuse-local-files.ts`).
  */
 import { nameOf } from "../../core/model/ids.ts";
@@ -82,6 +82,9 @@ const FILLING_MODE = 0o700;
 const FILES_PER_CHECKPOINT = 64;
 /** Number of blocks rewritten between checkpoints. */
 const BLOCKS_PER_CHECKPOINT = 64;
+/** We read the indexes of other images up to this many bytes, or up to this multiple of the bytes that are missing. */
+const SOURCE_INDEX_BYTES_MIN = 256 * 1024;
+const SOURCE_INDEX_FACTOR = 16;
 
 export function* prepareStage(
   db: RootName,
@@ -250,6 +253,7 @@ function* fillStage(
       index,
       ages: predecessor.ages,
       prepared,
+      usesCache: cache !== null,
     });
   const directories = countUnrecycledDirectories(index, prepared) - resumed.directories;
   if (directories > 0) prepared.directoryBytes = directories * PAGE_BYTES;
@@ -289,16 +293,30 @@ function* linkSources(target: ReuseTarget, preparation: Preparation): StorageRou
     if (isComplete) return [];
     retained.push(source);
   } else if (sources.length === 0) return [];
-  const others = yield* loadSources(
-    db,
-    index,
-    sources.filter(({ path }) => path !== predecessor?.present.path),
-  );
-  const loaded = predecessor === null ? others : [predecessor.present, ...others];
+  const loaded = predecessor === null ? [] : [predecessor.present];
+  if (predecessor !== null) yield* linkSamePaths(target, predecessor.present);
+  for (const image of sources.filter(({ path }) => path !== predecessor?.present.path)) {
+    if (target.cache === "trust" && !isWorthAnotherSource(target, loaded)) break;
+    for (const source of yield* loadSources(db, index, [image])) {
+      loaded.push(source);
+      yield* linkSamePaths(target, source);
+    }
+  }
   const replaced = loaded.find(({ path }) => path === place.path);
   if (replaced !== undefined) prepared.replacedBytes = replaced.index.totalBytes;
-  for (const source of loaded) yield* linkSamePaths(target, source);
   return yield* linkByContent(target, [...retained, ...loaded]);
+}
+
+/**
+ * Returns true if the missing data justifies reading another image's index. An append-only directory offers dozens of
+ * earlier versions, whose indexes would otherwise cost far more than a small change.
+ */
+function isWorthAnotherSource({ index, prepared }: ReuseTarget, loaded: readonly ReusedImage[]): boolean {
+  const readBytes = loaded.reduce((sum, source) => sum + source.index.textBytes, 0);
+  return (
+    readBytes < SOURCE_INDEX_BYTES_MIN ||
+    readBytes < SOURCE_INDEX_FACTOR * missingBytes(index, prepared.stored)
+  );
 }
 
 function* predict(target: ReuseTarget, preparation: Preparation, isNewStage: boolean): StorageRoutine<void> {

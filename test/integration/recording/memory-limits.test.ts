@@ -3,12 +3,13 @@ import { randomBytes } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { createRecorder, type Recorder } from "../../../adapters/daemon/recording/in-memory-recorder.ts";
-import type { ConnId, MonoMs } from "../../../kernel/core/model/ids.ts";
+import type { ConnId, MonoMs, OpId } from "../../../kernel/core/model/ids.ts";
 import {
   addressOf,
   createRig,
   foundImage,
   imageOf,
+  indexOf,
   pathOf,
   stateOf,
   START_WALL_MS,
@@ -57,6 +58,17 @@ test("the recorder stays below 32 MiB with 10,000 images, however many events ar
   expect(peakBytes).toBeGreaterThan(5 * MIB);
   expect(peakBytes).toBeLessThan(32 * MIB);
 }, 60_000);
+
+test("the recorder drops the indexes of old versions, although a small update records only a few bytes of events", () => {
+  const { recorder } = recorderWith(1);
+  const rig = createRig();
+  for (let version = 1; version <= 24; version++) {
+    const index = indexOf(imageOf(version), 1);
+    const value = { kind: "index", index: { ...index, hashes: randomBytes(MIB / 2) } } as const;
+    recorder.machine.step({ kind: "disk_done", op: version as OpId, result: { ok: true, value } }, rig.now());
+  }
+  expect(sizeOf(recorder)).toBeLessThan(8 * MIB);
+});
 
 test("the recorder stops and reports the reason when the server has more than 10,000 images", () => {
   const { recorder, receivePackets } = recorderWith(10_001);

@@ -1,7 +1,6 @@
 /**
  * Checks that servers detect damaged images: by the next scrub pass, and before they send a receipt to a client that
- * uploads the same image again. A new version must also replace a file that another program has edited, unless it is
- * built from a spare tree.
+ * uploads the same image again. A new version must also replace a file that another program has edited.
  */
 import { DEFAULT_LIMITS, type Limits } from "../../../../kernel/boundary/config.ts";
 import { byteString, fromHex } from "../../../../kernel/core/base/text.ts";
@@ -102,8 +101,8 @@ export function createDamageDetectionChecker(
   }
 
   /**
-   * Returns true if a new version may inherit undetected damage: any damage from a spare tree, whose files are not
-   * examined, and bit rot from a file that the verified-file cache vouches for.
+   * Returns true if a new version may inherit undetected damage: bit rot if it uses the verified-file cache, and any
+   * damage if it is built from a spare tree without that cache, which only lowered limits allow.
    */
   function mayInherit(host: string, path: string, ids: readonly number[]): boolean {
     if (detected.has(locationKey(host, path))) return false;
@@ -117,9 +116,7 @@ export function createDamageDetectionChecker(
       (sum, each) => sum + PAGE_BYTES + (each.kind === "file" ? each.bytes.length : 0),
       PAGE_BYTES,
     );
-    return (
-      entries.length + 1 >= spareEntriesMin || (silentlyDamaged.has(host) && bytes >= verifiedCacheBytesMin)
-    );
+    return bytes >= verifiedCacheBytesMin ? silentlyDamaged.has(host) : entries.length + 1 >= spareEntriesMin;
   }
 
   function checkReceipt(host: string, path: string, image: string, isCommit: boolean): void {

@@ -447,6 +447,7 @@ export function createDiskCalls(
       case "set_times_names":
         return performBatchWrite(call, perform);
       case "inspect_names":
+      case "find_modified":
       case "link_names":
       case "record_verified":
       case "export_verified":

@@ -4,7 +4,9 @@
  */
 import {
   type FileInspection,
+  type FileName,
   type FileStat,
+  type Handle,
   type FsCall,
   FINGERPRINT_WORDS,
   type FsValue,
@@ -20,6 +22,7 @@ import {
   statName,
   unless,
   using,
+  usingPath,
 } from "../../../../kernel/storage/io/syscalls.ts";
 import { runRoutine } from "../../../../kernel/storage/io/interpreter.ts";
 import {
@@ -33,6 +36,7 @@ import {
   verifiedTableBytes,
 } from "../../../../kernel/storage/io/verified-file-table.ts";
 import { isSameExceptCtime } from "../../../../kernel/storage/source/stat-fingerprints.ts";
+import { byteString } from "../../../../kernel/core/base/text.ts";
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import { type Inode, statOf } from "../state/inodes.ts";
 import { fingerprintOf } from "./batch-calls.ts";
@@ -59,6 +63,13 @@ export function createSimVerifiedFiles(perform: (call: FsCall) => FsValue): SimV
       switch (call.call) {
         case "inspect_names":
           return runRoutine({ perform }, inspectNames(table(), call));
+        case "find_modified": {
+          const path = call.subdirectory === null ? [] : [call.subdirectory];
+          return runRoutine(
+            { perform },
+            usingPath(call.dir, path, (dir) => findModified(table(), dir, call)),
+          );
+        }
         case "link_names":
           return runRoutine({ perform }, linkNames(call));
         case "record_verified":
@@ -104,6 +115,21 @@ function* inspectNames(
     };
   });
   return { files, stamps };
+}
+
+function* findModified(
+  table: VerifiedFileTable,
+  dir: Handle,
+  { index: { names, nameStarts, sizes }, entries, modes, keys }: CallOf<"find_modified">,
+): StorageRoutine<Uint32Array> {
+  const modified: number[] = [];
+  for (const [nth, entry] of entries.entries()) {
+    const name = byteString(names.subarray(nameStarts[entry], nameStarts[entry + 1])) as FileName;
+    const file = yield* orElse(null, statName(dir, name));
+    const isSame = file?.kind === "file" && file.size === sizes[entry] && file.mode === modes[nth];
+    if (!isSame || (file.size > 0 && !isRecorded(table, stampOf(file), keys, 0, nth))) modified.push(entry);
+  }
+  return Uint32Array.from(modified);
 }
 
 function* linkNames({

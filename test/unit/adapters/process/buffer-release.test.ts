@@ -62,3 +62,12 @@ test("the buffer releaser counts the memory of an index shared by many requests 
   expect(isCollected()).toBe(false);
   await vi.waitFor(() => expect(isCollected()).toBe(true));
 });
+
+test("the buffer releaser runs GC once many small indexes have accumulated", async () => {
+  const garbage = createBufferReleaser(20);
+  const weak = await createGcSentinel();
+  for (let update = 0; update < 10; update++) garbage.trackSmall(MIB / 8);
+  garbage.onIdle();
+  await new Promise((done) => setTimeout(done, 40)); // This timer is due after the releaser's.
+  expect(weak.deref()).toBeUndefined();
+});

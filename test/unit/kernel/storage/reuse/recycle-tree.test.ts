@@ -84,7 +84,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     return { ...spare, stamps: mustRun(world, "trimmed", request).stamps };
   }
 
-  function uploadVersion(treeSpec: TreeSpec, spare: SpareTree | null = null): void {
+  function uploadVersion(treeSpec: TreeSpec, spare: SpareTree | null = null, usesCache = false): void {
     const sealed = sealTree(world, treeSpec);
     const before = present();
     const sources = before === null ? [] : [{ path: PATH, image: before.image }];
@@ -108,6 +108,8 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
       if (request.kind === "prepare_stage" && before !== null)
         request = { ...request, heritage: { present: before, spare } };
       if (request.kind === "commit") request = { ...request, inherited };
+      if (usesCache && (request.kind === "prepare_stage" || request.kind === "commit"))
+        request = { ...request, verifiedCache: "trust" };
       const result = runDiskRequest(request.kind === "read_source" ? world : busy, request);
       if (!result.ok) throw new Error(`${request.kind} ${result.code}: ${result.detail}`);
       if (result.value.kind === "stage") inherited = result.value.inherited ?? inherited;
@@ -196,6 +198,30 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     expect(times).toEqual([...new Set(times)].toSorted((a, b) => a - b));
     expect(statEntry("app/one", "changed").modified).toBe(times[2]);
   });
+
+  test("with the verified-file cache, recycling keeps the records of the files that it moves", () => {
+    uploadVersion(withChangedFile("A"), null, true);
+    const first = inodeOf("app/two");
+    uploadVersion(withChangedFile("B"), null, true);
+    uploadVersion(withChangedFile("C"), trimSpare(0), true);
+    expect(inodeOf("app/two")).toBe(first);
+    uploadVersion(withChangedFile("D"), null, true);
+    expect(namesPassedTo("open_file").filter((name) => ["top", "same"].includes(name))).toEqual([]);
+  });
+
+  test.each(["two/deep/same", "one/same", "one/empty", "top"])(
+    "with the verified-file cache, recycling leaves behind the edited file %s",
+    (path) => {
+      uploadVersion(withChangedFile("A"), null, true);
+      const first = inodeOf("app/one/inner");
+      uploadVersion(withChangedFile("B"), null, true);
+      const spare = trimSpare(0);
+      const parts = `app/${path}`.split("/");
+      write(calls.openForWrite, parts.slice(0, -1).join("/"), parts.at(-1) ?? "");
+      uploadVersion(withChangedFile("C"), spare, true);
+      expect(inodeOf("app/one/inner")).toBe(first);
+    },
+  );
 
   test("recycling a spare tree does not bring back a corrupted file that a later version downloaded again", () => {
     uploadVersion(withChangedFile("A"));

@@ -186,6 +186,22 @@ test("a file in which bit rot was found loses its record, so that other paths do
   deploy({ path: OTHER_PATH });
 });
 
+test("an update of one small file reads the indexes of only a few of many earlier versions", () => {
+  const world = createSimWorld("weak");
+  const longNames = Array.from({ length: 100 }, (_, at) => [`links/${at}`, { to: "x".repeat(1_000) }]);
+  const more: TreeSpec = Object.fromEntries(longNames);
+  const indexesRead = new Set<string>();
+  const deploy = createDeployer(world, (call) => {
+    if (call.call === "open_file" && call.name.endsWith(".ds1")) indexesRead.add(call.name);
+    return false;
+  });
+  for (let version = 0; version < 7; version++) {
+    indexesRead.clear();
+    deploy({ path: `/key/group/v${version}` as VPath, more });
+  }
+  expect(indexesRead.size).toBe(4); // Its own, and three of 100 kB that exceed the budget of 256 KiB.
+});
+
 test.each(["inspect_names", "link_names", "record_verified", "set_times_names"])(
   "an update falls back to single files when %s fails",
   (failing) => {

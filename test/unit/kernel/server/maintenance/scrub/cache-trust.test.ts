@@ -1,0 +1,82 @@
+/** Tests when a download may trust the verified-file cache, and that a commit evicts the index that it replaces. */
+import { expect, test } from "vitest";
+import { markDamaged } from "../../../../../../kernel/server/maintenance/scrub/scrub-scheduler.ts";
+import {
+  createRig,
+  foundImage,
+  imageOf,
+  indexOf,
+  pathOf,
+  type Rig,
+  START_WALL_MS,
+  stageWithMissingBlocks,
+  stateOf,
+} from "../../../node-rig.ts";
+
+/** A file of this many blocks reaches the default of `verifiedCacheBytesMin`. */
+const BLOCKS = 8;
+
+function startWithImages(): Rig {
+  const rig = createRig();
+  rig.start(
+    ["a", "sibling"].map((name, nth) =>
+      foundImage(pathOf(name), stateOf(imageOf(nth + 1), START_WALL_MS - 1)),
+    ),
+  );
+  rig.open(2);
+  return rig;
+}
+
+/** Uploads an image to `/site/a`, up to the request that prepares its stage. */
+function upload(rig: Rig, image: number, blocks = BLOCKS): void {
+  rig.upload(2, image, "a", imageOf(image), START_WALL_MS + image);
+  rig.done("put_promise");
+  rig.done("load_index", { kind: "index", index: indexOf(imageOf(image), blocks) });
+}
+
+function cacheModeOf(rig: Rig, kind: "prepare_stage" | "commit"): string | undefined {
+  const request = rig.pending.find((each) => each.request.kind === kind)?.request;
+  if (request?.kind !== kind) throw new Error(`no ${kind} request`);
+  return request.verifiedCache;
+}
+
+test.each([
+  [BLOCKS, "trust"],
+  [1, undefined],
+])(
+  "an update to an image of %i blocks prepares and commits its stage with the cache mode %s",
+  (blocks, mode) => {
+    const rig = startWithImages();
+    upload(rig, 3, blocks);
+    expect(cacheModeOf(rig, "prepare_stage")).toBe(mode);
+    rig.done("prepare_stage", stageWithMissingBlocks(blocks, []));
+    expect(cacheModeOf(rig, "commit")).toBe(mode);
+  },
+);
+
+test.each(["a", "sibling"])("an update reads every linked file while /site/%s is damaged", (name) => {
+  const rig = startWithImages();
+  markDamaged(rig.node, pathOf(name), "bit rot");
+  upload(rig, 3);
+  expect(cacheModeOf(rig, "prepare_stage")).toBe("refresh");
+});
+
+test("a download reads every linked file after a disk error", () => {
+  const rig = startWithImages();
+  upload(rig, 3);
+  rig.disk("prepare_stage", { ok: false, code: "io", detail: "" });
+  rig.wait(5_000);
+  if (rig.pending.some(({ request }) => request.kind === "load_index"))
+    rig.done("load_index", { kind: "index", index: indexOf(imageOf(3), BLOCKS) });
+  expect(cacheModeOf(rig, "prepare_stage")).toBe("refresh");
+});
+
+test("after a series of updates, only the index of the live version stays cached for serving", () => {
+  const rig = startWithImages();
+  for (const image of [3, 4, 5]) {
+    upload(rig, image);
+    rig.done("prepare_stage", stageWithMissingBlocks(BLOCKS, []));
+    rig.done("commit");
+  }
+  expect([...rig.node.serving.indexes.indexes.keys()]).toEqual([imageOf(5)]);
+});
