@@ -126,8 +126,9 @@ spec:
             periodSeconds: 20
             timeoutSeconds: 10
             failureThreshold: 6
+          # A pod is ready once it has the current data, so a rolling update waits for each server to catch up.
           readinessProbe:
-            httpGet: { path: /readyz, port: tcp }
+            httpGet: { path: /caught-up, port: tcp }
           securityContext:
             runAsUser: 24783
             runAsGroup: 24783

@@ -148,6 +148,14 @@ export type ProblemSubject = ProblemKind extends infer Each
 const KIND_TEMPLATES = Object.keys(PROBLEMS);
 const KIND_PREFIXES = KIND_TEMPLATES.map((template) => template.replace(/(KEY|PATH|PLACE|ADDRESS)$/, ""));
 
+/** Returns the general remedy for a problem's kind, or null for a kind that only a later release reports. */
+export function remedyOfProblem(about: string): string | null {
+  const at = KIND_PREFIXES.findIndex((prefix) =>
+    prefix.endsWith(" ") ? about.startsWith(prefix) : about === prefix,
+  );
+  return Object.values(PROBLEMS)[at]?.[1] ?? null;
+}
+
 /** Returns the key of the configured directory that a problem concerns, or null if it concerns no directory. */
 export function directoryOfProblem(about: string): string | null {
   for (const template of KIND_TEMPLATES) {

@@ -16,6 +16,7 @@ import {
   type UnixMs,
   type VPath,
 } from "../../core/model/ids.ts";
+import { DIAGNOSTICS_ROUTE } from "./diagnostics-page.ts";
 import {
   HISTORY_ROUTE,
   isJsonObject,
@@ -56,6 +57,7 @@ const RELAYABLE_PAGES = [
   "/cluster/configs/",
   "/downloading/",
   "/base-dirs/",
+  DIAGNOSTICS_ROUTE,
 ];
 const RELAYABLE_PREFIXES = ["/list-dir/", HISTORY_ROUTE, CONFIRMATION_ROUTE];
 

@@ -45,6 +45,7 @@ import {
 } from "../../core/model/ids.ts";
 import { mayBeAwaited, clientsServing } from "../state/replication/receipts.ts";
 import { ownDigest } from "../replication/anti-entropy/digests.ts";
+import { recordGossipedDigests } from "../replication/anti-entropy/catch-up.ts";
 import { handlePeerDigest } from "../replication/anti-entropy/anti-entropy.ts";
 import { decodePacketCached } from "../../core/wire/packets/decode-cache.ts";
 import {
@@ -197,6 +198,7 @@ function handleGossipMessage(
 ): void {
   switch (message.type) {
     case "BaseDirs": {
+      recordGossipedDigests(node, from, message.baseDirs);
       // Fast path for an idle cluster: the message is identical to the last one that matched our own state, so there is
       // nothing to do.
       if (peer !== null && message === node.gossip.lastMatchingMessage && hasNoGossipState(peer)) return;

@@ -10,6 +10,7 @@ import { gossipRejections } from "../releases/hooks/report-results.ts";
 import { retryBlockedUploads } from "../replication/admission/admission.ts";
 import { retryAfterBackoff } from "../replication/anti-entropy/download-queue.ts";
 import { pollPeerDigests } from "../replication/anti-entropy/anti-entropy.ts";
+import { updateCatchUp } from "../replication/anti-entropy/catch-up.ts";
 import { expireAntiEntropy } from "../state/replication/anti-entropy.ts";
 import { retryRemovals, runRetention } from "../maintenance/retention/retention.ts";
 import { runScrub } from "../maintenance/scrub/repairs.ts";
@@ -90,6 +91,7 @@ function runRound(node: NodeState): void {
   if (node.auth.quiet !== null) return;
   expirePeerState(node.gossip.view, node.now.mono);
   expireAntiEntropy(node.antiEntropy, node.now.mono);
+  updateCatchUp(node);
   checkDuplicateIds(node);
   checkPeerKeys(node);
   checkPeerModes(node);

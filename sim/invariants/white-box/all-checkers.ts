@@ -18,6 +18,7 @@ import { createMajorityChecker } from "./majority-confirmations.ts";
 import { createReleaseChecker } from "./hooks-and-canaries.ts";
 import { createDiskReserveChecker } from "./disk-reserve.ts";
 import { createReconfigurationChecker } from "./reconfiguration.ts";
+import { createCaughtUpChecker } from "./caught-up-probe.ts";
 import { indexFaultCauses, type HasFault, type InspectedCluster, type WhiteBoxChecker } from "./checker.ts";
 
 const CHECKER_FACTORIES: readonly ((cluster: InspectedCluster, has: HasFault) => WhiteBoxChecker)[] = [
@@ -34,6 +35,7 @@ const CHECKER_FACTORIES: readonly ((cluster: InspectedCluster, has: HasFault) =>
   createReleaseChecker,
   createDiskReserveChecker,
   createReconfigurationChecker,
+  createCaughtUpChecker,
 ];
 
 /**

@@ -5,6 +5,7 @@
  * The filters are allowlists. A page without a filter here, and any field that a filter does not name, is available
  * only to servers and to holders of a page token.
  */
+import { DIAGNOSTICS_ROUTE } from "../../../boundary/status/diagnostics-page.ts";
 import { directoryOfProblem } from "../../../boundary/status/problem-catalog.ts";
 import { keyOf, type VPath } from "../../../core/model/ids.ts";
 import {
@@ -53,6 +54,10 @@ const overview = objectFilter({
   refused: byPath,
 });
 const relayed = objectFilter({ ...unchanged("address", "name", "state", "heard"), page: overview });
+const diagnostics = objectFilter({
+  ...unchanged("hostname", "machine_id", "version", "mode", "fingerprint", "now", "peers"),
+  directories: byKey,
+});
 const changes = objectFilter({ ...unchanged("last", "later"), changes: rows });
 
 /** Filters for the pages that mention only this server's directories. */
@@ -65,6 +70,7 @@ const LOCAL_PAGES: ReadonlyMap<string, PageFilter> = new Map([
   ["/deleted/", rows],
   ["/watching/", rows],
   ["/overview/", overview],
+  [DIAGNOSTICS_ROUTE, diagnostics],
 ]);
 
 /** Filters for the pages that may also mention directories of other servers. */

@@ -9,6 +9,7 @@ import { type ConnId, parseVPath, type VPath } from "../../../core/model/ids.ts"
 import type { NodeState } from "../../state/node-state.ts";
 import { restrictTarget } from "./page-filter.ts";
 import { HISTORY_ROUTE, percentDecode } from "../../../boundary/status/status-page-parser.ts";
+import { DIAGNOSTICS_ROUTE } from "../../../boundary/status/diagnostics-page.ts";
 import { CONFIRMATION_ROUTE } from "../../../boundary/status/relay.ts";
 import { proofOf } from "../../../rpc/connections.ts";
 import type { AuthProof } from "../../../boundary/security-mode.ts";
@@ -68,6 +69,14 @@ export function authorisePageRequest(
   const directories = directoriesOf(node);
   const readable = readableDirectories(node, proof);
   if (PAGES_WITHOUT_PATHS.includes(target)) return mayConnect(node, proof) ? target : null;
+  // This page names no deployed path, so a user who may only deploy to a directory can check it too.
+  if (target === DIAGNOSTICS_ROUTE) {
+    const usable = directories.filter((each) => hasAnyKey(proof, usersOf(node, each)));
+    return restrictTarget(
+      target,
+      usable.map(({ key }) => key),
+    );
+  }
   if (OPERATOR_PAGES.includes(target) && readable.length > 0 && readable.length === directories.length)
     return target;
   const prefix = PER_PATH_PAGES.find((each) => target.startsWith(each));
@@ -81,7 +90,7 @@ export function authorisePageRequest(
   return paths.length > 0 && paths.every((path) => mayRead(node, proof, path)) ? target : null;
 }
 const PER_PATH_PAGES = ["/list-dir/", HISTORY_ROUTE, CONFIRMATION_ROUTE];
-const PAGES_WITHOUT_PATHS = ["/", "/peers/", "/livez", "/readyz"];
+const PAGES_WITHOUT_PATHS = ["/", "/peers/", "/livez", "/readyz", "/caught-up"];
 /**
  * Status pages that mention only this server's own directories. A user who may read all of those gets these pages
  * unfiltered.
@@ -122,7 +131,8 @@ function usersOf(node: NodeState, directory: DirectoryConfig): readonly PublicKe
   return [...uploadersOf(node, directory), ...readersOf(node, directory)];
 }
 
-function uploadersOf(node: NodeState, { uploadKeys }: DirectoryConfig): readonly PublicKey[] {
+/** Returns the keys that may deploy to a directory now. */
+export function uploadersOf(node: NodeState, { uploadKeys }: DirectoryConfig): readonly PublicKey[] {
   return [...masterKeysOf(node), ...validKeys(node, uploadKeys)];
 }
 

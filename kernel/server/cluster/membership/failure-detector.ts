@@ -183,7 +183,7 @@ function serverAt(node: NodeState, entry: PeerListEntry): string | null {
  * Returns one address for each other server: the address where it was last seen, or a candidate address if it was never
  * seen.
  */
-function addressesOfServers(node: NodeState): ReadonlySet<PeerListEntry> {
+export function addressesOfServers(node: NodeState): ReadonlySet<PeerListEntry> {
   const identified = new Map<string, PeerListEntry>();
   const entries = [...node.gossip.view.listed.values()].toSorted((a, b) => compareText(a.address, b.address));
   const named = entries.map((entry) => {

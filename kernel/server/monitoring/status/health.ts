@@ -1,4 +1,5 @@
-/** Liveness and readiness checks, with the same meaning as Kubernetes probes. */
+/** The health probes: liveness and readiness, with the same meaning as in Kubernetes, and the initial catch-up. */
+import { catchUpObstacleOf } from "../../replication/anti-entropy/catch-up.ts";
 import type { NodeState } from "../../state/node-state.ts";
 
 export type Health = { readonly ok: boolean; readonly reason: string };
@@ -19,6 +20,16 @@ export function liveness({ runtime: { phase } }: NodeState): Health {
 
 export function readiness({ runtime: { phase } }: NodeState): Health {
   return { ok: phase === "running", reason: REASONS[phase] };
+}
+
+/** Reports whether the server is ready and has obtained its peers' data since it started. */
+export function caughtUp(node: NodeState): Health {
+  const ready = readiness(node);
+  if (!ready.ok || node.antiEntropy.catchUp.isDone) return ready;
+  return {
+    ok: false,
+    reason: `catching up: ${catchUpObstacleOf(node) ?? "comparing with the other servers"}`,
+  };
 }
 
 /** Formats a one-line summary of the server's state for `systemctl status`. */

@@ -10,7 +10,9 @@ import { entriesOf, getEntry, headOf } from "../../../reconciliation/catalog.ts"
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { awaitedServers, canaryOf, canaryStepOf } from "../../releases/canary/commit-gate.ts";
 import { countSlots } from "../../../block-scheduling/blocks/block-states.ts";
-import { type Health, liveness, readiness } from "./health.ts";
+import { DIAGNOSTICS_ROUTE } from "../../../boundary/status/diagnostics-page.ts";
+import { diagnosticsPage } from "./diagnostics.ts";
+import { caughtUp, type Health, liveness, readiness } from "./health.ts";
 import { metricsOf } from "./metrics.ts";
 import { type Download, progressMask } from "../../../block-scheduling/download-state.ts";
 import { recentUnlistedSenders } from "../../../gossip/address-aliases.ts";
@@ -62,7 +64,7 @@ export function healthOf(node: NodeState, path: string): Health | null {
   return PROBES.get(path)?.(node) ?? null;
 }
 
-const PAGES: ReadonlyMap<string, (node: NodeState) => Json> = new Map([
+const PAGES: ReadonlyMap<string, (node: NodeState) => Json> = new Map<string, (node: NodeState) => Json>([
   ["/", indexPage],
   ["/status/", summaryPage],
   ["/downloading/", downloadingPage],
@@ -78,11 +80,13 @@ const PAGES: ReadonlyMap<string, (node: NodeState) => Json> = new Map([
   ["/cluster/watching/", clusterWatching],
   ["/cluster/dirs/", clusterDirs],
   ["/cluster/configs/", clusterConfigs],
+  [DIAGNOSTICS_ROUTE, diagnosticsPage],
 ]);
 
 const PROBES: ReadonlyMap<string, (node: NodeState) => Health> = new Map([
   ["/livez", liveness],
   ["/readyz", readiness],
+  ["/caught-up", caughtUp],
 ]);
 /** Endpoints for monitoring systems, which are served as plain text. */
 const MONITORING: ReadonlyMap<string, (node: NodeState) => Json> = new Map<string, (node: NodeState) => Json>(

@@ -42,6 +42,7 @@ import type { Request, Response } from "../../../core/wire/messages/message-type
 import type { Listing } from "../../../core/wire/signed-state.ts";
 import { digestOfListing, encodeListing } from "../../../core/wire/files/state-file.ts";
 import type { ListingDecision } from "../../../reconciliation/compare-listing.ts";
+import { recordComparedListing, recordPolledDigests } from "./catch-up.ts";
 import { DIGEST_INLINE_BYTES, ownDigest } from "./digests.ts";
 import {
   chooseListingRequest,
@@ -81,7 +82,9 @@ export function pollPeerDigests(node: NodeState): void {
 
 /** Handles a peer's `/base-dirs/` response, which has the form `{"/dir": {"hash": "..."}, ...}`. */
 export function readBaseDirsPage(node: NodeState, address: Address, body: Uint8Array): void {
-  for (const [path, digest] of parseBaseDirsPage(body)) handlePeerDigest(node, path, digest, address);
+  const digests = parseBaseDirsPage(body);
+  recordPolledDigests(node, address, digests);
+  for (const [path, digest] of digests) handlePeerDigest(node, path, digest, address);
 }
 
 export function parseBaseDirsPage(body: Uint8Array): readonly (readonly [VPath, Digest])[] {
@@ -247,6 +250,7 @@ export function processListing(node: NodeState, key: ListingKey, listing: Listin
   const isWhole = reconciliation.newest === null || reconciliation.exact;
   const local = isWhole ? [...entries] : listing.flatMap(([name]) => entryOf(entries, name));
   const { decisions, offers } = offersOf(node, { base, directory, listing, address, key }, local);
+  recordComparedListing(node, key, offers);
   const validFrom = ({ theirs }: Extract<ListingDecision, { kind: "future" }>): number =>
     theirs.timestamp - node.config.limits.futureSkewMs;
   // If an entry's timestamp is too far in the future, fetch the listing again once it becomes acceptable. This uses the

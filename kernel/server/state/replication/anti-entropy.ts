@@ -13,6 +13,7 @@ import {
   type UnixMs,
   type VPath,
 } from "../../../core/model/ids.ts";
+import { type CatchUpState, createCatchUpState } from "./catch-up.ts";
 import type { PartialListings } from "./partial-listing.ts";
 
 /** Identifies one listing, as the string "DIGEST BASE_DIRECTORY". */
@@ -70,6 +71,7 @@ export type AntiEntropyState = {
   readonly inFlight: Map<ListingKey, Reconciliation>;
   readonly reconciled: Map<ListingKey, ReconciledDigest>;
   readonly partialListings: PartialListings;
+  readonly catchUp: CatchUpState;
   /** Offers that are waiting for a download slot, newest first. */
   backlog: PeerOffer[];
   /** Paths in append-only directories where a peer has a different image. They are shown to the operator. */
@@ -99,6 +101,7 @@ export function createAntiEntropyState(): AntiEntropyState {
     inFlight: new Map(),
     reconciled: new Map(),
     partialListings: new Map(),
+    catchUp: createCatchUpState(),
     backlog: [],
     conflicts: new Map(),
     lagNotifiedAt: new Map(),

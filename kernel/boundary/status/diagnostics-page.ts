@@ -1,0 +1,91 @@
+/**
+ * The `/diagnostics/` status page, which `ciruela doctor` reads from every server to compare their configuration. Servers
+ * print the page and clients parse it. `docs/reference/server.md` documents its fields.
+ */
+import { asArray, asObject } from "./json-values.ts";
+import { isJsonObject, type JsonPage, stringFieldOf } from "./status-page-parser.ts";
+
+export const DIAGNOSTICS_ROUTE = "/diagnostics/";
+
+export type DirectoryDiagnostics = {
+  /** The settings that all servers should share, as text, by their names in the configuration files. */
+  readonly settings: Readonly<Record<string, string>>;
+  /** The public keys that may deploy to this directory now, in hexadecimal. */
+  readonly deploy_keys: readonly string[];
+  /** Null until the server has measured the disk. */
+  readonly free_bytes: number | null;
+  /** True if the server rejects deployments because this disk or that of the database is below its reserve. */
+  readonly is_full: boolean;
+};
+
+/** Another server in the peer list. */
+export type ListedPeerDiagnostics = {
+  readonly addr: string;
+  readonly name: string;
+  readonly machine_id: string | null;
+  /** Time since the peer's last datagram. Null if none has arrived. */
+  readonly silent_ms: number | null;
+};
+
+export type Diagnostics = {
+  readonly hostname: string;
+  readonly machine_id: string;
+  /** The release. The daemon adds this field, because the kernel does not know it. */
+  readonly version?: string;
+  readonly mode: string;
+  /** The fingerprint of the cluster key that the server uses, or null in open mode. */
+  readonly fingerprint: string | null;
+  /** The server's clock at its last gossip round, in milliseconds since the Unix epoch. */
+  readonly now: number;
+  readonly peers: readonly ListedPeerDiagnostics[];
+  readonly directories: Readonly<Record<string, DirectoryDiagnostics>>;
+};
+
+const ROWS_MAX = 10_000; // The largest peer list.
+
+/** Parses the page, or returns null if it is not a diagnostics page. */
+export function parseDiagnostics(page: JsonPage | null): Diagnostics | null {
+  if (page === null) return null;
+  const [hostname, machine, mode, version] = ["hostname", "machine_id", "mode", "version"].map((name) =>
+    stringFieldOf(page, name),
+  );
+  if (typeof hostname !== "string" || typeof machine !== "string" || typeof mode !== "string") return null;
+  const now = numberOf(page["now"]);
+  if (now === null) return null;
+  const directories = Object.entries(asObject(page["directories"])).slice(0, ROWS_MAX);
+  return {
+    hostname,
+    machine_id: machine,
+    mode,
+    ...(typeof version === "string" ? { version } : {}),
+    fingerprint: stringFieldOf(page, "fingerprint"),
+    now,
+    peers: asArray(page["peers"]).slice(0, ROWS_MAX).filter(isJsonObject).flatMap(parsePeer),
+    directories: Object.fromEntries(directories.map(([key, each]) => [key, parseDirectory(asObject(each))])),
+  };
+}
+
+function parsePeer(row: JsonPage): readonly ListedPeerDiagnostics[] {
+  const addr = stringFieldOf(row, "addr");
+  if (addr === null) return [];
+  const [name, machine] = [stringFieldOf(row, "name") ?? addr, stringFieldOf(row, "machine_id")];
+  return [{ addr, name, machine_id: machine, silent_ms: numberOf(row["silent_ms"]) }];
+}
+
+function parseDirectory(row: JsonPage): DirectoryDiagnostics {
+  const settings = Object.entries(asObject(row["settings"])).flatMap(([name, value]) =>
+    typeof value === "string" ? [[name, value] as const] : [],
+  );
+  return {
+    settings: Object.fromEntries(settings.slice(0, ROWS_MAX)),
+    deploy_keys: asArray(row["deploy_keys"]).filter(
+      (key): key is string => typeof key === "string" && /^[0-9a-f]{64}$/.test(key),
+    ),
+    free_bytes: numberOf(row["free_bytes"]),
+    is_full: row["is_full"] === true,
+  };
+}
+
+function numberOf(value: unknown): number | null {
+  return typeof value === "number" && value >= 0 ? value : null;
+}

@@ -1,0 +1,58 @@
+/** Builds the `/diagnostics/` page: the parts of this server's configuration and state that `ciruela doctor` compares. */
+import { type DirectoryConfig, settingsOf } from "../../../boundary/config.ts";
+import type { Diagnostics, DirectoryDiagnostics } from "../../../boundary/status/diagnostics-page.ts";
+import { compareText } from "../../../core/base/text.ts";
+import { byHookEvent } from "../../../core/model/hook-events.ts";
+import { lastSeenAtAddress } from "../../../gossip/peer-table.ts";
+import { uploadersOf } from "../../cluster/auth/read-authorisation.ts";
+import { addressesOfServers } from "../../cluster/membership/failure-detector.ts";
+import type { NodeState } from "../../state/node-state.ts";
+
+export function diagnosticsPage(node: NodeState): Diagnostics {
+  const { config, runtime, gossip } = node;
+  const peers = [...addressesOfServers(node)]
+    .filter(({ isDelisted }) => !isDelisted)
+    .toSorted((a, b) => compareText(a.address, b.address));
+  return {
+    hostname: config.hostname,
+    machine_id: config.machine,
+    mode: config.security.mode,
+    fingerprint: config.security.keys[0] ?? null,
+    now: runtime.clock.wall,
+    peers: peers.map((entry) => {
+      const seenAt = lastSeenAtAddress(gossip.view, entry);
+      const silent_ms = seenAt === null ? null : Math.max(0, Math.round(runtime.clock.mono - seenAt));
+      return { addr: entry.address, name: entry.name, machine_id: entry.lastMachine, silent_ms };
+    }),
+    directories: Object.fromEntries(
+      config.directories.map((each) => [each.key, describeDirectory(node, each)]),
+    ),
+  };
+}
+
+function describeDirectory(node: NodeState, directory: DirectoryConfig): DirectoryDiagnostics {
+  const { key, root, appendOnly, numLevels, autoClean, keepMin, keepMax, keepRecentMs } = directory;
+  const { settings } = node.config;
+  const own = settingsOf(settings, key);
+  const volume = node.gc.space.volumes.get(root);
+  const retention = {
+    "keep-min-directories": `${keepMin}`,
+    "keep-max-directories": `${keepMax}`,
+    "keep-recent": `${keepRecentMs / 1_000}s`,
+  };
+  return {
+    settings: {
+      "num-levels": `${numLevels}`,
+      "append-only": `${appendOnly}`,
+      "auto-clean": `${autoClean}`,
+      ...(autoClean ? retention : {}),
+      "keep-versions": `${own.keepVersions}`,
+      "enforce-download-keys": `${settings.enforceDownloadKeys.includes(key)}`,
+      // A hook's arguments may contain secrets, so the page shows only whether there is one.
+      ...byHookEvent((event) => (own[event] === null ? "not set" : "set")),
+    },
+    deploy_keys: [...new Set(uploadersOf(node, directory))].toSorted(compareText),
+    free_bytes: volume === undefined || volume.totalBytes === 0 ? null : volume.freeBytes,
+    is_full: node.gc.fullRoots.has(root) || node.gc.fullRoots.has(null),
+  };
+}

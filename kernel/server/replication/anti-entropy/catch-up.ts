@@ -1,0 +1,210 @@
+/**
+ * Tracks the initial catch-up for the `/caught-up` probe, with which a load balancer keeps traffic away from a new or
+ * restarted server until it has the cluster's current data.
+ *
+ *   peers report their digests -> each digest equals ours, or we have committed everything in its listing -> caught up
+ *
+ * The result is latched. Otherwise every deployment would take all servers out of service at the same moment.
+ *
+ * A reconciled digest alone proves nothing, because its versions may have been rejected here or may still be downloading.
+ * Two new servers could also agree with each other, so a server without data waits for every peer. A server that has
+ * data stops waiting for unreachable peers, because stale files are better than none.
+ *
+ * This module only observes gossip and polls. Its one request is for the digests of a peer that has too many for a packet.
+ */
+import { directoryAt } from "../../../boundary/config.ts";
+import { registerOperation } from "../../../boundary/pending-operations.ts";
+import { utf8Length } from "../../../core/base/text.ts";
+import { type Address, type Digest, parentOf, type VPath } from "../../../core/model/ids.ts";
+import type { PeerListEntry } from "../../../gossip/peer-table.ts";
+import { getEntry } from "../../../reconciliation/catalog.ts";
+import { compareVersions } from "../../../reconciliation/version.ts";
+import { addressesOfServers, isOwnPeerEntry } from "../../cluster/membership/failure-detector.ts";
+import { awaitedServers, canaryOf } from "../../releases/canary/commit-gate.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { type ListingKey, listingKeyOf, type PeerOffer } from "../../state/replication/anti-entropy.ts";
+import type { MissingVersion, PeerReport } from "../../state/replication/catch-up.ts";
+import { ownDigest } from "./digests.ts";
+import { isBaseOf } from "./download-queue.ts";
+
+/** Number of peers to compare with. In a larger cluster, the first to report stand for those with the same directories. */
+const COMPARED_PEERS_MAX = 8;
+/** A server that has data waits this long for a minority of unreachable peers. */
+const MINORITY_TIMEOUT_MS = 10_000;
+/** A server that has data waits this long for a majority. A peer that is silent for this long no longer counts. */
+const MAJORITY_TIMEOUT_MS = 60_000;
+const DIGEST_REQUEST_INTERVAL_MS = 20_000;
+/** Digests get up to half of a gossip packet, so a list that is shorter than this was not cut off. */
+const COMPLETE_DIGESTS_BYTES = 400;
+const DIGEST_ENTRY_BYTES = 40;
+
+type PeerDigests = Iterable<readonly [VPath, Digest]>;
+
+/** Records the digests in a gossip packet, which holds all of the peer's digests only if they are few. */
+export function recordGossipedDigests(
+  node: NodeState,
+  address: Address,
+  digests: ReadonlyMap<VPath, Digest>,
+): void {
+  if (node.antiEntropy.catchUp.isDone) return;
+  let bytes = 0;
+  for (const base of digests.keys()) bytes += utf8Length(base) + DIGEST_ENTRY_BYTES;
+  const isComplete = digests.size < node.config.limits.baseDirsInPacketMax && bytes < COMPLETE_DIGESTS_BYTES;
+  const report = recordDigests(node, address, digests, isComplete);
+  if (report === null || report.isComplete || isComplete) return;
+  if (report.requestedAt !== null && node.now.mono - report.requestedAt < DIGEST_REQUEST_INTERVAL_MS) return;
+  report.requestedAt = node.now.mono;
+  const op = registerOperation(node.runtime.operations, { kind: "page", address });
+  node.effects.push({ kind: "http_get", op, address, path: "/base-dirs/" });
+}
+
+/** Records the digests on a peer's `/base-dirs/` page. */
+export function recordPolledDigests(node: NodeState, address: Address, digests: PeerDigests): void {
+  if (!node.antiEntropy.catchUp.isDone) recordDigests(node, address, digests, true);
+}
+
+function recordDigests(
+  node: NodeState,
+  address: Address,
+  digests: PeerDigests,
+  isComplete: boolean,
+): PeerReport | null {
+  const { reports } = node.antiEntropy.catchUp;
+  const entry = node.gossip.view.listed.get(address);
+  if (entry === undefined) return null;
+  const isSampleFull = !reports.has(address) && reports.size >= COMPARED_PEERS_MAX;
+  if (isSampleFull && !hasAnyOf(entry, uncomparedDirectories(node))) return null;
+  const report: PeerReport = reports.get(address) ?? {
+    unmatched: new Map(),
+    isComplete: false,
+    seenAt: node.now.mono,
+    requestedAt: null,
+  };
+  reports.set(address, report);
+  report.seenAt = node.now.mono;
+  const isFirst = isComplete && !report.isComplete;
+  const awaited = new Set(isComplete ? report.unmatched.keys() : []);
+  let hasOtherLevels = false;
+  for (const [base, digest] of digests) {
+    const directory = directoryAt(node.config, base);
+    if (directory === undefined) continue;
+    awaited.delete(base);
+    if (!isBaseOf(directory, base)) hasOtherLevels = true;
+    // A base directory that has matched once stays matched, so that frequent deployments cannot delay us for ever.
+    else if (isFirst || report.unmatched.has(base)) report.unmatched.set(base, digest);
+  }
+  for (const base of awaited) report.unmatched.delete(base); // The peer no longer has this base directory.
+  // We cannot replicate from a peer that has another `num-levels`, so it counts as unreachable.
+  if (isFirst) report.isComplete = !hasOtherLevels;
+  return report;
+}
+
+/** Returns our directories that none of the reporting peers is configured for. */
+function uncomparedDirectories({ antiEntropy, directories, gossip }: NodeState): readonly VPath[] {
+  const reporters = Array.from(antiEntropy.catchUp.reports.keys(), (address) =>
+    gossip.view.listed.get(address),
+  );
+  return [...directories.paths].filter((path) => !reporters.some((entry) => hasAnyOf(entry, [path])));
+}
+
+function hasAnyOf(entry: PeerListEntry | undefined, directories: readonly VPath[]): boolean {
+  return directories.some((path) => entry?.currentPeer?.configs.has(path) === true);
+}
+
+/** Records which versions of a peer's listing this server is missing. */
+export function recordComparedListing(node: NodeState, key: ListingKey, offers: readonly PeerOffer[]): void {
+  const { catchUp } = node.antiEntropy;
+  if (catchUp.isDone) return;
+  const missing = offers.flatMap(({ path, version, isSignatureOnly }) =>
+    isSignatureOnly ? [] : [{ path, version: { image: version.image, timestamp: version.timestamp } }],
+  );
+  if (missing.length === 0) catchUp.missing.delete(key);
+  else catchUp.missing.set(key, missing);
+}
+
+/** Ends the catch-up once nothing is left to wait for. Called once per gossip round. */
+export function updateCatchUp(node: NodeState): void {
+  const { catchUp, reconciled, inFlight } = node.antiEntropy;
+  const { listed } = node.gossip.view;
+  // A package starts the server before the operator has listed its peers, so an empty server starts again when they appear.
+  if (catchUp.isDone && node.catalog.committed === 0 && listed.size > catchUp.listedCount) {
+    catchUp.isDone = false;
+    catchUp.waitingSince = null;
+  }
+  if (catchUp.isDone) return;
+  catchUp.waitingSince ??= node.now.mono;
+  const incomplete = basesWithIncompletePaths(node);
+  for (const [address, { unmatched, seenAt }] of catchUp.reports) {
+    for (const [base, digest] of unmatched) {
+      if (incomplete.has(base) || !hasEverythingIn(node, base, digest)) break;
+      unmatched.delete(base);
+    }
+    const entry = listed.get(address);
+    const isGone = entry === undefined || entry.isDelisted || isOwnPeerEntry(node, entry);
+    if (!isGone && (unmatched.size === 0 || node.now.mono - seenAt < MAJORITY_TIMEOUT_MS)) continue;
+    catchUp.reports.delete(address);
+    // Give other peers the chance to report the versions that this one had.
+    if (unmatched.size > 0) catchUp.waitingSince = node.now.mono;
+  }
+  for (const key of catchUp.missing.keys())
+    if (!reconciled.has(key) && !inFlight.has(key)) catchUp.missing.delete(key);
+  if (catchUpObstacleOf(node) !== null) return;
+  catchUp.isDone = true;
+  catchUp.listedCount = listed.size;
+  catchUp.reports.clear();
+  catchUp.missing.clear();
+}
+
+/** Returns the base directories with a path that is downloading or has lost its files. Our digest counts both as present. */
+function basesWithIncompletePaths(node: NodeState): ReadonlySet<VPath | null> {
+  const bases = new Set<VPath | null>();
+  for (const { path, pending } of node.downloads.running.values()) {
+    const canary = canaryOf(node, path, pending);
+    const isHeldBack = canary !== null && awaitedServers(node, canary).length > 0;
+    if (!isHeldBack || getEntry(node.catalog, path).committed === null) bases.add(parentOf(path));
+  }
+  for (const [path, { isMissing }] of node.catalog.sparse) if (isMissing) bases.add(parentOf(path));
+  return bases;
+}
+
+function hasEverythingIn(node: NodeState, base: VPath, digest: Digest): boolean {
+  if (directoryAt(node.config, base) === undefined || ownDigest(node, base) === digest) return true;
+  const key = listingKeyOf(base, digest);
+  // A finite `recheckAt` means that the listing has a version that our clock does not accept yet.
+  if (node.antiEntropy.reconciled.get(key)?.recheckAt !== Infinity) return false;
+  return (node.antiEntropy.catchUp.missing.get(key) ?? []).every((each) => hasCommitted(node, each));
+}
+
+function hasCommitted({ catalog }: NodeState, { path, version }: MissingVersion): boolean {
+  const { committed } = getEntry(catalog, path);
+  return committed !== null && (committed.image === version.image || compareVersions(committed, version) > 0);
+}
+
+/** Describes what the catch-up is waiting for, or returns null. The text names no path or server, because it is public. */
+export function catchUpObstacleOf(node: NodeState): string | null {
+  const { reports, waitingSince } = node.antiEntropy.catchUp;
+  if (node.directories.wanted !== null || node.directories.partlyRead.size > 0)
+    return "a base directory cannot be read yet";
+  if ([...reports.values()].some(({ unmatched }) => unmatched.size > 0))
+    return "other servers have versions that this server does not have yet";
+  const identityOf = (entry: PeerListEntry | undefined) => entry?.lastMachine ?? entry?.address;
+  const reporters = new Set(
+    [...reports].flatMap(([address, { isComplete }]) =>
+      isComplete ? [identityOf(node.gossip.view.listed.get(address))] : [],
+    ),
+  );
+  const peers = [...addressesOfServers(node)].filter(({ isDelisted }) => !isDelisted);
+  const reported = peers.filter((entry) => reporters.has(identityOf(entry))).length;
+  const expected = peers.length + (node.auth.isPeerListResolved ? 0 : 1);
+  const uncompared = uncomparedDirectories(node);
+  const hasFullSample =
+    reports.size >= COMPARED_PEERS_MAX &&
+    [...reports.values()].every(({ isComplete }) => isComplete) &&
+    !peers.some((entry) => hasAnyOf(entry, uncompared));
+  if (reported >= expected || hasFullSample) return null;
+  const hasMajority = 2 * (reported + 1) > expected + 1;
+  const waitedMs = node.runtime.clock.mono - (waitingSince ?? node.runtime.clock.mono);
+  const hasData = node.catalog.committed > 0 && basesWithIncompletePaths(node).size === 0;
+  if (hasData && waitedMs >= (hasMajority ? MINORITY_TIMEOUT_MS : MAJORITY_TIMEOUT_MS)) return null;
+  return `${expected - reported} of the other servers have not reported their versions yet`;
+}

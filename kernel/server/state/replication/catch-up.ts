@@ -1,0 +1,31 @@
+/** State of the initial catch-up, which `replication/anti-entropy/catch-up.ts` tracks for the `/caught-up` probe. */
+import type { Address, Digest, MonoMs, VPath } from "../../../core/model/ids.ts";
+import type { VersionRank } from "../../../reconciliation/version.ts";
+
+/** The digests that one peer has reported since this server started. */
+export type PeerReport = {
+  /** The peer's latest digest of each base directory in which this server may still be missing a version. */
+  readonly unmatched: Map<VPath, Digest>;
+  /** True once the peer has reported all of its base directories. */
+  isComplete: boolean;
+  seenAt: MonoMs;
+  /** When we last requested the peer's digests because they do not fit into one gossip packet. */
+  requestedAt: MonoMs | null;
+};
+
+export type MissingVersion = { readonly path: VPath; readonly version: VersionRank };
+
+export type CatchUpState = {
+  isDone: boolean;
+  /** When we began to wait for the peers that have not reported. Null before the first gossip round. */
+  waitingSince: MonoMs | null;
+  /** The size of the peer list when the catch-up ended. */
+  listedCount: number;
+  readonly reports: Map<Address, PeerReport>;
+  /** The versions that we were missing when we compared a listing, by listing key. */
+  readonly missing: Map<string, readonly MissingVersion[]>;
+};
+
+export function createCatchUpState(): CatchUpState {
+  return { isDone: false, waitingSince: null, listedCount: 0, reports: new Map(), missing: new Map() };
+}

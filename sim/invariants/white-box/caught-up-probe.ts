@@ -1,0 +1,76 @@
+/**
+ * Checks the `/caught-up` probe. It must not succeed while the server is still missing a version that all other servers had
+ * when it started, and it must succeed once the cluster is idle.
+ */
+import type { Health } from "../../../kernel/server/monitoring/status/status.ts";
+import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import { SECOND } from "../../world/hosts/timeline.ts";
+import { Violation } from "../black-box/oracle.ts";
+import {
+  DISK_FAULT_CAUSES,
+  FALSE_MESSAGE_CAUSES,
+  type HasFault,
+  type InspectedCluster,
+  readStatusPage,
+  type WhiteBoxChecker,
+} from "./checker.ts";
+
+/** After a minute, a server that has data may stop waiting for peers that it cannot reach. */
+const TIMEOUT_MICROS = 59 * SECOND;
+
+type Expectation = { readonly startedAt: number; readonly images: ReadonlyMap<string, string> };
+
+export function createCaughtUpChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {
+  const { script, world, nodes, clients } = cluster;
+  // With these causes, servers may have different peers or may legitimately keep different versions.
+  const causes = ["config", "reload", "keys", "peers", "names", "leave", "clone", "clock"] as const;
+  if (has("*", ...causes, ...FALSE_MESSAGE_CAUSES) || script.cluster.clean !== undefined) return {};
+  const canLoseData = has("*", ...DISK_FAULT_CAUSES.filter((cause) => cause !== "swap"));
+  const expectations = new Map<string, Expectation>();
+  const probe = (host: Host): Health | null => readStatusPage(host, "/caught-up") as Health | null;
+  const orderOf = (path: string, image: string | null): number =>
+    Math.max(
+      -Infinity,
+      ...[...clients.values()].flatMap(({ name, upload }) => {
+        const signed = cluster.signedBy(name);
+        return upload.path === path && signed?.image === image ? [signed.timestamp] : [];
+      }),
+    );
+
+  return {
+    onStart({ name }) {
+      if (!nodes.has(name) || canLoseData) return;
+      // Another server that starts now may have lost its disk, so the others' expectations no longer hold.
+      if (has(name, "swap")) expectations.clear();
+      const others = [...nodes.keys()].filter((each) => each !== name);
+      const images = [...clients.values()].flatMap(({ upload: { path } }) => {
+        const [image = null, ...more] = new Set(others.map((each) => committedImageAt(cluster, each, path)));
+        return image === null || more.length > 0 ? [] : [[path, image] as const];
+      });
+      expectations.set(name, { startedAt: world.timeline.now(), images: new Map(images) });
+    },
+    onPoll(host) {
+      const expected = expectations.get(host.name);
+      if (expected === undefined || probe(host)?.ok !== true) return;
+      expectations.delete(host.name);
+      if (world.timeline.now() - expected.startedAt >= TIMEOUT_MICROS) return;
+      for (const [path, image] of expected.images) {
+        const own = committedImageAt(cluster, host.name, path);
+        // In an append-only directory, a server keeps its own image even if the others have a different one.
+        if (
+          own === null ||
+          (!script.cluster.append && own !== image && orderOf(path, own) < orderOf(path, image))
+        )
+          throw new Violation(
+            "wrong_page",
+            `${host.name} reports that it has caught up, but is missing ${path}`,
+          );
+      }
+    },
+    checkQuiescent(host) {
+      const { ok = true, reason = "" } = probe(host) ?? {};
+      return ok ? null : new Violation("wrong_page", `${host.name} is idle, but reports: ${reason}`);
+    },
+  };
+}
