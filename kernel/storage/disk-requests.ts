@@ -32,6 +32,7 @@ import type {
 } from "./reuse/file-generations.ts";
 import type { VerifiedCacheMode } from "./reuse/verified-files.ts";
 import type { DigestCacheLookup, ScanCacheLocation } from "./source/digest-cache.ts";
+import type { AppliedExclusions, ExclusionRules } from "./source/exclusions.ts";
 import type { Observations } from "./source/stat-fingerprints.ts";
 import type { CheckedProblem, StartCheck } from "./recovery/startup-checks.ts";
 
@@ -342,7 +343,7 @@ type DiskRequestFields = {
    * Lists an uploader's source directory without hashing any files. Hashes are filled in only from the scan cache
    * (`shelf`).
    */
-  walk: { root: RootName; shelf?: ScanCacheLocation };
+  walk: { root: RootName; shelf?: ScanCacheLocation; rules?: ExclusionRules };
   /**
    * Saves a fully hashed tree and its index text to the scan cache, to speed up the next scan of the same source
    * directory.
@@ -369,6 +370,7 @@ type DiskRequestFields = {
     tree: IndexBody;
     observed: Observations;
     skipped: readonly ByteString[];
+    exclusions?: AppliedExclusions;
     /** If true, files whose hashes were taken from the scan cache are not checked for changes again. */
     skipsCached: boolean;
   };
@@ -442,6 +444,7 @@ export type DiskValue =
       readonly skipped: readonly ByteString[];
       readonly closed: readonly ByteString[];
       readonly privileged?: readonly ByteString[];
+      readonly exclusions?: AppliedExclusions;
       readonly observed: Observations;
       readonly known?: DigestCacheLookup;
     }
@@ -612,6 +615,7 @@ export type StorageCode =
   | "block_hash_mismatch"
   | "clock_behind" // The previous version's files are dated ahead of the clock, so the commit must wait.
   | "copy_unreserved" // A hard link must be replaced with a copy, but no space is reserved for it.
+  | "ignore_file" // A `.ciruelaignore` file of the source cannot be used; the detail has the cause and the remedy.
   | "images_of_other_levels" // The request would modify or delete images stored under another `num-levels`.
   | "index_conflict" // Two names in the image collide on the destination file system.
   | "index_invalid" // The index failed to parse or verify; the detail has the parser's error code.

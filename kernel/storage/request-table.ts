@@ -259,7 +259,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   save_time: row(OWN_FILES, WRITES, saveTime, done),
   mark_clean: row(OWN_FILES, WRITES, writeCleanShutdownMarker, done),
   // Scanning and reading a client's source directory.
-  walk: row(null, READS, (_, { root, shelf }) => walkSource(root, shelf), tagged("tree")),
+  walk: row(null, READS, (_, { root, shelf, rules }) => walkSource(root, shelf, rules), tagged("tree")),
   digest_files: row(
     null,
     READS,

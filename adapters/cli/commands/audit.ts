@@ -38,9 +38,18 @@ import { describeDenial, isCausedByUserKey, reasonOfDenial } from "../output/not
 import type { Reporter } from "../output/reporter.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseEntryPoints, parseClusters } from "../args/hosts.ts";
-import { DIR_OPTION, flag, optional, readOptions, repeated, type OptionValues } from "../args/options.ts";
+import {
+  DIR_OPTION,
+  EXCLUDE_OPTION,
+  flag,
+  optional,
+  readOptions,
+  repeated,
+  type OptionValues,
+} from "../args/options.ts";
 import { isReadAccessDenied, type SurveyedServerAccess } from "../workflows/cluster/access-denials.ts";
 import { readIndexFile, scanDirectoryIndex } from "../workflows/local/local-index.ts";
+import { excludingStorage } from "../workflows/local/source-exclusions.ts";
 import { formatEntryLine, entryToJson } from "../workflows/read/entry-output.ts";
 import {
   failRead,
@@ -76,6 +85,7 @@ const OPTIONS = {
   dir: DIR_OPTION,
   expect: optional("--expect <HASH>", "expect the version with this full image ID", parseFullImageId),
   local: optional("--local <DIR>", "expect the contents of this local directory"),
+  exclude: EXCLUDE_OPTION,
   index: optional("--index <FILE>", "expect the index in this file, such as one saved by --remember"),
   remember: optional(
     "--remember <FILE>",
@@ -211,7 +221,12 @@ async function loadExpectedVersions(
   const found = [
     ...(local === null
       ? []
-      : [[`--local ${quoted(local)}`, await scanDirectoryIndex(local, reporter)] as const]),
+      : [
+          [
+            `--local ${quoted(local)}`,
+            await scanDirectoryIndex(local, reporter, excludingStorage(command, reporter, false)),
+          ] as const,
+        ]),
     ...(await Promise.all(
       files
         .flatMap((each) => (each === null ? [] : [each]))

@@ -15,6 +15,7 @@ import { parseClusters } from "../args/hosts.ts";
 import {
   ALLOW_EMPTY_OPTION,
   CACHE_OPTION,
+  EXCLUDE_OPTION,
   flag,
   optional,
   PLAIN_OPTION,
@@ -42,6 +43,7 @@ const OPTIONS = {
     "--replace <SRC:DEST[:OLD_ID]>",
     "deploy the directory SRC to the path DEST, replacing the current version; with OLD_ID, a server rejects the upload if it has a different version",
   ),
+  exclude: EXCLUDE_OPTION,
   allowEmpty: ALLOW_EMPTY_OPTION,
   cache: CACHE_OPTION,
   canary: optional(
@@ -50,14 +52,17 @@ const OPTIONS = {
     parseCanarySteps,
   ),
   trustedKeys: trustedKeysOption("with --canary, require the rollback target to be signed by a key in FILE"),
-  dryRun: flag("--dry-run", "show what would be uploaded and what each server has, without deploying"),
+  dryRun: flag(
+    "--dry-run",
+    "show what would be uploaded, what is excluded and what each server has, without deploying",
+  ),
   plain: PLAIN_OPTION,
 };
 export type SyncCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
 
 export default defineCommand({
   options: OPTIONS,
-  common: ["--replace", "--append", "--identity", "--confirm", "--canary", "--dry-run"],
+  common: ["--replace", "--append", "--exclude", "--identity", "--confirm", "--canary", "--dry-run"],
   examples: [
     "ciruela sync --target production",
     "ciruela sync --replace ./build:/site/current web1",

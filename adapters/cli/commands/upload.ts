@@ -13,6 +13,7 @@ import { parseClusters } from "../args/hosts.ts";
 import {
   ALLOW_EMPTY_OPTION,
   CACHE_OPTION,
+  EXCLUDE_OPTION,
   flag,
   optional,
   UPLOAD_OPTIONS,
@@ -26,6 +27,7 @@ const OPTIONS = {
   ...UPLOAD_OPTIONS,
   directory: optional("-d, --directory <DIR>", "directory to upload"),
   replace: flag("--replace", "replace the current version at the destination"),
+  exclude: EXCLUDE_OPTION,
   allowEmpty: ALLOW_EMPTY_OPTION,
   cache: CACHE_OPTION,
   failOnConflict: flag(

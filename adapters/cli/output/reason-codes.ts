@@ -190,6 +190,7 @@ export const SOURCE_REASONS = {
     "the source has no files, so deploying it would remove every file at the path",
     "if that is intended, add `--allow-empty`",
   ],
+  ignore_file: ["a `.ciruelaignore` file cannot be used", "fix the problem described in the message"],
   index_not_text: [
     "a file name is not valid UTF-8, which crashes 0.6.12 servers",
     "rename the file, or upgrade those servers first",
@@ -384,6 +385,14 @@ export const WARNING_REASONS = {
   source_rescanned: [
     "the source changed while it was being read, so the client is scanning it again",
     "finish the build before the upload starts",
+  ],
+  sensitive_file: [
+    "the source includes `.git`, a `.env` file, a private key or a misnamed `.ciruelaignore`",
+    "exclude it, or add a negated pattern such as `!.env` if it is meant to be published",
+  ],
+  ignore_pattern: [
+    "an exclusion pattern probably does not match what was intended",
+    "follow the advice in the message, and check the result with `--dry-run`",
   ],
   unusable_key: [
     "a dry run found a key problem that would make the upload fail",

@@ -126,12 +126,20 @@ export function planScan(scan: SourceScan, now: MonoMs): readonly ScanRequest[] 
   const requests = planDigests(root, pass);
   if (pass.running > 0 || now < pass.verifyAt) return requests;
   scan.phase = { kind: "verifying", pass };
-  const { tree, observed, skipped } = pass.walked;
+  const { tree, observed, skipped, exclusions } = pass.walked;
   const skipsCached = scan.attempt === 1 && canSkipCached(pass);
   return [
     {
       step: { kind: "verify" },
-      request: { kind: "verify_source", root, tree, observed, skipped, skipsCached },
+      request: {
+        kind: "verify_source",
+        root,
+        tree,
+        observed,
+        skipped,
+        skipsCached,
+        ...(exclusions === undefined ? {} : { exclusions }),
+      },
     },
   ];
 }

@@ -2,7 +2,7 @@
  * Reads an uploader's source directory: lists it, hashes its files in batches, and reads blocks back for sending.
  *
  * Symbolic links below the root are recorded and never followed. An unreadable entry fails the walk. Special files,
- * such as sockets and devices, are skipped and reported.
+ * such as sockets and devices, are skipped and reported. An excluded directory is never opened.
  *
  * The walk records a stat fingerprint for each entry. Only a file that still has that fingerprint is hashed, and
  * `verify-source.ts` checks afterwards that nothing changed in between.
@@ -49,6 +49,14 @@ import {
 } from "../io/syscalls.ts";
 import { digestFile } from "../io/hash-blocks.ts";
 import { lookUpCachedDigests, isWorthCaching, type DigestCacheLookup } from "./digest-cache.ts";
+import {
+  type AppliedExclusions,
+  createExclusions,
+  type ExclusionRules,
+  type Exclusions,
+  type NameFilter,
+} from "./exclusions.ts";
+import { enterDirectory } from "./ignore-files.ts";
 import {
   addEntryFlags,
   type CacheMerge,
@@ -98,6 +106,7 @@ export type SourceWalkResult = {
   readonly closed: readonly ByteString[];
   /** Executables with the setuid or setgid bit in the source, which an index cannot represent. */
   readonly privileged: readonly ByteString[];
+  readonly exclusions?: AppliedExclusions;
   readonly observed: Observations;
   readonly known?: DigestCacheLookup;
 };
@@ -105,8 +114,13 @@ export type SourceWalkResult = {
 /**
  * Lists a source directory recursively, without hashing its files.
  * @param shelf  the scan cache of an earlier upload, so that only changed entries need to be listed and hashed
+ * @param rules  the exclusions to apply; without them, ignore files have no effect either
  */
-export function* walkSource(rootName: RootName, shelf?: ScanCacheLocation): StorageRoutine<SourceWalkResult> {
+export function* walkSource(
+  rootName: RootName,
+  shelf?: ScanCacheLocation,
+  rules?: ExclusionRules,
+): StorageRoutine<SourceWalkResult> {
   const top = yield* repinRoot(rootName);
   const cached = shelf === undefined ? null : yield* readScanCache(shelf);
   const { nowMs: startedAtMs } = yield* statNames(top, []);
@@ -116,6 +130,8 @@ export function* walkSource(rootName: RootName, shelf?: ScanCacheLocation): Stor
   const merge = createCacheMerge(builder, cached);
   const state: WalkState = {
     ...names,
+    exclusions: rules === undefined ? null : createExclusions(rules),
+    excluded: [],
     builder,
     merge,
     startedAtMs,
@@ -138,11 +154,12 @@ export function* walkSource(rootName: RootName, shelf?: ScanCacheLocation): Stor
     cached: merge.runs,
     predatesWalk: state.predatesWalk,
   };
-  if (shelf === undefined || !isWorthCaching(tree)) return { tree, observed, ...names };
+  const { exclusions, excluded } = state;
+  const applied = exclusions === null ? {} : { exclusions: { rules: exclusions.rules, excluded } };
+  const walked = { tree, observed, ...names, ...applied };
+  if (shelf === undefined || !isWorthCaching(tree)) return walked;
   return {
-    tree,
-    observed,
-    ...names,
+    ...walked,
     known: lookUpCachedDigests(tree, { shelf, cached, observed, listed: state.listed }),
   };
 }
@@ -152,6 +169,8 @@ type WalkState = {
   readonly skipped: ByteString[];
   readonly closed: ByteString[];
   readonly privileged: ByteString[];
+  readonly exclusions: Exclusions | null;
+  readonly excluded: ByteString[];
   readonly merge: CacheMerge;
   /** The start time of the walk, according to the clock that local file systems use for timestamps. */
   readonly startedAtMs: number;
@@ -175,12 +194,13 @@ function* walkDirectory(dir: Handle, visit: DirectoryVisit, state: WalkState): S
   const { builder, merge } = state;
   const compared = yield* compareDirectory(dir, visit, state);
   const entry = builder.entryCount + merge.nextEnd - merge.next;
-  const skipped = state.skipped.length;
+  const omittedBefore = countOmitted(state);
   let directories: readonly DirectoryVisit[];
   if (compared?.same[0] === 1) {
     // The directory's fingerprint is unchanged, so it has the same names and need not be listed.
     queueCachedRange(merge, compared.entry, compared.entry + 1);
-    directories = yield* addNames(dir, namesToExamine(compared), compared, visit, state);
+    const filter = yield* enterDirectory(dir, prefix, null, compared, state.exclusions);
+    directories = yield* addNames(dir, namesToExamine(compared), { compared, filter }, visit, state);
   } else {
     flushCachedRange(merge);
     addDirectory(builder, (depth === 0 ? prefix : prefix.slice(0, -1)) as ByteString);
@@ -189,18 +209,20 @@ function* walkDirectory(dir: Handle, visit: DirectoryVisit, state: WalkState): S
     recordObservation(merge, entry, status, 0);
     checkPredatesWalk(state, status, 0);
     const names = yield* withSourceEntry(prefix, list(dir));
+    const filter = yield* enterDirectory(dir, prefix, names, compared, state.exclusions);
     directories = yield* addNames(
       dir,
       compared === null ? names : filterUnmatchedNames(names, compared),
-      compared,
+      { compared, filter },
       visit,
       state,
     );
-    if (status.cacheable[0] === true && state.skipped.length === skipped) state.listed += 1 + names.length;
+    if (status.cacheable[0] === true && countOmitted(state) === omittedBefore)
+      state.listed += 1 + names.length;
   }
-  // Special files that we skip are not recorded in the cached tree, so mark their directory as uncacheable to make
+  // Skipped and excluded entries are not recorded in the cached tree, so mark their directory as uncacheable to make
   // every walk list it again.
-  if (state.skipped.length > skipped) addEntryFlags(merge, entry, UNCACHEABLE);
+  if (countOmitted(state) > omittedBefore) addEntryFlags(merge, entry, UNCACHEABLE);
   if (directories.length > 0 && depth >= DEPTH_MAX) throw new FsFailure("name_too_long", "list", prefix);
   for (const inner of directories) {
     const [path, name] = [
@@ -212,6 +234,10 @@ function* walkDirectory(dir: Handle, visit: DirectoryVisit, state: WalkState): S
       walkDirectory(handle, inner, state),
     );
   }
+}
+
+function countOmitted({ skipped, excluded }: WalkState): number {
+  return skipped.length + excluded.length;
 }
 
 /**
@@ -240,7 +266,7 @@ function* compareDirectory(
 function* addNames(
   dir: Handle,
   names: readonly FileName[],
-  compared: ComparedDirectory | null,
+  { compared, filter }: { readonly compared: ComparedDirectory | null; readonly filter: NameFilter | null },
   { prefix, depth, isPrivate }: DirectoryVisit,
   state: WalkState,
 ): StorageRoutine<readonly DirectoryVisit[]> {
@@ -254,9 +280,18 @@ function* addNames(
     if (++state.statsSinceCheckpoint >= STATS_PER_CHECKPOINT) yield* pause(state);
     const nth = at % BATCH_FILES_MAX;
     if (nth === 0) batch = yield* tryStatNames(dir, names.slice(at, at + BATCH_FILES_MAX));
+    // An excluded entry may vanish or be inaccessible without failing the walk.
+    if (batch === null && filter?.(name, false) === "excluded" && filter(name, true) === "excluded") {
+      state.excluded.push(path);
+      continue;
+    }
     const found = batch ?? (yield* withSourceEntry(path, statNames(dir, [name])));
     const position = batch === null ? 0 : nth;
     const { kind, mode, size } = entryStatAt(found, position);
+    if (filter?.(name, kind === "directory") === "excluded") {
+      state.excluded.push(kind === "directory" ? (`${path}/` as ByteString) : path);
+      continue;
+    }
     checkPredatesWalk(state, found, position);
     const needed =
       kind === "directory" ? WORLD_READABLE_DIRECTORY : kind === "file" ? WORLD_READABLE_FILE : 0;

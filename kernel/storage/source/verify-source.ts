@@ -9,14 +9,23 @@
  *   anything else                     fails with `source_changed`
  *
  * A different mtime fails even if the content is equal, because a source that alternates between two states could yield
- * the same mixture twice.
+ * the same mixture twice. The exception is a directory with excluded entries, which may come and go during the scan.
  */
 import type { IndexBody } from "../../core/index/builder.ts";
 import { type IndexRange, uncoveredRanges } from "../../core/index/trees/common-ranges.ts";
 import { entryOf, entryOfDirectory, hashesOf, baseNameOf, pathOf } from "../../core/index/accessors.ts";
 import { type ByteString, equalBytes } from "../../core/base/text.ts";
 import { type FileName, type Handle, FINGERPRINT_WORDS, type StorageRoutine } from "../io/syscall-types.ts";
-import { checkpoint, close, list, openDirectory, readLink, repinRoot } from "../io/syscalls.ts";
+import {
+  checkpoint,
+  close,
+  list,
+  openDirectory,
+  readLink,
+  repinRoot,
+  statName,
+  unless,
+} from "../io/syscalls.ts";
 import {
   compareFingerprints,
   cachedDirectoriesOf,
@@ -27,6 +36,7 @@ import { statNames } from "../io/batch-syscalls.ts";
 import { partsOfPath } from "../io/on-disk-names.ts";
 import { refuse } from "../io/storage-error.ts";
 import type { DiskRequest } from "../disk-requests.ts";
+import { createExclusions, type Exclusions } from "./exclusions.ts";
 import { withSourceEntry, digestEntry } from "./source-walk.ts";
 import { hasFlag, isSameExceptCtime, isSameInode, RACY, REMOTE } from "./stat-fingerprints.ts";
 
@@ -34,6 +44,9 @@ type VerifyRequest = DiskRequest<"verify_source">;
 
 type Verification = VerifyRequest & {
   readonly top: Handle;
+  readonly patterns: Exclusions | null;
+  /** The directories in which the walk excluded an entry, each with a trailing slash. Built lazily. */
+  withExcluded: ReadonlySet<string> | null;
   /**
    * The stack of open directories below the root. Entries are in depth-first order, so each directory is opened once.
    */
@@ -53,7 +66,16 @@ const ANY_MODE = { set: 0, clear: 0 } as const;
 export function* verifySource(request: VerifyRequest): StorageRoutine<void> {
   const { tree } = request;
   const top = yield* repinRoot(request.root);
-  const verification: Verification = { ...request, top, open: [], directories: null, checked: 0 };
+  const patterns = request.exclusions === undefined ? null : createExclusions(request.exclusions.rules);
+  const verification: Verification = {
+    ...request,
+    top,
+    patterns,
+    withExcluded: null,
+    open: [],
+    directories: null,
+    checked: 0,
+  };
   try {
     for (const { first, end } of rangesToVerify(request))
       for (let from = first; from < end; ) {
@@ -125,17 +147,48 @@ function* isUnchangedOnReread(verification: Verification, dir: Handle, at: numbe
   const entry = entryOf(tree, at);
   const name = baseNameOf(tree, at) as FileName;
   const { stamps } = yield* statNames(dir, entry.kind === "directory" ? [] : [name]);
-  // Some FUSE file systems report the current time as the mtime of every directory.
-  const ignoresMtime = entry.kind === "directory" && hasFlag(observed.flags, at, REMOTE);
-  if (!(ignoresMtime ? isSameInode : isSameExceptCtime)(observed.stamps, at, stamps, 0)) return false;
-  if (entry.kind === "directory") return hasSameNames(verification, entry.path, yield* list(dir));
+  const isUnmodified = isSameExceptCtime(observed.stamps, at, stamps, 0);
+  if (entry.kind === "directory") {
+    if (!isSameInode(observed.stamps, at, stamps, 0)) return false;
+    const prefix = (entry.path === "/" ? entry.path : `${entry.path}/`) as ByteString;
+    const listed = yield* list(dir);
+    const included = yield* withoutExcluded(verification, dir, prefix, listed);
+    const hasExcluded = included.length < listed.length || hadExcluded(verification, prefix);
+    // Some FUSE file systems report the current time as the mtime of every directory.
+    const ignoresMtime = hasExcluded || hasFlag(observed.flags, at, REMOTE);
+    return (isUnmodified || ignoresMtime) && hasSameNames(verification, prefix, included);
+  }
+  if (!isUnmodified) return false;
   if (entry.kind === "link") return (yield* readLink(dir, name)) === entry.target;
   return equalBytes(yield* digestEntry(dir, tree, at, observed.stamps), hashesOf(tree, at));
 }
 
-function hasSameNames(verification: Verification, path: ByteString, listed: readonly FileName[]): boolean {
+function* withoutExcluded(
+  { patterns }: Verification,
+  dir: Handle,
+  prefix: ByteString,
+  names: readonly FileName[],
+): StorageRoutine<readonly FileName[]> {
+  const filter = patterns?.filterIn(prefix) ?? null;
+  if (filter === null) return names;
+  const included: FileName[] = [];
+  for (const name of names) {
+    const [asFile, asDirectory] = [filter(name, false) === "excluded", filter(name, true) === "excluded"];
+    const found = asFile === asDirectory ? null : yield* unless("missing", statName(dir, name));
+    if (!(found === null ? asFile || asDirectory : found.kind === "directory" ? asDirectory : asFile))
+      included.push(name);
+  }
+  return included;
+}
+
+function hadExcluded(verification: Verification, prefix: ByteString): boolean {
+  const parentOf = (path: string): string => path.slice(0, path.lastIndexOf("/", path.length - 2) + 1);
+  verification.withExcluded ??= new Set(verification.exclusions?.excluded.map(parentOf));
+  return verification.withExcluded.has(prefix);
+}
+
+function hasSameNames(verification: Verification, prefix: ByteString, listed: readonly FileName[]): boolean {
   const { tree, skipped } = verification;
-  const prefix = path === "/" ? path : `${path}/`;
   verification.directories ??= cachedDirectoriesOf(tree);
   const expected = new Set(namesIn(tree, verification.directories.get(prefix)));
   for (const each of skipped)

@@ -259,6 +259,7 @@ export function formatSourceError({
   // that was removed during the scan.
   if (code === "missing" && detail.startsWith("root:"))
     return `${quoted(source)}: no such directory: check the path`;
+  if (code === "ignore_file") return `${quoted(source)}: ${printable(detail)}`;
   if (code === "changed_while_uploaded")
     return `${quoted(join(source, detail))} changed during the upload: try again when nothing is writing to the source`;
   const explanation = explainSourceReason(code) ?? printable(code);

@@ -16,6 +16,7 @@ import {
 } from "../../../../kernel/storage/source/source-scan.ts";
 import { openReadStream } from "../../../process/io/open-read-stream.ts";
 import { now } from "../../../runtime/clock.ts";
+import type { Storage } from "../../../runtime/ports.ts";
 import { errnoOf } from "../../../process/io/os-error.ts";
 import { formatSourceError } from "../../output/plain/messages.ts";
 import { quoted } from "../../output/text-formatting.ts";
@@ -25,12 +26,14 @@ import type { Reporter } from "../../output/reporter.ts";
  * Scans a local directory and returns its index.
  *
  * @param reporter receives a warning for each rescan; omit it for a private temporary directory
+ * @param wrap wraps the storage port, to apply exclusions
  */
 export async function scanDirectoryIndex(
   directory: string,
   reporter?: Reporter,
+  wrap = (disk: Storage): Storage => disk,
 ): Promise<Result<PackedIndex, "source">> {
-  const storage = await (await import("./source-storage.ts")).createSourceStorage(1);
+  const storage = wrap(await (await import("./source-storage.ts")).createSourceStorage(1));
   const scan = createScan(directory as RootName);
   const queue: ScanRequest[] = [];
   for (;;) {

@@ -14,6 +14,7 @@ import { type ByteString, byteString, bytesOf } from "../../../../kernel/core/ba
 import { openReadStream } from "../../../process/io/open-read-stream.ts";
 import { errnoOf } from "../../../process/io/os-error.ts";
 import { isPrivateEntry, isTemporaryDirectory } from "../local/permission-exposure.ts";
+import { IgnoreFileError, type TreeFilter, type TreeFilterFactory } from "../local/tree-filter.ts";
 import { copyContent } from "./copy-content.ts";
 import {
   awaitSettling,
@@ -60,6 +61,7 @@ export type ExpandedPatch = {
 };
 
 type ExpansionState = {
+  readonly filterTree: TreeFilterFactory | undefined;
   readonly edits: TreeEdit[];
   readonly locals: Map<number, LocalSource>;
   readonly skipped: string[];
@@ -72,12 +74,16 @@ type ExpansionState = {
 /**
  * Expands changes into index edits. When rescanning, pass the `previous` expansion so that its pipe contents are
  * reused.
+ *
+ * @param filterTree applies exclusions inside each directory that a change names
  */
 export async function expandPatch(
   changes: readonly PatchChange[],
   previous?: ExpandedPatch,
+  filterTree?: TreeFilterFactory,
 ): Promise<Result<ExpandedPatch, "source">> {
   const expansion: ExpansionState = {
+    filterTree,
     edits: [],
     locals: new Map(),
     skipped: [],
@@ -94,6 +100,7 @@ export async function expandPatch(
       try {
         await expandNamedPath(Buffer.from(bytesOf(change.local)), change.path, at, expansion);
       } catch (error) {
+        if (error instanceof IgnoreFileError) return errorResult("source", error.message);
         return errorResult(
           "source",
           `${quoted(textOfPath(change.local))} cannot be read (${errnoOf(error)}): check that it exists and is readable`,
@@ -117,13 +124,12 @@ async function expandNamedPath(
 ): Promise<void> {
   const { edits, locals, pipes } = expansion;
   const entry = pipes.has(change) ? null : observeLocalEntry(file, true);
-  if (entry !== null && (entry.stats.isDirectory() || entry.stats.isFile()))
-    return expandEntry(
-      entry,
-      path,
-      expansion,
-      entry.stats.isDirectory() && isTemporaryDirectory(file.toString()),
-    );
+  if (entry?.stats.isFile() === true) return expandEntry(entry, path, expansion, null);
+  if (entry?.stats.isDirectory() === true) {
+    const filter = expansion.filterTree?.(file) ?? null;
+    expandEntry(entry, path, expansion, filter, isTemporaryDirectory(file.toString()));
+    return filter?.finish();
+  }
   const bytes = pipes.get(change) ?? (await buffer(openReadStream(file)));
   pipes.set(change, bytes);
   locals.set(edits.length, { kind: "piped", file, bytes });
@@ -138,6 +144,7 @@ function expandEntry(
   entry: LocalEntry,
   path: ByteString,
   expansion: ExpansionState,
+  filter: TreeFilter | null,
   suppressPrivateWarning = false,
 ): void {
   const { edits, locals, skipped, closed, entries } = expansion;
@@ -147,13 +154,14 @@ function expandEntry(
   if (stats.isDirectory()) {
     entries.set(edits.length, entry);
     edits.push({ kind: "make_directory", path });
-    for (const name of entry.names) {
+    for (const name of filter?.includedNames(file, entry.names) ?? entry.names) {
       const inner = Buffer.concat([file, SLASH, name]);
       try {
         expandEntry(
           observeLocalEntry(inner, false),
           `${path}/${byteString(name)}` as ByteString,
           expansion,
+          filter,
           isReportedPrivate,
         );
       } catch (error) {

@@ -12,6 +12,7 @@ import type { ClusterOptions } from "../../args/options.ts";
 import { pluralise } from "../../../plural.ts";
 import { EXIT } from "../../session/exit-status.ts";
 import { scanDirectoryIndex } from "../local/local-index.ts";
+import { excludingStorage, type ExclusionOptions } from "../local/source-exclusions.ts";
 import { jsonObject } from "../../output/json/json-schema.ts";
 import { readSourceOf, readImage, surveyCluster } from "../read/read-image.ts";
 import { NO_TRUST } from "../trust/trusted-keys.ts";
@@ -24,7 +25,8 @@ import type { Reporter } from "../../output/reporter.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
-type SyncCommand = ClusterOptions & { readonly uploads: readonly UploadJob[]; readonly allowEmpty: boolean };
+type SyncCommand = ClusterOptions &
+  ExclusionOptions & { readonly uploads: readonly UploadJob[]; readonly allowEmpty: boolean };
 
 /** Previews every upload without sending it, and returns an exit status with the same meaning as for a real upload. */
 export async function previewSync(command: SyncCommand, reporter: Reporter): Promise<number> {
@@ -33,7 +35,10 @@ export async function previewSync(command: SyncCommand, reporter: Reporter): Pro
   const indexes = new Map<string, PackedIndex>();
   for (const job of command.uploads) {
     const known = indexes.get(job.source);
-    const index = known === undefined ? await scanDirectoryIndex(job.source, reporter) : null;
+    const index =
+      known === undefined
+        ? await scanDirectoryIndex(job.source, reporter, excludingStorage(command, reporter))
+        : null;
     if (index?.ok === false) return reporter.fail("source", index.detail, EXIT.destination);
     const sourceIndex = known ?? index?.value;
     if (sourceIndex === undefined) continue;

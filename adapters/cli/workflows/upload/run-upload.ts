@@ -19,6 +19,7 @@ import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
 import { EXIT } from "../../session/exit-status.ts";
 import type { Reporter } from "../../output/reporter.ts";
 import { omitTemporaryRoot } from "../local/permission-exposure.ts";
+import { excludingStorage, type ExclusionOptions } from "../local/source-exclusions.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 import { NON_UTF8_NAME_CODE, withNonUtf8NameGuard } from "./legacy-servers.ts";
 import { loadTimestampSigners } from "../trust/trusted-keys.ts";
@@ -45,10 +46,11 @@ export function uploadExitStatusOf({ succeeded, sourceFailed }: UploadRunResult)
  */
 export async function uploadSources(
   jobs: readonly UploadJob[],
-  options: ClusterOptions & { readonly allowEmpty: boolean },
+  options: ClusterOptions & ExclusionOptions & { readonly allowEmpty: boolean },
   keys: readonly SigningKey[],
   reporter: Reporter,
 ): Promise<UploadRunResult> {
+  const storage = excludingStorage(options, reporter);
   const confirmedEmptySources = new Set<string>();
   for (;;) {
     let emptySource = null as string | null;
@@ -57,10 +59,17 @@ export async function uploadSources(
         ? job
         : { ...job, mustHaveFiles: true },
     );
-    const result = await runUpload(guardedJobs, options, reporter.progressMs, keys, (report) => {
-      if (report.type === "error" && report.code === SOURCE_EMPTY) emptySource = report.source;
-      else reporter.report(report);
-    });
+    const result = await runUpload(
+      guardedJobs,
+      options,
+      reporter.progressMs,
+      keys,
+      (report) => {
+        if (report.type === "error" && report.code === SOURCE_EMPTY) emptySource = report.source;
+        else reporter.report(report);
+      },
+      { storage },
+    );
     if (emptySource === null) return result;
     const { checkEmptySource } = await import("./empty-source-guard.ts");
     const loss = await checkEmptySource(emptySource, jobs, options, reporter);
@@ -78,7 +87,7 @@ export async function runUpload(
   overrides: {
     readonly connections?: number;
     readonly stop?: AbortSignal;
-    /** Wraps the storage port, for an upload whose files do not all come from the local disk. */
+    /** Wraps the storage port, to apply exclusions or to supply files that are not on the local disk. */
     readonly storage?: (disk: Storage) => Storage;
   } = {},
 ): Promise<UploadRunResult> {

@@ -1,0 +1,122 @@
+/**
+ * Decides which entries of a source directory are left out, by the rules of gitignore(5).
+ *
+ * The `ignore` library matches one list of patterns. This module adds what Git does around that: the precedence between
+ * lists, and the matching of bytes rather than characters. A walk never enters an excluded directory, so a verdict
+ * depends only on the entry itself, and not on its parents.
+ */
+import ignore, { type Ignore } from "ignore";
+import { type ByteString, byteString } from "../../core/base/text.ts";
+
+export const IGNORE_FILE_NAME = ".ciruelaignore" as ByteString;
+export const IGNORE_FILE_BYTES_MAX = 256 * 1024;
+
+export type PatternList = {
+  readonly patterns: readonly ByteString[];
+  /** The directory of the source below which the list applies, with a slash at both ends. */
+  readonly directory: ByteString;
+  /** For patterns that are relative to a parent of the source, the path from there to the source, such as `build/`. */
+  readonly outerPath: ByteString;
+};
+
+/** In each field, a later list takes precedence over an earlier one. */
+export type ExclusionRules = {
+  /** Ignore files, parents first. */
+  readonly files: readonly PatternList[];
+  /** Patterns from the project file and the command line. They take precedence over all files. */
+  readonly overrides: readonly PatternList[];
+};
+
+/** The exclusions of a finished walk. */
+export type AppliedExclusions = {
+  /** Includes the ignore files that the walk has read. */
+  readonly rules: ExclusionRules;
+  /** Paths within the source. A directory ends with a slash, and its contents are not listed. */
+  readonly excluded: readonly ByteString[];
+};
+
+/** "included" means that a negated pattern matches, and null that no pattern does. */
+export type Verdict = "excluded" | "included" | null;
+export type NameFilter = (name: string, isDirectory: boolean) => Verdict;
+
+export type Exclusions = {
+  /** The rules so far, including the files that were added. */
+  readonly rules: ExclusionRules;
+  addFile(directory: ByteString, patterns: readonly ByteString[]): void;
+  /** Returns the filter for the entries of a directory, or null if no pattern applies there. */
+  filterIn(directory: ByteString): NameFilter | null;
+};
+
+type CompiledList = PatternList & { readonly matchers: Map<number, Ignore> };
+
+export function createExclusions(initial: ExclusionRules): Exclusions {
+  const compile = (list: PatternList): CompiledList => ({ ...list, matchers: new Map() });
+  const overrides = initial.overrides.map(compile);
+  const files: PatternList[] = [];
+  const filesByDirectory = new Map<string, readonly CompiledList[]>();
+  const add = (list: PatternList): void => {
+    files.push(list);
+    filesByDirectory.set(list.directory, [...(filesByDirectory.get(list.directory) ?? []), compile(list)]);
+  };
+  for (const list of initial.files) add(list);
+  return {
+    rules: { files, overrides: initial.overrides },
+    addFile: (directory, patterns) => add({ patterns, directory, outerPath: "" as ByteString }),
+    filterIn(directory) {
+      if (files.length + overrides.length === 0) return null;
+      const lists: CompiledList[] = [];
+      for (let end = 0; end >= 0; end = directory.indexOf("/", end + 1))
+        lists.push(...(filesByDirectory.get(directory.slice(0, end + 1)) ?? []));
+      const filters = [...lists, ...overrides].toReversed().map((list) => filterOf(list, directory));
+      if (filters.length === 0) return null;
+      return (name, isDirectory) => {
+        for (const filter of filters) {
+          const verdict = filter(name, isDirectory);
+          if (verdict !== null) return verdict;
+        }
+        return null;
+      };
+    },
+  };
+}
+
+function filterOf(list: CompiledList, directory: ByteString): NameFilter {
+  const parent = toLibraryText(list.outerPath + directory.slice(list.directory.length));
+  const matcher = matcherAt(list, parent.split("/").length - 1);
+  return (name, isDirectory) => {
+    const { ignored, unignored } = matcher.test(parent + toLibraryText(name) + (isDirectory ? "/" : ""));
+    return ignored ? "excluded" : unignored ? "included" : null;
+  };
+}
+
+/**
+ * Returns a matcher for paths with `depth` parents. The library would exclude an entry whose parent matches, although
+ * another list has included that parent again, so the matcher ends with patterns that include every parent.
+ */
+function matcherAt({ patterns, matchers }: CompiledList, depth: number): Ignore {
+  const cached = matchers.get(depth);
+  if (cached !== undefined) return cached;
+  const parents = Array.from({ length: depth }, (_, at) => `!/${"*/".repeat(at + 1)}`);
+  const matcher = ignore({ ignorecase: false, allowRelativePaths: true });
+  matchers.set(depth, matcher.add([...patterns.map(toLibraryText), ...parents]));
+  return matcher;
+}
+
+const SPECIAL_BYTES = /[\n\r\x80-\xff]/g;
+const PRIVATE_USE_START = 0xe000;
+
+/** Moves the bytes that regular expressions treat as line ends or spaces to characters without any special meaning. */
+function toLibraryText(bytes: string): string {
+  return bytes.replace(SPECIAL_BYTES, (byte) => String.fromCharCode(PRIVATE_USE_START + byte.charCodeAt(0)));
+}
+
+/** Returns the lines of an ignore file, or a message that completes "the file ...". */
+export function parseIgnoreFile(bytes: Uint8Array): readonly ByteString[] | string {
+  if (bytes.length > IGNORE_FILE_BYTES_MAX)
+    return `is larger than ${IGNORE_FILE_BYTES_MAX} bytes: reduce its size`;
+  const text = byteString(bytes);
+  if (text.includes("\0") || /^(?:\xff\xfe|\xfe\xff)/.test(text))
+    return "is encoded as UTF-16 or is binary: save it as UTF-8 (in PowerShell: Out-File -Encoding utf8)";
+  // In a file with line feeds, a lone carriage return is part of a pattern, as in the macOS file name "Icon\r".
+  return text.replace(/^\xef\xbb\xbf/, "").split(text.includes("\n") ? /\r?\n/ : "\r") as ByteString[];
+}
