@@ -280,6 +280,7 @@ export const JSON_SCHEMAS = {
     "reason?": "string",
     "message?": "string",
   },
+  excluded: { source: "string", path: "string" },
   "dry_run of rollback": { path: "string", image: "string", old_image: "string" },
   "dry_run of patch": { image: "string", old_image: "string", bytes: "number" },
 } as const;

@@ -4,7 +4,7 @@
  * Only a walk that carries rules reads ignore files. The temporary directories of `edit`, `put-file`, `patch` and mounts
  * are therefore uploaded whole, even if they contain a `.ciruelaignore`.
  */
-import { realpathSync } from "node:fs";
+import { existsSync, realpathSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { type Result, errorResult, okResult } from "../../../../kernel/core/base/result.ts";
 import { type ByteString, byteStringOfText } from "../../../../kernel/core/base/text.ts";
@@ -55,7 +55,9 @@ export function loadExclusionRules(
 ): Result<ExclusionRules, "ignore_file"> {
   const { project, exclude } = options;
   const top = project?.directory ?? ".";
-  const parts = (innerPath(top, source) ?? "").split("/").filter((part) => part !== "");
+  const parts = ((existsSync(source) ? innerPath(top, source) : null) ?? "")
+    .split("/")
+    .filter((part) => part !== "");
   const files: PatternList[] = [];
   for (let depth = 0; depth < parts.length; depth++) {
     const patterns = readIgnoreFile(join(top, ...parts.slice(0, depth), IGNORE_FILE_NAME));
@@ -143,7 +145,7 @@ export function createExclusionReporter(
       warn("ignore_pattern", message);
     for (const path of dryRun ? excluded : []) {
       const line = `excluded ${printable(localPath(path))}`;
-      if (isNew(line)) reporter.data(line, null);
+      if (isNew(line)) reporter.data(line, jsonObject("excluded", { source, path: textOfPath(path) }));
     }
     if (!hasFiles && excluded.length > 0)
       warn(
