@@ -1,11 +1,12 @@
-# .github/workflows/deploy.yml: deploys to /site/current on all servers after each push to main.
-# The runner must be able to reach TCP port 24783 on the server in the `ciruela sync` command.
+# .github/workflows/deploy.yml: deploys the target `production` of ciruela.yaml after each push to main.
+# Create and commit that file first: ciruela init --source build --dir /site/current --cluster SHA256:... web1.example.org web2.example.org
+# The runner must be able to reach TCP port 24783 on one of the target's hosts. Behind an HTTP proxy, set CIRUELA_PROXY for `ciruela sync`.
 # Secret CIRUELA_KEY: the private deploy key. Its public key must be in master.key on the servers.
-# Variable CIRUELA_CLUSTER: the fingerprint of the cluster key (SHA256:...), or empty for an open cluster. A fresh runner knows no
-# clusters, so without the fingerprint any host on the network path could impersonate the server and receive your files.
+# Variable CIRUELA_CLUSTER: the fingerprint of the cluster key (SHA256:...), or empty to use the one in ciruela.yaml. A fresh runner knows no
+# clusters, so without a fingerprint any host on the network path could impersonate the server and receive your files.
 # Variable CIRUELA_PACKAGE: the URL of the Ciruela tarball built by npm pack. curl downloads it, because npm 12 does not install URLs.
 # Variable CIRUELA_PACKAGE_SHA256: the tarball's checksum from sha256sum. It is verified because the client has access to the deploy key.
-# If a server stays down, --confirm all fails after 30 minutes (--deadline). Use --confirm 2 to succeed once two servers confirm.
+# With `confirm: majority` in ciruela.yaml, the job succeeds while a minority of servers is down. Add --confirm all to require every server.
 name: deploy
 on:
   push:
@@ -28,7 +29,7 @@ jobs:
         env:
           CIRUELA_PACKAGE: ${{ vars.CIRUELA_PACKAGE }}
           CIRUELA_PACKAGE_SHA256: ${{ vars.CIRUELA_PACKAGE_SHA256 }}
-      - run: ciruela sync --confirm all --replace ./build:/site/current web1.example.org
+      - run: ciruela sync --target production
         env:
           CIRUELA_KEY: ${{ secrets.CIRUELA_KEY }}
           CIRUELA_CLUSTER: ${{ vars.CIRUELA_CLUSTER }}

@@ -1,15 +1,16 @@
-# .gitlab-ci.yml: deploys to /site/current on all servers after each push to the default branch.
-# The runner must be able to reach TCP port 24783 on the server in the `ciruela sync` command.
+# .gitlab-ci.yml: deploys the target `production` of ciruela.yaml after each push to the default branch.
+# Create and commit that file first: ciruela init --source build --dir /site/current --cluster SHA256:... web1.example.org web2.example.org
+# The runner must be able to reach TCP port 24783 on one of the target's hosts. Behind an HTTP proxy, set CIRUELA_PROXY for `ciruela sync`.
 # Variable CIRUELA_KEY, protected: the private deploy key. Its public key must be in master.key on the servers.
-# Variable CIRUELA_CLUSTER: the fingerprint of the cluster key (SHA256:...), or empty for an open cluster. A fresh runner knows no
-# clusters, so without the fingerprint any host on the network path could impersonate the server and receive your files.
+# Variable CIRUELA_CLUSTER: the fingerprint of the cluster key (SHA256:...), or empty to use the one in ciruela.yaml. A fresh runner knows no
+# clusters, so without a fingerprint any host on the network path could impersonate the server and receive your files.
 # Variable CIRUELA_PACKAGE: the URL of the Ciruela tarball built by npm pack. curl downloads it, because npm 12 does not install URLs.
 # Variable CIRUELA_PACKAGE_SHA256: the tarball's checksum from sha256sum. It is verified because the client has access to the deploy key.
-# If a server stays down, --confirm all fails after 30 minutes (--deadline). Use --confirm 2 to succeed once two servers confirm.
+# With `confirm: majority` in ciruela.yaml, the job succeeds while a minority of servers is down. Add --confirm all to require every server.
 deploy:
   image: node:24
   variables:
-    CIRUELA_CLUSTER: "" # put the fingerprint here, or set a project variable, which takes precedence
+    CIRUELA_CLUSTER: "" # empty uses the fingerprint in ciruela.yaml; a project variable takes precedence
   rules:
     - if: $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
   # Run one deployment at a time. By default GitLab starts waiting jobs in any order, so an older commit could be deployed last.
@@ -21,4 +22,4 @@ deploy:
     - curl --fail --silent --show-error --location --output /tmp/ciruela.tgz "$CIRUELA_PACKAGE"
     - echo "$CIRUELA_PACKAGE_SHA256  /tmp/ciruela.tgz" | sha256sum --check --strict
     - npm install --global --ignore-scripts /tmp/ciruela.tgz
-    - ciruela sync --confirm all --replace ./build:/site/current web1.example.org
+    - ciruela sync --target production
