@@ -390,7 +390,8 @@ type DiskRequestFields = {
     /** If true, the blocks are not verified here, because the caller checks their hashes. */
     unchecked: boolean;
   };
-  /** The three requests for a client's local copy of an image: write a block, finish the copy, or discard it. */
+  /** The requests for a client's local copy of an image: test its names, write a block, finish the copy, or discard it. */
+  check_copy: LocalCopyTarget & { index: PackedIndex };
   copy_block: BlockData & LocalCopyTarget;
   finish_copy: LocalCopyTarget & { index: PackedIndex };
   drop_copy: LocalCopyTarget;
@@ -617,7 +618,7 @@ export type StorageCode =
   | "copy_unreserved" // A hard link must be replaced with a copy, but no space is reserved for it.
   | "ignore_file" // A `.ciruelaignore` file of the source cannot be used; the detail has the cause and the remedy.
   | "images_of_other_levels" // The request would modify or delete images stored under another `num-levels`.
-  | "index_conflict" // Two names in the image collide on the destination file system.
+  | "index_conflict" // The destination file system would merge two names of the image, or cannot store one.
   | "index_invalid" // The index failed to parse or verify; the detail has the parser's error code.
   | "index_missing"
   | "index_too_large" // The uploader's tree has more blocks than an index can list.

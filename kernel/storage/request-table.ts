@@ -61,6 +61,7 @@ import { saveTime } from "./database/saved-clock.ts";
 import { saveTransfer } from "./database/transfer-counters.ts";
 import { verifySource } from "./source/verify-source.ts";
 import { findModifiedPaths } from "./recovery/detect-hook-writes.ts";
+import { checkDownloadNames } from "./source/check-download-names.ts";
 
 /** Configuration shared by all storage routines. A client has no database, and does not use `db`. */
 export type StorageContext = {
@@ -273,6 +274,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   read_sources: row(null, SERVES_BLOCKS, (_, request) => readSources(request), bytes),
   sum_source: row(null, READS, (_, request) => checksumSourceFile(request), sums),
   // Downloading an image into a client's local directory.
+  check_copy: row(COPY, WRITES, (_, request) => checkDownloadNames(request, request.index), done),
   copy_block: row(SHARED_COPY, WRITES, (_, request) => copyBlock(request), done),
   finish_copy: row(COPY, WRITES, (_, request) => finishCopy(request, request.index), done),
   drop_copy: row(COPY, WRITES, (_, request) => dropCopy(request), done),

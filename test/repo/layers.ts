@@ -145,7 +145,7 @@ const SIMULATOR_IMPORTS = [
 const KERNEL_PACKAGES = /^(@noble\/hashes\/.*|@noble\/ed25519|cbor-x\/index-no-eval|ignore)$/;
 /** `docs/dev/architecture.md` gives the reason for each of these dependencies. */
 const ADAPTER_PACKAGES =
-  /^(node:.*|@peculiar\/x509|reflect-metadata|ws|koffi|hash-wasm|commander|yaml|bcrypt-pbkdf|pino)$/;
+  /^(node:.*|@peculiar\/x509|reflect-metadata|ws|koffi|hash-wasm|commander|yaml|ignore|bcrypt-pbkdf|pino)$/;
 
 const startsWithAny = (path: string, prefixes: readonly string[]): boolean =>
   prefixes.some((prefix) => path.startsWith(prefix));

@@ -307,19 +307,26 @@ export type ClusterOptions = GlobalOptions &
     readonly cache?: boolean;
   };
 
-export const EXCLUDE_OPTION: OptionSpec<readonly string[]> = {
-  options: [
-    new Option(
-      "--exclude <PATTERN>",
-      "leave out the local files that match PATTERN (gitignore syntax), in addition to those in .ciruelaignore; can be repeated",
-    ).argParser((pattern: string, before: readonly string[] = []) => {
+/** A repeatable option whose values are patterns in gitignore syntax. */
+function patternOption(flags: string, about: string): OptionSpec<readonly string[]> {
+  const option = new Option(flags, `${about}; can be repeated`).argParser(
+    (pattern: string, before: readonly string[] = []) => {
       const mistake = findPatternMistake(pattern);
       if (mistake !== null) throw new InvalidArgumentError(`The pattern ${mistake.what}: ${mistake.remedy}.`);
       return [...before, pattern];
-    }),
-  ],
-  absent: [],
-};
+    },
+  );
+  return { options: [option], absent: [] };
+}
+
+export const EXCLUDE_OPTION = patternOption(
+  "--exclude <PATTERN>",
+  "leave out the local files that match PATTERN (gitignore syntax), in addition to those in .ciruelaignore",
+);
+export const EXECUTABLE_OPTION = patternOption(
+  "--executable <PATTERN>",
+  "treat the local files that match PATTERN (gitignore syntax) as executable, or with !PATTERN as not executable; on Windows, other files keep the bit of the current version",
+);
 export const ALLOW_EMPTY_OPTION = flag(
   "--allow-empty",
   "allow a source with no files to replace a version that has files; without this option, the client prompts on a terminal and otherwise fails",

@@ -41,6 +41,7 @@ import { parseEntryPoints, parseClusters } from "../args/hosts.ts";
 import {
   DIR_OPTION,
   EXCLUDE_OPTION,
+  EXECUTABLE_OPTION,
   flag,
   optional,
   readOptions,
@@ -59,6 +60,7 @@ import {
   formatReadError,
 } from "../workflows/read/read-image.ts";
 import type { TrustPolicy } from "../workflows/trust/trusted-keys.ts";
+import { markIndex, planExecutables } from "../workflows/upload/plan-executables.ts";
 
 const CONCURRENT_SERVERS_MAX = 8; // Maximum number of servers to read from concurrently. Each may send an index of several megabytes.
 /**
@@ -86,6 +88,7 @@ const OPTIONS = {
   expect: optional("--expect <HASH>", "expect the version with this full image ID", parseFullImageId),
   local: optional("--local <DIR>", "expect the contents of this local directory"),
   exclude: EXCLUDE_OPTION,
+  executable: EXECUTABLE_OPTION,
   index: optional("--index <FILE>", "expect the index in this file, such as one saved by --remember"),
   remember: optional(
     "--remember <FILE>",
@@ -221,12 +224,7 @@ async function loadExpectedVersions(
   const found = [
     ...(local === null
       ? []
-      : [
-          [
-            `--local ${quoted(local)}`,
-            await scanDirectoryIndex(local, reporter, excludingStorage(command, reporter, false)),
-          ] as const,
-        ]),
+      : [[`--local ${quoted(local)}`, await scanLocalDirectory(local, command, reporter)] as const]),
     ...(await Promise.all(
       files
         .flatMap((each) => (each === null ? [] : [each]))
@@ -244,6 +242,24 @@ async function loadExpectedVersions(
     out.push({ name: `--against ${against.join(" ")}`, image: other.index.image, index: other.index });
   }
   return okResult(out);
+}
+
+/** Returns the index that `sync` would upload from the directory. */
+async function scanLocalDirectory(
+  source: string,
+  command: AuditCommand,
+  reporter: Reporter,
+): ReturnType<typeof scanDirectoryIndex> {
+  const scanned = await scanDirectoryIndex(source, reporter, excludingStorage(command, reporter, false));
+  if (!scanned.ok) return scanned;
+  const marker = await planExecutables(
+    [{ source, path: command.path }],
+    [command],
+    command.executable,
+    reporter,
+  );
+  // If no server supplies the current version, the audit itself reports why.
+  return okResult(await markIndex(marker.ok ? marker.value : null, source, scanned.value));
 }
 
 /** If only the ID of the expected image is known, fills in its index from a server that has that image. */

@@ -17,6 +17,8 @@ import { READ_STATUSES, printOrigin, VERIFICATION_REMARK } from "../workflows/re
 import { failRead, readImage } from "../workflows/read/read-image.ts";
 import { isInRemovedWorkingDirectory } from "../workflows/local/working-directory.ts";
 import { pluralise } from "../../plural.ts";
+import { IS_WINDOWS } from "../../process/platform.ts";
+import { KIND_EXECUTABLE } from "../../../kernel/core/index/packed.ts";
 
 export default defineCommand({
   options: {
@@ -35,7 +37,8 @@ export default defineCommand({
   remarks: [VERIFICATION_REMARK],
   statuses: {
     ...READ_STATUSES,
-    [SYSEXIT.local]: "the output directory already exists, or the local disk or stdout cannot be written",
+    [SYSEXIT.local]:
+      "the output directory already exists, the local file system cannot store a name, or the local disk or stdout cannot be written",
   },
   parse: parseReadArguments,
   run: withTrustedKeys(async (command, reporter, trust, stop) => {
@@ -53,6 +56,11 @@ export default defineCommand({
     if (!result.ok) return failRead(reporter, path, result);
     printOrigin(reporter, path, result, trust);
     const { totalBytes, entryCount, image } = result.index;
+    const executables = IS_WINDOWS ? result.index.kinds.filter((kind) => kind === KIND_EXECUTABLE).length : 0;
+    if (executables > 0) {
+      const message = `${pluralise(executables, "file is", "files are")} executable on the servers, but Windows has no such bit: deploying this copy to ${path} keeps the bits, but another path needs --executable`;
+      reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "executable_bits", message }));
+    }
     reporter.data(
       `${quoted(output)}: ${pluralise(entryCount, "entry", "entries")}, ${formatBytes(totalBytes)}`,
       jsonObject("fetched", { output, image, entries: entryCount, bytes: totalBytes }),

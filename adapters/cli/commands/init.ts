@@ -6,6 +6,7 @@ import { EXIT, SYSEXIT } from "../session/exit-status.ts";
 import { parseEntryPoints } from "../args/hosts.ts";
 import {
   EXCLUDE_OPTION,
+  EXECUTABLE_OPTION,
   flag,
   optional,
   type OptionValues,
@@ -27,6 +28,7 @@ const OPTIONS = {
   identity: optional("-i, --identity <FILE>", "private key to sign with (default: each user's own keys)"),
   name: withDefault("production", "--target <NAME>", "name of the new target", parseTargetName),
   exclude: EXCLUDE_OPTION,
+  executable: EXECUTABLE_OPTION,
   confirm: withDefault(
     "majority",
     "--confirm <all|majority|N>",

@@ -5,6 +5,7 @@
  * replace. The client needs only the files that `--put` adds.
  * `kernel/client/update/change.ts` decides when to read, upload and redo.
  */
+import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { Option } from "commander";
 import { applyChange, type PreparedChange } from "../../../kernel/client/update/change.ts";
@@ -84,6 +85,9 @@ import {
 import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../workflows/trust/trusted-keys.ts";
 import { areAllServersLegacy, copyFromVersion } from "../workflows/upload/legacy-block-prefetch.ts";
 import { UnstageablePath } from "../workflows/update/staged-paths.ts";
+import { warnAboutUnmarkedPrograms } from "../workflows/local/unmarked-programs.ts";
+import { IS_WINDOWS } from "../../process/platform.ts";
+import { findFile } from "../../../kernel/core/index/accessors.ts";
 
 const PRIVATE_NAMES_MAX = 100; // Maximum number of private file names in a warning, the same limit as for a directory upload.
 
@@ -269,6 +273,15 @@ async function stagePatch(run: PatchRun, base: BaseVersion): Promise<PreparedCha
     return { kind: "retry" };
   }
   run.scans = 1;
+  if (IS_WINDOWS) {
+    const added = edited.puts.filter(({ path, executable }) => !executable && findFile(base.index, path) < 0);
+    warnAboutUnmarkedPrograms(
+      added.map(({ path }) => path),
+      (path) => join(directory, textOfPath(path)),
+      "--set-exec PATH",
+      reporter,
+    );
+  }
   if (command.dryRun) return { kind: "exit", exit: await dryRun(base, edited, directory, reporter) };
   const missing = await stageForLegacyServers(command, base, edited, directory);
   if (missing !== null)

@@ -16,6 +16,7 @@ import {
   ALLOW_EMPTY_OPTION,
   CACHE_OPTION,
   EXCLUDE_OPTION,
+  EXECUTABLE_OPTION,
   flag,
   optional,
   PLAIN_OPTION,
@@ -44,6 +45,7 @@ const OPTIONS = {
     "deploy the directory SRC to the path DEST, replacing the current version; with OLD_ID, a server rejects the upload if it has a different version",
   ),
   exclude: EXCLUDE_OPTION,
+  executable: EXECUTABLE_OPTION,
   allowEmpty: ALLOW_EMPTY_OPTION,
   cache: CACHE_OPTION,
   canary: optional(

@@ -14,6 +14,7 @@ import {
   ALLOW_EMPTY_OPTION,
   CACHE_OPTION,
   EXCLUDE_OPTION,
+  EXECUTABLE_OPTION,
   flag,
   optional,
   UPLOAD_OPTIONS,
@@ -28,6 +29,7 @@ const OPTIONS = {
   directory: optional("-d, --directory <DIR>", "directory to upload"),
   replace: flag("--replace", "replace the current version at the destination"),
   exclude: EXCLUDE_OPTION,
+  executable: EXECUTABLE_OPTION,
   allowEmpty: ALLOW_EMPTY_OPTION,
   cache: CACHE_OPTION,
   failOnConflict: flag(

@@ -248,6 +248,10 @@ export const READ_REASONS: Readonly<Record<ReadErrorCode, ReasonText>> = {
     "yes",
   ],
   local_disk: ["the local disk cannot be written", "free some disk space, or choose another directory"],
+  unsupported_name: [
+    "the local file system cannot store a name or symbolic link of this version, so nothing was downloaded",
+    "download it on Linux, or read single files with `ciruela cat`",
+  ],
   deadline: ["the deadline passed before everything was read", "try again, or raise `--deadline`", "yes"],
   stopped: ["the command was stopped before everything was read", "run it again", "yes"],
 };
@@ -339,6 +343,7 @@ export const COMMAND_REASONS = {
     "run the command again when `ciruela status` shows it as complete",
     "yes",
   ],
+  unsupported_platform: ["`mount` needs Linux with glibc, and the npm package koffi", "use `ciruela get`"],
   text_kept: [
     "`edit`, `mount`: your changes were not uploaded, but were kept locally",
     "recover them from the file or directory given in the message",
@@ -393,6 +398,10 @@ export const WARNING_REASONS = {
   ignore_pattern: [
     "an exclusion pattern probably does not match what was intended",
     "follow the advice in the message, and check the result with `--dry-run`",
+  ],
+  executable_bits: [
+    "some files may not have the executable bit that you expect, because of Windows or an unused pattern",
+    "set the bit with `sync --executable` or `patch --set-exec`",
   ],
   unusable_key: [
     "a dry run found a key problem that would make the upload fail",

@@ -79,6 +79,8 @@ export function applyTarget(
     cluster,
     identityFiles: identity === null ? null : [identity],
     confirm,
+    // The last matching pattern wins, so the options follow the target's patterns.
+    executable: [...target.executable, ...((values["executable"] ?? []) as readonly string[])],
   };
   const applied = Object.entries(settings).filter(([name, value]) => name in values && value !== null);
   return {

@@ -98,6 +98,7 @@ function buildTarget(command: InitCommand, directory: string, file: string): Res
     source: source || ".",
     destination: command.path,
     exclude: [...new Set([...DEFAULT_EXCLUSIONS, ...ownFiles, ...command.exclude])],
+    executable: command.executable,
     confirm: command.confirm,
     proxy: command.proxy,
   });

@@ -42,10 +42,12 @@ export const TARGET_KEYS = [
   "source",
   "destination",
   "exclude",
+  "executable",
   "confirm",
   "proxy",
 ] as const satisfies readonly (keyof Target)[];
 type TargetKey = (typeof TARGET_KEYS)[number];
+const PATTERN_KEYS: readonly TargetKey[] = ["exclude", "executable"];
 
 export const PROJECT_KEYS = ["default", "targets"] as const;
 /** Includes the keys of a target, so that one that is indented too little gets a specific message. */
@@ -92,7 +94,7 @@ function selectProblems(problems: readonly ConfigProblem[], text: string): reado
   const byLine = new Map<number, ConfigProblem>();
   for (const problem of problems) {
     const line = lines[problem.line - 1] ?? "";
-    const match = /^(\s*-\s+|\s*exclude:\s+|.*?[[,]\s*)([*!][^\s,\]]+)/.exec(line);
+    const match = /^(\s*-\s+|\s*(?:exclude|executable):\s+|.*?[[,]\s*)([*!][^\s,\]]+)/.exec(line);
     const [, before = "", pattern] = match ?? [];
     const unquoted = pattern !== undefined && /alias|tag/i.test(problem.what);
     if (byLine.has(problem.line)) continue;
@@ -160,13 +162,15 @@ function readTarget(name: string, values: OptionValues<TargetKey>, report: Probl
           .flatMap((text) => (text === "" ? [] : [{ text, offset }]))
       : names(key);
     const keyOffset = values.get(key)?.keyOffset;
-    if (items.length === 0 && key !== "exclude" && keyOffset !== undefined)
+    if (items.length === 0 && !PATTERN_KEYS.includes(key) && keyOffset !== undefined)
       report(keyOffset, `${key} is empty`, "add a value after the colon");
     return items.flatMap((item) => check(item, parse));
   };
-  const exclude = values.get("exclude");
-  if (isScalar(exclude?.node) && exclude.node.type === "PLAIN" && /[,\s]/.test(String(exclude.node.value)))
-    report(exclude.offset, "exclude is not a list", 'write exclude: ["PATTERN", "PATTERN"]');
+  for (const key of PATTERN_KEYS) {
+    const { node, offset = 0 } = values.get(key) ?? {};
+    if (isScalar(node) && node.type === "PLAIN" && /[,\s]/.test(String(node.value)))
+      report(offset, `${key} is not a list`, `write ${key}: ["PATTERN", "PATTERN"]`);
+  }
   return {
     name,
     hosts: list("hosts", /[\s,]+/, parseHost),
@@ -175,6 +179,7 @@ function readTarget(name: string, values: OptionValues<TargetKey>, report: Probl
     source: single("source", parseSource),
     destination: single("destination", parseTargetDestination),
     exclude: list("exclude", /\n/, parsePattern),
+    executable: list("executable", /\n/, parsePattern),
     confirm: single("confirm", parseConfirm),
     proxy: single("proxy", parseProxy),
   };

@@ -22,6 +22,7 @@ export type Target = {
   readonly source: string | null;
   readonly destination: VPath | null;
   readonly exclude: readonly string[];
+  readonly executable: readonly string[];
   readonly confirm: ConfirmRequirement | null;
   readonly proxy: string | null;
 };

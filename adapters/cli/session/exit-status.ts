@@ -78,6 +78,7 @@ export const EXIT_BY_READ_ERROR: Readonly<Record<ReadErrorCode, number>> = {
   deadline: SYSEXIT.again,
   stopped: SYSEXIT.again, // The signal's own exit status normally takes precedence.
   local_disk: SYSEXIT.local,
+  unsupported_name: SYSEXIT.local,
 };
 
 /**

@@ -75,6 +75,7 @@ import {
 } from "./state.ts";
 import { needsMtimes, beginMtimeFetch, cancelMtimeRequest } from "./fetch-mtimes.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
+import { hasCheckedNames } from "./check-names.ts";
 
 export const READER_TICK_MS = 250;
 const MESSAGE_TO_BLOCK_RATIO_MAX = 5; // a response holds four full blocks plus a header
@@ -166,6 +167,7 @@ export function reportFetchProgress(
 export function planBlockRequests(state: ReaderState, now: Now, out: Effect[]): void {
   const { found, fetching } = state;
   if (found === null || fetching === null || state.pendingResult !== null) return;
+  if (!hasCheckedNames(state, found, fetching, out)) return;
   if (supportsBatchRequests(state, fetching)) fillBatchWindow(fetching, found.index);
   else fillBlockWindow(fetching, READ_WINDOW);
   if (fetching.slots.size === 0 && state.blockSources === null) return finish(state, found, out);

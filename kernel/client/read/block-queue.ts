@@ -70,6 +70,8 @@ export type ReaderFetchState = {
   lastResponseAt: MonoMs | null;
   /** A connection whose server refused a request by block number, so that we request blocks by hash instead. */
   byHash: ConnId | null;
+  /** For a tree, whether the local file system is known to hold its names. No block is requested before that. */
+  nameCheck: "needed" | "running" | "passed";
 };
 
 export function createReaderFetchState(first: number, count: number): ReaderFetchState {
@@ -87,6 +89,7 @@ export function createReaderFetchState(first: number, count: number): ReaderFetc
     batchBytes: CREDIT_UNIT_BYTES,
     lastResponseAt: null,
     byHash: null,
+    nameCheck: "needed",
   };
 }
 

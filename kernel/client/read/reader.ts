@@ -113,6 +113,7 @@ export {
   type ReadErrorCode,
   type ReadTarget,
 } from "./state.ts";
+import { handleNamesChecked } from "./check-names.ts";
 
 /** Delay before retrying a server whose error suggests that it was in the middle of switching versions. */
 const RETRY_DELAY_MS = 500;
@@ -473,8 +474,9 @@ function handleDiskResult(state: ReaderState, op: OpId, result: DiskResult, now:
   const pending = takeOperation(state, op);
   if (pending?.kind === "drop")
     return state.pendingResult === null ? restartTreeFetch(state) : stopReader(state, out);
-  if (pending?.kind === "block") {
+  if (pending?.kind === "block" || pending?.kind === "check_names") {
     if (state.pendingResult !== null || state.isRestarting) return deletePartialTreeWhenIdle(state, out);
+    if (pending.kind !== "block") return handleNamesChecked(state, result, out);
     return handleBlockWritten(state, pending, result, now, out);
   }
   if (pending?.kind === "finish") {

@@ -107,6 +107,7 @@ export type ReadErrorCode =
   | "gone" // the version was replaced before all blocks arrived
   | "incomplete" // no server supplies all blocks of the image that it lists
   | "local_disk"
+  | "unsupported_name" // the local file system would reject, alter or merge a name in the image
   | "deadline"
   | "stopped"; // the caller cancelled the read
 
@@ -154,7 +155,7 @@ export type ReaderOperation =
       readonly arriving: IncomingVersion | null;
     }
   | { readonly kind: "block"; readonly conn: ConnId; readonly block: number; readonly bytes: Uint8Array }
-  | { readonly kind: "finish" | "drop" };
+  | { readonly kind: "check_names" | "finish" | "drop" };
 
 /** An index that matches its hash, but whose signatures have not been checked yet. */
 export type CandidateIndex = {
@@ -353,7 +354,10 @@ export function restartWithVersion(state: ReaderState, found: VerifiedIndex, out
 /** Deletes the partly downloaded tree, but only once no write is in flight, because a write would recreate it. */
 export function deletePartialTreeWhenIdle(state: ReaderState, out: Effect[]): void {
   const { wanted } = state.config;
-  if (wanted.kind !== "tree" || [...state.waiting.values()].some(({ kind }) => kind === "block")) return;
+  const isWriting = [...state.waiting.values()].some(
+    ({ kind }) => kind === "block" || kind === "check_names",
+  );
+  if (wanted.kind !== "tree" || isWriting) return;
   const { root, name, stage } = wanted;
   const op = registerOperation(state, { kind: "drop" });
   out.push({ kind: "disk", op, request: { kind: "drop_copy", root, name, stage } });

@@ -28,6 +28,7 @@ const findTarget: CommandEnvironment["findTarget"] = async (name) =>
     directory: ".",
     hosts: ["node1"],
     exclude: [],
+    executable: [],
     source: "build",
     destination: "/site/current" as VPath,
     cluster: null,

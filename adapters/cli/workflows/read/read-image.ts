@@ -174,6 +174,7 @@ const CODES_WITH_DETAILS: readonly ReadErrorCode[] = [
   "gone",
   "incomplete",
   "local_disk",
+  "unsupported_name",
 ];
 
 /** Formats a read error. `where` is the virtual path, optionally followed by a file within it. */

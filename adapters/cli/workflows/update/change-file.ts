@@ -54,6 +54,8 @@ import {
 import { locally, runUpdateRoutine } from "./run-routine.ts";
 import { setExecutable } from "../../../disk/portable/file-modes.ts";
 import { createPathStager, UnstageablePath } from "./staged-paths.ts";
+import { warnAboutUnmarkedPrograms } from "../local/unmarked-programs.ts";
+import { IS_WINDOWS } from "../../../process/platform.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
@@ -240,6 +242,13 @@ async function stageChange(
   const { index, text, file } = base;
   const isExecutable = file?.executable ?? (statSync(staged).mode & 0o100) !== 0;
   setExecutable(staged, isExecutable);
+  if (IS_WINDOWS && file === null && previous === null)
+    warnAboutUnmarkedPrograms(
+      [context.command.file],
+      () => staged,
+      "`ciruela patch --set-exec PATH`",
+      context.reporter,
+    );
   const baseText = { text, runs: [{ before: 0, after: 0, count: index.entryCount }] };
   return { kind: "ready", source: { source: join(directory, "tree") as RootName, base: index, baseText } };
 }

@@ -22,15 +22,19 @@ import { renderSyncPreview } from "../../output/terminal/sync-preview.ts";
 import { formatBytes, quoted } from "../../output/text-formatting.ts";
 import { unreachableAdvice, describeDenial } from "../../output/notices/auth-failures.ts";
 import type { Reporter } from "../../output/reporter.ts";
+import { type ExecutableOptions, markIndex, planUploadExecutables } from "./plan-executables.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
 type SyncCommand = ClusterOptions &
-  ExclusionOptions & { readonly uploads: readonly UploadJob[]; readonly allowEmpty: boolean };
+  ExclusionOptions &
+  ExecutableOptions & { readonly uploads: readonly UploadJob[]; readonly allowEmpty: boolean };
 
 /** Previews every upload without sending it, and returns an exit status with the same meaning as for a real upload. */
 export async function previewSync(command: SyncCommand, reporter: Reporter): Promise<number> {
   await warnAboutKeys(command, reporter);
+  const marker = await planUploadExecutables(command.uploads, command, reporter);
+  if (!marker.ok) return reporter.fail(marker.code, marker.detail, EXIT.upload);
   let status: number = EXIT.ok;
   const indexes = new Map<string, PackedIndex>();
   for (const job of command.uploads) {
@@ -40,7 +44,7 @@ export async function previewSync(command: SyncCommand, reporter: Reporter): Pro
         ? await scanDirectoryIndex(job.source, reporter, excludingStorage(command, reporter))
         : null;
     if (index?.ok === false) return reporter.fail("source", index.detail, EXIT.destination);
-    const sourceIndex = known ?? index?.value;
+    const sourceIndex = index === null ? known : await markIndex(marker.value, job.source, index.value);
     if (sourceIndex === undefined) continue;
     indexes.set(job.source, sourceIndex);
     for (const cluster of command.clusters) {

@@ -23,6 +23,8 @@ import { excludingStorage, type ExclusionOptions } from "../local/source-exclusi
 import type { ClusterOptions } from "../../args/options.ts";
 import { NON_UTF8_NAME_CODE, withNonUtf8NameGuard } from "./legacy-servers.ts";
 import { loadTimestampSigners } from "../trust/trusted-keys.ts";
+import { type ExecutableOptions, planUploadExecutables } from "./plan-executables.ts";
+import { withExecutableBits } from "../local/executable-bits.ts";
 
 const STATUS_TIMEOUT_MS = 2_000; // Time limit for status queries during an upload, equal to the timeout of one HTTP request.
 
@@ -46,11 +48,17 @@ export function uploadExitStatusOf({ succeeded, sourceFailed }: UploadRunResult)
  */
 export async function uploadSources(
   jobs: readonly UploadJob[],
-  options: ClusterOptions & ExclusionOptions & { readonly allowEmpty: boolean },
+  options: ClusterOptions & ExclusionOptions & ExecutableOptions & { readonly allowEmpty: boolean },
   keys: readonly SigningKey[],
   reporter: Reporter,
 ): Promise<UploadRunResult> {
-  const storage = excludingStorage(options, reporter);
+  const marker = await planUploadExecutables(jobs, options, reporter);
+  if (!marker.ok) {
+    reporter.error(marker.code, marker.detail);
+    return { succeeded: false, sourceFailed: false };
+  }
+  const withExclusions = excludingStorage(options, reporter);
+  const storage = (disk: Storage): Storage => withExecutableBits(withExclusions(disk), marker.value);
   const confirmedEmptySources = new Set<string>();
   for (;;) {
     let emptySource = null as string | null;

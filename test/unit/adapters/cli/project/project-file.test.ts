@@ -227,6 +227,7 @@ test("adds a target without changing comments, line endings or the target that c
     confirm: 2,
     hosts: ["[::1]:1"],
     exclude: ["!a", "*.b", "null", "c: d"],
+    executable: ["*.sh", "!lib.sh"],
   };
   const extended = addTarget(text, project, added);
   expect(extended).toContain("# Ours.\r\n");

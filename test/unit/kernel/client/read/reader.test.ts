@@ -31,6 +31,7 @@ import type { RootName } from "../../../../../kernel/storage/io/syscall-types.ts
 import { type ByteString, toHex, utf8Encode } from "../../../../../kernel/core/base/text.ts";
 import { decodeFrame, encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
 import type { Request, Response } from "../../../../../kernel/core/wire/messages/message-types.ts";
+import type { DiskResult } from "../../../../../kernel/storage/disk-requests.ts";
 
 const CONTENT = new Uint8Array(70_000).map((_, at) => (at * at) >> 7);
 const BLOCKS = [0, 32_768, 65_536].map((start) => CONTENT.subarray(start, start + 32_768));
@@ -132,7 +133,7 @@ function signatureText(image: ImageId): string {
 }
 
 /** A disk that is already full when the first block is written. `done` records its completed operations. */
-type FullDisk = { readonly isFast: boolean; readonly done: string[] };
+type FullDisk = { readonly names?: DiskResult; readonly isFast: boolean; readonly done: string[] };
 
 /**
  * Runs a reader against `servers` in virtual time until it finishes.
@@ -233,6 +234,9 @@ function read(
       writes.add(event);
       if (disk?.isFast === true) waiting.unshift(event);
       else waiting.push(event);
+    } else if (effect.kind === "disk" && effect.request.kind === "check_copy") {
+      const result = disk?.names ?? { ok: true, value: { kind: "done" } };
+      waiting.push({ kind: "disk_done", op: effect.op, result });
     } else if (effect.kind === "disk" && effect.request.kind === "drop_copy") {
       disk?.done.push("removed");
       waiting.push({ kind: "disk_done", op: effect.op, result: { ok: true, value: { kind: "done" } } });
@@ -458,6 +462,14 @@ test("when the local disk is full, the reader waits for its pending writes and t
     expect(reading).toMatchObject({ ok: false, code: "local_disk", detail: "no space left" });
     expect(done).toEqual(isFast ? ["written", "removed"] : ["written", "written", "written", "removed"]);
   }
+});
+
+test("the reader writes no block of a tree whose names the local file system cannot store", () => {
+  const done: string[] = [];
+  const names = { ok: false, code: "index_conflict", detail: "/A and /a collide" } as const;
+  const { reading } = read([honest], true, true, { isFast: true, done, names });
+  expect(reading).toMatchObject({ ok: false, code: "unsupported_name", detail: "/A and /a collide" });
+  expect(done).not.toContain("written");
 });
 
 test("the reader does not time out when a throttled server sends its responses one after another", () => {
