@@ -122,7 +122,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       cluster.refused.has(`${clientOf(id)?.name} ${world.host(server)?.station.address}`);
     const hasClientExited = (id: number): boolean => {
       const spec = clientOf(id);
-      if (spec === undefined || world.host(spec.name)?.state() === "down") return true;
+      if (spec === undefined || world.host(spec.signer ?? spec.name)?.state() === "down") return true;
       if (cluster.spuriouslyRejected.has(spec.name)) return true;
       // A client that performs a rollback has no files, so it cannot supply the image if the servers' copies are
       // damaged.
@@ -181,6 +181,9 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       }
     }
     healCluster(cluster);
+    const coreNames = (): readonly string[] => coreServers(cluster).map(({ host }) => host);
+    cluster.changes.awaitEnd(cluster, coreNames());
+    healAt = world.timeline.now();
     const rounds = allowances.rounds();
     const transfer = transferMicros(
       cluster.bytes,
@@ -290,6 +293,8 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       const late = evaluateConvergence();
       if (late.missing === null) end = late; // a version that arrived late no longer needs an exemption
     }
+    if (end.exemptions.length === 0 && cluster.hostile.size === 0)
+      cluster.changes.check(cluster, coreNames());
     if (protocol.speaks && cluster.hostile.size === 0 && !isReconfigured && script.cluster.core === undefined)
       checkLevelMismatchReported(cluster, coreServers(cluster));
     if (end.exemptions.length === 0 && cluster.hostile.size === 0 && script.cluster.core === undefined)
@@ -435,7 +440,7 @@ function failureOf(error: unknown, { world, nodes, clients }: SimulatedCluster):
     // Replace the oracle's upload IDs with client names, because `#7` denotes a content number in a script.
     const detail = error.message.replace(/#(\d+)\b/g, (number, id: string) => {
       const client = [...clients.values()].find((spec) => spec.id === Number(id));
-      return client === undefined ? number : `the upload of ${client.name}`;
+      return client === undefined ? number : `the upload of ${client.signer ?? client.name}`;
     });
     return { code: error.code, detail, host: named, ...where };
   }

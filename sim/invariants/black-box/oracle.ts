@@ -116,6 +116,8 @@ export type Oracle = Checker<"onStart" | "onClockStep" | "onDiskFault" | "onFsCa
    */
   hasAbandonedFirstRelease(): boolean;
   observe(observation: UploadObservation): void;
+  /** Returns true if any server has accepted the upload. */
+  wasAccepted(upload: number): boolean;
   /**
    * Fails if a server accepted an upload signed later than `latest` (Unix milliseconds), the limit that its clock
    * allows.
@@ -421,6 +423,7 @@ export function createOracle(options: OracleOptions): Oracle {
       if (upload !== undefined && upload.key !== "stranger")
         database.recordAccepted(observation.host, upload.path, upload.id);
     },
+    wasAccepted: (id) => ledger.accepted.has(id),
     checkNotFromFuture(id, host, latest) {
       const timestamp = ledger.signed.get(id)?.timestamp ?? 0;
       if (timestamp <= latest) return;

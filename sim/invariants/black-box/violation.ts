@@ -20,6 +20,11 @@ export const INVARIANTS = {
   future_taken: "a signature dated more than five minutes ahead is rejected",
   older_taken: "a server never accepts a version older than the one it has or is downloading",
   condition_ignored: "a conditional replace is accepted only if its condition holds",
+  change_lost:
+    "a conditional change that succeeded is replaced only by its descendants or by an unconditional upload",
+  refusal_took_effect: "a change that was refused is not in the result, and no change is applied twice",
+  order_broken: "a conditional change that is signed after another one has succeeded is based on that one",
+  change_hangs: "while a majority of the voters is reachable, some pending change ends within seconds",
   wrongly_refused: "an upload is rejected only for a valid reason",
   falsely_blamed: "a server reports a peer or its disk as faulty only after a real fault",
   false_success: "a server that confirms a version has that version",

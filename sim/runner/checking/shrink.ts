@@ -2,6 +2,7 @@
  * Shrinks a failing script to a smaller one that fails in the same way. It removes lines, first in large chunks and
  * then individually, then removes servers, then simplifies each line. It repeats these steps until none succeeds.
  */
+import { CHANGE_DEFAULTS } from "../../scenarios/script/change-verb.ts";
 import { LIMIT_NAMES } from "../../scenarios/generators/features/limit-overrides.ts";
 import {
   type ScriptAction,
@@ -123,6 +124,14 @@ function simplerActions(verb: ScriptAction): readonly ScriptAction[] {
       if (verb.files > 0) out.push({ ...verb, files: verb.files >> 1 });
       if (verb.bytes > 200) out.push({ ...verb, bytes: 200 });
       if (verb.bytes > 65_536) out.push({ ...verb, bytes: verb.bytes >> 1 });
+      return out;
+    }
+    case "change": {
+      const out: ScriptAction[] = [...withoutEachOption(verb, "isMount")];
+      if (verb.to.length > 1) for (const to of verb.to) out.push({ ...verb, to: [to] });
+      const defaults = { ...CHANGE_DEFAULTS, redo: 0, think: 0, skew: 0 };
+      for (const name of Object.keys(defaults) as (keyof typeof defaults)[])
+        if (verb[name] !== defaults[name]) out.push({ ...verb, [name]: defaults[name] });
       return out;
     }
     case "read": {

@@ -7,6 +7,7 @@ import type { Address, VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
+import { ROLLBACK_ID_OFFSET } from "./signatures.ts";
 import { startSwitchingSource } from "./changing-source.ts";
 import { type SimulatedCluster, secretOf } from "../cluster/cluster.ts";
 import { committedImageAt } from "../checks/collect-version-history.ts";
@@ -27,8 +28,6 @@ import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 
 const SOURCE_ROOT = "/home/source" as RootName;
-/** Offset added to an upload's ID to form the ID of its pre-signed rollback. */
-export const ROLLBACK_ID_OFFSET = 100_000;
 type RollbackTarget = { readonly upload: UploadVerb; readonly image: string };
 
 const NO_IMAGE = "0".repeat(64); // an ID that matches no image
@@ -51,7 +50,8 @@ function originalUploaderOf(
   image: string | null | undefined,
 ): ClientSpec | undefined {
   return [...clients.values()].find(
-    ({ name, known }) => known === null && signedBy(name)?.image === (image ?? ""),
+    ({ name, known, signer }) =>
+      known === null && signer === undefined && signedBy(name)?.image === (image ?? ""),
   );
 }
 
@@ -182,7 +182,10 @@ export function startUpload(
     isSecond: cluster.script.cluster.limits?.watchesPerConnMax === 1,
     features: featuresWithout(cluster.disabled.get(verb.client) ?? []),
   };
-  const previous = [...clients.values()].findLast(({ upload }) => upload.client === verb.client)?.name ?? "";
+  const previous =
+    [...clients.values()].findLast(
+      ({ upload, signer }) => upload.client === verb.client && signer === undefined,
+    )?.name ?? "";
   clients.set(name, spec);
   const host = world.addHost({
     name,

@@ -30,6 +30,7 @@ import {
 } from "../checks/collect-version-history.ts";
 import { checkFailedRollback, checkSupersededClientsExit } from "../clients/exit-checks.ts";
 import { createCustomInvariantChecker, type CustomInvariantChecker } from "../protocols/custom-invariants.ts";
+import { type ChangingClients, createChangingClients } from "../clients/changing-clients.ts";
 import { createReadingClients, type ReadingClients } from "../clients/reading-clients.ts";
 import type { RunOptions } from "../run-options.ts";
 import { deedOf, type Script } from "../../scenarios/script/script.ts";
@@ -67,6 +68,7 @@ export type SimulatedCluster = {
   readonly nodes: Map<string, NodeSpec>;
   readonly clients: Map<string, ClientSpec>;
   readonly readers: ReadingClients;
+  readonly changes: ChangingClients;
   readonly checkedServers: Map<string, CheckedServer>;
   readonly faults: Map<string, InjectedDiskError[]>;
   /** Disk snapshots taken by the `save` verb, by server. */
@@ -104,6 +106,8 @@ export type SimulatedCluster = {
   readonly publicKeyOf: (key: SigningKey) => PublicKey;
   /** Returns the version that a client has signed, or null if it has not signed yet. */
   readonly signedBy: (client: string) => LedgerVersion | null;
+  /** Records the signature of an entry that `addSignatureEntry` has created. */
+  readonly recordSignature: (entry: ClientSpec, version: LedgerVersion) => void;
   /** Time of the last wall clock step, by server. */
   readonly clockSteppedAt: Map<string, number>;
   /** Time of the last fault, by server or client name. */
@@ -342,6 +346,7 @@ export function createCluster(
     nodes,
     clients,
     readers,
+    changes: createChangingClients(),
     checkedServers,
     deliveries,
     faults: new Map(),
@@ -371,6 +376,7 @@ export function createCluster(
       return known;
     },
     signedBy,
+    recordSignature: (entry, version) => logObserver.recordSignature(cluster, entry, version),
     hasDataLoss: false,
     healed: false,
     hangsUntil: 0,

@@ -23,6 +23,8 @@ import type {
   NodeSpec,
   MachineOutput,
 } from "../protocols/protocol-interface.ts";
+import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
+import { addSignatureEntry, renewSignatureEntry } from "../clients/signatures.ts";
 import type { FaultCoverage } from "../faults/fault-coverage.ts";
 
 /** The parts of the cluster state that the observer needs. */
@@ -32,7 +34,7 @@ type Cluster = {
   readonly oracle: Oracle;
   readonly coverage: FaultCoverage;
   readonly deliveries: DeliveryTracker;
-  readonly clients: ReadonlyMap<string, ClientSpec>;
+  readonly clients: Map<string, ClientSpec>;
   readonly checkedServers: ReadonlyMap<string, CheckedServer>;
   readonly hostile: ReadonlySet<string>;
   readonly damaged: ReadonlySet<string>;
@@ -46,6 +48,8 @@ export type LogObserver = {
   readonly signed: ReadonlyMap<string, LedgerVersion>;
   /** Handles a trace event from a server or client. */
   logged(cluster: Cluster, host: Host, output: Extract<MachineOutput, { kind: "mark" }>): void;
+  /** Records the signature of an entry that `addSignatureEntry` has created. */
+  recordSignature(cluster: Cluster, entry: ClientSpec, version: LedgerVersion): void;
   /** Handles a report from a client to its user. */
   reported(cluster: Cluster, host: Host, report: UploaderReport): void;
   /** Records that a fault has hit this client. */
@@ -108,9 +112,40 @@ export function createLogObserver(
   };
 
   function observeOutput(cluster: Cluster, host: Host, output: MachineOutput): void {
+    const isSignedAgain = output.kind === "mark" && output.mark === "signing" && signed.has(host.name);
+    if (isSignedAgain && !prepareToSignAgain(cluster, host, output.fields)) return;
     const spec = nodes.get(host.name) ?? cluster.clients.get(host.name);
     if (spec === undefined) return;
     for (const observation of protocol.observe(spec, output, lookup)) observe(cluster, observation, host);
+  }
+
+  /**
+   * Gives a client's further signature an entry in the ledger. Returns false if it is for another client's image, in
+   * which case it has been recorded too.
+   */
+  function prepareToSignAgain(cluster: Cluster, { name }: Host, fields: TraceFields): boolean {
+    const [client, before] = [cluster.clients.get(name), signed.get(name)];
+    const version = { image: String(fields["image"]), timestamp: Number(fields["timestamp"]) };
+    const content = cluster.oracle.clientReads.contentOf(client?.upload.path ?? "", version.image);
+    if (client === undefined || before === undefined || content === null)
+      throw new Violation("unauthorised", `${name} signed an image that nobody has uploaded`);
+    if (version.image === before.image) {
+      signed.set(renewSignatureEntry(cluster, client, content).name, before);
+      return true;
+    }
+    const { canary: _, ...plain } = client;
+    const entry = addSignatureEntry(
+      cluster,
+      { ...plain, oldImage: version.image, known: version.image },
+      content,
+    );
+    recordEntry(cluster, entry, version);
+    return false;
+  }
+
+  function recordEntry(cluster: Cluster, { id, signer }: ClientSpec, version: LedgerVersion): void {
+    const host = cluster.world.host(signer ?? "");
+    if (host !== undefined) observe(cluster, { kind: "signed", upload: id, ...version }, host);
   }
 
   /** Returns true if the server has already accepted a different image with the same path and timestamp. */
@@ -222,6 +257,7 @@ export function createLogObserver(
   return {
     signed,
     logged: observeOutput,
+    recordSignature: recordEntry,
     reported(cluster, host, report) {
       const { clients, damaged, spuriouslyRejected, oracle, refused, script, checkedServers } = cluster;
       observeOutput(cluster, host, { kind: "report", report });

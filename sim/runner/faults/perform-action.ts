@@ -8,7 +8,7 @@ import { byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { DB_ROOT, IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
 import { makeByzantine } from "./byzantine-server.ts";
 import { addNode, machineOf, peerFileOf } from "../cluster/create-server.ts";
-import type { SimulatedCluster } from "../cluster/cluster.ts";
+import { secretOf, type SimulatedCluster } from "../cluster/cluster.ts";
 import { hasHeldDownload } from "../checks/collect-version-history.ts";
 import { setKeepList, setPeers } from "../cluster/config-changes.ts";
 import { changeSecurity } from "./security-changes.ts";
@@ -39,6 +39,9 @@ export function performAction(
     case "upload":
       startUpload(cluster, protocol, verb);
       return true;
+    case "change":
+      if (protocol.speaks) cluster.changes.start(cluster, verb, secretOf(cluster.script, "known"));
+      return protocol.speaks;
     case "read":
       return cluster.readers.start(cluster, protocol, verb);
     case "link":
@@ -328,6 +331,8 @@ function crash(cluster: SimulatedCluster, host: Host, how: string, only?: DiskLo
       : withRootReplaced(host.disk.snapshot(), only === "images" ? IMAGES_ROOT : DB_ROOT, whole);
   coverage.hit(how === "empty" || how === "old" ? `disk_${how}` : "disk_copied", host);
   host.crash({ disk, name: how });
+  // Copying a file gives it a new change time, by which a server recognises a restored database.
+  if (only !== "images") host.disk.touchFiles(DB_ROOT);
   cluster.hasDataLoss = true;
   return true;
 }

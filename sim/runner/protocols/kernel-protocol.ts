@@ -31,8 +31,8 @@ import type { UploadObservation } from "../../invariants/black-box/oracle.ts";
 import { readerProcess } from "../clients/reader-process.ts";
 import { makeRecordable } from "../replay/recorded-server.ts";
 import { UNORDERED_FIELDS } from "../../../kernel/server/state/comparison-fields.ts";
-import type { Crypto } from "../../world/determinism/cached-crypto.ts";
-import type { PartialUpload } from "../../world/disk/content/partial-upload.ts";
+import { versionToSign } from "../clients/signatures.ts";
+import { preparedTreeOf } from "../../world/disk/content/partial-upload.ts";
 import type {
   ProtocolUnderTest,
   ClientSpec,
@@ -200,7 +200,7 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
         trusted: { keys: [crypto.publicKeyOf(spec.secret)] },
         ...(spec.known === null ? {} : { known: spec.known as ImageId }),
         ...(spec.takesBack === undefined ? {} : { signedAt: spec.takesBack + ROLLBACK_OFFSET_MS }),
-        ...(spec.part === null ? {} : { prepared: preparedOf(spec.part, crypto) }),
+        ...(spec.part === null ? {} : { prepared: preparedTreeOf(spec.part, crypto) }),
       },
     ],
     clusters: [{ name: "cluster", entryPoints: to }],
@@ -217,15 +217,13 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
       ? !state.failed && state.transfers.at(-1)?.finished?.ok === true
       : uploader.didUploadsSucceed(state);
   const clock = (at: Now): Now => (spec.upload.frozen ? { mono: at.mono, wall: now.wall } : at);
-  let image = spec.known as ImageId | null;
   /** Adds trace events for the signed version and the exit status, because no effect carries that information. */
   const withTraceEvents = (effect: Effect): readonly Effect[] => {
     if (effect.kind === "report" && "path" in effect.report && effect.report.path === DUMMY_PATH) return [];
-    if (effect.kind === "report" && effect.report.type === "scanned") image = effect.report.image;
     if (effect.kind === "stopped")
       return [{ kind: "trace", mark: "upload_ended", fields: { ok: isOk() } }, effect];
-    if (effect.kind !== "sign" || image === null) return [effect];
-    return [effect, { kind: "trace", mark: "signing", fields: { image, timestamp: effect.timestamp } }];
+    const version = effect.kind === "sign" ? versionToSign(path, effect) : null;
+    return version === null ? [effect] : [effect, { kind: "trace", mark: "signing", fields: version }];
   };
   return {
     machine: {
@@ -248,13 +246,6 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
     user: [crypto.publicKeyOf(spec.secret)],
     sign: (payload) => [crypto.sign(spec.secret, payload)],
   };
-}
-
-/** Computes the block hashes of a partial upload, which a real client would already have. */
-function preparedOf({ tree, blocks, runs: ranges }: PartialUpload, crypto: Crypto): uploader.PreparedTree {
-  for (const [at, bytes] of blocks.entries())
-    tree.hashes.set(crypto.digestBytes(tree.hashName, bytes), at * 32);
-  return { tree, runs: ranges };
 }
 
 function observe(

@@ -111,6 +111,8 @@ export type ClientSpec = {
    * client's second batch of uploads.
    */
   readonly isSecond?: boolean;
+  /** Set if the entry stands for one of several signatures by this host, and has no host of its own. */
+  readonly signer?: string;
   readonly features: Features;
 };
 

@@ -29,6 +29,7 @@ import {
   type VerbsOf,
   positional,
 } from "./line-grammar.ts";
+import { CHANGE_OPTIONS } from "./change-verb.ts";
 import { HOOK_OPTIONS } from "./hook-rules.ts";
 import { KEEP_LIST_FORMATS } from "./keep-lists.ts";
 import {
@@ -334,6 +335,14 @@ const ACTIONS = {
     flagOption("part as isPart", "the client has only the blocks that are missing from the image of `old`"),
     serversAfter("to", "upload"),
   ),
+  change: defineGrammar(
+    "a client makes a conditional change: it reads the current version, and adds a file that depends on the number",
+    client,
+    path,
+    positional("content", CONTENT, "a content number like #7"),
+    ...CHANGE_OPTIONS,
+    serversAfter("to", "upload"),
+  ),
   read: defineGrammar(
     "a client reads an image",
     client,
@@ -573,6 +582,10 @@ export const CLUSTER_GRAMMAR = defineGrammar(
     "limit per server, in bytes per second",
   ),
   optionalOption("download-rate as downloadRate", integerWord(1, LIMIT_MAX)),
+  flagOption(
+    "strict as isStrict",
+    "require the guarantee of conditional changes even from those that go without it",
+  ),
   HOOK_OPTIONS,
   limits,
 );

@@ -76,6 +76,8 @@ export type SimDisk = FileSystem & {
   ): DiskImage;
   /** Returns the number of unsynced directory operations plus the number of files with unsynced changes. */
   unsynced(): number;
+  /** Advances the change time of every file below a root directory. */
+  touchFiles(root: RootName): void;
   /** Simulates a killed process: closes all handles and releases all locks, but loses no data. */
   kill(): void;
   setFaultHook(hook: FaultHook | null): void;
@@ -213,6 +215,10 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
     },
     snapshot: () => new Map([...roots].map(([root, dir]) => [root, copyTree(dir)])),
     restore: (image) => void restore(image),
+    touchFiles(root) {
+      const dir = roots.get(root);
+      for (const { file } of dir === undefined ? [] : filesBelow(dir)) log.touch(file, false);
+    },
     continue(image) {
       const latest = restore(image).reduce(
         (time, node) => Math.max(time, node.changed, Math.ceil(node.modified)),

@@ -13,6 +13,7 @@ import { featureMixTemplate } from "./feature-mix.ts";
 import { faultPairsTemplate } from "./fault-pairs.ts";
 import { RARE_EVENT_TEMPLATES } from "./rare-events.ts";
 import { changedEnvironmentTemplate } from "./changed-environment.ts";
+import { concurrentChangesTemplate } from "./concurrent-changes.ts";
 import { incrementalUpdatesTemplate } from "./incremental-updates.ts";
 
 type ScenarioTemplate = (random: TemplateRandom) => string;
@@ -54,6 +55,8 @@ const DEDICATED_SLOTS: Readonly<Record<number, ScenarioTemplate>> = {
   10: featureMixTemplate,
   11: incrementalUpdatesTemplate,
 };
+/** Every seed in this range generates concurrent conditional changes, so that a hunt can concentrate on them. */
+const CHANGE_SEEDS = { from: 63_000_000, count: 1_000_000 };
 /** The golden ratio in 32-bit fixed point. Its multiples are evenly distributed over any range of seeds. */
 const GOLDEN_RATIO = 0x9e3779b9;
 
@@ -66,7 +69,10 @@ function templateAt(round: number, slot: number): ScenarioTemplate | undefined {
 
 /** Returns the script from this seed's template, or null if the seed uses no template. */
 export function templateScriptOf(seed: number): Script | null {
-  const template = templateAt(Math.floor(seed / SLOTS_PER_ROUND), seed % SLOTS_PER_ROUND);
+  const isChangeSeed = seed >= CHANGE_SEEDS.from && seed < CHANGE_SEEDS.from + CHANGE_SEEDS.count;
+  const template = isChangeSeed
+    ? concurrentChangesTemplate
+    : templateAt(Math.floor(seed / SLOTS_PER_ROUND), seed % SLOTS_PER_ROUND);
   if (template === undefined) return null;
   const stream = keyedPrng(seed, "story");
   const isLossless = chance(stream, 1, 2) || LOSSLESS_TEMPLATES.includes(template);

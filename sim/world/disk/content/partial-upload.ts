@@ -13,8 +13,9 @@ import {
 } from "../../../../kernel/core/index/builder.ts";
 import type { IndexBody } from "../../../../kernel/core/index/builder.ts";
 import { BLOCK_BYTES } from "../../../../kernel/core/index/packed.ts";
-import type { SourceBlockRange } from "../../../../kernel/client/upload/uploader.ts";
+import type { PreparedTree, SourceBlockRange } from "../../../../kernel/client/upload/uploader.ts";
 import { byteString, type ByteString } from "../../../../kernel/core/base/text.ts";
+import type { Crypto } from "../../determinism/cached-crypto.ts";
 import type { Content, ContentEntry } from "./generated-trees.ts";
 
 export type PartialUpload = {
@@ -54,6 +55,13 @@ export function buildPartialUpload(content: Content, before: Content): PartialUp
     }
   }
   return { tree: build(builder), blocks, runs: ranges, files };
+}
+
+/** Computes the block hashes of a partial upload, which a real client would already have. */
+export function preparedTreeOf({ tree, blocks, runs: ranges }: PartialUpload, crypto: Crypto): PreparedTree {
+  for (const [at, bytes] of blocks.entries())
+    tree.hashes.set(crypto.digestBytes(tree.hashName, bytes), at * 32);
+  return { tree, runs: ranges };
 }
 
 /** Returns the directory paths in index order, in which a slash sorts before every other byte. */

@@ -1,0 +1,177 @@
+/**
+ * Implements the `change` verb: runs a conditional change on its own host, records what the client signs and reports,
+ * and passes that history to the checks of `conditional-changes.ts`.
+ */
+import { assert } from "../../../kernel/core/base/assert.ts";
+import { featuresWithout } from "../../../kernel/core/features/feature.ts";
+import type { Address } from "../../../kernel/core/model/ids.ts";
+import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import {
+  type AcceptedSignature,
+  type ChangeEnding,
+  checkConditionalChanges,
+} from "../../invariants/black-box/clients/conditional-changes.ts";
+import { Violation } from "../../invariants/black-box/violation.ts";
+import { parseVerbText } from "../../scenarios/generators/generator-context.ts";
+import type { ChangeVerb } from "../../scenarios/script/change-verb.ts";
+import type { UploadVerb } from "../../scenarios/script/script.ts";
+import { contentBytes } from "../../world/disk/content/generated-trees.ts";
+import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
+import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
+import { committedImageAt } from "../checks/collect-version-history.ts";
+import type { SimulatedCluster } from "../cluster/cluster.ts";
+import type { ClientSpec } from "../protocols/protocol-interface.ts";
+import { type ChangeObserver, changeProcess } from "./change-process.ts";
+import { addSignatureEntry } from "./signatures.ts";
+
+/** One run of the uploader. It may sign several times. */
+type ChangeUpload = {
+  readonly signatures: { readonly id: number; readonly timestamp: number; readonly signedAt: number }[];
+  isGuarded: boolean;
+};
+
+type RunningChange = {
+  readonly name: string;
+  readonly verb: ChangeVerb;
+  readonly uploads: ChangeUpload[];
+  /** Null while the client runs, and if it was killed. */
+  end: { readonly ending: ChangeEnding; readonly at: number } | null;
+};
+
+export type ChangingClients = {
+  names(): readonly string[];
+  start(cluster: SimulatedCluster, verb: ChangeVerb, secret: Uint8Array): void;
+  /** After the faults have ended, runs the world until every change has ended. */
+  awaitEnd(cluster: SimulatedCluster, servers: readonly string[]): void;
+  /** Checks the changes against the versions that these servers have converged on. */
+  check(cluster: SimulatedCluster, servers: readonly string[]): void;
+};
+
+const SOURCE_ROOT = "/home/source" as RootName;
+const POLL_MICROS = 50 * MILLISECOND;
+
+export function createChangingClients(): ChangingClients {
+  const changes: RunningChange[] = [];
+
+  function observerOf(cluster: SimulatedCluster, change: RunningChange, client: ClientSpec): ChangeObserver {
+    const { oracle, world } = cluster;
+    const currentUpload = (): ChangeUpload => {
+      const upload = change.uploads.at(-1);
+      assert(upload !== undefined, "only an uploader signs and reports");
+      return upload;
+    };
+    return {
+      contentOf(image) {
+        const content = oracle.clientReads.contentOf(change.verb.path, image);
+        if (content !== null) return content;
+        throw new Violation("wrong_reading", `${change.name} uses an image that nobody has uploaded`);
+      },
+      uploading: () => void change.uploads.push({ signatures: [], isGuarded: false }),
+      signed(version, content, oldImage) {
+        const { signatures } = currentUpload();
+        if (signatures.length === 0) cluster.bytes += contentBytes(content);
+        const spec = addSignatureEntry(cluster, { ...client, oldImage }, content);
+        signatures.push({ id: spec.id, timestamp: version.timestamp, signedAt: world.timeline.now() });
+        cluster.recordSignature(spec, version);
+      },
+      reported() {},
+      ended: (ending) => void (change.end = { ending, at: world.timeline.now() }),
+    };
+  }
+
+  function acceptedSignaturesAt(
+    { clients, oracle, signedBy, script }: SimulatedCluster,
+    path: string,
+  ): AcceptedSignature[] {
+    const uploads = changes.flatMap((change) => change.uploads);
+    return [...clients.values()].flatMap(({ id, name, signer, upload }) => {
+      const version = signedBy(name);
+      const content = version === null ? null : oracle.clientReads.contentOf(path, version.image);
+      if (upload.path !== path || version === null || content === null || !oracle.wasAccepted(id)) return [];
+      const own = uploads.find(({ signatures }) => signatures.some((each) => each.id === id));
+      const signedAt = own?.signatures.find((each) => each.id === id)?.signedAt ?? 0;
+      const isGuarded = own !== undefined && (own.isGuarded || script.cluster.isStrict === true);
+      return [{ client: signer ?? name, content, timestamp: version.timestamp, signedAt, isGuarded }];
+    });
+  }
+
+  return {
+    names: () => changes.map(({ name }) => name),
+    start(cluster, verb, secret) {
+      const { world } = cluster;
+      const number = changes.length + 1;
+      const name = world.host(verb.client) === undefined ? verb.client : `${verb.client}y${number}`;
+      const change: RunningChange = { name, verb, uploads: [], end: null };
+      changes.push(change);
+      const { path, content, skew, to } = verb;
+      const upload = parseVerbText(
+        `upload ${verb.client} ${path} #${content} to ${to.join(" ")}`,
+      ) as UploadVerb;
+      const client: ClientSpec = {
+        name,
+        address: `10.96.0.${number}:0` as Address,
+        db: DB_ROOT,
+        source: SOURCE_ROOT,
+        id: 0,
+        upload: { ...upload, skew },
+        servers: to.map(addressOf),
+        secret,
+        oldImage: null,
+        known: null,
+        part: null,
+        features: featuresWithout(cluster.disabled.get(verb.client) ?? []),
+      };
+      const observer = observerOf(cluster, change, client);
+      const host = world.addHost({
+        name,
+        address: client.address,
+        listens: false,
+        disk: "weak",
+        boot: (start) => changeProcess(verb, client, host.disk, observer, start),
+      });
+      host.disk.makeRoot(DB_ROOT);
+      host.clock.stepWall(Math.round(skew / MILLISECOND));
+      host.start();
+    },
+    awaitEnd({ world }) {
+      const running = (): readonly RunningChange[] =>
+        changes.filter(({ name }) => world.host(name)?.state() === "running");
+      const startedAt = world.timeline.now();
+      for (let pending = running(); pending.length > 0; pending = running()) {
+        const overdue = pending.find(({ verb }) => world.timeline.now() - startedAt > durationMaxOf(verb));
+        if (overdue !== undefined)
+          throw new Violation("change_hangs", `${overdue.name} is still running long after its deadline`);
+        world.runUntil(world.timeline.now() + POLL_MICROS);
+      }
+    },
+    check(cluster, servers) {
+      const isStrict = cluster.script.cluster.isStrict === true;
+      for (const path of new Set(changes.map(({ verb }) => verb.path)))
+        checkConditionalChanges({
+          path,
+          changes: changes
+            .filter(({ verb }) => verb.path === path)
+            .map(({ name, verb, uploads, end }) => ({
+              client: name,
+              number: verb.content,
+              isExclusive: verb.isExclusive === true,
+              isGuarded: isStrict || uploads.every(({ isGuarded }) => isGuarded),
+              ending: end?.ending ?? "unknown",
+              endedAt: end?.at ?? Infinity,
+              timestamp: uploads.at(-1)?.signatures[0]?.timestamp ?? 0,
+            })),
+          signatures: acceptedSignaturesAt(cluster, path),
+          results: servers.flatMap((host) => {
+            const image = committedImageAt(cluster, host, path);
+            const content = image === null ? null : cluster.oracle.clientReads.contentOf(path, image);
+            return content === null ? [] : [{ host, content }];
+          }),
+        });
+    },
+  };
+}
+
+/** Returns a generous limit for a change: each attempt may use its deadline to read, upload and await convergence. */
+function durationMaxOf({ deadline, redo, think }: ChangeVerb): number {
+  return think + (redo + 2) * (4 * deadline + 10 * SECOND);
+}

@@ -1,0 +1,172 @@
+/**
+ * The simulator's interpreter for the kernel's update routines (`kernel/client/update/routine.ts`).
+ *
+ * A routine runs several state machines at once, but a simulated process has only one. This machine therefore contains
+ * the others, and renumbers their operations and connections so that they do not collide.
+ */
+import type { Machine } from "../../../adapters/runtime/ports.ts";
+import type { Effect } from "../../../kernel/boundary/effect.ts";
+import type { Event } from "../../../kernel/boundary/event.ts";
+import { parseJsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";
+import type { TaskKind, TaskOf, UpdateRoutine, UpdateTasks } from "../../../kernel/client/update/routine.ts";
+import { assert, unreachable } from "../../../kernel/core/base/assert.ts";
+import type { ConnId, MonoMs, Now, OpId } from "../../../kernel/core/model/ids.ts";
+
+/** A state machine that performs one task. `result` is called after it has emitted `stopped`. */
+export type TaskMachine<Kind extends TaskKind> = Machine & {
+  readonly state: object;
+  result(): UpdateTasks[Kind]["result"];
+};
+
+type MachineFactory<Kind extends TaskKind> = (
+  request: UpdateTasks[Kind]["request"],
+  now: Now,
+) => TaskMachine<Kind>;
+
+export type TaskMachineFactories = { readonly [Kind in "read" | "survey" | "upload"]: MachineFactory<Kind> };
+
+type RunningTask = {
+  readonly machine: Machine & { readonly state: object };
+  readonly finish: () => void;
+  /** The process-wide ID of each connection, by the ID that the task's machine gave it. */
+  readonly conns: Map<ConnId, ConnId>;
+};
+
+const IDLE_MS = 3_600_000;
+
+/** Returns a machine that runs the routine, and then emits the effects of `onResult` and stops. */
+export function createRoutineMachine<Result>(
+  routine: UpdateRoutine<Result>,
+  machines: TaskMachineFactories,
+  onResult: (result: Result) => readonly Effect[],
+): Machine & { inspect(): object } {
+  const factories: { readonly [Kind in TaskKind]: MachineFactory<Kind> } = {
+    ...machines,
+    resolve: ({ name }) =>
+      singleRequest(
+        (op) => ({ kind: "resolve", op, name }),
+        (event) => (event.kind === "resolved" ? event.addresses : []),
+      ),
+    page: ({ address, target }) =>
+      singleRequest(
+        (op) => ({ kind: "http_get", op, address, path: target }),
+        (event) => (event.kind === "http_got" ? parseJsonPage(event.body) : null),
+      ),
+  };
+  const running = new Map<TaskOf<TaskKind>, RunningTask>();
+  const operations = new Map<OpId, { readonly task: TaskOf<TaskKind>; readonly op: OpId }>();
+  const connections = new Map<ConnId, { readonly task: TaskOf<TaskKind>; readonly conn: ConnId }>();
+  let [nextOp, nextConn] = [1, 1];
+  let waitsUntil = 0;
+  let hasEnded = false;
+
+  function start<Kind extends TaskKind>(task: TaskOf<Kind>, now: Now, out: Effect[]): void {
+    const machine = factories[task.kind](task.request, now);
+    running.set(task, { machine, finish: () => void (task.result = machine.result()), conns: new Map() });
+    feed(task, { kind: "wake" }, now, out);
+  }
+
+  function feed(task: TaskOf<TaskKind>, event: Event, now: Now, out: Effect[]): void {
+    const own = running.get(task);
+    if (own === undefined) return;
+    for (const effect of own.machine.step(event, now)) {
+      if (effect.kind === "stopped") {
+        running.delete(task);
+        for (const conn of own.conns.values())
+          if (connections.delete(conn)) out.push({ kind: "close", conn });
+        return own.finish();
+      }
+      if ("op" in effect) {
+        const op = nextOp++ as OpId;
+        operations.set(op, { task, op: effect.op });
+        out.push({ ...effect, op });
+      } else if ("conn" in effect) {
+        if (effect.kind === "dial") {
+          own.conns.set(effect.conn, nextConn as ConnId);
+          connections.set(nextConn as ConnId, { task, conn: effect.conn });
+          nextConn += 2; // outgoing connections have odd IDs
+        }
+        const conn = own.conns.get(effect.conn);
+        assert(conn !== undefined, "a client uses only connections that it has dialled");
+        out.push({ ...effect, conn });
+      } else out.push(effect);
+    }
+  }
+
+  function route(event: Event, now: Now, out: Effect[]): void {
+    if ("op" in event) {
+      const owner = operations.get(event.op);
+      if (event.kind !== "disk_moves") operations.delete(event.op);
+      if (owner !== undefined) feed(owner.task, { ...event, op: owner.op }, now, out);
+    } else if ("conn" in event) {
+      const owner = connections.get(event.conn);
+      if (event.kind === "conn_closed") connections.delete(event.conn);
+      if (owner !== undefined) feed(owner.task, { ...event, conn: owner.conn }, now, out);
+    } else if (event.kind === "wake")
+      for (const [task, { machine }] of running)
+        if (machine.wakeAt() <= now.mono) feed(task, event, now, out);
+  }
+
+  /** Performs the routine's steps until it waits or returns. */
+  function resume(now: Now, out: Effect[]): void {
+    for (;;) {
+      const next = routine.next(now.mono);
+      if (next.done === true) {
+        hasEnded = true;
+        return void out.push(...onResult(next.value), { kind: "stopped" });
+      }
+      const step = next.value;
+      switch (step.kind) {
+        case "wait":
+          waitsUntil = Math.min(step.until, now.mono + IDLE_MS);
+          return;
+        case "start":
+          start(step.task, now, out);
+          break;
+        case "stop":
+          feed(step.task, { kind: "stop" }, now, out);
+          break;
+        case "local":
+          step.work();
+          break;
+        case "now":
+        case "notify":
+          break;
+        default:
+          unreachable(step);
+      }
+    }
+  }
+
+  return {
+    step(event, now) {
+      const out: Effect[] = [];
+      if (hasEnded) return out;
+      route(event, now, out);
+      resume(now, out);
+      return out;
+    },
+    wakeAt() {
+      const times = Array.from(running.values(), ({ machine }) => machine.wakeAt());
+      return (hasEnded ? Number.MAX_SAFE_INTEGER : Math.min(waitsUntil, ...times)) as MonoMs;
+    },
+    inspect: () => ({ tasks: Array.from(running.values(), ({ machine }) => machine.state) }),
+  };
+}
+
+/** Returns a machine that emits one request when it starts, and stops at the response. */
+function singleRequest<Result>(
+  request: (op: OpId) => Effect,
+  parse: (response: Event) => Result,
+): Machine & { readonly state: object; result(): Result } {
+  let response: Event = { kind: "wake" };
+  return {
+    state: {},
+    step(event) {
+      response = event;
+      return [event.kind === "wake" ? request(1 as OpId) : { kind: "stopped" }];
+    },
+    wakeAt: () => Number.MAX_SAFE_INTEGER as MonoMs,
+    result: () => parse(response),
+  };
+}
