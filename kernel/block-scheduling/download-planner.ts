@@ -21,10 +21,24 @@ import type { Request } from "../core/wire/messages/message-types.ts";
 import { MASK_INDEX, MASK_WHOLE } from "../core/wire/packets/packet-codec.ts";
 import { requestBlockBatch } from "./blocks/block-transfer.ts";
 import { isSearchingShiftedBlocks, deferShiftedBlocks, planDeltaTransfer } from "./blocks/delta-transfer.ts";
+import {
+  advanceDeltaBatches,
+  type BatchCandidates,
+  endDeltaBatches,
+  startDeltaBatch,
+} from "./deltas/delta-batch.ts";
+import {
+  deltaPatienceMsOf,
+  hasDeltaSupplier,
+  isDeltaCandidate,
+  suppliesDeltas,
+} from "./deltas/delta-policy.ts";
+import { awaitsBasis } from "./deltas/prepare-basis.ts";
 import { countCopies } from "./sources/neighbours.ts";
 import { deferDuplicateBlocks, planDuplicateCopies } from "./blocks/deduplication.ts";
 import {
   type BlockSourceId,
+  type BlockSlots,
   allStored,
   countSlots,
   createSlots,
@@ -38,6 +52,7 @@ import {
   mayHaveSlice,
   updateSources,
 } from "./sources/source-selection.ts";
+import { awaitsSharedIndex, indexLimitFor } from "./sources/index-sharing.ts";
 import { inFlightLimitOf } from "./sources/request-sizing.ts";
 import { scheduleRequests } from "./scheduler.ts";
 import {
@@ -108,8 +123,11 @@ function planIndex(
     return;
   }
   const ready = [...download.sources.values()].filter((source) => view.now >= source.notBefore);
-  const known = ready.filter((source) => source.client || ((source.mask ?? 0) & MASK_INDEX) !== 0);
-  const eligible = known.length > 0 ? known : view.now >= download.probeAt ? ready : [];
+  const isShared = awaitsSharedIndex(download, view);
+  const known = ready.filter((source) =>
+    source.client ? !isShared : ((source.mask ?? 0) & MASK_INDEX) !== 0,
+  );
+  const eligible = known.length > 0 || isShared ? known : view.now >= download.probeAt ? ready : [];
   const others = eligible.filter((source) => source.holder !== timedOutSource);
   const from = others.length > 0 ? others : eligible;
   const connected = from.filter((source) => source.connected);
@@ -124,13 +142,14 @@ function planIndex(
     const request: Request = { type: "GetIndex", image: download.pending.image, hint: download.path };
     const sums = download.deltaBase?.sums ?? null;
     const purpose = { kind: "index", holder } as const;
+    const limit = indexLimitFor(download, source, view);
     if (sums === null) out.push({ kind: "ask", download, purpose, request });
     else
       out.push({
         kind: "ask",
         download,
         purpose: { ...purpose, hasSums: true },
-        request: { ...request, sums },
+        request: { ...request, sums, ...(limit === null ? {} : { limit }) },
       });
   }
 }
@@ -160,6 +179,7 @@ export function requestStagePreparation(
     wall: view.wall,
     ...(view.supportsNonUtf8Names() ? {} : { textOnly: true }),
     ...(view.isDeltaTransferEnabled ? { movedBytesMin: view.limits.movedBytesMin } : {}),
+    ...(view.areBlockDeltasEnabled ? { shiftedTails: true } : {}),
   };
   out.push({ kind: "disk", download, purpose: { kind: "prepare" }, request });
 }
@@ -259,6 +279,7 @@ export function openSlots(download: Download, index: PackedIndex, view: Download
   const blocks = new Uint32Array(count);
   for (let block = 0, slot = 0; slot < count; block++) if (isWanted(block)) blocks[slot++] = block;
   download.blocks = blocks;
+  download.deltas = { kind: "undecided" };
   download.slots = createSlots(blocks.length, view.prng, (slot) => hasStored(download, blocks[slot] ?? 0));
   download.isFromScratch = blocks.length === index.blockCount;
   deferDuplicateBlocks(download, download.slots);
@@ -274,6 +295,7 @@ function planBlocks(download: Download, view: DownloadContext, out: DownloadOutp
   assert(slots !== null, "a download in the blocks phase has slots");
   if (allStored(slots)) {
     if (download.early !== null) return;
+    endDeltaBatches(download, view);
     if (view.waitsForCheck(download)) requestStageFinalisation(download, view, out);
     else requestCommit(download, view, out);
     return;
@@ -281,13 +303,15 @@ function planBlocks(download: Download, view: DownloadContext, out: DownloadOutp
   if (download.index !== null) planDuplicateCopies(download, slots, download.index, out);
   if (view.limits.blocksInflightMax === 0) return; // The bandwidth limit is reached.
   refreshSources(download, view);
+  if (download.index !== null && awaitsBasis(download, slots, download.index, view, out)) return;
+  advanceDeltaBatches(download, view, out);
   const inFlightLimit = inFlightLimitOf(download, slots, view);
   const isBusy = (): boolean => slots.inFlightBytes > 0;
   const { all: neighbours } = download.neighbours;
   if (neighbours.size > 0) scheduleRequests(download, slots, view, out);
   // Fall back to other sources if the neighbours have not supplied a block for a while.
-  const isFallback =
-    neighbours.size === 0 || (!isBusy() && view.now - download.lastProgressAt >= SOURCE_FALLBACK_MS);
+  const patienceMs = Math.max(SOURCE_FALLBACK_MS, deltaPatienceMsOf(download));
+  const isFallback = neighbours.size === 0 || (!isBusy() && view.now - download.lastProgressAt >= patienceMs);
   const isExcluded = (source: DownloadSource): boolean => !isFallback && (source.client || source.announces);
   if (!isFallback && download.scheduler.coversAllSources) return;
   if (isBusy() && inFlightLimit - slots.inFlightBytes < view.limits.blocksTogether * CREDIT_UNIT_BYTES)
@@ -300,11 +324,26 @@ function planBlocks(download: Download, view: DownloadContext, out: DownloadOutp
       if (slot === null) break;
       const aligned = download.isFromScratch;
       const probing = isFallback && (!isSmall || view.now >= download.probeAt);
-      const criteria = { aligned, isSmall, probing, isExcluded };
+      // A delta is worth waiting for, so other sources are not used while a complete source supplies deltas.
+      const wantsDelta = isDeltaCandidate(download, slot);
+      const lacksDeltas = ({ holder }: DownloadSource): boolean => !suppliesDeltas(download, holder, view);
+      const isDeltaOnly = wantsDelta && hasDeltaSupplier(download, view);
+      const criteria = {
+        aligned,
+        isSmall,
+        probing: probing && !isDeltaOnly,
+        isExcluded: (source: DownloadSource) => isExcluded(source) || (isDeltaOnly && lacksDeltas(source)),
+      };
       const source = bestSource(download.sources, slice, criteria, view);
       if (source === null) break;
       const has = mayHaveSlice(source, slice, aligned);
       if (!has) download.probeAt = (view.now + PROBE_MS) as MonoMs;
+      if (has && wantsDelta && !lacksDeltas(source)) {
+        out.push(
+          startDeltaBatch(download, slot, source, deltaCandidatesOf(download, slots, source, slice), view),
+        );
+        continue;
+      }
       const isMany = has && !source.needsSingleRequests && view.supportsBatches(source.holder);
       const bytesMax = isMany ? inFlightLimit - slots.inFlightBytes : 0;
       out.push(requestBlockBatch(download, slots, slot, source, bytesMax, view));
@@ -315,6 +354,22 @@ function planBlocks(download: Download, view: DownloadContext, out: DownloadOutp
   if (idleMs >= view.limits.abandonMs && !hasViableSource(download.sources, missingSlicesOf(download))) {
     out.push({ kind: "aborted", download, reason: "cluster_abort_no_file_source" });
   }
+}
+
+/** Lets a delta batch span all slices if its source has the whole image, because each batch costs several round trips. */
+function deltaCandidatesOf(
+  download: Download,
+  slots: BlockSlots,
+  { mask }: DownloadSource,
+  slice: number,
+): BatchCandidates {
+  const isComplete = mask === MASK_WHOLE;
+  const heads = (): readonly (number | null)[] =>
+    (isComplete ? slots.order : [slice]).map((each) => nextWanted(slots, each));
+  return {
+    mayExtend: () => isComplete,
+    nextSlot: () => heads().find((slot) => slot !== null && isDeltaCandidate(download, slot)) ?? null,
+  };
 }
 
 /**

@@ -22,6 +22,7 @@ import {
   countSlots,
   sliceMaskOf,
 } from "./blocks/block-states.ts";
+import type { BlockDeltas } from "./deltas/delta-state.ts";
 import type { Neighbour, Neighbours } from "./sources/neighbours.ts";
 import type { SourceCandidate, DownloadSource, DownloadSources } from "./sources/source-selection.ts";
 import type { CrossZoneState } from "./sources/zones.ts";
@@ -134,6 +135,8 @@ export type Download = {
    * delta fails to apply.
    */
   deltaBase: { readonly image: PackedIndex["image"]; sums: Uint8Array | null } | null;
+  /** Until this time, the index is awaited from a neighbour (`sources/index-sharing.ts`). Null before that wait. */
+  sharedIndexUntil: MonoMs | null;
   /** Memory in bytes that this download needs for its index, or 0 if that is not known yet. */
   indexBytes: number;
   slots: BlockSlots | null;
@@ -143,6 +146,8 @@ export type Download = {
   stored: Uint8Array;
   readonly duplicates: DeduplicationState;
   readonly deltaTransfer: DeltaTransferState;
+  /** State for rebuilding blocks from pieces of the old version. It is reset together with `slots`. */
+  deltas: BlockDeltas;
   /**
    * True if no local data was reused, so that our slices match those of every other server that started from scratch.
    */
@@ -269,6 +274,8 @@ export type DownloadDiskPurpose =
       readonly holder: BlockSourceId;
       readonly bytes: number;
     }
+  | { readonly kind: "basis"; readonly op: OpId }
+  | { readonly kind: "delta"; readonly batch: OpId }
   | { readonly kind: "repeat"; readonly slots: readonly number[]; readonly op: OpId }
   | { readonly kind: "search"; readonly slots: readonly number[]; readonly op: OpId; readonly block: number };
 
@@ -276,6 +283,14 @@ export type DownloadDiskPurpose =
 export type DownloadRequestPurpose =
   | { readonly kind: "index"; readonly holder: BlockSourceId; readonly hasSums?: true }
   | { readonly kind: "sums"; readonly holder: BlockSourceId; readonly range: number }
+  /** A request of a delta batch. The response must have the same `type`, and exactly `bytes` bytes of data. */
+  | {
+      readonly kind: "delta";
+      readonly holder: BlockSourceId;
+      readonly batch: OpId;
+      readonly type: Request["type"];
+      readonly bytes: number;
+    }
   /**
    * A request for blocks. It stores block numbers instead of slot numbers, because slots are renumbered after a disk
    * error.
@@ -344,6 +359,10 @@ export type DownloadContext = {
   readonly isDeltaTransferEnabled: boolean;
   /** Returns true if the source supports requests for weak checksums. */
   supportsChecksums(holder: BlockSourceId): boolean;
+  /** True unless the `block-deltas` feature is disabled on this server. */
+  readonly areBlockDeltasEnabled: boolean;
+  /** Returns true if the source supports the `block-deltas` feature. */
+  supportsDeltas(holder: BlockSourceId): boolean;
   /** Returns true if every listed server supports non-UTF-8 file names. */
   supportsNonUtf8Names(): boolean;
   /** Returns true if the indexes of all running downloads fit the memory budget. */

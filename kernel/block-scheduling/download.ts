@@ -45,6 +45,7 @@ import {
   buildBlockRequest,
 } from "./blocks/block-transfer.ts";
 import { createNeighbours, recordAnnouncement, retractBlock } from "./sources/neighbours.ts";
+import { startAwaitingSharedIndex } from "./sources/index-sharing.ts";
 import { createCrossZoneState } from "./sources/zones.ts";
 import {
   createDeltaTransfer,
@@ -52,6 +53,8 @@ import {
   storeChecksums,
   handleChecksumFailure,
 } from "./blocks/delta-transfer.ts";
+import { handleDeltaData, handleDeltaDiskResult, handleDeltaFailure } from "./deltas/delta-batch.ts";
+import { handleBasis } from "./deltas/prepare-basis.ts";
 import { handleDuplicateCopyResult, createDeduplication } from "./blocks/deduplication.ts";
 import { type BlockSourceId, SLOT_BYTES } from "./blocks/block-states.ts";
 import { type DownloadSource, recordSourceFailure } from "./sources/source-selection.ts";
@@ -137,12 +140,14 @@ export function startDownload(
     text: null,
     uploadedIndex: null,
     deltaBase: null,
+    sharedIndexUntil: null,
     indexBytes: 0,
     slots: null,
     blocks: new Uint32Array(0),
     stored: new Uint8Array(0),
     duplicates: createDeduplication(),
     deltaTransfer: createDeltaTransfer(),
+    deltas: { kind: "undecided" },
     isFromScratch: false,
     sources: new Map(),
     scheduler: {
@@ -285,6 +290,13 @@ export function handleDownloadDiskResult(
     case "search":
       if (!handleSearchResult(download, purpose, result, view, out)) backOff(download, result, view, out);
       break;
+    case "basis":
+      handleBasis(download, purpose.op, result, view);
+      break;
+    case "delta":
+      if (!handleDeltaDiskResult(download, purpose.batch, result, view, out))
+        backOff(download, result, view, out);
+      break;
     case "ready":
       if (!result.ok || result.value.kind !== "ready") {
         recordStageFailure(download, result);
@@ -395,6 +407,7 @@ function freeMemory(download: Download): void {
   download.index = null;
   download.text = null;
   download.slots = null;
+  download.deltas = { kind: "undecided" };
   download.blocks = new Uint32Array(0);
   if (download.early !== null) {
     Object.assign(download.early, { isIndexStored: false, isPreparing: false, held: [] });
@@ -419,7 +432,7 @@ function rejectIndex(download: Download, detail: string, view: DownloadContext, 
   download.phase = { kind: "asking", holder: null, until: view.now };
 }
 
-/** Handles a response that carries the requested index or blocks. */
+/** Handles a response that carries the requested index, blocks or part of a block delta. */
 export function handleDataResponse(
   download: Download,
   purpose: Exclude<DownloadRequestPurpose, { kind: "sums" }>,
@@ -429,6 +442,7 @@ export function handleDataResponse(
 ): readonly DownloadOutput[] {
   const out: DownloadOutput[] = [];
   if (purpose.kind === "index") startVerifyingIndex(download, purpose.holder, data, out);
+  else if (purpose.kind === "delta") handleDeltaData(download, purpose.batch, data, view, out);
   else handleBlockResponse(download, purpose, presentBits, data, view, out);
   planDownload(download, view, out);
   return out;
@@ -449,6 +463,13 @@ export function handleDeltaResponse(
     out.push({ kind: "disk", download, purpose: { kind: "join" }, request });
   } else rejectIndex(download, "received an index delta that was not requested", view, out);
   planDownload(download, view, out);
+  return out;
+}
+
+/** Handles the uploader's response that the index exceeds the limit in our request. */
+export function handleIndexOverLimit(download: Download, view: DownloadContext): readonly DownloadOutput[] {
+  const out: DownloadOutput[] = [];
+  startAwaitingSharedIndex(download, view, out);
   return out;
 }
 
@@ -521,8 +542,9 @@ export function handleRequestFailure(
   view: DownloadContext,
 ): readonly DownloadOutput[] {
   const out: DownloadOutput[] = [];
-  if (purpose.kind === "sums") {
-    handleChecksumFailure(download, purpose.holder, cause === "refused", view);
+  if (purpose.kind === "sums" || purpose.kind === "delta") {
+    if (purpose.kind === "delta") handleDeltaFailure(download, purpose.batch, cause, view);
+    else handleChecksumFailure(download, purpose.holder, cause === "refused", view);
     planDownload(download, view, out);
     return out;
   }

@@ -20,6 +20,8 @@ import type { MonoMs } from "../core/model/ids.ts";
 import { type Prng, randomBelow } from "../core/base/prng.ts";
 import { BLOCKS_RESPONSE_BYTES_MAX, BLOCKS_PER_REQUEST_MAX, CREDIT_UNIT_BYTES } from "../core/wire/limits.ts";
 import { requestSlots, buildBlockRequest, markSlotRequested } from "./blocks/block-transfer.ts";
+import { startDeltaBatch } from "./deltas/delta-batch.ts";
+import { deltaPatienceMsOf, isDeltaCandidate, suppliesDeltas } from "./deltas/delta-policy.ts";
 import { type Neighbour, hasBlock } from "./sources/neighbours.ts";
 import {
   type PieceLayout,
@@ -185,7 +187,8 @@ function requestOtherShares(
 ): void {
   if (source.inflight > 0 || isFull(download, slots, view)) return;
   source.shareDoneAt ??= view.now;
-  if (view.now - source.shareDoneAt < OTHER_SHARES_DELAY_FACTOR * source.responseMs) return;
+  const delayMs = Math.max(OTHER_SHARES_DELAY_FACTOR * source.responseMs, deltaPatienceMsOf(download));
+  if (view.now - source.shareDoneAt < delayMs) return;
   const slot = pickRarestBlock(download, slots, null, view.prng);
   if (slot === null) return;
   const copiesOf = (block: number): number => download.neighbours.copies[block] ?? 0;
@@ -229,7 +232,8 @@ function requestFromNeighbours(
   if (download.peerBlocksInFlight >= scheduler.windowBlocks) return "enough";
   const perNeighbourMax = Math.max(largestBatch, Math.ceil(windowBlocks / Math.max(1, neighbours.all.size)));
   const free: FollowedSource[] = [];
-  const isStuck = slots.inFlightBytes === 0 && view.now - download.lastProgressAt >= SOURCE_FALLBACK_MS;
+  const patienceMs = Math.max(SOURCE_FALLBACK_MS, deltaPatienceMsOf(download));
+  const isStuck = slots.inFlightBytes === 0 && view.now - download.lastProgressAt >= patienceMs;
   const isOpen = isCrossZoneUnrestricted(crossZone, isStuck, view.now);
   for (const pair of scheduler.followed) {
     const { source, neighbour } = pair;
@@ -395,6 +399,14 @@ function buildBatch(
 ): DownloadOutput {
   const { index, blocks } = download;
   assert(index !== null, "blocks are only requested once the index is loaded");
+  const hasDeltas = suppliesDeltas(download, source.holder, view);
+  if (hasDeltas && isDeltaCandidate(download, chosen)) {
+    const isShared = (source.part?.parts ?? 1) > 1;
+    const mayExtend = (first: number, slot: number): boolean =>
+      isAvailable(blocks[slot] ?? 0) &&
+      (!isShared || pieceOf?.(blocks[slot] ?? 0) === pieceOf?.(blocks[first] ?? 0));
+    return startDeltaBatch(download, chosen, source, { mayExtend, nextSlot }, view);
+  }
   if (source.needsSingleRequests || !view.supportsBatches(source.holder))
     return requestSlots(download, slots, [chosen], source, view);
   const lengthOf = (slot: number): number => locateBlock(index, blocks[slot] ?? 0).length;
@@ -410,7 +422,10 @@ function buildBatch(
   for (let next: number | null = chosen; next !== null && bytesLeft >= lengthOf(next); ) {
     const piece = pieceOf?.(blocks[next] ?? 0);
     const isOpen = (slot: number): boolean =>
-      isWanted(slots, slot) && isAvailable(blocks[slot] ?? 0) && pieceOf?.(blocks[slot] ?? 0) === piece;
+      isWanted(slots, slot) &&
+      !(hasDeltas && isDeltaCandidate(download, slot)) &&
+      isAvailable(blocks[slot] ?? 0) &&
+      pieceOf?.(blocks[slot] ?? 0) === piece;
     const before = batch.length;
     let first = next;
     const boundary = next - (next % alignment);

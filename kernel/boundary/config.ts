@@ -190,11 +190,13 @@ export const DEFAULT_LIMITS = {
   // than 10% behind.
   longRequestsMin: 30,
   followBlocksMin: 64, // smaller downloads are not worth connecting to neighbours
-  differenceBytesMin: 64 * 1024, // minimum size of the previous index for a delta transfer to pay off
+  differenceBytesMin: 12 * 1024, // minimum size of the previous index for a delta transfer to pay off
   movedBytesMin: 4 * 1024 * 1024, // Minimum missing bytes in a file before we search its old version for moved blocks.
   // When searching an older file for moved blocks, stop trying every byte offset after this many bytes without a match,
   // and only try samples.
   sampledAfterBytes: 2 * 1024 * 1024,
+  deltaBytesMin: 48 * 1024, // with fewer missing bytes, the round trips of block deltas cost more than they save
+  basisBytesMax: 256 * 1024 * 1024, // maximum old data that one download reads to find pieces of its missing blocks
   sourcesMax: 16, // maximum sources used concurrently for one image
   requestMs: 10_000, // request timeout, after which another source is tried
   indexFetchMs: 90_000, // timeout for fetching an index, as in ciruela 0.6.12

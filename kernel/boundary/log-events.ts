@@ -79,6 +79,7 @@ export const LOG_EVENTS = {
   download_stalled: { level: "debug", members: ["path"] },
   block_refused: { level: "warn", members: ["path", "holder"] },
   block_retried: { level: "debug", members: ["path", "holder"] },
+  delta_refused: { level: "info", members: ["path", "holder", "blocks"] },
   difference_refused: { level: "info", members: ["path", "holder", "detail"] },
   index_refused: { level: "warn", members: ["path", "holder", "detail"] },
   canary_failed: { level: "warn", members: ["path", "image", "machine"] },

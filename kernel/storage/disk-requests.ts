@@ -12,8 +12,10 @@
  */
 import type { UploadMode } from "../reconciliation/version.ts";
 import type { BlockHash, ImageId, UnixMs, VPath } from "../core/model/ids.ts";
+import type { Basis } from "../core/delta/basis.ts";
+import type { SummaryFormat } from "../core/delta/summaries.ts";
 import type { IndexBody } from "../core/index/builder.ts";
-import type { PackedIndex } from "../core/index/packed.ts";
+import type { HashName, PackedIndex } from "../core/index/packed.ts";
 import type { ParsedIndexText } from "../core/index/format/incremental-parse.ts";
 import type { FileRange, HashedFileRanges } from "../core/index/blocks/file-ranges.ts";
 import type { ReusableIndexText } from "../core/index/format/print.ts";
@@ -183,6 +185,8 @@ type DiskRequestFields = {
      * exists locally.
      */
     movedBytesMin?: number;
+    /** If set, the end of a file whose size has changed is copied from its shifted position in the older version. */
+    shiftedTails?: true;
     /**
      * Reserved disk space. Blocks are copied from other trees only if everything that the stage still needs fits into
      * it.
@@ -236,6 +240,44 @@ type DiskRequestFields = {
   sum_blocks: { place: ImageLocation; image: ImageId; block: number };
   /** Computes the weak checksums of a range of a file in a client's source directory. */
   sum_source: FileRange & { root: RootName };
+  /**
+   * Selects the data of the `older` image in which block deltas look for pieces, up to `bytesMax`, and computes its
+   * anchors. `stored` is the bitmap of the blocks that the stage already has.
+   */
+  build_basis: {
+    place: ImageLocation;
+    image: ImageId;
+    older: { readonly path: VPath; readonly image: ImageId };
+    stored: Uint8Array;
+    bytesMax: number;
+  };
+  /**
+   * Searches the tree at `older` for pieces of `size` bytes. Each search takes the next `pieces` checksums of `sums`, and
+   * reads only its `windows`.
+   */
+  match_pieces: {
+    place: ImageLocation;
+    older: VPath;
+    size: number;
+    sums: Uint8Array;
+    searches: readonly { readonly pieces: number; readonly windows: readonly FileRange[] }[];
+  };
+  /** Rebuilds blocks from the tree at `older`, and writes those that match their hashes to the stage. */
+  rebuild_blocks: {
+    place: ImageLocation;
+    stage: string;
+    older: VPath;
+    recipes: readonly BlockRecipe[];
+    hashName: HashName;
+    /** The expected hash of each block, 32 bytes each. */
+    hashes: Uint8Array;
+    /** The literal bytes that fill the gaps between the copies of all blocks, concatenated. */
+    bytes: Uint8Array;
+  };
+  /** Computes the anchors or checksums of ranges in a stage, or in the committed tree if `stage` is null. */
+  summarise_blocks: BlockRanges & { place: ImageLocation; stage: string | null; format: SummaryFormat };
+  /** Computes the anchors or checksums of ranges in a client's source directory. */
+  summarise_sources: BlockRanges & { root: RootName; format: SummaryFormat };
   /**
    * Returns the modification times of up to `MTIMES_PER_RESPONSE` entries of a committed image, starting at `from`, as
    * `MTIME_BYTES` bytes each.
@@ -418,6 +460,18 @@ export type BlockRanges = {
   readonly lengths: readonly number[];
 };
 
+/** The position of a block in the stage, and the ranges of it that an old version supplies, in ascending order. */
+export type BlockRecipe = FileRange & { readonly copies: readonly OldCopy[] };
+/** The bytes [`start`, `end`) of a block, which an old version has at `offset` in `file`. */
+export type OldCopy = {
+  readonly start: number;
+  readonly end: number;
+  readonly file: ByteString;
+  readonly offset: number;
+};
+/** For each piece: the number of the window in which it was found, counted from 1 (or 0), and its offset there. */
+export type PieceMatches = { readonly windows: Uint8Array; readonly offsets: Uint32Array };
+
 /**
  * The destination of a client's local copy: `name` in the directory `root`. It is assembled next to that name, in the
  * stage `stage`.
@@ -475,7 +529,9 @@ export type DiskValue =
   | { readonly kind: "scrubbed"; readonly wrong: string | null }
   /** Weak checksums (`SUM_BYTES` per block), or the section checksums of an index. */
   | { readonly kind: "sums"; readonly sums: Uint8Array }
-  /** Bitmap of the file's blocks that the search found and copied into the stage. */
+  | ({ readonly kind: "basis" } & Basis)
+  | ({ readonly kind: "matches" } & PieceMatches)
+  /** Bitmap of the blocks that a search found, or that were rebuilt, and that are now in the stage. */
   | { readonly kind: "found"; readonly found: Uint8Array }
   /**
    * A prepared stage. `stored` is a bitmap, least significant bit first, of the blocks that are present and verified.

@@ -35,6 +35,10 @@ import {
   checksumCommittedFile,
   checksumSourceFile,
 } from "./reuse/shifted-block-search.ts";
+import { buildBasis } from "./deltas/build-basis.ts";
+import { matchPieces } from "./deltas/match-pieces.ts";
+import { rebuildBlocks } from "./deltas/rebuild-blocks.ts";
+import { summariseBlocks, summariseSources } from "./deltas/summarise-ranges.ts";
 import { parseTag } from "./io/on-disk-names.ts";
 import { transferableIndex } from "./database/parsed-index-cache.ts";
 import { abortUpload, deleteReplacedTree, writeUploadRecord, putState } from "./database/state-files.ts";
@@ -164,6 +168,7 @@ const done = (): DiskValue => DONE;
 const identity = (value: DiskValue): DiskValue => value;
 const bytes = (bytes: Uint8Array): DiskValue => ({ kind: "bytes", bytes });
 const sums = (sums: Uint8Array): DiskValue => ({ kind: "sums", sums });
+const found = (found: Uint8Array): DiskValue => ({ kind: "found", found });
 const index = (parsed: PackedIndex): DiskValue => ({ kind: "index", index: transferableIndex(parsed) });
 /** Returns a result builder that tags the fields of the routine's return value with `kind`. */
 function tagged<Kind extends DiskValue["kind"]>(kind: Kind) {
@@ -209,13 +214,13 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   write_block: row(SHARED_PATH, WRITES_BLOCKS, (_, request) => writeBlock(request), done),
   write_blocks: row(SHARED_PATH, WRITES_BLOCKS, (_, request) => writeBlocks(request), done),
   repeat_blocks: row(SHARED_PATH, WRITES, (_, request) => copyDuplicateBlocks(request), done),
-  find_moved: row(
-    SHARED_PATH,
-    WRITES,
-    findShiftedBlocks,
-    (found) => ({ kind: "found", found }),
-    ({ older, image }) => [older.image, image],
-  ),
+  find_moved: row(SHARED_PATH, WRITES, findShiftedBlocks, found, ({ older, image }) => [older.image, image]),
+  build_basis: row(SHARED_PATH, READS, buildBasis, tagged("basis"), ({ older, image }) => [
+    older.image,
+    image,
+  ]),
+  match_pieces: row(SHARED_PATH, READS, (_, request) => matchPieces(request), tagged("matches")),
+  rebuild_blocks: row(SHARED_PATH, WRITES, (_, request) => rebuildBlocks(request), found),
   ready_stage: row(PATH, WRITES, finaliseWithoutCommit, tagged("ready"), ownImageOnly),
   find_written: row(SHARED_PATH, READS, findModifiedPaths, tagged("written"), ownImageOnly),
   commit: row(PATH, WRITES, commitStage, identity, ownImageOnly),
@@ -247,6 +252,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   read_block: row(SHARED_PATH, SERVES_BLOCKS, (_, read) => readBlock(read.place, read.stage, read), bytes),
   read_blocks: row(SHARED_PATH, SERVES_BLOCKS, (_, request) => readBlocks(request), bytes),
   sum_blocks: row(SHARED_PATH, READS, checksumCommittedFile, sums, ownImageOnly),
+  summarise_blocks: row(SHARED_PATH, SERVES, (_, request) => summariseBlocks(request), sums),
   list_times: row(SHARED_PATH, READS, listTimes, bytes, ownImageOnly),
   scrub_shape: row(SHARED_PATH, READS, scrubMetadata, tagged("shape"), ownImageOnly),
   scrub_blocks: row(
@@ -272,6 +278,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   seal_index: row(null, READS, (_, { tree, older }) => sealIndex(tree, older), tagged("sealed")),
   read_source: row(null, SERVES_BLOCKS, (_, request) => readSource(request), bytes),
   read_sources: row(null, SERVES_BLOCKS, (_, request) => readSources(request), bytes),
+  summarise_sources: row(null, SERVES, (_, request) => summariseSources(request), sums),
   sum_source: row(null, READS, (_, request) => checksumSourceFile(request), sums),
   // Downloading an image into a client's local directory.
   check_copy: row(COPY, WRITES, (_, request) => checkDownloadNames(request, request.index), done),

@@ -132,7 +132,8 @@ export function withVersionReads(storage: Storage, version: VersionReader): Stor
   };
   return {
     run(request, done) {
-      const isMixed = request.kind === "read_sources" && request.files.includes(VIRTUAL_VERSION_FILE);
+      const isBatch = request.kind === "read_sources" || request.kind === "summarise_sources";
+      const isMixed = isBatch && request.files.includes(VIRTUAL_VERSION_FILE);
       const isChecksumRequest = request.kind === "sum_source" && request.file === VIRTUAL_VERSION_FILE;
       if (request.kind === "read_source" && request.file === VIRTUAL_VERSION_FILE)
         void readBlock(request.offset).then(done);

@@ -42,6 +42,7 @@ import {
   downloadLocationOf,
   slotOf,
 } from "../download-state.ts";
+import { isDeltaCandidate, suppliesDeltas } from "../deltas/delta-policy.ts";
 import { rewindCrossZoneScan } from "../sources/zones.ts";
 
 /**
@@ -86,6 +87,7 @@ export function requestBlockBatch(
   while (next !== null && batch.length < blocksMax) {
     const { length } = locateBlock(index, blockOf(next));
     if (bytes + length > batchBytesMax) break;
+    if (isDeltaCandidate(download, next) && suppliesDeltas(download, source.holder, view)) break;
     batch.push(next);
     bytes += length;
     next = wantedAfter(slots, next);

@@ -2,7 +2,7 @@
  * The uploader's configuration and state: its sources, its clusters, and one transfer for each pair of upload and
  * cluster.
  */
-import type { Response } from "../../core/wire/messages/message-types.ts";
+import type { DeltaRequest, Response } from "../../core/wire/messages/message-types.ts";
 import type { Limits } from "../../boundary/config.ts";
 import type { Effect } from "../../boundary/effect.ts";
 import type { Features } from "../../core/features/feature.ts";
@@ -384,6 +384,7 @@ export type UploaderOperation =
       readonly request: number;
       readonly source: UploadSource;
       readonly text: Uint8Array;
+      readonly limit: number;
     }
   | {
       readonly kind: "compress";
@@ -445,6 +446,15 @@ export type UploaderOperation =
       readonly request: number;
       readonly source: UploadSource;
       readonly lengths: readonly number[];
+    }
+  | {
+      readonly kind: "delta";
+      readonly conn: ConnId;
+      readonly request: number;
+      readonly source: UploadSource;
+      readonly type: DeltaRequest["type"];
+      /** The size that the response's data must have. */
+      readonly bytes: number;
     }
   | {
       readonly kind: "sums";

@@ -79,6 +79,7 @@ import {
   type UploaderState,
   type UploadJob,
 } from "./state.ts";
+import { handleDeltaRead } from "./source/serve-deltas.ts";
 import { handleChecksumsRead } from "./source/checksums.ts";
 import { transmitResponse } from "./source/send-response.ts";
 import {
@@ -399,6 +400,7 @@ function handleDiskResult(state: UploaderState, op: OpId, result: DiskResult, no
   if (pending === null) return;
   if (pending.kind === "index") return handleIndexDelta(state, pending, result, out);
   if (pending.kind === "blocks") return handleBlocksRead(state, pending, result, out);
+  if (pending.kind === "delta") return handleDeltaRead(state, pending, result, out);
   if (pending.kind === "sums") return handleChecksumsRead(state, pending, result, out);
   if (pending.kind === "block") return handleBlockRead(state, pending, result, out);
   if (pending.kind === "scan") {

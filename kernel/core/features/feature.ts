@@ -15,6 +15,7 @@ export const FEATURES = [
   "short-listings", // partial listings: request a single entry or only the newest entries
   "index-differences", // an index is sent as a delta against one that the requester already has
   "compression", // responses that carry indexes or blocks may be compressed with brotli
+  "block-deltas", // a server rebuilds blocks from pieces of its old version, and fetches only the rest
 ] as const;
 
 export type Feature = (typeof FEATURES)[number];

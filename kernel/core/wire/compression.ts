@@ -4,7 +4,7 @@
  */
 import type { Cbor } from "./cbor/codec.ts";
 import { readCborFields, readUnsigned } from "./cbor/decoders.ts";
-import { INDEX_FRAME_BYTES_MAX, LONG_RESPONSE_BYTES_MAX } from "./limits.ts";
+import { BLOCKS_RESPONSE_BYTES_MAX, INDEX_FRAME_BYTES_MAX, LONG_RESPONSE_BYTES_MAX } from "./limits.ts";
 import type { DataEncoding, Response } from "./messages/message-types.ts";
 
 /** The responses that may be compressed, each with the maximum length of its decompressed data. */
@@ -13,6 +13,7 @@ export const COMPRESSIBLE_RESPONSES: ReadonlyMap<string, number> = new Map<Respo
   ["GetIndexAt", INDEX_FRAME_BYTES_MAX],
   ["GetBlock", LONG_RESPONSE_BYTES_MAX],
   ["GetBlocks", LONG_RESPONSE_BYTES_MAX],
+  ["GetPieces", BLOCKS_RESPONSE_BYTES_MAX],
 ]);
 
 export type DataResponse = Extract<Response, { readonly data: unknown }> & { readonly data: Uint8Array };

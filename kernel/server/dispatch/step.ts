@@ -42,7 +42,7 @@ import { handleKeepListChange, handleRemovalResult } from "../maintenance/retent
 import { createRetentionState } from "../state/maintenance/retention.ts";
 import { handleRecheckResult, handleScrubResult } from "../maintenance/scrub/repairs.ts";
 import { createScrubState } from "../state/maintenance/scrub.ts";
-import { handleBlocksRead, handleIndexLoaded } from "../replication/serving/serve-blocks.ts";
+import { handleBlocksRead, handleIndexLoaded, isReadFromImage } from "../replication/serving/serve-blocks.ts";
 import { handleIndexRead } from "../replication/serving/serve-indexes.ts";
 import { createServingState } from "../state/replication/serving.ts";
 import { createRuntimeState, type NodeState } from "../state/node-state.ts";
@@ -98,6 +98,7 @@ import { recordPeerClock } from "../cluster/membership/clock-skew.ts";
 import { handleDecompressed } from "../../rpc/compression.ts";
 import { transmitResponse } from "../replication/serving/send-response.ts";
 import { markFrameSent } from "../../rpc/flow-control.ts";
+import { handleDeltaRead } from "../replication/serving/serve-deltas.ts";
 import { handleChecksumsRead } from "../replication/serving/serve-checksums.ts";
 import { handleTimesRead } from "../replication/serving/serve-mtimes.ts";
 import { startProbingPeer, handleProbeResult } from "../monitoring/stalls/connectivity-probes.ts";
@@ -336,6 +337,8 @@ function handleDiskResult(node: NodeState, op: OpId, result: DiskResult): void {
     }
     case "serve_blocks":
       return handleBlocksRead(node, waiting, result);
+    case "serve_delta":
+      return handleDeltaRead(node, waiting, result, isReadFromImage(node, waiting));
     case "serve_sums":
       return handleChecksumsRead(node, waiting, result);
     case "serve_times":

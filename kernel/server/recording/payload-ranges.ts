@@ -3,7 +3,7 @@ import { utf8Encode } from "../../core/base/text.ts";
 import { isResponse } from "../../core/wire/messages/frame-codec.ts";
 
 /** The CBOR-encoded names of the responses whose `data` field holds a payload. */
-const PAYLOAD_RESPONSES = ["GetBlock", "GetBlocks", "GetIndex", "GetIndexAt"].map((name) =>
+const PAYLOAD_RESPONSES = ["GetBlock", "GetBlocks", "GetPieces", "GetIndex", "GetIndexAt"].map((name) =>
   Uint8Array.of(0x60 + name.length, ...utf8Encode(name)),
 );
 const DATA_KEY = Uint8Array.of(0x64, ...utf8Encode("data"));

@@ -30,6 +30,7 @@ import {
   type StorageRoutine,
 } from "../io/syscall-types.ts";
 import { checkpoint, close, digest, openFile, orElse, read, using, usingPath } from "../io/syscalls.ts";
+import { copyShiftedTail } from "../deltas/copy-shifted-tail.ts";
 import { sameHash } from "../io/hash-blocks.ts";
 import { loadCachedIndex } from "../database/index-file.ts";
 import { linkUnchangedFiles } from "./link-unchanged.ts";
@@ -163,10 +164,22 @@ function sharesBlocks(index: PackedIndex, entry: number, { source, entry: from }
 export function* copyFromSources(
   { base, stage, index, prepared }: ReuseTarget,
   copies: readonly BlockCopy[],
+  shiftedTails: boolean,
 ): StorageRoutine<void> {
   for (const [count, { entry, candidates }] of copies.entries()) {
     if (count % FILES_PER_CHECKPOINT === FILES_PER_CHECKPOINT - 1) yield* checkpoint();
     yield* copyBlocks(base, stage, index, entry, candidates, prepared);
+    const [best] = candidates;
+    if (!shiftedTails || best === undefined || isFileComplete(index, prepared.stored, entry)) continue;
+    const oldSize = sizeOf(best.source.index, best.entry);
+    if (oldSize === sizeOf(index, entry)) continue;
+    const old = yield* orElse(null, openCandidate(base, best.source, best.entry));
+    if (old === null) continue;
+    try {
+      yield* copyShiftedTail({ stage, index, prepared }, entry, old, oldSize);
+    } finally {
+      yield* close(old);
+    }
   }
 }
 

@@ -96,6 +96,7 @@ export function* prepareStage(
     afresh,
     textOnly,
     movedBytesMin,
+    shiftedTails,
     kept,
     hidden = [],
     isKeptTrusted,
@@ -129,6 +130,7 @@ export function* prepareStage(
     restore,
     predecessor,
     cache: verifiedCache ?? null,
+    shiftedTails: shiftedTails === true,
     wall: wall ?? Infinity,
     copyBytesMax,
   };
@@ -154,6 +156,7 @@ type Preparation = {
   readonly predecessor: PredecessorInfo | null;
   readonly cache: VerifiedCacheMode | null;
   readonly copyBytesMax: number;
+  readonly shiftedTails: boolean;
 };
 
 /**
@@ -264,7 +267,8 @@ function* fillStage(
   // the copies, and the stage is prepared again.
   if (hasCandidates(copyCandidates)) yield* orElse(undefined, predict(target, preparation, before === null));
   if (copies.length === 0) return;
-  if (remainingBytes(index, prepared) <= preparation.copyBytesMax) yield* copyFromSources(target, copies);
+  if (remainingBytes(index, prepared) <= preparation.copyBytesMax)
+    yield* copyFromSources(target, copies, preparation.shiftedTails);
   else prepared.hasDeferredCopies = true;
 }
 

@@ -433,6 +433,8 @@ function createFetchView(
     linkSpeedOf: () => null,
     supportsNonUtf8Names: () => true,
     isDeltaTransferEnabled: false,
+    areBlockDeltasEnabled: false,
+    supportsDeltas: () => false,
     supportsChecksums: () => false,
     hasIndexMemory: () => true,
     waitsForCheck: () => false,

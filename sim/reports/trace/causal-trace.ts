@@ -62,6 +62,7 @@ const TRACE_EVENT_PHRASES: Readonly<Record<string, string>> = {
   download_stalled: "finds no source for",
   block_refused: "receives a corrupt block of",
   block_retried: "retries a block of",
+  delta_refused: "rebuilds wrong blocks from a delta for",
   difference_refused: "receives an invalid index delta for",
   index_refused: "receives an invalid index for",
   listing_asked: "requests the listing of",

@@ -131,6 +131,7 @@ const DOWNLOAD_WRITE_REQUESTS: readonly DiskRequest["kind"][] = [
   "store_index",
   "write_block",
   "write_blocks",
+  "rebuild_blocks",
 ];
 const RESTART_DELAY_MICROS = 2 * SECOND; // delay before the supervisor restarts a server that has exited
 

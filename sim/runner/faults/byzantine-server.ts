@@ -1,7 +1,7 @@
 /**
  * Makes a server Byzantine. It runs the real state machine, while this module alters, replays or delays its traffic.
  *
- *   blocks       flips bits in the blocks that it sends
+ *   blocks       flips bits in the blocks that it sends, and forges the anchors, checksums and bytes of block deltas
  *   index        sends indexes that name files outside the image, repeat entries, are empty or are truncated
  *   gossip       resends other servers' packets from its own address: unchanged, corrupted, or under its own machine ID
  *   replay       resends frames that it has received, on any connection
@@ -12,6 +12,8 @@
 import { randomBelow, type Prng } from "../../../kernel/core/base/prng.ts";
 import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
 import { cborFieldOf, readFrame } from "../../invariants/black-box/network/frame-decoder.ts";
+import { DELTA_MESSAGE_TYPES } from "../../invariants/black-box/network/delta-responses.ts";
+import { forgeDeltaData } from "./forged-deltas.ts";
 import type { Host, TrafficInterceptor } from "../../world/hosts/host-types.ts";
 import type { ByzantineBehaviour } from "../../scenarios/script/script.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
@@ -50,6 +52,10 @@ export function makeByzantine(
     const frame = readFrame(bytes);
     const data = frame?.kind === "response" ? cborFieldOf(frame.body, "data") : null;
     if (frame === null || !(data instanceof Uint8Array)) return bytes;
+    if (DELTA_MESSAGE_TYPES.includes(frame.type))
+      return behaviours.includes("blocks")
+        ? withData(bytes, data, forgeDeltaData(frame.type, data, draw("delta")))
+        : bytes;
     const isBlock = frame.type.startsWith("GetBlock");
     if (!behaviours.includes(isBlock ? "blocks" : "index")) return bytes;
     if (isBlock) return withData(bytes, data, flipBit(data, "block"));

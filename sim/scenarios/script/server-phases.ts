@@ -54,12 +54,20 @@ const REQUESTS_BY_PHASE: { readonly [Each in Phase]?: readonly DiskRequestKind[]
   promising: ["put_promise", "put_state", "revert_records"],
   indexing: ["store_index", "load_index"],
   preparing: ["prepare_stage"],
-  fetching: ["write_block", "write_blocks", "repeat_blocks", "find_moved"],
+  fetching: [
+    "write_block",
+    "write_blocks",
+    "repeat_blocks",
+    "find_moved",
+    "build_basis",
+    "match_pieces",
+    "rebuild_blocks",
+  ],
   committing: ["commit"],
   cleaning: ["abort", "delete_old", "trim_spare"],
   removing: ["remove"],
   collecting: ["list_index_folders", "list_indexes", "drop_index"],
-  serving: ["read_block", "read_blocks", "sum_blocks", "list_times", "read_index"],
+  serving: ["read_block", "read_blocks", "sum_blocks", "summarise_blocks", "list_times", "read_index"],
 };
 const PHASE_BY_REQUEST = new Map(
   PHASES.flatMap((phase) => (REQUESTS_BY_PHASE[phase] ?? []).map((kind) => [kind, phase])),

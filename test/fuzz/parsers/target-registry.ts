@@ -16,6 +16,7 @@ const TARGETS: Readonly<Record<string, () => Promise<FuzzTarget>>> = {
   state: async () => (await import("./targets/state-files.ts")).state,
   index: async () => (await import("./targets/index-parser.ts")).index,
   difference: async () => (await import("./targets/index-parser.ts")).difference,
+  deltas: async () => (await import("./targets/block-deltas.ts")).deltas,
   yaml: async () => (await import("./targets/config-and-keys.ts")).yaml,
   keys: async () => (await import("./targets/config-and-keys.ts")).keys,
 };

@@ -43,6 +43,8 @@ export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
     "No connected server or client has the missing blocks, or nothing has arrived for five minutes.",
   block_refused: "`holder` sent a corrupt block, which the server discarded.",
   block_retried: "`holder` did not send a block, so the server requests it elsewhere.",
+  delta_refused:
+    "Blocks rebuilt from the old version and from `holder` failed verification, so the server requests them whole.",
   difference_refused:
     "An index rebuilt from a delta failed verification, so the server requests the full index.",
   index_refused: "`holder` sent an invalid index, which the server discarded.",

@@ -18,6 +18,7 @@ import type { DiskResult } from "../../../storage/disk-requests.ts";
 import {
   type BlockHint,
   INDEX_NOT_FOUND,
+  INDEX_OVER_LIMIT,
   NO_SUCH_BLOCK,
   type Request,
 } from "../../../core/wire/messages/message-types.ts";
@@ -25,6 +26,7 @@ import { findSourceBlock, locateInSource } from "./block-lookup.ts";
 import { emitReport, type UploadSource, type UploaderState, type UploaderOperation } from "../state.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { serveChecksums } from "./checksums.ts";
+import { serveDeltaRequest } from "./serve-deltas.ts";
 import { sendUploaderResponse } from "./send-response.ts";
 import { type ByteString, textOfByteString } from "../../../core/base/text.ts";
 
@@ -39,16 +41,17 @@ export function serveUploaderRequest(
     for (const source of state.sources.values()) {
       if (source.index?.image !== message.image || source.text === null) continue;
       const { text } = source;
-      const { sums } = message;
+      const { sums, limit = Infinity } = message;
       if (sums === undefined || !connSupports(state.links, conn, "index-differences"))
         return sendUploaderResponse(state, conn, id, { type: "GetIndex", data: text }, out, source);
-      const op = registerOperation(state, { kind: "index", conn, request: id, source, text });
+      const op = registerOperation(state, { kind: "index", conn, request: id, source, text, limit });
       return void out.push({ kind: "disk", op, request: { kind: "cut_index", text, sums } });
     }
     return sendUploaderResponse(state, conn, id, { type: "Error", text: INDEX_NOT_FOUND }, out);
   }
   if (message.type === "GetBlock") return serveBlock(state, conn, id, message, out);
   if (message.type === "GetBlocks") return serveBlocks(state, conn, id, message, out);
+  if ("ranges" in message) return serveDeltaRequest(state, conn, id, message, out);
   if (message.type === "GetSums") return serveChecksums(state, conn, id, message, out);
   sendUploaderResponse(state, conn, id, { type: "Error", text: "not a server" }, out);
 }
@@ -56,12 +59,14 @@ export function serveUploaderRequest(
 /** Responds with the delta against the server's index, or with the full index if no delta could be computed. */
 export function handleIndexDelta(
   state: UploaderState,
-  { conn, request, source, text }: Extract<UploaderOperation, { kind: "index" }>,
+  { conn, request, source, text, limit }: Extract<UploaderOperation, { kind: "index" }>,
   result: DiskResult,
   out: Effect[],
 ): void {
   const delta = result.ok && result.value.kind === "difference" ? result.value.bytes : null;
   const form = delta === null ? { data: text } : ({ data: delta, isDifference: true } as const);
+  if (form.data.length > limit)
+    return sendUploaderResponse(state, conn, request, { type: "Error", text: INDEX_OVER_LIMIT }, out);
   sendUploaderResponse(state, conn, request, { type: "GetIndex", ...form }, out, source);
 }
 

@@ -32,6 +32,16 @@ export function findBlock(table: BlockTable, { hashes }: IndexBody, hash: BlockH
   return (table[findSlot(table, hashes, fromHex(hash), 0)] ?? 0) - 1;
 }
 
+/** Returns the number of the block that has the same hash as `block` of `other`, or -1 if it is not in the table. */
+export function findEqualBlock(
+  table: BlockTable,
+  { hashes }: IndexBody,
+  other: IndexBody,
+  block: number,
+): number {
+  return (table[findSlot(table, hashes, other.hashes, block * HASH_BYTES)] ?? 0) - 1;
+}
+
 /**
  * Looks up the 32-byte hash that starts at `wanted[at]`. Returns the table slot that holds it, or the empty slot where
  * it would be inserted.

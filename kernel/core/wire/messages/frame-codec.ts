@@ -18,6 +18,7 @@ import {
 } from "../cbor/codec.ts";
 import { readDataEncoding, withDataEncoding } from "../compression.ts";
 import type { CborError } from "../cbor/validator.ts";
+import { cborOfDeltaRequest, readDeltaRequest } from "./delta-codec.ts";
 import { cborOfHostDetails, cborOfHosts, readHostDetails } from "./host-details.ts";
 import { BLOCKS_MAX, ENTRIES_MAX as INDEX_ENTRIES_MAX } from "../../index/limits.ts";
 import { WEAK_CHECKSUM_BYTES, MTIME_BYTES } from "../../index/packed.ts";
@@ -158,9 +159,16 @@ function readRequest(type: string, fields: CborFields): Request | FrameError {
     }
     case "GetIndex": {
       const image = readImageId(fields.get("id"));
+      const limit = readUnsigned(fields.get("limit"));
       if (image === null) return "bad_field";
       // Tolerate an invalid `hint` (a virtual path), because ciruela 0.6.12 always sends this field but never reads it.
-      return { type, image, hint: readPath(fields.get("hint")), ...readSums(fields) };
+      return {
+        type,
+        image,
+        hint: readPath(fields.get("hint")),
+        ...readSums(fields),
+        ...(limit === null ? {} : { limit }),
+      };
     }
     case "GetIndexAt": {
       const path = readPath(fields.get("path"));
@@ -202,6 +210,10 @@ function readRequest(type: string, fields: CborFields): Request | FrameError {
         ? "bad_field"
         : { type, image, path, block };
     }
+    case "GetAnchors":
+    case "GetPieceSums":
+    case "GetPieces":
+      return readDeltaRequest(type, fields);
     case "GetTimes": {
       const image = readImageId(fields.get("image"));
       const path = readPath(fields.get("path"));
@@ -268,6 +280,9 @@ function readResponse(type: string, body: unknown): Response | FrameError {
       const data = readData(fields.get("data"));
       return data === null ? "bad_field" : { type, data, ...readIsDifference(fields) };
     }
+    case "GetAnchors":
+    case "GetPieceSums":
+    case "GetPieces":
     case "GetBlock": {
       const data = readData(fields.get("data"));
       return data === null ? "bad_field" : { type, data };
@@ -397,6 +412,7 @@ function cborOfRequest(request: Request): Cbor {
         ["id", fromHex(request.image)],
         ["hint", request.hint],
         ...optional("sums", request.sums),
+        ...optional("limit", request.limit),
       ]);
     case "GetIndexAt":
       return struct([
@@ -425,6 +441,10 @@ function cborOfRequest(request: Request): Cbor {
         ["path", request.path],
         ["block", request.block],
       ]);
+    case "GetAnchors":
+    case "GetPieceSums":
+    case "GetPieces":
+      return cborOfDeltaRequest(request);
     case "GetTimes":
       return struct([
         ["image", fromHex(request.image)],
@@ -460,6 +480,9 @@ function cborOfResponse(response: Response): Cbor {
         ["coming", response.isComing],
         ["data", response.data],
       ]);
+    case "GetAnchors":
+    case "GetPieceSums":
+    case "GetPieces":
     case "GetTimes":
       return struct([["data", response.data]]);
     case "GetIndexAt":

@@ -4,6 +4,7 @@
  * IDs are hex strings, times are numbers, and data fields are views of the received frame. `test/support/vectors/wire.json` has
  * encoded examples of the messages of ciruela 0.6.12, and `docs/dev/protocol.md` describes our additions.
  */
+import type { BlockRange } from "../../delta/ranges.ts";
 import type { BlockHash, Digest, ImageId, MachineId, VPath } from "../../model/ids.ts";
 import type { HookReport } from "../../model/hook-report.ts";
 import type { CanaryPlan } from "../../model/canary-plan.ts";
@@ -46,7 +47,21 @@ export type Upload = {
  */
 export type BlockHint = { readonly path: VPath; readonly file: string; readonly offset: number };
 
+/**
+ * The requests of the `block-deltas` feature, for ranges of an image's blocks: an anchor or a checksum for each piece of
+ * `size` bytes, or the bytes themselves.
+ */
+export type DeltaRequest = {
+  readonly image: ImageId;
+  readonly path: VPath;
+  readonly ranges: readonly BlockRange[];
+} & (
+  | { readonly type: "GetAnchors" | "GetPieceSums"; readonly size: number }
+  | { readonly type: "GetPieces" }
+);
+
 export type Request =
+  | DeltaRequest
   | ({ readonly type: "AppendDir" } & Upload)
   | ({ readonly type: "ReplaceDir"; readonly oldImage: ImageId | null } & Upload)
   /**
@@ -58,6 +73,8 @@ export type Request =
       readonly image: ImageId;
       readonly hint: VPath | null;
       readonly sums?: Uint8Array;
+      /** With `block-deltas`: an uploader responds with `INDEX_OVER_LIMIT` instead of more bytes than this. */
+      readonly limit?: number;
     }
   | { readonly type: "GetIndexAt"; readonly path: VPath; readonly sums?: Uint8Array; readonly idOnly?: true }
   | { readonly type: "GetBlock"; readonly hash: BlockHash; readonly hint: BlockHint | null }
@@ -100,6 +117,7 @@ export const NO_SUCH_BLOCK = "block not found in any version";
  * Error text from a client that does not have the index. A client that never had a block responds with `NO_SUCH_BLOCK`.
  */
 export const INDEX_NOT_FOUND = "IndexNotFound";
+export const INDEX_OVER_LIMIT = "index over limit";
 
 export type UploadResponse = HostList & {
   readonly accepted: boolean;
@@ -124,6 +142,7 @@ export type Response =
       readonly isOwing?: true;
     }
   | { readonly type: "GetBlock"; readonly data: Uint8Array }
+  | { readonly type: DeltaRequest["type"]; readonly data: Uint8Array }
   /**
    * `given` is a bitmap over the requested blocks, least significant bit first. `data` concatenates the blocks whose
    * bit is set.

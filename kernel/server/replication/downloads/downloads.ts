@@ -13,6 +13,7 @@ import {
   handleDataResponse,
   handleDeltaResponse,
   handleChecksumResponse,
+  handleIndexOverLimit,
   handleRequestFailure,
   handleDownloadDiskResult,
   handleNeighboursChosen,
@@ -60,6 +61,7 @@ import { reserveTransfer, finishTransfer } from "../../../rpc/rate-limiter.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import {
   BUSY,
+  INDEX_OVER_LIMIT,
   type Notification,
   type Request,
   type Response,
@@ -319,6 +321,15 @@ export function handleSourceResponse(
       handleChecksumResponse(download, purpose, message, schedulerView(node)),
     );
   }
+  const isOverLimit = message.type === "Error" && message.text === INDEX_OVER_LIMIT;
+  if (purpose.kind === "index" && isOverLimit && download.sharedIndexUntil === null)
+    return applyDownloadActions(node, handleIndexOverLimit(download, schedulerView(node)));
+  if (purpose.kind === "delta") {
+    const data = message.type === purpose.type && "data" in message ? message.data : null;
+    if (data?.length !== purpose.bytes) return handleSourceFailure(node, tag, "refused");
+    finishRequest(node, purpose, data.length);
+    return applyDownloadActions(node, handleDataResponse(download, purpose, data, schedulerView(node)));
+  }
   const isNumbered = purpose.kind === "blocks" && purpose.isNumbered;
   const wanted = purpose.kind === "index" ? "GetIndex" : isNumbered ? "GetBlocks" : "GetBlock";
   if (message.type !== wanted || !("data" in message) || message.data === null) {
@@ -345,7 +356,7 @@ export function handleSourceFailure(node: NodeState, tag: DownloadTag, cause: "r
 
 /** Updates the bandwidth limiter when a request completes or fails. `receivedBytes` is the number of bytes received. */
 function finishRequest(node: NodeState, purpose: DownloadRequestPurpose, receivedBytes: number): void {
-  const requestedBytes = purpose.kind === "blocks" ? purpose.bytes : 0;
+  const requestedBytes = "bytes" in purpose ? purpose.bytes : 0;
   finishTransfer(
     node.downloads.pacing.pace,
     node.config.settings.downloadRate,
@@ -441,7 +452,7 @@ function sendSourceRequest(
     conn !== null &&
     sendRpcRequest(node.connections, conn, request, deadline, tag, node.effects, node.now.mono)
   )
-    return reserveTransfer(node.downloads.pacing.pace, purpose.kind === "blocks" ? purpose.bytes : 0);
+    return reserveTransfer(node.downloads.pacing.pace, "bytes" in purpose ? purpose.bytes : 0);
   const isDeferred =
     conn === null
       ? mayDial(node.connections, purpose.holder as Address, node.now.mono)

@@ -45,6 +45,8 @@ export function schedulerView(node: NodeState, blocks = 0): DownloadContext {
     linkSpeedOf: (holder) => linkSpeedOf(node.connections, connOf(node, holder)),
     isDeltaTransferEnabled: node.config.features.includes("moved-blocks"),
     supportsChecksums: (holder) => sourceSupports(node, holder, "moved-blocks"),
+    areBlockDeltasEnabled: node.config.features.includes("block-deltas"),
+    supportsDeltas: (holder) => sourceSupports(node, holder, "block-deltas"),
     hasIndexMemory: () => fitsIndexBudget(node.downloads.running.values(), node.config.limits),
     waitsForCheck: (download) => mustHoldBeforeCommit(node, download),
     hookStateOf: (download) => hookStateForCommit(node, download),

@@ -19,6 +19,7 @@ import { isPeerHost, peersServing } from "../../../gossip/peer-table.ts";
 import type { Address, ConnId, ImageId } from "../../../core/model/ids.ts";
 import { CREDIT_SHARED_MAX } from "../../../rpc/flow-control.ts";
 import { connectionTo, isConnOpen, sendRpcMessage, connSupports } from "../../../rpc/connections.ts";
+import { bitmapOf } from "../../../core/index/blocks/block-batch.ts";
 import { BLOCKS_PER_REQUEST_MAX } from "../../../core/wire/limits.ts";
 import type { BlockAvailability, Notification } from "../../../core/wire/messages/message-types.ts";
 import { findDownloadByStage } from "../../state/replication/downloads.ts";
@@ -28,6 +29,9 @@ import type { NodeState } from "../../state/node-state.ts";
 const SUBSCRIPTIONS_MAX = 64;
 /** Maximum size of the block bitmap in one message, which covers half a million blocks. */
 const BITMAP_BYTES_MAX = 64 * 1024;
+/** New blocks are announced as a bitmap if there are at least this many, and the bitmap is shorter than their list. */
+const BITMAP_BLOCKS_MIN = 33;
+const BITMAP_BYTES_PER_BLOCK_MAX = 4;
 /** The announcement of a server that has the index but no blocks yet. */
 const INDEX_ONLY: BlockAvailability = { kind: "bits", from: 0, bits: new Uint8Array(0) };
 
@@ -182,19 +186,27 @@ export function announceNewBlocks(node: NodeState): void {
   for (const download of node.downloads.running.values()) {
     const subscribers = [...(subscriptions.incoming.get(download.pending.image) ?? [])];
     const { byFollower, nextAt } = takeDueAnnouncements(download, subscribers.length, isBusy, node.now.mono);
-    for (const [at, [conn, number]] of subscribers.entries()) {
-      const blocks = byFollower[at] ?? [];
-      for (let from = 0; from < blocks.length; from += BLOCKS_PER_REQUEST_MAX) {
-        const have: BlockAvailability = {
-          kind: "blocks",
-          blocks: blocks.slice(from, from + BLOCKS_PER_REQUEST_MAX),
-        };
+    for (const [at, [conn, number]] of subscribers.entries())
+      for (const have of announcementsOf(byFollower[at] ?? []))
         notify(node, conn, { type: "Have", number, have });
-      }
-    }
     if (nextAt !== null && (subscriptions.announceAt === null || nextAt < subscriptions.announceAt))
       subscriptions.announceAt = nextAt;
   }
+}
+
+/** Encodes new blocks as lists, or as one bitmap if they are many and dense, as those of a delta batch are. */
+function announcementsOf(blocks: readonly number[]): readonly BlockAvailability[] {
+  if (blocks.length >= BITMAP_BLOCKS_MIN) {
+    const sorted = blocks.toSorted((a, b) => a - b);
+    const from = (sorted[0] ?? 0) & ~7;
+    const bytes = ((sorted.at(-1) ?? 0) - from) / 8;
+    if (bytes < Math.min(BITMAP_BYTES_MAX, BITMAP_BYTES_PER_BLOCK_MAX * blocks.length))
+      return [{ kind: "bits", from, bits: bitmapOf(sorted.map((block) => block - from)) }];
+  }
+  return Array.from({ length: Math.ceil(blocks.length / BLOCKS_PER_REQUEST_MAX) }, (_, at) => ({
+    kind: "blocks",
+    blocks: blocks.slice(at * BLOCKS_PER_REQUEST_MAX, (at + 1) * BLOCKS_PER_REQUEST_MAX),
+  }));
 }
 
 function notifySubscribers(node: NodeState, image: ImageId, have: BlockAvailability): void {

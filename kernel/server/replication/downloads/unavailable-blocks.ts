@@ -60,7 +60,7 @@ export function noteRefusal(
   purpose: DownloadRequestPurpose,
   response: Response,
 ): void {
-  if (purpose.kind === "sums") return;
+  if (purpose.kind === "sums" || purpose.kind === "delta") return;
   const { holder } = purpose;
   const wanted = purpose.kind === "index" ? [INDEX_BLOCK] : purpose.blocks;
   const source = download.sources.get(holder);

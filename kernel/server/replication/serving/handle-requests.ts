@@ -7,6 +7,8 @@ import { unreachable } from "../../../core/base/assert.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import { type ConnId, levelOf } from "../../../core/model/ids.ts";
+import { lengthsOfRanges } from "../../../core/delta/ranges.ts";
+import { rangeBytesMaxOf, responseBytesOf } from "../../../core/delta/requests.ts";
 import { MTIME_BYTES } from "../../../core/index/packed.ts";
 import { isPeerHost } from "../../../gossip/peer-table.ts";
 import { cachedIndex } from "../../../core/index/cache.ts";
@@ -39,7 +41,7 @@ import {
 } from "../../../core/wire/messages/message-types.ts";
 import { digestOfKeepList } from "../../../core/wire/files/state-file.ts";
 import { sendResponse, sendErrorResponse } from "./send-response.ts";
-import { serveBlocks } from "./serve-blocks.ts";
+import { serveBlocks, serveRanges } from "./serve-blocks.ts";
 import { trimQueuedRequest, serveIndex } from "./serve-indexes.ts";
 import { handleChecksumRequest } from "./serve-checksums.ts";
 import { serveTimes } from "./serve-mtimes.ts";
@@ -84,9 +86,18 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
     case "GetBlock":
     case "GetBlocks":
     case "GetTimes":
+    case "GetAnchors":
+    case "GetPieceSums":
+    case "GetPieces":
     case "GetBaseDir": {
-      const credit = creditFor(message, responseBytesMaxOf(node.connections, conn));
       const requesterKind = classifyRequester(node, conn);
+      // Only servers may request deltas, because a short request and response can require reading megabytes.
+      if (
+        "ranges" in message &&
+        (requesterKind === "unlisted" || !connSupports(node.connections, conn, "block-deltas"))
+      )
+        return sendErrorResponse(node, requester, "not for clients");
+      const credit = creditFor(message, responseBytesMaxOf(node.connections, conn));
       const queued: QueuedRequest = {
         requester: { ...requester, credit },
         request: trimQueuedRequest(node, conn, requesterKind, message),
@@ -124,7 +135,10 @@ function isAllowed(node: NodeState, conn: ConnId, message: Request): boolean {
     case "GetIndex":
       return hasFullAccess(node, proof) || isReadable(node, proof, message);
     case "GetSums":
-      return hasFullAccess(node, proof); // only servers request checksums
+    case "GetAnchors":
+    case "GetPieceSums":
+    case "GetPieces":
+      return hasFullAccess(node, proof); // only servers request checksums and deltas
     default:
       return unreachable(message);
   }
@@ -168,6 +182,12 @@ function rejectUnauthorised(node: NodeState, requester: Requester, message: Requ
 function creditFor(message: BulkRequest, blocksBytesMax: number): number {
   if (message.type === "GetIndex" || message.type === "GetIndexAt") return INDEX_CREDIT_BYTES_MAX;
   if (message.type === "GetTimes") return MTIMES_PER_RESPONSE * MTIME_BYTES;
+  if ("ranges" in message)
+    return Math.min(
+      responseBytesOf(message, lengthsOfRanges(message.ranges)),
+      rangeBytesMaxOf(message),
+      blocksBytesMax,
+    );
   if (message.type !== "GetBlocks") return CREDIT_UNIT_BYTES;
   return Math.min(message.blocks.length * CREDIT_UNIT_BYTES, blocksBytesMax);
 }
@@ -177,11 +197,11 @@ function creditFor(message: BulkRequest, blocksBytesMax: number): number {
  * them.
  */
 function prioritySizeOf(node: NodeState, message: BulkRequest): number {
-  if (message.type !== "GetBlock" && message.type !== "GetBlocks") return 0;
-  const path = message.type === "GetBlocks" ? message.path : message.hint?.path;
+  if (message.type !== "GetBlock" && message.type !== "GetBlocks" && !("ranges" in message)) return 0;
+  const path = message.type === "GetBlock" ? message.hint?.path : message.path;
   if (path === undefined || levelOf(path) < 1) return Infinity;
   const download = node.downloads.running.get(path);
-  const image = message.type === "GetBlocks" ? message.image : (download?.pending.image ?? null);
+  const image = message.type === "GetBlock" ? (download?.pending.image ?? null) : message.image;
   const downloadIndex = download?.pending.image === image ? download?.index : null;
   const servedImage = image ?? getEntry(node.catalog, path).committed?.image;
   const index =
@@ -244,6 +264,10 @@ function serve(node: NodeState, queued: QueuedRequest): void {
     case "GetBlock":
     case "GetBlocks":
       return serveBlocks(node, requester, message);
+    case "GetAnchors":
+    case "GetPieceSums":
+    case "GetPieces":
+      return serveRanges(node, requester, message);
     case "GetTimes":
       return serveTimes(node, requester, message);
     case "GetBaseDir": {

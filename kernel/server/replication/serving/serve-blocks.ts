@@ -18,8 +18,14 @@ import { pathOf, locateBlock } from "../../../core/index/accessors.ts";
 import { isLegacyPeerStuckOn } from "../../cluster/membership/legacy-downloads.ts";
 import { responseBytesMaxOf } from "../../../rpc/connections.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
-import { BLOCK_NOT_FOUND, NO_SUCH_BLOCK, type Request } from "../../../core/wire/messages/message-types.ts";
+import {
+  BLOCK_NOT_FOUND,
+  type DeltaRequest,
+  NO_SUCH_BLOCK,
+  type Request,
+} from "../../../core/wire/messages/message-types.ts";
 import { sendResponse, sendErrorResponse } from "./send-response.ts";
+import { readDeltaRanges } from "./serve-deltas.ts";
 import { countTransfer } from "../../maintenance/gc/transfer-counters.ts";
 import type { Requester, BlockQuery, IndexWaiter } from "../../state/replication/serving.ts";
 import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
@@ -34,6 +40,11 @@ export function serveBlocks(
   const query = blockQueryOf(message);
   if (query === null || levelOf(query.path) < 1) return sendErrorResponse(node, requester, BLOCK_NOT_FOUND);
   serveFromNext(node, { requester, query }, null);
+}
+
+export function serveRanges(node: NodeState, requester: Requester, message: DeltaRequest): void {
+  if (levelOf(message.path) < 1) return sendErrorResponse(node, requester, BLOCK_NOT_FOUND);
+  serveFromNext(node, { requester, query: { kind: "ranges", ...message } }, null);
 }
 
 function blockQueryOf(message: Extract<Request, { type: "GetBlock" | "GetBlocks" }>): BlockQuery | null {
@@ -147,6 +158,13 @@ function serveFrom(
   const isLive = download === null && retainedStage === null;
   if (directory === undefined || (isLive && readableImageOf(getEntry(node.catalog, path)) !== index.image))
     return false;
+  const place = { path, root: directory.root };
+  // During a commit, read from the live path instead of the stage. The read runs after the commit, when the stage's
+  // name already refers to the replaced tree.
+  const staged = download !== null && download.phase.kind !== "committing";
+  const stage = staged ? download.pending.stage : retainedStage;
+  if (query.kind === "ranges")
+    return readDeltaRanges(node, requester, query, { index, download, place, stage });
   const requested = requestedBlockNumbers(index, query);
   const isAvailable = (block: number): boolean =>
     block < index.blockCount && (download === null || hasStored(download, block));
@@ -170,11 +188,6 @@ function serveFrom(
     respondWithBlocks(node, requester, query.kind === "one" ? null : given, data);
     return true;
   }
-  const place = { path, root: directory.root };
-  // During a commit, read from the live path instead of the stage. The read runs after the commit, when the stage's
-  // name already refers to the replaced tree.
-  const staged = download !== null && download.phase.kind !== "committing";
-  const stage = staged ? download.pending.stage : retainedStage;
   const ranges = blockLocationArrays(index, parts);
   const waiting = { requester, lengths: ranges.lengths, path, image: index.image, stage } as const;
   if (query.kind === "one") {
@@ -195,7 +208,10 @@ function serveFrom(
   return true;
 }
 
-function requestedBlockNumbers(index: PackedIndex, question: BlockQuery): readonly number[] {
+function requestedBlockNumbers(
+  index: PackedIndex,
+  question: Exclude<BlockQuery, { kind: "ranges" }>,
+): readonly number[] {
   if (question.kind === "many") return question.blocks;
   const block = findHintedBlock(index, question.file, question.offset, question.hash);
   return block === null ? [] : [block];

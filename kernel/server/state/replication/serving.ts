@@ -9,7 +9,7 @@ import { createIndexCache, type IndexCache } from "../../../core/index/cache.ts"
 import { type FlowControl, createFlowControl } from "../../../rpc/flow-control.ts";
 import { createRateLimiter, type RateLimiter } from "../../../rpc/rate-limiter.ts";
 import type { DataResponse } from "../../../core/wire/compression.ts";
-import type { BlockHint, Request } from "../../../core/wire/messages/message-types.ts";
+import type { BlockHint, DeltaRequest, Request } from "../../../core/wire/messages/message-types.ts";
 
 export type ServingState = {
   readonly credit: FlowControl<QueuedRequest>;
@@ -32,18 +32,21 @@ export type Requester = { readonly conn: ConnId; readonly request: number; reado
 export type IndexQuery = Extract<Request, { type: "GetIndex" | "GetIndexAt" }>;
 
 /** A request whose response may be large, and which therefore waits for flow-control credit. */
-export type BulkRequest = Extract<
-  Request,
-  { type: "GetIndex" | "GetIndexAt" | "GetBlock" | "GetBlocks" | "GetTimes" | "GetBaseDir" }
->;
+export type BulkRequest =
+  | DeltaRequest
+  | Extract<
+      Request,
+      { type: "GetIndex" | "GetIndexAt" | "GetBlock" | "GetBlocks" | "GetTimes" | "GetBaseDir" }
+    >;
 export type QueuedRequest = {
   readonly requester: Requester;
   readonly request: BulkRequest;
   readonly at: MonoMs;
 };
 
-/** The blocks requested: one block by its hash and a location hint, or several by their numbers. */
+/** The blocks requested: one block by its hash and a location hint, several by their numbers, or ranges of them. */
 export type BlockQuery =
+  | ({ readonly kind: "ranges" } & DeltaRequest)
   | ({ readonly kind: "one"; readonly hash: string } & BlockHint)
   | {
       readonly kind: "many";
@@ -72,6 +75,16 @@ export type ServingOperation =
        */
       readonly given: readonly number[] | null;
       /** The path being read. The blocks of `image` are read from `stage`, or from the live tree if that is null. */
+      readonly path: VPath;
+      readonly image: ImageId;
+      readonly stage: string | null;
+    }
+  | {
+      readonly kind: "serve_delta";
+      readonly requester: Requester;
+      readonly type: DeltaRequest["type"];
+      /** The size that the response's data must have. */
+      readonly bytes: number;
       readonly path: VPath;
       readonly image: ImageId;
       readonly stage: string | null;

@@ -3,6 +3,7 @@
  * burst allowance and one message.
  */
 import { SECOND } from "../../../world/hosts/timeline.ts";
+import { DELTA_MESSAGE_TYPES } from "./delta-responses.ts";
 import { type DecodedFrame, cborFieldOf, readFrame } from "./frame-decoder.ts";
 import type { Checker } from "../checker.ts";
 import { Violation } from "../violation.ts";
@@ -27,7 +28,13 @@ const BURST_FRACTION = 0.45;
  * waiting for it.
  */
 const LATE_RESPONSE_MICROS = 3 * SECOND;
-const BULK_MESSAGE_TYPES: readonly string[] = ["GetIndex", "GetIndexAt", "GetBlock", "GetBlocks"];
+const BULK_MESSAGE_TYPES: readonly string[] = [
+  "GetIndex",
+  "GetIndexAt",
+  "GetBlock",
+  "GetBlocks",
+  ...DELTA_MESSAGE_TYPES,
+];
 
 export function createBandwidthChecker(
   ratesOf: (host: string) => BandwidthLimits | undefined,
@@ -72,7 +79,7 @@ export function createBandwidthChecker(
           frame !== null &&
           since !== undefined &&
           time - since < LATE_RESPONSE_MICROS &&
-          frame.type.startsWith("GetBlock")
+          (frame.type.startsWith("GetBlock") || DELTA_MESSAGE_TYPES.includes(frame.type))
         )
           checkRate(host, "receives", received, downloadRate, { time, bytes: bytesIn(frame) });
       }

@@ -2,6 +2,7 @@
  * Checks protocol feature negotiation: a message that 0.6.12 does not understand may be sent only to a peer that
  * offered its feature.
  */
+import { DELTA_MESSAGE_TYPES } from "./delta-responses.ts";
 import { cborFieldOf, type DecodedFrame } from "./frame-decoder.ts";
 import { Violation } from "../violation.ts";
 
@@ -25,6 +26,7 @@ const FEATURE_BY_MESSAGE_TYPE: ReadonlyMap<string, string> = new Map([
   ["Unfollow", "follow"],
   ["Have", "follow"],
   ["GetSums", "moved-blocks"],
+  ...DELTA_MESSAGE_TYPES.map((type) => [type, "block-deltas"] as const),
   ["GetTimes", "times"],
   ["Compression", "compression"],
 ]);

@@ -4,6 +4,7 @@
  * Each request gets at most one response, of the same type. A block response must contain the requested bytes of an
  * uploaded file.
  */
+import { DELTA_MESSAGE_TYPES, matchesDeltaResponse } from "./delta-responses.ts";
 import type { Event } from "../../../../kernel/boundary/event.ts";
 import { byteStringOfText, toHex } from "../../../../kernel/core/base/text.ts";
 import type { Content } from "../../../world/disk/content/generated-trees.ts";
@@ -249,6 +250,7 @@ export function createMessageChecker({
     if (isDamaged(host)) return;
     if (frame.type === "GetBlock") checkBlock(host, request.body, body);
     if (frame.type === "GetBlocks") checkBlocks(host, request.body, body);
+    if (DELTA_MESSAGE_TYPES.includes(frame.type)) checkDelta(host, frame.type, request.body, body);
   }
 
   /** Compares two blocks, first by interned identity, because the same block may be served a thousand times. */
@@ -308,6 +310,24 @@ export function createMessageChecker({
     throw new Violation(
       "wrong_answer",
       `${host} served blocks of ${path} other than the requested ${list.join()}`,
+    );
+  }
+
+  function checkDelta(host: string, type: string, request: DecodedCbor, response: DecodedCbor): void {
+    const [image, path] = ["image", "path"].map((name) => cborFieldOf(request, name));
+    const data = cborFieldOf(response, "data");
+    if (!(image instanceof Uint8Array) || typeof path !== "string") return;
+    const [upload] = ledger.uploadsOf(path, toHex(image));
+    if (upload !== undefined && data instanceof Uint8Array) {
+      const { content } = upload;
+      if (matchesDeltaResponse(expectedBlocksOf(content), type, request, data)) return;
+      const present = replacedBy(host, path);
+      if (present !== null && matchesDeltaResponse(blocksReadFromTree(present, content), type, request, data))
+        return void replacements.add(path);
+    }
+    throw new Violation(
+      "wrong_answer",
+      `${host} sent a ${type} response that does not match the blocks of ${path}`,
     );
   }
 

@@ -43,6 +43,8 @@ const OVERRIDE_VALUES: Readonly<Partial<Record<keyof Limits, readonly number[]>>
   followBlocksMin: [0, 3],
   movedBytesMin: [1, 70_000],
   sampledAfterBytes: [1, 20_000],
+  deltaBytesMin: [1],
+  basisBytesMax: [1, 40_000],
   sourcesMax: [2, 4], // Half of the block sources are reserved for clients.
   requestMs: [4_000],
   indexFetchMs: [20_000],

@@ -23,6 +23,7 @@ import {
   textOfByteString,
 } from "../../../../kernel/core/base/text.ts";
 import type { SimDisk } from "../disk.ts";
+import { EDITED_CONTENTS, editedFilesOf } from "./edited-trees.ts";
 
 export type ContentEntry =
   | { readonly kind: "directory" }
@@ -61,6 +62,13 @@ export const RENAMED_CONTENTS = { from: 860, count: 40 } as const;
 export function contentOf(number: number, files: number, bytesMax: number): Content {
   if (number >= RENAMED_CONTENTS.from && number < RENAMED_CONTENTS.from + RENAMED_CONTENTS.count)
     return renamedTree(number, files, bytesMax);
+  if (number >= EDITED_CONTENTS.from && number < EDITED_CONTENTS.from + EDITED_CONTENTS.count)
+    return new Map(
+      Array.from(editedFilesOf(number, files, bytesMax), ([name, bytes]) => [
+        name,
+        { kind: "file", bytes, executable: false },
+      ]),
+    );
   const bits = number - SMALL_CHANGE_CONTENTS.from;
   if (bits >= 0 && bits < 2 ** SMALL_CHANGE_CONTENTS.bits) return treeWithChanges(bits, files, bytesMax);
   const content = new Map<string, ContentEntry>();

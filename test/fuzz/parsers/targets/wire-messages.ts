@@ -68,6 +68,7 @@ export const frames: FuzzTarget = {
         "machine_id",
       ],
       ["hostname", "forwarded", "reason", "ssh-ed25519", "ssh-rsa", "GetTimes", "from"],
+      ["GetAnchors", "GetPieceSums", "GetPieces", "ranges", "size", "limit"],
     ),
   ),
   run(input) {

@@ -1,0 +1,513 @@
+/**
+ * Block deltas: fetches a batch of blocks from one source by rebuilding them from the old version.
+ *
+ *   locate -> guess (copy shifted blocks whole) -> coarse -> probe -> fine -> literals (fetch the gaps and rebuild)
+ *
+ * `rounds.ts` describes the rounds. A step with nothing to do is skipped. The schedulers choose the source and the
+ * blocks exactly as they do for whole blocks, so shares, zones and rarest-first selection apply to deltas too.
+ *
+ * Any failure returns the blocks to the scheduler, to be fetched whole. A wrong result is not held against the source,
+ * because a checksum collision or an edited old file has the same effect. The source is only used for fewer deltas.
+ */
+import { assert, unreachable } from "../../core/base/assert.ts";
+import { logLine } from "../../boundary/log-events.ts";
+import { type BlockRange, countPieces, RANGES_MAX, SUMMARISED_BYTES_MAX } from "../../core/delta/ranges.ts";
+import { summaryBytesOf } from "../../core/delta/summaries.ts";
+import { firstBlockOf, locateBlock } from "../../core/index/accessors.ts";
+import { hashesOfBlocks } from "../../core/index/blocks/block-batch.ts";
+import { BLOCK_BYTES, type PackedIndex } from "../../core/index/packed.ts";
+import type { OpId } from "../../core/model/ids.ts";
+import { BLOCKS_RESPONSE_BYTES_MAX } from "../../core/wire/limits.ts";
+import type { Request } from "../../core/wire/messages/message-types.ts";
+import type { DiskRequest, DiskResult } from "../../storage/disk-requests.ts";
+import {
+  type BlockSlots,
+  isWanted,
+  markRequested,
+  markWriteFailed,
+  markWriting,
+} from "../blocks/block-states.ts";
+import {
+  queueDuplicateCopies,
+  recordStoredBlocks,
+  releaseWindow,
+  requeueBlocks,
+} from "../blocks/block-transfer.ts";
+import {
+  type Download,
+  type DownloadContext,
+  downloadLocationOf,
+  type DownloadOutput,
+  slotOf,
+} from "../download-state.ts";
+import { inFlightLimitOf } from "../sources/request-sizing.ts";
+import { type DownloadSource, recordSourceFailure, recordValidBlocks } from "../sources/source-selection.ts";
+import {
+  type BlockPlan,
+  copiedBytesOf,
+  createBlockPlan,
+  gapsOf,
+  lengthOf,
+  type PlanRange,
+  planSearches,
+  recipeOf,
+  recordMatches,
+} from "./block-plan.ts";
+import { isDeltaCandidate, STRIKES_MAX } from "./delta-policy.ts";
+import type { ActiveDeltas, DeltaBatch } from "./delta-state.ts";
+import { recordAnchors, type RoundName, ROUNDS, selectRelatedBlocks } from "./rounds.ts";
+
+/** Maximum number of blocks in a batch. Its total size is limited by `SUMMARISED_BYTES_MAX`. */
+const BATCH_BLOCKS_MAX = 512;
+/**
+ * A batch counts as this many full-size blocks in its source's request window, and each block as this fraction of its
+ * size in the download's window. Several batches therefore run at once, which hides the round trips of each.
+ */
+const BATCH_CREDIT_UNITS = 4;
+const IN_FLIGHT_DIVISOR = 32;
+/** Gathering a batch ends after the scheduler has proposed this many blocks that must be fetched whole. */
+const REJECTED_PROPOSALS_MAX = 4;
+/** A batch fetches up to this much entirely new data itself. More is left to the scheduler, which sizes its requests. */
+const NEW_BYTES_MAX = 128 * 1024;
+/** Maximum literal bytes that all batches of a download have requested at once. */
+const LITERAL_BYTES_IN_FLIGHT_MAX = 1024 * 1024;
+/** After this many new blocks in a row, the following blocks of that file are fetched without an attempt. */
+const MISSES_BEFORE_SKIP = 64;
+
+const NEXT_STEP = {
+  locate: "guess",
+  guess: "coarse",
+  coarse: "probe",
+  probe: "fine",
+  fine: "literals",
+} as const;
+
+/** A batch together with everything that its steps work on. */
+type BatchScope = {
+  readonly download: Download;
+  readonly deltas: ActiveDeltas;
+  readonly slots: BlockSlots;
+  readonly index: PackedIndex;
+  readonly batch: DeltaBatch;
+  readonly view: DownloadContext;
+};
+
+function scopeOf(download: Download, id: OpId, view: DownloadContext): BatchScope | null {
+  const { deltas, slots, index, phase } = download;
+  if (deltas.kind !== "active" || slots === null || index === null || phase.kind !== "blocks") return null;
+  const batch = deltas.batches.get(id);
+  return batch === undefined ? null : { download, deltas, slots, index, batch, view };
+}
+
+/** The scheduler's rules for adding blocks to a batch. */
+export type BatchCandidates = {
+  /** Returns true if the block in `slot` may follow the block in `first`, the start of a run of adjacent blocks. */
+  readonly mayExtend: (first: number, slot: number) => boolean;
+  /** Returns the slot that starts another run, or null if there is none. */
+  readonly nextSlot: () => number | null;
+};
+
+/** Starts a batch with the block in slot `chosen`, which must be a wanted delta candidate. Returns its first request. */
+export function startDeltaBatch(
+  download: Download,
+  chosen: number,
+  source: DownloadSource,
+  candidates: BatchCandidates,
+  view: DownloadContext,
+): DownloadOutput {
+  const { deltas, slots, index } = download;
+  assert(deltas.kind === "active" && slots !== null && index !== null, "a delta batch starts from a basis");
+  download.writes += 1;
+  const batch: DeltaBatch = {
+    id: download.writes as OpId,
+    holder: source.holder,
+    startedAt: view.now,
+    plans: [],
+    unrelated: [],
+    step: "locate",
+    pending: null,
+  };
+  const scope: BatchScope = { download, deltas, slots, index, batch, view };
+  batch.plans = gatherBlocks(scope, chosen, candidates).map((block) => createBlockPlan(index, block));
+  deltas.batches.set(batch.id, batch);
+  source.inflight += BATCH_CREDIT_UNITS;
+  if (!source.client) download.peerBlocksInFlight += BATCH_CREDIT_UNITS;
+  const request = nextRequestOf(scope, Infinity);
+  assert(request !== null, "a new delta batch has something to request");
+  return request;
+}
+
+/** Marks runs of wanted blocks as requested until the batch is full, and returns their numbers in ascending order. */
+function gatherBlocks(scope: BatchScope, chosen: number, { mayExtend, nextSlot }: BatchCandidates): number[] {
+  const { download, slots, index, batch } = scope;
+  const isOpen = (slot: number): boolean => isWanted(slots, slot) && isDeltaCandidate(download, slot);
+  const blocks: number[] = [];
+  let bytes = 0;
+  const hasRoom = (): boolean =>
+    blocks.length < BATCH_BLOCKS_MAX && bytes + BLOCK_BYTES <= SUMMARISED_BYTES_MAX;
+  let rejected = 0;
+  for (let first: number | null = chosen; first !== null; first = nextSlot()) {
+    if (!isOpen(first)) rejected += 1;
+    for (let slot = first; hasRoom() && isOpen(slot) && (slot === first || mayExtend(first, slot)); slot++) {
+      const block = download.blocks[slot] ?? 0;
+      const { length } = locateBlock(index, block);
+      markRequested(slots, slot, batch.holder, Math.ceil(length / IN_FLIGHT_DIVISOR));
+      blocks.push(block);
+      bytes += length;
+    }
+    if (!hasRoom() || rejected >= REJECTED_PROPOSALS_MAX) break;
+  }
+  return blocks.sort((a, b) => a - b);
+}
+
+/** Issues the next request of every batch that has none in flight, and ends the batches that have no blocks left. */
+export function advanceDeltaBatches(download: Download, view: DownloadContext, out: DownloadOutput[]): void {
+  const { deltas, slots } = download;
+  if (deltas.kind !== "active" || slots === null || deltas.batches.size === 0) return;
+  const literalBytesMax = Math.min(LITERAL_BYTES_IN_FLIGHT_MAX, inFlightLimitOf(download, slots, view));
+  for (const { id, pending } of deltas.batches.values()) {
+    const scope = pending === null ? scopeOf(download, id, view) : null;
+    if (scope === null) continue;
+    const request = nextRequestOf(scope, literalBytesMax - literalBytesInFlight(deltas));
+    if (request !== null) out.push(request);
+  }
+}
+
+/** Ends the batches that remain although every block is stored, because their blocks arrived by another route. */
+export function endDeltaBatches(download: Download, view: DownloadContext): void {
+  if (download.deltas.kind !== "active") return;
+  for (const id of download.deltas.batches.keys()) {
+    const scope = scopeOf(download, id, view);
+    if (scope !== null) endBatch(scope);
+  }
+}
+
+function literalBytesInFlight({ batches }: ActiveDeltas): number {
+  let bytes = 0;
+  for (const { pending } of batches.values()) if (pending?.kind === "literals") bytes += pending.bytes;
+  return bytes;
+}
+
+/** Returns the batch's next request. Returns null if the batch has ended, or must wait until `literalBytesMax` grows. */
+function nextRequestOf(scope: BatchScope, literalBytesMax: number): DownloadOutput | null {
+  const { batch } = scope;
+  for (; batch.step !== "literals"; completeStep(scope)) {
+    const request = batch.step === "guess" ? requestGuesses(scope) : requestSummary(scope, batch.step);
+    if (request !== null) return request;
+  }
+  if (batch.plans.length > 0) return literalBytesMax > 0 ? requestLiterals(scope, literalBytesMax) : null;
+  endBatch(scope);
+  return null;
+}
+
+function completeStep(scope: BatchScope): void {
+  const { batch } = scope;
+  batch.pending = null;
+  if (batch.step === "literals") return;
+  batch.step = NEXT_STEP[batch.step];
+  if (batch.step !== "literals") return;
+  batch.plans = [...batch.plans, ...batch.unrelated].sort((a, b) => a.block - b.block);
+  batch.unrelated = [];
+  const fresh = batch.plans.filter(({ copies }) => copies.length === 0);
+  for (const { entry, copies } of batch.plans) if (copies.length > 0) scope.deltas.misses.delete(entry);
+  if (bytesOf(fresh) <= NEW_BYTES_MAX) return;
+  batch.plans = batch.plans.filter(({ copies }) => copies.length > 0);
+  giveUpNewBlocks(scope, fresh);
+}
+
+function bytesOf(plans: readonly BlockPlan[]): number {
+  return plans.reduce((sum, { length }) => sum + length, 0);
+}
+
+function requestSummary(scope: BatchScope, name: RoundName): DownloadOutput | null {
+  const { download, index, batch } = scope;
+  const round = ROUNDS[name];
+  const ranges = round.select(batch.plans);
+  if (ranges.length === 0) return null;
+  batch.pending = { kind: "summary", ranges };
+  return ask(scope, summaryBytesOf(round, ranges.map(lengthOf)), {
+    type: round.kind === "anchors" ? "GetAnchors" : "GetPieceSums",
+    image: index.image,
+    path: download.path,
+    ranges: ranges.map(wireRangeOf),
+    size: round.size,
+  });
+}
+
+/** Extends a range at the end of a short block to the full block size, so that it merges with the next on the wire. */
+function wireRangeOf({ plan, start, end }: PlanRange): BlockRange {
+  return { block: plan.block, start, end: end === plan.length ? BLOCK_BYTES : end };
+}
+
+function ask({ download, batch }: BatchScope, bytes: number, request: Request): DownloadOutput {
+  const purpose = {
+    kind: "delta",
+    holder: batch.holder,
+    batch: batch.id,
+    type: request.type,
+    bytes,
+  } as const;
+  return { kind: "ask", download, purpose, request };
+}
+
+/** Tries to copy each block whole from its most likely alignment. This finds all blocks that have only shifted. */
+function requestGuesses(scope: BatchScope): DownloadOutput | null {
+  const guessed: BlockPlan[] = [];
+  for (const plan of scope.batch.plans) {
+    const [alignment] = plan.alignments;
+    if (alignment === undefined || alignment.offset < 0) continue;
+    // Had the block been at its own position, the stage would have reused it.
+    if (alignment.file === plan.file && alignment.offset === plan.offset) continue;
+    plan.copies = [{ start: 0, end: plan.length, ...alignment }];
+    guessed.push(plan);
+  }
+  return guessed.length === 0 ? null : requestRebuild(scope, guessed, new Uint8Array(0));
+}
+
+/** Requests the gaps of as many blocks as fit into one response. */
+function requestLiterals(scope: BatchScope, bytesMax: number): DownloadOutput {
+  const { download, index, batch } = scope;
+  const plans: BlockPlan[] = [];
+  const ranges: PlanRange[] = [];
+  let bytes = 0;
+  for (const plan of batch.plans) {
+    const [gaps, more] = [gapsOf(plan), plan.length - copiedBytesOf(plan)];
+    const fits = bytes + more <= Math.min(bytesMax, BLOCKS_RESPONSE_BYTES_MAX);
+    if (plans.length > 0 && (!fits || ranges.length + gaps.length > RANGES_MAX)) break;
+    plans.push(plan);
+    ranges.push(...gaps);
+    bytes += more;
+  }
+  if (bytes === 0) return requestRebuild(scope, plans, new Uint8Array(0));
+  batch.pending = { kind: "literals", plans, bytes };
+  const { path } = download;
+  return ask(scope, bytes, { type: "GetPieces", image: index.image, path, ranges: ranges.map(wireRangeOf) });
+}
+
+function requestRebuild(
+  scope: BatchScope,
+  plans: readonly BlockPlan[],
+  literals: Uint8Array,
+): DownloadOutput {
+  const { download, deltas, slots, index, batch } = scope;
+  download.writes += 1;
+  const op = download.writes as OpId;
+  // A block that arrived by another route meanwhile is written again. That is harmless, because it is verified too.
+  for (const { block } of plans) markWriting(slots, slotOf(download, block) ?? -1, op);
+  batch.pending = { kind: "rebuild", plans, op };
+  const blocks = plans.map(({ block }) => block);
+  return useDisk(scope, {
+    kind: "rebuild_blocks",
+    place: downloadLocationOf(download),
+    stage: download.pending.stage,
+    older: deltas.older.path,
+    recipes: plans.map(recipeOf),
+    hashName: index.hashName,
+    hashes: hashesOfBlocks(index, blocks),
+    bytes: literals,
+  });
+}
+
+function useDisk({ download, batch }: BatchScope, request: DiskRequest): DownloadOutput {
+  return { kind: "disk", download, purpose: { kind: "delta", batch: batch.id }, request };
+}
+
+/** Handles the response to a batch's request. The caller has checked that `data` has the expected length. */
+export function handleDeltaData(
+  download: Download,
+  id: OpId,
+  data: Uint8Array,
+  view: DownloadContext,
+  out: DownloadOutput[],
+): void {
+  const scope = scopeOf(download, id, view);
+  if (scope === null) return;
+  const { deltas, batch } = scope;
+  const { pending, step } = batch;
+  const source = download.sources.get(batch.holder);
+  if (source !== undefined) source.busySince = view.now;
+  if (pending?.kind === "literals") return void out.push(requestRebuild(scope, pending.plans, data.slice()));
+  assert(
+    pending?.kind === "summary" && step !== "guess" && step !== "literals",
+    "the batch awaits a summary",
+  );
+  const { kind, size, marginBytes } = ROUNDS[step];
+  if (kind === "anchors") {
+    recordAnchors(deltas.basis, pending.ranges, size, data);
+    if (step === "locate") setAsideUnrelatedBlocks(scope, pending.ranges);
+    return completeStep(scope);
+  }
+  const searches = planSearches(pending.ranges, marginBytes);
+  batch.pending = { kind: "search", searches };
+  const request: DiskRequest = {
+    kind: "match_pieces",
+    place: downloadLocationOf(download),
+    older: deltas.older.path,
+    size,
+    sums: data.slice(),
+    searches: searches.map(({ ranges, windows }) => ({
+      pieces: ranges.reduce((sum, range) => sum + countPieces(lengthOf(range), size), 0),
+      windows,
+    })),
+  };
+  out.push(useDisk(scope, request));
+}
+
+/** Keeps only the related blocks in the batch's rounds. Much new data goes back to the scheduler at once. */
+function setAsideUnrelatedBlocks(scope: BatchScope, sampled: readonly PlanRange[]): void {
+  const { deltas, batch } = scope;
+  const related = new Set(selectRelatedBlocks(deltas.basis, batch.plans, sampled));
+  const unrelated = batch.plans.filter((plan) => !related.has(plan));
+  batch.plans = [...related];
+  if (bytesOf(unrelated) <= NEW_BYTES_MAX) batch.unrelated = unrelated;
+  else giveUpNewBlocks(scope, unrelated);
+}
+
+/** Handles the result of a batch's disk request. Returns false if the stage could not be written. */
+export function handleDeltaDiskResult(
+  download: Download,
+  id: OpId,
+  result: DiskResult,
+  view: DownloadContext,
+  out: DownloadOutput[],
+): boolean {
+  const scope = scopeOf(download, id, view);
+  if (scope === null) return true;
+  if (!result.ok) return false;
+  const { pending, step } = scope.batch;
+  if (pending?.kind === "rebuild" && result.value.kind === "found")
+    recordRebuiltBlocks(scope, pending, result.value.found, out);
+  else {
+    assert(pending?.kind === "search" && result.value.kind === "matches", "the batch awaits its search");
+    assert(step === "coarse" || step === "fine", "only checksums are searched for");
+    recordMatches(pending.searches, ROUNDS[step].size, result.value);
+  }
+  completeStep(scope);
+  return true;
+}
+
+function recordRebuiltBlocks(
+  scope: BatchScope,
+  { plans, op }: { readonly plans: readonly BlockPlan[]; readonly op: OpId },
+  written: Uint8Array,
+  out: DownloadOutput[],
+): void {
+  const { download, deltas, slots, batch, view } = scope;
+  const retried = new Set<BlockPlan>();
+  const fetched = { bytes: 0, blocks: 0 };
+  const reused = { bytes: 0, blocks: 0 };
+  const stored = plans.filter((plan, at) => {
+    if (((written[at >> 3] ?? 0) & (1 << (at & 7))) !== 0) return true;
+    const slot = slotOf(download, plan.block) ?? -1;
+    if (!markWriteFailed(slots, slot, op)) return false;
+    markRequested(slots, slot, batch.holder, Math.ceil(plan.length / IN_FLIGHT_DIVISOR));
+    plan.copies = [];
+    retried.add(plan);
+    return false;
+  });
+  const ownSlots = stored.map(({ block }) => slotOf(download, block) ?? -1);
+  const blocks = new Set(recordStoredBlocks(download, slots, ownSlots, op, view, out));
+  for (const plan of stored.filter(({ block }) => blocks.has(block))) {
+    queueDuplicateCopies(download, plan.block);
+    const copiedBytes = copiedBytesOf(plan);
+    if (copiedBytes > 0) deltas.misses.delete(plan.entry);
+    (copiedBytes === plan.length ? reused : fetched).blocks += 1;
+    reused.bytes += copiedBytes;
+    fetched.bytes += plan.length - copiedBytes;
+  }
+  if (blocks.size > 0) {
+    download.fetchedBytes += fetched.bytes;
+    recordValidBlocks(download.sources, batch.holder, view.limits, BATCH_CREDIT_UNITS);
+    out.push({ kind: "moved", amount: { fetched, reused } });
+  }
+  // A wrong guess is normal, and its block goes through the further rounds. After those, a mismatch is final.
+  const finished = new Set(batch.step === "guess" ? plans.filter((plan) => !retried.has(plan)) : plans);
+  batch.plans = batch.plans.filter((plan) => !finished.has(plan));
+  if (batch.step === "guess" || retried.size === 0) return;
+  out.push(logLine("delta_refused", { path: download.path, holder: batch.holder, blocks: retried.size }));
+  if (retried.size > stored.length) addStrikes(scope, 1);
+  fetchWhole(scope, [...retried]);
+}
+
+/**
+ * Ends a batch whose request failed. Its blocks are fetched whole, unless the request was never sent.
+ * @param cause  `refused` also covers a response of the wrong type or length
+ */
+export function handleDeltaFailure(
+  download: Download,
+  id: OpId,
+  cause: "refused" | "lost" | "unsent",
+  view: DownloadContext,
+): void {
+  const scope = scopeOf(download, id, view);
+  if (scope === null) return;
+  const { slots, batch } = scope;
+  const plans = [...batch.plans, ...batch.unrelated];
+  switch (cause) {
+    case "refused":
+      // There is no backoff, because the requests for the whole blocks will show whether the source has them.
+      addStrikes(scope, download.sources.get(batch.holder)?.client === true ? STRIKES_MAX : 1);
+      fetchWhole(scope, plans);
+      break;
+    case "lost":
+      recordSourceFailure(download.sources, batch.holder, view, "failure");
+      fetchWhole(scope, plans);
+      break;
+    case "unsent":
+      recordSourceFailure(download.sources, batch.holder, view, "unsent");
+      requeueBlocks(download, slots, blocksOf(plans), batch.holder);
+      break;
+    default:
+      unreachable(cause);
+  }
+  endBatch(scope);
+}
+
+function blocksOf(plans: readonly BlockPlan[]): readonly number[] {
+  return plans.map(({ block }) => block);
+}
+
+function addStrikes({ deltas: { strikes }, batch: { holder } }: BatchScope, count: number): void {
+  strikes.set(holder, (strikes.get(holder) ?? 0) + count);
+}
+
+/** Returns blocks to the scheduler, which will request them whole. */
+function fetchWhole({ download, deltas, slots, batch }: BatchScope, plans: readonly BlockPlan[]): void {
+  for (const { block } of plans) deltas.whole[slotOf(download, block) ?? -1] = 1;
+  requeueBlocks(download, slots, blocksOf(plans), batch.holder);
+}
+
+/**
+ * Returns blocks without old data to the scheduler. In a file with a long run of them, half as many further blocks are
+ * fetched whole without an attempt, so the number of attempts on a new file grows only logarithmically with its size.
+ */
+function giveUpNewBlocks(scope: BatchScope, plans: readonly BlockPlan[]): void {
+  const { download, deltas, slots, index, batch } = scope;
+  fetchWhole(scope, plans);
+  const related = new Set(batch.plans.map(({ entry }) => entry));
+  for (const [at, { entry, block }] of plans.entries()) {
+    const end = firstBlockOf(index, entry + 1);
+    if (related.has(entry) || end - firstBlockOf(index, entry) <= MISSES_BEFORE_SKIP) continue;
+    let misses = (deltas.misses.get(entry) ?? 0) + 1;
+    if (misses >= MISSES_BEFORE_SKIP && plans[at + 1]?.entry !== entry) {
+      const last = Math.floor(1.5 * misses);
+      for (
+        let slot = slotOf(download, block) ?? 0;
+        misses < last && (download.blocks[slot] ?? end) < end;
+        slot++
+      )
+        if (isWanted(slots, slot) && deltas.whole[slot] === 0) {
+          deltas.whole[slot] = 1;
+          misses += 1;
+        }
+    }
+    deltas.misses.set(entry, misses);
+  }
+}
+
+function endBatch({ download, deltas, batch, view }: BatchScope): void {
+  deltas.batches.delete(batch.id);
+  deltas.slowestMs = Math.max(deltas.slowestMs, view.now - batch.startedAt);
+  const source = download.sources.get(batch.holder);
+  if (source !== undefined) releaseWindow(download, source, BATCH_CREDIT_UNITS);
+}

@@ -1,0 +1,49 @@
+/** The state of a download's block deltas. */
+import type { ImageId, MonoMs, OpId, VPath } from "../../core/model/ids.ts";
+import type { BlockSourceId } from "../blocks/block-states.ts";
+import type { BlockPlan, BlockSearch, PlanRange } from "./block-plan.ts";
+import type { IndexedBasis, RoundName } from "./rounds.ts";
+
+export type BlockDeltas =
+  /** No source has offered the feature yet, or no block is wanted yet. */
+  | { readonly kind: "undecided" }
+  /** Deltas cannot help: there is too little to fetch, or the old version has no unused data. */
+  | { readonly kind: "unused" }
+  /** Storage is building the basis. No blocks are requested meanwhile. */
+  | { readonly kind: "building"; readonly op: OpId; readonly older: OlderImage; readonly since: MonoMs }
+  | ActiveDeltas;
+
+export type OlderImage = { readonly path: VPath; readonly image: ImageId };
+
+export type ActiveDeltas = {
+  readonly kind: "active";
+  readonly older: OlderImage;
+  readonly basis: IndexedBasis;
+  readonly batches: Map<OpId, DeltaBatch>;
+  /** One byte per slot: 1 if the block must be fetched whole. Each block therefore gets at most one failed attempt. */
+  readonly whole: Uint8Array;
+  readonly strikes: Map<BlockSourceId, number>;
+  /** For each index entry, the number of its blocks that were given up since old data was last found for one. */
+  readonly misses: Map<number, number>;
+  /** The longest time that building the basis, or one batch, has taken. */
+  slowestMs: number;
+};
+
+/** A batch of blocks that one source supplies as a delta. It has at most one network or disk request in flight. */
+export type DeltaBatch = {
+  readonly id: OpId;
+  readonly holder: BlockSourceId;
+  readonly startedAt: MonoMs;
+  /** The blocks that are still searched for, in ascending order. */
+  plans: readonly BlockPlan[];
+  /** The blocks that appear to be new, and so take no part in further rounds. */
+  unrelated: readonly BlockPlan[];
+  /** The step that is in flight, or else the one that comes next. */
+  step: RoundName | "guess" | "literals";
+  pending:
+    | { readonly kind: "summary"; readonly ranges: readonly PlanRange[] }
+    | { readonly kind: "search"; readonly searches: readonly BlockSearch[] }
+    | { readonly kind: "literals"; readonly plans: readonly BlockPlan[]; readonly bytes: number }
+    | { readonly kind: "rebuild"; readonly plans: readonly BlockPlan[]; readonly op: OpId }
+    | null;
+};

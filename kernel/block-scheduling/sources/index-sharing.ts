@@ -1,0 +1,44 @@
+/**
+ * Index sharing: the uploader sends a large index delta once, instead of once to every server that it connects to.
+ *
+ * With block deltas, the hashes in the index are often half of an update. A server that does not have the first share
+ * of an upload therefore sets a size limit in its request. If the uploader declines, the server follows its neighbours
+ * and takes the index from the first that has it. If none does in time, it repeats its request without the limit.
+ */
+import type { MonoMs } from "../../core/model/ids.ts";
+import type { Download, DownloadContext, DownloadOutput } from "../download-state.ts";
+import type { DownloadSource } from "./source-selection.ts";
+
+/** A smaller response, measured before compression, is not worth the delay of another hop. */
+const SHARED_INDEX_BYTES_MIN = 32 * 1024;
+const NEIGHBOUR_WAIT_MS = 2_000;
+
+/** Returns the size limit for a request for an index delta, or null if the source should send it regardless. */
+export function indexLimitFor(
+  { sharedIndexUntil }: Download,
+  { holder, part }: DownloadSource,
+  view: DownloadContext,
+): number | null {
+  const isSecondary = (part?.part ?? 0) > 0 && view.supportsDeltas(holder);
+  return isSecondary && sharedIndexUntil === null ? SHARED_INDEX_BYTES_MIN : null;
+}
+
+/** Handles the uploader's response that the index exceeds the limit. */
+export function startAwaitingSharedIndex(
+  download: Download,
+  view: DownloadContext,
+  out: DownloadOutput[],
+): void {
+  if (download.phase.kind !== "asking") return;
+  download.sharedIndexUntil = (view.now + NEIGHBOUR_WAIT_MS) as MonoMs;
+  download.phase = { kind: "asking", holder: null, until: view.now };
+  out.push({ kind: "follow", download });
+}
+
+/** Returns true while the index may be requested only from servers that are known to have it. */
+export function awaitsSharedIndex(
+  { sharedIndexUntil, neighbours }: Download,
+  view: DownloadContext,
+): boolean {
+  return sharedIndexUntil !== null && view.now < sharedIndexUntil && neighbours.all.size > 0;
+}

@@ -1,0 +1,64 @@
+/** Tests what block deltas save in a simulated cluster, and that every fallback still delivers the update. */
+import { expect, test } from "vitest";
+import { kernelCast } from "../../../sim/runner/protocols/kernel-protocol.ts";
+import { runScript } from "../../../sim/runner/run.ts";
+import { parseScript } from "../../../sim/scenarios/script/parse-script.ts";
+import { createCrypto } from "../../../sim/world/determinism/cached-crypto.ts";
+
+const TREE = "files=6 bytes=150000";
+const crypto = createCrypto();
+
+/** Uploads one tree from `c1`, and runs `update`. Returns the bytes that `c2` sent, and the trace events by name. */
+function runUpdate(cluster: string, update: string, first = `#540 ${TREE}`, seed = 1) {
+  const parsed = parseScript(`seed ${seed}\n${cluster}\nat 2s upload c1 /site/a ${first} to n1\n${update}\n`);
+  if (!parsed.ok) throw new Error(parsed.what);
+  const events: string[] = [];
+  const fetched = new Map<string, number>();
+  const outcome = runScript(parsed.script, kernelCast, {
+    crypto,
+    counted: true,
+    marked(host, mark, fields) {
+      events.push(mark);
+      if (mark === "download_done") fetched.set(host, Number(fields["fetched_bytes"]));
+    },
+  });
+  expect(outcome.failure).toBeNull();
+  const clientBytes = outcome.world.host("c2")?.station.up.bytes ?? NaN;
+  return { clientBytes, fetched, mismatches: events.filter((mark) => mark === "delta_refused").length };
+}
+
+const UPDATE = `at 6s upload c2 /site/a #541 ${TREE} to n1`;
+
+test("each server fetches a small part of edited and renamed files, unless it has no support for deltas", () => {
+  const { fetched, mismatches } = runUpdate("cluster 3\ndisable n3 block-deltas", UPDATE);
+  const whole = fetched.get("n3") ?? 0;
+  expect(whole).toBeGreaterThan(400_000);
+  expect(fetched.get("n1")).toBeLessThan(whole / 25);
+  expect(fetched.get("n2")).toBeLessThan(whole / 25);
+  expect(mismatches).toBe(0);
+});
+
+test("entirely new data costs less than 1 % more with deltas than without", () => {
+  const update = `at 6s upload c2 /site/a #860 ${TREE} to n1`;
+  const withDeltas = runUpdate("cluster 1", update).clientBytes;
+  const without = runUpdate("cluster 1\ndisable c2 block-deltas", update).clientBytes;
+  expect(withDeltas).toBeGreaterThan(without);
+  expect(withDeltas).toBeLessThan(1.01 * without);
+});
+
+test("servers fetch whole blocks when the only holder forges its anchors and checksums", () => {
+  const faults = `at 5s betray n1 how=blocks
+${UPDATE}
+at 6s cut c2 n2
+at 6s cut c2 n3`;
+  // Only some forgeries survive until a block is rebuilt. Every run must converge.
+  const hasMismatch = (seed: number) => runUpdate("cluster 3", faults, undefined, seed).mismatches > 0;
+  expect([1, 2, 3, 4, 5, 6].some(hasMismatch)).toBe(true);
+});
+
+test("the client sends the delta and a large index about once, however many servers it connects to", () => {
+  const tree = "files=300 bytes=3000";
+  const send = (cluster: string, servers: string) =>
+    runUpdate(cluster, `at 12s upload c2 /site/a #541 ${tree} to ${servers}`, `#540 ${tree}`).clientBytes;
+  expect(send("cluster 3", "n1 n2 n3")).toBeLessThan(1.3 * send("cluster 1", "n1"));
+});
