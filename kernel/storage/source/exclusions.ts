@@ -47,10 +47,18 @@ export type Exclusions = {
   filterIn(directory: ByteString): NameFilter | null;
 };
 
-type CompiledList = PatternList & { readonly matchers: Map<number, Ignore> };
+type CompiledList = PatternList & {
+  readonly matchers: Map<number, Ignore>;
+  /** A name that contains none of these strings matches no pattern. */
+  readonly literals: readonly string[];
+};
 
 export function createExclusions(initial: ExclusionRules): Exclusions {
-  const compile = (list: PatternList): CompiledList => ({ ...list, matchers: new Map() });
+  const compile = (list: PatternList): CompiledList => ({
+    ...list,
+    matchers: new Map(),
+    literals: list.patterns.flatMap(requiredLiteralOf),
+  });
   const overrides = initial.overrides.map(compile);
   const files: PatternList[] = [];
   const filesByDirectory = new Map<string, readonly CompiledList[]>();
@@ -80,10 +88,29 @@ export function createExclusions(initial: ExclusionRules): Exclusions {
   };
 }
 
+/**
+ * Returns a string that every name matched by the pattern contains, or nothing for a blank line or a comment. Most names
+ * match no pattern, and sending them all through the library would double the time of a cached walk.
+ */
+function requiredLiteralOf(pattern: ByteString): readonly string[] {
+  if (pattern === "" || pattern.startsWith("#")) return [];
+  const last =
+    pattern
+      .replace(/^!|\/? *$/g, "")
+      .split("/")
+      .at(-1) ?? "";
+  if (/[[\\]/.test(pattern) || last.includes("**")) return [""];
+  return last
+    .split(/[*?]/)
+    .toSorted((a, b) => b.length - a.length)
+    .slice(0, 1);
+}
+
 function filterOf(list: CompiledList, directory: ByteString): NameFilter {
   const parent = toLibraryText(list.outerPath + directory.slice(list.directory.length));
   const matcher = matcherAt(list, parent.split("/").length - 1);
   return (name, isDirectory) => {
+    if (!list.literals.some((literal) => name.includes(literal))) return null;
     const { ignored, unignored } = matcher.test(parent + toLibraryText(name) + (isDirectory ? "/" : ""));
     return ignored ? "excluded" : unignored ? "included" : null;
   };
