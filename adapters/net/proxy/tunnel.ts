@@ -81,7 +81,7 @@ function describeRefusal(status: number, address: Address, { credentials }: Prox
       : "rejected the credentials (HTTP 407); check the user and password, which are sent with basic authentication";
   if (status === 403)
     return `forbids connections to ${address} (HTTP 403); allow CONNECT to that host and port in the proxy`;
-  if (status >= 502 && status <= 504)
+  if (status >= 500 && status <= 504 && status !== 501)
     return `cannot reach ${address} (HTTP ${status}); check the host and port, and that ciruela-server is running`;
   return `did not open a tunnel to ${address} (HTTP ${status}); check that it is a proxy that supports CONNECT`;
 }

@@ -20,6 +20,7 @@ import {
   type SilenceReport,
 } from "../../boundary/status/server-status.ts";
 import { versionOf } from "../../reconciliation/version.ts";
+import { isIpAndPort } from "../local-addresses.ts";
 import { sightingOf, relaysFor, relayTargetOf } from "./routing.ts";
 import type { PeerSighting, ServerHolding, SurveyTarget, SurveyedServer, SurveyState } from "./state.ts";
 
@@ -30,10 +31,14 @@ const DAY_MS = 86_400_000;
  * down and known not to be configured for the path.
  */
 export function buildSurveyResults(state: SurveyState, path: VPath | null): readonly SurveyedServer[] {
-  const servers = [...state.servers.values()].filter(
-    (server) =>
-      !server.isBalancer && (server.phase === "done" || isConfigured(state, server, path) !== false),
-  );
+  const all = [...state.servers.values()];
+  // Behind a proxy, an entry point stays `NAME:PORT`. If it is down, it cannot be matched with the address under which its
+  // peers report it, and would count twice.
+  const arePeersReported = all.some(({ phase, page }) => phase === "done" && (page?.silent ?? null) !== null);
+  const isCounted = (server: SurveyTarget): boolean =>
+    server.phase === "done" ||
+    (isConfigured(state, server, path) !== false && !(arePeersReported && isHostName(server.address)));
+  const servers = all.filter((server) => !server.isBalancer && isCounted(server));
   const machines = new Map<string, SurveyTarget[]>();
   const rows = new Map<SurveyTarget, Omit<SurveyedServer, "isCopy"> & { readonly addresses: Address[] }>();
   for (const server of servers.toSorted((a, b) => rankAddress(state, b) - rankAddress(state, a))) {
@@ -59,6 +64,10 @@ export function buildSurveyResults(state: SurveyState, path: VPath | null): read
     return [{ ...row, isCopy: hasDuplicateId, relayRoute: { relay, target: { ...target, machine: null } } }];
   });
   return found.toSorted((a, b) => Number(b.answered) - Number(a.answered));
+}
+
+function isHostName(address: Address): boolean {
+  return !address.startsWith("[") && !isIpAndPort(address);
 }
 
 /**

@@ -44,15 +44,15 @@ function server(
 }
 
 /**
- * Runs a survey with the first of `servers` as the entry point. Other addresses do not respond. An array of pages is
+ * Runs a survey, by default from the first of `servers`. Other addresses do not respond. An array of pages is
  * served one element per request.
  */
 function runSurvey(
   servers: Readonly<Record<string, StatusPages>>,
   path: VPath | null = PATH,
+  entryPoints = Object.keys(servers).slice(0, 1),
 ): readonly SurveyedServer[] {
-  const [first = ""] = Object.keys(servers);
-  const state = createSurvey({ path, entryPoints: [first], deadlineMs: 1_000 }, NOW);
+  const state = createSurvey({ path, entryPoints, deadlineMs: 1_000 }, NOW);
   const events: Event[] = [{ kind: "wake" }];
   for (let event = events.shift(); event !== undefined; event = events.shift())
     for (const effect of step(state, event, NOW)) {
@@ -103,6 +103,13 @@ test("does not count an extra address of a known machine as another server", () 
     [ONE, true, undefined],
     [TWO, true, undefined],
   ]);
+});
+
+test("counts an entry point that is down once, although only a proxy can resolve its name", () => {
+  const rows = (silent: readonly object[] | null) =>
+    runSurvey({ [ONE]: server(1, silent) }, PATH, ["node3:5", ONE]).map(({ address }) => address);
+  expect(rows([silentAt(THREE)])).toEqual([ONE, THREE]);
+  expect(rows(null)).toEqual([ONE, "node3:5"]); // Nothing else shows that this server is down.
 });
 
 test("counts a machine that is down once, even if peers know it by different addresses", () => {
