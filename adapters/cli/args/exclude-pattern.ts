@@ -8,6 +8,7 @@ export type PatternMistake = { readonly what: string; readonly remedy: string };
 const MISTAKES: readonly (readonly [pattern: RegExp, what: string, remedy: string])[] = [
   [/^\s*$/, "is empty", "remove it"],
   [/[\r\n]/, "contains a line break", "give one pattern at a time"],
+  [/\ufffd/, "is not valid UTF-8, so it does not match UTF-8 names", "write it in UTF-8"],
   [/^#/, "is a comment", "write \\# to match a name that starts with #"],
   [/^\s/, "starts with a space", "remove the space, or write \\ before it"],
   [/(?<!\\)[^\S ] *$/, "ends with an invisible character", "remove that character"],

@@ -79,7 +79,9 @@ function isShared(parent: string, child: string): boolean {
 export function readProjectFile(directory: string, cwd: string): Result<ProjectFile | null, "project"> {
   const shown = (name: string): string => relative(cwd, join(directory, name));
   const names = listQuietly(directory);
-  const [name, second] = FILE_NAMES.filter((each) => names.includes(each));
+  const [name, second] = FILE_NAMES.flatMap((wanted) =>
+    names.filter((each) => each.toLowerCase() === wanted),
+  );
   if (name === undefined) {
     const misnamed = names.find((each) => MISNAMED_PATTERN.test(each));
     if (misnamed === undefined) return okResult(null);

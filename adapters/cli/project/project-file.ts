@@ -7,7 +7,7 @@
  */
 import { posix, win32 } from "node:path";
 import { InvalidArgumentError } from "commander";
-import { isScalar } from "yaml";
+import { isMap, isScalar } from "yaml";
 import type { ConfirmRequirement } from "../../../kernel/client/upload/uploader.ts";
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { linesOf } from "../../../kernel/core/base/text.ts";
@@ -91,6 +91,19 @@ export function listNames(targets: readonly Target[]): string {
  */
 function selectProblems(problems: readonly ConfigProblem[], text: string): readonly ConfigProblem[] {
   const lines = linesOf(text);
+  // The YAML library often blames the line before a tab, with a message about nested mappings.
+  const tabbed = lines.findIndex((line) => /^ *\t\s*[^\s#]/.test(line));
+  const [first] = problems;
+  if (tabbed >= 0 && first !== undefined)
+    return [
+      {
+        file: first.file,
+        line: tabbed + 1,
+        col: 1,
+        what: "the line is indented with a tab",
+        remedy: "indent with spaces",
+      },
+    ];
   const byLine = new Map<number, ConfigProblem>();
   for (const problem of problems) {
     const line = lines[problem.line - 1] ?? "";
@@ -125,7 +138,8 @@ function readTargets(values: OptionValues<string>, report: ProblemReporter): rea
   if (groups === null)
     report(listed.offset, "targets is not a mapping", 'start each target with a line such as "production:"');
   return (groups ?? []).flatMap(({ name, offset, values: readValues }) => {
-    if (TARGET_KEYS.some((key) => key === name)) {
+    const isMapping = isMap(listed.node) && isMap(listed.node.get(name, true));
+    if (!isMapping && TARGET_KEYS.some((key) => key === name)) {
       report(offset, `${name} is outside any target`, "indent it below a name in targets");
       return [];
     }

@@ -100,7 +100,7 @@ describe("a command without a host", () => {
 
   test("chooses a target by --target, then CIRUELA_TARGET, then the default", async () => {
     const targets = "targets:\n  a: {hosts: a}\n  b: {hosts: b}\n  c: {hosts: c}\n";
-    const cwd = createProject({ "ciruela.yml": `default: a\n${targets}` });
+    const cwd = createProject({ "Ciruela.YML": `default: a\n${targets}` });
     expect(await parse("status", {}, cwd)).toMatchObject({ entryPoints: ["a"], path: null });
     expect(await parse("status", { CIRUELA_TARGET: "b" }, cwd)).toMatchObject({ entryPoints: ["b"] });
     expect(await parse("status --target c", { CIRUELA_TARGET: "b" }, cwd)).toMatchObject({
@@ -200,6 +200,8 @@ test.each<[string, string, string]>([
   ["/site/current", "/site/current/", '7:18: the destination "/site/current/" ends with a slash'],
   ["majority", "most", '11:14: confirm is "most": use majority, all or a number'],
   ["//proxy", "//user:secret@proxy", "12:12: proxy contains credentials"],
+  ["    source", "\tsource", "6:1: the line is indented with a tab: indent with spaces"],
+  ["    proxy", "  proxy", "12:3: proxy is outside any target"],
   ["    proxy", "proxy", "12:1: proxy is outside any target"],
   ["    hosts", "    _hosts", '2:3: the target "live" has no hosts'],
   ["targets:", "default: other\ntargets:", '1:10: there is no target "other": use live'],
@@ -208,6 +210,10 @@ test.each<[string, string, string]>([
   expect(error).toMatch(/^ciruela\.yaml:\d+:\d+: [^\n]*$/);
   expect(error).toContain(message);
   expect(error).not.toContain("secret");
+});
+
+test("accepts a target that is named like a setting", () => {
+  expect(errorOf(createProject({ "ciruela.yaml": SAMPLE.replace("live", "proxy") }), "proxy")).toBeNull();
 });
 
 test("rejects a source that leaves the project through a symbolic link", () => {
