@@ -111,6 +111,10 @@ export type ServerSettings = {
 export type DirectorySettings = ByHookEvent<Hook | null> & {
   /** Number of replaced versions to retain. */
   readonly keepVersions: number;
+  /** The pinned voters for conditional changes. If absent, the voters are derived from the peer list. */
+  readonly voters?: readonly string[];
+  /** The number of an epoch whose voters may be replaced without a majority of them. */
+  readonly forceVoters?: number;
 };
 
 /** A hook: a command configured by the operator, given as a list of arguments. */

@@ -54,6 +54,11 @@ export const LOG_EVENTS = {
   keep_list_problem: { level: "info", members: ["problem"] },
   config_changed: { level: "info", members: ["directories", "added", "removed"] },
   directory_added: { level: "info", members: ["directory", "images"] },
+  // Events about the voters for conditional changes.
+  voters_changed: { level: "info", members: ["directory", "epoch", "voters"] },
+  voter_active: { level: "info", members: ["directory", "epoch"] },
+  change_unguarded: { level: "info", members: ["path", "image", "timestamp"] },
+  voters_forced: { level: "warn", members: ["directory", "epoch", "warning"] },
   // Events about accepting and rejecting uploads.
   upload_accepted: {
     level: "info",

@@ -3,6 +3,7 @@
  * wording.
  */
 import type { Address, ImageId, MachineId, UnixMs, VPath } from "../core/model/ids.ts";
+import type { MissingMajority, UnguardedReason } from "../core/model/votes.ts";
 import type { HookReport } from "../core/model/hook-report.ts";
 import type { ReportedProblem, SilenceReport } from "./status/server-status.ts";
 
@@ -138,17 +139,43 @@ export type UploaderReport =
    * key signed it.
    */
   | { readonly type: "slow_clock"; readonly behindMs: number; readonly isDoubted?: true }
+  /** A conditional change proceeds without a reservation, so a concurrent change can erase it, or be erased by it. */
+  | ({
+      readonly type: "unguarded";
+      readonly reason: UnguardedReason;
+      /** True if the servers do not check the expected image either. */
+      readonly isUnconditional: boolean;
+      readonly noMajority: MissingMajority | null;
+    } & UploadSubject)
+  | ({ readonly type: "voters"; readonly notice: VotersNotice } & UploadSubject)
   | { readonly type: "unreachable"; readonly cluster: string; readonly host: string; readonly reason: string }
   | ({
       readonly type: "finished";
       readonly ok: boolean;
       readonly why: UploadEndReason;
+      /** The outcome of a conditional change. Absent for other uploads, and after an `unguarded` report. */
+      readonly outcome?: ChangeOutcome;
       readonly servers: readonly string[];
       readonly known: number;
       readonly elapsedMs: number;
     } & UploadSubject &
       UploadProgress)
   | { readonly type: "error"; readonly code: string; readonly detail: string; readonly source: string };
+
+export type VotersNotice =
+  /** The change waits, because the entry server cannot reach a majority of the voters. */
+  | ({ readonly kind: "no_majority" } & MissingMajority)
+  /** The change has the guarantee under the current voters, but the servers disagree on the next ones. */
+  | { readonly kind: "disputed" };
+
+export type ChangeOutcome =
+  /** Every later conditional change descends from this one. `replacedBy` is a later image, if there is one already. */
+  | { readonly kind: "made"; readonly replacedBy: ImageId | null }
+  /** The change is not in the result and never will be. `address` has the winner; null means the entry server. */
+  | { readonly kind: "superseded"; readonly by: ImageId; readonly address: Address | null }
+  | { readonly kind: "not_made" }
+  /** The change may have taken effect, or may still do so. */
+  | { readonly kind: "unknown" };
 
 export type UploadSubject = { readonly cluster: string; readonly path: VPath; readonly image: ImageId };
 
@@ -234,6 +261,7 @@ export type UploadEndReason =
   | "unreachable"
   | "hook" // every server has the image, but an `after` hook failed
   | "may_not_read" // servers have the image, but this user may not read their confirmation
+  | "no_majority" // the deadline passed without a majority of the voters, and nothing was stored
   | "canary_left" // the release is waiting for a canary server that has left the cluster
   | "source"; // the source no longer has all blocks, and no server has the missing ones
 

@@ -155,6 +155,12 @@ export function mayDial<Tag>(table: ConnectionTable<Tag>, address: Address, now:
   return now >= (table.failures.get(address)?.until ?? 0);
 }
 
+/** Ends the current backoff of an address, so that the next request dials it at once. */
+export function allowRedial<Tag>(table: ConnectionTable<Tag>, address: Address): void {
+  const backoff = table.failures.get(address);
+  if (backoff !== undefined) backoff.until = 0 as MonoMs;
+}
+
 export function handleConnOpened<Tag>(
   table: ConnectionTable<Tag>,
   { conn: id, address, side, offer, proof }: Extract<Event, { kind: "conn_open" }>,

@@ -22,6 +22,7 @@ import type { ReusableIndexText } from "../core/index/format/print.ts";
 import type { ByteString } from "../core/base/text.ts";
 import type { VersionRef, Tombstone } from "../core/wire/files/floor-file.ts";
 import type { CanaryPlan } from "../core/model/canary-plan.ts";
+import type { VoteRecord, VoterState } from "../core/model/votes.ts";
 import type { PersistedHookState, PathHookState } from "../core/wire/files/hook-file.ts";
 import type { SignedState } from "../core/wire/signed-state.ts";
 import type { FsCode, RootName } from "./io/syscall-types.ts";
@@ -327,6 +328,10 @@ type DiskRequestFields = {
   put_mark: { place: ImageLocation; mark: PersistedHookState };
   /** Reads the hook state of every path under one configured directory. */
   read_marks: { key: string };
+  /** Reads the voter state of a configured directory. `random` seeds the token if the state has to be created. */
+  load_votes: { key: string; random: string };
+  /** Durably writes vote records, and then the voter state unless it is null. */
+  save_votes: { key: string; records: readonly VoteRecord[]; state: VoterState | null };
   /**
    * Lists changed files for a hook, one per line: `added`, `changed` or `removed`, then the escaped path. `before` is
    * null if there is no previous image.
@@ -520,6 +525,7 @@ export type DiskValue =
   | { readonly kind: "reclaimable"; readonly bytes: number }
   | { readonly kind: "trimmed"; readonly stamps: Float64Array }
   | ({ readonly kind: "written" } & ModifiedPaths)
+  | { readonly kind: "votes"; readonly state: VoterState; readonly records: readonly VoteRecord[] }
   | { readonly kind: "marks"; readonly marks: readonly PathHookState[] }
   | { readonly kind: "index"; readonly index: PackedIndex }
   | { readonly kind: "bytes"; readonly bytes: Uint8Array }
@@ -597,6 +603,8 @@ export type PreviousRunState = {
   readonly ranUntil: UnixMs | "unknown" | null;
   /** The directories whose keep list has ever been non-empty. */
   readonly listed: readonly string[];
+  /** The directories that have voter state. Absent if there are none. */
+  readonly voting?: readonly string[];
 } & Pick<DirectoryInventory, "problems" | "complete" | "checks">;
 
 /** A retained version. Its tree is stored under the temporary name derived from `stage`. */

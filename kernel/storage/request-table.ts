@@ -62,6 +62,7 @@ import { digestFiles, readSource, walkSource } from "./source/source-walk.ts";
 import { trimSpare } from "./reuse/recycle-tree.ts";
 import { prepareStage } from "./staging/prepare-stage.ts";
 import { saveTime } from "./database/saved-clock.ts";
+import { loadVotes, saveVotes } from "./database/vote-files.ts";
 import { saveTransfer } from "./database/transfer-counters.ts";
 import { verifySource } from "./source/verify-source.ts";
 import { findModifiedPaths } from "./recovery/detect-hook-writes.ts";
@@ -123,6 +124,7 @@ const PATH: Lock<{ readonly place: ImageLocation }> = {
 };
 const SHARED_PATH = { ...PATH, isShared: true };
 const INDEX: Lock<{ readonly image: ImageId }> = { name: ({ image }) => `index ${image}`, isShared: false };
+const VOTES: Lock<{ readonly key: string }> = { name: ({ key }) => `votes ${key}`, isShared: false };
 const COPY: Lock<LocalCopyTarget> = { name: ({ root, name }) => `copy ${root} ${name}`, isShared: false };
 const SHARED_COPY = { ...COPY, isShared: true };
 /**
@@ -162,6 +164,7 @@ const SERVES_BLOCKS: WorkClass = { ...SERVES, isQuick: true };
 const WRITES: WorkClass = { ...READS, isWrite: true };
 const WRITES_BLOCKS: WorkClass = { ...WRITES, isQuick: true };
 const WRITES_RECORD: WorkClass = { ...WRITES, isInDatabase: true };
+const WRITES_VOTES: WorkClass = { ...WRITES_RECORD, isUrgent: true };
 
 const DONE: DiskValue = { kind: "done" };
 const done = (): DiskValue => DONE;
@@ -188,6 +191,9 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   revert_records: row(PATH, WRITES_RECORD, revertRecords, done),
   put_mark: row(PATH, WRITES_RECORD, (db, { place, mark }) => writeHookState(db, place.path, mark), done),
   read_marks: row(null, READS, readHookStates, (marks) => ({ kind: "marks", marks })),
+  // The voter state of a configured directory.
+  load_votes: row(VOTES, WRITES_VOTES, loadVotes, tagged("votes")),
+  save_votes: row(VOTES, WRITES_VOTES, saveVotes, done),
   // Storing, loading and transferring indexes.
   store_index: row(INDEX, WRITES, storeIndex, index, ({ like, image }) => [like, image]),
   check_index: row(null, READS, checkIndex, index, ({ like }) => [like]),

@@ -51,6 +51,7 @@ const SERVER_MODULES = [
   "releases/history/",
   "replication/downloads/",
   "replication/admission/",
+  "replication/votes/",
   "replication/anti-entropy/",
   "maintenance/retention/",
   "maintenance/directories/",

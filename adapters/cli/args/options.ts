@@ -305,6 +305,8 @@ export type ClusterOptions = GlobalOptions &
      * hashes.
      */
     readonly cache?: boolean;
+    /** If true, a conditional change proceeds without the guarantee when no majority of the voters is available. */
+    readonly withoutMajority?: boolean;
   };
 
 /** A repeatable option whose values are patterns in gitignore syntax. */
@@ -351,12 +353,16 @@ export const REDO_OPTION = withDefault(
  */
 export const OLD_IMAGE_OPTION = optional(
   "--old-image <VERSION>",
-  "fail if the server reports a current version other than this image ID or ID prefix",
+  "fail unless the current version has this image ID or ID prefix",
   parseImageIdPrefix,
 );
 /** A `--help` paragraph for every command whose upload is conditional on the current version. */
 export const CONDITIONAL_REMARK =
-  "A server rejects your change if the version that you started from is no longer current on that server. There is no cluster-wide lock, so a change that you send to an outdated or isolated server can overwrite someone else's successful change. See docs/guarantees.md.";
+  "The change is a compare-and-swap: it takes effect only on the version that you started from, and needs a majority of the directory's voters. Without a majority, the command changes nothing and waits until the deadline. See docs/guarantees.md.";
+export const WITHOUT_MAJORITY_OPTION = flag(
+  "--without-majority",
+  "if no majority of the voters is available, make a conditional change anyway; it can then erase a concurrent change, or be erased by one",
+);
 export const TRUSTED_BASE_OPTION = trustedKeysOption(
   "require the current version to be signed by a key in FILE (authorized_keys format)",
 );

@@ -23,6 +23,7 @@ import {
   required,
   TRUSTED_BASE_OPTION,
   UPLOAD_OPTIONS,
+  WITHOUT_MAJORITY_OPTION,
 } from "../args/options.ts";
 import {
   changeFile,
@@ -51,6 +52,7 @@ export default defineCommand({
     dir: DIR_OPTION,
     file: required("-f, --file <PATH>", "file to edit, such as /data.json"),
     redo: REDO_OPTION,
+    withoutMajority: WITHOUT_MAJORITY_OPTION,
     trustedKeys: TRUSTED_BASE_OPTION,
     yes: flag(
       "-y, --yes",

@@ -23,6 +23,7 @@ import {
   withDefault,
   type OptionValues,
   parseDurationOption,
+  WITHOUT_MAJORITY_OPTION,
 } from "../args/options.ts";
 
 /** Success criteria for uploading a mount's changes. They match the option defaults of the other upload commands. */
@@ -54,6 +55,7 @@ const OPTIONS = {
   ),
   redo: flag("--redo", "if another change was deployed first, reapply yours on top of it"),
   allowEmpty: ALLOW_EMPTY_OPTION,
+  withoutMajority: WITHOUT_MAJORITY_OPTION,
   trustedKeys: trustedKeysOption("accept only versions signed by a key in FILE (authorized_keys format)"),
   accessMs: withDefault(
     "30s",

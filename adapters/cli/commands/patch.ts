@@ -45,6 +45,7 @@ import {
   type OptionSpec,
   TRUSTED_BASE_OPTION,
   type OptionValues,
+  WITHOUT_MAJORITY_OPTION,
 } from "../args/options.ts";
 import { parseDestination } from "../args/upload-argument.ts";
 import { checkSignerOfRead } from "../workflows/trust/check-base-signer.ts";
@@ -122,6 +123,7 @@ const OPTIONS = {
   written: CHANGE_OPTIONS,
   changesFile: optional("--changes <FILE>", "read more changes from FILE, or from stdin if FILE is -"),
   redo: REDO_OPTION,
+  withoutMajority: WITHOUT_MAJORITY_OPTION,
   oldImage: OLD_IMAGE_OPTION,
   dryRun: flag("--dry-run", "show the changes without deploying them"),
   trustedKeys: TRUSTED_BASE_OPTION,

@@ -18,6 +18,7 @@ import {
   required,
   TRUSTED_BASE_OPTION,
   UPLOAD_OPTIONS,
+  WITHOUT_MAJORITY_OPTION,
 } from "../args/options.ts";
 import {
   type FileChangeResult,
@@ -48,6 +49,7 @@ export default defineCommand({
     },
     file: required("-f, --file <PATH>", "destination within the deployed directory, such as /data.json"),
     redo: REDO_OPTION,
+    withoutMajority: WITHOUT_MAJORITY_OPTION,
     oldImage: OLD_IMAGE_OPTION,
     trustedKeys: TRUSTED_BASE_OPTION,
     plain: PLAIN_OPTION,

@@ -80,6 +80,7 @@ export default defineCommand({
   ],
   remarks: [
     "The client signs the earlier version again with your deploy key and uploads no files. Servers that no longer have that version fetch it from those that kept it.",
+    "If no majority of the directory's voters is available, the rollback is sent as an unconditional upload, with a warning.",
     "A second rollback without --to undoes the first. To restore a version older than the previous one, pass its image ID to --to.",
   ],
   statuses: {
@@ -159,7 +160,12 @@ async function rollback(
   // that deployment. Any version that the deployment cancels then stays cancelled.
   if (isSame && isInFlight)
     return resignVersion(command, target.image, { signedAt: newest.timestamp }, reporter, keys);
-  const precondition = { oldImage: newest.image, newest: newest.timestamp };
+  // A rollback is an emergency tool, so it does not wait for a majority of the voters.
+  const precondition = {
+    oldImage: newest.image,
+    newest: newest.timestamp,
+    withoutMajority: "unconditional",
+  } as const;
   return resignVersion(command, target.image, precondition, reporter, keys);
 }
 

@@ -24,6 +24,7 @@ import {
   trustedKeysOption,
   UPLOAD_OPTIONS,
   type OptionValues,
+  WITHOUT_MAJORITY_OPTION,
 } from "../args/options.ts";
 import { checkMisplacedUpload, parseUploadArgument } from "../args/upload-argument.ts";
 import { missingSettingError } from "../project/apply-target.ts";
@@ -42,12 +43,13 @@ const OPTIONS = {
   ),
   replace: repeated(
     "--replace <SRC:DEST[:OLD_ID]>",
-    "deploy the directory SRC to the path DEST, replacing the current version; with OLD_ID, a server rejects the upload if it has a different version",
+    "deploy the directory SRC to the path DEST, replacing the current version; with OLD_ID, only if that is the current version",
   ),
   exclude: EXCLUDE_OPTION,
   executable: EXECUTABLE_OPTION,
   allowEmpty: ALLOW_EMPTY_OPTION,
   cache: CACHE_OPTION,
+  withoutMajority: WITHOUT_MAJORITY_OPTION,
   canary: optional(
     "--canary <STEPS>",
     "roll out in steps, such as 1,10%,all or web1,all; if a hook fails on a canary, all servers return to the previous version",
@@ -75,7 +77,7 @@ export default defineCommand({
   remarks: [
     "Without HOST and SRC:DEST, the client deploys the source of a target in ciruela.yaml to its destination, as --replace does. `ciruela init` creates that file. To deploy another SRC:DEST to the hosts of a target, add --target.",
     "One HOST is enough, because the servers replicate the version among themselves. If you name several hosts without -m, the client treats each host as a separate cluster and uploads to each one. To name several servers of the same cluster, in case one is down, add -m.",
-    "The optional OLD_ID in --replace is the full image ID of the version that you expect to replace, as printed by `ciruela status --plain`. OLD_ID is not a cluster-wide lock. Each server compares OLD_ID only with its own current version, so an upload to an outdated or isolated server can overwrite a newer version. See docs/guarantees.md.",
+    "The optional OLD_ID in --replace is the full image ID of the version that you expect to replace, as printed by `ciruela status --plain`. With OLD_ID, the upload is a compare-and-swap that needs a majority of the directory's voters. See docs/guarantees.md.",
   ],
   statuses: {
     ...LEGACY_STATUSES,

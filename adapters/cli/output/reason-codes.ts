@@ -375,6 +375,22 @@ export const WARNING_REASONS = {
     "a line in `trusted_keys` is invalid and was ignored",
     "fix the line given in the message",
   ],
+  no_majority: [
+    "a conditional change is waiting, because the voters in `hosts` are missing",
+    "start them, or use `--without-majority`",
+  ],
+  unguarded: [
+    "a conditional change proceeds without the guarantee; `cause` is `older_server`, `two_voters`, `voters_disagree`, `duplicate_machine_id` or `no_majority`",
+    "follow the message, and avoid concurrent changes until then",
+  ],
+  unconditional: [
+    "a rollback found no majority of the voters, and was sent as an unconditional upload",
+    "when the voters are back, check whether it replaced a change that you need",
+  ],
+  voters_disagree: [
+    "the servers disagree on the voter list, so the change was decided by the previous voters",
+    "give all servers the same `peers.txt`, or pin `voters` in `server.yaml`",
+  ],
   way_back_valid: [
     "a canary rollout finished, but its pre-signed rollback is still valid",
     "deploy the same version again without `--canary`",
@@ -456,6 +472,7 @@ export const UPLOAD_OUTCOME_TEXTS = {
   hook: "the servers have the version, but the `after` hook failed on at least one",
   may_not_read:
     "--confirm needs read access to this path, which none of your keys has: add a key with -i, or omit --confirm",
+  no_majority: "no majority of the voters became available before the deadline, so nothing was changed",
   canary_left:
     "a canary server has left the cluster, so the rollout cannot finish: deploy again, or run `ciruela release stop`",
 } as const;
@@ -469,5 +486,6 @@ export const UPLOAD_OUTCOME_RETRY_ADVICE: Readonly<
   unreachable: "yes",
   source: "yes",
   canary_left: "yes",
+  no_majority: "yes",
   unfinished: "yes",
 };

@@ -5,6 +5,7 @@
 import type { HookReport } from "../../../kernel/core/model/hook-report.ts";
 import type { Address, ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type {
+  ChangeOutcome,
   EarlyRule,
   MajorityNotice,
   OutstandingServer,
@@ -56,6 +57,7 @@ export type UploadStatus = {
   /** Machine IDs of the servers whose receipt was forwarded by a peer, and may therefore omit their hook results. */
   readonly forwarded: Set<string>;
   finished: {
+    readonly outcome?: ChangeOutcome;
     readonly ok: boolean;
     readonly why: UploadEndReason;
     readonly known: number;

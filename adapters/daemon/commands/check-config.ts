@@ -135,7 +135,7 @@ function describeDirectory(directory: DirectoryConfig, settings: ServerSettings)
 }
 
 function describeHooksAndHistory(key: string, settings: ServerSettings): readonly string[] {
-  const { keepVersions, ...hooks } = settingsOf(settings, key);
+  const { keepVersions, voters, forceVoters, ...hooks } = settingsOf(settings, key);
   const describeHook = (event: HookEvent): readonly string[] => {
     if (hooks[event] === null) return [];
     const { command, timeoutMs, directory } = hooks[event];
@@ -152,6 +152,12 @@ function describeHooksAndHistory(key: string, settings: ServerSettings): readonl
           `/${key}: hooks run inside the deployed files: if a hook loads code from there, anyone who can deploy gains the server's privileges (see hook-directory)`,
         ]
       : []),
+    ...(voters === undefined ? [] : [`/${key}: the voters for conditional changes are ${voters.join(", ")}`]),
+    ...(forceVoters === undefined
+      ? []
+      : [
+          `/${key}: the voters of epoch ${forceVoters} may be replaced without a majority, which can lose recent conditional changes`,
+        ]),
     ...(keepVersions === 0 ? [] : [`/${key}: previous versions kept for each path: ${keepVersions}`]),
   ];
 }

@@ -1,4 +1,4 @@
-/** Parses the per-image settings of `server.yaml`: hooks, and the number of replaced versions to retain. */
+/** Parses the per-image settings of `server.yaml`: hooks, the number of replaced versions to retain, and voters. */
 import { resolve } from "node:path";
 import { isMap, isScalar, type Node } from "yaml";
 import type { DirectorySettings, Hook, ServerSettings } from "../../../kernel/boundary/config.ts";
@@ -19,8 +19,15 @@ import {
   type OptionValues,
 } from "./values/yaml-options.ts";
 import { quoteForMessage } from "./values/config-problem.ts";
+import { readVoterSettings, VOTER_OPTIONS, type VoterSettings } from "./voter-settings.ts";
 
-export const IMAGE_OPTIONS = [...HOOK_EVENTS, "hook-timeout", "hook-directory", "keep-versions"] as const;
+export const IMAGE_OPTIONS = [
+  ...HOOK_EVENTS,
+  "hook-timeout",
+  "hook-directory",
+  "keep-versions",
+  ...VOTER_OPTIONS,
+] as const;
 type ImageOption = (typeof IMAGE_OPTIONS)[number];
 const OPTION_SPELLINGS = optionSpellings(IMAGE_OPTIONS);
 
@@ -42,12 +49,14 @@ type RawImageSettings = {
   readonly timeoutMs: number;
   readonly directory: string | null;
   readonly keepVersions: number;
+  readonly voting: VoterSettings;
 };
 const DEFAULT_RAW_SETTINGS: RawImageSettings = {
   commands: byHookEvent(() => null),
   timeoutMs: DEFAULT_HOOK_TIMEOUT_MS,
   directory: null,
   keepVersions: 0,
+  voting: {},
 };
 
 /** Parses the settings. Relative paths are resolved against `folder`. */
@@ -80,10 +89,11 @@ function resolveSettings({
   timeoutMs,
   directory,
   keepVersions,
+  voting,
 }: RawImageSettings): DirectorySettings {
   const hookOf = (command: readonly string[] | null): Hook | null =>
     command === null ? null : { command, timeoutMs, ...(directory === null ? {} : { directory }) };
-  return { ...byHookEvent((event) => hookOf(commands[event])), keepVersions };
+  return { ...byHookEvent((event) => hookOf(commands[event])), keepVersions, ...voting };
 }
 
 /**
@@ -132,6 +142,7 @@ function readRawSettings<Other extends string>(
           ? null
           : resolve(baseDirectory, directory),
     keepVersions: number("keep-versions", parseCount) ?? inherited.keepVersions,
+    voting: readVoterSettings(values, report, inherited.voting),
   };
 }
 

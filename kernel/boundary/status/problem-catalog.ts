@@ -60,6 +60,10 @@ export const PROBLEMS = {
     "Versions listed in the database were missing from the disk at start-up. The server downloads them again.",
     "If the disk was not mounted, stop the server, mount the disk and start the server again.",
   ],
+  "voters of KEY": [
+    "The voters for conditional changes have differed from this server's configuration for a minute, because the servers disagree or a majority is down.",
+    "Give all servers the same `peers.txt` and `voters`. If most voters are gone for good, set `force-voters` as the message describes.",
+  ],
   "clocks of peers": [
     "This server's clock differs from most of its peers by more than a minute.",
     "Correct the clock, and keep it synchronised with chrony or systemd-timesyncd.",

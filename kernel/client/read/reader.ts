@@ -71,6 +71,7 @@ import {
   type ReaderRequestTag,
   type ReaderOperation,
 } from "./state.ts";
+import { beginQuorumRead, continueAfterQuorumRead, handleQuorumResponse } from "./quorum-read.ts";
 import { storeMtimeBatch } from "./fetch-mtimes.ts";
 import {
   completeRpcRequest,
@@ -170,9 +171,9 @@ function handle(state: ReaderState, event: Event, now: Now, out: Effect[]): void
     case "conn_open":
       if (state.blockSources !== null) recordSourceActivity(state.blockSources, event.conn, now);
       handleConnOpened(state.links, event, now.mono, out);
-      if (event.conn === state.conn)
-        sendReaderRequest(state, event.conn, indexRequest(state), "index", now, out);
-      return;
+      if (event.conn !== state.conn) return;
+      sendReaderRequest(state, event.conn, indexRequest(state), "index", now, out);
+      return beginQuorumRead(state, event.conn, now, out);
     case "conn_closed":
       if (state.blockSources !== null) return handleSourceClosed(state, state.blockSources, event.conn, now);
       if (event.conn === state.conn && state.mtimeFetch === null) {
@@ -418,6 +419,7 @@ function handleResponse(
     if (response.type === "GetBaseDir") return handleListing(state, conn, response.listing, now, out);
     return acceptIndex(state, conn, UNLISTED, [], now, out);
   }
+  if (what === "newest") return handleQuorumResponse(state, response, now, out);
   if (what === "times") {
     if (state.mtimeFetch !== null && !storeMtimeBatch(state, state.mtimeFetch, response, out))
       openForBlocks(state, now, out);
@@ -630,7 +632,7 @@ function acceptIndex(
     );
   }
   const origin = { address, timestamp, signatures, signers, hosts: candidate.hosts, arriving: newer };
-  beginBlockFetch(state, { ...candidate, origin }, now, out);
+  continueAfterQuorumRead(state, { ...candidate, origin }, now, out);
 }
 
 /** Error codes, most informative first. The reader reports the first one that any server produced. */

@@ -14,6 +14,7 @@ import type { ReportedPeerName } from "../peer-names.ts";
 import type { VersionRank } from "../../reconciliation/version.ts";
 import type { Hosts } from "../../core/wire/messages/message-types.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
+import type { LocatedVersion } from "../../core/wire/messages/vote-types.ts";
 import { type ReaderFetchState, requeueConnectionBlocks, type BlockLookupMethod } from "./block-queue.ts";
 
 /** The parameters of a read, including the keys whose signatures the reader checks. */
@@ -30,6 +31,8 @@ export type ReaderConfig = TrustedSigners & {
   readonly mustBeSigned: boolean;
   /** Whether to fall back on peers that the entry points report. Set it to false to query specific servers only. */
   readonly asksOthers: boolean;
+  /** If true, the server also asks a majority of the voters whether its version is the newest. */
+  readonly wantsNewest?: boolean;
   /** The protocol extensions beyond 0.6.12 that this client offers. */
   readonly features: Features;
 };
@@ -87,6 +90,15 @@ export type IndexOrigin = {
   readonly hosts: Hosts;
   /** A newer version that the server is downloading, or null if there is none. */
   readonly arriving: IncomingVersion | null;
+  /** Present if a majority of the voters was asked. A non-null `address` is a server that has a newer version. */
+  readonly newest?: { readonly address: Address | null };
+};
+
+export type QuorumRead = {
+  /** Undefined until the server responds, and null if it could not ask a majority. */
+  newest: LocatedVersion | null | undefined;
+  /** The verified index, if it is waiting for the response. */
+  verified: VerifiedIndex | null;
 };
 
 /** A newer version that is being downloaded. `hasSource` is true if a client or peer can supply its missing blocks. */
@@ -123,7 +135,7 @@ export type ReaderRequestTag = {
    */
   readonly way?: BlockLookupMethod;
   readonly blocks?: readonly number[];
-  readonly what: "index" | "listing" | "times" | number | { readonly refusal: string };
+  readonly what: "index" | "listing" | "times" | "newest" | number | { readonly refusal: string };
 };
 export type ReaderOperation =
   /** A DNS lookup of either an entry point or a peer name that a server has reported. */
@@ -233,6 +245,8 @@ export type ReaderState = {
    * apply.
    */
   sums: Uint8Array | "coming" | null;
+  /** The request for the newest version among the voters, or null if none was sent. */
+  quorumRead: QuorumRead | null;
   candidate: CandidateIndex | null;
   /** The verified index in use, and its origin. It is kept when the reader moves on to another server. */
   found: VerifiedIndex | null;
@@ -286,6 +300,7 @@ export function createReader(config: ReaderConfig, seed: string, now: Now): Read
     resolving: 0,
     conn: null,
     sums: null,
+    quorumRead: null,
     candidate: null,
     found: null,
     current: false,

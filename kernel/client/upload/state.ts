@@ -32,6 +32,7 @@ import type { ByteString } from "../../core/base/text.ts";
 import type { SurveyedServer, SurveyState } from "../survey/survey.ts";
 import type { ReportedPeerName } from "../peer-names.ts";
 import type { AddressBook, ClusterMembership, DownloadPoll, WaitLog } from "./cluster/cluster-view.ts";
+import type { ConditionState } from "./conditional/state.ts";
 import type { ThroughputMeter } from "./progress/throughput.ts";
 
 export type UploadMode = "append" | "append_weak" | "replace";
@@ -41,6 +42,12 @@ export type UploadJob = {
   readonly path: VPath;
   readonly mode: UploadMode;
   readonly oldImage: ImageId | null;
+  /** For a conditional change: an equal image that somebody else has deployed is a conflict, not a success. */
+  readonly isExclusive?: boolean;
+  /** For a conditional change: how to proceed without a majority of the voters. By default, the upload waits. */
+  readonly withoutMajority?: "conditional" | "unconditional";
+  /** The ID of a conditional change, as 32 hex digits. By default, it is random. */
+  readonly attempt?: string;
   /** If true, a source without any file or symlink is an error, because it suggests a failed build. */
   readonly mustHaveFiles?: boolean;
   /**
@@ -259,6 +266,8 @@ export type UploadTransfer = {
   readonly job: UploadJob;
   readonly cluster: UploadCluster;
   readonly source: UploadSource;
+  /** Null unless the upload is a conditional change. */
+  readonly condition: ConditionState | null;
   /**
    * The latest far-future timestamp that a server reported for the path and that we verified as signed by a trusted
    * key, or 0 if there is none.
@@ -369,7 +378,7 @@ export type UploadTransfer = {
 };
 
 export type UploaderRequestTag = {
-  readonly kind: "upload" | "confirm";
+  readonly kind: "upload" | "confirm" | "outcome";
   readonly at: number;
   readonly conn: ConnId;
 };

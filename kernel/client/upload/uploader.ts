@@ -17,7 +17,7 @@ import type { Event } from "../../boundary/event.ts";
 import { DEFAULT_LIMITS } from "../../boundary/config.ts";
 import { FEATURES } from "../../core/features/feature.ts";
 import type { ConnId, MonoMs, Now, OpId } from "../../core/model/ids.ts";
-import { keyedPrng } from "../../core/base/prng.ts";
+import { keyedPrng, type Prng } from "../../core/base/prng.ts";
 import {
   completeRpcRequest,
   countMalformedFrame,
@@ -29,6 +29,8 @@ import {
 import type { RootName } from "../../storage/io/syscall-types.ts";
 import type { DiskResult } from "../../storage/disk-requests.ts";
 import { createScan } from "../../storage/source/source-scan.ts";
+import { changeOf, handleOutcomeResponse } from "./conditional/attempt.ts";
+import { createConditionState } from "./conditional/state.ts";
 import { createAddressBook } from "./cluster/addresses.ts";
 import {
   announceTransfer,
@@ -148,12 +150,15 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
       pollCursor: 0,
     }),
   );
+  const prng = keyedPrng(seed, "uploader");
   const transfers = clusters.flatMap((cluster) =>
-    config.uploads.map((job) => newTransfer(job, cluster, sources.get(job.source) ?? newSource(job), now)),
+    config.uploads.map((job) =>
+      newTransfer(job, cluster, sources.get(job.source) ?? newSource(job), prng, now),
+    ),
   );
   return {
     config,
-    prng: keyedPrng(seed, "uploader"),
+    prng,
     sources,
     clusters,
     transfers,
@@ -200,11 +205,21 @@ function newSource({ source: root, base, baseText, prepared, known: image }: Upl
   };
 }
 
-function newTransfer(job: UploadJob, cluster: UploadCluster, source: UploadSource, now: Now): UploadTransfer {
+function newTransfer(
+  job: UploadJob,
+  cluster: UploadCluster,
+  source: UploadSource,
+  prng: Prng,
+  now: Now,
+): UploadTransfer {
   return {
     job,
     cluster,
     source,
+    condition:
+      job.mode === "replace" && job.oldImage !== null
+        ? createConditionState(job.oldImage, job.attempt, prng)
+        : null,
     verifiedTimestamp: 0,
     signed: null,
     conns: new Map(),
@@ -312,6 +327,12 @@ function handle(state: UploaderState, event: Event, now: Now, out: Effect[]): vo
       if (pending?.kind !== "sign") return;
       attachSignatures(pending.transfers, event.timestamp, event.signatures);
       for (const transfer of pending.transfers) {
+        const { condition } = transfer;
+        if (condition?.next === "sign") {
+          condition.next = "offer";
+          continue; // The deadline counts from the first signature.
+        }
+        if (condition !== null) condition.firstSignedAt = event.timestamp;
         transfer.startedAt = now.mono;
         transfer.disconnectedSince = now.mono;
         if (!state.batches.some(({ transfers }) => transfers.includes(transfer))) continue;
@@ -486,7 +507,9 @@ function routeResponse(state: UploaderState, outcome: ResponseOutcome, now: Now,
   if (transfer === undefined) return;
   if (tag?.kind === "confirm")
     return handleConfirmResponse(state, transfer, conn, outcome.response, now, out);
-  handleUploadResponse(state, transfer, conn, outcome.response, now, out);
+  if (tag?.kind === "upload") return handleUploadResponse(state, transfer, conn, outcome.response, now, out);
+  const change = changeOf(state, transfer, now, out);
+  if (change !== null) handleOutcomeResponse(change, conn, outcome.response);
 }
 
 function stopUploader(state: UploaderState, out: Effect[]): void {

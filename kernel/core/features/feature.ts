@@ -16,6 +16,7 @@ export const FEATURES = [
   "index-differences", // an index is sent as a delta against one that the requester already has
   "compression", // responses that carry indexes or blocks may be compressed with brotli
   "block-deltas", // a server rebuilds blocks from pieces of its old version, and fetches only the rest
+  "votes", // a conditional change is reserved at a majority of voters before it is published
 ] as const;
 
 export type Feature = (typeof FEATURES)[number];

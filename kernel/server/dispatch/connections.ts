@@ -47,6 +47,7 @@ import {
 } from "../../rpc/compression.ts";
 import { releaseConnectionCredit } from "../../rpc/flow-control.ts";
 import { recordPeerResponse, startProbingPeer } from "../monitoring/stalls/connectivity-probes.ts";
+import { handleVoteResponse, noteConnectionChange } from "../replication/votes/votes.ts";
 import { hasFullAccess } from "../cluster/auth/read-authorisation.ts";
 import { decodeFrame, isResponse } from "../../core/wire/messages/frame-codec.ts";
 import type { Response, Notification } from "../../core/wire/messages/message-types.ts";
@@ -59,6 +60,7 @@ export function handleConnectionClosed(node: NodeState, conn: ConnId): void {
   const tags = handleConnClosed(node.connections, conn, node.now.mono);
   releaseConnectionCredit(node.serving.credit, conn);
   dropSubscriptions(node, conn);
+  noteConnectionChange(node);
   discardPushedIndex(node.downloads, conn);
   const { images } = removeClientWatches(node.receipts, conn, node.now.mono);
   for (const tag of tags) handleRequestFailure(node, tag, "lost");
@@ -135,6 +137,7 @@ export function routeResponse(node: NodeState, outcome: ResponseOutcome): void {
   }
   if (tag.kind === "listing") handleListingResponse(node, tag.key, outcome.response);
   else if (tag.kind === "legacy_push") handleLegacyPushResponse(node, conn, tag, outcome.response);
+  else if (tag.kind === "vote") handleVoteResponse(node, tag, outcome.response);
   else handleSourceResponse(node, tag, outcome.response, outcome.wireBytes);
 }
 
@@ -177,5 +180,6 @@ function handleNotification(node: NodeState, conn: ConnId, notification: Notific
 
 export function handleRequestFailure(node: NodeState, tag: RequestTag, cause: "refused" | "lost"): void {
   if (tag.kind === "listing") retryListingRequest(node, tag.key);
+  else if (tag.kind === "vote") handleVoteResponse(node, tag, null);
   else if (tag.kind !== "legacy_push") handleSourceFailure(node, tag, cause);
 }

@@ -66,6 +66,7 @@ import { completeMessageOf } from "../releases/hooks/report-results.ts";
 import { hasSupplyingClient } from "../replication/downloads/unavailable-blocks.ts";
 import { forwardReceipt, forwardRejection, type PeerHookResults } from "../replication/receipts/receipts.ts";
 import { isStalled } from "../monitoring/stalls/stalled-downloads.ts";
+import { notePeerRestart } from "../replication/votes/votes.ts";
 import { authenticateDatagram } from "../cluster/auth/incoming-datagrams.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
 
@@ -147,6 +148,8 @@ function handlePacket(node: NodeState, from: Address, bytes: Uint8Array): void {
     peer.zone = packet.zone ?? null;
   }
   handleGossipMessage(node, packet.message, address, peer);
+  if (peer !== null && packet.yourConfig === null && packet.message.type === "BaseDirs")
+    notePeerRestart(node, peer);
   // If the sender has an outdated digest of our configured directories, send it the current list (rate-limited). Do
   // this last, so that the check includes the packet just processed.
   if (

@@ -112,6 +112,15 @@ import { protectOutgoingEffects } from "../cluster/auth/outgoing-traffic.ts";
 import { forgetAuthenticatedPeers, handleUndecryptableDatagram } from "../cluster/auth/key-problems.ts";
 import { createAuthState, setPeerListResolved, sealOverheadBytes } from "../state/cluster/auth.ts";
 import { takeOperation } from "../../boundary/pending-operations.ts";
+import {
+  advanceVotes,
+  handlePeerListChange,
+  handleVoterSettingsChange,
+  handleVotesDiskResult,
+  handleVoteVerified,
+  noteConnectionChange,
+} from "../replication/votes/votes.ts";
+import { createVotesState } from "../state/replication/votes.ts";
 import { handleWake } from "./timers.ts";
 import { handleConnectionClosed, handleFrame, routeResponse } from "./connections.ts";
 
@@ -134,6 +143,7 @@ export function createNode(config: Config, seed: string, now: Now): NodeState {
     gossip,
     membership: createMembershipState(now, nextUint32(keyedPrng(seed, "run", config.machine)).toString(16)),
     admission: createAdmissionState(),
+    votes: createVotesState(),
     receipts: createReceiptsState(),
     downloads: createDownloadsState(),
     antiEntropy: createAntiEntropyState(),
@@ -158,8 +168,13 @@ export function step(node: NodeState, event: Event, now: Now): readonly Effect[]
   logProblemChanges(node);
   if (node.runtime.phase === "starting" && node.runtime.isStarted) scanNextDirectory(node);
   // Fast path: a gossip packet that caused no effects leaves nothing to plan, unless a canary release is in progress.
-  const isIdle = event.kind === "datagram" && node.effects.length === 0 && node.canary.running.size === 0;
+  const isIdle =
+    event.kind === "datagram" &&
+    node.effects.length === 0 &&
+    node.canary.running.size === 0 &&
+    !node.votes.isDirty;
   if (node.runtime.phase === "running" && !isIdle) {
+    advanceVotes(node);
     advanceCanaries(node);
     runHooks(node);
     admitOffers(node);
@@ -189,6 +204,7 @@ function handle(node: NodeState, event: Event): void {
       handleConnOpened(node.connections, event, node.now.mono, node.effects);
       invalidatePeerVersions(node, node.connections.conns.get(event.conn)?.address);
       if (event.side === "dialled") sendPendingSubscriptions(node, event.conn);
+      noteConnectionChange(node);
       return;
     case "sent":
       return markFrameSent(node.serving.credit, event.conn, node.now.mono);
@@ -204,6 +220,7 @@ function handle(node: NodeState, event: Event): void {
     case "verified": {
       const waiting = takeOperation(node.runtime.operations, event.op);
       if (waiting?.kind === "verify") handleVerifyResult(node, waiting.ticket, event.holds);
+      if (waiting?.kind === "verify_vote") handleVoteVerified(node, waiting, event.holds[0] === true);
       return;
     }
     case "digested": {
@@ -267,6 +284,7 @@ function handle(node: NodeState, event: Event): void {
       forgetAuthenticatedPeers(node);
       if (event.settings !== undefined) reloadSettings(node, event.settings);
       reloadDirectories(node, event.directories);
+      handleVoterSettingsChange(node);
       return closeRevokedConnections(node);
     case "space":
       detectReplacedRoots(node, event.places);
@@ -282,6 +300,7 @@ function handle(node: NodeState, event: Event): void {
       updatePeerListProblems(node, event);
       setPeerListResolved(node.auth, event.isPartial !== true, event.unresolved ?? []);
       forgetUnlistedPeerVersions(node);
+      handlePeerListChange(node, event);
       scheduleRoundNow(node.gossip, node.now);
       node.runtime.pollAt = node.now.mono;
       return;
@@ -319,6 +338,9 @@ function handleDiskResult(node: NodeState, op: OpId, result: DiskResult): void {
       if (waiting.purpose.kind === "commit") evaluateNextUpload(node, waiting.path);
       return;
     }
+    case "load_votes":
+    case "save_votes":
+      return handleVotesDiskResult(node, waiting, result);
     case "hook_marks":
       return handleHookStatesLoaded(node, waiting, result);
     case "hook_changes":

@@ -43,6 +43,7 @@ import { discoverClusterMode } from "../cluster/auth/mode-discovery.ts";
 import { checkPeerModes } from "../cluster/auth/peer-modes.ts";
 import { checkPeerKeys } from "../cluster/auth/key-problems.ts";
 import { closeExpiredConnections } from "../cluster/auth/revocation.ts";
+import { reviewVoters } from "../replication/votes/votes.ts";
 import { handleRequestFailure } from "./connections.ts";
 
 /** Returns the earliest time at which the server has timed work to do and needs a `wake` event. */
@@ -52,8 +53,9 @@ export function wakeAt(node: NodeState): MonoMs {
     return Math.min(...Array.from(node.directories.scans.values(), ({ at }) => at)) as MonoMs;
   if (node.runtime.phase !== "running") return (node.runtime.startedAt + 1e12) as MonoMs;
   const announceAt = node.downloads.subscriptions.announceAt ?? node.gossip.rounds.nextAt;
+  const votesAt = node.votes.isDirty ? node.now.mono : (node.votes.wakeAt ?? Infinity);
   const sweepAt = isBusy(node) ? node.runtime.sweepAt : node.gossip.rounds.nextAt;
-  return Math.min(node.gossip.rounds.nextAt, announceAt, sweepAt, pacingWakeAt(node)) as MonoMs;
+  return Math.min(node.gossip.rounds.nextAt, announceAt, sweepAt, pacingWakeAt(node), votesAt) as MonoMs;
 }
 
 function isBusy(node: NodeState): boolean {
@@ -114,6 +116,7 @@ function runRound(node: NodeState): void {
   fetchUnknownConfigs(node);
   logResolvedProblems(node);
   retryBlockedUploads(node);
+  reviewVoters(node);
   checkKeyNames(node);
   recheckStartupProblems(node);
   rescanPartlyRead(node);

@@ -19,6 +19,7 @@ import type { LegacyPushTag, MembershipState, MembershipOperation } from "./clus
 import type { Prng } from "../../core/base/prng.ts";
 import type { ProblemsState } from "./monitoring/problems.ts";
 import type { AdmissionState, UploadTicket } from "./replication/admission.ts";
+import type { VotesOperation, VotesState, VoteTag } from "./replication/votes.ts";
 import type { ReceiptsState } from "./replication/receipts.ts";
 import type { AntiEntropyState } from "./replication/anti-entropy.ts";
 import type { RetentionState } from "./maintenance/retention.ts";
@@ -45,6 +46,7 @@ export type NodeState = {
   readonly gossip: GossipState;
   readonly membership: MembershipState;
   readonly admission: AdmissionState;
+  readonly votes: VotesState;
   readonly receipts: ReceiptsState;
   readonly downloads: DownloadsState;
   readonly antiEntropy: AntiEntropyState;
@@ -75,7 +77,11 @@ export type RuntimeState = {
 };
 
 /** Identifies the purpose of an outstanding RPC request, so that its response can be routed. */
-export type RequestTag = DownloadTag | LegacyPushTag | { readonly kind: "listing"; readonly key: string };
+export type RequestTag =
+  | DownloadTag
+  | LegacyPushTag
+  | VoteTag
+  | { readonly kind: "listing"; readonly key: string };
 
 /** The context of an outstanding disk request, signature verification, hash computation or HTTP request. */
 export type PendingOperation =
@@ -89,6 +95,7 @@ export type PendingOperation =
   | HooksOperation
   | ProbeOperation
   | AuthOperation
+  | VotesOperation
   | { readonly kind: "verify" | "store"; readonly ticket: UploadTicket }
   | { readonly kind: "own_digest"; readonly base: VPath; readonly revision: number }
   | { readonly kind: "listing_digest"; readonly key: string; readonly listing: Listing }

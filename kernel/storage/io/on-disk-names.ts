@@ -62,6 +62,13 @@ export function hookPathOf(path: VPath): readonly FileName[] {
   return [component("hooks"), component(keyOf(path)), ...basePathOf(path)];
 }
 
+export const VOTES = "votes" as FileName;
+
+/** Returns the path from the database root to the voter state of one configured directory (`key`). */
+export function votesPathOf(key: string): readonly FileName[] {
+  return [VOTES, component(key)];
+}
+
 export const INDEX_SUFFIX = ".ds1";
 
 /** The path from the database root to the directory that contains all index subdirectories. */

@@ -31,6 +31,7 @@ import {
   list,
   openDirectory,
   imagesRoot,
+  orElse,
   root,
   statName,
   unless,
@@ -53,6 +54,7 @@ import { refuse } from "../io/storage-error.ts";
 import type { DiskRequest, DirectoryInventory, PreviousRunState } from "../disk-requests.ts";
 import { canExchange } from "./run-startup-check.ts";
 import type { StartCheck } from "./startup-checks.ts";
+import { listVotingDirectories } from "../database/vote-files.ts";
 import { loadTime } from "../database/saved-clock.ts";
 import { loadTransfer, NO_TRANSFER } from "../database/transfer-counters.ts";
 import {
@@ -98,9 +100,12 @@ export function* recoverDatabase(
     const lastRun =
       (yield* attempt(recovery, "database", loadTime(top, tag, reportBackup))) ?? UNKNOWN_LAST_RUN;
     yield* attempt(recovery, "database", checkUnconfiguredKeys(recovery, top, keys));
+    // If this fails, the state is still loaded when a peer or client first needs it.
+    const voting = yield* orElse([], listVotingDirectories(top, keys));
     return {
       transfer,
       wasClean,
+      ...(voting.length === 0 ? {} : { voting }),
       ...lastRun,
       problems: recovery.problems,
       complete: recovery.complete,

@@ -20,6 +20,7 @@ import {
 import type { Output } from "../sync-writer.ts";
 import { type ClientErrorCode, type WARNING_REASONS, explainUploadReason } from "../reason-codes.ts";
 import { formatRescanWarning } from "../notices/rescan-warning.ts";
+import { formatVoterWarning, voterWarningCodeOf } from "../notices/voter-messages.ts";
 import {
   formatUploadFailure,
   formatClockSkewWarning,
@@ -65,6 +66,11 @@ export function createJsonReporter({ version, stdout, progressMs, uploads }: Jso
       if (report.type === "fetching") return; // `ciruela get` prints its own download progress.
       if (report.type === "slow_clock" && !shouldPrintOnce(state, report.type)) return;
       if (report.type === "unreachable" && !shouldPrintOnce(state, `${report.cluster} ${report.host}`))
+        return;
+      if (
+        (report.type === "unguarded" || report.type === "voters") &&
+        !shouldPrintOnce(state, formatVoterWarning(report))
+      )
         return;
       emit(reportToJson(report, publicKeys));
     },
@@ -159,6 +165,28 @@ function reportToJson(report: PrintableReport, publicKeys: readonly string[]): J
       const message = formatClockSkewWarning(report);
       return jsonObject("warning", { reason, message, cluster, path, host, hostname, ...times });
     }
+    case "unguarded":
+    case "voters": {
+      const { cluster, path, image } = report;
+      const reason: keyof typeof WARNING_REASONS = voterWarningCodeOf(report);
+      const noMajority =
+        report.type === "unguarded"
+          ? report.noMajority
+          : report.notice.kind === "no_majority"
+            ? report.notice
+            : null;
+      const hosts = noMajority === null ? {} : { hosts: noMajority.missing.map(({ name }) => name) };
+      const cause = report.type === "unguarded" ? { cause: report.reason } : {};
+      return jsonObject("warning", {
+        reason,
+        message: formatVoterWarning(report),
+        cluster,
+        path,
+        image,
+        ...cause,
+        ...hosts,
+      });
+    }
     case "accepted":
       return jsonObject("accepted", report);
     case "confirmed":
@@ -215,6 +243,7 @@ function uploadToJson(upload: UploadStatus): NestedJsonFields<"upload"> {
     image,
     ok: finished?.ok === true,
     reason: finished?.why ?? "unfinished",
+    ...(finished?.outcome === undefined ? {} : { outcome: finished.outcome.kind }),
     bytes,
     accepted,
     rejected: Object.fromEntries(upload.rejected),

@@ -24,6 +24,7 @@ import {
   formatConnectionFailure,
 } from "./messages.ts";
 import { formatRescanWarning } from "../notices/rescan-warning.ts";
+import { formatVoterWarning, isOutcomeUnknown, UNKNOWN_OUTCOME_TEXT } from "../notices/voter-messages.ts";
 import { type Reporter, withFail } from "../reporter.ts";
 import {
   createOutageFilter,
@@ -89,6 +90,11 @@ export function createLineReporter({
         case "slow_clock":
           if (shouldPrintOnce(state, "slow_clock")) print(formatSlowClockWarning(report));
           return;
+        case "unguarded":
+        case "voters":
+          if (shouldPrintOnce(state, formatVoterWarning(report)))
+            print(`warning: ${formatVoterWarning(report)}`);
+          return;
         case "safe":
           if (shouldPrintOnce(state, `safe ${report.cluster} ${report.path}`))
             stdout.write(`${escapeForTerminal(formatSafeToDisconnect(report))}\n`);
@@ -97,6 +103,7 @@ export function createLineReporter({
           if (upload === null) return;
           print(formatUploadResult(upload));
           for (const line of formatMissingServers(upload)) print(line);
+          if (isOutcomeUnknown(report)) print(`note: ${UNKNOWN_OUTCOME_TEXT}`);
           // Omit the note that servers did not run a `check` hook if the version is only being re-signed, because they
           // ran the hook when it first arrived.
           const unchecked = report.isSignedAgain ? null : formatUncheckedNote(upload);

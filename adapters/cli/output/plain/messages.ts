@@ -303,7 +303,9 @@ export function formatUploadResult(upload: UploadStatus): string {
     const explanation = why === "received" ? UPLOAD_OUTCOME_TEXTS.rejected : UPLOAD_OUTCOME_TEXTS[why];
     // Scripts written for 0.6.12 match "network error", so it is printed even for some failures unrelated to the
     // network.
-    const where = ["source", "hook", "may_not_read", "canary_left"].includes(why) ? "" : "network error: ";
+    const where = ["source", "hook", "may_not_read", "canary_left", "no_majority"].includes(why)
+      ? ""
+      : "network error: ";
     const holders = holderNamesOf(upload);
     // `finished.known` does not count servers that rejected the upload immediately, so raise the total to at least the
     // number of servers that this message lists.

@@ -17,6 +17,7 @@ import { createLiveRegion } from "../live-region.ts";
 import type { Output } from "../sync-writer.ts";
 import { truncateToWidth, GREEN, colourise, RED, type Screen, YELLOW } from "../plain/progress-view.ts";
 import { formatRescanWarning } from "../notices/rescan-warning.ts";
+import { formatVoterWarning, isOutcomeUnknown, UNKNOWN_OUTCOME_TEXT } from "../notices/voter-messages.ts";
 import {
   formatClockSkewWarning,
   NO_KEY_CAUSE,
@@ -131,6 +132,12 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
     else if (report.type === "clocks") note(formatClockSkewWarning(report));
     else if (report.type === "slow_clock" && shouldPrintOnce(state, report.type))
       note(formatSlowClockWarning(report));
+    else if (
+      (report.type === "unguarded" || report.type === "voters") &&
+      shouldPrintOnce(state, formatVoterWarning(report))
+    )
+      note(`warning: ${formatVoterWarning(report)}`);
+    else if (report.type === "finished" && isOutcomeUnknown(report)) note(`note: ${UNKNOWN_OUTCOME_TEXT}`);
     else if (report.type === "membership")
       note(`note: ${formatMembershipChange(report, createServerNames([]).of(report.server))}`);
     else if (report.type === "waiting" && report.shortfall !== null)

@@ -232,6 +232,8 @@ function describeFailure(
       return `Error: the source changed before any server had all of ${id}. ${live}`;
     case "may_not_read":
       return `Error: cannot confirm ${id}, because none of your keys may read ${label}. Add a key with -i, or omit --confirm.`;
+    case "no_majority":
+      return `Error: no majority of the voters became available, so nothing was changed. ${live}`;
     case "canary_left":
       return `Error: a canary server left the cluster, so the rollout of ${id} cannot finish. Deploy again, or run \`ciruela release stop\`. ${live}`;
     default:

@@ -102,8 +102,9 @@ export async function runUpload(
   const { runClientMachine } = await import("../cluster/client-driver.ts");
   const { createSourceStorage } = await import("../local/source-storage.ts");
   const jobs: UploadJob[] = [];
+  const fallback = options.withoutMajority === true ? ({ withoutMajority: "conditional" } as const) : {};
   for (const job of uploads)
-    jobs.push({ ...job, trusted: await loadTimestampSigners(options, job.path, keys) });
+    jobs.push({ ...fallback, ...job, trusted: await loadTimestampSigners(options, job.path, keys) });
   const config: UploaderConfig = {
     ...UPLOADER_DEFAULTS,
     uploads: jobs,

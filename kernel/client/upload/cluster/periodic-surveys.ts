@@ -48,6 +48,8 @@ const PAUSE_MS_MAX = 30_000;
 const FALLBACK_ENTRY_POINTS_MAX = 8;
 /** An upload normally starts its first survey only after running for this long. */
 const FIRST_SURVEY_DELAY_MS = 2_000;
+/** A conditional change that is decided waits only for the servers that are up, so it finds out sooner which are. */
+const MADE_SURVEY_DELAY_MS = 500;
 /**
  * If only one server accepted the upload, wait up to this long before finishing, so that a survey can reveal whether it
  * has unreachable peers.
@@ -93,7 +95,8 @@ function startSurvey(state: UploaderState, cluster: UploadCluster, now: Now, out
 function needsSurvey({ config }: UploaderState, transfer: UploadTransfer, now: Now): boolean {
   const { signed, finished, accepted, rejected, clocks, startedAt } = transfer;
   if (signed === null || finished !== null || accepted.size + rejected.size === 0) return false;
-  const isLong = now.mono - startedAt >= FIRST_SURVEY_DELAY_MS;
+  const isMade = transfer.condition?.outcome?.kind === "made";
+  const isLong = now.mono - startedAt >= (isMade ? MADE_SURVEY_DELAY_MS : FIRST_SURVEY_DELAY_MS);
   const countsServers = config.confirm === "all" || config.confirm === "majority";
   return countsServers || clocks === "wanted" || isLong || hasSingleServer(transfer);
 }

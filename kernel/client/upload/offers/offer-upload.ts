@@ -19,6 +19,16 @@ import {
 } from "../../../rpc/connections.ts";
 import { PUSHED_INDEX_BYTES_MAX, PUSHED_INDEX_COMPRESSION_BYTES_MAX } from "../../../core/wire/limits.ts";
 import { machineAtAddress, serverNameOf } from "../cluster/addresses.ts";
+import {
+  advanceChange,
+  changeOf,
+  handleOfferResponse,
+  handleRequestLost,
+  noteOvertaken,
+  noteProgress,
+} from "../conditional/attempt.ts";
+import { guardedConditionOf } from "../conditional/state.ts";
+import { isConflict } from "../replace-outcome.ts";
 import { isLaggingRejection } from "./lagging-servers.ts";
 import { TIMESTAMP_IN_FUTURE } from "../cluster/clock-skew.ts";
 import { DIRECT_OFFERS_MAX, directOfferTargets } from "./reoffer-after-abort.ts";
@@ -82,6 +92,15 @@ export function announceTransfer(
   now: Now,
   out: Effect[],
 ): void {
+  const change = changeOf(state, transfer, now, out);
+  const entry = change === null ? null : advanceChange(change);
+  if (change !== null && entry !== null) {
+    const { condition } = change;
+    transfer.conns.delete(entry);
+    sendOffer(state, transfer, { conn: entry, oldImage: condition.base.image }, now, out);
+    if (transfer.conns.has(entry)) condition.inFlight = { kind: "offer", conn: entry };
+  }
+  if (guardedConditionOf(transfer)?.isReserved === false) return;
   const connections = connectionLimitFor(state, transfer);
   for (const address of directOfferTargets(transfer)) {
     if (transfer.conns.size >= connections + DIRECT_OFFERS_MAX) break;
@@ -92,8 +111,23 @@ export function announceTransfer(
   if (transfer.conns.size >= connections) return;
   for (const conn of usableConnections(state, transfer)) {
     if (transfer.conns.size >= connections) return;
-    sendOffer(state, transfer, { conn, oldImage: transfer.job.oldImage }, now, out);
+    sendOffer(state, transfer, { conn, oldImage: expectedImageAt(state, transfer, conn) }, now, out);
   }
+}
+
+/**
+ * Returns the condition for an offer that needs no reservation. A reserved version may be offered without one, except to
+ * an older server, which may not compare timestamps.
+ */
+function expectedImageAt(
+  { links }: UploaderState,
+  { job, condition }: UploadTransfer,
+  conn: ConnId,
+): ImageId | null {
+  if (condition?.unguarded === null) return connSupports(links, conn, "votes") ? null : job.oldImage;
+  return condition?.unguarded === "no_majority" && job.withoutMajority === "unconditional"
+    ? null
+    : job.oldImage;
 }
 
 /**
@@ -107,7 +141,7 @@ function sendOffer(
   now: Now,
   out: Effect[],
 ): void {
-  const { job, signed, source } = transfer;
+  const { job, signed, source, condition } = transfer;
   const image = source.index?.image;
   if (signed === null || image === undefined) return;
   const connection = state.links.conns.get(conn);
@@ -115,13 +149,31 @@ function sendOffer(
   if (now.mono < (transfer.busyUntil.get(connection.address) ?? 0)) return;
   // Do not retry a superseded upload: 0.6.12 does not compare timestamps, so it would replace the newer version.
   if (transfer.supersededAt !== null && transfer.busyUntil.has(connection.address)) return;
+  if (
+    guardedConditionOf(transfer)?.isReserved === true &&
+    condition?.overtaken.has(connection.address) === true
+  )
+    return;
   const upload = { path: job.path, image, ...signed };
+  const change =
+    condition === null || oldImage === null || !connSupports(state.links, conn, "votes")
+      ? {}
+      : {
+          change: {
+            attempt: condition.attempt,
+            oldTimestamp: condition.base.timestamp,
+            waitMs: condition.waitMs,
+            isUnguarded: condition.unguarded !== null,
+          },
+        };
   if (signed.canary !== undefined && !connSupports(state.links, conn, "canary")) {
     refuseCanary(transfer, connection.address, out);
     return;
   }
   const request: Request =
-    job.mode === "replace" ? { type: "ReplaceDir", oldImage, ...upload } : { type: "AppendDir", ...upload };
+    job.mode === "replace"
+      ? { type: "ReplaceDir", oldImage, ...upload, ...change }
+      : { type: "AppendDir", ...upload };
   sendRpcMessage(
     state.links,
     conn,
@@ -191,7 +243,10 @@ export function handleUploadResponse(
   const address = state.links.conns.get(conn)?.address;
   const subject = reportSubjectOf(transfer);
   if (address === undefined || subject === null) return;
+  const change = changeOf(state, transfer, now, out);
   if (message.type === "Error") {
+    if (change !== null)
+      handleOfferResponse(change, conn, address, { accepted: false, reason: message.text, hosts: new Map() });
     transfer.conns.delete(conn);
     transfer.rejected.set(address, { reason: message.text, fatal: true });
     return emitReport(out, {
@@ -204,6 +259,7 @@ export function handleUploadResponse(
   }
   if (message.type !== "AppendDir" && message.type !== "ReplaceDir") return;
   discoverHosts(transfer, address, message.hosts, message.details);
+  if (change !== null && handleOfferResponse(change, conn, address, message)) return;
   const isWeak = transfer.job.mode === "append_weak";
   if (message.reason === DOWNLOAD_IN_PROGRESS && (isWeak || stopsRelease(transfer))) {
     // The server is downloading another image. Retry until it has committed or aborted that download.
@@ -267,6 +323,12 @@ export function handleUploadNotification(
     const { machine, hostname: host } = message;
     if (!discoverServer(transfer, machine, qualifiedName(transfer.cluster, address, host))) continue;
     if (!message.forwarded) transfer.machineAt.set(address, machine);
+    const change = changeOf(state, transfer, now, out);
+    if (change !== null) noteProgress(change);
+    if (message.type === "AbortedImage" && change !== null && isConflict(message.reason)) {
+      if (!message.forwarded) noteOvertaken(change, conn);
+      continue;
+    }
     if (message.type === "AbortedImage") {
       const detail = message.detail === undefined ? {} : { detail: message.detail };
       if (SUPERSEDED_REASONS.includes(message.reason)) transfer.supersededAt ??= now.mono;
@@ -355,6 +417,8 @@ export function handleUploadConnectionClosed(
   const wasOpen = state.links.conns.get(conn)?.open === true;
   handleConnClosed(state.links, conn, now.mono);
   for (const transfer of state.transfers) {
+    const change = changeOf(state, transfer, now, out);
+    if (change !== null) handleRequestLost(change, conn);
     if (!transfer.conns.delete(conn) && wasOpen) continue;
     if (!wasOpen && transfer.signed !== null && address !== undefined)
       reportUnreachable(transfer, address, out);

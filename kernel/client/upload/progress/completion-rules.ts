@@ -2,7 +2,8 @@
  * Decides when a transfer has succeeded or failed, and builds its progress and completion reports.
  *
  * The success rules are those of 0.6.12: all servers have the image, or enough of them do after the early-success time.
- * In addition, a transfer fails immediately when success has become impossible.
+ * In addition, a transfer fails immediately when success has become impossible. A conditional change succeeds only once
+ * the voters have decided it, and then does not wait for servers that are down.
  */
 import { assert } from "../../../core/base/assert.ts";
 import type { Effect } from "../../../boundary/effect.ts";
@@ -18,7 +19,8 @@ import {
   haveAllServersDecided,
   isUnconfirmable,
 } from "./poll-confirmation.ts";
-import { hasConfirmedMajority, haveLiveServersDecided, majorityNoticeOf } from "./majority.ts";
+import { finalOutcomeOf, guardedConditionOf } from "../conditional/state.ts";
+import { hasConfirmedMajority, haveLiveServersDecided, isServerDown, majorityNoticeOf } from "./majority.ts";
 import { isHeldForDepartedCanary } from "../cluster/apply-membership-changes.ts";
 import { bytesPerSecond, estimateRemainingMs } from "./throughput.ts";
 import {
@@ -52,7 +54,8 @@ export function finishIfDecided(
   else transfer.disconnectedSince ??= now.mono;
   const why = decideOutcome(state, transfer, now);
   transfer.decidedAt = why === null ? null : (transfer.decidedAt ?? now.mono);
-  if (why === null || (why !== "deadline" && awaitsClocks(transfer, now, out))) return;
+  if (why === null || (why !== "deadline" && why !== "no_majority" && awaitsClocks(transfer, now, out)))
+    return;
   if (why === "received" && awaitsPeerDiscovery(state, transfer, now)) return;
   const isReceivedByAll = why === "received" && !hasPermanentRejection(transfer);
   const ok = isReceivedByAll && transfer.hookFailed.size === 0;
@@ -77,8 +80,13 @@ export function reportOutcome(state: UploaderState, transfer: UploadTransfer, no
     transfer.unreportedSince = null;
     return;
   }
+  const condition = guardedConditionOf(transfer);
   const isEarly =
-    !finished.ok && finished.why !== "deadline" && finished.why !== "may_not_read" && accepted.size > 0;
+    !finished.ok &&
+    condition?.outcome?.kind !== "superseded" &&
+    finished.why !== "deadline" &&
+    finished.why !== "may_not_read" &&
+    accepted.size > 0;
   const hasUnexplainedServers =
     isEarly && serversMissingImage(transfer).some(({ refusal }) => refusal === null);
   if (hasUnexplainedServers && awaitsFailureDiagnosis(state, transfer, now, out)) return;
@@ -89,6 +97,7 @@ export function reportOutcome(state: UploaderState, transfer: UploadTransfer, no
   emitReport(out, {
     type: "finished",
     ...finished,
+    ...(condition === null ? {} : { outcome: finalOutcomeOf(condition) }),
     servers: [...transfer.receipts.values()],
     known: countKnownServers(transfer),
     elapsedMs: unreportedSince - transfer.startedAt,
@@ -208,7 +217,42 @@ function isReceived({ config }: UploaderState, transfer: UploadTransfer, elapsed
   return isAnyNeeded && unmetCounts(config, countReceipts(transfer), known).length === 0;
 }
 
+/** Returns true if every known server has reported, or is down according to the latest survey. */
+function haveLiveServersReported(transfer: UploadTransfer): boolean {
+  const surveyed = transfer.cluster.surveys.seen.get(transfer.job.path)?.byMachine;
+  const isDown = (machine: MachineId): boolean => {
+    const server = surveyed?.get(machine);
+    return server !== undefined && isServerDown(transfer, server);
+  };
+  return (
+    transfer.receipts.size > 0 &&
+    [...transfer.discovered.keys()].every((each) => hasOutcome(transfer, each) || isDown(each))
+  );
+}
+
 function decideOutcome(state: UploaderState, transfer: UploadTransfer, now: Now): UploadEndReason | null {
+  const { condition, signed } = transfer;
+  const why = decideByReceipts(state, transfer, now);
+  if (condition === null || (condition.unguarded !== null && condition.unguarded !== "no_majority"))
+    return why;
+  const { outcome, unguarded } = condition;
+  if (unguarded !== null || outcome?.kind === "made") {
+    // Servers that have moved on to a later version send no receipt for ours.
+    const isReplaced =
+      outcome?.kind === "made" && outcome.replacedBy !== null && signed?.canary === undefined;
+    return state.config.confirm === null && (isReplaced || haveLiveServersReported(transfer))
+      ? "received"
+      : why;
+  }
+  if (outcome !== null) return "rejected";
+  if (why === "received" && hasPermanentRejection(transfer)) return "rejected";
+  if (why !== null && why !== "received" && why !== "deadline") return why;
+  if (now.mono - transfer.startedAt < state.config.deadlineMs) return null;
+  // The entry server drops an offer whose client has gone, unless it has been reserved in this very moment.
+  return condition.noMajority !== null && condition.published === null ? "no_majority" : "deadline";
+}
+
+function decideByReceipts(state: UploaderState, transfer: UploadTransfer, now: Now): UploadEndReason | null {
   const { config } = state;
   const elapsed = now.mono - transfer.startedAt;
   const hasOfferInFlight = [...transfer.conns.values()].includes("asked");

@@ -125,7 +125,7 @@ function isUnlistedEntryPoint({ answered, machine, silence }: SurveyedServer): b
   return !answered && machine === null && silence === null;
 }
 
-function isServerDown({ receipts }: UploadTransfer, server: SurveyedServer): boolean {
+export function isServerDown({ receipts }: UploadTransfer, server: SurveyedServer): boolean {
   const { answered, isUntried, silence, machine } = server;
   if (answered || isUntried === true) return false;
   // A server behind a closed TCP port can never confirm, so wait only for its forwarded receipt.

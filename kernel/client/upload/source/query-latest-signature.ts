@@ -38,7 +38,7 @@ import type {
  */
 const QUERIES_MAX = 3;
 /** A server accepts a signature whose timestamp is at most this far ahead of its own clock. */
-const FUTURE_TOLERANCE_MS = 300_000;
+export const FUTURE_TOLERANCE_MS = 300_000;
 /** How long to wait for the remaining responses to the timestamp query after the first server has responded. */
 const STRAGGLER_WAIT_MS = 250;
 /** The last millisecond of the year 9999. A 0.6.12 server crashes when it prints a later time on a status page. */
@@ -194,7 +194,7 @@ function recordTimestamps(
     const { path, trusted = NO_SIGNERS } = transfer.job;
     const entry = transfer.cluster === cluster ? listed.get(path) : undefined;
     if (!isJsonObject(entry)) continue;
-    query.newest.set(path, newestTimestampIn(entry));
+    query.newest.set(path, Math.max(newestTimestampIn(entry), reservedTimestampIn(entry, now)));
     const signed = parseSignedStateEntry(entry);
     const version = signed === null ? null : versionOf(signed);
     if (version === null || !isFarFuture(version.timestamp, now)) continue;
@@ -211,6 +211,12 @@ function recordTimestamps(
 function newestTimestampIn({ signatures }: JsonPage): number {
   const times = signatureTimesOf(signatures).map((time) => parseRfc3339(time) ?? 0);
   return Math.max(0, ...times);
+}
+
+/** Returns the timestamp that a conditional change has reserved. It has no signature here, so it must be plausible. */
+function reservedTimestampIn({ reserved }: JsonPage, now: Now): number {
+  const time = typeof reserved === "string" ? (parseRfc3339(reserved) ?? 0) : 0;
+  return isFarFuture(time, now) ? 0 : time;
 }
 
 function pathsOf(state: UploaderState, cluster: UploadCluster, now: Now): readonly VPath[] {

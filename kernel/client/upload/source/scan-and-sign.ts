@@ -7,6 +7,7 @@
  * Walking is the first directory walk, and digesting is the rest of the scan, including any rescans. Sealing serialises
  * and hashes the index. A sealed source is signed once the latest timestamp of its paths is known.
  */
+import { assert } from "../../../core/base/assert.ts";
 import type { Effect } from "../../../boundary/effect.ts";
 import type { ImageId, Now, VPath } from "../../../core/model/ids.ts";
 import type { IndexBody } from "../../../core/index/builder.ts";
@@ -176,6 +177,18 @@ export function requestSignatures(state: UploaderState, source: UploadSource, no
   if (ignoredTimestamp > 0)
     emitReport(out, { type: "slow_clock", behindMs: ignoredTimestamp - now.wall, isDoubted: true });
   else if (timestamp > now.wall) emitReport(out, { type: "slow_clock", behindMs: timestamp - now.wall });
+  signTransfers(state, transfers, timestamp, out);
+}
+
+/** Requests signatures with this timestamp for transfers that have the same source. */
+export function signTransfers(
+  state: UploaderState,
+  transfers: readonly UploadTransfer[],
+  timestamp: number,
+  out: Effect[],
+): void {
+  const index = transfers[0]?.source.index;
+  assert(index !== undefined && index !== null, "only a sealed source is signed");
   out.push({
     kind: "sign",
     op: registerOperation(state, { kind: "sign", transfers }),

@@ -59,6 +59,15 @@ import {
   readUpload,
   truncateText,
 } from "../cbor/decoders.ts";
+import {
+  CHANGE_OPTIONS,
+  OUTCOME_REQUEST,
+  OUTCOME_RESPONSE,
+  RESERVATION_STATUS,
+  VOTE_REQUEST,
+  VOTE_RESPONSE,
+} from "../vote-codec.ts";
+import { nullable } from "../cbor/schema.ts";
 import type { Listing } from "../signed-state.ts";
 import { encodeListingCached } from "../files/state-file.ts";
 
@@ -155,8 +164,14 @@ function readRequest(type: string, fields: CborFields): Request | FrameError {
       const upload = readUploadWithPlan(fields);
       if (typeof upload === "string") return upload;
       const oldImage = readOptional(fields, "old_image", readImageId);
-      return oldImage === undefined ? "bad_field" : { type, oldImage, ...upload };
+      const change = nullable(CHANGE_OPTIONS).decode(fields.get("change"));
+      if (oldImage === undefined || change === undefined) return "bad_field";
+      return { type, oldImage, ...upload, ...(change === null ? {} : { change }) };
     }
+    case "Vote":
+      return withType(type, VOTE_REQUEST.decode(fields));
+    case "Outcome":
+      return withType(type, OUTCOME_REQUEST.decode(fields));
     case "GetIndex": {
       const image = readImageId(fields.get("id"));
       const limit = readUnsigned(fields.get("limit"));
@@ -250,6 +265,13 @@ function readUploadWithPlan(fields: CborFields): Upload | FrameError {
   return canary === null ? upload : { ...upload, canary };
 }
 
+function withType<Type extends string, Fields>(
+  type: Type,
+  fields: Fields | undefined,
+): ({ type: Type } & Fields) | "bad_field" {
+  return fields === undefined ? "bad_field" : { type, ...fields };
+}
+
 /** Reads an optional field. Returns null if it is absent or null, and undefined if it is malformed. */
 function readOptional<T>(
   fields: CborFields,
@@ -274,7 +296,16 @@ function readResponse(type: string, body: unknown): Response | FrameError {
       const hosts = readHosts(fields.get("hosts"));
       if (typeof accepted !== "boolean" || hosts === null || reason === undefined) return "bad_field";
       const details = readHostDetails(fields.get("details"));
-      return { type, accepted, reason: reason === null ? null : truncateText(reason), hosts, ...details };
+      const vote = nullable(RESERVATION_STATUS).decode(fields.get("vote"));
+      if (vote === undefined) return "bad_field";
+      const optionals = { ...details, ...(vote === null ? {} : { vote }) };
+      return { type, accepted, reason: reason === null ? null : truncateText(reason), hosts, ...optionals };
+    }
+    case "Vote":
+      return withType(type, VOTE_RESPONSE.decode(fields));
+    case "Outcome": {
+      const outcome = OUTCOME_RESPONSE.decode(fields);
+      return outcome === undefined ? "bad_field" : { type, outcome };
     }
     case "GetIndex": {
       const data = readData(fields.get("data"));
@@ -406,7 +437,12 @@ function cborOfRequest(request: Request): Cbor {
         ["timestamp", request.timestamp],
         ["signatures", cborOfSignatures(request.signatures)],
         ...canaryFieldOf(request),
+        ...optional("change", request.change && CHANGE_OPTIONS.encode(request.change)),
       ]);
+    case "Vote":
+      return VOTE_REQUEST.encode(request);
+    case "Outcome":
+      return OUTCOME_REQUEST.encode(request);
     case "GetIndex":
       return struct([
         ["id", fromHex(request.image)],
@@ -465,7 +501,12 @@ function cborOfResponse(response: Response): Cbor {
         ["reject_reason", response.reason],
         ["hosts", cborOfHosts(response.hosts)],
         ...optional("details", cborOfHostDetails(response.details)),
+        ...optional("vote", response.vote && RESERVATION_STATUS.encode(response.vote)),
       ]);
+    case "Vote":
+      return VOTE_RESPONSE.encode(response);
+    case "Outcome":
+      return OUTCOME_RESPONSE.encode(response.outcome);
     case "GetIndex":
       return struct([...optional("difference", response.isDifference), ["data", NO_BYTES]]);
     case "GetBlock":

@@ -8,6 +8,14 @@ import type { BlockRange } from "../../delta/ranges.ts";
 import type { BlockHash, Digest, ImageId, MachineId, VPath } from "../../model/ids.ts";
 import type { HookReport } from "../../model/hook-report.ts";
 import type { CanaryPlan } from "../../model/canary-plan.ts";
+import type {
+  ChangeOptions,
+  OutcomeRequest,
+  OutcomeResponse,
+  ReservationStatus,
+  VoteRequest,
+  VoteResponse,
+} from "./vote-types.ts";
 import type { Listing } from "../signed-state.ts";
 
 /** Identifies a request. The requester chooses it, and it is unique per connection and direction. */
@@ -63,7 +71,14 @@ export type DeltaRequest = {
 export type Request =
   | DeltaRequest
   | ({ readonly type: "AppendDir" } & Upload)
-  | ({ readonly type: "ReplaceDir"; readonly oldImage: ImageId | null } & Upload)
+  | ({
+      readonly type: "ReplaceDir";
+      readonly oldImage: ImageId | null;
+      readonly change?: ChangeOptions;
+    } & Upload)
+  /** The requests of the `votes` feature, from a server and from a client. */
+  | ({ readonly type: "Vote" } & VoteRequest)
+  | ({ readonly type: "Outcome" } & OutcomeRequest)
   /**
    * Requests an index. With `index-differences`, `sums` requests a delta (`format/delta.ts`) and `idOnly` just the
    * footer.
@@ -122,11 +137,15 @@ export const INDEX_OVER_LIMIT = "index over limit";
 export type UploadResponse = HostList & {
   readonly accepted: boolean;
   readonly reason: string | null;
+  /** The result of consulting the voters, if the request had `change` and got that far. */
+  readonly vote?: ReservationStatus;
 };
 
 export type Response =
   | ({ readonly type: "AppendDir" } & UploadResponse)
   | ({ readonly type: "ReplaceDir" } & UploadResponse)
+  | ({ readonly type: "Vote" } & VoteResponse)
+  | { readonly type: "Outcome"; readonly outcome: OutcomeResponse }
   /** If `isDifference` is set, `data` is a delta against the index whose checksums were in the request. */
   | { readonly type: "GetIndex"; readonly data: Uint8Array; readonly isDifference?: true }
   | {

@@ -41,12 +41,14 @@ import {
   enterPhase,
   logEvent,
 } from "../../state/node-state.ts";
+import { openDirectoryVotes } from "../../state/replication/votes.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 
 export function handleRecoveryResult(node: NodeState, result: DiskResult): void {
   if (node.runtime.phase !== "starting") return; // the server is shutting down
   if (!result.ok || result.value.kind !== "recovered") return failStartup(node, diskFailureOf(result));
-  const { transfer, wasClean, ranUntil, listed, problems, complete, checks = [] } = result.value;
+  const { transfer, wasClean, ranUntil, listed, problems, complete, checks = [], voting = [] } = result.value;
+  for (const key of voting) openDirectoryVotes(node.votes, key);
   restoreTransferCounters(node.gc, transfer);
   if (!wasClean) startScrubNow(node.scrub, node.now.mono);
   for (const key of listed) markKeepListUsed(node.retention, key);

@@ -18,7 +18,7 @@ import { type Download, progressMask } from "../../../block-scheduling/download-
 import { recentUnlistedSenders } from "../../../gossip/address-aliases.ts";
 import { countServers, lastSeenAtAddress, peersOf } from "../../../gossip/peer-table.ts";
 import { historyPage } from "../../releases/history/history-endpoint.ts";
-import { type VPath, compareVPath, parseVPath } from "../../../core/model/ids.ts";
+import { type VPath, compareVPath, keyOf, parseVPath } from "../../../core/model/ids.ts";
 import { deletedImages } from "../../cluster/membership/legacy-downloads.ts";
 import { silentPeerEntries, formatWallTime } from "../../cluster/membership/failure-detector.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -248,7 +248,7 @@ export function commitDelayFieldsOf(
   };
 }
 
-function versionToJson({ image, timestamp, signatures }: Version): Json {
+function versionToJson({ image, timestamp, signatures }: Version): { readonly [name: string]: Json } {
   const at = rfc3339(timestamp);
   return {
     image,
@@ -334,12 +334,19 @@ function listDirPage(node: NodeState, text: string): Json | null {
   return Object.fromEntries(page);
 }
 
-/** Returns the same data as `/list-dir/`, but only for the given paths. */
-function newestPage({ catalog }: NodeState, paths: readonly VPath[]): Json {
+/** Returns the same data as `/list-dir/`, but only for the given paths, and with any later reserved timestamp. */
+function newestPage({ catalog, votes }: NodeState, paths: readonly VPath[]): Json {
   return Object.fromEntries(
     paths.flatMap((path) => {
       const head = headOf(getEntry(catalog, path));
-      return head === null ? [] : [[path, versionToJson(head)]];
+      if (head === null) return [];
+      const reserved = votes.directories.get(keyOf(path))?.records.get(path)?.reserved ?? 0;
+      return [
+        [
+          path,
+          { ...versionToJson(head), ...(reserved > head.timestamp ? { reserved: rfc3339(reserved) } : {}) },
+        ],
+      ];
     }),
   );
 }

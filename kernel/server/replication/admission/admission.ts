@@ -5,6 +5,8 @@
  *   received -> verifying -> queued for the path -> storing -> accepted
  *        \___________\______________\________________\_____-> rejected (with a reason code)
  *
+ * A conditional upload leaves the queue while the voters reserve it, and then joins the queue again.
+ *
  * The catalog may change while signatures are verified, so an upload is evaluated only when it reaches the head of its
  * path's queue. The client receives "accepted" only after the upload record is durable, so that a power failure loses
  * no accepted upload.
@@ -56,7 +58,7 @@ import {
   FOLLOW_LISTING_KEY,
 } from "../../state/replication/anti-entropy.ts";
 import { isInKeepList } from "../../state/maintenance/retention.ts";
-import { connSupports } from "../../../rpc/connections.ts";
+import { connSupports, isConnOpen } from "../../../rpc/connections.ts";
 import { recheckUploaded } from "../../maintenance/scrub/repairs.ts";
 import { sendResponse } from "../serving/send-response.ts";
 import { hostListFor } from "../serving/host-list.ts";
@@ -65,10 +67,12 @@ import type { PublicKey } from "../../../signatures/public-key.ts";
 import type { DiskRequest, DiskResult } from "../../../storage/disk-requests.ts";
 import { fromHex } from "../../../core/base/text.ts";
 import { decideAdmission, type AdmissionRules, type AdmissionVerdict } from "./admission-rules.ts";
+import { refusalFor, requestReservation, reservationBaseOf, reservationStatusOf } from "./reservation.ts";
 import { retryReverts, scheduleRevert } from "./revert-failed-writes.ts";
 import type {
   IncomingUpload,
   AcceptedChange,
+  ReservationResult,
   UploadTicket,
   Upload,
 } from "../../state/replication/admission.ts";
@@ -139,7 +143,10 @@ export function validateUpload(
 export function authorisedKeysFor(
   keys: KeyRing,
   directory: DirectoryConfig,
-  { origin, version }: Pick<Upload, "origin" | "version">,
+  {
+    origin,
+    version,
+  }: { readonly origin: Pick<Upload["origin"], "kind">; readonly version: Pick<Version, "timestamp"> },
   now: Now,
 ): readonly PublicKey[] {
   const { uploadKeys } = directory;
@@ -211,6 +218,36 @@ export function handleVerifyResult(node: NodeState, ticket: UploadTicket, result
     0,
     RECENT_SIGNERS_MAX,
   );
+  enqueue(node, upload);
+}
+
+/** Continues with an upload that the voters have reserved, or rejects it. */
+export function resumeAfterReservation(
+  node: NodeState,
+  ticket: UploadTicket,
+  result: ReservationResult,
+): void {
+  const upload = node.admission.uploads.get(ticket);
+  assert(upload?.origin.kind === "client", "a reservation belongs to a client's upload");
+  upload.reservation = result;
+  // Without its client, the version would have no source, and nobody would learn of it.
+  const refusal =
+    refusalFor(upload, result) ?? (isConnOpen(node.connections, upload.origin.conn) ? null : "busy");
+  if (refusal === null) return enqueue(node, upload);
+  node.admission.uploads.delete(ticket);
+  const willBeSentAgain = reservationStatusOf(upload) !== undefined && result.kind !== "no_majority";
+  if (willBeSentAgain) respondToUpload(node, upload, refusal);
+  else
+    rejectUpload(
+      node,
+      upload,
+      permanentRejection(refusal, `the voters did not reserve the version (${result.kind})`),
+    );
+}
+
+function enqueue(node: NodeState, upload: IncomingUpload): void {
+  const { admission: state } = node;
+  const { ticket } = upload;
   const turns = state.queues.get(upload.path) ?? [];
   if (turns.length >= node.config.limits.pendingUploadsMax * PATH_QUEUE_FRACTION) {
     state.uploads.delete(ticket);
@@ -253,6 +290,13 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
   if (verdict === "later") return;
   if (verdict.kind === "refuse")
     return finish(node, upload, permanentRejection(verdict.code, verdict.detail));
+  const base = reservationBaseOf(node, upload);
+  if (typeof base === "string") return finish(node, upload, permanentRejection(base));
+  if (base !== null) {
+    dequeue(node, upload);
+    requestReservation(node, upload, base);
+    return evaluateNextUpload(node, path);
+  }
   const { supersedes } = verdict;
   const { pendingUploadsMax } = node.config.limits;
   const entry = getEntry(node.catalog, path);
@@ -480,14 +524,18 @@ function recheckAfterStore(node: NodeState, path: VPath, storing: AcceptedChange
  */
 function finish(node: NodeState, upload: IncomingUpload, outcome: AcceptedChange | UploadRejection): void {
   node.admission.uploads.delete(upload.ticket);
-  const turns = node.admission.queues.get(upload.path) ?? [];
-  assert(turns[0] === upload.ticket, "only the upload at the head of its path's queue can finish");
-  turns.shift();
-  if (turns.length === 0) node.admission.queues.delete(upload.path);
+  dequeue(node, upload);
   if (outcome.kind === "refused") rejectUpload(node, upload, outcome);
   else if (outcome.kind === "promised") acceptImage(node, upload, outcome.promised, outcome.superseded);
   else acceptSignatures(node, upload, outcome.version, outcome.at);
   evaluateNextUpload(node, upload.path);
+}
+
+function dequeue({ admission: { queues } }: NodeState, { path, ticket }: IncomingUpload): void {
+  const turns = queues.get(path) ?? [];
+  assert(turns[0] === ticket, "only the upload at the head of its path's queue can finish");
+  turns.shift();
+  if (turns.length === 0) queues.delete(path);
 }
 
 function acceptImage(
@@ -565,7 +613,14 @@ function respondToUpload(node: NodeState, upload: Upload, reason: string | null)
   const hosts = hostListFor(node, origin.conn, upload.path, { withAddresses: true });
   const accepted = reason === null;
   const requester = { conn: origin.conn, request: origin.request, credit: 0 };
-  sendResponse(node, requester, { type, accepted, reason, ...hosts });
+  const vote = reservationStatusOf(upload);
+  sendResponse(node, requester, {
+    type,
+    accepted,
+    reason,
+    ...hosts,
+    ...(vote === undefined ? {} : { vote }),
+  });
   discardPushedIndex(node.downloads, origin.conn);
   if (!accepted) return;
   const { image, timestamp } = upload.version;
@@ -573,6 +628,8 @@ function respondToUpload(node: NodeState, upload: Upload, reason: string | null)
   // A peer may have announced the version first, so add this client as a source of the running download.
   if (node.downloads.running.get(upload.path)?.pending.image === image)
     notifySourcesChanged(node, [upload.path]);
+  if (origin.change?.isUnguarded === true || upload.reservation?.kind === "unguarded")
+    logEvent(node, "change_unguarded", { path: upload.path, image, timestamp });
   logEvent(node, "upload_accepted", { path: upload.path, image, timestamp, ...signerFieldsOf(node, upload) });
 }
 

@@ -5,7 +5,8 @@
 import { canariesIn } from "../../releases/canary/commit-gate.ts";
 import { unreachable } from "../../../core/base/assert.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
-import { directoryAt } from "../../../boundary/config.ts";
+import { consultVoters, openDirectoryVotes } from "../../state/replication/votes.ts";
+import { directoryAt, directoryFor } from "../../../boundary/config.ts";
 import { type ConnId, levelOf } from "../../../core/model/ids.ts";
 import { lengthsOfRanges } from "../../../core/delta/ranges.ts";
 import { rangeBytesMaxOf, responseBytesOf } from "../../../core/delta/requests.ts";
@@ -71,6 +72,9 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
           conn,
           request: id,
           oldImage: message.type === "ReplaceDir" ? message.oldImage : null,
+          ...(message.type === "ReplaceDir" && message.change !== undefined
+            ? { change: message.change }
+            : {}),
         },
         path,
         mode: message.type === "AppendDir" ? "append" : "replace",
@@ -79,6 +83,9 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
       };
       return receiveUpload(node, upload);
     }
+    case "Vote":
+    case "Outcome":
+      return queueVoteRequest(node, requester, message);
     case "GetSums":
       return handleChecksumRequest(node, requester, message);
     case "GetIndex":
@@ -115,6 +122,34 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
   }
 }
 
+/** Queues a request of the `votes` feature for its planner. */
+function queueVoteRequest(
+  node: NodeState,
+  requester: Requester,
+  message: Extract<Request, { type: "Vote" | "Outcome" }>,
+): void {
+  const { path } = message;
+  const configured =
+    message.type === "Vote"
+      ? (directoryAt(node.config, path) ?? "no_config")
+      : directoryFor(node.config, path);
+  if (typeof configured === "string") return sendErrorResponse(node, requester, configured);
+  if (!connSupports(node.connections, requester.conn, "votes"))
+    return sendErrorResponse(node, requester, "unknown_message");
+  const directory = openDirectoryVotes(node.votes, configured.key);
+  if (message.type === "Outcome")
+    return consultVoters(
+      directory,
+      { path, purpose: { kind: "outcome", requester, request: message } },
+      message.waitMs,
+      node.now.mono,
+    );
+  const isListed =
+    classifyRequester(node, requester.conn) !== "unlisted" ||
+    proofOf(node.connections, requester.conn)?.by === "cluster";
+  directory.inbox.push({ request: message, from: { requester, isListed }, isVerified: false });
+}
+
 /**
  * Returns true if the connection is authorised for the request. In a closed cluster, reads and uploads each need
  * permission.
@@ -134,11 +169,14 @@ function isAllowed(node: NodeState, conn: ConnId, message: Request): boolean {
       return message.hint === null || mayRead(node, proof, message.hint.path);
     case "GetIndex":
       return hasFullAccess(node, proof) || isReadable(node, proof, message);
+    case "Outcome":
+      return mayUploadTo(node, proof, message.path) || mayRead(node, proof, message.path);
+    case "Vote":
     case "GetSums":
     case "GetAnchors":
     case "GetPieceSums":
     case "GetPieces":
-      return hasFullAccess(node, proof); // only servers request checksums and deltas
+      return hasFullAccess(node, proof); // only servers send these
     default:
       return unreachable(message);
   }

@@ -4,6 +4,7 @@ import type { PendingUpload } from "../../../reconciliation/catalog.ts";
 import type { Version, UploadMode } from "../../../reconciliation/version.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import type { Address, ConnId, ImageId, MonoMs, VPath } from "../../../core/model/ids.ts";
+import type { ChangeOptions, ReservationStatus } from "../../../core/wire/messages/vote-types.ts";
 import type { PublicKey } from "../../../signatures/public-key.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 
@@ -14,6 +15,8 @@ export type UploadOrigin =
       readonly conn: ConnId;
       readonly request: number;
       readonly oldImage: ImageId | null;
+      /** Absent if the client does not have the `votes` feature. */
+      readonly change?: ChangeOptions;
     }
   | { readonly kind: "peer"; readonly address: Address; readonly listing: string };
 
@@ -24,7 +27,14 @@ export type Upload = {
   readonly version: Version;
   /** The canary plan, if the version is to be released to some servers first. */
   readonly canary?: CanaryPlan;
+  /** For a conditional upload, the result of consulting the voters. Absent until then. */
+  reservation?: ReservationResult;
 };
+
+export type ReservationResult =
+  | ReservationStatus
+  | { readonly kind: "stale_base" }
+  | { readonly kind: "stale_time" };
 
 /** Identifies an upload during admission, so that verification and disk results can be matched to it. */
 export type UploadTicket = number;

@@ -28,6 +28,8 @@ const FEATURE_BY_MESSAGE_TYPE: ReadonlyMap<string, string> = new Map([
   ["GetSums", "moved-blocks"],
   ...DELTA_MESSAGE_TYPES.map((type) => [type, "block-deltas"] as const),
   ["GetTimes", "times"],
+  ["Vote", "votes"],
+  ["Outcome", "votes"],
   ["Compression", "compression"],
 ]);
 

@@ -194,7 +194,13 @@ describe("client options", () => {
       ];
       if (name === "put-file") ADDED_OPTIONS.push("--source"); // the spelling shown in the help
       // New for `upload`, absent in 0.6.12.
-      const ADDED_UPLOAD_OPTIONS = ["--early-timeout", "--early-fraction", "--early-hosts", "--deadline"];
+      const ADDED_UPLOAD_OPTIONS = [
+        "--early-timeout",
+        "--early-fraction",
+        "--early-hosts",
+        "--deadline",
+        "--without-majority",
+      ];
       const command = describeClient("1.2.3", () => {}).commands.find((each) => each.name() === name);
       const known = COMMANDS.find((each) => each.name === name)?.rows.map(({ option }) => option) ?? [];
       const others = (command?.options ?? [])

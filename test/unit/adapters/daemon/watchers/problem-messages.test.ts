@@ -242,6 +242,29 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
     () => startNode({}, [{ ...STORED_IMAGE, missing: true }]),
     /1 of 1 paths are missing from \/srv\/site: .*stop the server, mount it and start/,
   ],
+  "voters of KEY": [
+    () => {
+      const rig = startNode({}, [], { voting: ["site"] });
+      const token = "0".repeat(32);
+      const gone = ["e", "f", "d", "c", "b"].map((digit) => ({
+        machine: digit.repeat(32),
+        token,
+        name: digit,
+        address: null,
+      }));
+      const members = [{ machine: SELF, token, name: "self", address: null }, ...gone];
+      const epoch = { number: 4, id: token, members, previous: null, isForced: false };
+      const state = { token, epoch, activeIn: token, promised: null, accepted: null, identities: [] };
+      completeDiskRequest(rig, "load_votes", { ok: true, value: { kind: "votes", state, records: [] } });
+      for (let second = 0; second < 100; second++) {
+        if (rig.pending.some(({ request }) => request.kind === "save_votes"))
+          rig.disk("save_votes", { ok: true, value: { kind: "done" } });
+        advance(rig, 1, [1, 2]);
+      }
+      return rig;
+    },
+    /the voters are still self, e, f, .*: start a majority of both lists; .* `force-voters: 4`/,
+  ],
   "clocks of peers": [
     () => {
       const rig = startNode();

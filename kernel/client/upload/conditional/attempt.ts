@@ -1,0 +1,324 @@
+/**
+ * Drives a conditional change to its outcome (see `docs/dev/votes.md`).
+ *
+ *   offer to one server -> reserved -> query the outcome -> made | superseded
+ *     ^        |-> conflict ---------------^    |
+ *     '--- sign a later timestamp <-------------'  the base is still current, or our version cannot be counted
+ *
+ * Receipts and refusals of single servers decide nothing here. Only the outcome that a majority of the voters reports
+ * does. If the cluster cannot vote, the upload becomes unguarded, and the uploader's ordinary rules apply.
+ */
+import type { Effect } from "../../../boundary/effect.ts";
+import type { ChangeOutcome, VotersNotice } from "../../../boundary/upload-events.ts";
+import { randomBelow } from "../../../core/base/prng.ts";
+import type { Address, ConnId, MonoMs, Now } from "../../../core/model/ids.ts";
+import type { UnguardedReason } from "../../../core/model/votes.ts";
+import type { Response, UploadResponse } from "../../../core/wire/messages/message-types.ts";
+import type { LocatedVersion, OutcomeResponse } from "../../../core/wire/messages/vote-types.ts";
+import { isRollbackOf, nextUploadTimestamp } from "../../../reconciliation/version.ts";
+import { connectionTo, connSupports, sendRpcRequest } from "../../../rpc/connections.ts";
+import { isClusterAddress } from "../offers/share-assignment.ts";
+import { isConflict } from "../replace-outcome.ts";
+import { FUTURE_TOLERANCE_MS } from "../source/query-latest-signature.ts";
+import { signTransfers } from "../source/scan-and-sign.ts";
+import { emitReport, reportSubjectOf, type UploaderState, type UploadTransfer } from "../state.ts";
+import { type ConditionState, guardedConditionOf } from "./state.ts";
+
+/** Mean pause before a refused change is offered again. It is random, so that rivals do not stay in step. */
+const RETRY_DELAY_MS = 100;
+const QUERY_INTERVAL_MS = 250;
+const NO_MAJORITY_DELAY_MS = 1_000;
+const WAIT_MS_MAX = 12_000;
+/** How long we wait for a connection to a better server before we use the current one. */
+const PREFERRED_DIAL_MS = 1_000;
+
+/** A guarded transfer, with what every step needs. */
+type Change = {
+  readonly state: UploaderState;
+  readonly transfer: UploadTransfer;
+  readonly condition: ConditionState;
+  readonly now: Now;
+  readonly out: Effect[];
+};
+
+export function changeOf(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  now: Now,
+  out: Effect[],
+): Change | null {
+  const condition = guardedConditionOf(transfer);
+  return condition === null ? null : { state, transfer, condition, now, out };
+}
+
+/** Sends the query that is due. If an offer is due instead, returns the connection on which to send it. */
+export function advanceChange(change: Change): ConnId | null {
+  const { state, transfer, condition, now, out } = change;
+  const { next, attempt, published, waitMs } = condition;
+  if (condition.inFlight !== null || next === null || next === "sign") return null;
+  if (now.mono < condition.nextAt) {
+    state.tickAt = Math.min(state.tickAt, condition.nextAt) as MonoMs;
+    return null;
+  }
+  const conn = chooseEntryServer(change);
+  if (conn === null) return null;
+  if (!connSupports(state.links, conn, "votes")) {
+    proceedUnguarded(change, "older_server");
+    return null;
+  }
+  if (next === "offer") return conn;
+  const request = { path: transfer.job.path, attempt: published && { id: attempt, ...published }, waitMs };
+  const until = (now.mono + waitMs + state.config.limits.requestMs) as MonoMs;
+  const tag = { kind: "outcome", at: state.transfers.indexOf(transfer), conn } as const;
+  if (sendRpcRequest(state.links, conn, { type: "Outcome", ...request }, until, tag, out)) {
+    condition.inFlight = { kind: "query", conn };
+    condition.hasNews = false;
+  }
+  return null;
+}
+
+function chooseEntryServer({ state: { links }, transfer, condition, now }: Change): ConnId | null {
+  const { preferred, isolatedAt, next } = condition;
+  const usable = [...links.conns].filter(
+    ([, { address }]) =>
+      isClusterAddress(transfer, address) && (next === "query" || !transfer.rejected.has(address)),
+  );
+  const wanted = usable.find(([, { address }]) => address === preferred?.address);
+  if (wanted?.[1].open === false && now.mono < (preferred?.until ?? 0)) return null;
+  const costOf = ([conn, { address }]: (typeof usable)[number]): number =>
+    !connSupports(links, conn, "votes")
+      ? Number.MAX_VALUE
+      : conn === wanted?.[0]
+        ? -1
+        : (isolatedAt.get(address) ?? 0);
+  const [best] = usable.filter(([, { open }]) => open).toSorted((a, b) => costOf(a) - costOf(b));
+  return best?.[0] ?? null;
+}
+
+function dial({ state, transfer, now, out }: Change, address: Address): void {
+  transfer.cluster.named.add(address); // notifications are accepted only from known addresses
+  connectionTo(state.links, address, now.mono, out);
+}
+
+function schedule({ condition, now }: Change, next: ConditionState["next"], delayMs: number): void {
+  condition.next = next;
+  condition.nextAt = (now.mono + delayMs) as MonoMs;
+}
+
+function markPublished({ condition, transfer }: Change): void {
+  const last = transfer.signed?.timestamp ?? 0;
+  condition.published = { first: condition.published?.first ?? last, last };
+}
+
+/** Handles the response to an offer. Returns false if the uploader's ordinary handling applies as well. */
+export function handleOfferResponse(
+  change: Change,
+  conn: ConnId,
+  address: Address,
+  response: UploadResponse,
+): boolean {
+  const { condition, transfer } = change;
+  const { accepted, reason, vote } = response;
+  const isRefusedAsConflict = reason !== null && isConflict(reason);
+  if (condition.inFlight?.kind !== "offer" || condition.inFlight.conn !== conn) {
+    if (isRefusedAsConflict) noteOvertaken(change, conn);
+    return isRefusedAsConflict;
+  }
+  condition.inFlight = null;
+  condition.noMajority = null;
+  if (accepted || vote?.kind === "reserved") {
+    markPublished(change);
+    condition.isReserved = accepted && vote?.kind === "reserved";
+    if (vote?.kind === "reserved" && vote.isDisputed) reportVoters(change, { kind: "disputed" });
+  }
+  if (vote !== undefined && vote.kind !== "reserved") handleMissingMajority(change, address, vote, "offer");
+  else if (accepted) schedule(change, "query", QUERY_INTERVAL_MS);
+  else if (isRefusedAsConflict) schedule(change, "query", 0);
+  if (accepted || (!isRefusedAsConflict && (vote === undefined || vote.kind === "reserved"))) return false;
+  transfer.conns.delete(conn);
+  return true;
+}
+
+/** Handles the end of a request that got no usable response. An offer may have been published nevertheless. */
+export function handleRequestLost(change: Change, conn: ConnId): void {
+  const { condition } = change;
+  if (condition.inFlight?.conn !== conn) return;
+  if (condition.inFlight.kind === "offer") markPublished(change);
+  condition.inFlight = null;
+  schedule(change, "query", RETRY_DELAY_MS);
+}
+
+/** Records that a server has a later version than ours. Whether that version contains our change is still open. */
+export function noteOvertaken(change: Change, conn: ConnId): void {
+  const { state, transfer, condition } = change;
+  const address = state.links.conns.get(conn)?.address;
+  if (address !== undefined) condition.overtaken.add(address);
+  if (condition.inFlight?.kind !== "offer" || condition.inFlight.conn !== conn) transfer.conns.delete(conn);
+  if (condition.next === null && condition.outcome?.kind === "made") condition.next = "query";
+  noteProgress(change);
+}
+
+/** Queries the outcome at once, because a server has committed or dropped our version. */
+export function noteProgress({ condition, now }: Change): void {
+  if (condition.next !== "query") return;
+  condition.nextAt = now.mono;
+  condition.hasNews = true;
+}
+
+function handleMissingMajority(
+  change: Change,
+  address: Address,
+  failure: Exclude<OutcomeResponse, { kind: "read" }>,
+  retry: "offer" | "query",
+): void {
+  const { condition, transfer, now } = change;
+  if (failure.kind === "unguarded") return proceedUnguarded(change, failure.reason);
+  condition.waitMs = Math.min(WAIT_MS_MAX, 2 * condition.waitMs);
+  if (failure.kind === "busy") return schedule(change, retry, RETRY_DELAY_MS);
+  const { epoch, size, missing } = failure;
+  condition.noMajority = { epoch, size, missing };
+  if (transfer.job.withoutMajority !== undefined) return proceedUnguarded(change, "no_majority");
+  if (!condition.hasReportedNoMajority)
+    reportVoters(change, { kind: "no_majority", ...condition.noMajority });
+  condition.hasReportedNoMajority = true;
+  // The entry server may be the one that is cut off, so try the voters that it cannot reach.
+  condition.isolatedAt.set(address, now.mono);
+  condition.preferred = null;
+  for (const voter of missing)
+    if (voter.address !== null && voter.cause === "unreachable") dial(change, voter.address);
+  schedule(change, retry, NO_MAJORITY_DELAY_MS);
+}
+
+function proceedUnguarded({ condition, transfer, out }: Change, reason: UnguardedReason): void {
+  const subject = reportSubjectOf(transfer);
+  const isUnconditional = reason === "no_majority" && transfer.job.withoutMajority === "unconditional";
+  condition.unguarded = reason;
+  if (subject !== null)
+    emitReport(out, {
+      type: "unguarded",
+      reason,
+      isUnconditional,
+      noMajority: condition.noMajority,
+      ...subject,
+    });
+}
+
+function reportVoters({ transfer, out }: Change, notice: VotersNotice): void {
+  const subject = reportSubjectOf(transfer);
+  if (subject !== null) emitReport(out, { type: "voters", notice, ...subject });
+}
+
+export function handleOutcomeResponse(change: Change, conn: ConnId, response: Response): void {
+  const { state, transfer, condition } = change;
+  const address = state.links.conns.get(conn)?.address;
+  if (condition.inFlight?.kind !== "query" || address === undefined) return;
+  condition.inFlight = null;
+  if (response.type !== "Outcome") {
+    condition.isolatedAt.set(address, change.now.mono);
+    condition.preferred = null;
+    return schedule(change, "query", NO_MAJORITY_DELAY_MS);
+  }
+  const { outcome } = response;
+  const isMade = condition.outcome?.kind === "made";
+  if (outcome.kind !== "read")
+    return isMade
+      ? schedule(change, "query", NO_MAJORITY_DELAY_MS)
+      : handleMissingMajority(change, address, outcome, "query");
+  condition.noMajority = null;
+  const head = outcome.arriving ?? outcome.newest;
+  const ours = { timestamp: condition.published?.last ?? 0, image: transfer.source.index?.image };
+  if (head !== null && ours.image !== undefined && isRollbackOf(head, { ...ours, image: ours.image })) {
+    // A canary failed, or the release was stopped. The servers report that themselves, with the cause.
+    transfer.supersededAt ??= change.now.mono;
+    return schedule(change, null, 0);
+  }
+  if (isMade || outcome.verdict === "made") return handleMade(change, head);
+  if (outcome.verdict === "unknown")
+    return conclude(change, address, { kind: "unknown" }, "superseded_by_newer");
+  if (outcome.verdict === "lost") return handleLost(change, address, outcome);
+  if (head?.isOwn === true && head.timestamp === transfer.signed?.timestamp) condition.isReserved = true;
+  const needsNewBallot =
+    !condition.isReserved || (outcome.verdict === "blocked" && outcome.arriving === null);
+  const isOurBase = head !== null && (head.isOwn || head.image === transfer.job.oldImage);
+  if (head !== null && needsNewBallot && isOurBase && !outcome.isHeld)
+    return retryOn(change, address, head, outcome.reserved);
+  schedule(change, "query", condition.hasNews ? 0 : QUERY_INTERVAL_MS);
+}
+
+function handleMade(change: Change, head: LocatedVersion | null): void {
+  const { transfer, condition, now } = change;
+  const isReplaced =
+    head !== null &&
+    head.image !== transfer.source.index?.image &&
+    head.timestamp > (condition.published?.first ?? 0);
+  condition.outcome = { kind: "made", replacedBy: isReplaced ? head.image : null };
+  // Our servers may be waiting for our blocks, and they send receipts only to a client that has offered the version.
+  if (!condition.isReserved && head?.isOwn === true && head.timestamp === transfer.signed?.timestamp)
+    condition.isReserved = true;
+  if (isReplaced) transfer.supersededAt ??= now.mono;
+  const isUnexplained = !isReplaced && (condition.overtaken.size > 0 || !condition.isReserved);
+  schedule(change, isUnexplained ? "query" : null, QUERY_INTERVAL_MS);
+}
+
+/** Handles the certainty that none of our signatures is in the result. The change can still succeed on its base. */
+function handleLost(
+  change: Change,
+  address: Address,
+  { newest, arriving, reserved, isHeld }: Extract<OutcomeResponse, { kind: "read" }>,
+): void {
+  const { transfer, condition } = change;
+  const { oldImage, isExclusive = false } = transfer.job;
+  const reason = transfer.accepted.size > 0 ? "superseded_by_newer" : "replace_doesnt_match_index";
+  const head = arriving ?? newest;
+  condition.isReserved = false;
+  if (head === null) return conclude(change, address, { kind: "not_made" }, reason);
+  const isEqual = head.image === transfer.source.index?.image && !isExclusive;
+  if (head.image === oldImage || isEqual) {
+    if (isHeld && arriving === null) return schedule(change, "query", RETRY_DELAY_MS);
+    return retryOn(change, address, head, reserved);
+  }
+  conclude(change, address, { kind: "superseded", by: head.image, address: head.address }, reason);
+}
+
+/** Offers the change again on top of `head`, with a later timestamp if ours can no longer be granted. */
+function retryOn(change: Change, entry: Address, head: LocatedVersion, reserved: number): void {
+  const { state, transfer, condition, now, out } = change;
+  const { timestamp = 0 } = transfer.signed ?? {};
+  const pauseMs = randomBelow(state.prng, 2 * RETRY_DELAY_MS);
+  // Servers report these timestamps without a signature, so they may not move ours far into the future. A reservation
+  // may be ahead by the tolerance of two clocks: the rival's and ours.
+  const trusted = Math.max(now.wall, condition.firstSignedAt ?? 0) + FUTURE_TOLERANCE_MS;
+  if (head.timestamp > trusted && !head.isOwn)
+    return conclude(change, entry, { kind: "not_made" }, "older_than_present");
+  if (reserved > trusted + FUTURE_TOLERANCE_MS || [...transfer.conns.values()].includes("asked"))
+    return schedule(change, "query", NO_MAJORITY_DELAY_MS);
+  condition.base = { image: head.image, timestamp: head.isOwn ? head.timestamp : null };
+  condition.preferred = {
+    address: head.address ?? entry,
+    until: (now.mono + pauseMs + PREFERRED_DIAL_MS) as MonoMs,
+  };
+  if (head.address !== null) dial(change, head.address);
+  condition.isReserved = false;
+  condition.overtaken.clear();
+  transfer.conns.clear();
+  const latest = Math.max(reserved, head.timestamp, condition.published?.last ?? 0);
+  schedule(change, timestamp > latest ? "offer" : "sign", pauseMs);
+  if (timestamp <= latest)
+    signTransfers(
+      state,
+      [transfer],
+      nextUploadTimestamp(now.wall, Math.min(latest, trusted + FUTURE_TOLERANCE_MS)),
+      out,
+    );
+}
+
+/** Ends a change that has failed, and reports it as a rejection by the entry server. */
+function conclude(change: Change, host: Address, outcome: ChangeOutcome, reason: string): void {
+  const { transfer, condition, out } = change;
+  const subject = reportSubjectOf(transfer);
+  condition.outcome = outcome;
+  condition.isReserved = false;
+  schedule(change, null, 0);
+  transfer.rejected.set(host, { reason, fatal: true });
+  if (subject !== null) emitReport(out, { type: "rejected", host, reason, fatal: true, ...subject });
+}

@@ -1,0 +1,84 @@
+/** The uploader's state for a conditional change, which is an upload that names the image it expects to replace. */
+import type { ChangeOutcome } from "../../../boundary/upload-events.ts";
+import { nextUint32, type Prng } from "../../../core/base/prng.ts";
+import type { Address, ConnId, ImageId, MonoMs } from "../../../core/model/ids.ts";
+import type { MissingMajority, UnguardedReason } from "../../../core/model/votes.ts";
+import { VOTE_ID_BYTES } from "../../../core/wire/vote-codec.ts";
+
+/** How long the entry server first waits for a majority. The wait doubles, so that slow links succeed too. */
+export const MAJORITY_WAIT_MS = 3_000;
+
+export type ConditionState = {
+  /** Identifies the change to the voters, across all of its signatures. */
+  readonly attempt: string;
+  /** Why the upload proceeds without the guarantee, or null while it has it. */
+  unguarded: UnguardedReason | null;
+  /** The next request, or `sign` while a new signature is being made. Null if there is nothing to find out. */
+  next: "offer" | "query" | "sign" | null;
+  nextAt: MonoMs;
+  /** The request that is in flight. There is at most one, so that a refusal is final. */
+  inFlight: { readonly kind: "offer" | "query"; readonly conn: ConnId } | null;
+  /** True if a receipt or an abort arrived during the query in flight, whose response may be outdated. */
+  hasNews: boolean;
+  /** The version on which the next offer is based. It is our own if we only sign it again. */
+  base: { readonly image: ImageId; readonly timestamp: number | null };
+  /** The timestamp of our first signature, or null before it. */
+  firstSignedAt: number | null;
+  /** The range of our timestamps that may have been published, or null if none can have been. */
+  published: { readonly first: number; readonly last: number } | null;
+  /** True if a majority has reserved the current signature. It may then be offered to any server without a condition. */
+  isReserved: boolean;
+  /** The servers that have a later version than the current signature. */
+  readonly overtaken: Set<Address>;
+  /** The server to use for the next request if it can be reached, and until when we wait for its connection. */
+  preferred: { readonly address: Address; readonly until: MonoMs } | null;
+  /** When each server last reported that it cannot reach a majority. */
+  readonly isolatedAt: Map<Address, MonoMs>;
+  waitMs: number;
+  /** The missing voters according to the latest response, or null if it came from a majority. */
+  noMajority: MissingMajority | null;
+  hasReportedNoMajority: boolean;
+  /** Null until the outcome is certain, or certain to stay unknown. */
+  outcome: ChangeOutcome | null;
+};
+
+export function createConditionState(
+  oldImage: ImageId,
+  attempt: string | undefined,
+  prng: Prng,
+): ConditionState {
+  const randomWord = (): string => nextUint32(prng).toString(16).padStart(8, "0");
+  return {
+    attempt: attempt ?? Array.from({ length: VOTE_ID_BYTES / 4 }, randomWord).join(""),
+    unguarded: null,
+    next: "offer",
+    nextAt: 0 as MonoMs,
+    inFlight: null,
+    hasNews: false,
+    base: { image: oldImage, timestamp: null },
+    firstSignedAt: null,
+    published: null,
+    isReserved: false,
+    overtaken: new Set(),
+    preferred: null,
+    isolatedAt: new Map(),
+    waitMs: MAJORITY_WAIT_MS,
+    noMajority: null,
+    hasReportedNoMajority: false,
+    outcome: null,
+  };
+}
+
+/** Returns the state of a conditional change that has the guarantee, and null for any other upload. */
+export function guardedConditionOf({
+  condition,
+}: {
+  readonly condition: ConditionState | null;
+}): ConditionState | null {
+  return condition?.unguarded === null ? condition : null;
+}
+
+/** Returns the outcome to report when the upload ends. */
+export function finalOutcomeOf({ outcome, published, inFlight }: ConditionState): ChangeOutcome {
+  return outcome ?? { kind: published === null && inFlight?.kind !== "offer" ? "not_made" : "unknown" };
+}

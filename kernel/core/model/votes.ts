@@ -1,0 +1,108 @@
+/**
+ * Data types of the voting protocol, which makes a conditional change a compare-and-swap across the cluster.
+ *
+ * The protocol is CASPaxos. The ballot is the timestamp of the signature, and the accept phase is the ordinary
+ * replication of the version. `docs/dev/votes.md` explains the rules and why they are safe.
+ */
+import type { Address, ImageId, MachineId, VPath } from "./ids.ts";
+
+export type VersionId = { readonly timestamp: number; readonly image: ImageId };
+
+/** A reservation: a voter's permission to publish `version` as the successor of `base`. */
+export type Grant = {
+  readonly version: VersionId;
+  readonly base: VersionId;
+  /** The client's ID for the change, which stays the same when it signs again. Null for an older client. */
+  readonly attempt: string | null;
+};
+
+/** A voter's durable state for one path. */
+export type VoteRecord = {
+  readonly path: VPath;
+  /** The greatest timestamp that was granted. */
+  readonly reserved: number;
+  /** A lower bound on acceptable bases, in addition to the voter's committed version. */
+  readonly base: VersionId | null;
+  /** The most recent grants, oldest first. Grants up to the timestamp `forgotten` may be missing. */
+  readonly grants: readonly Grant[];
+  readonly forgotten: number;
+};
+
+/** Number of grants that a voter keeps per path. The outcome of an older change is unknown. */
+export const GRANTS_MAX = 64;
+/** Maximum size of a derived voter list. */
+export const DERIVED_VOTERS_MAX = 5;
+/** Maximum size of a voter list that is pinned in `server.yaml`. */
+export const VOTERS_MAX = 9;
+
+/** A seat in a voter list. `machine` is null for an entry of `peers.txt` that has never responded. */
+export type Member = {
+  readonly machine: MachineId | null;
+  /** Identifies the voter's database. A server whose token differs from this one, or from null, cannot vote. */
+  readonly token: string | null;
+  /** The name for messages, and the address at which to try the voter if it is no longer a peer. */
+  readonly name: string;
+  readonly address: Address | null;
+};
+
+/** An agreed voter list of one configured directory. Epochs are ordered by `number`, and then by `id`. */
+export type Epoch = {
+  readonly number: number;
+  readonly id: string;
+  readonly members: readonly Member[];
+  /** The epoch that this one replaces, or null for the first. */
+  readonly previous: { readonly id: string; readonly members: readonly Member[] } | null;
+  /** True if the new members chose this epoch themselves, without a majority of the previous one. */
+  readonly isForced: boolean;
+};
+
+/** The voter list that a server's configuration calls for. `size` also counts the entries that have never responded. */
+export type VoterList = { readonly machines: readonly MachineId[]; readonly size: number };
+
+/** A Paxos ballot for choosing the next epoch. */
+export type Ballot = { readonly round: number; readonly machine: MachineId };
+export type EpochProposal = { readonly ballot: Ballot; readonly epoch: Epoch };
+
+/** A server's durable state for one configured directory. */
+export type VoterState = {
+  /** The token under which this state was written. */
+  readonly token: string;
+  /** The greatest epoch that the server knows. It grants and counts nothing under an earlier one. */
+  readonly epoch: Epoch | null;
+  /** The ID of the last epoch whose inherited records the server has copied. It votes only if that is `epoch`. */
+  readonly activeIn: string | null;
+  readonly promised: Ballot | null;
+  readonly accepted: EpochProposal | null;
+  /** The machine at each listed address, or null if that server does not serve the directory. */
+  readonly identities: readonly { readonly address: Address; readonly machine: MachineId | null }[];
+};
+
+/** Why a conditional change proceeds without a reservation. The names are frozen: `--json` prints them. */
+export const UNGUARDED_REASONS = [
+  "older_server", // the entry server or a derived voter does not have the feature
+  "two_voters", // a derived list of two has no majority when one server is down
+  "voters_disagree", // reachable servers derive different lists
+  "duplicate_machine_id",
+  "no_majority", // the user allowed it
+] as const;
+export type UnguardedReason = (typeof UNGUARDED_REASONS)[number];
+
+/** Explains why no majority of the voters is available. */
+export type MissingMajority = {
+  /** The number of the current epoch, or 0 if there is none. */
+  readonly epoch: number;
+  readonly size: number;
+  readonly missing: readonly MissingVoter[];
+};
+export const VOTER_ABSENCES = [
+  "unreachable",
+  "never_seen", // the entry has not responded since the directory's first conditional change
+  "abstains", // the server responds, but cannot vote
+] as const;
+export type MissingVoter = Pick<Member, "name" | "address"> & {
+  readonly cause: (typeof VOTER_ABSENCES)[number];
+};
+
+export function majorityOf(size: number): number {
+  return Math.floor(size / 2) + 1;
+}

@@ -1,0 +1,183 @@
+/** CBOR codecs for the messages and files of the voting protocol. The field names are frozen (see `cbor/schema.ts`). */
+import { toHex } from "../base/text.ts";
+import type { Address } from "../model/ids.ts";
+import {
+  type Ballot,
+  type Epoch,
+  type EpochProposal,
+  type Grant,
+  GRANTS_MAX,
+  type Member,
+  type MissingVoter,
+  UNGUARDED_REASONS,
+  type VersionId,
+  VOTER_ABSENCES,
+  type VoteRecord,
+  type VoterList,
+  VOTERS_MAX,
+  type VoterState,
+} from "../model/votes.ts";
+import {
+  readBytes,
+  readImageId,
+  readMachineId,
+  readPath,
+  readSignatureBytes,
+  readText,
+  readUnsigned,
+  truncateText,
+} from "./cbor/decoders.ts";
+import { type Codec, hexBytes, listOf, nullable, oneOf, scalar, struct, union } from "./cbor/schema.ts";
+import { ENTRIES_MAX } from "./limits.ts";
+import {
+  CHANGE_VERDICTS,
+  type ChangeAttempt,
+  type ChangeOptions,
+  type LocatedVersion,
+  type OutcomeRequest,
+  type OutcomeResponse,
+  RECORDS_PER_COPY,
+  RESERVATION_VERDICTS,
+  type ReservationStatus,
+  type VoteOperation,
+  type VoteRequest,
+  type VoteResponse,
+  type VoteResult,
+} from "./messages/vote-types.ts";
+
+/** Size of the random IDs of attempts, epochs and databases. */
+export const VOTE_ID_BYTES = 16;
+const PUBLIC_KEY_BYTES = 32;
+
+function fixedHex(length: number): Codec<string> {
+  return hexBytes((value) => {
+    const bytes = readBytes(value, length);
+    return bytes === null ? null : toHex(bytes);
+  });
+}
+
+const unsigned = scalar(readUnsigned);
+const flag = scalar((value) => (typeof value === "boolean" ? value : null));
+const path = scalar(readPath);
+const image = hexBytes(readImageId);
+const machine = hexBytes(readMachineId);
+const id = fixedHex(VOTE_ID_BYTES);
+const ADDRESS_PATTERN = /^(?:[\d.]{7,15}|\[[\w:.%-]{2,64}\]):[1-9]\d{0,4}$/;
+const address = scalar((value) =>
+  typeof value === "string" && ADDRESS_PATTERN.test(value) && Number(value.split(":").at(-1)) < 65_536
+    ? (value as Address)
+    : null,
+);
+const name = scalar((value) => (readText(value) === null ? null : truncateText(value as string)));
+const signature: Codec<Uint8Array> = {
+  encode: (bytes) => ["ssh-ed25519", bytes],
+  decode: (value) => readSignatureBytes(value) ?? undefined,
+};
+
+const version = struct<VersionId>({ timestamp: unsigned, image });
+const grant = struct<Grant>({ version, base: version, attempt: nullable(id) });
+const members = listOf(
+  struct<Member>({ machine: nullable(machine), token: nullable(id), name, address: nullable(address) }),
+  VOTERS_MAX,
+);
+const epoch = struct<Epoch>({
+  number: unsigned,
+  id,
+  members,
+  previous: nullable(struct<NonNullable<Epoch["previous"]>>({ id, members })),
+  isForced: flag,
+});
+const ballot = struct<Ballot>({ round: unsigned, machine });
+const proposal = struct<EpochProposal>({ ballot, epoch });
+const attempt = nullable(struct<ChangeAttempt>({ id, first: unsigned, last: unsigned }));
+
+export const VOTE_RECORD = struct<VoteRecord>({
+  path,
+  reserved: unsigned,
+  base: nullable(version),
+  grants: listOf(grant, GRANTS_MAX),
+  forgotten: unsigned,
+});
+
+export const VOTER_STATE = struct<VoterState>({
+  token: id,
+  epoch: nullable(epoch),
+  activeIn: nullable(id),
+  promised: nullable(ballot),
+  accepted: nullable(proposal),
+  identities: listOf(
+    struct<VoterState["identities"][number]>({ address, machine: nullable(machine) }),
+    ENTRIES_MAX,
+  ),
+});
+
+export const VOTE_REQUEST = struct<VoteRequest>({
+  path,
+  epoch: nullable(epoch),
+  operation: union<VoteOperation>({
+    status: {},
+    reserve: { grant, key: fixedHex(PUBLIC_KEY_BYTES), signature },
+    release: { version },
+    read: { attempt },
+    prepare: { ballot, isForced: flag },
+    accept: { proposal, isForced: flag },
+    copy: { after: nullable(path) },
+  }),
+});
+
+export const VOTE_RESPONSE = struct<VoteResponse>({
+  machine,
+  token: id,
+  newerEpoch: nullable(epoch),
+  epochId: nullable(id),
+  activeIn: nullable(id),
+  wanted: nullable(struct<VoterList>({ machines: listOf(machine, VOTERS_MAX), size: unsigned })),
+  isListed: flag,
+  result: union<VoteResult>({
+    none: {},
+    reservation: { verdict: oneOf(RESERVATION_VERDICTS) },
+    reading: {
+      record: VOTE_RECORD,
+      counted: listOf(version, GRANTS_MAX),
+      arriving: nullable(version),
+      isHeld: flag,
+    },
+    ballot: { promised: ballot, accepted: nullable(proposal) },
+    records: { records: listOf(VOTE_RECORD, RECORDS_PER_COPY) },
+  }),
+});
+
+export const CHANGE_OPTIONS = struct<ChangeOptions>({
+  attempt: id,
+  oldTimestamp: nullable(unsigned),
+  waitMs: unsigned,
+  isUnguarded: flag,
+});
+
+const missingVoter = struct<MissingVoter>({ name, address: nullable(address), cause: oneOf(VOTER_ABSENCES) });
+const WITHOUT_MAJORITY = {
+  unguarded: { reason: oneOf(UNGUARDED_REASONS) },
+  no_majority: { epoch: unsigned, size: unsigned, missing: listOf(missingVoter, VOTERS_MAX) },
+  busy: {},
+};
+
+export const RESERVATION_STATUS = union<ReservationStatus>({
+  reserved: { isDisputed: flag },
+  ...WITHOUT_MAJORITY,
+});
+
+export const OUTCOME_REQUEST = struct<OutcomeRequest>({ path, attempt, waitMs: unsigned });
+
+const located = nullable(
+  struct<LocatedVersion>({ timestamp: unsigned, image, address: nullable(address), isOwn: flag }),
+);
+export const OUTCOME_RESPONSE = union<OutcomeResponse>({
+  read: {
+    verdict: oneOf(CHANGE_VERDICTS),
+    newest: located,
+    arriving: located,
+    reserved: unsigned,
+    isHeld: flag,
+  },
+  ...WITHOUT_MAJORITY,
+});

@@ -1,0 +1,78 @@
+/**
+ * Admission's rules for conditional uploads: which ones need a reservation, on which base, and how the voters' answer
+ * becomes a response. An older client is reserved for as well, so that it cannot erase a decided change.
+ */
+import { assert } from "../../../core/base/assert.ts";
+import { keyOf } from "../../../core/model/ids.ts";
+import type { ReservationStatus } from "../../../core/wire/messages/vote-types.ts";
+import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
+import { compareVersions, type Version } from "../../../reconciliation/version.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import type { IncomingUpload, ReservationResult, Upload } from "../../state/replication/admission.ts";
+import { CONSULTATION_MS_MAX, consultVoters, openDirectoryVotes } from "../../state/replication/votes.ts";
+
+/**
+ * Returns the version on which an otherwise acceptable upload must be reserved, a reason code for rejecting it, or null
+ * if it needs no reservation.
+ */
+export function reservationBaseOf(
+  { config, catalog }: NodeState,
+  { origin, path, version, reservation }: Upload,
+): Version | string | null {
+  if (origin.kind === "peer" || origin.oldImage === null || reservation !== undefined) return null;
+  const { oldImage, change } = origin;
+  if (!config.features.includes("votes") || change?.isUnguarded === true) return null;
+  const entry = getEntry(catalog, path);
+  const head = headOf(entry);
+  if (head === null || compareVersions(version, head) === 0) return null;
+  const isExpected = (each: Version | null): boolean =>
+    each?.image === oldImage && (change?.oldTimestamp ?? each.timestamp) === each.timestamp;
+  const base = [entry.pending, entry.committed].find(isExpected);
+  // An older client may sign the image that is already here, whatever it expected.
+  if (change === undefined) return compareVersions(version, head) < 0 ? null : (base ?? head);
+  return !base
+    ? "replace_doesnt_match_index"
+    : compareVersions(version, head) < 0
+      ? "older_than_present"
+      : base;
+}
+
+export function requestReservation(node: NodeState, upload: IncomingUpload, base: Version): void {
+  const { origin, path, ticket, version, verified } = upload;
+  const [{ signature, by: [key] = [] } = {}] = verified;
+  assert(
+    origin.kind === "client" && signature !== undefined && key !== undefined,
+    "a client's verified upload is reserved",
+  );
+  const grant = {
+    version: { timestamp: version.timestamp, image: version.image },
+    base: { timestamp: base.timestamp, image: base.image },
+    attempt: origin.change?.attempt ?? null,
+  };
+  const purpose = { kind: "reserve", ticket, operation: { kind: "reserve", grant, key, signature } } as const;
+  const directory = openDirectoryVotes(node.votes, keyOf(path));
+  consultVoters(directory, { path, purpose }, origin.change?.waitMs ?? CONSULTATION_MS_MAX, node.now.mono);
+}
+
+const REASON_BY_RESULT = {
+  reserved: null,
+  stale_base: "replace_doesnt_match_index",
+  stale_time: "older_than_present",
+  busy: "already_uploading_different_version",
+  no_majority: "no_majority",
+  unguarded: "no_majority",
+} as const;
+
+/** Returns the reason code for rejecting the upload, or null if it proceeds. */
+export function refusalFor({ origin }: Upload, { kind }: ReservationResult): string | null {
+  // A client with the feature warns its user first, and then sends the upload again.
+  return kind === "unguarded" && origin.kind === "client" && origin.change === undefined
+    ? null
+    : REASON_BY_RESULT[kind];
+}
+
+/** Returns the voters' answer for a client that understands it. */
+export function reservationStatusOf({ origin, reservation }: Upload): ReservationStatus | undefined {
+  if (origin.kind === "peer" || origin.change === undefined || reservation === undefined) return undefined;
+  return reservation.kind === "stale_base" || reservation.kind === "stale_time" ? undefined : reservation;
+}

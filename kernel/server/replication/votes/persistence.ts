@@ -1,0 +1,130 @@
+/**
+ * Loads and saves a voter's state, and sends its responses.
+ *
+ * The state changes in memory at once, so that concurrent requests see it. A response is sent only after everything
+ * that was changed before it is durable. Each directory has one write in flight, and later changes form the next batch.
+ */
+import type { MonoMs } from "../../../core/model/ids.ts";
+import type { VoteRecord, VoterState } from "../../../core/model/votes.ts";
+import type { VoteResponse } from "../../../core/wire/messages/vote-types.ts";
+import type { DiskResult } from "../../../storage/disk-requests.ts";
+import { logEvent, type NodeState, requestDisk } from "../../state/node-state.ts";
+import {
+  type DirectoryVotes,
+  isDue,
+  noUnsavedVotes,
+  schedulePollOfVoters,
+  type VoterRequest,
+} from "../../state/replication/votes.ts";
+import { sendErrorResponse, sendResponse } from "../serving/send-response.ts";
+import { randomVoteId, recordReply } from "./rounds.ts";
+
+const LOAD_RETRY_MS = 5_000;
+
+/** A directory whose files have been read. */
+export type LoadedVotes = DirectoryVotes & { stored: VoterState };
+
+export function isLoaded(directory: DirectoryVotes): directory is LoadedVotes {
+  return directory.stored !== null;
+}
+
+export function loadWhenDue(node: NodeState, directory: DirectoryVotes): void {
+  if (directory.isLoading) return;
+  if (!isDue(node, directory.loadAt)) {
+    for (const { from } of directory.inbox.splice(0)) respondWithError(node, directory, from, "disk_failed");
+    return;
+  }
+  const { key } = directory;
+  directory.isLoading = true;
+  requestDisk(node, { kind: "load_votes", key }, { kind: "load_votes", key, random: randomVoteId(node) });
+}
+
+export function handleVotesLoaded(node: NodeState, directory: DirectoryVotes, result: DiskResult): void {
+  directory.isLoading = false;
+  if (!result.ok || result.value.kind !== "votes") {
+    directory.loadAt = (node.now.mono + LOAD_RETRY_MS) as MonoMs;
+    return logFailure(node, result);
+  }
+  const { state, records } = result.value;
+  directory.stored = state;
+  for (const record of records) directory.records.set(record.path, record);
+  for (const { address, machine } of state.identities) directory.identities.set(address, machine);
+  schedulePollOfVoters(node.votes, directory, node.now.mono);
+}
+
+export function putRecord(directory: DirectoryVotes, record: VoteRecord): void {
+  directory.records.set(record.path, record);
+  directory.unsaved.paths.add(record.path);
+}
+
+export function updateVoterState(directory: LoadedVotes, changes: Partial<VoterState>): void {
+  directory.stored = { ...directory.stored, ...changes };
+  directory.unsaved.hasState = true;
+}
+
+function hasUnsavedChanges({ unsaved }: DirectoryVotes): boolean {
+  return unsaved.hasState || unsaved.paths.size > 0;
+}
+
+export function respondWhenDurable(
+  node: NodeState,
+  directory: DirectoryVotes,
+  to: VoterRequest["from"],
+  response: VoteResponse,
+): void {
+  const batch = hasUnsavedChanges(directory) ? directory.unsaved : directory.saving;
+  if (batch === null) respond(node, directory, to, response);
+  else batch.responses.push({ to, response });
+}
+
+/** Writes the unsaved changes if a response waits for them. Until then, nobody relies on them. */
+export function saveIfAwaited(node: NodeState, directory: LoadedVotes): void {
+  const { key, unsaved, stored } = directory;
+  if (directory.saving !== null || unsaved.responses.length === 0) return;
+  directory.saving = unsaved;
+  directory.unsaved = noUnsavedVotes();
+  const records = [...unsaved.paths].flatMap((path) => directory.records.get(path) ?? []);
+  requestDisk(
+    node,
+    { kind: "save_votes", key },
+    { kind: "save_votes", key, records, state: unsaved.hasState ? stored : null },
+  );
+}
+
+export function handleVotesSaved(node: NodeState, directory: DirectoryVotes, result: DiskResult): void {
+  const { saving, unsaved } = directory;
+  if (saving === null) return;
+  directory.saving = null;
+  if (result.ok) {
+    for (const { to, response } of saving.responses) respond(node, directory, to, response);
+    return;
+  }
+  logFailure(node, result);
+  for (const path of saving.paths) unsaved.paths.add(path);
+  unsaved.hasState ||= saving.hasState;
+  for (const { to } of saving.responses) respondWithError(node, directory, to, result.code);
+}
+
+function logFailure(node: NodeState, result: DiskResult): void {
+  if (!result.ok) logEvent(node, "disk_failed", { what: "votes", code: result.code, detail: result.detail });
+}
+
+function respond(
+  node: NodeState,
+  directory: DirectoryVotes,
+  to: VoterRequest["from"],
+  response: VoteResponse,
+): void {
+  if ("round" in to) recordReply(node, directory, to.round, null, { kind: "response", response });
+  else sendResponse(node, to.requester, { type: "Vote", ...response });
+}
+
+export function respondWithError(
+  node: NodeState,
+  directory: DirectoryVotes,
+  to: VoterRequest["from"],
+  code: string,
+): void {
+  if ("round" in to) recordReply(node, directory, to.round, null, { kind: "failed" });
+  else sendErrorResponse(node, to.requester, code);
+}

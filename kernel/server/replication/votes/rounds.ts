@@ -1,0 +1,108 @@
+/**
+ * Sends one vote request to several servers, and collects their replies.
+ *
+ * A round makes no decisions and has no timeout. Its owner examines the replies whenever the planner runs, and ends it.
+ * This server's own reply goes through the same voter code as any other request.
+ */
+import { nextUint32 } from "../../../core/base/prng.ts";
+import type { Address, MachineId, MonoMs, VPath } from "../../../core/model/ids.ts";
+import type { VoteOperation, VoteResponse } from "../../../core/wire/messages/vote-types.ts";
+import { VOTE_ID_BYTES } from "../../../core/wire/vote-codec.ts";
+import {
+  allowRedial,
+  connectionTo,
+  connSupports,
+  isConnOpen,
+  sendRpcRequest,
+} from "../../../rpc/connections.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import type { DirectoryVotes, Round, RoundReply, VoteTarget } from "../../state/replication/votes.ts";
+
+/** The error with which a server responds if the directory is not configured there. */
+export const NOT_SERVED = "no_config";
+
+export function startRound(
+  node: NodeState,
+  directory: DirectoryVotes,
+  targets: readonly VoteTarget[],
+  operation: VoteOperation,
+  path = `/${directory.key}` as VPath,
+): Round {
+  const request = { path, epoch: directory.stored?.epoch ?? null, operation };
+  const round: Round = { id: node.votes.nextRound++, request, startedAt: node.now.mono, replies: new Map() };
+  directory.rounds.set(round.id, round);
+  for (const target of new Set(targets)) {
+    if (target === null) directory.inbox.push({ request, from: { round: round.id }, isVerified: true });
+    round.replies.set(target, target === null ? { kind: "pending" } : dial(node, target));
+  }
+  sendDialledRequests(node, directory, round);
+  node.votes.isDirty = true;
+  return round;
+}
+
+/** Dials without the usual backoff, because a voter that has just returned may be needed for a majority. */
+function dial(node: NodeState, address: Address): RoundReply {
+  allowRedial(node.connections, address);
+  const conn = connectionTo(node.connections, address, node.now.mono, node.effects);
+  return conn === null ? { kind: "failed" } : { kind: "dialling", conn };
+}
+
+/** Sends the request on connections that have opened. It cannot be queued earlier, since it needs the feature. */
+export function sendDialledRequests(node: NodeState, { key }: DirectoryVotes, round: Round): void {
+  const { connections, config, now, effects } = node;
+  for (const [to, reply] of round.replies) {
+    if (to === null || reply.kind !== "dialling") continue;
+    const { conn } = reply;
+    if (!connections.conns.has(conn)) round.replies.set(to, { kind: "failed" });
+    if (!isConnOpen(connections, conn)) continue;
+    if (!connSupports(connections, conn, "votes")) {
+      round.replies.set(to, { kind: "unsupported" });
+      continue;
+    }
+    const until = (now.mono + config.limits.requestMs) as MonoMs;
+    const tag = { kind: "vote", key, round: round.id, to } as const;
+    const isSent = sendRpcRequest(connections, conn, { type: "Vote", ...round.request }, until, tag, effects);
+    round.replies.set(to, { kind: isSent ? "pending" : "failed" });
+  }
+}
+
+export function recordReply(
+  node: NodeState,
+  directory: DirectoryVotes,
+  round: number,
+  from: VoteTarget,
+  reply: RoundReply,
+): void {
+  directory.rounds.get(round)?.replies.set(from, reply);
+  node.votes.isDirty = true;
+}
+
+export function endRound(directory: DirectoryVotes, round: Round | null): void {
+  if (round !== null) directory.rounds.delete(round.id);
+}
+
+export function isRoundComplete({ replies }: Round): boolean {
+  return [...replies.values()].every(({ kind }) => kind !== "pending" && kind !== "dialling");
+}
+
+export type VoterResponse = VoteResponse & { readonly from: VoteTarget };
+
+/** Returns one response per machine, so that a server with several addresses counts once. */
+export function responsesOf({ replies }: Round): readonly VoterResponse[] {
+  const responses = new Map<MachineId, VoterResponse>();
+  for (const [from, reply] of replies)
+    if (reply.kind === "response" && (from === null || !responses.has(reply.response.machine)))
+      responses.set(reply.response.machine, { ...reply.response, from });
+  return [...responses.values()];
+}
+
+/** Returns the responses of the servers that were active voters in the epoch under which the round was started. */
+export function activeResponsesOf(round: Round): readonly VoterResponse[] {
+  const id = round.request.epoch?.id;
+  return responsesOf(round).filter(({ epochId, activeIn }) => epochId === id && activeIn === id);
+}
+
+export function randomVoteId({ runtime }: NodeState): string {
+  const words = Array.from({ length: VOTE_ID_BYTES / 4 }, () => nextUint32(runtime.prng));
+  return words.map((word) => word.toString(16).padStart(8, "0")).join("");
+}

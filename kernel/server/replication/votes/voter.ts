@@ -1,0 +1,180 @@
+/**
+ * Answers vote requests, from peers and from this server's own rounds.
+ *
+ * Every request carries the sender's epoch. Adopting a greater epoch seals ours: from then on this voter grants and
+ * counts nothing until it has copied the records of the previous voters (`epochs.ts`). Only peers may change the epoch.
+ * Anybody with read access may reserve, because a reservation needs a deploy key's signature.
+ */
+import { directoryFor } from "../../../boundary/config.ts";
+import { registerOperation } from "../../../boundary/pending-operations.ts";
+import { unreachable } from "../../../core/base/assert.ts";
+import { compareText, fromHex } from "../../../core/base/text.ts";
+import { compareVPath } from "../../../core/model/ids.ts";
+import type { Ballot, Epoch } from "../../../core/model/votes.ts";
+import {
+  RECORDS_PER_COPY,
+  type VoteOperation,
+  type VoteRequest,
+  type VoteResult,
+} from "../../../core/wire/messages/vote-types.ts";
+import { uploadPayload } from "../../../signatures/payload.ts";
+import { logEvent, type NodeState } from "../../state/node-state.ts";
+import { schedulePollOfVoters, type VoterRequest } from "../../state/replication/votes.ts";
+import { authorisedKeysFor } from "../admission/admission.ts";
+import { type LoadedVotes, respondWhenDurable, respondWithError, updateVoterState } from "./persistence.ts";
+import { currentRecordOf, isActiveVoter, readPath, release, reserve } from "./register.ts";
+import { voterListOf } from "./voter-list.ts";
+
+const NO_RESULT: VoteResult = { kind: "none" };
+
+export function answerVoteRequest(node: NodeState, directory: LoadedVotes, received: VoterRequest): void {
+  const { request, from, isVerified } = received;
+  if (request.operation.kind === "reserve" && !isVerified)
+    return verifyReservation(node, directory, received, request.operation);
+  const isListed = "round" in from || from.isListed;
+  const order = compareEpochs(request.epoch, directory.stored.epoch);
+  if (order > 0 && request.epoch !== null && isListed) adoptEpoch(node, directory, request.epoch);
+  else if (order > 0) schedulePollOfVoters(node.votes, directory, node.now.mono + UNLISTED_POLL_DELAY_MS);
+  const isCurrent = compareEpochs(request.epoch, directory.stored.epoch) === 0;
+  const result = isCurrent ? perform(node, directory, request, isListed) : NO_RESULT;
+  const { token, epoch, activeIn } = directory.stored;
+  respondWhenDurable(node, directory, from, {
+    machine: node.config.machine,
+    token,
+    newerEpoch: order < 0 ? epoch : null,
+    epochId: epoch?.id ?? null,
+    activeIn,
+    wanted: directory.hasPolled && directory.wanted !== null ? voterListOf(directory.wanted.voters) : null,
+    isListed,
+    result,
+  });
+}
+
+/** Limits the rate at which an unlisted host can make us poll the voters. */
+const UNLISTED_POLL_DELAY_MS = 1_000;
+
+function verifyReservation(
+  node: NodeState,
+  directory: LoadedVotes,
+  received: VoterRequest,
+  { grant: { version }, key, signature }: Extract<VoteOperation, { kind: "reserve" }>,
+): void {
+  const { path } = received.request;
+  const configured = directoryFor(node.config, path);
+  const refuse = (code: string): void => respondWithError(node, directory, received.from, code);
+  if (typeof configured === "string") return refuse(configured);
+  if (version.timestamp > node.now.wall + node.config.limits.futureSkewMs)
+    return refuse("timestamp_in_future");
+  const keys: readonly string[] = authorisedKeysFor(
+    node.auth.keys,
+    configured,
+    { origin: { kind: "client" }, version },
+    node.now,
+  );
+  if (!keys.includes(key)) return refuse("signature_mismatch");
+  node.effects.push({
+    kind: "verify",
+    op: registerOperation(node.runtime.operations, {
+      kind: "verify_vote",
+      key: directory.key,
+      request: received,
+    }),
+    checks: [
+      { payload: uploadPayload(path, version.image, version.timestamp), signature, publicKey: fromHex(key) },
+    ],
+  });
+}
+
+function perform(
+  node: NodeState,
+  directory: LoadedVotes,
+  { path, operation }: VoteRequest,
+  isListed: boolean,
+): VoteResult {
+  const isVoter = isActiveVoter(directory) && typeof directoryFor(node.config, path) !== "string";
+  switch (operation.kind) {
+    case "status":
+      return NO_RESULT;
+    case "reserve":
+      return isVoter
+        ? { kind: "reservation", verdict: reserve(node, directory, path, operation.grant) }
+        : NO_RESULT;
+    case "release":
+      release(directory, path, operation.version);
+      return NO_RESULT;
+    case "read":
+      return isVoter ? { kind: "reading", ...readPath(node, directory, path, operation.attempt) } : NO_RESULT;
+    case "prepare":
+    case "accept":
+      return isListed && (operation.isForced || isActiveVoter(directory))
+        ? castBallot(directory, operation)
+        : NO_RESULT;
+    case "copy": {
+      const { after } = operation;
+      const paths = [...directory.records.keys()].filter(
+        (each) => after === null || compareVPath(each, after) > 0,
+      );
+      const page = paths.toSorted(compareVPath).slice(0, RECORDS_PER_COPY);
+      return { kind: "records", records: page.map((each) => currentRecordOf(node, directory, each)) };
+    }
+    default:
+      return unreachable(operation);
+  }
+}
+
+/** Acts as a Paxos acceptor for the choice of the next epoch. */
+function castBallot(
+  directory: LoadedVotes,
+  operation: Extract<VoteOperation, { kind: "prepare" | "accept" }>,
+): VoteResult {
+  const ballot = operation.kind === "prepare" ? operation.ballot : operation.proposal.ballot;
+  const { promised, accepted } = directory.stored;
+  directory.ballotRound = Math.max(directory.ballotRound, ballot.round);
+  if (promised !== null && compareBallots(ballot, promised) < 0)
+    return { kind: "ballot", promised, accepted };
+  const state = { promised: ballot, accepted: operation.kind === "accept" ? operation.proposal : accepted };
+  updateVoterState(directory, state);
+  return { kind: "ballot", ...state };
+}
+
+export function adoptEpoch(node: NodeState, directory: LoadedVotes, epoch: Epoch): void {
+  if (compareEpochs(epoch, directory.stored.epoch) <= 0) return;
+  updateVoterState(directory, { epoch, promised: null, accepted: null });
+  // Counts of the old epoch decide nothing in the new one, but no later base may be below them.
+  for (const [path, activity] of directory.activity) {
+    if (directory.records.has(path)) directory.records.set(path, currentRecordOf(node, directory, path));
+    activity.counted = [];
+  }
+  const voters = epoch.members.map(({ name }) => name).join(", ");
+  logEvent(node, "voters_changed", { directory: directory.key, epoch: epoch.number, voters });
+  if (epoch.isForced && epoch.previous !== null)
+    logEvent(node, "voters_forced", {
+      directory: directory.key,
+      epoch: epoch.number,
+      warning: FORCED_WARNING,
+    });
+  // The first epoch has no records to inherit.
+  if (epoch.previous === null && isMemberOf(node, directory, epoch)) activateVoter(node, directory, epoch);
+  schedulePollOfVoters(node.votes, directory, node.now.mono);
+}
+
+/** Makes this server a voter. Call it only when it has all the records that the epoch inherits. */
+export function activateVoter(node: NodeState, directory: LoadedVotes, { id, number }: Epoch): void {
+  updateVoterState(directory, { activeIn: id });
+  logEvent(node, "voter_active", { directory: directory.key, epoch: number });
+}
+
+const FORCED_WARNING =
+  "the voters changed without a majority of the previous databases, so recent conditional changes may be lost";
+
+export function isMemberOf({ config }: NodeState, { stored }: LoadedVotes, { members }: Epoch): boolean {
+  return members.some(({ machine, token }) => machine === config.machine && token === stored.token);
+}
+
+function compareEpochs(a: Epoch | null, b: Epoch | null): number {
+  return (a?.number ?? 0) - (b?.number ?? 0) || compareText(a?.id ?? "", b?.id ?? "");
+}
+
+export function compareBallots(a: Ballot, b: Ballot): number {
+  return a.round - b.round || compareText(a.machine, b.machine);
+}

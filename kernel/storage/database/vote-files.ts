@@ -1,0 +1,132 @@
+/**
+ * Stores a voter's state under `votes/KEY/` in the database: `token`, `state`, and one record per path in `paths/`.
+ *
+ * A voter that has forgotten a grant must not vote as its former self. Its token is therefore derived from the inode
+ * and change time of the `token` file, which no copy or restore preserves, and the file is created again if any other
+ * file is missing or corrupt.
+ */
+import { blake2b } from "@noble/hashes/blake2.js";
+import { byteStringOfText, bytesOf, toHex } from "../../core/base/text.ts";
+import type { VoteRecord, VoterState } from "../../core/model/votes.ts";
+import { decodeCbor, encodeCbor } from "../../core/wire/cbor/codec.ts";
+import type { Codec } from "../../core/wire/cbor/schema.ts";
+import { VOTE_ID_BYTES, VOTE_RECORD, VOTER_STATE } from "../../core/wire/vote-codec.ts";
+import type { DiskRequest } from "../disk-requests.ts";
+import { putFile, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
+import { VOTES, votesPathOf } from "../io/on-disk-names.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
+import {
+  checkpoint,
+  list,
+  openDirectory,
+  openFile,
+  root,
+  stat,
+  sync,
+  unless,
+  unlink,
+  using,
+  usingMadePath,
+} from "../io/syscalls.ts";
+
+const TOKEN = "token" as FileName;
+const STATE = "state" as FileName;
+const PATHS = "paths" as FileName;
+const FILE_BYTES_MAX = 2 * 1024 * 1024;
+const TAG = "votes";
+
+export type StoredVotes = { readonly state: VoterState; readonly records: readonly VoteRecord[] };
+
+/** Returns the configured directories, among `keys`, for which this database has voter state. */
+export function* listVotingDirectories(
+  db: Handle,
+  keys: readonly string[],
+): StorageRoutine<readonly string[]> {
+  const names: readonly string[] = (yield* unless("missing", using(openDirectory(db, VOTES), list))) ?? [];
+  return keys.filter((key) => names.includes(byteStringOfText(key)));
+}
+
+/** Reads the voter state of a configured directory, and creates it if there is none. */
+export function* loadVotes(
+  db: RootName,
+  { key, random }: DiskRequest<"load_votes">,
+): StorageRoutine<StoredVotes> {
+  return yield* usingMadePath(yield* root(db), votesPathOf(key), function* (dir) {
+    const stored = yield* readFile(dir, STATE, VOTER_STATE);
+    const found = yield* unless("missing", using(openDirectory(dir, PATHS), readRecords));
+    const { records = [], corrupt = [] } = found ?? {};
+    const isIntact = found !== null && corrupt.length === 0;
+    if (stored !== null && isIntact && stored.token === (yield* unless("missing", readToken(dir)))) {
+      // The previous process may have been killed before it synced a file that we are about to rely on.
+      yield* using(openDirectory(dir, PATHS), sync);
+      yield* sync(dir);
+      return { state: stored, records };
+    }
+    yield* replaceFile(dir, TOKEN, bytesOf(byteStringOfText(random)), TAG);
+    yield* usingMadePath(dir, [PATHS], function* (paths) {
+      for (const name of corrupt) yield* unlink(paths, name);
+      yield* sync(paths);
+    });
+    const { epoch = null, identities = [] } = stored ?? {};
+    const state = {
+      token: yield* readToken(dir),
+      epoch,
+      activeIn: null,
+      promised: null,
+      accepted: null,
+      identities,
+    };
+    yield* replaceFile(dir, STATE, encodeCbor(VOTER_STATE.encode(state)), TAG);
+    return { state, records };
+  });
+}
+
+/** Durably writes the records and then the state, which may declare that the records are complete. */
+export function* saveVotes(
+  db: RootName,
+  { key, records, state }: DiskRequest<"save_votes">,
+): StorageRoutine<void> {
+  yield* usingMadePath(yield* root(db), votesPathOf(key), function* (dir) {
+    if (records.length > 0)
+      yield* using(openDirectory(dir, PATHS), function* (paths) {
+        for (const record of records)
+          yield* putFile(paths, hashOf(record.path) as FileName, encodeCbor(VOTE_RECORD.encode(record)), TAG);
+        yield* sync(paths);
+      });
+    if (state !== null) yield* replaceFile(dir, STATE, encodeCbor(VOTER_STATE.encode(state)), TAG);
+  });
+}
+
+function* readRecords(paths: Handle): StorageRoutine<{ records: VoteRecord[]; corrupt: FileName[] }> {
+  const found = { records: [] as VoteRecord[], corrupt: [] as FileName[] };
+  for (const name of yield* list(paths)) {
+    if (!/^[0-9a-f]{32}$/.test(name)) continue;
+    yield* checkpoint();
+    const record = yield* readFile(paths, name, VOTE_RECORD);
+    if (record !== null && hashOf(record.path) === name) found.records.push(record);
+    else found.corrupt.push(name);
+  }
+  return found;
+}
+
+function* readFile<T>(dir: Handle, name: FileName, codec: Codec<T>): StorageRoutine<T | null> {
+  const contents = yield* readBoundedFile(dir, name, FILE_BYTES_MAX);
+  const decoded = contents.kind === "bytes" ? decodeCbor(contents.bytes, "refuse") : null;
+  return decoded?.ok === true ? (codec.decode(decoded.value) ?? null) : null;
+}
+
+function* readToken(dir: Handle): StorageRoutine<string> {
+  const contents = yield* readBoundedFile(dir, TOKEN, FILE_BYTES_MAX);
+  const { identity, changed } = yield* using(openFile(dir, TOKEN), function* (file) {
+    yield* sync(file); // The rename changed the inode's change time, which must survive a power failure.
+    return yield* stat(file);
+  });
+  // The identity starts with the device number, which may differ after a reboot.
+  const parts = identity.split(":");
+  const inode = parts.slice(parts.length / 2).join(":");
+  return hashOf(`${contents.kind === "bytes" ? toHex(contents.bytes) : ""} ${inode} ${changed}`);
+}
+
+function hashOf(text: string): string {
+  return toHex(blake2b(bytesOf(byteStringOfText(text)), { dkLen: VOTE_ID_BYTES }));
+}
