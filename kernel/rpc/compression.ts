@@ -38,9 +38,8 @@ const LEVELS_BY_SPEED = [
 const HYSTERESIS = 2;
 /** Shorter data saves too little to be worth a trip to another thread. */
 const DATA_BYTES_MIN = 256;
-/** Data above this size is an index. It consists mostly of hashes, which higher levels do not shrink any further. */
-const LARGE_DATA_BYTES = 4 * 1024 * 1024;
-const LARGE_DATA_LEVEL = 2;
+/** An index consists mostly of hashes, on which higher levels take up to ten times as long and give a larger result. */
+const INDEX_LEVEL_MAX = 1;
 /** Limit on the total declared length of the responses that are being decompressed. It fits the largest index. */
 export const DECOMPRESSING_BYTES_MAX = 128 * 1024 * 1024;
 
@@ -51,7 +50,7 @@ export function levelForSpeed(speed: number): number {
 
 /**
  * Returns the level at which to compress a response, or 0 to send it as it is.
- * @param uploadRate  our own bandwidth limit, which the requester cannot measure because it counts as held time
+ * @param uploadRate  our own bandwidth limit, which short bursts would hide from the requester
  */
 export function compressionLevelFor<Tag>(
   table: ConnectionTable<Tag>,
@@ -65,7 +64,8 @@ export function compressionLevelFor<Tag>(
   if (compression === undefined || !connSupports(table, id, "compression")) return 0;
   if (data.length < DATA_BYTES_MIN) return 0;
   const level = Math.max(compression.sendLevel, uploadRate === null ? 0 : levelForSpeed(uploadRate / 1000));
-  return data.length > LARGE_DATA_BYTES ? Math.min(level, LARGE_DATA_LEVEL) : level;
+  const isIndex = response.type === "GetIndex" || response.type === "GetIndexAt";
+  return isIndex ? Math.min(level, INDEX_LEVEL_MAX) : level;
 }
 
 /** Applies the level that the remote side has asked for. */
@@ -87,6 +87,7 @@ export function recordRequestArrival<Tag>(
 /**
  * Builds the message for a response.
  * @param compressed  the result of the `compress` effect for its data, or null to send the data as it is
+ * @param now  null to report no held time, so that the requester treats our delays as those of a slow link
  */
 export function responseMessageOf<Tag>(
   table: ConnectionTable<Tag>,
@@ -94,12 +95,13 @@ export function responseMessageOf<Tag>(
   id: RequestId,
   response: Response,
   compressed: Uint8Array | null,
-  now: MonoMs,
+  now: MonoMs | null,
 ): ResponseMessage {
   const message = { kind: "response", id, response } as const;
   if (!isCompressible(response) || response.data.length < DATA_BYTES_MIN) return message;
   if (!connSupports(table, conn, "compression")) return message;
-  const heldMs = Math.floor(now - (table.conns.get(conn)?.compression.arrivals.get(id) ?? now));
+  const heldMs =
+    now === null ? 0 : Math.floor(now - (table.conns.get(conn)?.compression.arrivals.get(id) ?? now));
   if (compressed === null) return { ...message, encoding: { heldMs, decompressedBytes: null } };
   return {
     ...message,

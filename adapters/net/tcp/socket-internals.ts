@@ -1,6 +1,6 @@
 /**
- * Reads two values from Node's internal socket handles that have no public API: the file descriptor and the number of
- * bytes sent.
+ * Uses the parts of Node's sockets that have no public API: the file descriptor, the number of bytes sent, and
+ * caller-supplied read buffers for a socket that already exists.
  */
 import { Socket as DatagramSocket } from "node:dgram";
 import type { Server, Socket } from "node:net";
@@ -23,12 +23,35 @@ export function bytesSentOf(socket: Socket): number {
   return typeof written === "number" && typeof queued === "number" ? written - queued : 0;
 }
 
+/**
+ * Applies the `onread` option of `net.connect` to an existing socket: each read goes into the buffer that `nextBuffer`
+ * returns, and is reported to `onRead` instead of the stream. Does nothing if Node's internals have changed.
+ */
+export function readIntoOwnBuffers(
+  socket: Socket,
+  nextBuffer: () => Uint8Array,
+  onRead: (count: number) => boolean,
+): void {
+  const handle = readProperty(socket, "_handle");
+  const useUserBuffer = readProperty(handle, "useUserBuffer");
+  const [buffer, callback, generator] = ["kBuffer", "kBufferCb", "kBufferGen"].map((name) =>
+    symbolOf(socket, name),
+  );
+  if (typeof useUserBuffer !== "function") return;
+  if (buffer === undefined || callback === undefined || generator === undefined) return;
+  const first = nextBuffer();
+  Object.assign(socket, { [buffer]: first, [callback]: onRead, [generator]: nextBuffer });
+  Reflect.apply(useUserBuffer, handle, [first]);
+}
+
 /** Finds a UDP socket's internal state by its symbol, because reading `_handle` prints a deprecation warning. */
 function stateOf(socket: DatagramSocket): unknown {
-  const state = Object.getOwnPropertySymbols(socket).find(
-    ({ description }) => description === "state symbol",
-  );
+  const state = symbolOf(socket, "state symbol");
   return state === undefined ? null : readProperty(socket, state);
+}
+
+function symbolOf(holder: object, name: string): symbol | undefined {
+  return Object.getOwnPropertySymbols(holder).find(({ description }) => description === name);
 }
 
 function readProperty(holder: unknown, name: string | symbol): unknown {

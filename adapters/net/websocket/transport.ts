@@ -29,6 +29,7 @@ import {
   LONG_RESPONSE_BYTES_MAX,
 } from "../../../kernel/core/wire/limits.ts";
 import { coalesceTlsRecords } from "./coalesce-tls-records.ts";
+import { enableDirectReads } from "./direct-reads.ts";
 import { createMessageQueue } from "./fair-message-queue.ts";
 import { rawSocketOf } from "../tcp/raw-socket.ts";
 import { replyAndClose } from "../http/reply-and-close.ts";
@@ -280,16 +281,18 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
   function listen(link: WebSocketConnection, wire: Duplex): void {
     link.wire = wire;
     link.raw = rawSocketOf(wire);
-    if (wire instanceof TLSSocket) coalesceTlsRecords(wire);
-    // Count received bytes before `ws` parses them. If they complete a message, the counter is then correctly reset to
-    // zero afterwards.
-    wire.prependListener("data", (bytes: Buffer) => {
+    const countReceived = (bytes: number): void => {
       link.lastSeenAt = performance.now();
-      setPartialBytes(link, link.partialBytes + bytes.length);
+      setPartialBytes(link, link.partialBytes + bytes);
       if (link.budget.bytes <= link.budget.bytesMax) return;
       setPartialBytes(link, 0); // Release the budget now: `close` comes later, and others must not be dropped meanwhile.
       terminate(link, "broken");
-    });
+    };
+    if (wire instanceof TLSSocket) coalesceTlsRecords(wire);
+    else if (link.raw !== null) enableDirectReads(link.raw, countReceived);
+    // Count received bytes before `ws` parses them. If they complete a message, the counter is then correctly reset to
+    // zero afterwards.
+    wire.prependListener("data", (bytes: Buffer) => countReceived(bytes.length));
   }
 
   function register(

@@ -47,6 +47,13 @@ const SERVERS_COUNTED_MAX = 8;
  * A source whose response time exceeds this is assumed to have a slow link, and is not sent long multi-block requests.
  */
 const SLOW_SOURCE_MS = 500;
+/**
+ * The same limit if the data compresses or the link is known to be fast. A busy CPU is then the likely cause, and
+ * shorter requests would only cost it more time.
+ */
+const BUSY_SOURCE_MS = 2_000;
+/** A link of at least this many bytes per millisecond (100 Mbit/s) carries a long response in under 100 ms. */
+const FAST_LINK_SPEED = 12_500;
 /** Below this compression ratio, a longer stream saves too little to justify a longer request. */
 const RATIO_MIN = 1.5;
 /**
@@ -117,7 +124,9 @@ export function longRequestBlocks(
  * Returns true if the source is fast enough for long multi-block requests and supports them (see `longRequestBlocks`).
  */
 export function acceptsLongRequests({ holder, responseMs }: DownloadSource, view: DownloadContext): boolean {
-  return responseMs < SLOW_SOURCE_MS && view.supportsLongResponses(holder);
+  const isCpuBound =
+    view.compressionRatioOf(holder) >= RATIO_MIN || (view.linkSpeedOf(holder) ?? 0) >= FAST_LINK_SPEED;
+  return responseMs < (isCpuBound ? BUSY_SOURCE_MS : SLOW_SOURCE_MS) && view.supportsLongResponses(holder);
 }
 
 /** Returns the maximum number of bytes that a download may have requested but not yet written. */

@@ -33,7 +33,9 @@ export function transmitResponse(
   compressed: Uint8Array | null,
 ): void {
   endIncomingRequest(node.connections, conn);
-  const message = responseMessageOf(node.connections, conn, request, response, compressed, node.now.mono);
+  // Waiting for `upload-rate` must look like a slow link, or the requester would send long requests.
+  const now = node.config.settings.uploadRate === null ? node.now.mono : null;
+  const message = responseMessageOf(node.connections, conn, request, response, compressed, now);
   const trackedBytes = sendRpcMessage(node.connections, conn, message, node.effects);
   if (credit > 0) markResponseQueued(node.serving.credit, conn, trackedBytes, node.now.mono, credit);
   const isSent = node.connections.conns.has(conn);
