@@ -10,6 +10,7 @@ export const COMMANDS: Readonly<Record<string, CommandEntry>> = {
   init: ["Write ciruela.yaml, so that commands need no host or path.", () => import("./commands/init.ts")],
   sync: ["Deploy local directories to a cluster.", () => import("./commands/sync.ts")],
   status: ["Show which version each server has.", () => import("./commands/status.ts")],
+  doctor: ["Check a cluster, and explain how to fix each fault.", () => import("./commands/doctor.ts")],
   history: ["List the current and earlier versions of a path.", () => import("./commands/history.ts")],
   diff: ["Show the differences between two versions.", () => import("./commands/diff.ts")],
   rollback: ["Roll a path back to an earlier version.", () => import("./commands/rollback.ts")],

@@ -3,6 +3,7 @@
  * failure.
  */
 import { Agent, type ClientRequestArgs, request as ask } from "node:http";
+import { isIP } from "node:net";
 import type { Duplex } from "node:stream";
 import { BASES_PAGE_BYTES_MAX } from "../../../kernel/boundary/status/status-page-parser.ts";
 import { type Address, parseMachineId, type UnixMs } from "../../../kernel/core/model/ids.ts";
@@ -156,6 +157,8 @@ export function createPageClient(options: PageClientOptions): HttpPort {
       path,
       agent: agent ?? plain,
       maxHeaderSize: HEADER_BYTES_MAX,
+      // Through a proxy the host can be a DNS alias, which the server's guard against DNS rebinding would reject.
+      ...(isIP(host) === 0 ? { headers: { host: `localhost:${port}` } } : {}),
       ...(isWildcardHost ? {} : { localAddress: options.localHost }),
     });
     request.on("response", (response) => {

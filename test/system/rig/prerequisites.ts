@@ -11,6 +11,7 @@ const PACKAGES = {
   losetup: "mount",
   ip: "iproute2",
   nsenter: "util-linux",
+  nft: "nftables",
   "/usr/bin/python3": "python3",
   cc: "gcc",
   "/usr/include/fuse3/fuse.h": "libfuse3-dev",

@@ -192,6 +192,13 @@ export const JSON_SCHEMAS = {
   file: { path: "string", executable: "boolean", size: "number", base64: "string" },
   "progress of get": { path: "string", bytes: "number", bytes_total: "number" },
   fetched: { output: "string", image: "string", entries: "number", bytes: "number" },
+  check: {
+    check: "string",
+    status: "string",
+    message: "string",
+    remedy: "string or null",
+    servers: "string[]",
+  },
   "server of status": {
     ...SERVER_FIELDS,
     state: "string",

@@ -1,0 +1,124 @@
+/** `ciruela doctor`: checks everything that a deployment depends on, and prints a remedy for each fault. */
+import { setTimeout } from "node:timers/promises";
+import { okResult } from "../../../kernel/core/base/result.ts";
+import { parseVPath } from "../../../kernel/core/model/ids.ts";
+import { pluralise } from "../../plural.ts";
+import { parseEntryPoints } from "../args/hosts.ts";
+import { accessOptions, flag, optional, type OptionValues, readOptions } from "../args/options.ts";
+import { combineResults, invalidDirError } from "../args/path-arguments.ts";
+import { defineCommand } from "../command.ts";
+import { jsonObject } from "../output/json/json-schema.ts";
+import type { Reporter } from "../output/reporter.ts";
+import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
+import { loadSigningKeys, setUpReadAccess } from "../session/load-credentials.ts";
+import { type CheckName, type CheckResult, CHECKS } from "../workflows/doctor/findings.ts";
+import type { TrustError } from "../workflows/doctor/network-checks.ts";
+
+const OPTIONS = {
+  ...accessOptions("check the access of"),
+  deadlineMs: readOptions("15s").deadlineMs,
+  dir: optional(
+    "-d, --dir <PATH>",
+    "check deployments to this path, such as /site/current (default: every base directory)",
+  ),
+  strict: flag("--strict", "treat warnings as failures"),
+};
+
+/** Servers that have just started or reloaded need a few gossip rounds to find each other and to catch up. */
+const SETTLE_MS = 3_000;
+const TRANSIENT_CHECKS: readonly CheckName[] = ["udp", "data"];
+const FINDINGS_PER_CHECK_MAX = 10;
+const LABELS = { ok: "ok", skipped: "skip", warning: "WARN", failed: "FAIL" } as const;
+const NAME_COLUMNS = Math.max(...CHECKS.map(({ length }) => length));
+
+const { [SYSEXIT.unreachable]: _, [SYSEXIT.refused]: __, ...OTHER_STATUSES } = DEFAULT_STATUSES;
+
+export default defineCommand({
+  options: OPTIONS,
+  common: ["--dir", "--strict", "--json"],
+  examples: [
+    "ciruela doctor    # the cluster in ciruela.yaml",
+    "ciruela doctor -d /site/current web1",
+    "ciruela doctor --strict --json web1",
+  ],
+  remarks: [
+    "The client examines every server of the cluster, and changes nothing on them. It checks name resolution, the TCP and UDP ports, TLS, whether your key may deploy, clocks, free space, releases, differences in configuration and data, and the problems that the servers report.",
+    "Each check prints one line, or one line and a remedy for each fault. A warning is something that works but is probably not intended, such as a hook that only some servers have.",
+  ],
+  statuses: {
+    ...OTHER_STATUSES,
+    [SYSEXIT.ok]: "no check failed",
+    [SYSEXIT.different]: "a check failed, or there was a warning with --strict",
+  },
+  parse,
+  async run(command, context) {
+    const { reporter } = context;
+    const { keys, problems } = await loadSigningKeys(command, withoutKeyBanner(reporter));
+    for (const problem of problems) reporter.error("keys", problem);
+    if (problems.length > 0) return context.exits.keys;
+    // The TLS layer reports an untrusted server as an error. Collect those errors, because they are findings here.
+    const trustErrors: TrustError[] = [];
+    const collecting: Reporter = {
+      ...reporter,
+      error: (reason, message) => trustErrors.push({ reason, message }),
+    };
+    const refused = await setUpReadAccess(command, { ...context, reporter: collecting }, keys);
+    if (refused !== null) return refused;
+    const { examineCluster } = await import("../workflows/doctor/examine-cluster.ts");
+    const { runChecks } = await import("../workflows/doctor/run-checks.ts");
+    const client = { keys, release: context.version, trustErrors };
+    const examine = async () => runChecks(await examineCluster(command.path, command), client);
+    const first = await examine();
+    const isUnsettled = TRANSIENT_CHECKS.some((check) => first[check].findings.length > 0);
+    const results = isUnsettled ? await setTimeout(SETTLE_MS).then(examine) : first;
+    for (const check of CHECKS) printCheck(check, results[check], reporter);
+    const findings = CHECKS.flatMap((check) => results[check].findings);
+    const failures = findings.filter(({ status }) => status === "failed").length;
+    const counts = `${pluralise(failures, "failure")} and ${pluralise(findings.length - failures, "warning")}`;
+    reporter.data(findings.length === 0 ? "All checks passed." : `Found ${counts}.`, null);
+    return (command.strict ? findings.length : failures) > 0 ? SYSEXIT.different : SYSEXIT.ok;
+  },
+});
+
+function parse({ dir }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
+  const path = dir === null ? null : parseVPath(dir);
+  const checked =
+    dir !== null && path === null ? invalidDirError(dir, "is not a path", "/site/current") : okResult(path);
+  return combineResults({ entryPoints: parseEntryPoints(hosts), path: checked });
+}
+
+/** The access check names the keys, so print only the warnings about their files. */
+function withoutKeyBanner(reporter: Reporter): Reporter {
+  return {
+    ...reporter,
+    keys(_, warnings) {
+      for (const each of warnings) reporter.note(`warning: ${each}`);
+    },
+  };
+}
+
+function printCheck(
+  check: CheckName,
+  { findings, summary, isSkipped }: CheckResult,
+  reporter: Reporter,
+): void {
+  const prefixOf = (status: keyof typeof LABELS): string =>
+    `${LABELS[status].padEnd(4)}  ${check.padEnd(NAME_COLUMNS)}  `;
+  if (findings.length === 0) {
+    const status = isSkipped === true ? "skipped" : "ok";
+    const fields = { check, status, message: summary, remedy: null, servers: [] };
+    return reporter.data(prefixOf(status) + summary, jsonObject("check", fields));
+  }
+  const indent = " ".repeat(prefixOf("ok").length);
+  const sorted = findings.toSorted((a, b) => Number(b.status === "failed") - Number(a.status === "failed"));
+  for (const [at, finding] of sorted.entries()) {
+    const isShown = at < FINDINGS_PER_CHECK_MAX;
+    reporter.data(
+      isShown ? prefixOf(finding.status) + finding.message : null,
+      jsonObject("check", { check, ...finding }),
+    );
+    if (isShown) reporter.data(`${indent}Fix: ${finding.remedy}`, null);
+  }
+  const hidden = findings.length - FINDINGS_PER_CHECK_MAX;
+  if (hidden > 0) reporter.data(`${indent}and ${hidden} more, which --json lists`, null);
+}

@@ -1,0 +1,118 @@
+/** The check of `ciruela doctor` for configuration that differs between servers. */
+import { keyOf } from "../../../../kernel/core/model/ids.ts";
+import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
+import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
+import { printable } from "../../output/text-formatting.ts";
+import type { UserKey } from "./access-check.ts";
+import type { ClusterFacts, ExaminedServer } from "./examine-cluster.ts";
+import {
+  type CheckResult,
+  failure,
+  type Finding,
+  groupsOf,
+  listOf,
+  namesOf,
+  skipped,
+  subjectOf,
+  warning,
+} from "./findings.ts";
+import { findBrokenLinks } from "./peer-links.ts";
+
+/** Settings whose difference stops replication or exposes files. Any other difference may be deliberate. */
+const CRITICAL_SETTINGS = ["num-levels", "append-only", "enforce-download-keys"];
+const DIRECTORY_FILE_SETTING = /^(?:num-levels|append-only|auto-clean|keep-(?:min-|max-|recent))/;
+
+export function checkConfiguration({ up, path }: ClusterFacts, keys: readonly UserKey[]): CheckResult {
+  if (up.length < 2) return skipped("only one server responded");
+  const all = [...new Set(up.flatMap(({ settings }) => [...settings.keys()]))].toSorted();
+  const directories = all.filter((key) => path === null || key === keyOf(path));
+  const findings = [
+    ...findDuplicateIds(up),
+    ...findUnlistedServers(up),
+    ...directories.flatMap((key) => [
+      ...findMissingDirectory(up, key),
+      ...compareSettings(up, key),
+      ...compareDeployKeys(up, key, keys),
+    ]),
+  ];
+  return { findings, summary: "the servers have the same peers, settings and deploy keys" };
+}
+
+function findDuplicateIds(up: readonly ExaminedServer[]): readonly Finding[] {
+  return groupsOf(up, ({ survey }) => (survey.isCopy ? survey.machine : null)).map(([, members]) =>
+    failure(
+      members,
+      subjectOf(members, "shares its machine ID with another server", "have the same machine ID"),
+      "on the clone, run `rm /etc/machine-id; systemd-machine-id-setup`, and restart ciruela-server",
+    ),
+  );
+}
+
+function findUnlistedServers(up: readonly ExaminedServer[]): readonly Finding[] {
+  const bySender = groupsOf(findBrokenLinks(up).unlisted, ({ sender }) => sender.name).map(
+    ([name, links]) => ({
+      name,
+      receivers: links.map(({ receiver }) => receiver),
+    }),
+  );
+  const keyOfReceivers = ({ receivers }: (typeof bySender)[number]) =>
+    receivers.map(({ name }) => name).join();
+  return groupsOf(bySender, keyOfReceivers).map(([, senders]) => {
+    const receivers = senders[0]?.receivers ?? [];
+    const message = `peers.txt on ${namesOf(receivers)} does not list ${namesOf(senders)}`;
+    return failure(receivers, message, "use the same peers.txt on every server");
+  });
+}
+
+function findMissingDirectory(up: readonly ExaminedServer[], key: string): readonly Finding[] {
+  // A server that hides the directory from this user is reported by the access check.
+  const without = up.filter(({ settings, survey }) => !settings.has(key) && survey.denial === null);
+  if (without.length === 0) return [];
+  const message = `${subjectOf(without, "does", "do")} not have the base directory /${printable(key)}`;
+  const remedy = `unless that is intended, copy configs/${printable(key)}.yaml and its keys there, and reload ciruela-server`;
+  return [warning(without, message, remedy)];
+}
+
+function compareSettings(up: readonly ExaminedServer[], key: string): readonly Finding[] {
+  const names = new Set(up.flatMap(({ settings }) => Object.keys(settings.get(key) ?? {})));
+  return [...names].flatMap((name) => {
+    const values = groupsOf(up, ({ settings }) => {
+      const own = settings.get(key) ?? {};
+      return Object.hasOwn(own, name) ? (own[name] ?? null) : null;
+    });
+    if (values.length < 2) return [];
+    const parts = values.map(([value, members]) => `${printable(value)} on ${namesOf(members)}`);
+    const file = DIRECTORY_FILE_SETTING.test(name) ? `configs/${printable(key)}.yaml` : "server.yaml";
+    return [
+      (CRITICAL_SETTINGS.includes(name) ? failure : warning)(
+        values.slice(1).flatMap(([, members]) => members),
+        `${printable(name)} of /${printable(key)} is ${parts.join(", but ")}`,
+        `use the same setting in ${file} on every server, and reload ciruela-server`,
+      ),
+    ];
+  });
+}
+
+function compareDeployKeys(
+  up: readonly ExaminedServer[],
+  key: string,
+  own: readonly UserKey[],
+): readonly Finding[] {
+  const servers = up.filter(({ diagnostics, settings }) => diagnostics !== null && settings.has(key));
+  const keysOf = ({ diagnostics }: ExaminedServer) => diagnostics?.directories[key]?.deploy_keys ?? [];
+  const all = [...new Set(servers.flatMap(keysOf))].toSorted();
+  const isOwn = (each: string): boolean => own.some(({ publicKey }) => publicKey === each);
+  const missingOn = (server: ExaminedServer): string | null => {
+    const listed = new Set(keysOf(server));
+    // If the server accepts none of the user's keys, the access check has reported those.
+    const missing = all.filter((each) => !listed.has(each) && (!isOwn(each) || [...listed].some(isOwn)));
+    return listOf(missing.map((each) => printFingerprint(each as PublicKey))) || null;
+  };
+  return groupsOf(servers, missingOn).map(([fingerprints, members]) =>
+    failure(
+      members,
+      `${subjectOf(members, "rejects", "reject")} versions of /${printable(key)} that other servers accept from ${fingerprints}`,
+      "use the same master.key and keys/ on every server",
+    ),
+  );
+}

@@ -1,0 +1,172 @@
+/**
+ * Collects the facts that the checks of `ciruela doctor` evaluate. A survey discovers the servers, and each server's
+ * status and diagnostics pages are then fetched over the route that the survey found. Nothing is written to a server.
+ */
+import {
+  DIAGNOSTICS_ROUTE,
+  type Diagnostics,
+  parseDiagnostics,
+} from "../../../../kernel/boundary/status/diagnostics-page.ts";
+import { asArray, asObject } from "../../../../kernel/boundary/status/json-values.ts";
+import { parseRelayResponse, printRelayRequest } from "../../../../kernel/boundary/status/relay.ts";
+import { parseServerStatus, type ServerStatus } from "../../../../kernel/boundary/status/server-status.ts";
+import { type JsonPage, stringFieldOf } from "../../../../kernel/boundary/status/status-page-parser.ts";
+import type { Address, VPath } from "../../../../kernel/core/model/ids.ts";
+import { openTcpConnection } from "../../../net/proxy/tunnel.ts";
+import { errnoOf } from "../../../process/io/os-error.ts";
+import type { ReadOptions } from "../../args/options.ts";
+import { currentClusterAccess } from "../../session/cluster-access.ts";
+import type { SurveyedServerAccess } from "../cluster/access-denials.ts";
+import { createStatusClient, type StatusClient } from "../cluster/status-client.ts";
+import { surveyWithRetry } from "../read/read-image.ts";
+
+export type ExaminedServer = {
+  /** The name under which the server is printed. It is unique in the cluster. */
+  readonly name: string;
+  readonly survey: SurveyedServerAccess;
+  /** True if the server responded and accepted one of the user's keys. */
+  readonly isUp: boolean;
+  /** True if the user or the project file names this server. */
+  readonly isEntryPoint: boolean;
+  /** Null if the user may deploy, but may not read. */
+  readonly status: ServerStatus | null;
+  /** Null if the server's release has no such page. */
+  readonly diagnostics: Diagnostics | null;
+  /** The settings of each base directory. Older releases report fewer settings. */
+  readonly settings: ReadonlyMap<string, Readonly<Record<string, string>>>;
+  readonly release: string | null;
+  /** The security mode, and the fingerprint of the cluster key in use. Each is null if the server does not report it. */
+  readonly mode: string | null;
+  readonly fingerprint: string | null;
+  /** How far the server's clock is ahead of ours, or null if that is unknown. */
+  readonly aheadMs: number | null;
+  /** Why a plain TCP connection failed. Null if it succeeded, or was not needed because the server responded. */
+  readonly connectError: { readonly code: string; readonly message: string } | null;
+};
+
+export type ClusterFacts = {
+  readonly path: VPath | null;
+  readonly entryPoints: readonly string[];
+  /** The entry points that did not resolve. */
+  readonly unresolved: readonly string[];
+  readonly isProxied: boolean;
+  readonly servers: readonly ExaminedServer[];
+  /** The servers that are up. */
+  readonly up: readonly ExaminedServer[];
+};
+
+const CONCURRENT_SERVERS_MAX = 16;
+/** The survey has already reached these servers, so a slow response is no reason to give up on one. */
+const PAGE_TIMEOUT_MS = 10_000;
+
+export async function examineCluster(
+  path: VPath | null,
+  options: Pick<ReadOptions, "entryPoints" | "port" | "deadlineMs">,
+): Promise<ClusterFacts> {
+  const { entryPoints, port } = options;
+  const pages = createStatusClient(port, { pageMs: PAGE_TIMEOUT_MS });
+  const [surveyed, resolved] = await Promise.all([
+    surveyWithRetry(path, options),
+    Promise.all(entryPoints.map(pages.resolve)),
+  ]);
+  const entryPointOf = ({ addresses }: SurveyedServerAccess): string | undefined =>
+    entryPoints.find((_, at) => resolved[at]?.some((address) => addresses.includes(address)));
+  const examined: ExaminedServer[] = [];
+  const queue = surveyed.entries();
+  const work = async (): Promise<void> => {
+    for (const [at, survey] of queue) examined[at] = await examineServer(survey, entryPointOf(survey), pages);
+  };
+  await Promise.all(Array.from({ length: CONCURRENT_SERVERS_MAX }, work));
+  const servers = withDisplayNames(examined).toSorted((a, b) =>
+    a.name.localeCompare(b.name, "en", { numeric: true }),
+  );
+  return {
+    path,
+    entryPoints,
+    unresolved: entryPoints.filter((_, at) => resolved[at]?.length === 0),
+    isProxied: (currentClusterAccess()?.proxy ?? null) !== null,
+    servers,
+    up: servers.filter(({ isUp }) => isUp),
+  };
+}
+
+async function examineServer(
+  survey: SurveyedServerAccess,
+  entryPoint: string | undefined,
+  pages: StatusClient,
+): Promise<ExaminedServer> {
+  const isReachable = survey.answered || survey.denial === "may_not_read";
+  const get = async (page: string): Promise<JsonPage | null> =>
+    isReachable ? fetchPage(survey, page, pages) : null;
+  const diagnostics = parseDiagnostics(await get(DIAGNOSTICS_ROUTE));
+  const fetchedAt = Date.now();
+  const status = await get("/status/");
+  const isUp = survey.answered || diagnostics !== null || status !== null;
+  const security = asObject(status?.["security"]);
+  const [fingerprint] = asArray(security["keys"]);
+  const settings =
+    diagnostics === null
+      ? parseLegacySettings(await get("/configs/"))
+      : Object.entries(diagnostics.directories).map(([key, each]) => [key, each.settings] as const);
+  return {
+    name: diagnostics?.hostname ?? survey.hostname ?? entryPoint ?? survey.silence?.name ?? survey.address,
+    survey,
+    isUp,
+    isEntryPoint: entryPoint !== undefined,
+    status: status === null ? null : parseServerStatus(status),
+    diagnostics,
+    settings: new Map(settings),
+    release: diagnostics?.version ?? (status === null ? null : stringFieldOf(status, "version")),
+    mode: diagnostics?.mode ?? stringFieldOf(security, "mode"),
+    fingerprint: diagnostics?.fingerprint ?? (typeof fingerprint === "string" ? fingerprint : null),
+    aheadMs: survey.aheadMs ?? (diagnostics === null ? null : diagnostics.now - fetchedAt),
+    connectError: isUp || survey.denial !== null ? null : await tryConnection(survey.address),
+  };
+}
+
+/** Fetches a page directly or through the server's relay. An older relay rejects a page that it does not know. */
+async function fetchPage(
+  { address, relayedBy, relayRoute }: SurveyedServerAccess,
+  page: string,
+  pages: StatusClient,
+): Promise<JsonPage | null> {
+  if (relayedBy === undefined || relayRoute === undefined) return pages.get(address, page);
+  const request = printRelayRequest({ ...relayRoute.target, pages: [page], isRetry: true });
+  return parseRelayResponse(await pages.get(relayRoute.relay, request), 1)?.[0]?.page ?? null;
+}
+
+/** Reads the three settings that the `/configs/` page of every release has. */
+function parseLegacySettings(page: JsonPage | null): readonly (readonly [string, Record<string, string>])[] {
+  return Object.entries(page ?? {}).map(([key, value]) => {
+    const settings = ["num-levels", "append-only", "auto-clean"].flatMap((name) => {
+      const field = asObject(value)[name.replace("-", "_")];
+      return typeof field === "number" || typeof field === "boolean" ? [[name, String(field)] as const] : [];
+    });
+    return [key, Object.fromEntries(settings)];
+  });
+}
+
+async function tryConnection(address: Address): Promise<ExaminedServer["connectError"]> {
+  try {
+    (await openTcpConnection(address, currentClusterAccess()?.proxy ?? null)).destroy();
+    return null;
+  } catch (error) {
+    const hasCode = error instanceof Error && "code" in error;
+    return { code: hasCode ? errnoOf(error) : "", message: error instanceof Error ? error.message : "" };
+  }
+}
+
+/** Gives each server that did not report a host name its name in `peers.txt`, and makes all names unique. */
+function withDisplayNames(examined: readonly ExaminedServer[]): readonly ExaminedServer[] {
+  const listedAs = new Map(
+    examined.flatMap(({ diagnostics, status }) =>
+      (diagnostics?.peers ?? status?.silent ?? []).map(({ addr, name }) => [addr, name] as const),
+    ),
+  );
+  const servers = examined.map((server) => ({ ...server, name: listedAs.get(server.name) ?? server.name }));
+  const counts = new Map<string, number>();
+  for (const { name } of servers) counts.set(name, (counts.get(name) ?? 0) + 1);
+  return servers.map((server) =>
+    counts.get(server.name) === 1 ? server : { ...server, name: `${server.name} (${server.survey.address})` },
+  );
+}

@@ -1,0 +1,86 @@
+/** The checks of `ciruela doctor`, and the types of their results. */
+import { printable } from "../../output/text-formatting.ts";
+
+/** The names of the checks, in the order in which they are printed. They are also the `check` values of `--json`. */
+export const CHECKS = [
+  "dns",
+  "tcp",
+  "udp",
+  "tls",
+  "access",
+  "clock",
+  "space",
+  "version",
+  "config",
+  "data",
+  "problems",
+] as const;
+export type CheckName = (typeof CHECKS)[number];
+
+/** A fault with its remedy. A warning is something that works, but is probably not intended. */
+export type Finding = {
+  readonly status: "failed" | "warning";
+  readonly message: string;
+  readonly remedy: string;
+  /** The names of the affected servers. */
+  readonly servers: readonly string[];
+};
+
+/** The result of a check. `summary` is printed only if there are no findings. */
+export type CheckResult = {
+  readonly findings: readonly Finding[];
+  readonly summary: string;
+  readonly isSkipped?: true;
+};
+
+type Named = { readonly name: string };
+
+const NAMES_MAX = 4;
+
+export function failure(servers: readonly Named[], message: string, remedy: string): Finding {
+  return { status: "failed", message, remedy, servers: servers.map(({ name }) => name) };
+}
+
+export function warning(servers: readonly Named[], message: string, remedy: string): Finding {
+  return { ...failure(servers, message, remedy), status: "warning" };
+}
+
+export function skipped(summary: string): CheckResult {
+  return { findings: [], summary, isSkipped: true };
+}
+
+/** Formats a list such as "web1, web2 and web3". A long list ends with the number of the others. */
+export function listOf(items: readonly string[]): string {
+  const shown =
+    items.length > NAMES_MAX
+      ? [...items.slice(0, NAMES_MAX - 1), `${items.length - NAMES_MAX + 1} more`]
+      : items;
+  return printable(
+    shown.length < 2 ? shown.join("") : `${shown.slice(0, -1).join(", ")} and ${shown.at(-1)}`,
+  );
+}
+
+export function namesOf(servers: readonly Named[]): string {
+  return listOf(servers.map(({ name }) => name));
+}
+
+/** Formats servers as the subject of a sentence, followed by the matching form of the verb. */
+export function subjectOf(servers: readonly Named[], singular: string, plural: string): string {
+  return `${namesOf(servers)} ${servers.length === 1 ? singular : plural}`;
+}
+
+/** Groups items by a key, with the largest group first. Items whose key is null are left out. */
+export function groupsOf<Item>(
+  items: readonly Item[],
+  keyOf: (item: Item) => string | null,
+): readonly (readonly [key: string, members: readonly Item[]])[] {
+  const groups = new Map<string, Item[]>();
+  for (const item of items) {
+    const key = keyOf(item);
+    if (key === null) continue;
+    const members = groups.get(key) ?? [];
+    members.push(item);
+    groups.set(key, members);
+  }
+  return [...groups].toSorted(([, a], [, b]) => b.length - a.length);
+}

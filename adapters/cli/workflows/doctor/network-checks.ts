@@ -1,0 +1,216 @@
+/** The checks of `ciruela doctor` for name resolution, the TCP and UDP ports, and TLS. */
+import { splitAddress } from "../../../net/address.ts";
+import { pluralise } from "../../../plural.ts";
+import { withProxyAdvice } from "../../output/notices/proxy-advice.ts";
+import { printable } from "../../output/text-formatting.ts";
+import type { ClusterFacts, ExaminedServer } from "./examine-cluster.ts";
+import {
+  type CheckResult,
+  failure,
+  type Finding,
+  groupsOf,
+  listOf,
+  namesOf,
+  skipped,
+  subjectOf,
+  warning,
+} from "./findings.ts";
+import { type BrokenLink, findBrokenLinks, identitiesOf } from "./peer-links.ts";
+
+/** An error that the TLS layer reported during the survey, in the form `HOST: CAUSE: REMEDY`. */
+export type TrustError = { readonly reason: string; readonly message: string };
+
+export function checkNames({ unresolved, isProxied, up }: ClusterFacts): CheckResult {
+  const local = unresolved.map((name) =>
+    failure(
+      [{ name }],
+      `${printable(name)} does not resolve on this machine`,
+      withProxyAdvice("check its spelling, and its entry in DNS or /etc/hosts", name),
+    ),
+  );
+  const failedLookups = up.flatMap((server) =>
+    (server.status?.unresolved ?? []).map((name) => ({ server, name })),
+  );
+  const remote = groupsOf(failedLookups, ({ name }) => name).map(([name, members]) => {
+    const servers = members.map(({ server }) => server);
+    return failure(
+      servers,
+      `${printable(name)} does not resolve on ${namesOf(servers)}`,
+      "check its spelling in peers.txt, and its entry in DNS or /etc/hosts on the servers",
+    );
+  });
+  const findings = [...local, ...remote];
+  if (isProxied && up.length === 0 && findings.length === 0) return skipped("the proxy resolves the names");
+  const here = isProxied ? "at the proxy" : "here";
+  return { findings, summary: `all names resolve ${here}${up.length > 0 ? " and on the servers" : ""}` };
+}
+
+export function checkTcp({ servers, up, isProxied, path }: ClusterFacts): CheckResult {
+  if (servers.length === 0) return skipped("no address to connect to");
+  const down = servers.filter(({ isUp, survey }) => !isUp && survey.denial === null);
+  const causes = down.map((server) => ({ server, ...explainUnreachable(server) }));
+  const findings = groupsOf(causes, ({ cause }) => cause).map(([cause, members]) => {
+    const affected = members.map(({ server }) => server);
+    const remedy = members[0]?.remedy ?? "";
+    // If no server responded, this machine may need the proxy that its environment names.
+    const advice = down.length === servers.length && !isProxied ? withProxyAdvice(remedy) : remedy;
+    return failure(affected, `${namesOf(affected)}: ${cause}`, advice);
+  });
+  const relayed = up.filter(({ survey }) => survey.relayedBy !== undefined);
+  // Behind a bastion, every server that the user did not name is relayed. Any other pattern suggests a firewall rule.
+  const hasDirectPeer = up.some((each) => !each.isEntryPoint && !relayed.includes(each));
+  const blocked = relayed.filter(({ isEntryPoint }) => isEntryPoint || hasDirectPeer);
+  if (blocked.length > 0)
+    findings.push(
+      warning(
+        blocked,
+        `${subjectOf(blocked, "is", "are")} reachable only through another server`,
+        `open TCP port ${portOf(blocked[0])} there for this machine`,
+      ),
+    );
+  // A survey of one path omits the stopped servers that do not have it, so only a survey of all paths must be complete.
+  const unexamined = findUnexaminedPeers(servers, path === null);
+  if (unexamined.length > 0)
+    findings.push(
+      warning(
+        unexamined,
+        `${subjectOf(unexamined, "is", "are")} in peers.txt, but cannot be examined from this machine`,
+        "list the servers under addresses that clients can reach, or give all of them as hosts",
+      ),
+    );
+  const route = `${isProxied ? " through the proxy" : ""}${relayed.length > 0 ? `, ${relayed.length} of them through a relay` : ""}`;
+  return { findings, summary: `reached ${pluralise(servers.length, "server")}${route}` };
+}
+
+/** Returns the listed peers that the survey did not contact, such as those at a remote server's loopback addresses. */
+function findUnexaminedPeers(
+  servers: readonly ExaminedServer[],
+  includesSilent: boolean,
+): readonly { readonly name: string }[] {
+  const known = new Set(servers.flatMap(identitiesOf));
+  const peers = servers
+    .flatMap(({ diagnostics }) => diagnostics?.peers ?? [])
+    .filter(({ addr, machine_id: machine }) => !known.has(addr) && !known.has(machine ?? ""))
+    .filter(({ silent_ms: silentMs }) => includesSilent || (silentMs !== null && silentMs < RECENT_MS));
+  return [...new Set(peers.map(({ name }) => name))].map((name) => ({ name }));
+}
+const RECENT_MS = 2_000;
+
+function explainUnreachable(server: ExaminedServer): { readonly cause: string; readonly remedy: string } {
+  const { connectError, survey } = server;
+  const port = portOf(server);
+  const { contact, relayObstacle, isGone = false, name = "" } = survey.silence ?? {};
+  const ifRetired = isGone ? `; if it no longer exists, remove ${printable(name)} from peers.txt` : "";
+  if (relayObstacle !== undefined && connectError !== null)
+    return {
+      cause: "cannot be reached directly, and no server can relay to it",
+      remedy: `open TCP port ${port} for this machine; to use a relay, upgrade the servers and give --cluster`,
+    };
+  if (connectError === null)
+    return {
+      cause: `TCP port ${port} accepts connections, but ciruela-server does not respond there`,
+      remedy: "check that no other program uses this port, and that the server is not overloaded or frozen",
+    };
+  if (connectError.code === "") {
+    // The proxy's error has the form `CAUSE; REMEDY`.
+    const [cause = "", remedy = "check the proxy"] = printable(connectError.message).split("; ");
+    return { cause, remedy };
+  }
+  if (contact === "udp_only")
+    return {
+      cause: `the server is running, but TCP port ${port} is blocked`,
+      remedy: `open TCP port ${port} in every firewall along the route`,
+    };
+  if (connectError.code === "ECONNREFUSED")
+    return {
+      cause: `nothing is listening on TCP port ${port}`,
+      remedy: `start ciruela-server there; if it is running, check its --host and --port, and the firewall${ifRetired}`,
+    };
+  return {
+    cause: `no response on TCP port ${port} (${connectError.code})`,
+    remedy: `check that the machine is running, and open port ${port} for TCP and UDP in its firewall${ifRetired}`,
+  };
+}
+
+export function checkUdp({ up }: ClusterFacts): CheckResult {
+  if (up.length < 2) return skipped("only one server responded");
+  if (up.every(({ diagnostics, status }) => diagnostics === null && (status?.silent ?? null) === null))
+    return skipped("this release of the servers does not report gossip");
+  const findings: Finding[] = [];
+  // Blame the server that is part of the most broken links, and repeat with the links that remain.
+  for (let links = findBrokenLinks(up).silent; links.length > 0 && findings.length < up.length; ) {
+    const ends = links.flatMap(({ receiver, sender }) => [receiver, sender]);
+    const [suspect] = groupsOf(ends, ({ name }) => name)[0]?.[1] ?? [];
+    if (suspect === undefined) break;
+    findings.push(describeSilence(suspect, links));
+    links = links.filter(({ receiver, sender }) => receiver !== suspect && sender !== suspect);
+  }
+  return { findings, summary: "the servers receive each other's gossip" };
+}
+
+function describeSilence(suspect: ExaminedServer, links: readonly BrokenLink[]): Finding {
+  const senders = links.flatMap(({ receiver, sender }) => (receiver === suspect ? [sender] : []));
+  const receivers = links.flatMap(({ receiver, sender }) => (sender === suspect ? [receiver] : []));
+  const others = [...new Set([...senders, ...receivers])];
+  const name = printable(suspect.name);
+  const message =
+    receivers.length === 0
+      ? `${name} receives no UDP traffic from ${namesOf(others)}`
+      : senders.length === 0
+        ? `no UDP traffic from ${name} reaches ${namesOf(others)}`
+        : `UDP traffic is blocked between ${name} and ${namesOf(others)}`;
+  const where = others.length > 1 ? name : "both servers";
+  return failure(
+    [suspect, ...others],
+    message,
+    `open UDP port ${portOf(suspect)} on ${where}, in both directions`,
+  );
+}
+
+export function checkTls({ servers, up }: ClusterFacts, errors: readonly TrustError[]): CheckResult {
+  const deniedBy = (denial: string) => servers.filter(({ survey }) => survey.denial === denial);
+  const [foreign, plaintext] = [deniedBy("other_cluster"), deniedBy("no_tls")];
+  const isTrusted = up.length > 0 || deniedBy("key_not_allowed").length > 0;
+  // If no server is trusted, the client's own expectation is the likely cause, and the TLS layer knows its source.
+  const findings = isTrusted
+    ? []
+    : errors.filter(({ reason }) => reason !== "key_not_allowed").map(splitTrustError);
+  const copyKey = "copy /etc/ciruela from a working server, and reload ciruela-server";
+  if (isTrusted && foreign.length > 0)
+    findings.push(
+      failure(
+        foreign,
+        `${subjectOf(foreign, "has", "have")} a different cluster key from the other servers`,
+        `${copyKey}; if you did change the key, update known_clusters`,
+      ),
+    );
+  if (isTrusted && plaintext.length > 0)
+    findings.push(failure(plaintext, `${subjectOf(plaintext, "has", "have")} no cluster key`, copyKey));
+  if (findings.length === 0 && !isTrusted) return skipped("no server responded");
+  if (up.length === 0) return { findings, summary: "the cluster is closed, and its fingerprint is trusted" };
+  const exposed = up.filter(({ mode }) => mode === "open" || mode === "mixed");
+  const fingerprints = groupsOf(up, ({ fingerprint }) => fingerprint).map(([fingerprint]) => fingerprint);
+  const hasKey = fingerprints.length > 0;
+  if (findings.length === 0 && up.every(({ mode }) => mode === null))
+    return skipped("the servers do not report their security mode");
+  if (findings.length === 0 && !hasKey)
+    return skipped("the cluster is open, so its traffic is not encrypted");
+  if (hasKey && exposed.length > 0)
+    findings.push(
+      (exposed.length < up.length ? failure : warning)(
+        exposed,
+        `${subjectOf(exposed, "accepts", "accept")} unencrypted traffic, so anyone can read the deployed files`,
+        "give every server cluster.key, set mode: closed in server.yaml, and reload ciruela-server",
+      ),
+    );
+  return { findings, summary: `closed cluster ${listOf(fingerprints)}` };
+}
+
+function splitTrustError({ message }: TrustError): Finding {
+  const [name = "", cause = "", ...remedy] = message.split(": ");
+  return failure([{ name }], `${name} is ${cause}`, remedy.join(": "));
+}
+
+function portOf(server: ExaminedServer | undefined): number {
+  return server === undefined ? 0 : splitAddress(server.survey.address).port;
+}

@@ -1,0 +1,44 @@
+/** Runs all checks of `ciruela doctor` on the collected facts. The checks do no I/O. */
+import { checkAccess, type UserKey } from "./access-check.ts";
+import { checkConfiguration } from "./config-drift.ts";
+import type { ClusterFacts } from "./examine-cluster.ts";
+import { type CheckName, type CheckResult, skipped } from "./findings.ts";
+import { checkNames, checkTcp, checkTls, checkUdp, type TrustError } from "./network-checks.ts";
+import { findReportedProblems } from "./reported-problems.ts";
+import { checkClocks, checkData, checkReleases, checkSpace } from "./server-checks.ts";
+
+export type ClientFacts = {
+  readonly keys: readonly UserKey[];
+  readonly release: string;
+  readonly trustErrors: readonly TrustError[];
+};
+
+export function runChecks(
+  cluster: ClusterFacts,
+  client: ClientFacts,
+): Readonly<Record<CheckName, CheckResult>> {
+  const ifUp = (check: () => CheckResult): CheckResult =>
+    cluster.up.length > 0 ? check() : skipped("no server could be examined");
+  const results: Record<CheckName, CheckResult> = {
+    dns: checkNames(cluster),
+    tcp: checkTcp(cluster),
+    udp: ifUp(() => checkUdp(cluster)),
+    tls: checkTls(cluster, client.trustErrors),
+    access: checkAccess(cluster, client.keys),
+    clock: ifUp(() => checkClocks(cluster)),
+    space: ifUp(() => checkSpace(cluster)),
+    version: ifUp(() => checkReleases(cluster, client.release)),
+    config: ifUp(() => checkConfiguration(cluster, client.keys)),
+    data: ifUp(() => checkData(cluster)),
+    problems: ifUp(() =>
+      cluster.up.some(({ status }) => status !== null)
+        ? { findings: [], summary: "the servers report no other problems" }
+        : skipped("your keys may not read the servers' problems"),
+    ),
+  };
+  const hasFailed = (check: CheckName): boolean =>
+    results[check].findings.some(({ status }) => status === "failed");
+  for (const [check, finding] of findReportedProblems(cluster, hasFailed))
+    results[check] = { ...results[check], findings: [...results[check].findings, finding] };
+  return results;
+}

@@ -1,0 +1,124 @@
+/** The checks of `ciruela doctor` for the servers' clocks, disks, releases and data. */
+import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
+import { formatBytes } from "../../../format-bytes.ts";
+import { pluralise } from "../../../plural.ts";
+import { printable } from "../../output/text-formatting.ts";
+import type { ClusterFacts, ExaminedServer } from "./examine-cluster.ts";
+import {
+  type CheckResult,
+  failure,
+  groupsOf,
+  listOf,
+  namesOf,
+  skipped,
+  subjectOf,
+  warning,
+} from "./findings.ts";
+
+/** The same limit as for the servers' own `clocks of peers` problem. */
+const CLOCK_SKEW_MS_MAX = 60_000;
+const SYNCHRONISE = "synchronise it with chrony or systemd-timesyncd, because the newest signature wins";
+
+export function checkClocks({ up }: ClusterFacts): CheckResult {
+  const measured = up.flatMap((server) =>
+    server.aheadMs === null ? [] : [{ server, aheadMs: server.aheadMs }],
+  );
+  if (measured.length === 0) return skipped("the servers do not report their time");
+  const offsets = measured.map(({ aheadMs }) => aheadMs).toSorted((a, b) => a - b);
+  const median = offsets[offsets.length >> 1] ?? 0;
+  const agreeing = offsets.filter((each) => Math.abs(each - median) <= CLOCK_SKEW_MS_MAX).length;
+  // If most of the servers agree with each other but not with us, our own clock is the one that is wrong.
+  const isOwnWrong = Math.abs(median) > CLOCK_SKEW_MS_MAX && agreeing > 1 && 2 * agreeing > offsets.length;
+  const reference = isOwnWrong ? median : 0;
+  const findings = measured
+    .filter(({ aheadMs }) => Math.abs(aheadMs - reference) > CLOCK_SKEW_MS_MAX)
+    .map(({ server, aheadMs }) => {
+      const skew = `${describeSkew(aheadMs - reference)} ${isOwnWrong ? "the other servers" : "this machine"}`;
+      return failure([server], `the clock of ${printable(server.name)} is ${skew}`, SYNCHRONISE);
+    });
+  if (isOwnWrong)
+    findings.unshift(
+      failure([], `the clock of this machine is ${describeSkew(-median)} the servers`, SYNCHRONISE),
+    );
+  return { findings, summary: "all clocks agree to within a minute" };
+}
+
+function describeSkew(aheadMs: number): string {
+  const minutes = Math.round(Math.abs(aheadMs) / 60_000);
+  const amount = minutes < 120 ? pluralise(minutes, "minute") : pluralise(Math.round(minutes / 60), "hour");
+  return `${amount} ${aheadMs > 0 ? "ahead of" : "behind"}`;
+}
+
+export function checkSpace({ up, path }: ClusterFacts): CheckResult {
+  const disks = up.flatMap((server) =>
+    Object.entries(server.diagnostics?.directories ?? {})
+      .filter(([key]) => path === null || key === keyOf(path))
+      .map(([, { free_bytes: freeBytes, is_full: isFull }]) => ({ server, freeBytes, isFull })),
+  );
+  const full = [...new Set(disks.flatMap(({ server, isFull }) => (isFull ? [server] : [])))];
+  const message = `${subjectOf(full, "has", "have")} too little free disk space to accept deployments`;
+  const remedy = "free up space on the disks of the base directory and the database";
+  if (full.length > 0) return { findings: [failure(full, message, remedy)], summary: "" };
+  const sizes = disks.flatMap(({ freeBytes }) => freeBytes ?? []);
+  if (sizes.length === 0) return skipped("the servers do not report their free space");
+  return { findings: [], summary: `at least ${formatBytes(sizes.reduce((a, b) => Math.min(a, b)))} free` };
+}
+
+export function checkReleases({ up }: ClusterFacts, ownRelease: string): CheckResult {
+  const releases = groupsOf(up, ({ release }) => release);
+  const [[common = ""] = []] = releases;
+  if (releases.length === 0) return skipped("the servers do not report their release");
+  if (releases.length > 1) {
+    const parts = releases.map(([release, members]) => `${printable(release)} on ${namesOf(members)}`);
+    const minority = releases.slice(1).flatMap(([, members]) => members);
+    const message = `the servers run different releases: ${parts.join("; ")}`;
+    return { findings: [warning(minority, message, "upgrade the older servers")], summary: "" };
+  }
+  const reporting = up.filter(({ status }) => status !== null);
+  const features = [...new Set(reporting.flatMap(({ status }) => status?.features ?? []))].toSorted();
+  const missingOn = ({ status }: ExaminedServer): string | null =>
+    listOf(features.filter((feature) => status?.features.includes(feature) !== true)) || null;
+  const findings = groupsOf(reporting, missingOn).map(([missing, members]) =>
+    warning(
+      members,
+      `${subjectOf(members, "does", "do")} not support ${missing}, unlike the other servers`,
+      "run the same build on every server, without --disable-feature",
+    ),
+  );
+  const client = common === ownRelease ? " and this client" : `, and ${ownRelease} on this client`;
+  return { findings, summary: `${printable(common)} on all servers${client}` };
+}
+
+/** Checks that every server has the newest version of each path. A download in progress is not a fault. */
+export function checkData({ up }: ClusterFacts): CheckResult {
+  const readable = up.filter(({ survey }) => survey.answered);
+  if (readable.length === 0) return skipped("your keys may not read the deployed paths");
+  const newest = new Map<VPath, { readonly image: string; readonly since: string }>();
+  for (const holding of readable.flatMap(({ survey }) => survey.holdings))
+    if (holding.state === "complete" && holding.since >= (newest.get(holding.path)?.since ?? ""))
+      newest.set(holding.path, holding);
+  const missingOn = ({ survey, settings }: ExaminedServer): string | null => {
+    const held = new Set(survey.holdings.map(({ path }) => path));
+    const current = new Set(
+      survey.holdings.flatMap(({ path, image, state }) =>
+        state === "downloading" || image === newest.get(path)?.image ? [path] : [],
+      ),
+    );
+    // With auto-clean, servers remove old paths at different times.
+    const isWanted = (path: VPath): boolean =>
+      held.has(path) || (settings.has(keyOf(path)) && settings.get(keyOf(path))?.["auto-clean"] !== "true");
+    return (
+      listOf([...newest.keys()].filter((path) => !current.has(path) && isWanted(path)).toSorted()) || null
+    );
+  };
+  const findings = groupsOf(readable, missingOn).map(([paths, members]) =>
+    warning(
+      members,
+      `${subjectOf(members, "does", "do")} not have the newest version of ${paths}`,
+      "fix any other failure first; `ciruela status` shows the progress",
+    ),
+  );
+  const summary =
+    newest.size === 0 ? "nothing is deployed yet" : `the servers agree on ${pluralise(newest.size, "path")}`;
+  return { findings, summary };
+}
