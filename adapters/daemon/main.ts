@@ -30,6 +30,10 @@ async function main(args: readonly string[]): Promise<number> {
     print(STDOUT, command.text);
     return EXIT_OK;
   }
+  if (!(await hasNativeBindings())) {
+    print(STDERR, `ciruela-server ${NEEDS_NATIVE_BINDINGS}\n`);
+    return EXIT_IO;
+  }
   if (command.kind === "stop") {
     print(STDERR, command.text);
     return command.exit;
@@ -40,7 +44,6 @@ async function main(args: readonly string[]): Promise<number> {
     return EXIT_CONFIG;
   }
   if (command.kind === "run") return start(command.options, version);
-  if (!(await hasNativeBindings())) return failPlatform();
   const { out, err, exit } =
     command.kind === "init"
       ? await (await import("./commands/init/init.ts")).runInit(command)
@@ -55,7 +58,6 @@ async function main(args: readonly string[]): Promise<number> {
  */
 async function start(options: ServerOptions, version: string, hasVerdict = true): Promise<number> {
   const onHangup = installEarlySignalHandlers();
-  if (!(await hasNativeBindings())) return failPlatform();
   // The other modules are imported lazily, so that `--help` and `--version` respond at once.
   const path = options.configBaseDir;
   const preflightProblems = [
@@ -187,11 +189,6 @@ function print(fd: number, text: string): void {
   } catch {
     // The process that reads our output has closed the pipe. The exit status still reports the result.
   }
-}
-
-function failPlatform(): number {
-  print(STDERR, `ciruela-server ${NEEDS_NATIVE_BINDINGS}\n`);
-  return EXIT_IO;
 }
 
 /** Reports an operating system error that prevents start-up. Any other exception is a bug, and is rethrown. */

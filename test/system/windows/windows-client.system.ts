@@ -295,6 +295,33 @@ describe("the conventions of Windows", () => {
     expect(read(deployed("agent/file"))).toBe("locked");
   });
 
+  test("init writes a project file whose exclusions and executable patterns apply in a subdirectory", async () => {
+    const project = writeFileTree(wine.path("work/project"), {
+      ".ciruelaignore": "*.map\r\nout/site/cache/\r\n",
+      "out/site/bin/run": "#!/bin/sh\n",
+      "out/site/app.js": "console.log(1);\n".repeat(50_000),
+      "out/site/app.js.map": "map",
+      "out/site/cache/entry": "cached",
+      "out/site/.env": "SECRET=1",
+    });
+    const init = ["init", "-s", "out\\site", "-d", "/site/project", "--executable", "bin/"];
+    expect(await windows(init, { directory: "project" })).toMatchObject({ status: 0 });
+    expect(read(join(project, "ciruela.yaml"))).toContain("source: out/site\n");
+    for (const command of ["sync", "status"]) {
+      const result = await wine.node([WINDOWS_CLIENT, command], { directory: "project/out" });
+      expect(result, result.stderr).toMatchObject({
+        status: 0,
+        stderr: expect.not.stringContaining("warning"),
+      });
+    }
+    expect(readdirSync(deployed("project"), { recursive: true }).toSorted()).toEqual([
+      "app.js",
+      "bin",
+      "bin/run",
+    ]);
+    expect(isExecutable(deployed("project/bin/run"))).toBe(true);
+  });
+
   test("mount and ciruela-server say what they need", async () => {
     const needs = /^[^\n]*needs Linux with glibc[^\n]*\n$/;
     expect(await windows(["mount", "-d", "/site/small", "here"])).toMatchObject({

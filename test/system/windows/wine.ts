@@ -10,7 +10,11 @@ const NODE_VARIABLE = "CIRUELA_WINDOWS_NODE";
 export const WINDOWS_CLIENT = String.raw`C:\package\dist\adapters\cli\main.js`;
 export const WINDOWS_SERVER = String.raw`C:\package\dist\adapters\daemon\main.js`;
 
-export type WineOptions = { readonly environment?: Environment; readonly stdin?: string };
+export type WineOptions = {
+  readonly environment?: Environment;
+  readonly stdin?: string /** The working directory, below `C:\work`. */;
+  readonly directory?: string;
+};
 
 export class Wine {
   readonly #prefix = mkdtempSync(join(tmpdir(), "ciruela-wine-"));
@@ -54,7 +58,7 @@ export class Wine {
 
   start(
     args: readonly string[],
-    { environment = {}, stdin = "" }: WineOptions = {},
+    { environment = {}, stdin = "", directory = "" }: WineOptions = {},
   ): { readonly child: ChildProcess; output(): Omit<ProcessResult, "status"> } {
     const base = join(this.#prefix, `run-${this.#runs++}`);
     writeFileSync(`${base}.in`, stdin);
@@ -62,7 +66,7 @@ export class Wine {
     const env = { ...this.#environment, ...environment };
     // Without a controlling terminal, Wine attaches no console.
     const child = spawn("wine", [this.#node, ...args], {
-      cwd: this.path("work"),
+      cwd: this.path("work", directory),
       env,
       stdio,
       detached: true,
@@ -75,7 +79,8 @@ export class Wine {
   /** Starts Node.js in a Windows console, which Wine connects to a pseudo-terminal. */
   startAtConsole(args: readonly string[]): ChildProcess {
     const line = ["wine", this.#node, ...args].map(quoteShellArgument).join(" ");
-    return spawn("script", ["-qec", `stty cols 200 rows 50; ${line}`, "/dev/null"], {
+    // Turn off the echo of the pseudo-terminal itself, so that any echo comes from the console.
+    return spawn("script", ["-qec", `stty -echo cols 200 rows 50; ${line}`, "/dev/null"], {
       cwd: this.path("work"),
       env: { ...this.#environment, TERM: "xterm" },
     });

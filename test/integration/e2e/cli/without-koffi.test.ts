@@ -1,0 +1,126 @@
+/**
+ * Runs every client command with koffi hidden, against an ordinary server. `npm run test:portable` adds the detailed
+ * tests of the commands that use the local disk most.
+ */
+import { execFileSync, spawn } from "node:child_process";
+import { chmodSync, mkdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { COMMANDS, findCommandName } from "../../../../adapters/cli/command-list.ts";
+import { build } from "../../../support/ensure-built.ts";
+import { collectOutput, type ProcessResult, until } from "../../../support/rig/child-processes.ts";
+import { ClusterRig, parseJsonRows, writeFileTree } from "../../../support/rig/cluster-rig.ts";
+import { CLIENT_WITHOUT_KOFFI, SERVER_PROGRAM } from "../../../support/rig/server-config.ts";
+
+/** The commands that the other files of `npm run test:portable` cover. */
+const COVERED_ELSEWHERE = ["edit", "put-file", "patch", "ls", "cat", "status"];
+const DEST = "/site/current";
+
+let rig: ClusterRig;
+let tree = "";
+const commandsRun = new Set<string | undefined>(COVERED_ELSEWHERE);
+
+beforeAll(async () => {
+  await build();
+  rig = await ClusterRig.create("127.66.4");
+  rig.configure(1, [1]);
+  writeFileSync(join(rig.configOf(1), "server.yaml"), "keep-versions: 3\n");
+  await rig.start(1);
+  tree = writeFileTree(rig.path("tree"), { "año/page": "one", "bin/run": "#!/bin/sh\n", "bin/notes": "" });
+  chmodSync(join(tree, "bin/run"), 0o755);
+  symlinkSync("año/page", join(tree, "link"));
+});
+afterAll(() => rig.close());
+
+function start(words: readonly string[]) {
+  commandsRun.add(findCommandName(words));
+  const env = rig.environment({ CIRUELA_KEY: rig.key.privateText });
+  const args = [CLIENT_WITHOUT_KOFFI, "--port", String(rig.port), ...words];
+  return spawn(process.execPath, args, { cwd: rig.directory, env });
+}
+
+async function run(...words: readonly string[]): Promise<ProcessResult> {
+  const result = await collectOutput(start(words));
+  expect(result, result.stderr + result.stdout).toMatchObject({ status: 0 });
+  return result;
+}
+
+const host = (): string => rig.addressOf(1);
+const deployed = (name: string): string => join(rig.rootOf(1), "current", name);
+const imageOf = (result: ProcessResult): unknown =>
+  parseJsonRows(result).find((row) => "image" in row)?.["image"];
+
+test("sync computes the same image ID as with the native adapter, and get downloads an equal tree", async () => {
+  const portable = await run("sync", "--json", "--replace", `tree:${DEST}`, host());
+  const native = execFileSync(
+    process.execPath,
+    [
+      join(SERVER_PROGRAM, "../../cli/main.js"),
+      "--port",
+      String(rig.port),
+      "sync",
+      "--json",
+      "--dry-run",
+      "--replace",
+      `${tree}:${DEST}`,
+      host(),
+    ],
+    { env: rig.environment(), encoding: "utf8" },
+  );
+  expect(native).toContain(`"image":"${String(imageOf(portable))}"`);
+  await run("get", "-d", DEST, "-o", "copy", host());
+  execFileSync("diff", ["-r", "--no-dereference", tree, rig.path("copy")]);
+  expect(statSync(rig.path("copy/bin/run")).mode & 0o777).toBe(0o755);
+});
+
+test("upload, history, diff, rollback, release and audit work", async () => {
+  writeFileTree(tree, { "año/page": "two" });
+  await run("upload", "--replace", "-d", "tree", `${host()}:${DEST}`);
+  const [history, diff] = await Promise.all([
+    run("history", "--json", "-d", DEST, host()),
+    collectOutput(start(["diff", "-d", DEST, host()])),
+  ]);
+  expect(parseJsonRows(history).filter((row) => "image" in row)).toHaveLength(2);
+  expect(diff.stdout).toContain("/año/page");
+  await run("rollback", "-d", DEST, host());
+  expect(readFileSync(deployed("link"), "utf8")).toBe("one");
+  const [release] = await Promise.all([
+    collectOutput(start(["release", "stop", "--json", "-d", DEST, host()])),
+    run("audit", "-d", DEST, "--local", "copy", host()),
+  ]);
+  expect(release.stdout).toMatch(/no rollout|nothing/);
+});
+
+test("watch runs its command for the current version", async () => {
+  const client = start(["watch", "-d", DEST, host(), "--", "cat", deployed("link")]);
+  const ended = collectOutput(client);
+  let output = "";
+  client.stdout.on("data", (bytes: Buffer) => (output += bytes.toString()));
+  await until("the command has run", () => output === "one" || client.exitCode !== null);
+  client.kill();
+  expect((await ended).stdout).toBe("one");
+});
+
+test("init writes a project file, and completion prints a script", async () => {
+  mkdirSync(rig.path("home"), { recursive: true });
+  const [, completion] = await Promise.all([run("init", "-s", "tree", host()), run("completion", "bash")]);
+  expect(readFileSync(rig.path("ciruela.yaml"), "utf8")).toContain(host());
+  expect(completion.stdout).toContain("complete ");
+});
+
+test("mount and ciruela-server say in one line what they need", async () => {
+  const needs = /^[^\n]* needs Linux with glibc 2\.28 or later, and the npm package koffi[^\n]*\n$/;
+  const hide = join(CLIENT_WITHOUT_KOFFI, "../hide-koffi.cjs");
+  const [mount, server] = await Promise.all([
+    collectOutput(start(["mount", "-d", DEST, "here", host()])),
+    collectOutput(
+      spawn(process.execPath, ["--require", hide, SERVER_PROGRAM, "-c", rig.configOf(1), "--check-config"]),
+    ),
+  ]);
+  expect(mount).toMatchObject({ status: 74, stderr: expect.stringMatching(needs) });
+  expect(server).toMatchObject({ status: 74, stderr: expect.stringMatching(needs) });
+});
+
+test("every command has been run", () => {
+  expect(Object.keys(COMMANDS).filter((name) => !commandsRun.has(name))).toEqual([]);
+});
