@@ -544,6 +544,9 @@ function findListedState(list: Listing, path: VPath): SignedState | undefined {
  */
 function handleListing(state: ReaderState, conn: ConnId, list: Listing, now: Now, out: Effect[]): void {
   const signed = findListedState(list, state.config.path);
+  // Auto-clean may have removed the image since we fetched its index, or hidden it from the full listing.
+  if (signed === undefined && state.config.mustBeSigned)
+    return abandonCurrentServer(state, "gone", "the server no longer lists the version", out);
   const version = signed === undefined ? null : versionOf(signed);
   if (signed === undefined || version === null || signed.image === state.candidate?.index.image)
     return verifySignatures(state, conn, version, null, now, out);

@@ -234,6 +234,11 @@ export function createReadingClients(): ReadingClients {
       (isDeadlineShort || verb.from.some((each) => impairedServers.has(each)))
     )
       return;
+    // A full listing omits an image that auto-clean is about to remove, so the client cannot get its signatures.
+    const getsFullListing = (host: string): boolean =>
+      [name, host].some((each) => cluster.disabled.get(each)?.includes("short-listings") === true);
+    const mayBeHidden = verb.isSigned && cluster.script.cluster.clean !== undefined;
+    if (result.code === "gone" && mayBeHidden && [...steady].every(getsFullListing)) return;
     const why = `${result.code}${result.detail === "" ? "" : `, ${result.detail}`}`;
     throw new Violation(
       "reading_failed",

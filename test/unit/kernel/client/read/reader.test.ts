@@ -500,3 +500,11 @@ test("retries a block request after a busy response", () => {
   expect(read([busy]).reading).toMatchObject({ ok: true, file: { bytes: CONTENT } });
   expect(requests).toBe(BLOCKS.length + 2);
 });
+
+test("the reader reports an image that has left the listing as gone, not as unsigned", () => {
+  const removing: FakeServer = (request) =>
+    request.type === "GetBaseDir" ? ({ ...listing(INDEX.image), listing: [] } as Response) : honest(request);
+  expect(read([removing]).reading).toMatchObject({ ok: false, code: "gone" });
+  expect(read([removing, honest]).reading).toMatchObject({ ok: true });
+  expect(read([removing], true, false).reading).toMatchObject({ ok: true });
+});
