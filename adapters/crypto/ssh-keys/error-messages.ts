@@ -5,6 +5,7 @@
 import { existsSync } from "node:fs";
 import { truncateMessage } from "../../daemon/config/values/config-problem.ts";
 import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
+import { IS_WINDOWS } from "../../process/platform.ts";
 
 /**
  * Returns an `ssh-keygen` command that creates `file`, or a numbered variant of it if `file` or its `.pub` file already
@@ -13,6 +14,8 @@ import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
 export function keygenCommand(file: string): string {
   let name = file;
   for (let next = 2; existsSync(name) || existsSync(`${name}.pub`); next++) name = `${file}_${next}`;
+  // No spelling of an empty argument works in both cmd.exe and PowerShell, so let ssh-keygen prompt there.
+  if (IS_WINDOWS) return `ssh-keygen -t ed25519 -f "${name}"`;
   return `ssh-keygen -t ed25519 -N '' -f ${quoteShellArgument(name)}`;
 }
 

@@ -119,7 +119,8 @@ describe.each(worlds)("$world: batch calls", ({ make, lacks }) => {
       const history = [yield* fingerprints()];
       const changes = [
         () => calls.using(calls.openForWrite(dir, b), write),
-        () => calls.using(calls.openForWrite(dir, b), (file) => calls.truncate(file, 7)),
+        // Only Linux is known to update the times when the size stays the same.
+        () => calls.using(calls.openForWrite(dir, b), (file) => calls.truncate(file, IS_LINUX ? 7 : 6)),
         () => calls.using(calls.openFile(dir, b), (file) => calls.setTimes(file, 5_000)),
       ];
       for (const change of changes) {

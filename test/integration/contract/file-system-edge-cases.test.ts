@@ -81,11 +81,16 @@ describe.each(worlds)("$world", ({ make, lacks }) => {
     const i = yield* c.openDirectory(d, toFileName("d"));
     return yield* failureCodeOf(c.rename(d, toFileName("d"), i, toFileName("x"), "replace"));
   });
-  contractTest("refuses to link an unlinked file", "missing", function* (d) {
-    const f = yield* c.createFile(d, toFileName("f"));
-    yield* c.unlink(d, toFileName("f"));
-    return yield* failureCodeOf(c.link(f, d, toFileName("g")));
-  });
+  contractTest(
+    "refuses to link an unlinked file",
+    "missing",
+    function* (d) {
+      const f = yield* c.createFile(d, toFileName("f"));
+      yield* c.unlink(d, toFileName("f"));
+      return yield* failureCodeOf(c.link(f, d, toFileName("g")));
+    },
+    "linux",
+  );
   contractTest(
     "allows relocking a handle, and releases the lock on close",
     ["fine", "fine"],

@@ -320,6 +320,19 @@ describe("the conventions of Windows", () => {
       "bin/run",
     ]);
     expect(isExecutable(deployed("project/bin/run"))).toBe(true);
+    const doctor = await wine.node([WINDOWS_CLIENT, "doctor"], { directory: "project" });
+    expect(doctor, doctor.stdout + doctor.stderr).toMatchObject({ status: 0 });
+  });
+
+  test("reads trusted_keys from %APPDATA%", async () => {
+    const other = rig().newKey("other");
+    writeFileSync(wine.path("work/other"), other.privateText);
+    const preview = () =>
+      windows(["patch", "--dry-run", "-i", "other", "-d", "/site/small", "--remove", "/a&b ñ.txt"]);
+    expect((await preview()).stderr).toContain("trusted_keys");
+    const line = `${rig().addressOf(1)}:${rig().port} /site ${rig().publicKey}\n`;
+    writeFileTree(wine.profile("AppData/Roaming/ciruela"), { trusted_keys: line });
+    expect(await preview()).toMatchObject({ status: 0, stderr: expect.not.stringContaining("trusted_keys") });
   });
 
   test("mount and ciruela-server say what they need", async () => {

@@ -3,7 +3,7 @@
  * tests of the commands that use the local disk most.
  */
 import { execFileSync, spawn } from "node:child_process";
-import { chmodSync, mkdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from "node:fs";
+import { chmodSync, readFileSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { COMMANDS, findCommandName } from "../../../../adapters/cli/command-list.ts";
@@ -101,10 +101,10 @@ test("watch runs its command for the current version", async () => {
   expect((await ended).stdout).toBe("one");
 });
 
-test("init writes a project file, and completion prints a script", async () => {
-  mkdirSync(rig.path("home"), { recursive: true });
+test("init writes a project file, doctor checks it, and completion prints a script", async () => {
   const [, completion] = await Promise.all([run("init", "-s", "tree", host()), run("completion", "bash")]);
   expect(readFileSync(rig.path("ciruela.yaml"), "utf8")).toContain(host());
+  expect((await run("doctor")).stdout).toContain("All checks passed");
   expect(completion.stdout).toContain("complete ");
 });
 
