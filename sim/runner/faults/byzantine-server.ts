@@ -8,6 +8,8 @@
  *   slow         sends every frame nine seconds late
  *   silent       accepts connections but sends nothing
  *   equivocate   keeps sending stale gossip to half of its peers, and sends listings in reverse order
+ *
+ * With `blocks` and `index`, half of the compressed responses carry an invalid stream instead.
  */
 import { randomBelow, type Prng } from "../../../kernel/core/base/prng.ts";
 import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
@@ -52,6 +54,11 @@ export function makeByzantine(
     const frame = readFrame(bytes);
     const data = frame?.kind === "response" ? cborFieldOf(frame.body, "data") : null;
     if (frame === null || !(data instanceof Uint8Array)) return bytes;
+    const isCompressed = typeof cborFieldOf(frame.body, "length") === "number";
+    const isTargeted = behaviours.includes(frame.type.startsWith("GetIndex") ? "index" : "blocks");
+    // An invalid first token makes the stream undecodable. The other corruptions mostly decode to wrong data.
+    if (isCompressed && isTargeted && randomBelow(draw("stream"), 2) === 0)
+      return withData(bytes, data, data.slice().fill(0xff, 0, 1));
     if (DELTA_MESSAGE_TYPES.includes(frame.type))
       return behaviours.includes("blocks")
         ? withData(bytes, data, forgeDeltaData(frame.type, data, draw("delta")))

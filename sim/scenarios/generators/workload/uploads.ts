@@ -7,7 +7,7 @@
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import { randomBelow, chance, type Prng, sample } from "../../../../kernel/core/base/prng.ts";
 import { pickOne } from "../generator-context.ts";
-import { COLLIDING_CONTENT_MIN } from "../../../world/disk/content/generated-trees.ts";
+import { COLLIDING_CONTENT_MIN, TEXT_CONTENTS } from "../../../world/disk/content/generated-trees.ts";
 import type { UploadVerb, Verb } from "../../script/script.ts";
 import { MILLISECOND, SECOND } from "../../../world/hosts/timeline.ts";
 
@@ -39,6 +39,7 @@ const UNUSUAL_NAME_ONE_IN = 10; // One in this many runs uses an unusual image n
 /** Choices for the `confirm` option. Only a few clients require servers to confirm the image directly. */
 const CONFIRM_CHOICES = [...Array.from({ length: 26 }, () => null), "majority", 1, 2, "all"] as const;
 const QUERY_FIRST_ONE_IN = 6; // One in this many clients queries the current version before it signs.
+const TEXT_ONE_IN = 4; // One in this many runs uploads compressible files.
 const BLOCK_BYTES = 32_768;
 
 /** Time of the first upload. Faults start no earlier, so that the servers can first discover each other. */
@@ -57,7 +58,9 @@ export function addUploads(options: UploadOptions): void {
   for (let nth = 1; nth <= count; nth++) {
     const uploadStream = draw("upload", String(nth));
     if (nth > 1) at = nextUploadTime(pattern, at, uploadStream, options);
-    const generated = generateUpload(pattern, nth, count, uploadStream, options);
+    const random = generateUpload(pattern, nth, count, uploadStream, options);
+    const isText = chance(draw("text"), 1, TEXT_ONE_IN);
+    const generated = isText ? { ...random, content: TEXT_CONTENTS.from + random.content } : random;
     const renamed =
       unusualName === null
         ? generated

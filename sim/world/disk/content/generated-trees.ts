@@ -59,6 +59,9 @@ export const SMALL_CHANGE_CONTENTS = { from: 600, bits: 8 } as const;
  */
 export const RENAMED_CONTENTS = { from: 860, count: 40 } as const;
 
+/** The content numbers whose files consist of hexadecimal digits, so that they are transferred compressed. */
+export const TEXT_CONTENTS = { from: 400, count: 140 } as const;
+
 export function contentOf(number: number, files: number, bytesMax: number): Content {
   if (number >= RENAMED_CONTENTS.from && number < RENAMED_CONTENTS.from + RENAMED_CONTENTS.count)
     return renamedTree(number, files, bytesMax);
@@ -85,7 +88,7 @@ export function contentOf(number: number, files: number, bytesMax: number): Cont
     if (file % 4 !== 0 && !content.has(directory)) content.set(directory, { kind: "directory" });
     content.set(byteStringOfText(fileNameOf(file)), {
       kind: "file",
-      bytes: bytesOfFile(number, version, file, bytesMax),
+      bytes: asTextIfNumbered(number, bytesOfFile(number, version, file, bytesMax)),
       // Choose the mode independently of the content, so that some files with equal content cannot be hard-linked.
       executable: chance(keyedPrng("mode", String(number), String(file)), 1, 4),
     });
@@ -162,6 +165,12 @@ export function fileNameOf(file: number): string {
 
 function directoryOf(file: number): string {
   return `sub${file % (file < MANY_FILES ? 3 : 90)}`;
+}
+
+/** Maps each byte to a hexadecimal digit if the content number is one of `TEXT_CONTENTS`. */
+function asTextIfNumbered(number: number, bytes: Uint8Array): Uint8Array {
+  if (number < TEXT_CONTENTS.from || number >= TEXT_CONTENTS.from + TEXT_CONTENTS.count) return bytes;
+  return bytes.map((byte) => "0123456789abcdef".charCodeAt(byte & 15));
 }
 
 /** Generates the content of a file. Some files duplicate another file, or have extra bytes prepended or inserted. */
