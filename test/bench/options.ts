@@ -13,6 +13,9 @@ export const MIN_ROUNDS = 3;
 export const TIME_BUDGET_MINUTES = 20;
 export const QUICK_SCALE_DIVISOR = 40;
 
+/** Selects all the rows that measure traffic on real data. They download packages, so they run only on request. */
+const TRAFFIC = "traffic";
+
 export type BenchOptions = {
   /** Rounds per benchmark. Null means `DEFAULT_ROUNDS`, reduced for slow benchmarks if the run would exceed `TIME_BUDGET_MINUTES`. */
   readonly rounds: number | null;
@@ -47,11 +50,11 @@ Exit status: 0 measured, even if a target is missed; 1 a row failed; 64 usage er
 Options:
   --rounds N       rounds per row, 1 to 100 (default: ${DEFAULT_ROUNDS}; long rows stop after ${MIN_ROUNDS} or more if all rounds
                    would take longer than ${TIME_BUDGET_MINUTES} minutes)
-  --only ROW,...   run only these rows: a name from the list below, or part of a title
+  --only ROW,...   run only these rows: a name from the list below, part of a title, or "${TRAFFIC}"
   --quick          smoke test: one round at a fortieth of each size
   --files N        number of files in the large directory that is updated, 100 to 2000000 (default: ${UPDATE_FILES})
   --megabytes N    size of the file that is sent to a swarm, 1 to 10000 (default: ${SWARM_MEGABYTES})
-  --before DIR     another built checkout, which alternates with this one in the first, swarm and rate-limited rows
+  --before DIR     another built checkout, which alternates with this one in the first, large, swarm and rate-limited rows
   --json           print one JSON object on stdout; progress goes to stderr
   --dir DIR        measure in a temporary directory under DIR (default: ${tmpdir()}); needs 30 GB and 4 million files
   --write-docs     measure the rows of docs/performance.md (${HEADLINE_ROUNDS} rounds by default), and rewrite its table
@@ -59,7 +62,7 @@ Options:
   --help           print this help
 
 Rows:
-${ROWS.map(([id, title]) => `  ${id.padEnd(18)} ${title}`).join("\n")}
+${ROWS.map(([id, title]) => `  ${id.padEnd(20)} ${title}`).join("\n")}
 `;
 
 export function parseOptions(args: readonly string[]): ParsedBenchOptions {
@@ -140,7 +143,7 @@ function selectRows(only: string | undefined): ReadonlySet<string> | string {
   const words = only === undefined ? [""] : only.split(",").map((each) => each.trim());
   const found = new Set<string>();
   for (const word of words) {
-    const exact = ROWS.filter(([id]) => id === word);
+    const exact = ROWS.filter(([id]) => id === word || (word === TRAFFIC && id.startsWith(`${TRAFFIC}-`)));
     const matching = exact.length > 0 ? exact : DEFAULT_ROWS.filter(([, title]) => title.includes(word));
     if (matching.length === 0 || (word === "" && only !== undefined))
       return `--only ${only}: no row is called "${word}"; there are ${ROWS.map(([id]) => id).join(", ")}`;

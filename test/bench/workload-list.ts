@@ -11,6 +11,7 @@ import { uploadKeysBenchmark } from "./rows/many-upload-keys.ts";
 import { largeFileBenchmark } from "./rows/large-file.ts";
 import { rateLimitedLinksBenchmark } from "./rows/rate-limited-links.ts";
 import { fileCountBenchmark } from "./rows/file-count-scaling.ts";
+import { realDataBenchmarks } from "./rows/real-data-traffic.ts";
 import { mountBenchmarks } from "./rows/mount-reads.ts";
 import { serverCountBenchmarks } from "./rows/server-count-scaling.ts";
 import { smallUploadBenchmarks } from "./rows/small-upload-latency.ts";
@@ -27,6 +28,7 @@ export const BENCHMARK_GROUPS: readonly BenchmarkGroup[] = [
   steadyDeploymentsBenchmark,
   largeFileBenchmark,
   insertionBenchmark,
+  ...realDataBenchmarks,
   smallUploadBenchmarks,
   serverStartupBenchmarks,
   serverCountBenchmarks,

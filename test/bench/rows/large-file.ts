@@ -4,6 +4,8 @@ import { join } from "node:path";
 import { BenchCluster } from "../harness/cluster.ts";
 import { runMeasured } from "../harness/process-usage.ts";
 import {
+  allProcessorSeconds,
+  BASELINE_CHECKOUT,
   costFromUsage,
   CostsByTool,
   type BenchmarkGroup,
@@ -14,6 +16,7 @@ import {
 } from "../results.ts";
 import { measureCopy, COPY_TOOLS, CP, isInstalled } from "../harness/copy-tools.ts";
 import { expectSameTree, makeLargeFile, flushAndWarmCache } from "../harness/source-trees.ts";
+import { measureOtherCheckout } from "./small-file-copy.ts";
 
 const BYTES = 1024 * 1024 * 1024;
 const B2SUM = "b2sum -l 256";
@@ -35,6 +38,11 @@ async function measure(context: BenchmarkContext): Promise<readonly BenchmarkRes
       costs.add(tool.name, await measureCopy(tool, source, target));
       if (round === 0) await expectSameTree(source, target);
     }
+    if (context.baselineCheckout !== null)
+      costs.add(
+        BASELINE_CHECKOUT,
+        await measureOtherCheckout(context.baselineCheckout, source, roundDirectory),
+      );
     const cluster = await BenchCluster.open(join(roundDirectory, "cluster"), 1);
     try {
       await flushAndWarmCache(source);
@@ -45,6 +53,12 @@ async function measure(context: BenchmarkContext): Promise<readonly BenchmarkRes
     }
     rmSync(roundDirectory, { recursive: true }); // Deleting so few files does not slow down later rounds.
   }
+  const values = costs.compareByRound(
+    CIRUELA_TOOL,
+    BASELINE_CHECKOUT,
+    (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b),
+  );
+  const relative = { what: `CPU time / ${BASELINE_CHECKOUT}`, unit: "x", most: 0.9, values } as const;
   return [
     {
       id: "large",
@@ -77,6 +91,7 @@ async function measure(context: BenchmarkContext): Promise<readonly BenchmarkRes
           most: 4,
           values: costs.compareByRound(CIRUELA_TOOL, CP.name, (a, b) => a.seconds / b.durableSeconds),
         },
+        ...(values.length === 0 ? [] : [relative]),
         memoryCheck(costs),
       ],
     },

@@ -86,7 +86,11 @@ async function measure(context: BenchmarkContext): Promise<readonly BenchmarkRes
   return [firstRow(first), changedRow(changed)];
 }
 
-async function measureOtherCheckout(checkout: string, source: string, directory: string): Promise<RunCost> {
+export async function measureOtherCheckout(
+  checkout: string,
+  source: string,
+  directory: string,
+): Promise<RunCost> {
   const cluster = await BenchCluster.open(join(directory, "other-cluster"), 1, { checkout });
   try {
     await flushAndWarmCache(source);
