@@ -1,0 +1,48 @@
+import { describe, expect, test } from "vitest";
+import * as calls from "../../../../../kernel/storage/io/syscalls.ts";
+import {
+  fileName,
+  inDirectory,
+  mustRun,
+  restartAndRecover,
+  STORAGE_WORLDS,
+  useFreshWorld,
+} from "../storage-fixtures.ts";
+
+const RECORD = { path: "/key/group/app", reserved: 10, base: null, grants: [], forgotten: 0 };
+const EPOCH = { number: 1, id: "1".repeat(32), members: [], previous: null, isForced: true };
+
+describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
+  const world = useFreshWorld(make);
+  let loads = 0;
+  const load = () => mustRun(world, "votes", { kind: "load_votes", key: "key", random: `random ${loads++}` });
+  function storeActiveVoter() {
+    const state = { ...load().state, epoch: EPOCH, activeIn: EPOCH.id };
+    mustRun(world, "done", { kind: "save_votes", key: "key", records: [RECORD], state });
+    return state;
+  }
+
+  test("a restart keeps the token, the epoch and the records, and finds the directory", () => {
+    expect(restartAndRecover(world, "r1").voting).toBeUndefined();
+    const state = storeActiveVoter();
+    expect(load()).toEqual({ kind: "votes", state, records: [RECORD] });
+    expect(restartAndRecover(world, "r2").voting).toEqual(["key"]);
+  });
+
+  test.each([
+    ["the token is replaced by a copy", "votes/key", "token", null],
+    ["the state is corrupt", "votes/key", "state", new Uint8Array([1])],
+    ["a record is corrupt", "votes/key/paths", null, new Uint8Array([1])],
+  ])("a voter gets a new token and abstains if %s", (_, directory, name, bytes) => {
+    const before = storeActiveVoter();
+    inDirectory(world, world.roots.db, directory, function* (dir) {
+      const file = name === null ? (yield* calls.list(dir))[0] : fileName(name);
+      const same = yield* calls.using(calls.openFile(dir, file), (handle) => calls.read(handle, 0, 1_000));
+      yield* calls.durableReplace(dir, file, bytes ?? same, "copy");
+    });
+    const { state } = load();
+    expect(state.token).not.toBe(before.token);
+    expect(state.activeIn).toBeNull();
+    expect(load().state).toEqual(state);
+  });
+});
