@@ -75,6 +75,7 @@ import { discardAntiEntropyState, invalidateReconciledBase } from "../state/repl
 import { isInKeepList, type ImageRemoval, resetRetentionDecisions } from "../state/maintenance/retention.ts";
 import { scrubFirst, clearScrubState } from "../state/maintenance/scrub.ts";
 import { clearDownloadStall } from "../monitoring/stalls/stalled-downloads.ts";
+import { countCommitted } from "../replication/votes/register.ts";
 import { refreshMounts } from "../monitoring/problems/mount-points.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
 
@@ -110,6 +111,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateIndexCache,
     updateCatalog,
     updateMissing,
+    updateVotes,
     updateProblems,
     updateGc,
     logDomainEvent,
@@ -147,7 +149,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateAntiEntropy,
     logDomainEvent,
   ],
-  resigned: [updateCatalog, retryHooks, updateProblems],
+  resigned: [updateCatalog, updateVotes, retryHooks, updateProblems],
   directory_gone: [
     updateHooks,
     updateHistory,
@@ -360,6 +362,10 @@ function updateProblems(
  * Caches the new index for serving, and evicts the one that was replaced or removed. Otherwise frequent updates would
  * fill the whole cache with dead versions. Must run before the catalog handler, which forgets the previous image.
  */
+function updateVotes(node: NodeState, event: EventOfKind<"committed" | "resigned">): void {
+  countCommitted(node, event.kind === "committed" ? event.download.path : event.path);
+}
+
 function updateIndexCache(node: NodeState, event: EventOfKind<"committed" | "removed">): void {
   const { path } = event.kind === "committed" ? event.download : event.removal;
   const { committed } = getEntry(node.catalog, path);

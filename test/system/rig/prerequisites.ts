@@ -10,7 +10,6 @@ const PACKAGES = {
   "mkfs.ext4": "e2fsprogs",
   losetup: "mount",
   ip: "iproute2",
-  nft: "nftables",
   nsenter: "util-linux",
   nft: "nftables",
   "/usr/bin/python3": "python3",

@@ -26,9 +26,12 @@ import { type ConditionState, guardedConditionOf } from "./state.ts";
 
 /** Mean pause before a refused change is offered again. It is random, so that rivals do not stay in step. */
 const RETRY_DELAY_MS = 100;
+/** The interval between queries grows to the maximum during a long upload. A receipt triggers a query at once. */
 const QUERY_INTERVAL_MS = 250;
+const QUERY_INTERVAL_MS_MAX = 1_000;
 const NO_MAJORITY_DELAY_MS = 1_000;
 const WAIT_MS_MAX = 12_000;
+const DEADLINE_MARGIN_MS = 500;
 /** How long we wait for a connection to a better server before we use the current one. */
 const PREFERRED_DIAL_MS = 1_000;
 
@@ -54,7 +57,7 @@ export function changeOf(
 /** Sends the query that is due. If an offer is due instead, returns the connection on which to send it. */
 export function advanceChange(change: Change): ConnId | null {
   const { state, transfer, condition, now, out } = change;
-  const { next, attempt, published, waitMs } = condition;
+  const { next, attempt, published } = condition;
   if (condition.inFlight !== null || next === null || next === "sign") return null;
   if (now.mono < condition.nextAt) {
     state.tickAt = Math.min(state.tickAt, condition.nextAt) as MonoMs;
@@ -66,6 +69,11 @@ export function advanceChange(change: Change): ConnId | null {
     proceedUnguarded(change, "older_server");
     return null;
   }
+  // An offer that is still in flight at the deadline would turn "nothing was changed" into an unknown outcome.
+  const remainingMs = transfer.startedAt + state.config.deadlineMs - now.mono - DEADLINE_MARGIN_MS;
+  if (condition.noMajority !== null && remainingMs < DEADLINE_MARGIN_MS) return null;
+  const waitMs = Math.floor(Math.max(DEADLINE_MARGIN_MS, Math.min(condition.waitMs, remainingMs)));
+  condition.waitMs = waitMs;
   if (next === "offer") return conn;
   const request = { path: transfer.job.path, attempt: published && { id: attempt, ...published }, waitMs };
   const until = (now.mono + waitMs + state.config.limits.requestMs) as MonoMs;
@@ -242,7 +250,11 @@ export function handleOutcomeResponse(change: Change, conn: ConnId, response: Re
   const isOurBase = head !== null && (head.isOwn || head.image === transfer.job.oldImage);
   if (head !== null && needsNewBallot && isOurBase && !outcome.isHeld)
     return retryOn(change, address, head, outcome.reserved);
-  schedule(change, "query", condition.hasNews ? 0 : QUERY_INTERVAL_MS);
+  const intervalMs = Math.min(
+    QUERY_INTERVAL_MS_MAX,
+    QUERY_INTERVAL_MS + (change.now.mono - transfer.startedAt) / 20,
+  );
+  schedule(change, "query", condition.hasNews ? 0 : intervalMs);
 }
 
 function handleMade(change: Change, head: LocatedVersion | null): void {

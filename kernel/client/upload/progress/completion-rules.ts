@@ -248,8 +248,8 @@ function decideOutcome(state: UploaderState, transfer: UploadTransfer, now: Now)
   if (why === "received" && hasPermanentRejection(transfer)) return "rejected";
   if (why !== null && why !== "received" && why !== "deadline") return why;
   if (now.mono - transfer.startedAt < state.config.deadlineMs) return null;
-  // The entry server drops an offer whose client has gone, unless it has been reserved in this very moment.
-  return condition.noMajority !== null && condition.published === null ? "no_majority" : "deadline";
+  const isBlocked = condition.noMajority !== null && finalOutcomeOf(condition).kind === "not_made";
+  return isBlocked ? "no_majority" : "deadline";
 }
 
 function decideByReceipts(state: UploaderState, transfer: UploadTransfer, now: Now): UploadEndReason | null {

@@ -235,7 +235,7 @@ export function resumeAfterReservation(
     refusalFor(upload, result) ?? (isConnOpen(node.connections, upload.origin.conn) ? null : "busy");
   if (refusal === null) return enqueue(node, upload);
   node.admission.uploads.delete(ticket);
-  const willBeSentAgain = reservationStatusOf(upload) !== undefined && result.kind !== "no_majority";
+  const willBeSentAgain = reservationStatusOf(upload) !== undefined;
   if (willBeSentAgain) respondToUpload(node, upload, refusal);
   else
     rejectUpload(

@@ -64,7 +64,9 @@ const REASON_BY_RESULT = {
 } as const;
 
 /** Returns the reason code for rejecting the upload, or null if it proceeds. */
-export function refusalFor({ origin }: Upload, { kind }: ReservationResult): string | null {
+export function refusalFor({ origin }: Upload, result: ReservationResult): string | null {
+  if (result.kind === "disk_failed") return result.code;
+  const { kind } = result;
   // A client with the feature warns its user first, and then sends the upload again.
   return kind === "unguarded" && origin.kind === "client" && origin.change === undefined
     ? null
@@ -74,5 +76,9 @@ export function refusalFor({ origin }: Upload, { kind }: ReservationResult): str
 /** Returns the voters' answer for a client that understands it. */
 export function reservationStatusOf({ origin, reservation }: Upload): ReservationStatus | undefined {
   if (origin.kind === "peer" || origin.change === undefined || reservation === undefined) return undefined;
-  return reservation.kind === "stale_base" || reservation.kind === "stale_time" ? undefined : reservation;
+  const isRejection =
+    reservation.kind === "stale_base" ||
+    reservation.kind === "stale_time" ||
+    reservation.kind === "disk_failed";
+  return isRejection ? undefined : reservation;
 }

@@ -30,7 +30,10 @@ export function isLoaded(directory: DirectoryVotes): directory is LoadedVotes {
 
 export function loadWhenDue(node: NodeState, directory: DirectoryVotes): void {
   if (directory.isLoading) return;
-  if (!isDue(node, directory.loadAt)) {
+  const hasNewClient = directory.consultations.some(
+    ({ startedAt }) => startedAt > (directory.diskError?.at ?? 0),
+  );
+  if (!hasNewClient && !isDue(node, directory.loadAt)) {
     for (const { from } of directory.inbox.splice(0)) respondWithError(node, directory, from, "disk_failed");
     return;
   }
@@ -41,9 +44,10 @@ export function loadWhenDue(node: NodeState, directory: DirectoryVotes): void {
 
 export function handleVotesLoaded(node: NodeState, directory: DirectoryVotes, result: DiskResult): void {
   directory.isLoading = false;
+  recordDiskResult(node, directory, result);
   if (!result.ok || result.value.kind !== "votes") {
     directory.loadAt = (node.now.mono + LOAD_RETRY_MS) as MonoMs;
-    return logFailure(node, result);
+    return;
   }
   const { state, records } = result.value;
   directory.stored = state;
@@ -95,17 +99,18 @@ export function handleVotesSaved(node: NodeState, directory: DirectoryVotes, res
   const { saving, unsaved } = directory;
   if (saving === null) return;
   directory.saving = null;
+  recordDiskResult(node, directory, result);
   if (result.ok) {
     for (const { to, response } of saving.responses) respond(node, directory, to, response);
     return;
   }
-  logFailure(node, result);
   for (const path of saving.paths) unsaved.paths.add(path);
   unsaved.hasState ||= saving.hasState;
   for (const { to } of saving.responses) respondWithError(node, directory, to, result.code);
 }
 
-function logFailure(node: NodeState, result: DiskResult): void {
+function recordDiskResult(node: NodeState, directory: DirectoryVotes, result: DiskResult): void {
+  directory.diskError = result.ok ? null : { code: result.code, at: node.now.mono };
   if (!result.ok) logEvent(node, "disk_failed", { what: "votes", code: result.code, detail: result.detail });
 }
 

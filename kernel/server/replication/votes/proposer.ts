@@ -49,10 +49,13 @@ export function advanceConsultation(
   directory: DirectoryVotes,
   consultation: Consultation,
 ): void {
-  const { wanted, lastPoll, hasPolled } = directory;
+  const { wanted, lastPoll, hasPolled, diskError } = directory;
   const epoch = directory.stored?.epoch ?? null;
   if (hasPolled && wanted?.isPinned === false && wanted.voters.length === 2)
     return fail(node, directory, consultation, { kind: "unguarded", reason: "two_voters" });
+  // A server that cannot write its database could not store the upload either, so the client should go elsewhere.
+  if (diskError !== null && diskError.at >= consultation.startedAt && consultation.purpose.kind === "reserve")
+    return finishReservation(node, directory, consultation, { kind: "disk_failed", code: diskError.code });
   if (epoch !== null) advanceRound(node, directory, consultation, epoch);
   if (!directory.consultations.includes(consultation)) return;
   const { round, startedAt, reachedAt, deadline } = consultation;

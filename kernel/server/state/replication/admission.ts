@@ -34,7 +34,9 @@ export type Upload = {
 export type ReservationResult =
   | ReservationStatus
   | { readonly kind: "stale_base" }
-  | { readonly kind: "stale_time" };
+  | { readonly kind: "stale_time" }
+  /** This server cannot store its own voter state. */
+  | { readonly kind: "disk_failed"; readonly code: string };
 
 /** Identifies an upload during admission, so that verification and disk results can be matched to it. */
 export type UploadTicket = number;

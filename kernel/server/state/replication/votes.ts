@@ -120,6 +120,8 @@ export type DirectoryVotes = {
   stored: VoterState | null;
   isLoading: boolean;
   loadAt: MonoMs;
+  /** The error of the latest read or write, or null if it succeeded. */
+  diskError: { readonly code: string; readonly at: MonoMs } | null;
   readonly records: Map<VPath, VoteRecord>;
   readonly activity: Map<VPath, PathActivity>;
   /** Changes that have not been written, and the responses that wait for them. */
@@ -184,6 +186,7 @@ export function openDirectoryVotes(votes: VotesState, key: string): DirectoryVot
     stored: null,
     isLoading: false,
     loadAt: 0 as MonoMs,
+    diskError: null,
     records: new Map(),
     activity: new Map(),
     unsaved: noUnsavedVotes(),
