@@ -34,6 +34,11 @@ export class SystemdSandbox {
     return sandbox;
   }
 
+  /** The host's process ID of the sandbox's systemd, whose namespaces other programs can enter. */
+  get pid(): number {
+    return this.#pid;
+  }
+
   /** Runs a shell command as root in the sandbox and returns its stdout. Throws if the command fails. */
   run(line: string, input: string | Uint8Array = ""): string {
     const args = ["-t", String(this.#pid), "-a", "sh", "-ec", line];

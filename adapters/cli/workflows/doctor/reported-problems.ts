@@ -17,6 +17,7 @@ const ASSIGNMENTS: readonly (readonly [RegExp, CheckName, readonly CheckName[]])
   [/^clock$/, "clock", []],
   [/^space in /, "space", ["space"]],
   [/^(?:disk of|frozen disk) /, "space", []],
+  [/^voters of /, "config", ["tcp", "udp", "config"]],
   [/^(?:machine id$|num-levels of )/, "config", ["config"]],
   [/^(?:(?:configuration|keys|peers)$|(?:upload-keys of|keep list of|directory) )/, "config", []],
 ];

@@ -47,6 +47,7 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
       "auto-clean": `${autoClean}`,
       ...(autoClean ? retention : {}),
       "keep-versions": `${own.keepVersions}`,
+      voters: own.voters?.toSorted(compareText).join(" ") ?? "not set",
       "enforce-download-keys": `${settings.enforceDownloadKeys.includes(key)}`,
       // A hook's arguments may contain secrets, so the page shows only whether there is one.
       ...byHookEvent((event) => (own[event] === null ? "not set" : "set")),

@@ -4,13 +4,13 @@
  * functions. `test/system/packaging/debian-package.system.ts` tests the real package under systemd.
  */
 import { execFileSync } from "node:child_process";
-import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { afterEach, beforeAll, beforeEach, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { parseShellCommands } from "../../../repo/docs/command-checker.ts";
 import { type MarkdownCode, parseMarkdown } from "../../../repo/docs/markdown-parser.ts";
 import { type RunningProcess, spawnProcess, until } from "../../../support/rig/child-processes.ts";
-import { ClusterRig } from "../../../support/rig/cluster-rig.ts";
+import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";
 import { CLIENT_PROGRAM, machineOf, SERVER_PROGRAM } from "../../../support/rig/server-config.ts";
 
 /** The only system programs on the test shell's PATH. */
@@ -23,7 +23,6 @@ const SHELL_STUBS = `
 npm() { if [ "$1" = root ]; then echo "$HOME/node_modules"; fi; }
 apt() { :; }; useradd() { :; }; kubectl() { :; }
 install() { mkdir -p "\${@:6}"; }
-runuser() { "\${@:4}"; }
 sleep() { until [[ $(cat server.log) = *'"listening"'* ]]; do kill -0 $!; command sleep 0.05; done; }
 systemctl() {
   case $1 in
@@ -81,8 +80,8 @@ function relocate(text: string): string {
     .replaceAll(/(?<= )\/(?=etc\/|srv\/|var\/)/g, `${rig.path("")}/`);
 }
 
-/** Runs commands and returns the deployed page. Waits only for the shell, because a server that it started keeps the output pipes open. */
-async function runInShell(text: string): Promise<string> {
+/** Runs commands. Waits only for the shell, because a server that it started keeps the output pipes open. */
+async function runInShell(text: string): Promise<void> {
   const env = rig.environment({ PATH: rig.path("bin") });
   const shell = spawnProcess(["bash", "-ec", `${SHELL_STUBS}${relocate(text)}`], {
     cwd: rig.path("home"),
@@ -92,7 +91,6 @@ async function runInShell(text: string): Promise<string> {
   shells.push(shell);
   await until(`this exits: ${text}`, () => shell.end() !== null, 110_000);
   expect(shell.end(), `${text}\n${shell.log()}`).toBe(0);
-  return read("srv/ciruela/site/current/index.html");
 }
 
 const read = (path: string): string => readFileSync(rig.path(path), "utf8");
@@ -104,13 +102,25 @@ test("the documented installation steps and README commands deploy a directory a
   );
   const spans = code.filter((each) => each.language === null && hasCiruelaCommand(each));
   expect(code.filter((each) => hasCiruelaCommand(each) && ![...blocks, ...spans].includes(each))).toEqual([]);
-  symlinkSync(".ssh/id_ciruela.pub", rig.path("home/id_ciruela.pub"));
-  expect(await runInShell([...blocks, ...spans].map(({ text }) => text).join("\n"))).toBe("one\n");
+  cpSync(rig.keyFile, rig.path("home/.ssh/id_ciruela"));
+  writeFileSync(rig.path("home/id_ciruela.pub"), rig.publicKey);
+  // A span that only names a command has no arguments to run it with.
+  const complete = spans.filter(({ text }) => text.split(" ").length > 2);
+  await runInShell([...blocks, ...complete].map(({ text }) => text).join("\n"));
+  expect(read("etc/ciruela/server.yaml")).toContain("mode: closed");
 
   const everyday = codeOf("README.md")
-    .filter(hasCiruelaCommand)
-    .flatMap(({ text }) => text.split("\n"));
+    .filter((each) => each.language === "sh" && hasCiruelaCommand(each))
+    .flatMap(({ text }) => text.trim().split("\n"));
   const served: string[] = [];
-  for (const line of everyday) served.push(await runInShell(line));
-  expect(served).toEqual(["two\n", "two\n", "one\n"]); // After sync, status and rollback.
+  for (const line of everyday) {
+    // Deploy twice, so that there is a version to roll back to.
+    for (const content of line.startsWith("ciruela sync") ? ["one", "two"] : [null]) {
+      writeFileTree(rig.path("home/build"), { "index.html": content ?? "" });
+      await runInShell(line);
+    }
+    const page = "srv/ciruela/site/current/index.html";
+    served.push(existsSync(rig.path(page)) ? read(page) : "nothing");
+  }
+  expect(served).toEqual(["nothing", "nothing", "two", "two", "one"]); // After init, doctor, sync, status and rollback.
 }, 240_000);
