@@ -168,6 +168,19 @@ test("two containers discover each other through the service name and replicate 
     );
 });
 
+test("the Kubernetes readiness probe succeeds on both servers once they have the data", async () => {
+  const path = server.readinessProbe?.httpGet.path;
+  const statusOf = (number: number): string =>
+    run(
+      inNetwork([
+        process.execPath,
+        "-e",
+        `fetch("http://127.0.0.${number}:24783${path}").then(({ status }) => console.log(status))`,
+      ]),
+    );
+  await until("both servers are ready", () => SERVERS.every((each) => statusOf(each) === "200\n"));
+});
+
 test("a client that cannot resolve the service name still gets confirmation from both servers", () => {
   const source = join(directory, "3/srv");
   const client = [process.execPath, "dist/adapters/cli/main.js", "sync", "--confirm", "all"];

@@ -5,6 +5,7 @@
 import {
   DIAGNOSTICS_ROUTE,
   type Diagnostics,
+  type ListedPeerDiagnostics,
   parseDiagnostics,
 } from "../../../../kernel/boundary/status/diagnostics-page.ts";
 import { asArray, asObject } from "../../../../kernel/boundary/status/json-values.ts";
@@ -32,6 +33,8 @@ export type ExaminedServer = {
   readonly status: ServerStatus | null;
   /** Null if the server's release has no such page. */
   readonly diagnostics: Diagnostics | null;
+  /** The other servers in its `peers.txt`, or null if its release does not report them all. */
+  readonly peers: readonly ListedPeerDiagnostics[] | null;
   /** The settings of each base directory. Older releases report fewer settings. */
   readonly settings: ReadonlyMap<string, Readonly<Record<string, string>>>;
   readonly release: string | null;
@@ -101,6 +104,7 @@ async function examineServer(
   const diagnostics = parseDiagnostics(await get(DIAGNOSTICS_ROUTE));
   const fetchedAt = Date.now();
   const status = await get("/status/");
+  const parsedStatus = status === null ? null : parseServerStatus(status);
   const isUp = survey.answered || diagnostics !== null || status !== null;
   const security = asObject(status?.["security"]);
   const [fingerprint] = asArray(security["keys"]);
@@ -113,8 +117,9 @@ async function examineServer(
     survey,
     isUp,
     isEntryPoint: entryPoint !== undefined,
-    status: status === null ? null : parseServerStatus(status),
+    status: parsedStatus,
     diagnostics,
+    peers: diagnostics?.peers ?? parseLegacyPeers(parsedStatus, await get("/peers/")),
     settings: new Map(settings),
     release: diagnostics?.version ?? (status === null ? null : stringFieldOf(status, "version")),
     mode: diagnostics?.mode ?? stringFieldOf(security, "mode"),
@@ -133,6 +138,18 @@ async function fetchPage(
   if (relayedBy === undefined || relayRoute === undefined) return pages.get(address, page);
   const request = printRelayRequest({ ...relayRoute.target, pages: [page], isRetry: true });
   return parseRelayResponse(await pages.get(relayRoute.relay, request), 1)?.[0]?.page ?? null;
+}
+
+/** Reconstructs the peer list of an older release from the peers that it has seen and those that it reports as silent. */
+function parseLegacyPeers(status: ServerStatus | null, page: JsonPage | null): ExaminedServer["peers"] {
+  if (status === null || status.silent === null || page === null) return null;
+  const silent = status.silent.map(({ addr, name }) => ({ addr, name, machine_id: null, silent_ms: null }));
+  const seen = Object.entries(page).flatMap(([machine, row]) => {
+    const addr = stringFieldOf(asObject(row), "addr");
+    if (addr === null || silent.some((each) => each.addr === addr)) return [];
+    return [{ addr, name: stringFieldOf(asObject(row), "name") ?? addr, machine_id: machine, silent_ms: 0 }];
+  });
+  return [...seen, ...silent];
 }
 
 /** Reads the three settings that the `/configs/` page of every release has. */
@@ -159,9 +176,7 @@ async function tryConnection(address: Address): Promise<ExaminedServer["connectE
 /** Gives each server that did not report a host name its name in `peers.txt`, and makes all names unique. */
 function withDisplayNames(examined: readonly ExaminedServer[]): readonly ExaminedServer[] {
   const listedAs = new Map(
-    examined.flatMap(({ diagnostics, status }) =>
-      (diagnostics?.peers ?? status?.silent ?? []).map(({ addr, name }) => [addr, name] as const),
-    ),
+    examined.flatMap(({ peers }) => (peers ?? []).map(({ addr, name }) => [addr, name] as const)),
   );
   const servers = examined.map((server) => ({ ...server, name: listedAs.get(server.name) ?? server.name }));
   const counts = new Map<string, number>();

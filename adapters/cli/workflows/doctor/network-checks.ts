@@ -89,7 +89,7 @@ function findUnexaminedPeers(
 ): readonly { readonly name: string }[] {
   const known = new Set(servers.flatMap(identitiesOf));
   const peers = servers
-    .flatMap(({ diagnostics }) => diagnostics?.peers ?? [])
+    .flatMap(({ peers: listed }) => listed ?? [])
     .filter(({ addr, machine_id: machine }) => !known.has(addr) && !known.has(machine ?? ""))
     .filter(({ silent_ms: silentMs }) => includesSilent || (silentMs !== null && silentMs < RECENT_MS));
   return [...new Set(peers.map(({ name }) => name))].map((name) => ({ name }));
@@ -134,7 +134,7 @@ function explainUnreachable(server: ExaminedServer): { readonly cause: string; r
 
 export function checkUdp({ up }: ClusterFacts): CheckResult {
   if (up.length < 2) return skipped("only one server responded");
-  if (up.every(({ diagnostics, status }) => diagnostics === null && (status?.silent ?? null) === null))
+  if (up.every(({ peers }) => peers === null))
     return skipped("this release of the servers does not report gossip");
   const findings: Finding[] = [];
   // Blame the server that is part of the most broken links, and repeat with the links that remain.
@@ -159,11 +159,15 @@ function describeSilence(suspect: ExaminedServer, links: readonly BrokenLink[]):
       : senders.length === 0
         ? `no UDP traffic from ${name} reaches ${namesOf(others)}`
         : `UDP traffic is blocked between ${name} and ${namesOf(others)}`;
+  // 0.6.12 does not report its peer list, so a missing entry there looks the same as a closed port.
+  const unknown = others.filter(({ peers }) => peers === null);
+  const listing =
+    unknown.length === 0 ? "" : `, and check that peers.txt on ${namesOf(unknown)} lists ${name}`;
   const where = others.length > 1 ? name : "both servers";
   return failure(
     [suspect, ...others],
     message,
-    `open UDP port ${portOf(suspect)} on ${where}, in both directions`,
+    `open UDP port ${portOf(suspect)} on ${where}, in both directions${listing}`,
   );
 }
 

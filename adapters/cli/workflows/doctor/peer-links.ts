@@ -23,10 +23,9 @@ export function findBrokenLinks(up: readonly ExaminedServer[]): BrokenLinks {
   const silent: BrokenLink[] = [];
   const listedBy = new Map<ExaminedServer, ReadonlySet<ExaminedServer>>();
   for (const receiver of servers) {
-    const { diagnostics, status } = receiver;
+    const { peers, status } = receiver;
+    if (peers === null) continue;
     const silentAddresses = new Set(status?.silent?.map(({ addr }) => addr));
-    const peers =
-      diagnostics?.peers ?? [...silentAddresses].map((addr) => ({ addr, machine_id: null, silent_ms: null }));
     const isSmall = peers.length <= DEFAULT_LIMITS.gossipFanout;
     const listed = new Set<ExaminedServer>();
     for (const { addr, machine_id: machine, silent_ms: silentMs } of peers) {
@@ -36,7 +35,6 @@ export function findBrokenLinks(up: readonly ExaminedServer[]): BrokenLinks {
       if (silentMs === null || silentAddresses.has(addr) || (isSmall && silentMs > SMALL_CLUSTER_SILENCE_MS))
         silent.push({ receiver, sender });
     }
-    if (diagnostics === null) continue;
     listedBy.set(receiver, listed);
     for (const sender of servers)
       if (sender !== receiver && !listed.has(sender)) unlisted.push({ receiver, sender });

@@ -59,7 +59,12 @@ test("every documented endpoint besides /status/ exists and returns only documen
   for (const [names, fields] of rows)
     for (const name of names) {
       const page = (await rig.page(2, name.replace("BASE", "site").replace("PATH", "site/v1"))) as object;
-      for (const entry of Object.values(page))
+      // This page is one object, whose `directories` field has the rows.
+      const entries =
+        name === "/diagnostics/"
+          ? [page, ...Object.values((page as { directories: object }).directories)]
+          : Object.values(page);
+      for (const entry of entries)
         if (
           typeof entry === "object" &&
           entry !== null &&

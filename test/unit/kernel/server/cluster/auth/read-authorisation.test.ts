@@ -164,6 +164,19 @@ test("filters server-wide pages down to the directories that the user may read",
     expect(authorisePageRequest(node, userProof(TEAM), target)).toBeNull();
 });
 
+test("`/diagnostics/` shows a user only the directories that the user may read or deploy to, with their valid keys", () => {
+  const { node } = serverWithKeys();
+  const directoriesFor = (proof: AuthProof): unknown => {
+    const target = authorisePageRequest(node, proof, "/diagnostics/");
+    return target === null ? null : (statusPage(node, target) as { directories: unknown }).directories;
+  };
+  const directory = expect.objectContaining({ deploy_keys: [MASTER, TEAM, UNEXPIRED] });
+  expect(directoriesFor(userProof(TEAM))).toEqual({ secret: directory, site: directory });
+  expect(directoriesFor(userProof(READER))).toEqual({ secret: directory });
+  for (const each of [UNKNOWN_KEY, EXPIRED, RETIRED]) expect(directoriesFor(userProof(each))).toBeNull();
+  expect(authorisePageRequest(node, userProof(READER), "/diagnostics/?only=other")).toBeNull();
+});
+
 test("hides other servers' directories from a user unless those servers grant read access", () => {
   const rig = serverWithKeys("open");
   const paths = ["site", "shared", "hidden"].map((each) => `/${each}/a` as VPath);
