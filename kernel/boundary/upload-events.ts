@@ -232,8 +232,12 @@ export type MajorityNotice =
   | { readonly kind: "uncounted" };
 
 export type UploadProgress = {
-  /** Bytes of block data that servers have fetched from us. */
+  /** Bytes of block data that servers have fetched from us, before compression. */
   readonly bytes: number;
+  /** The size of the blocks that servers have requested, whole or as deltas. Each block counts once. */
+  readonly changedBytes?: number;
+  /** The index, block and delta data that we have sent, after compression. */
+  readonly sentBytes?: number;
   readonly bytesTotal: number;
   readonly accepted: readonly Address[];
   readonly received: readonly string[];

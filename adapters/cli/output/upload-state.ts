@@ -20,6 +20,8 @@ export type UploadStatus = {
   readonly image: ImageId;
   bytes: number;
   bytesTotal: number;
+  changedBytes: number;
+  sentBytes: number;
   /** Percentage of the image's new data that has reached at least one server, or null if that is not known yet. */
   held: number | null;
   bytesPerSecond: number;
@@ -134,6 +136,8 @@ export function applyReport(state: OutputState, report: UploaderReport): UploadS
     case "finished":
       upload.bytes = report.bytes;
       upload.bytesTotal = report.bytesTotal;
+      upload.changedBytes = report.changedBytes ?? 0;
+      upload.sentBytes = report.sentBytes ?? 0;
       upload.held = report.held ?? null;
       upload.bytesPerSecond = report.bytesPerSecond;
       upload.remainingMs = report.remainingMs;
@@ -175,6 +179,8 @@ function getOrCreateUpload(
     path,
     image,
     bytes: 0,
+    changedBytes: 0,
+    sentBytes: 0,
     bytesTotal: state.sizes.get(image) ?? 0,
     held: null,
     bytesPerSecond: 0,

@@ -338,6 +338,8 @@ export type UploadTransfer = {
   servedBytes: number;
   /** Total size of the index and file data sent to servers, after compression. */
   sentBytes: number;
+  /** A bitmap of the blocks that servers have requested, and their total size. */
+  readonly changed: { blocks: Uint8Array; bytes: number };
   readonly meter: ThroughputMeter;
   safe: boolean;
   /**

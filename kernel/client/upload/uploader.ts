@@ -249,6 +249,7 @@ function newTransfer(
     percent: null,
     servedBytes: 0,
     sentBytes: 0,
+    changed: { blocks: new Uint8Array(0), bytes: 0 },
     meter: createThroughputMeter(),
     safe: false,
     hasLostBlock: false,

@@ -119,10 +119,14 @@ function reportToJson(report: PrintableReport, publicKeys: readonly string[]): J
         waitingFor,
         held: percent = null,
         unmet: _,
+        changedBytes = 0,
+        sentBytes = 0,
         ...rest
       } = report;
       const measured = {
         bytes_total: bytesTotal,
+        changed_bytes: changedBytes,
+        sent_bytes: sentBytes,
         percent,
         bytes_per_second: rate,
         remaining_ms: remainingMs,
@@ -227,6 +231,7 @@ function buildResult(
     partial: status !== EXIT.ok && uploads.some((upload) => upload.finished?.ok === true),
     elapsed_ms: elapsedMs,
     bytes: uploads.reduce((sum, { bytes }) => sum + bytes, 0),
+    sent_bytes: uploads.reduce((sum, { sentBytes }) => sum + sentBytes, 0),
     ...(only === null ? {} : { cluster: only.cluster, path: only.path, image: only.image }),
     ...(status !== EXIT.ok && only?.finished
       ? { reason: only.finished.why, message: formatUploadFailure(only) }
@@ -245,6 +250,9 @@ function uploadToJson(upload: UploadStatus): NestedJsonFields<"upload"> {
     reason: finished?.why ?? "unfinished",
     ...(finished?.outcome === undefined ? {} : { outcome: finished.outcome.kind }),
     bytes,
+    bytes_total: upload.bytesTotal,
+    changed_bytes: upload.changedBytes,
+    sent_bytes: upload.sentBytes,
     accepted,
     rejected: Object.fromEntries(upload.rejected),
     aborted: Object.fromEntries(upload.aborted),

@@ -7,6 +7,7 @@ import { createOutputState, applyReport, shouldPrintOnce } from "../upload-state
 import type { Output } from "../sync-writer.ts";
 import {
   formatClockSkewWarning,
+  formatUploadName,
   formatUploadResult,
   formatHookFailure,
   formatInterruption,
@@ -31,6 +32,7 @@ import {
   formatMembershipChange,
   formatWaitingLines,
 } from "../notices/waiting-messages.ts";
+import { describeTraffic } from "../notices/traffic-summary.ts";
 
 export type LineReporterOptions = {
   readonly version: string;
@@ -101,6 +103,8 @@ export function createLineReporter({
           return;
         case "finished": {
           if (upload === null) return;
+          const traffic = report.ok ? describeTraffic(upload) : null;
+          if (traffic !== null) print(`Traffic of ${formatUploadName(upload)}: ${traffic}`);
           print(formatUploadResult(upload));
           for (const line of formatMissingServers(upload)) print(line);
           if (isOutcomeUnknown(report)) print(`note: ${UNKNOWN_OUTCOME_TEXT}`);

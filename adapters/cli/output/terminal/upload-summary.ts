@@ -21,6 +21,7 @@ import { describeLiveVersion } from "./live-version.ts";
 import { followUpAdvice, describeSuccess, type ReleaseOperation } from "./operation-messages.ts";
 import { createServerNames, type NamedServer, type ServerNames } from "./server-names.ts";
 import { describeMissingServer, type SurveyedServer, describeUnusualOutage } from "./server-state.ts";
+import { describeTraffic } from "../notices/traffic-summary.ts";
 
 /** Maximum number of servers listed one per row. In a larger cluster, servers in the same state share a row. */
 export const SERVER_ROWS_MAX = 10;
@@ -193,7 +194,7 @@ function describeDeployment(upload: UploadStatus, elapsedMs: number, context: Up
   const result = `on ${coverageOf(upload)} in ${formatDuration(elapsedMs)}`;
   if (operation !== null) return `${describeSuccess(operation)} ${result}.`;
   const sent = upload.bytes === 0 ? "nothing new to upload" : `${formatBytes(upload.bytes)} uploaded`;
-  return `Deployed ${id} to ${label} ${result} (${sent}).`;
+  return `Deployed ${id} to ${label} ${result} (${describeTraffic(upload) ?? sent}).`;
 }
 
 function describeFailure(

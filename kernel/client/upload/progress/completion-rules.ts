@@ -114,6 +114,8 @@ export function transferProgressOf(state: UploaderState, transfer: UploadTransfe
   const majority = majorityNoticeOf(state, transfer, servers.missing);
   return {
     bytes: transfer.servedBytes,
+    changedBytes: transfer.changed.bytes,
+    sentBytes: transfer.sentBytes,
     bytesTotal,
     accepted: [...transfer.accepted],
     received: [...transfer.receipts.values()],

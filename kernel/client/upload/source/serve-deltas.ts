@@ -12,6 +12,7 @@ import { rangeBytesMaxOf, responseBytesOf, summaryFormatOf } from "../../../core
 import type { PackedIndex } from "../../../core/index/packed.ts";
 import type { ConnId } from "../../../core/model/ids.ts";
 import type { DeltaRequest, Response } from "../../../core/wire/messages/message-types.ts";
+import { countChangedBlocks } from "../progress/changed-bytes.ts";
 import type { UploaderOperation, UploaderState, UploadSource } from "../state.ts";
 import { locateInSource } from "./block-lookup.ts";
 import { sendUploaderResponse } from "./send-response.ts";
@@ -29,6 +30,12 @@ export function serveDeltaRequest(
   const index = source?.index ?? null;
   const ranges = source === undefined || index === null ? null : locateInFiles(source, index, message);
   if (source === undefined || ranges === null) return sendUploaderResponse(state, conn, id, UNREADABLE, out);
+  countChangedBlocks(
+    state,
+    source,
+    conn,
+    message.ranges.map(({ block }) => block),
+  );
   const format = summaryFormatOf(message);
   const { root } = source;
   const request: DiskRequest =

@@ -25,6 +25,7 @@ import {
 import { findSourceBlock, locateInSource } from "./block-lookup.ts";
 import { emitReport, type UploadSource, type UploaderState, type UploaderOperation } from "../state.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
+import { countChangedBlocks } from "../progress/changed-bytes.ts";
 import { serveChecksums } from "./checksums.ts";
 import { serveDeltaRequest } from "./serve-deltas.ts";
 import { sendUploaderResponse } from "./send-response.ts";
@@ -101,6 +102,7 @@ function serveBlocks(
   const locations = locateBlocks(source, index, blocks);
   if (locations === null)
     return sendUploaderResponse(state, conn, id, { type: "Error", text: "CantReadBlock" }, out);
+  countChangedBlocks(state, source, conn, blocks);
   const hashes = hashesOfBlocks(index, blocks);
   out.push({
     kind: "disk",
@@ -191,7 +193,9 @@ function readBlock(
     (each) => findSourceBlock(each, hash, hint) >= 0 && !tried.includes(each),
   );
   if (source === undefined || source.index === null) return false;
-  const location = locateInSource(source, source.index, findSourceBlock(source, hash, hint));
+  const block = findSourceBlock(source, hash, hint);
+  countChangedBlocks(state, source, pending.conn, [block]);
+  const location = locateInSource(source, source.index, block);
   assert(location !== null, "a source can locate every block in its table");
   out.push({
     kind: "disk",

@@ -1,7 +1,11 @@
 /** Fuzz targets for the decoders of WebSocket frames and gossip datagrams. */
 import { decodeFrame, encodeFrame } from "../../../../kernel/core/wire/messages/frame-codec.ts";
 import { decodePacket, encodePacket } from "../../../../kernel/core/wire/packets/packet-codec.ts";
-import type { Request } from "../../../../kernel/core/wire/messages/message-types.ts";
+import type {
+  Message,
+  Request,
+  ResponseMessage,
+} from "../../../../kernel/core/wire/messages/message-types.ts";
 import type { FuzzTarget } from "../engine.ts";
 import {
   CBOR_CODES,
@@ -24,15 +28,27 @@ const FRAME_CODES = new Set([
 ]);
 const PACKET_CODES = new Set([...CBOR_CODES, "packet_too_large", "bad_field", "unknown_message"]);
 const FILES = ["kernel/core/wire/cbor/"];
+const STREAM = Uint8Array.of(1, 2, 3);
+const ENCODING = { heldMs: 7, decompressedBytes: 1_000 };
+const COMPRESSION_MESSAGES: readonly Message[] = [
+  {
+    kind: "response",
+    id: 1,
+    response: { type: "GetBlocks", given: Uint8Array.of(1), data: STREAM },
+    encoding: ENCODING,
+  },
+  { kind: "response", id: 2, response: { type: "GetIndex", data: STREAM }, encoding: ENCODING },
+  { kind: "notification", notification: { type: "Compression", level: 2 } },
+];
 
 export const frames: FuzzTarget = {
   name: "frames",
   about: "decodeFrame: returns a message or an error code, with the ID if it is readable, and round-trips",
-  files: [...FILES, "kernel/core/wire/messages/frame-codec.ts"],
+  files: [...FILES, "kernel/core/wire/messages/frame-codec.ts", "kernel/core/wire/compression.ts"],
   msPerMiB: 50,
   seeds() {
     const { messages } = readTestVectors("wire.json") as { messages: readonly { hex: string }[] };
-    return messages.map(({ hex }) => hexBytes(hex));
+    return [...messages.map(({ hex }) => hexBytes(hex)), ...COMPRESSION_MESSAGES.map(encodeFrame)];
   },
   mutate: mutateCbor(
     [
@@ -67,7 +83,19 @@ export const frames: FuzzTarget = {
         "keep_list_hash",
         "machine_id",
       ],
-      ["hostname", "forwarded", "reason", "ssh-ed25519", "ssh-rsa", "GetTimes", "from"],
+      [
+        "hostname",
+        "forwarded",
+        "reason",
+        "ssh-ed25519",
+        "ssh-rsa",
+        "GetTimes",
+        "from",
+        "Compression",
+        "level",
+        "length",
+        "held",
+      ],
       ["GetAnchors", "GetPieceSums", "GetPieces", "ranges", "size", "limit"],
     ),
   ),
@@ -79,6 +107,7 @@ export const frames: FuzzTarget = {
     }
     const { message } = decoded;
     if (message.kind === "request") checkRequestFields(message.request);
+    if (message.kind === "response") checkDeclaredLength(message);
     const encoded = encodeFrame(message);
     const again = decodeFrame(encoded);
     assertInvariant(again.ok, "an encoded message can be decoded");
@@ -111,6 +140,17 @@ function checkRequestFields(request: Request): void {
   assertInvariant(request.signatures.length <= 16, "a request has at most 16 signatures");
   for (const signature of request.signatures)
     assertInvariant(signature.length === 64, "a signature is 64 bytes");
+}
+
+/** Checks that the decoder limits how much memory a compressed response can make us allocate. */
+function checkDeclaredLength({ response, encoding }: ResponseMessage): void {
+  const length = encoding?.decompressedBytes ?? null;
+  if (length === null) return;
+  const mibMax = response.type.startsWith("GetIndex") ? 101 : 1;
+  assertInvariant(
+    Number.isInteger(length) && length > 0 && length <= mibMax * 2 ** 20,
+    "a declared length is bounded",
+  );
 }
 
 export const gossip: FuzzTarget = {
