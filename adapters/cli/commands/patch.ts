@@ -41,6 +41,7 @@ import {
   OLD_IMAGE_OPTION,
   optional,
   PLAIN_OPTION,
+  EXCLUDE_OPTION,
   REDO_OPTION,
   type OptionSpec,
   TRUSTED_BASE_OPTION,
@@ -83,6 +84,7 @@ import {
   createTemporaryDirectory,
   formatTemporaryFileError,
 } from "../workflows/local/temporary-directory.ts";
+import { createTreeFilters, type TreeFilterFactory } from "../workflows/local/tree-filter.ts";
 import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../workflows/trust/trusted-keys.ts";
 import { areAllServersLegacy, copyFromVersion } from "../workflows/upload/legacy-block-prefetch.ts";
 import { UnstageablePath } from "../workflows/update/staged-paths.ts";
@@ -98,6 +100,7 @@ type PatchRun = {
   readonly reporter: Reporter;
   readonly changes: readonly PatchChange[];
   readonly trust: TrustPolicy;
+  readonly filterTree: TreeFilterFactory;
   expanded: ExpandedPatch;
   /** The number of the current scan of the local files. A scan is repeated if a file changes during it. */
   scans: number;
@@ -122,6 +125,7 @@ const OPTIONS = {
   ...ONE_CLUSTER_OPTIONS,
   written: CHANGE_OPTIONS,
   changesFile: optional("--changes <FILE>", "read more changes from FILE, or from stdin if FILE is -"),
+  exclude: EXCLUDE_OPTION,
   redo: REDO_OPTION,
   withoutMajority: WITHOUT_MAJORITY_OPTION,
   oldImage: OLD_IMAGE_OPTION,
@@ -181,11 +185,13 @@ async function patch(
 ): Promise<number> {
   const changes = await loadChanges(command);
   if (typeof changes === "string") return reporter.fail("usage", changes, SYSEXIT.usage);
-  const first = await expandPatch(changes);
+  const filterTree = createTreeFilters(command, reporter);
+  const first = await expandPatch(changes, undefined, filterTree);
   if (!first.ok) return reporter.fail("source", first.detail, SYSEXIT.noInput);
   const trust = await loadTrustPolicy(command, command.path, keys);
   if (!trust.ok) return reporter.fail("keys", trust.detail, SYSEXIT.config);
   const run: PatchRun = {
+    filterTree,
     command,
     reporter,
     changes,
@@ -269,7 +275,7 @@ async function stagePatch(run: PatchRun, base: BaseVersion): Promise<PreparedCha
     // A local file changed while it was being copied.
     const message = await awaitRescan(staged.value, run.scans++, reporter);
     if (message !== null) return fail("source_changed", message, SYSEXIT.local);
-    const rescanned = await expandPatch(run.changes, expanded);
+    const rescanned = await expandPatch(run.changes, expanded, run.filterTree);
     if (!rescanned.ok) return fail("source", rescanned.detail, SYSEXIT.noInput);
     run.expanded = rescanned.value;
     return { kind: "retry" };

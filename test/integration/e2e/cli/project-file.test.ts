@@ -1,6 +1,6 @@
 /** Runs `ciruela init`, and commands without a host, against a closed cluster: directly and through an HTTP proxy. */
 import { spawn } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
@@ -101,6 +101,20 @@ test("the project file cannot override a remembered fingerprint", async () => {
   });
   expect(ended.status).not.toBe(0);
   expect(readFileSync(join(XDG_CONFIG_HOME, "ciruela/known_clusters"), "utf8")).toBe(remembered);
+});
+
+test("sync and patch leave out the same excluded files", async () => {
+  const files = ["build", "more"].flatMap((top) =>
+    [".env", "a.map", "b", "c"].map((name) => `${top}/${name}`),
+  );
+  writeFileTree(project, {
+    ".ciruelaignore": "*.map\r\n",
+    ...Object.fromEntries(files.map((name) => [name, ""])),
+  });
+  for (const command of [["sync"], ["patch", "--put", "more:/more"]])
+    expect(await run([...command, "--exclude", "b"])).toMatchObject({ status: 0 });
+  const deployed = readdirSync(join(rig.rootOf(2), "current"), { recursive: true, encoding: "utf8" });
+  expect(deployed.toSorted()).toEqual(["c", "index.html", "more", "more/c"]);
 });
 
 test("sync succeeds and names the first host of the target when that server is down", async () => {
