@@ -55,7 +55,9 @@ const CHARACTERS_PER_CHUNK = 8192; // `fromCharCode` takes one argument per char
 export function byteString(bytes: Uint8Array): ByteString {
   let text = "";
   for (let at = 0; at < bytes.length; at += CHARACTERS_PER_CHUNK) {
-    const chunk: ArrayLike<number> = bytes.subarray(at, at + CHARACTERS_PER_CHUNK);
+    // Most inputs are short names, for which creating a view would cost as much as the conversion.
+    const chunk: ArrayLike<number> =
+      bytes.length <= CHARACTERS_PER_CHUNK ? bytes : bytes.subarray(at, at + CHARACTERS_PER_CHUNK);
     // `apply` is faster than spreading, which would use an iterator.
     text += String.fromCharCode.apply(null, chunk as number[]);
   }

@@ -122,7 +122,8 @@ export function mergeAdjacentRanges(blocks: BlockRanges): BlockRanges {
   const offsets: number[] = [];
   const lengths: number[] = [];
   let end = -1;
-  for (const [at, file] of blocks.files.entries()) {
+  for (let at = 0; at < blocks.files.length; at++) {
+    const file = blocks.files[at] as ByteString;
     const offset = blocks.offsets[at] ?? 0;
     const length = blocks.lengths[at] ?? 0;
     if (offset === end && file === files.at(-1)) lengths.push((lengths.pop() ?? 0) + length);

@@ -8,6 +8,7 @@ import {
   type FilePart,
   FsFailure,
   type Handle,
+  parseFileName,
   type StorageRoutine,
 } from "../io/syscall-types.ts";
 import {
@@ -71,14 +72,15 @@ function groupByDirectory(request: DiskRequest<"write_blocks">): readonly Direct
   const groups: DirectoryBatch[] = [];
   let directory: string | null = null;
   let end = 0;
-  for (const [at, file] of files.entries()) {
+  for (let at = 0; at < files.length; at++) {
+    const file = files[at] as ByteString;
     const slash = file.lastIndexOf("/");
     const parentPath = file.slice(0, slash);
     if (parentPath !== directory) groups.push({ folders: partsOfPath(parentPath as ByteString), parts: [] });
     directory = parentPath;
     const block = bytes.subarray(end, (end += lengths[at] ?? 0));
-    const [name] = partsOfPath(file.slice(slash) as ByteString);
-    if (name === undefined) refuse("block_hash_mismatch", "no name");
+    const name = parseFileName(file.slice(slash + 1) as ByteString);
+    if (name === null) refuse("block_hash_mismatch", "no name");
     groups.at(-1)?.parts.push({ name, offset: offsets[at] ?? 0, bytes: block });
   }
   return groups;
