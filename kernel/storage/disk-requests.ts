@@ -292,7 +292,7 @@ type DiskRequestFields = {
     wall: UnixMs;
     comeback?: RestoreSource;
     inherited?: InheritedEntries;
-    verifiedCache?: "trust";
+    verifiedCache?: VerifiedCacheMode;
     copyBytesMax?: number;
   };
   /** Finalises, syncs and verifies a stage, switches it into place, and renames the upload record to the state file. */
@@ -311,8 +311,8 @@ type DiskRequestFields = {
      * ages (`descent`).
      */
     inherited?: InheritedEntries;
-    /** If set, linked files with a record in the verified-file cache are not read, and new files get a record. */
-    verifiedCache?: "trust";
+    /** How to use the verified-file cache for linked files. If this is set, new files get a record. */
+    verifiedCache?: VerifiedCacheMode;
     /** Disk space in bytes that is reserved for replacing hard links with copies. */
     copyBytesMax?: number;
     /** Set if `ready_stage` has finalised the stage and nothing has modified it since. */

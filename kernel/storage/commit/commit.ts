@@ -241,13 +241,11 @@ function* finaliseNamedStage(
   const before = yield* openPreviousDirectory(base, imageName(name));
   const hidden = comeback === undefined ? null : hiddenTreesOf(base, name, comeback);
   // A restore links files that it may not have read, so they must not be recorded as verified.
-  const usesCache = request.verifiedCache !== undefined && hidden === null;
+  const cache = hidden === null ? (request.verifiedCache ?? null) : null;
   try {
     const times = timesAfter(before === null ? 0 : (yield* stat(before)).modified);
     const descent = yield* using(openDirectory(base, stageDirectory), (dir) =>
-      apart(
-        finaliseStage(dir, index, { times, before, largeBytes, hidden, inherited, usesCache, copyBytesMax }),
-      ),
+      apart(finaliseStage(dir, index, { times, before, largeBytes, hidden, inherited, cache, copyBytesMax })),
     );
     return descent === null ? {} : { descent };
   } catch (failure) {

@@ -21,6 +21,8 @@ import { acceptSharedFile, assignNewFileTime, type FileTimes } from "./file-time
 
 /** The parts of the commit's state that the batches update. `sync-tree.ts` describes most of the fields. */
 export type BatchFinaliseState = {
+  /** False if linked files must be read even if the cache has a record of them. */
+  readonly trustsCache: boolean;
   readonly settled: Uint8Array;
   readonly files: Set<number>;
   readonly written: Uint32Array;
@@ -70,7 +72,7 @@ function* finaliseBatch(
         ms: assignNewFileTime(times, old),
         size: file.size,
       });
-    } else if (file.links > 1 && file.isVerified && acceptSharedFile(times, file, old)) {
+    } else if (state.trustsCache && file.links > 1 && file.isVerified && acceptSharedFile(times, file, old)) {
       state.settled[entry] = 1;
       if (file.identity !== old?.identity) state.renewed.add(entry);
     }

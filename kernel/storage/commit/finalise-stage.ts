@@ -46,6 +46,7 @@ import {
   modeOf,
   rootDirectoryOf,
 } from "../io/index-directories.ts";
+import type { VerifiedCacheMode } from "../reuse/verified-files.ts";
 import { refuse } from "../io/storage-error.ts";
 import { allocatedBytes } from "../staging/stage-size.ts";
 import { type BatchFinaliseState, finaliseInBatches } from "./finalise-batches.ts";
@@ -72,8 +73,8 @@ type FinaliseOptions = {
    * version.
    */
   readonly inherited: InheritedEntries | null;
-  /** True if the commit uses the verified-file cache, and handles files in batches. */
-  readonly usesCache: boolean;
+  /** How the commit uses the verified-file cache. If it does, it also handles files in batches. */
+  readonly cache: VerifiedCacheMode | null;
   /** Disk space in bytes that is reserved for replacing hard links with copies. */
   readonly copyBytesMax: number;
 };
@@ -94,7 +95,8 @@ export function* finaliseStage(
   settled.set(inherited?.settled ?? []);
   const state: FinaliseState = {
     settled,
-    usesCache: options?.usesCache === true,
+    usesCache: options !== null && options.cache !== null,
+    trustsCache: options?.cache === "trust",
     renewed: new Set(),
     index,
     hidden,

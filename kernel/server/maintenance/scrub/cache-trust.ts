@@ -2,9 +2,9 @@
  * Decides whether a download may skip reading files that the verified-file cache vouches for
  * (`kernel/storage/reuse/verified-files.ts`).
  *
- * The cache detects writes but not bit rot. A download therefore reads every file that it links whenever there is a
- * reason to suspect one. Its commit can always trust the cache, because the preparation has just renewed or removed the
- * records.
+ * The cache detects writes but not bit rot, so every linked file is still read once in two cases: while the stage is
+ * prepared if there is a reason to suspect damage, and just before a `check` hook, which might otherwise reject a valid
+ * version. A commit can always trust the cache, because an earlier step has renewed or removed any doubtful record.
  */
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
@@ -13,11 +13,18 @@ import { PAGE_BYTES } from "../../../storage/staging/stage-size.ts";
 import type { NodeState } from "../../state/node-state.ts";
 
 /** Extends a download's disk request with the way in which it may use the cache. */
-export function withVerifiedCache(node: NodeState, download: Download, request: DiskRequest): DiskRequest {
+export function withVerifiedCache(
+  node: NodeState,
+  download: Download,
+  request: DiskRequest,
+  hasCheckHook: boolean,
+): DiskRequest {
   if (request.kind !== "prepare_stage" && request.kind !== "ready_stage" && request.kind !== "commit")
     return request;
   if (!usesVerifiedCache(node, download)) return request;
-  if (request.kind !== "prepare_stage") return { ...request, verifiedCache: "trust" };
+  if (request.kind === "commit") return { ...request, verifiedCache: "trust" };
+  if (request.kind === "ready_stage")
+    return { ...request, verifiedCache: hasCheckHook ? "refresh" : "trust" };
   return { ...request, verifiedCache: isSuspect(node, download, request) ? "refresh" : "trust" };
 }
 

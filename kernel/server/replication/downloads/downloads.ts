@@ -44,7 +44,7 @@ import { broadcastChange } from "../../../gossip/rounds.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import { withRetainedTree } from "../../releases/history/restore.ts";
-import { queueCheckHook } from "../../releases/hooks/persistent-state.ts";
+import { hookSettingsAt, queueCheckHook } from "../../releases/hooks/persistent-state.ts";
 import { watchersOf } from "../../../gossip/peer-activity.ts";
 import {
   type Address,
@@ -373,7 +373,13 @@ export function applyDownloadActions(node: NodeState, actions: readonly Download
       case "disk": {
         const { path, pending } = each.download;
         const sourced = withSpareTree(node, each.download, withRetainedTree(node, path, each.request));
-        const request = withSpaceLimit(node, each.download, withVerifiedCache(node, each.download, sourced));
+        const cached = withVerifiedCache(
+          node,
+          each.download,
+          sourced,
+          hookSettingsAt(node, path).check !== null,
+        );
+        const request = withSpaceLimit(node, each.download, cached);
         cacheWrittenBlocks(node.downloads.recent, each.download, request);
         requestDisk(node, { kind: "fetch", path, stage: pending.stage, purpose: each.purpose }, request);
         if (each.purpose.kind === "commit") setPathActivity(node.catalog, path, "committing");
