@@ -85,7 +85,7 @@ type Conn<Tag> = {
   readonly compression: ConnCompression;
 };
 
-type DialBackoff = { count: number; until: MonoMs };
+type DialBackoff = { count: number; failedAt: MonoMs; until: MonoMs };
 
 export type ConnectionTable<Tag> = {
   readonly limits: Limits;
@@ -155,10 +155,10 @@ export function mayDial<Tag>(table: ConnectionTable<Tag>, address: Address, now:
   return now >= (table.failures.get(address)?.until ?? 0);
 }
 
-/** Ends the current backoff of an address, so that the next request dials it at once. */
-export function allowRedial<Tag>(table: ConnectionTable<Tag>, address: Address): void {
+/** Shortens the current backoff of an address to `backoffMs`. */
+export function shortenBackoff<Tag>(table: ConnectionTable<Tag>, address: Address, backoffMs: number): void {
   const backoff = table.failures.get(address);
-  if (backoff !== undefined) backoff.until = 0 as MonoMs;
+  if (backoff !== undefined) backoff.until = Math.min(backoff.until, backoff.failedAt + backoffMs) as MonoMs;
 }
 
 export function handleConnOpened<Tag>(
@@ -368,7 +368,7 @@ function countFailure<Tag>(table: ConnectionTable<Tag>, address: Address, now: M
   const count = (table.failures.get(address)?.count ?? 0) + 1;
   const { retryMs, retryMsMax } = table.limits;
   const until = (now + Math.min(retryMsMax, retryMs * count)) as MonoMs;
-  setNewest(table.failures, address, { count, until }, FAILURES_MAX);
+  setNewest(table.failures, address, { count, failedAt: now, until }, FAILURES_MAX);
 }
 
 function newConn<Tag>(address: Address, side: ConnSide, open: boolean, openedAt: MonoMs): Conn<Tag> {

@@ -9,17 +9,18 @@ import type { Address, MachineId, MonoMs, VPath } from "../../../core/model/ids.
 import type { VoteOperation, VoteResponse } from "../../../core/wire/messages/vote-types.ts";
 import { VOTE_ID_BYTES } from "../../../core/wire/vote-codec.ts";
 import {
-  allowRedial,
   connectionTo,
   connSupports,
   isConnOpen,
   sendRpcRequest,
+  shortenBackoff,
 } from "../../../rpc/connections.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryVotes, Round, RoundReply, VoteTarget } from "../../state/replication/votes.ts";
 
 /** The error with which a server responds if the directory is not configured there. */
 export const NOT_SERVED = "no_config";
+const REDIAL_DELAY_MS = 200;
 
 export function startRound(
   node: NodeState,
@@ -40,9 +41,9 @@ export function startRound(
   return round;
 }
 
-/** Dials without the usual backoff, because a voter that has just returned may be needed for a majority. */
+/** Dials after a short backoff, because a voter that has just returned may be needed for a majority. */
 function dial(node: NodeState, address: Address): RoundReply {
-  allowRedial(node.connections, address);
+  shortenBackoff(node.connections, address, REDIAL_DELAY_MS);
   const conn = connectionTo(node.connections, address, node.now.mono, node.effects);
   return conn === null ? { kind: "failed" } : { kind: "dialling", conn };
 }
