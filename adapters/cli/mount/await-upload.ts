@@ -1,6 +1,6 @@
 /** Lets the mount process find out whether the upload of an interrupted commit reached the servers. */
 import { setTimeout } from "node:timers/promises";
-import { isServedByHalf } from "../../../kernel/client/upload/replace-outcome.ts";
+import { isServedByMajority } from "../../../kernel/client/upload/replace-outcome.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { UploadLog } from "../../mount/commit/upload-log.ts";
 import { type VersionPollOptions, createVersionPoller } from "../workflows/read/poll-version.ts";
@@ -15,7 +15,7 @@ const POLL_TIMEOUT_MS = 120_000;
 const NO_RESPONSE = { kind: "silent" } as const;
 
 /**
- * Polls the cluster and records when an uploaded image is live on at least half of the servers. The next commit cannot
+ * Polls the cluster and records when an uploaded image is live on a majority of the servers. The next commit cannot
  * always find that out itself, because another upload may have replaced the image by then.
  *
  * @param base the version on which the changes are based
@@ -35,7 +35,7 @@ export async function recordUploadArrival(
     if (response.kind === "version" && sent.has(base, response.version.image)) {
       const { image } = response.version;
       const servers = await surveyCluster(path, { ...options, deadlineMs: POLL_TIMEOUT_MS }).catch(() => []);
-      if (isServedByHalf(servers, image)) return sent.markArrived(base, image);
+      if (isServedByMajority(servers, image)) return sent.markArrived(base, image);
     }
     await setTimeout(POLL_INTERVAL_MS, undefined, { signal: unmounted }).catch(() => {});
   }

@@ -101,14 +101,14 @@ export function createCommitCluster(
       const message = yield* locally(() => checkSignerOfRead(scope, base, loaded.value, reporter));
       return message === null ? base : failure("not_signed", message, SYSEXIT.data);
     },
-    *replace(next, replaced, redosLeft) {
+    *replace(next, replaced, replaceOptions) {
       const file = join(changes, DOWNLOADED_BLOCKS_FILE);
       const from = withEntryPoints(options, replaced.entryPoints);
       const runs = yield* locally(() => downloadLegacyBlocks(next, replaced.index, from, file));
       uploading = next;
       const source = { source: resolve(changes) as RootName, prepared: { tree: next.tree, runs } };
-      const result = yield* replaceVersion(settings, source, replaced, redosLeft);
-      session.reportResult(result, replaced.image);
+      const result = yield* replaceVersion(settings, source, replaced, replaceOptions);
+      session.reportResult(result, null);
       return result;
     },
   };

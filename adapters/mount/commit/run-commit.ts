@@ -1,4 +1,5 @@
 /** Runs the kernel's routine for a mount's commit (`kernel/client/update/mount-commit.ts`), and reports its result. */
+import { randomBytes } from "node:crypto";
 import { commitMountChanges, type MountCommitResult } from "../../../kernel/client/update/mount-commit.ts";
 import type { UpdateNotice } from "../../../kernel/client/update/routine.ts";
 import { unreachable } from "../../../kernel/core/base/assert.ts";
@@ -68,7 +69,7 @@ export async function runCommit(
     if (notice.kind === "merging")
       reporter.note(`${formatSuperseded(path, notice.winner)}: reapplying your changes on top of it`);
     else if (notice.kind === "uploading_again")
-      reporter.note("fewer than half of the servers have the changes: uploading them again");
+      reporter.note("no more than half of the servers have the changes: uploading them again");
     else servers.performers.notify?.(notice);
   };
   const earlier = await source.uploadLog.read(mounted.image);
@@ -78,6 +79,8 @@ export async function runCommit(
       mounted,
       changed: replacementOf(changed.tree, changed.printed),
       earlier,
+      mountedAt: source.version.origin.timestamp ?? 0,
+      newAttemptId: () => randomBytes(16).toString("hex"),
       seal: (tree) => locally(async () => replacementOf(tree, await serialiseTree(tree))),
       log: source.uploadLog.begin(mounted.image, changed.printed),
     },

@@ -7,6 +7,7 @@
  */
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import type { CommitLog, EarlierCommit, LoggedAttempt } from "../../../kernel/client/update/mount-commit.ts";
 import type { ImageId } from "../../../kernel/core/model/ids.ts";
 import { parseTrustedIndex, type SerialisedIndex } from "../../cli/workflows/local/local-index.ts";
 import { removeRecursively } from "../../disk/remove-directory.ts";
@@ -14,15 +15,7 @@ import { osErrorName } from "../../process/io/os-error.ts";
 import { readUtf8, writeUtf8 } from "../../process/io/utf8-file.ts";
 import { fsyncDirectory } from "../tree/journal/journal.ts";
 
-export type UploadAttempt = SerialisedIndex & {
-  /**
-   * The images that this attempt uploaded. There are several if the local changes had to be merged with other people's
-   * versions.
-   */
-  readonly images: readonly ImageId[];
-  /** True if one of the images reached at least half of the servers. */
-  readonly hasArrived: boolean;
-};
+export type UploadAttempt = SerialisedIndex & Omit<EarlierCommit, "index">;
 
 export type UploadLog = {
   /** Returns true if any upload of changes to version `base` was attempted. */
@@ -33,21 +26,12 @@ export type UploadLog = {
    * Records a new upload attempt of the local tree `own`. Returns a handle with which to record each image that the
    * attempt sends.
    */
-  begin(base: ImageId, own: SerialisedIndex): UploadLogEntry;
+  begin(base: ImageId, own: SerialisedIndex): CommitLog;
   has(base: ImageId, image: ImageId): boolean;
-  /** Records that at least half of the servers have this image. */
+  /** Records that a majority of the servers have this image. */
   markArrived(base: ImageId, image: ImageId): void;
   /** Deletes the log, after the changes were committed or discarded. */
   clear(): void;
-};
-
-export type UploadLogEntry = {
-  /** Durably records an image as part of this attempt. Call this before uploading the image. */
-  add(image: ImageId): void;
-  /**
-   * Removes an image from this attempt once it can no longer be committed, because the servers have agreed on another.
-   */
-  drop(image: ImageId): void;
 };
 
 type UploadLogRecord = {
@@ -58,10 +42,13 @@ type UploadLogRecord = {
   readonly own: ImageId;
   readonly images: readonly ImageId[];
   readonly hasArrived?: true;
+  readonly attempts?: readonly LoggedAttempt[];
 };
 
 /** Maximum number of upload attempts in the log. An attempt stays in the log if its outcome is unknown. */
 const RECORDS_MAX = 3;
+/** Maximum number of attempt IDs in a record. The next commit may query the voters about each of them. */
+const ATTEMPTS_MAX = 16;
 
 /** @param directory  the log's directory, which is created on first use */
 export function openUploadLog(directory: string): UploadLog {
@@ -91,10 +78,10 @@ export function openUploadLog(directory: string): UploadLog {
     async read(base) {
       const all: UploadAttempt[] = [];
       for (const { number, note: record } of recordsFor(base)) {
-        const { images, hasArrived = false } = record;
+        const { images, hasArrived = false, attempts = [] } = record;
         if (images.length === 0) continue;
         const text = readFileSync(fileOf(number, "index"));
-        all.push({ index: await parseTrustedIndex(text), text, images, hasArrived });
+        all.push({ index: await parseTrustedIndex(text), text, images, hasArrived, attempts });
       }
       return all;
     },
@@ -111,15 +98,30 @@ export function openUploadLog(directory: string): UploadLog {
         writeFileSync(fileOf(number, "index"), text, { flush: true });
         write(number, record);
       }
-      const saveImages = (images: readonly ImageId[]): void => {
-        record = { ...record, images };
+      const save = (images: readonly ImageId[], attempts: readonly LoggedAttempt[]): void => {
+        record = { ...record, images, attempts };
         write(number, record);
       };
+      const attemptsWithout = (image: ImageId): readonly LoggedAttempt[] =>
+        (record.attempts ?? []).filter((each) => each.image !== image);
       return {
-        add(image) {
-          if (!record.images.includes(image)) saveImages([...record.images, image]);
+        add(image, attempt) {
+          const attempts = [...(record.attempts ?? []), ...(attempt === undefined ? [] : [attempt])];
+          save([...new Set([...record.images, image])], attempts.slice(-ATTEMPTS_MAX));
         },
-        drop: (image) => saveImages(record.images.filter((each) => each !== image)),
+        drop: (image) =>
+          save(
+            record.images.filter((each) => each !== image),
+            attemptsWithout(image),
+          ),
+        dropAttempts(image) {
+          try {
+            save(record.images, attemptsWithout(image));
+          } catch (error) {
+            // The upload is already running. At worst, the next commit applies the changes again.
+            if (osErrorName(error) === null) throw error;
+          }
+        },
       };
     },
     has: (base, image) => recordsFor(base).some(({ note: record }) => record.images.includes(image)),

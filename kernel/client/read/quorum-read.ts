@@ -16,7 +16,12 @@ export function beginQuorumRead(state: ReaderState, conn: ConnId, now: Now, out:
   const { links, config, limits } = state;
   state.quorumRead = null;
   if (config.wantsNewest !== true || !connSupports(links, conn, "votes")) return;
-  const request = { type: "Outcome", path: config.path, attempt: null, waitMs: WAIT_MS } as const;
+  const request = {
+    type: "Outcome",
+    path: config.path,
+    attempt: config.attempt ?? null,
+    waitMs: WAIT_MS,
+  } as const;
   if (
     sendRpcRequest(
       links,
@@ -35,6 +40,8 @@ export function handleQuorumResponse(state: ReaderState, response: Response, now
   if (quorumRead === null) return;
   quorumRead.newest =
     response.type === "Outcome" && response.outcome.kind === "read" ? response.outcome.newest : null;
+  if (response.type === "Outcome" && response.outcome.kind === "read" && state.config.attempt !== undefined)
+    quorumRead.verdict = response.outcome.verdict;
   if (quorumRead.verified !== null) continueAfterQuorumRead(state, quorumRead.verified, now, out);
 }
 
@@ -53,5 +60,6 @@ export function continueAfterQuorumRead(
   const { index, origin } = verified;
   const isNewer = newest.image !== index.image && newest.timestamp > (origin.timestamp ?? 0);
   const address = isNewer ? (newest.address ?? origin.address) : null;
-  beginBlockFetch(state, { ...verified, origin: { ...origin, newest: { address } } }, now, out);
+  const verdict = quorumRead?.verdict === undefined ? {} : { verdict: quorumRead.verdict };
+  beginBlockFetch(state, { ...verified, origin: { ...origin, newest: { address }, ...verdict } }, now, out);
 }

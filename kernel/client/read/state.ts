@@ -14,7 +14,7 @@ import type { ReportedPeerName } from "../peer-names.ts";
 import type { VersionRank } from "../../reconciliation/version.ts";
 import type { Hosts } from "../../core/wire/messages/message-types.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
-import type { LocatedVersion } from "../../core/wire/messages/vote-types.ts";
+import type { ChangeAttempt, ChangeVerdict, LocatedVersion } from "../../core/wire/messages/vote-types.ts";
 import { type ReaderFetchState, requeueConnectionBlocks, type BlockLookupMethod } from "./block-queue.ts";
 
 /** The parameters of a read, including the keys whose signatures the reader checks. */
@@ -33,6 +33,8 @@ export type ReaderConfig = TrustedSigners & {
   readonly asksOthers: boolean;
   /** If true, the server also asks a majority of the voters whether its version is the newest. */
   readonly wantsNewest?: boolean;
+  /** With `wantsNewest`, an earlier change whose outcome the voters should report as well. */
+  readonly attempt?: ChangeAttempt;
   /** The protocol extensions beyond 0.6.12 that this client offers. */
   readonly features: Features;
 };
@@ -92,11 +94,14 @@ export type IndexOrigin = {
   readonly arriving: IncomingVersion | null;
   /** Present if a majority of the voters was asked. A non-null `address` is a server that has a newer version. */
   readonly newest?: { readonly address: Address | null };
+  /** The outcome of the configured `attempt`. Absent unless a majority of the voters was asked. */
+  readonly verdict?: ChangeVerdict;
 };
 
 export type QuorumRead = {
   /** Undefined until the server responds, and null if it could not ask a majority. */
   newest: LocatedVersion | null | undefined;
+  verdict?: ChangeVerdict;
   /** The verified index, if it is waiting for the response. */
   verified: VerifiedIndex | null;
 };

@@ -6,14 +6,14 @@
  * A change is redone only if it is known to be missing from the winning version, so that it is never applied twice.
  */
 import type { ImageId } from "../../core/model/ids.ts";
+import { type BaseReadOptions, type BaseVersion, type FailedRead, readNextBase } from "./read-base.ts";
 import {
-  type BaseReadOptions,
-  type BaseVersion,
-  type FailedRead,
-  newestTimestampOf,
-  readBaseVersion,
-} from "./read-base.ts";
-import { type ReplaceResult, type ReplaceSettings, type ReplaceSource, replaceVersion } from "./replace.ts";
+  type ReplaceResult,
+  type ReplaceSettings,
+  type ReplaceSource,
+  replacedVersionOf,
+  replaceVersion,
+} from "./replace.ts";
 import type { UpdateRoutine } from "./routine.ts";
 
 export type ChangeSettings = ReplaceSettings &
@@ -33,6 +33,7 @@ export type PreparedChange<Exit> =
 
 /** An attempt that a competing version has superseded. */
 export type SupersededAttempt = {
+  readonly base: BaseVersion;
   readonly result: ReplaceResult;
   readonly winner: ImageId;
   /** True if the winner already contains the change, so that a redo only collects the servers' confirmations. */
@@ -41,8 +42,8 @@ export type SupersededAttempt = {
 
 /** The command-specific part of a change. */
 export type ChangeStrategy<Exit> = {
-  /** Applies the change to a version. `previous` is the base version of the superseded attempt, if there was one. */
-  prepare(base: BaseVersion, previous: BaseVersion | null): UpdateRoutine<PreparedChange<Exit>>;
+  /** Applies the change to a version. If the previous attempt is included in it, the version must stay as it is. */
+  prepare(base: BaseVersion, previous: SupersededAttempt | null): UpdateRoutine<PreparedChange<Exit>>;
   /** Called before a redo that `redo` allows. */
   beforeRedo(attempt: SupersededAttempt): void;
   /** Called when no redo is left. Returns true if the user asks for one more. */
@@ -60,27 +61,30 @@ export function* applyChange<Exit>(
   settings: ChangeSettings,
   strategy: ChangeStrategy<Exit>,
 ): UpdateRoutine<ChangeResult<Exit>> {
-  let previous: BaseVersion | null = null;
+  const isExclusive = settings.oldImage !== null;
+  let previous = null as SupersededAttempt | null;
   let redosLeft = settings.redo;
   for (;;) {
-    const base = yield* readBaseVersion(settings, settings);
+    const base: BaseVersion | FailedRead = yield* readNextBase(settings, previous?.base ?? null);
     if (!base.ok) return { kind: "unreadable", error: base };
-    const { index, origin, entryPoints } = base;
-    const { image } = index;
+    const { image } = base.index;
     if (!image.startsWith(settings.oldImage ?? "")) return { kind: "mismatch", current: image };
     const prepared: PreparedChange<Exit> = yield* strategy.prepare(base, previous);
     if (prepared.kind === "exit") return prepared;
     if (prepared.kind === "retry") continue;
-    const arriving = origin.arriving?.image ?? null;
-    const replaced = { image, tree: index, newest: newestTimestampOf(origin), arriving, entryPoints };
-    const result = yield* replaceVersion(settings, prepared.source, replaced, redosLeft);
+    const replaced = { ...replacedVersionOf(base), tree: base.index };
+    const options = { redosLeft, ...(isExclusive ? { isExclusive } : {}) };
+    const result: ReplaceResult = yield* replaceVersion(settings, prepared.source, replaced, options);
     const { outcome } = result;
+    const isIncluded: boolean = previous?.isIncluded === true || ("by" in outcome && outcome.isIn === true);
+    // Once the change is in effect, a failure must not suggest that it should be repeated.
+    if (isIncluded && outcome.kind !== "made" && (outcome.kind !== "redo" || isExclusive))
+      return { kind: "uploaded", base: image, result: { ...result, outcome: { kind: "failed" } } };
     if (!("by" in outcome)) return { kind: "uploaded", base: image, result };
-    const attempt = { result, winner: outcome.by, isIncluded: outcome.isIn === true };
-    if (outcome.kind === "redo") strategy.beforeRedo(attempt);
-    else if (strategy.confirmRedo === undefined || !(yield* strategy.confirmRedo(attempt)))
+    previous = { base, result, winner: outcome.by, isIncluded };
+    if (outcome.kind === "redo") strategy.beforeRedo(previous);
+    else if (strategy.confirmRedo === undefined || !(yield* strategy.confirmRedo(previous)))
       return { kind: "uploaded", base: image, result };
-    previous = base;
     redosLeft -= 1;
   }
 }

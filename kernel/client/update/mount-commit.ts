@@ -15,9 +15,15 @@ import { mergeTrees, type SentTree } from "../../core/index/trees/three-way-merg
 import type { ImageId } from "../../core/model/ids.ts";
 import { mergeReleaseHistories } from "../survey/release-history.ts";
 import type { SurveyedServer } from "../survey/survey.ts";
-import { isServedByHalf, serversThatReplaced, wasServedByHalf } from "../upload/replace-outcome.ts";
-import { type BaseVersion, newestTimestampOf, type UpdateTarget } from "./read-base.ts";
-import { type ReplacedVersion, type ReplaceResult, SURVEY_TIMEOUT_MS } from "./replace.ts";
+import { isServedByMajority, serversThatReplaced, wasServedByMajority } from "../upload/replace-outcome.ts";
+import type { BaseVersion, UpdateTarget } from "./read-base.ts";
+import {
+  type ReplacedVersion,
+  replacedVersionOf,
+  type ReplaceOptions,
+  type ReplaceResult,
+} from "./replace.ts";
+import { SURVEY_TIMEOUT_MS } from "./unguarded-race.ts";
 import { notify, runTask, type UpdateRoutine } from "./routine.ts";
 
 /** An earlier commit of the same mount whose outcome is not known. */
@@ -28,6 +34,21 @@ export type EarlierCommit = {
   readonly images: readonly ImageId[];
   /** True if one of the images is known to have reached enough servers. */
   readonly hasArrived: boolean;
+  /** Its uploads that the voters know of. An image has none if it was uploaded without a reservation. */
+  readonly attempts: readonly LoggedAttempt[];
+};
+
+/** One upload, as the voters identify it. All of its signatures are later than `after`, in Unix milliseconds. */
+export type LoggedAttempt = { readonly id: string; readonly image: ImageId; readonly after: number };
+
+/** The write-ahead log of a commit. Each change is durable when the method returns. */
+export type CommitLog = {
+  /** Records an image, and the attempt that is about to upload it. */
+  add(image: ImageId, attempt?: LoggedAttempt): void;
+  /** Removes an image, because it can no longer be committed. */
+  drop(image: ImageId): void;
+  /** Removes the attempts of an image, because the voters cannot tell what became of it. */
+  dropAttempts(image: ImageId): void;
 };
 
 /** A tree together with its image ID. The caller may add whatever it needs to upload the tree. */
@@ -40,18 +61,28 @@ export type MountChanges<Sealed extends SealedTree> = {
   /** The earlier commits of changes to the mounted version, newest first. */
   readonly earlier: readonly EarlierCommit[];
   seal(tree: IndexBody): UpdateRoutine<Sealed>;
-  /** The write-ahead log. `add` must be durable when it returns. */
-  readonly log: { add(image: ImageId): void; drop(image: ImageId): void };
+  readonly log: CommitLog;
+  /** The timestamp of the mounted version, or 0 if it is not known. */
+  readonly mountedAt: number;
+  /** Returns a random ID of 32 hex digits. */
+  newAttemptId(): string;
 };
 
-/** What a survey reveals about the versions of the path. */
+type Standing = "minority" | "undecided" | "committed";
+
+/** What the voters or a survey reveal about the versions of the path. */
 export type VersionQueries = {
+  /** Returns whether the voters have decided an attempt in its favour, or null if they no longer know. */
+  wasMade(attempt: LoggedAttempt): UpdateRoutine<boolean | null>;
   /** Returns the servers that have an image other than `image`, or an empty list if fewer than half of them do. */
   replacedAt(image: ImageId): UpdateRoutine<readonly string[]>;
   /** Returns true if one of these images reached enough servers and was not rolled back. */
   wasCommitted(images: readonly ImageId[]): UpdateRoutine<boolean>;
-  /** Returns true if enough servers have the image for its upload to count as successful. */
-  isCommitted(image: ImageId): UpdateRoutine<boolean>;
+  /**
+   * Returns how far an upload of the image has got. On servers that vote, an image that a majority serves may still be
+   * `undecided`, and a change to the version before it could replace it.
+   */
+  standingOf(image: ImageId): UpdateRoutine<Standing>;
 };
 
 /** The cluster's side of a commit. `Failure` is the caller's description of a version that it cannot read or trust. */
@@ -64,7 +95,7 @@ export type CommitCluster<Sealed, Failure> = VersionQueries & {
   replace(
     next: Sealed,
     replaced: ReplacedVersion & { readonly index: PackedIndex },
-    redosLeft: number,
+    options: ReplaceOptions,
   ): UpdateRoutine<ReplaceResult>;
 };
 
@@ -84,7 +115,8 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
   changes: MountChanges<Sealed>,
   cluster: CommitCluster<Sealed, Failure>,
 ): UpdateRoutine<MountCommitResult<Failure>> {
-  const { mounted, changed, earlier, log } = changes;
+  const { mounted, changed, log } = changes;
+  let { earlier } = changes;
   const ownImages = new Set([mounted.image, ...earlier.flatMap(({ images }) => images)]);
   // If at least half of the servers already have another version, a lagging server would still accept our upload, and
   // it would overwrite that version.
@@ -93,6 +125,8 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
   let needsMerge = earlier.length > 0 || aheadServers.length > 0;
   for (let redosLeft = redo; ; redosLeft--) {
     let next = changed;
+    let after = changes.mountedAt;
+    let standing: Standing | null = null;
     let replaced: Omit<ReplacedVersion, "image"> & { readonly index: PackedIndex } = {
       index: mounted,
       arriving: null,
@@ -102,6 +136,7 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
       const current = yield* cluster.newest(aheadServers.length > 0 ? aheadServers : entryPoints);
       if (!current.ok) return { kind: "unreadable", failure: current.failure };
       const { index, origin } = current;
+      after = origin.timestamp ?? 0;
       if (!ownImages.has(index.image)) {
         if (redosLeft <= 0) return { kind: "superseded", by: index.image };
         if (redosLeft === redo) yield* notify({ kind: "merging", winner: index.image });
@@ -116,28 +151,31 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
         });
       const merged = mergeTrees(mounted, changed.tree, index, sent);
       if (!merged.ok) return { kind: "conflict", paths: merged.conflicts };
-      const isAlreadyUploaded = isSameTree(merged.tree, index);
-      if (isAlreadyUploaded && (yield* cluster.isCommitted(index.image))) {
+      standing = isSameTree(merged.tree, index) ? yield* cluster.standingOf(index.image) : null;
+      if (standing === "committed") {
         log.add(index.image);
         return { kind: "present", image: index.image };
       }
-      if (isAlreadyUploaded) yield* notify({ kind: "uploading_again" });
+      if (standing === "minority") yield* notify({ kind: "uploading_again" });
       next = yield* changes.seal(merged.tree);
-      replaced = {
-        // If our earlier upload reached only a minority, the remaining servers still have the mounted version, so the
-        // conditional replace must expect that version.
-        index: isAlreadyUploaded ? mounted : index,
-        newest: newestTimestampOf(origin),
-        arriving: origin.arriving?.image ?? null,
-        entryPoints: current.entryPoints,
-      };
+      // If our earlier upload reached only a minority, the remaining servers still have the mounted version, so the
+      // conditional replace must expect that version.
+      replaced = { ...replacedVersionOf(current), index: standing === "minority" ? mounted : index };
     }
-    log.add(next.image); // Log the attempt before anything is sent.
-    const result = yield* cluster.replace(next, { ...replaced, image: replaced.index.image }, redosLeft);
+    const { image } = next;
+    const attempt = { id: changes.newAttemptId(), image, after };
+    log.add(image, attempt); // Log the attempt before anything is sent.
+    const options = { redosLeft, attempt: attempt.id, onUnguarded: () => log.dropAttempts(image) };
+    const result = yield* cluster.replace(next, { ...replaced, image: replaced.index.image }, options);
     const { outcome } = result;
-    if (outcome.kind === "made") return { kind: "made", image: next.image };
+    if (outcome.kind === "made")
+      return { kind: standing === "undecided" ? "present" : "made", image: next.image };
+    // The log keeps an image that an earlier commit has sent too, and one that is in effect.
+    const isAbsent = outcome.kind === "failed" ? outcome.isAbsent === true : outcome.isIn !== true;
+    if (isAbsent && !ownImages.has(next.image)) log.drop(next.image);
     if (outcome.kind === "failed") return { kind: "failed", result };
-    log.drop(next.image);
+    if (outcome.isIn === true)
+      earlier = [{ index: changed.tree, images: [next.image], hasArrived: true, attempts: [] }, ...earlier];
     if (outcome.kind === "superseded") return { kind: "superseded", by: outcome.by };
     yield* notify({ kind: "merging", winner: outcome.by });
     [needsMerge, aheadServers] = [true, []];
@@ -147,21 +185,38 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
 /**
  * Returns true if an earlier upload became the current version or an ancestor of it. That is impossible if the servers
  * still have the mounted version.
+ *
+ * A wrong "true" loses the changes, because the merge assumes that somebody reverted them. A version that a majority has
+ * served can still lose to a rival, so that evidence is used only if the voters have none.
  */
 function* wasApplied(
   current: ImageId,
   mounted: ImageId,
-  { images, hasArrived }: EarlierCommit,
+  { images, hasArrived, attempts }: EarlierCommit,
   queries: VersionQueries,
 ): UpdateRoutine<boolean> {
   if (images.includes(current)) return true;
-  return current !== mounted && (hasArrived || (yield* queries.wasCommitted(images)));
+  if (current === mounted) return false;
+  let isKnown = images.every((image) => attempts.some((each) => each.image === image));
+  for (const attempt of attempts) {
+    const wasMade = yield* queries.wasMade(attempt);
+    if (wasMade === true) return true;
+    isKnown &&= wasMade === false;
+  }
+  return !isKnown && (hasArrived || (yield* queries.wasCommitted(images)));
 }
 
 export function createVersionQueries({ entryPoints }: Pick<UpdateTarget, "entryPoints">): VersionQueries {
   const survey = (): UpdateRoutine<readonly SurveyedServer[]> =>
     runTask("survey", { entryPoints, deadlineMs: SURVEY_TIMEOUT_MS });
   return {
+    *wasMade({ id, after }) {
+      const attempt = { id, first: after + 1, last: Number.MAX_SAFE_INTEGER };
+      const request = { entryPoints, deadlineMs: SURVEY_TIMEOUT_MS, wantsNewest: true, attempt };
+      const read = yield* runTask("read", { ...request, wanted: { kind: "index" } });
+      const verdict = read.ok ? read.origin.verdict : undefined;
+      return verdict === "unknown" ? null : verdict === "made";
+    },
     *replacedAt(image) {
       return serversThatReplaced(yield* survey(), image);
     },
@@ -169,11 +224,14 @@ export function createVersionQueries({ entryPoints }: Pick<UpdateTarget, "entryP
       const servers = yield* survey();
       const { versions } = mergeReleaseHistories(servers.filter(({ answered }) => answered));
       return versions.some(
-        ({ image, isTakenBack }) => images.includes(image) && !isTakenBack && wasServedByHalf(servers, image),
+        ({ image, isTakenBack }) =>
+          images.includes(image) && !isTakenBack && wasServedByMajority(servers, image),
       );
     },
-    *isCommitted(image) {
-      return isServedByHalf(yield* survey(), image);
+    *standingOf(image) {
+      const servers = yield* survey();
+      if (!isServedByMajority(servers, image)) return "minority";
+      return servers.some(({ features }) => features.includes("votes")) ? "undecided" : "committed";
     },
   };
 }

@@ -7,8 +7,11 @@ import { findServerWithNewerVersion } from "./stale-base-probe.ts";
 const READ_TIMEOUT_MS = 60_000;
 /** How long to wait for a newer version before telling the user why the command is waiting. */
 const WAIT_NOTICE_DELAY_MS = 3_000;
-const RETRY_DELAY_MS = 500;
+const RETRY_DELAY_MS = 100;
 const RETRY_DELAY_MAX_MS = 5_000; // Maximum delay between reads. The delay grows because an index can be several megabytes.
+
+/** After this many reads of outdated versions, the change is attempted anyway. The voters refuse a stale base. */
+const STALE_READS_MAX = 8;
 
 /** The path that an update changes, and the hosts through which it reaches the cluster. */
 export type UpdateTarget = {
@@ -42,19 +45,32 @@ export function* readBaseVersion(
 ): UpdateRoutine<BaseVersion | FailedRead> {
   const deadlineMs = Math.min(readMs, target.deadlineMs);
   const startedAt = yield* currentTime();
+  const unreachable = new Set<string>();
   let hasNotified = false;
+  let staleReads = 0;
   let { entryPoints } = target;
   for (let retryDelayMs = RETRY_DELAY_MS; ; retryDelayMs = Math.min(retryDelayMs * 1.5, RETRY_DELAY_MAX_MS)) {
-    const result = yield* runTask("read", { entryPoints, wanted, deadlineMs });
-    if (!result.ok) return result;
+    const isRedirected = entryPoints !== target.entryPoints;
+    const result = yield* runTask("read", { entryPoints, wanted, deadlineMs, wantsNewest: true });
+    if (!result.ok) {
+      // Behind a bastion, only the entry points can be reached. They will get the version from their peers.
+      if (!isRedirected || result.code !== "unreachable") return result;
+      for (const each of entryPoints) unreachable.add(each);
+      ({ entryPoints } = target);
+      continue;
+    }
     const { index, origin } = result;
-    if (entryPoints === target.entryPoints) {
-      const version = { image: index.image, timestamp: origin.timestamp ?? 0 };
-      const newer = yield* findServerWithNewerVersion(target.path, version, origin.address);
-      if (newer !== null) {
-        entryPoints = [newer];
-        continue;
-      }
+    const version = { image: index.image, timestamp: origin.timestamp ?? 0 };
+    const newer =
+      origin.newest !== undefined || isRedirected
+        ? (origin.newest?.address ?? null)
+        : yield* findServerWithNewerVersion(target.path, version, origin.address);
+    if (newer !== null && ++staleReads <= STALE_READS_MAX) {
+      // Voters see a version before it has spread, and it usually reaches the entry point within a moment.
+      if (unreachable.has(newer) || (origin.newest !== undefined && staleReads === 1))
+        yield* sleep(retryDelayMs);
+      else entryPoints = [newer];
+      continue;
     }
     const { arriving } = origin;
     const waitedMs = (yield* currentTime()) - startedAt;
@@ -64,6 +80,25 @@ export function* readBaseVersion(
       yield* notify({ kind: "awaiting_version", image: arriving.image });
     }
     yield* sleep(retryDelayMs);
+  }
+}
+
+/**
+ * Reads the base for a redo. Voters name a winner as soon as they start to download it, so the entry point may not know
+ * of it yet. Repeating the change on the `superseded` version would only use up a redo.
+ */
+export function* readNextBase(
+  settings: UpdateTarget & BaseReadOptions,
+  superseded: BaseVersion | null,
+): UpdateRoutine<BaseVersion | FailedRead> {
+  for (let reads = 1; ; reads++) {
+    const base = yield* readBaseVersion(settings, settings);
+    const isUnchanged =
+      base.ok &&
+      base.index.image === superseded?.index.image &&
+      base.origin.timestamp === superseded.origin.timestamp;
+    if (!isUnchanged || base.origin.arriving !== null || reads === STALE_READS_MAX) return base;
+    yield* sleep(reads * RETRY_DELAY_MS);
   }
 }
 

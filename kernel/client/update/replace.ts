@@ -1,41 +1,25 @@
 /**
  * Uploads a conditional replace, which succeeds only over one specific version, and determines its outcome.
  *
- * Each server accepts whichever competing upload reaches it first, so the client polls the cluster to see which version
- * the servers converge on. Polling starts while the upload is still running, because a server sends its receipt only
- * after its `after` hook has finished. By then, another change may already have been deployed on top of ours.
+ * Normally the voters decide the outcome, and the uploader reports it. Only if the upload proceeds without a
+ * reservation does the client poll the servers itself (`unguarded-race.ts`).
  */
-import type { UploaderReport } from "../../boundary/upload-events.ts";
+import type { ChangeOutcome, UploaderReport } from "../../boundary/upload-events.ts";
+import { unreachable } from "../../core/base/assert.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import type { ImageId } from "../../core/model/ids.ts";
 import {
   areAllConflicts,
-  containsChange,
   createReplaceAttempt,
   decideReplaceOutcome,
-  evaluateReplacePoll,
-  hasSeenNewerVersion,
   recordReplaceReport,
-  type ReplaceAttempt,
   type ReplaceConvergence,
   type ReplaceOutcome,
 } from "../upload/replace-outcome.ts";
 import type { UploadJob } from "../upload/uploader.ts";
-import type { UpdateTarget } from "./read-base.ts";
-import {
-  currentTime,
-  hasEnded,
-  runTask,
-  startTask,
-  stopUpload,
-  type TaskOf,
-  type UpdateRoutine,
-  waitUntil,
-} from "./routine.ts";
-
-const POLL_INTERVAL_MS = 1_000; // Interval between surveys of the cluster.
-export const SURVEY_TIMEOUT_MS = 60_000;
-const CONVERGENCE_TIMEOUT_MS = 30_000; // How long to wait for the servers to converge after the upload ends.
+import { type BaseVersion, newestTimestampOf, type UpdateTarget } from "./read-base.ts";
+import { awaitTask, currentTime, hasEnded, startTask, type UpdateRoutine, waitUntil } from "./routine.ts";
+import { awaitRaceResult, type RaceResult } from "./unguarded-race.ts";
 
 export type FinishedReport = Extract<UploaderReport, { type: "finished" }>;
 
@@ -49,6 +33,13 @@ export type ReplaceSettings = UpdateTarget & {
 /** Where the uploader finds the new image. */
 export type ReplaceSource = Pick<UploadJob, "source" | "base" | "baseText" | "prepared">;
 
+export type ReplaceOptions = Pick<UploadJob, "isExclusive" | "attempt"> & {
+  /** How many more times the change may be reapplied on top of a competing version. */
+  readonly redosLeft: number;
+  /** Called if the upload proceeds without a reservation. */
+  readonly onUnguarded?: () => void;
+};
+
 /** The version that an upload replaces. */
 export type ReplacedVersion = {
   readonly image: ImageId;
@@ -58,6 +49,8 @@ export type ReplacedVersion = {
   readonly newest?: number;
   /** A newer image that the servers were still downloading when the change was prepared, if any. */
   readonly arriving: ImageId | null;
+  /** True if the client has already waited for `arriving` until its deadline. */
+  readonly isStuck?: boolean;
   /** Hosts that have this version. */
   readonly entryPoints: readonly string[];
 };
@@ -77,20 +70,33 @@ export type ReplaceResult = {
   readonly blockedBy: ImageId | null;
 };
 
-/** @param redosLeft  how many more times the change may be reapplied on top of a competing version */
+export function replacedVersionOf({ index, origin, entryPoints }: BaseVersion): ReplacedVersion {
+  const { arriving } = origin;
+  const newest = newestTimestampOf(origin);
+  return {
+    image: index.image,
+    newest,
+    arriving: arriving?.image ?? null,
+    isStuck: arriving?.hasSource === true,
+    entryPoints,
+  };
+}
+
 export function* replaceVersion(
   settings: ReplaceSettings,
   source: ReplaceSource,
   replaced: ReplacedVersion,
-  redosLeft: number,
+  { redosLeft, onUnguarded, ...condition }: ReplaceOptions,
 ): UpdateRoutine<ReplaceResult> {
-  const { image: oldImage, newest, entryPoints } = replaced;
+  const { path, deadlineMs, hasOtherClusters } = settings;
+  const { image: oldImage, newest, entryPoints, arriving } = replaced;
   const attempt = createReplaceAttempt(oldImage);
-  let finished: FinishedReport | null = null;
+  const deadline = (yield* currentTime()) + deadlineMs;
   const upload = yield* startTask("upload", {
     job: {
       ...source,
-      path: settings.path,
+      ...condition,
+      path,
       mode: "replace",
       oldImage,
       ...(newest === undefined ? {} : { newest }),
@@ -98,71 +104,55 @@ export function* replaceVersion(
     entryPoints,
     onReport(report) {
       recordReplaceReport(attempt, report);
-      if (report.type === "finished") finished = report;
+      if (report.type === "unguarded") onUnguarded?.();
     },
   });
-  let convergence = yield* pollUntilDecided({ ...settings, entryPoints }, attempt, upload);
-  const succeeded = upload.result?.succeeded === true;
-  const { sourceFailed, index } = yield* stopUpload(upload);
-  if (convergence.kind === "superseded" && convergence.isIn !== true && replaced.tree && index !== null) {
-    // The winner can contain our change even if no poll saw our version on all servers.
-    const deadlineMs = Math.min(SURVEY_TIMEOUT_MS, settings.deadlineMs);
-    const later = yield* runTask("read", { entryPoints, wanted: { kind: "index" }, deadlineMs });
-    if (later.ok && containsChange(replaced.tree, index, later.index))
-      convergence = { ...convergence, isIn: true };
-  }
-  const { ours, refusals, hasHookFailed } = attempt;
-  const mustConfirm = settings.mustConfirm || hasHookFailed;
+  const isRacing = (): boolean => attempt.unguarded !== null && !hasOtherClusters;
+  yield* waitUntil(() => hasEnded(upload) || isRacing());
+  const race = { ...settings, entryPoints, attempt, upload, before: replaced.tree, deadline };
+  const raced = isRacing() ? yield* awaitRaceResult(race) : null;
+  const uploaded = yield* awaitTask(upload);
+  const { ours, refusals, hasHookFailed, finished } = attempt;
+  const decided = hasOtherClusters ? undefined : finished?.outcome;
+  const { succeeded, convergence }: RaceResult = raced ?? {
+    succeeded: uploaded.succeeded,
+    convergence: convergenceOf(decided, replaced.isStuck === true ? arriving : null),
+  };
+  // The uploader has applied its own success rules to a decided change, so its failure stands.
+  const mustConfirm = settings.mustConfirm || hasHookFailed || raced === null;
   const outcome = decideReplaceOutcome(succeeded, convergence, mustConfirm, redosLeft);
+  const isAbsent = decided?.kind === "not_made" || decided?.kind === "superseded";
+  const isShortOfMajority = finished?.ok === true && raced?.succeeded === false;
   return {
-    outcome,
+    outcome: outcome.kind === "failed" && isAbsent ? { kind: "failed", isAbsent } : outcome,
     image: ours,
     winner: convergence.kind === "superseded" ? convergence.by : null,
-    finished,
+    finished: isShortOfMajority
+      ? { ...finished, ok: false, why: outcome.kind === "failed" ? "deadline" : "rejected" }
+      : finished,
     refusals,
-    sourceFailed,
-    blockedBy: outcome.kind === "failed" && areAllConflicts(refusals) ? replaced.arriving : null,
+    sourceFailed: uploaded.sourceFailed,
+    blockedBy: outcome.kind === "failed" && areAllConflicts(refusals) ? arriving : null,
   };
 }
 
 /**
- * Polls the cluster until it has converged or the upload has ended. If the upload failed only because of conflicts, the
- * polling continues for a while, because either side may still win.
+ * Expresses the voters' decision as the version that the servers converge on. A `stuck` version is no reason for a redo,
+ * because the client has already waited for it in vain.
  */
-function* pollUntilDecided(
-  { entryPoints, deadlineMs, mustConfirm, hasOtherClusters }: ReplaceSettings,
-  attempt: ReplaceAttempt,
-  upload: TaskOf<"upload">,
-): UpdateRoutine<ReplaceConvergence> {
-  if (hasOtherClusters) {
-    yield* waitUntil(() => hasEnded(upload));
-    return { kind: "open" };
+function convergenceOf(outcome: ChangeOutcome | undefined, stuck: ImageId | null): ReplaceConvergence {
+  if (outcome === undefined) return { kind: "open" };
+  switch (outcome.kind) {
+    case "made":
+      return outcome.replacedBy === null
+        ? { kind: "ours" }
+        : { kind: "superseded", by: outcome.replacedBy, isIn: true };
+    case "superseded":
+      return outcome.by === stuck ? { kind: "open" } : { kind: "superseded", by: outcome.by };
+    case "not_made":
+    case "unknown":
+      return { kind: "open" };
+    default:
+      return unreachable(outcome);
   }
-  let giveUpAt = Infinity;
-  /** Waits for a condition or a time. Returns false if there is no reason to poll any longer. */
-  function* wait(condition: () => boolean, until: number): UpdateRoutine<boolean> {
-    if (giveUpAt === Infinity) {
-      yield* waitUntil(() => condition() || hasEnded(upload), until);
-      if (upload.result === undefined) return true;
-      const { succeeded, sourceFailed } = upload.result;
-      if (succeeded || sourceFailed || attempt.isTooEarly || !areAllConflicts(attempt.refusals)) return false;
-      giveUpAt = (yield* currentTime()) + Math.min(CONVERGENCE_TIMEOUT_MS, deadlineMs);
-    }
-    // A survey that has started is always awaited, because it has a timeout of its own.
-    yield* waitUntil(condition, until === Infinity ? until : Math.min(until, giveUpAt));
-    return condition() || (yield* currentTime()) < giveUpAt;
-  }
-  while (yield* wait(() => false, (yield* currentTime()) + POLL_INTERVAL_MS)) {
-    if (attempt.ours === null) continue;
-    const context = {
-      isOvertaken: hasSeenNewerVersion(attempt),
-      hasEnded: hasEnded(upload),
-      mustSay: mustConfirm,
-    };
-    const survey = yield* startTask("survey", { entryPoints, deadlineMs: SURVEY_TIMEOUT_MS });
-    if (!(yield* wait(() => hasEnded(survey), Infinity))) break;
-    const found = evaluateReplacePoll(attempt, survey.result ?? [], context);
-    if (found.kind !== "open") return found;
-  }
-  return { kind: "open" };
 }

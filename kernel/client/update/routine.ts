@@ -13,14 +13,14 @@ import type { UploaderReport } from "../../boundary/upload-events.ts";
 import { assert } from "../../core/base/assert.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import type { Address, ImageId, MonoMs } from "../../core/model/ids.ts";
-import type { ReadResult, ReadTarget } from "../read/reader.ts";
+import type { ReaderConfig, ReadResult } from "../read/reader.ts";
 import type { SurveyedServer } from "../survey/survey.ts";
 import type { UploadJob } from "../upload/uploader.ts";
 
 /** The request and the result of each kind of task. All of them concern the path that is being changed. */
 export type UpdateTasks = {
   readonly read: {
-    readonly request: ClusterRequest & { readonly wanted: ReadTarget };
+    readonly request: ClusterRequest & Pick<ReaderConfig, "wanted" | "wantsNewest" | "attempt">;
     readonly result: ReadResult;
   };
   readonly survey: { readonly request: ClusterRequest; readonly result: readonly SurveyedServer[] };
@@ -64,6 +64,8 @@ export type TaskOf<Kind extends TaskKind> = {
 export type UpdateNotice =
   /** The change waits, because the servers are downloading a newer version. */
   | { readonly kind: "awaiting_version"; readonly image: ImageId }
+  /** The change has no reservation, and only a minority of the servers has received it. */
+  | { readonly kind: "awaiting_majority" }
   /** A mount's changes are being merged with the version that superseded the mounted one. */
   | { readonly kind: "merging"; readonly winner: ImageId }
   /** An earlier upload of a mount's changes reached too few servers, and is being repeated. */

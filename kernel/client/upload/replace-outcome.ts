@@ -1,11 +1,12 @@
 /**
- * Determines the outcome of a conditional replace that races with another one.
+ * The rules for the outcome of a conditional replace that races with another one, without a reservation.
  *
  * Each server accepts whichever replace arrives first, and the cluster then converges on the greater version. A
  * rejection therefore does not mean that we lost, nor an acceptance that we won. Only the version on which the servers
  * converge decides.
  */
 import type { Address, ImageId, MachineId } from "../../core/model/ids.ts";
+import type { UnguardedReason } from "../../core/model/votes.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import { differencesBetween } from "../../core/index/trees/difference.ts";
 import type { UploaderReport } from "../../boundary/upload-events.ts";
@@ -20,9 +21,8 @@ export type ReplaceConvergence =
 /**
  * Returns the version on which the servers have converged, if any.
  *
- * Our image wins only if at least half of the servers have it. Otherwise the rest could converge on a different change
- * to the same base version, and ours would be lost. Accepting exactly half leaves that risk, but lets a cluster of two
- * work while one server is down.
+ * Our image wins only if a majority of the servers have it. Otherwise the rest could converge on a different change to
+ * the same base version, and ours would be lost.
  *
  * @param before the image that we are replacing, or null if a server has reported a version newer than ours
  */
@@ -37,12 +37,12 @@ export function checkConvergence(
   if (!holdings.every(({ image, state }) => image === first.image && state === "complete"))
     return { kind: "open" };
   if (first.image !== ours) return { kind: "superseded", by: first.image };
-  return { kind: isServedByHalf(servers, ours) ? "ours" : "open" };
+  return { kind: isServedByMajority(servers, ours) ? "ours" : "open" };
 }
 
-/** Returns true if at least half of the servers serve the image. Unresponsive servers count as not having it. */
-export function isServedByHalf(servers: readonly SurveyedServer[], wanted: ImageId): boolean {
-  return holdsForHalf(servers, (each) => servesImage(each, (image) => image === wanted));
+/** Returns true if a majority of the servers serve the image. Unresponsive servers count as not having it. */
+export function isServedByMajority(servers: readonly SurveyedServer[], wanted: ImageId): boolean {
+  return holdsForMajority(servers, (each) => servesImage(each, (image) => image === wanted));
 }
 
 /**
@@ -51,27 +51,52 @@ export function isServedByHalf(servers: readonly SurveyedServer[], wanted: Image
  */
 export function serversThatReplaced(servers: readonly SurveyedServer[], before: ImageId): readonly Address[] {
   const hasOther = (each: SurveyedServer): boolean => servesImage(each, (image) => image !== before);
-  return holdsForHalf(servers, hasOther) ? readableAddressesOf(servers.filter(hasOther)) : [];
+  const ahead = servers.filter(hasOther);
+  return 2 * ahead.length >= countConfigured(servers) ? readableAddressesOf(ahead) : [];
 }
 
-/**
- * Returns true if the image is in the history of at least half of the servers. If not, a later upload may have missed
- * it.
- */
-export function wasServedByHalf(servers: readonly SurveyedServer[], wanted: ImageId): boolean {
-  return holdsForHalf(servers, ({ versions }) => versions?.some(({ image }) => image === wanted) === true);
+/** Returns true if the image is in the history of a majority of the servers. If not, a later upload may have missed it. */
+export function wasServedByMajority(servers: readonly SurveyedServer[], wanted: ImageId): boolean {
+  return holdsForMajority(servers, (each) => listsImage(each, wanted));
+}
+
+/** Returns true if a majority of the servers serve the image, have served it, or have sent a receipt for it. */
+export function hasReachedMajority(
+  servers: readonly SurveyedServer[],
+  wanted: ImageId,
+  receipts: ReadonlySet<string>,
+): boolean {
+  return holdsForMajority(
+    servers,
+    (each) =>
+      receipts.has(each.machine ?? "") ||
+      listsImage(each, wanted) ||
+      servesImage(each, (image) => image === wanted),
+  );
+}
+
+/** One of two servers counts as a majority, so that such a cluster works while one server is down. */
+export function isMajority(count: number, total: number): boolean {
+  return count > 0 && (2 * count > total || total === 2);
+}
+
+function listsImage({ versions }: SurveyedServer, wanted: ImageId): boolean {
+  return versions?.some(({ image }) => image === wanted) === true;
 }
 
 function servesImage({ holdings }: SurveyedServer, matches: (image: ImageId) => boolean): boolean {
   return holdings.some(({ image, state }) => state === "complete" && matches(image));
 }
 
-function holdsForHalf(
+function holdsForMajority(
   servers: readonly SurveyedServer[],
   counts: (server: SurveyedServer) => boolean,
 ): boolean {
-  const count = servers.filter(counts).length;
-  return count > 0 && 2 * count >= servers.filter(({ isConfigured }) => isConfigured !== false).length;
+  return isMajority(servers.filter(counts).length, countConfigured(servers));
+}
+
+function countConfigured(servers: readonly SurveyedServer[]): number {
+  return servers.filter(({ isConfigured }) => isConfigured !== false).length;
 }
 
 /** Returns true if a later tree already contains all of our changes, so that they must not be applied again. */
@@ -123,6 +148,11 @@ export type ReplaceAttempt = {
   isTooEarly: boolean;
   /** True once a poll has found that the servers converged on our image. */
   wasOurs: boolean;
+  /** Why the upload has no reservation, or null while it has the guarantee. */
+  unguarded: UnguardedReason | null;
+  /** The first server that accepted the upload. */
+  entry: Address | null;
+  finished: Extract<UploaderReport, { type: "finished" }> | null;
 };
 
 export function createReplaceAttempt(before: ImageId): ReplaceAttempt {
@@ -134,12 +164,18 @@ export function createReplaceAttempt(before: ImageId): ReplaceAttempt {
     hasHookFailed: false,
     isTooEarly: false,
     wasOurs: false,
+    unguarded: null,
+    entry: null,
+    finished: null,
   };
 }
 
 export function recordReplaceReport(attempt: ReplaceAttempt, report: UploaderReport): void {
   if (report.type === "scanned") attempt.ours = report.image;
   if (report.type === "rejected" || report.type === "aborted") attempt.refusals.push(report.reason);
+  if (report.type === "unguarded") attempt.unguarded = report.reason;
+  if (report.type === "accepted") attempt.entry ??= report.host;
+  if (report.type === "finished") attempt.finished = report;
   if (report.type === "error") attempt.refusals.push(report.code);
   if (report.type === "slow_clock" && report.isDoubted === true) attempt.isTooEarly = true;
   if (report.type === "received") attempt.received.add(report.machine);
@@ -186,7 +222,8 @@ export function evaluateReplacePoll(
 export type ReplaceOutcome =
   | { readonly kind: "made" }
   | { readonly kind: "redo" | "superseded"; readonly by: ImageId; readonly isIn?: true }
-  | { readonly kind: "failed" };
+  /** `isAbsent` is set if the change is known not to have taken effect. */
+  | { readonly kind: "failed"; readonly isAbsent?: true };
 
 /**
  * Decides whether a change succeeded, failed, or should be redone on top of the winning version.

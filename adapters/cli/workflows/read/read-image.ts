@@ -4,6 +4,7 @@ import type { Address, ImageId, VPath } from "../../../../kernel/core/model/ids.
 import {
   READ_RESPONSE_TIMEOUT_MS,
   createReader,
+  type ReaderConfig,
   type ReadResult,
   type ReadErrorCode,
   readResultOf,
@@ -27,13 +28,14 @@ import { describeCurrentSigner } from "../trust/identify-signer.ts";
 import { trustScopeOf, type TrustPolicy, withTrustedKeysWarning } from "../trust/trusted-keys.ts";
 
 /** Specifies which servers to read from. If `asksOthers` is false, only the given hosts are contacted. */
-export type ReadSource = Pick<ReadOptions, "port" | "features" | "entryPoints" | "deadlineMs"> & {
-  readonly asksOthers?: boolean;
-  /** The retained version whose index should be read. The default is the current version. */
-  readonly version?: ImageId;
-  /** If set, the index is cached locally, so that the next command downloads only the difference. */
-  readonly keepsIndex?: true;
-};
+export type ReadSource = Pick<ReadOptions, "port" | "features" | "entryPoints" | "deadlineMs"> &
+  Pick<ReaderConfig, "wantsNewest" | "attempt"> & {
+    readonly asksOthers?: boolean;
+    /** The retained version whose index should be read. The default is the current version. */
+    readonly version?: ImageId;
+    /** If set, the index is cached locally, so that the next command downloads only the difference. */
+    readonly keepsIndex?: true;
+  };
 
 /** Reads an image's index, one of its files, or the whole tree from a cluster, and verifies the result. */
 export async function readImage(
@@ -49,9 +51,10 @@ export async function readImage(
   const { entryPoints, deadlineMs, port, features, asksOthers = true, version = null } = options;
   const startedAt = performance.now();
   const seed = randomBytes(16).toString("hex");
-  const from = { entryPoints, deadlineMs, asksOthers, features };
+  const from = { entryPoints, deadlineMs, asksOthers, features, wantsNewest: options.wantsNewest === true };
   const { last, storage } = await openIndexCache(path, options.keepsIndex === true);
-  const config = { path, version, wanted, ...trust, ...from, ...last };
+  const attempt = options.attempt === undefined ? {} : { attempt: options.attempt };
+  const config = { path, version, wanted, ...attempt, ...trust, ...from, ...last };
   const state = createReader(config, seed, now());
   await runClientMachine(
     { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },

@@ -15,6 +15,7 @@ import {
   applyChange,
   type ChangeSettings,
   type PreparedChange,
+  type SupersededAttempt,
 } from "../../../../kernel/client/update/change.ts";
 import type { BaseVersion } from "../../../../kernel/client/update/read-base.ts";
 import type { ReplaceResult } from "../../../../kernel/client/update/replace.ts";
@@ -202,9 +203,13 @@ async function applyAndUpload(context: FileChangeContext): Promise<FileChangeRes
   const change = await runUpdateRoutine(
     applyChange(settings, {
       prepare: (base, previous) => locally(() => stageChange(context, base, previous, trust.value)),
-      beforeRedo({ winner }) {
-        const message = formatSuperseded(command.path, displayId(reporter, winner));
-        reporter.note(`${message}: reapplying your change on top of it`);
+      beforeRedo({ winner, isIncluded }) {
+        const id = displayId(reporter, winner);
+        reporter.note(
+          isIncluded
+            ? formatDeployedThenReplaced(command.path, id)
+            : `${formatSuperseded(command.path, id)}: reapplying your change on top of it`,
+        );
       },
       confirmRedo: ({ winner }) => locally(() => confirmRedo(context, winner)),
     }),
@@ -233,13 +238,17 @@ async function applyAndUpload(context: FileChangeContext): Promise<FileChangeRes
 async function stageChange(
   context: FileChangeContext,
   base: BaseVersion,
-  previous: BaseVersion | null,
+  previous: SupersededAttempt | null,
   trust: TrustPolicy,
 ): Promise<PreparedChange<FileChangeResult>> {
-  const exit = (await checkSigner(context, base, trust)) ?? (await context.prepare(context, previous, base));
-  if (exit !== null) return { kind: "exit", exit };
   const { directory, staged } = context;
   const { index, text, file } = base;
+  const source = join(directory, "tree") as RootName;
+  const refusal = await checkSigner(context, base, trust);
+  if (refusal === null && previous?.isIncluded === true)
+    return { kind: "ready", source: { source, prepared: { tree: index, runs: [] } } };
+  const exit = refusal ?? (await context.prepare(context, previous?.base ?? null, base));
+  if (exit !== null) return { kind: "exit", exit };
   const isExecutable = file?.executable ?? (statSync(staged).mode & 0o100) !== 0;
   setExecutable(staged, isExecutable);
   if (IS_WINDOWS && file === null && previous === null)
@@ -250,7 +259,7 @@ async function stageChange(
       context.reporter,
     );
   const baseText = { text, runs: [{ before: 0, after: 0, count: index.entryCount }] };
-  return { kind: "ready", source: { source: join(directory, "tree") as RootName, base: index, baseText } };
+  return { kind: "ready", source: { source, base: index, baseText } };
 }
 
 /** Checks the signer of the base version, prompting if possible. Returns null if the change may proceed. */
@@ -283,7 +292,7 @@ function reportUpload(
     );
   session.reportFinished(result);
   const succeeded = outcome.kind === "made";
-  if (succeeded && winner !== null)
+  if (winner !== null && !("by" in outcome))
     reporter.note(formatDeployedThenReplaced(command.path, displayId(reporter, winner)));
   return { kind: "uploaded", ended: { succeeded, sourceFailed } };
 }

@@ -17,6 +17,7 @@ import {
 } from "../../output/notices/version-origin.ts";
 import { formatDeployedThenReplaced } from "../../output/plain/messages.ts";
 import type { Reporter } from "../../output/reporter.ts";
+import { printable } from "../../output/text-formatting.ts";
 import { applyReport, createOutputState, type OutputState } from "../../output/upload-state.ts";
 import { SYSEXIT } from "../../session/exit-status.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
@@ -37,8 +38,8 @@ export type ReplaceSession = {
   readonly performers: StepPerformers;
   /** Prints the final report of the latest upload, which is withheld until the outcome is known. */
   reportFinished(result: ReplaceResult): void;
-  /** Prints the final report, followed by any notes that explain the outcome. `base` is the replaced image. */
-  reportResult(result: ReplaceResult, base: ImageId): void;
+  /** Prints the final report, followed by any notes that explain the outcome. It warns if the result is `base`. */
+  reportResult(result: ReplaceResult, base: ImageId | null): void;
 };
 
 export function replaceSettingsOf(command: ReplaceCommand): ReplaceSettings {
@@ -83,6 +84,10 @@ export function createReplaceSession(
         return upload({ ...request, onReport }, stop);
       },
       notify(notice) {
+        if (notice.kind === "awaiting_majority")
+          reporter.note(
+            `warning: ${printable(path)}: no more than half of the servers have the change, so the others could still erase it: waiting for them; start the missing servers, remove them from peers.txt, or use --confirm N`,
+          );
         if (notice.kind === "awaiting_version")
           reporter.note(formatWaitingForNewerVersion(path, notice.image));
       },
@@ -92,9 +97,8 @@ export function createReplaceSession(
       const { outcome, winner, image, blockedBy } = result;
       reportFinished(result);
       if (blockedBy !== null) reporter.error("arriving", formatNewerVersionConflict(path, blockedBy));
-      if (outcome.kind !== "made") return;
-      if (winner !== null) reporter.note(formatDeployedThenReplaced(path, winner));
-      if (image === base)
+      if (winner !== null && !("by" in outcome)) reporter.note(formatDeployedThenReplaced(path, winner));
+      if (outcome.kind === "made" && image === base)
         reporter.note("warning: nothing was changed: the result is identical to the current version");
     },
   };

@@ -167,7 +167,8 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
   });
 
   test("`mount commit` does not treat changes as uploaded while only one of three servers has them", async () => {
-    for (const server of [2, 3]) await rig.stop(server);
+    for (const server of SERVERS) await rig.stop(server);
+    await rig.start(1, "--disable-feature", "votes"); // A server that votes stores nothing without a majority.
     const first = rig.spawnClient(["mount", "commit", at()]);
     const interrupted = collectOutput(first);
     await until("one server has the change", () => textAt(1) === "new");
@@ -178,9 +179,9 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
     let stderrText = "";
     second.stderr?.on("data", (text: Buffer) => (stderrText += text.toString()));
     await until("the command has queried the servers", () =>
-      /half of the servers|nothing was uploaded/.test(stderrText),
+      /uploading them again|nothing was uploaded/.test(stderrText),
     );
-    expect(stderrText).toContain("fewer than half");
+    expect(stderrText).toContain("no more than half of the servers have the changes");
     await Promise.all([rig.start(2), rig.start(3)]);
     expect((await ended).status, stderrText).toBe(0);
     expect(SERVERS.filter((each) => textAt(each) === "new").length).toBeGreaterThan(1);

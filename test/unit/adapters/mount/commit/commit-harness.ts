@@ -379,7 +379,7 @@ export class TestMount {
       return {
         hasAttempts: () => false,
         read: async () => [],
-        begin: () => ({ add: () => undefined, drop: () => undefined }),
+        begin: () => ({ add: () => undefined, drop: () => undefined, dropAttempts: () => undefined }),
         has: () => false,
         markArrived: () => undefined,
         clear: () => undefined,
@@ -390,9 +390,10 @@ export class TestMount {
         this.#faultPoint();
         const entry = uploadLog.begin(base, own);
         return {
-          add: (image) => {
+          ...entry,
+          add: (image, attempt) => {
             this.#faultPoint();
-            entry.add(image);
+            entry.add(image, attempt);
             this.#faultPoint();
           },
           drop: (image) => {
@@ -448,20 +449,21 @@ export class TestMount {
     });
     return {
       performers: {},
+      wasMade: () => locally(async () => null),
       newest: (entryPoints) =>
         locally(async () => {
           this.#faultPoint();
           const { index, text, origin } = cluster.stored(cluster.image).version;
           return { ok: true, index, text, file: null, origin: origin as never, entryPoints } as const;
         }),
-      isCommitted: () => locally(async () => true),
+      standingOf: () => locally(async () => "committed" as const),
       replacedAt: () => locally(async () => []), // `replace` detects a newer version instead
       wasCommitted: (images) =>
         locally(async () => {
           this.#faultPoint();
           return images.some((image) => cluster.history.slice(-RETAINED_VERSIONS).includes(image));
         }),
-      replace: ({ tree, image, printed: { index }, runs }, replaced, redosLeft) =>
+      replace: ({ tree, image, printed: { index }, runs }, replaced, { redosLeft }) =>
         locally(async () => {
           this.#faultPoint();
           if (cluster.image !== replaced.image)

@@ -8,13 +8,13 @@ import {
   createReplaceAttempt,
   containsChange,
   areAllConflicts,
-  isServedByHalf,
+  isServedByMajority,
   isUndecidedConflict,
   evaluateReplacePoll,
   decideReplaceOutcome,
   serversThatReplaced,
   checkConvergence,
-  wasServedByHalf,
+  wasServedByMajority,
 } from "../../../../../kernel/client/upload/replace-outcome.ts";
 import type {
   ServerHolding,
@@ -57,9 +57,9 @@ test.each([
   [[server(ours), server(ours, "downloading"), server(null)], false],
   [[server(ours), server(ours), server(before)], true],
 ] as const)(
-  "`isServedByHalf` is true only when at least half of the servers have the image (case %#)",
+  "`isServedByMajority` is true only when a majority of the servers have the image (case %#)",
   (servers, expected) => {
-    expect(isServedByHalf(servers, ours)).toBe(expected);
+    expect(isServedByMajority(servers, ours)).toBe(expected);
   },
 );
 
@@ -69,10 +69,10 @@ test("considers a version replaced when at least half of the servers have anothe
   expect(serversThatReplaced([server(before), server(null), server(theirs)], before)).toHaveLength(0);
 });
 
-test("considers a version to have been live when at least half of the servers retain it", () => {
+test("considers a version to have been live when a majority of the servers retain it", () => {
   const retainingServer = { ...server(theirs), versions: [{ image: ours } as ListedVersion] };
-  expect(wasServedByHalf([retainingServer, server(theirs), server(null)], ours)).toBe(false);
-  expect(wasServedByHalf([retainingServer, retainingServer, server(null)], ours)).toBe(true);
+  expect(wasServedByMajority([retainingServer, server(theirs), server(null)], ours)).toBe(false);
+  expect(wasServedByMajority([retainingServer, retainingServer, server(null)], ours)).toBe(true);
 });
 
 test.each([
@@ -86,6 +86,7 @@ test.each([
   [[server(ours), server(ours), server(null)], "ours"],
   [[server(ours), server(null), server(null)], "open"],
   [[server(ours), server(null)], "ours"],
+  [[server(ours), server(ours), server(null), server(null)], "open"],
   [[server(ours), server(null), { ...server(null), isConfigured: false }], "ours"],
   [[server(theirs), server(theirs)], "superseded"],
 ] as const)(
