@@ -86,6 +86,8 @@ export type OracleOptions = {
   readonly isHostile: (host: string) => boolean;
   /** Returns true if the server's peer list has always included a 0.6.12 server. */
   readonly hasLegacyPeer: (host: string) => boolean;
+  /** Returns true if the host runs several client state machines, as a `change` does. */
+  readonly runsSeveralClients: (host: string) => boolean;
   /** True if the script has no server or network faults, although clients may exit early. */
   readonly isFaultFree: boolean;
   readonly downloadSlots: DownloadSlotLimits;
@@ -241,7 +243,14 @@ export function createOracle(options: OracleOptions): Oracle {
     const present = ledger.uploadsAt(path).find(({ id }) => ids.includes(id));
     return trees.hasLost(host, path) ? (present?.content ?? null) : null;
   };
-  const traffic = createMessageChecker({ ledger, digest, shared: intern, isDamaged, replacedBy });
+  const traffic = createMessageChecker({
+    ledger,
+    digest,
+    shared: intern,
+    isDamaged,
+    replacedBy,
+    runsSeveralClients: options.runsSeveralClients,
+  });
   const admission = createAdmissionChecker(
     ledger,
     trees,

@@ -25,6 +25,8 @@ export const INVARIANTS = {
   refusal_took_effect: "a change that was refused is not in the result, and no change is applied twice",
   order_broken: "a conditional change that is signed after another one has succeeded is based on that one",
   change_hangs: "while a majority of the voters is reachable, some pending change ends within seconds",
+  vote_forgotten:
+    "a voter sends a grant only when it is durable, and never grants an earlier timestamp afterwards",
   wrongly_refused: "an upload is rejected only for a valid reason",
   falsely_blamed: "a server reports a peer or its disk as faulty only after a real fault",
   false_success: "a server that confirms a version has that version",

@@ -44,7 +44,9 @@ const STEP_RULES: AccountingRules = {
       credit.waiting.size === sum(accounts, (each) => Math.sign(each.parked.length))
     );
   },
-  "pending responses": ({ connections, serving: { credit, pace }, admission, waiting, fetches }) =>
+  "pending responses": ({ connections, serving: { credit, pace }, admission, waiting, fetches, votes }) =>
+    waiting.some(({ kind }) => kind.includes("vote")) ||
+    !all(votes.directories.values(), ({ consultations }) => consultations.length === 0) ||
     waiting.some(({ kind }) => kind.startsWith("serve_")) ||
     admission.uploads.size + fetches.length > 0 ||
     (pace.reserved === 0 &&
@@ -67,9 +69,13 @@ const STEP_RULES: AccountingRules = {
     ),
   uploads: (accounting) => {
     const { uploads, queues, storing } = accounting.admission;
+    const reserving = sum(accounting.votes.directories.values(), ({ consultations }) =>
+      sum(consultations, ({ purpose }) => Number(purpose.kind === "reserve")),
+    );
     return (
       storing.size === countPending(accounting, "store") &&
-      uploads.size === countPending(accounting, "verify") + sum(queues.values(), ({ length }) => length) &&
+      uploads.size ===
+        countPending(accounting, "verify") + reserving + sum(queues.values(), ({ length }) => length) &&
       accounting.downloads.early.size <= storing.size &&
       all(accounting.downloads.pushedIndexes.keys(), (conn) => accounting.connections.conns.has(conn))
     );

@@ -17,6 +17,7 @@ import { createRelayedConfirmChecker } from "./relayed-confirmations.ts";
 import { createMajorityChecker } from "./majority-confirmations.ts";
 import { createReleaseChecker } from "./hooks-and-canaries.ts";
 import { createDiskReserveChecker } from "./disk-reserve.ts";
+import { createDurableVoteChecker } from "./durable-votes.ts";
 import { createReconfigurationChecker } from "./reconfiguration.ts";
 import { createCaughtUpChecker } from "./caught-up-probe.ts";
 import { indexFaultCauses, type HasFault, type InspectedCluster, type WhiteBoxChecker } from "./checker.ts";
@@ -35,6 +36,7 @@ const CHECKER_FACTORIES: readonly ((cluster: InspectedCluster, has: HasFault) =>
   createReleaseChecker,
   createDiskReserveChecker,
   createReconfigurationChecker,
+  createDurableVoteChecker,
   createCaughtUpChecker,
 ];
 

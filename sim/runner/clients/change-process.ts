@@ -11,7 +11,9 @@ import {
   type CommitCluster,
   commitMountChanges,
   createVersionQueries,
+  type CommitLog,
   type EarlierCommit,
+  type LoggedAttempt,
   type SealedTree,
 } from "../../../kernel/client/update/mount-commit.ts";
 import { type BaseVersion, readBaseVersion } from "../../../kernel/client/update/read-base.ts";
@@ -24,6 +26,8 @@ import {
 import { sleep, type UpdateRoutine } from "../../../kernel/client/update/routine.ts";
 import * as uploader from "../../../kernel/client/upload/uploader.ts";
 import { assert } from "../../../kernel/core/base/assert.ts";
+import { keyedPrng, nextUint32 } from "../../../kernel/core/base/prng.ts";
+import { toHex } from "../../../kernel/core/base/text.ts";
 import { formatFeaturesHeader } from "../../../kernel/core/features/handshake-header.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import { isSameTree } from "../../../kernel/core/index/trees/same-tree.ts";
@@ -88,7 +92,7 @@ export function changeProcess(
     hasOtherClusters: false,
   };
   const run: ChangeRun = { verb, client, settings, disk, observer, crypto, content: new Map() };
-  const routine = verb.isMount === true ? changeThroughMount(run) : changeFile(run);
+  const routine = verb.isMount === true ? changeThroughMount(run, seed) : changeFile(run);
   const machine = createRoutineMachine(routine, taskMachinesOf(run, seed), (ending) => {
     observer.ended(ending);
     return [{ kind: "trace", mark: "upload_ended", fields: { ok: ending === "made", ending } }];
@@ -110,32 +114,33 @@ function* changeFile(run: ChangeRun): UpdateRoutine<ChangeEnding> {
   const { verb, settings, observer } = run;
   const seen = verb.isExclusive === true ? yield* readBaseVersion(settings) : null;
   if (seen?.ok === false) return "refused";
+  let isIncluded = false;
   const change = yield* applyChange<never>(
     { ...settings, redo: verb.redo, oldImage: seen?.index.image ?? null },
     {
       *prepare({ index, text }, previous) {
         if (previous === null) yield* sleep(verb.think / MILLISECOND);
         const before = observer.contentOf(index.image);
-        run.content = withChangeFile(before, verb);
+        run.content = previous?.isIncluded === true ? before : withChangeFile(before, verb);
         const source = writeSource(run, changedEntries(run.content, before));
         const baseText = { text, runs: [{ before: 0, after: 0, count: index.entryCount }] };
         return { kind: "ready", source: { source, base: index, baseText } };
       },
-      beforeRedo() {},
+      beforeRedo: (attempt) => void (isIncluded = attempt.isIncluded),
     },
   );
-  return change.kind === "uploaded" ? endingOf(change.result) : "refused";
+  return change.kind === "uploaded" ? endingOf(change.result) : isIncluded ? "unknown" : "refused";
 }
 
 function endingOf({ outcome }: ReplaceResult): ChangeEnding {
-  if (outcome.kind === "failed") return "unknown";
+  if (outcome.kind === "failed") return outcome.isAbsent === true ? "refused" : "unknown";
   return outcome.kind === "made" ? "made" : outcome.isIn === true ? "unknown" : "refused";
 }
 
 type MountTree = SealedTree & { readonly content: Content };
 
 /** Behaves like `ciruela mount --write`, followed by `ciruela mount commit`. */
-function* changeThroughMount(run: ChangeRun): UpdateRoutine<ChangeEnding> {
+function* changeThroughMount(run: ChangeRun, seed: string): UpdateRoutine<ChangeEnding> {
   const { verb, settings, observer } = run;
   const mounted = yield* readBaseVersion(settings);
   if (!mounted.ok) return "refused";
@@ -152,7 +157,7 @@ function* changeThroughMount(run: ChangeRun): UpdateRoutine<ChangeEnding> {
       if (base.ok) current = base;
       return base.ok ? base : { ok: false, failure: null };
     },
-    *replace(next, replaced, redosLeft) {
+    *replace(next, replaced, options) {
       run.content = next.content;
       const others = new Map([...next.content].filter(([path]) => !ownFiles.has(path)));
       const part = buildPartialUpload(next.content, others);
@@ -160,13 +165,26 @@ function* changeThroughMount(run: ChangeRun): UpdateRoutine<ChangeEnding> {
         source: writeSource(run, part.files),
         prepared: preparedTreeOf(part, run.crypto),
       };
-      return yield* replaceVersion(settings, source, replaced, redosLeft);
+      return yield* replaceVersion(settings, source, replaced, options);
     },
   };
   const images = new Set<ImageId>();
+  let attempts: readonly LoggedAttempt[] = [];
+  const log: CommitLog = {
+    add(image, attempt) {
+      images.add(image);
+      if (attempt !== undefined) attempts = [...attempts, attempt];
+    },
+    drop(image) {
+      images.delete(image);
+      log.dropAttempts(image);
+    },
+    dropAttempts: (image) => void (attempts = attempts.filter((each) => each.image !== image)),
+  };
+  const ids = keyedPrng(seed, "attempts");
   for (let commit = 1; ; commit++) {
     const earlier: readonly EarlierCommit[] =
-      images.size === 0 ? [] : [{ index: changed.tree, images: [...images], hasArrived: false }];
+      images.size === 0 ? [] : [{ index: changed.tree, images: [...images], hasArrived: false, attempts }];
     const result = yield* commitMountChanges(
       { ...settings, redo: verb.redo },
       {
@@ -182,13 +200,15 @@ function* changeThroughMount(run: ChangeRun): UpdateRoutine<ChangeEnding> {
           yield* sleep(0);
           return merged;
         },
-        log: { add: (image) => void images.add(image), drop: (image) => void images.delete(image) },
+        log,
+        mountedAt: mounted.origin.timestamp ?? 0,
+        newAttemptId: () => toHex(Uint8Array.from({ length: 16 }, () => nextUint32(ids))),
       },
       cluster,
     );
     if (result.kind === "made" || result.kind === "present") return "made";
     if (result.kind !== "failed" || commit === MOUNT_COMMITS_MAX)
-      return commit === 1 && images.size === 0 ? "refused" : "unknown";
+      return images.size === 0 ? "refused" : "unknown";
   }
 }
 
@@ -246,18 +266,15 @@ function taskMachinesOf(run: ChangeRun, seed: string): TaskMachineFactories {
       };
       const state = uploader.createUploader(config, nextSeed(), now);
       const indexOf = () => state.transfers[0]?.source.index ?? null;
-      let ownImage: string | null = null;
       observer.uploading();
       const observe = (effect: Effect): readonly Effect[] => {
         if (effect.kind === "report") {
-          if (effect.report.type === "scanned") ownImage = effect.report.image;
           observer.reported(effect.report);
           onReport(effect.report);
         }
         const version = effect.kind === "sign" ? versionToSign(path, effect) : null;
         if (version === null) return [effect];
-        if (version.image === ownImage) observer.signed(version, run.content, job.oldImage);
-        else observer.signed(version, observer.contentOf(version.image), version.image);
+        observer.signed(version, run.content, job.oldImage);
         return [effect, { kind: "trace", mark: "signing", fields: version }];
       };
       return {

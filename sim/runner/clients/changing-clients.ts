@@ -41,6 +41,7 @@ type RunningChange = {
 export type ChangingClients = {
   names(): readonly string[];
   start(cluster: SimulatedCluster, verb: ChangeVerb, secret: Uint8Array): void;
+  onTraceEvent(mark: string): void;
   /** After the faults have ended, runs the world until every change has ended. */
   awaitEnd(cluster: SimulatedCluster, servers: readonly string[]): void;
   /** Checks the changes against the versions that these servers have converged on. */
@@ -48,10 +49,14 @@ export type ChangingClients = {
 };
 
 const SOURCE_ROOT = "/home/source" as RootName;
+/** Allows for a request that timed out on a half-open connection, and for a download whose client was killed. */
+const PROGRESS_LIMIT_MICROS = 45 * SECOND;
 const POLL_MICROS = 50 * MILLISECOND;
 
 export function createChangingClients(): ChangingClients {
   const changes: RunningChange[] = [];
+  /** True once the voters have changed without a majority of their databases, which ends the guarantee. */
+  let isForced = false;
 
   function observerOf(cluster: SimulatedCluster, change: RunningChange, client: ClientSpec): ChangeObserver {
     const { oracle, world } = cluster;
@@ -66,7 +71,7 @@ export function createChangingClients(): ChangingClients {
         if (content !== null) return content;
         throw new Violation("wrong_reading", `${change.name} uses an image that nobody has uploaded`);
       },
-      uploading: () => void change.uploads.push({ signatures: [], isGuarded: false }),
+      uploading: () => void change.uploads.push({ signatures: [], isGuarded: true }),
       signed(version, content, oldImage) {
         const { signatures } = currentUpload();
         if (signatures.length === 0) cluster.bytes += contentBytes(content);
@@ -74,7 +79,9 @@ export function createChangingClients(): ChangingClients {
         signatures.push({ id: spec.id, timestamp: version.timestamp, signedAt: world.timeline.now() });
         cluster.recordSignature(spec, version);
       },
-      reported() {},
+      reported(report) {
+        if (report.type === "unguarded") currentUpload().isGuarded = false;
+      },
       ended: (ending) => void (change.end = { ending, at: world.timeline.now() }),
     };
   }
@@ -133,18 +140,36 @@ export function createChangingClients(): ChangingClients {
       host.clock.stepWall(Math.round(skew / MILLISECOND));
       host.start();
     },
-    awaitEnd({ world }) {
+    onTraceEvent(mark) {
+      if (mark === "voters_forced") isForced = true;
+    },
+    awaitEnd(cluster, servers) {
+      const { world } = cluster;
       const running = (): readonly RunningChange[] =>
         changes.filter(({ name }) => world.host(name)?.state() === "running");
-      const startedAt = world.timeline.now();
+      const healedAt = world.timeline.now();
+      let progress = { at: healedAt, count: Infinity };
       for (let pending = running(); pending.length > 0; pending = running()) {
-        const overdue = pending.find(({ verb }) => world.timeline.now() - startedAt > durationMaxOf(verb));
+        const now = world.timeline.now();
+        if (pending.length < progress.count) progress = { at: now, count: pending.length };
+        const isEntitled = ({ verb, uploads }: RunningChange): boolean =>
+          uploads.every(({ isGuarded }) => isGuarded) &&
+          verb.to.some((name) => servers.includes(name)) &&
+          now - progress.at > verb.think + PROGRESS_LIMIT_MICROS;
+        const stuck = isProgressRequired(cluster, servers) ? pending.find(isEntitled) : undefined;
+        if (stuck !== undefined)
+          throw new Violation(
+            "change_hangs",
+            `no change has ended for ${PROGRESS_LIMIT_MICROS / SECOND} s, although ${stuck.name} can reach a majority`,
+          );
+        const overdue = pending.find(({ verb }) => now - healedAt > durationMaxOf(verb));
         if (overdue !== undefined)
           throw new Violation("change_hangs", `${overdue.name} is still running long after its deadline`);
-        world.runUntil(world.timeline.now() + POLL_MICROS);
+        world.runUntil(now + POLL_MICROS);
       }
     },
     check(cluster, servers) {
+      if (isForced) return;
       const isStrict = cluster.script.cluster.isStrict === true;
       for (const path of new Set(changes.map(({ verb }) => verb.path)))
         checkConditionalChanges({
@@ -174,4 +199,9 @@ export function createChangingClients(): ChangingClients {
 /** Returns a generous limit for a change: each attempt may use its deadline to read, upload and await convergence. */
 function durationMaxOf({ deadline, redo, think }: ChangeVerb): number {
   return think + (redo + 2) * (4 * deadline + 10 * SECOND);
+}
+
+/** Returns true if all servers but at most one of three or more are healthy, so any list of voters has a majority. */
+function isProgressRequired({ nodes, hostile }: SimulatedCluster, healthy: readonly string[]): boolean {
+  return hostile.size === 0 && nodes.size - healthy.length <= (nodes.size >= 3 ? 1 : 0);
 }

@@ -148,7 +148,7 @@ export function createRoutineMachine<Result>(
     },
     wakeAt() {
       const times = Array.from(running.values(), ({ machine }) => machine.wakeAt());
-      return (hasEnded ? Number.MAX_SAFE_INTEGER : Math.min(waitsUntil, ...times)) as MonoMs;
+      return (hasEnded ? Infinity : Math.min(waitsUntil, ...times)) as MonoMs;
     },
     inspect: () => ({ tasks: Array.from(running.values(), ({ machine }) => machine.state) }),
   };
@@ -166,7 +166,7 @@ function singleRequest<Result>(
       response = event;
       return [event.kind === "wake" ? request(1 as OpId) : { kind: "stopped" }];
     },
-    wakeAt: () => Number.MAX_SAFE_INTEGER as MonoMs,
+    wakeAt: () => Infinity as MonoMs,
     result: () => parse(response),
   };
 }

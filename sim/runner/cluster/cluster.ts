@@ -160,6 +160,7 @@ export function createCluster(
       const isAlways = [now, peerFiles.get(host) ?? now].every((peers) => peers.some(isLegacy));
       return isAlways && !script.lines.some(({ verb }) => deedOf(verb).kind === "peers");
     },
+    runsSeveralClients: (host) => cluster.changes.names().includes(host),
     isFaultFree: hasOnlyClientFaults(script),
     ratesOf: (host) => nodes.get(host)?.settings,
     versionsOf: (host) => nodes.get(host)?.settings?.everywhere.keepVersions ?? 0,
@@ -276,6 +277,8 @@ export function createCluster(
         if (client !== undefined) oracle.ended(client.id, fields["ok"] === true);
         if (client !== undefined && fields["ok"] !== true) checkFailedRollback(cluster, client);
         stallChecker.said(host, mark, fields);
+        cluster.changes.onTraceEvent(mark);
+        cluster.changes.onTraceEvent(mark);
         logObserver.logged(cluster, host, { kind: "mark", mark, fields });
         options.marked?.(host.name, mark, fields);
       },

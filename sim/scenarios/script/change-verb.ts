@@ -6,7 +6,7 @@ import { integerWord, SIGNED_TIME, TIME } from "./word-parsers.ts";
 
 export type ChangeVerb = Extract<ScriptAction, { kind: "change" }>;
 
-export const CHANGE_DEFAULTS = { bytes: 40, deadline: 60 * SECOND } as const;
+export const CHANGE_DEFAULTS = { bytes: 40, deadline: 120 * SECOND } as const;
 
 export const CHANGE_OPTIONS = [
   defaultedOption("bytes", integerWord(1, 1e8), CHANGE_DEFAULTS.bytes, "size of the added file"),

@@ -58,6 +58,8 @@ export type MessageCheckerOptions = {
    * fault.
    */
   readonly replacedBy: (host: string, path: string) => Content | null;
+  /** Returns true if the host runs several client state machines, each with its own backoffs. */
+  readonly runsSeveralClients: (host: string) => boolean;
 };
 
 type IncomingRequest = { readonly type: string; readonly body: DecodedCbor; readonly since: number };
@@ -76,6 +78,8 @@ type ConnectionRecord = {
 type HostTraffic = {
   readonly connections: Map<number, ConnectionRecord>;
   readonly failedAt: Map<string, number>;
+  /** True once the server takes part in voting. */
+  isVoting: boolean;
   /** For each image, the time at which the most recent connection whose peer offered that image was closed. */
   readonly lastOfferedAt: Map<string, number>;
   dials: number[];
@@ -90,6 +94,7 @@ const REQUESTS_IN_FLIGHT_MAX = 256;
 const DIALS_MAX = 100;
 const PACKET_BYTES_MAX = 1_400;
 const REDIAL_DELAY_MICROS = SECOND;
+const VOTER_REDIAL_DELAY_MICROS = SECOND / 5; // a voter that has just returned may be needed for a majority
 const DRIFT_MICROS = SECOND / 100; // margin for fast clocks
 const REQUEST_TIMEOUT_MICROS = 90 * SECOND; // the longest request timeout
 
@@ -119,6 +124,7 @@ export function createMessageChecker({
   shared: intern,
   isDamaged,
   replacedBy,
+  runsSeveralClients,
 }: MessageCheckerOptions): MessageChecker {
   const trafficByHost = new Map<string, HostTraffic>();
   const peerLists = new Map<string, Set<string>>();
@@ -130,6 +136,7 @@ export function createMessageChecker({
     const created: HostTraffic = {
       connections: new Map(),
       failedAt: new Map(),
+      isVoting: false,
       lastOfferedAt: new Map(),
       dials: [],
       datagrams: 0,
@@ -188,8 +195,9 @@ export function createMessageChecker({
     const list = peerLists.get(host);
     if (list !== undefined && !list.has(address))
       throw new Violation("wrong_address", `${host} connected to the unlisted address ${address}`);
-    const failed = traffic.failedAt.get(address);
-    if (failed !== undefined && time - failed < REDIAL_DELAY_MICROS - DRIFT_MICROS)
+    const failed = runsSeveralClients(host) ? undefined : traffic.failedAt.get(address);
+    const delay = traffic.isVoting ? VOTER_REDIAL_DELAY_MICROS : REDIAL_DELAY_MICROS;
+    if (failed !== undefined && time - failed < delay - DRIFT_MICROS)
       throw new Violation(
         "too_many",
         `${host} redialled ${address} only ${time - failed} us after a failure`,
@@ -368,6 +376,9 @@ export function createMessageChecker({
       const frames: SentFrame[] = [];
       for (const effect of effects) {
         switch (effect.kind) {
+          case "disk":
+            traffic.isVoting ||= effect.request.kind === "load_votes";
+            break;
           case "dial":
             checkDial(host, traffic, effect.conn, effect.address, time);
             break;

@@ -166,6 +166,22 @@ export function createAdmissionChecker(
       fail("condition_ignored", decision);
   }
 
+  /**
+   * Returns true if the voters may know of a signature that stands in the way of a conditional upload: one that is at
+   * least as late as the upload, or else as its base. The entry server may never see that signature.
+   */
+  function hasRival({ id, path, old }: LedgerUpload, reason: string): boolean {
+    if (old === null) return false;
+    const others = ledger.uploadsAt(path).filter((each) => each.id !== id);
+    const isAsLate = (own: number): boolean => {
+      const timestamp = ledger.signed.get(own)?.timestamp ?? Infinity;
+      return versions(others.filter((each) => each.id !== own)).some((each) => each.timestamp >= timestamp);
+    };
+    return reason === "older_than_present"
+      ? isAsLate(id)
+      : ledger.uploadsOf(path, old).some((base) => isAsLate(base.id));
+  }
+
   function checkRejected(decision: AdmissionDecision): void {
     const { server, path, offers, heads, image, reason, time, latest, mayBeCorrupt } = decision;
     // If another program deleted the image, the server's database still records it, so the head is uncertain.
@@ -181,6 +197,8 @@ export function createAdmissionChecker(
         return false;
       return ledger.uploadsOf(path, head).every(({ id }) => !trees.wasEverComplete(id));
     };
+    if (String(decision.fields["detail"]).includes("voters") && offers.some((each) => hasRival(each, reason)))
+      return;
     const isJustified = (): boolean => {
       switch (reason) {
         case "older_than_present":

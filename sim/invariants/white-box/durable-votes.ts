@@ -1,0 +1,129 @@
+/**
+ * Checks that a voter keeps its word: a grant is on disk before it is sent, it survives a power cut, and each grant of a
+ * path has a later timestamp than those before it.
+ */
+import type { Effect } from "../../../kernel/boundary/effect.ts";
+import type { Event } from "../../../kernel/boundary/event.ts";
+import { toHex } from "../../../kernel/core/base/text.ts";
+import type { VoteRecord } from "../../../kernel/core/model/votes.ts";
+import { cborFieldOf, type DecodedCbor, readFrame } from "../black-box/network/frame-decoder.ts";
+import { Violation } from "../black-box/violation.ts";
+import {
+  DISK_DAMAGE_CAUSES,
+  FALSE_MESSAGE_CAUSES,
+  type HasFault,
+  type InspectedCluster,
+  type WhiteBoxChecker,
+} from "./checker.ts";
+
+type Reservation = { readonly path: string; readonly timestamp: number; readonly identity: string };
+
+type VoterHistory = {
+  /** The token of the database that made the grants, by configured directory. */
+  readonly tokens: Map<string, string>;
+  /** By path, the greatest timestamp that the server has granted to a peer, and the greatest one that it has stored. */
+  readonly granted: Map<string, number>;
+  readonly stored: Map<string, number>;
+  readonly identities: Set<string>;
+  /** Unanswered reservation requests by connection and request ID, and unfinished disk requests by operation. */
+  readonly requests: Map<string, Reservation>;
+  readonly saves: Map<number, readonly VoteRecord[]>;
+  readonly loads: Map<number, string>;
+};
+
+export function createDurableVoteChecker(_: InspectedCluster, has: HasFault): WhiteBoxChecker {
+  if (has("*", ...FALSE_MESSAGE_CAUSES)) return {};
+  const voters = new Map<string, VoterHistory>();
+
+  function onEvent(host: string, voter: VoterHistory, event: Event): void {
+    if (event.kind === "frame") {
+      const frame = readFrame(event.bytes);
+      const reservation =
+        frame?.kind === "request" && frame.type === "Vote" ? reservationIn(frame.body) : null;
+      if (frame?.kind === "request" && reservation !== null)
+        voter.requests.set(`${event.conn} ${frame.id}`, reservation);
+    }
+    if (event.kind !== "disk_done" || !event.result.ok) return;
+    for (const { path, reserved } of voter.saves.get(event.op) ?? []) voter.stored.set(path, reserved);
+    voter.saves.delete(event.op);
+    const [key, { value }] = [voter.loads.get(event.op), event.result];
+    if (key === undefined || value.kind !== "votes") return;
+    const isSameDatabase = (voter.tokens.get(key) ?? value.state.token) === value.state.token;
+    if (!isSameDatabase && !has(host, ...DISK_DAMAGE_CAUSES) && voter.granted.size > 0)
+      throw new Violation("vote_forgotten", `${host} lost its seat, although its database is intact`);
+    voter.tokens.set(key, value.state.token);
+    if (!isSameDatabase) voter.granted.clear();
+    for (const { path, reserved } of value.records) voter.stored.set(path, reserved);
+    for (const [path, timestamp] of voter.granted)
+      if (
+        path.startsWith(`/${key}/`) &&
+        !value.records.some((each) => each.path === path && each.reserved >= timestamp)
+      )
+        throw new Violation(
+          "vote_forgotten",
+          `${host} has forgotten a grant for ${path}, but votes as its former self`,
+        );
+  }
+
+  function onEffect(host: string, voter: VoterHistory, effect: Effect): void {
+    if (effect.kind === "disk" && effect.request.kind === "save_votes")
+      voter.saves.set(effect.op, effect.request.records);
+    if (effect.kind === "disk" && effect.request.kind === "load_votes")
+      voter.loads.set(effect.op, effect.request.key);
+    if (effect.kind !== "send_frame" || voter.requests.size === 0) return;
+    const frame = readFrame(effect.bytes);
+    if (frame?.kind !== "response") return;
+    const reservation = voter.requests.get(`${effect.conn} ${frame.id}`);
+    voter.requests.delete(`${effect.conn} ${frame.id}`);
+    if (reservation === undefined || cborFieldOf(cborFieldOf(frame.body, "result"), "verdict") !== "granted")
+      return;
+    const { path, timestamp, identity } = reservation;
+    if ((voter.stored.get(path) ?? 0) < timestamp)
+      throw new Violation("vote_forgotten", `${host} sent a grant for ${path} before it was durable`);
+    const before = voter.granted.get(path) ?? 0;
+    if (timestamp <= before && !voter.identities.has(identity))
+      throw new Violation(
+        "vote_forgotten",
+        `${host} granted a timestamp for ${path} that is not later than its last grant`,
+      );
+    voter.identities.add(identity);
+    voter.granted.set(path, Math.max(before, timestamp));
+  }
+
+  return {
+    onStart({ name }) {
+      const {
+        tokens = new Map(),
+        granted = new Map(),
+        identities = new Set<string>(),
+      } = voters.get(name) ?? {};
+      voters.set(name, {
+        tokens,
+        granted,
+        identities,
+        stored: new Map(),
+        requests: new Map(),
+        saves: new Map(),
+        loads: new Map(),
+      });
+    },
+    onStep({ name }, event, effects) {
+      const voter = voters.get(name);
+      if (voter === undefined) return;
+      onEvent(name, voter, event);
+      for (const effect of effects) onEffect(name, voter, effect);
+    },
+  };
+}
+
+function reservationIn(request: DecodedCbor): Reservation | null {
+  const grant = cborFieldOf(cborFieldOf(request, "operation"), "grant");
+  const version = cborFieldOf(grant, "version");
+  const [path, timestamp] = [cborFieldOf(request, "path"), cborFieldOf(version, "timestamp")];
+  if (typeof path !== "string" || typeof timestamp !== "number") return null;
+  const ids = [cborFieldOf(version, "image"), cborFieldOf(grant, "attempt")];
+  const identity = [path, timestamp, ...ids.map((id) => (id instanceof Uint8Array ? toHex(id) : ""))].join(
+    " ",
+  );
+  return { path, timestamp, identity };
+}
