@@ -312,10 +312,10 @@ export type ClusterOptions = GlobalOptions &
 /** A repeatable option whose values are patterns in gitignore syntax. */
 function patternOption(flags: string, about: string): OptionSpec<readonly string[]> {
   const option = new Option(flags, `${about}; can be repeated`).argParser(
-    (pattern: string, before: readonly string[] = []) => {
+    (pattern: string, before: readonly string[] | undefined) => {
       const mistake = findPatternMistake(pattern);
       if (mistake !== null) throw new InvalidArgumentError(`The pattern ${mistake.what}: ${mistake.remedy}.`);
-      return [...before, pattern];
+      return [...(before ?? []), pattern];
     },
   );
   return { options: [option], absent: [] };
