@@ -132,9 +132,13 @@ export function statxOpen(fd: number, into: Buffer): void {
 export function statxAt(dir: number, name: string, into: Buffer): void {
   checkResult(statxC(dir, encodeName(name), AT_SYMLINK_NOFOLLOW, STATX_BASIC_STATS, into));
 }
-/** Like `statxAt`, or like `statxOpen` of `dir` if the name is empty. Returns false on any error. */
-export function tryStatx(dir: number, name: string, into: Buffer): boolean {
-  return statxC(dir, encodeName(name), AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH, STATX_BASIC_STATS, into) >= 0;
+/**
+ * Like `statxAt`, or like `statxOpen` of `dir` if the name is empty. Returns false on any error.
+ * @param isCached  do not contact a network or FUSE file system, as in `statxCached`
+ */
+export function tryStatx(dir: number, name: string, into: Buffer, isCached: boolean): boolean {
+  const flags = AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH | (isCached ? AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC : 0);
+  return statxC(dir, encodeName(name), flags, STATX_BASIC_STATS, into) >= 0;
 }
 /** Like `tryStatx`, for a name that is a range of a byte array, which saves creating a string. */
 export function tryStatxOfBytes(

@@ -58,8 +58,8 @@ export function loadStatAt(dir: number, name: string): void {
   statxAt(dir, name, bytes);
 }
 /** Like `loadStatAt`, or like `loadStatByFd` if the name is empty. Returns false on any error. */
-export function tryLoadStat(dir: number, name: string): boolean {
-  return tryStatx(dir, name, bytes);
+export function tryLoadStat(dir: number, name: string, isCached = false): boolean {
+  return tryStatx(dir, name, bytes, isCached);
 }
 /** Like `tryLoadStat`, for a name that is a range of a byte array. */
 export function tryLoadStatOfBytes(dir: number, names: Uint8Array, start: number, end: number): boolean {

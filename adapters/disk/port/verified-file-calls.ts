@@ -166,7 +166,8 @@ export function unlinkKeepingRecord(table: VerifiedFileTable, { dir, name }: Cal
 
 /** Loads the fingerprint of a name, or of `dir` itself if the name is empty. Returns false on any error. */
 function loadFingerprint(dir: number, name: string, into: Uint32Array): boolean {
-  if (!tryLoadStat(dir, name)) return false;
+  // The name may be a mount point whose file system hangs. Only local files have records, and their cached status is exact.
+  if (!tryLoadStat(dir, name, true)) return false;
   lastStat.putStamp(into, 0);
   return true;
 }
