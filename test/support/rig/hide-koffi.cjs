@@ -1,4 +1,5 @@
 /** Makes this process behave as if the optional package koffi were not installed. */
+// oxlint-disable no-underscore-dangle
 const Module = require("node:module");
 
 const resolveFilename = Module._resolveFilename;

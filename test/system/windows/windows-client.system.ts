@@ -20,7 +20,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { build } from "../../support/ensure-built.ts";
 import { collectOutput, type ProcessResult, until } from "../../support/rig/child-processes.ts";
 import { configureClosedMode } from "../../support/rig/closed-mode.ts";
-import { ClusterRig, parseJsonRows, writeFileTree } from "../../support/rig/cluster-rig.ts";
+import { ClusterRig, parseJsonResult, parseJsonRows, writeFileTree } from "../../support/rig/cluster-rig.ts";
 import { startAgentBehindPipe } from "./agent-pipe.ts";
 import { WINDOWS_CLIENT, WINDOWS_SERVER, Wine, type WineOptions } from "./wine.ts";
 
@@ -72,12 +72,12 @@ function useCluster(net: string, mode: "open" | "closed") {
     argsOf,
     windows,
     /** Runs the Windows client, and fails unless it succeeds. */
-    async run(...words: readonly string[]): Promise<ProcessResult> {
+    run: async (...words: readonly string[]): Promise<ProcessResult> => {
       const result = await windows(words);
       expect(result, result.stderr).toMatchObject({ status: 0 });
       return result;
     },
-    async syncFromLinux(tree: string, path: string): Promise<ProcessResult> {
+    syncFromLinux: async (tree: string, path: string): Promise<ProcessResult> => {
       const result = await rig.sync("--json", "--replace", `${tree}:${path}`, rig.addressOf(1));
       expect(result, result.stdout).toMatchObject({ status: 0 });
       return result;
@@ -314,7 +314,7 @@ describe("the conventions of Windows", () => {
         stderr: expect.not.stringContaining("warning"),
       });
     }
-    expect(readdirSync(deployed("project"), { recursive: true }).toSorted()).toEqual([
+    expect(readdirSync(deployed("project"), { recursive: true, encoding: "utf8" }).toSorted()).toEqual([
       "app.js",
       "bin",
       "bin/run",
@@ -322,6 +322,15 @@ describe("the conventions of Windows", () => {
     expect(isExecutable(deployed("project/bin/run"))).toBe(true);
     const doctor = await wine.node([WINDOWS_CLIENT, "doctor"], { directory: "project" });
     expect(doctor, doctor.stdout + doctor.stderr).toMatchObject({ status: 0 });
+  });
+
+  test("compresses text in an upload, and downloads it again", async () => {
+    const text = Array.from({ length: 50_000 }, (_, at) => `console.log(${at});\n`).join("");
+    writeFileTree(wine.path("work/text"), { "app.js": text });
+    const result = parseJsonResult(await run("sync", "--json", "--replace", "text:/site/text"));
+    expect(result["sent_bytes"]).toBeLessThan(text.length / 2);
+    await run("get", "-d", "/site/text", "-o", "text-copy");
+    expect(read(wine.path("work/text-copy/app.js"))).toBe(text);
   });
 
   test("reads trusted_keys from %APPDATA%", async () => {

@@ -59,7 +59,7 @@ export class Wine {
   start(
     args: readonly string[],
     { environment = {}, stdin = "", directory = "" }: WineOptions = {},
-  ): { readonly child: ChildProcess; output(): Omit<ProcessResult, "status"> } {
+  ): { readonly child: ChildProcess; readonly output: () => Omit<ProcessResult, "status"> } {
     const base = join(this.#prefix, `run-${this.#runs++}`);
     writeFileSync(`${base}.in`, stdin);
     const stdio = [openSync(`${base}.in`, "r"), openSync(`${base}.out`, "w"), openSync(`${base}.err`, "w")];
