@@ -107,6 +107,7 @@ const DISK_ERROR_CODES: Record<Extract<DiskResult, { ok: false }>["code"], unkno
   copy_unreserved: null,
   exchange_unsupported: null,
   exists: null,
+  ignore_file: null,
   index_invalid: null,
   index_missing: null,
   index_not_text: null,
