@@ -6,6 +6,7 @@ import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import { toHex } from "../../../kernel/core/base/text.ts";
 import type { VoteRecord } from "../../../kernel/core/model/votes.ts";
+import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { cborFieldOf, type DecodedCbor, readFrame } from "../black-box/network/frame-decoder.ts";
 import { Violation } from "../black-box/violation.ts";
 import {
@@ -16,7 +17,7 @@ import {
   type WhiteBoxChecker,
 } from "./checker.ts";
 
-type Reservation = { readonly path: string; readonly timestamp: number; readonly identity: string };
+type Reservation = { readonly path: string; readonly timestamp: number; readonly image: string };
 
 type VoterHistory = {
   /** The token of the database that made the grants, by configured directory. */
@@ -24,7 +25,8 @@ type VoterHistory = {
   /** By path, the greatest timestamp that the server has granted to a peer, and the greatest one that it has stored. */
   readonly granted: Map<string, number>;
   readonly stored: Map<string, number>;
-  readonly identities: Set<string>;
+  /** The versions that the server may grant out of order: it has granted them before, or inherited their grants. */
+  readonly known: Set<string>;
   /** Unanswered reservation requests by connection and request ID, and unfinished disk requests by operation. */
   readonly requests: Map<string, Reservation>;
   readonly saves: Map<number, readonly VoteRecord[]>;
@@ -77,35 +79,37 @@ export function createDurableVoteChecker(_: InspectedCluster, has: HasFault): Wh
     voter.requests.delete(`${effect.conn} ${frame.id}`);
     if (reservation === undefined || cborFieldOf(cborFieldOf(frame.body, "result"), "verdict") !== "granted")
       return;
-    const { path, timestamp, identity } = reservation;
+    const { path, timestamp } = reservation;
     if ((voter.stored.get(path) ?? 0) < timestamp)
       throw new Violation("vote_forgotten", `${host} sent a grant for ${path} before it was durable`);
     const before = voter.granted.get(path) ?? 0;
-    if (timestamp <= before && !voter.identities.has(identity))
+    if (timestamp <= before && !voter.known.has(keyOf(reservation)))
       throw new Violation(
         "vote_forgotten",
         `${host} granted a timestamp for ${path} that is not later than its last grant`,
       );
-    voter.identities.add(identity);
+    voter.known.add(keyOf(reservation));
     voter.granted.set(path, Math.max(before, timestamp));
   }
 
   return {
     onStart({ name }) {
-      const {
-        tokens = new Map(),
-        granted = new Map(),
-        identities = new Set<string>(),
-      } = voters.get(name) ?? {};
+      const { tokens = new Map(), granted = new Map(), known = new Set<string>() } = voters.get(name) ?? {};
       voters.set(name, {
         tokens,
         granted,
-        identities,
+        known,
         stored: new Map(),
         requests: new Map(),
         saves: new Map(),
         loads: new Map(),
       });
+    },
+    onTraceEvent(host, { mark }) {
+      const state: Partial<NodeState> | null = mark === "voter_active" ? host.inspect() : null;
+      for (const { records } of state?.votes?.directories.values() ?? [])
+        for (const { path, grants } of records.values())
+          for (const { version } of grants) voters.get(host.name)?.known.add(keyOf({ path, ...version }));
     },
     onStep({ name }, event, effects) {
       const voter = voters.get(name);
@@ -116,14 +120,18 @@ export function createDurableVoteChecker(_: InspectedCluster, has: HasFault): Wh
   };
 }
 
+function keyOf({ path, timestamp, image }: Reservation): string {
+  return `${path} ${timestamp} ${image}`;
+}
+
 function reservationIn(request: DecodedCbor): Reservation | null {
-  const grant = cborFieldOf(cborFieldOf(request, "operation"), "grant");
-  const version = cborFieldOf(grant, "version");
-  const [path, timestamp] = [cborFieldOf(request, "path"), cborFieldOf(version, "timestamp")];
-  if (typeof path !== "string" || typeof timestamp !== "number") return null;
-  const ids = [cborFieldOf(version, "image"), cborFieldOf(grant, "attempt")];
-  const identity = [path, timestamp, ...ids.map((id) => (id instanceof Uint8Array ? toHex(id) : ""))].join(
-    " ",
-  );
-  return { path, timestamp, identity };
+  const version = cborFieldOf(cborFieldOf(cborFieldOf(request, "operation"), "grant"), "version");
+  const [path, timestamp, image] = [
+    cborFieldOf(request, "path"),
+    cborFieldOf(version, "timestamp"),
+    cborFieldOf(version, "image"),
+  ];
+  if (typeof path !== "string" || typeof timestamp !== "number" || !(image instanceof Uint8Array))
+    return null;
+  return { path, timestamp, image: toHex(image) };
 }

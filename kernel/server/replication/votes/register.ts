@@ -38,11 +38,14 @@ export function reserve(
   grant: Grant,
 ): ReservationVerdict {
   const record = currentRecordOf(node, directory, path);
-  if (record.grants.some((each) => isSameGrant(each, grant))) return "granted";
   const { version, base, attempt } = grant;
   const activity = activityOf(directory, path);
   const fence = attempt === null ? 0 : (activity.fences.get(attempt) ?? 0);
+  const isRepeated = record.grants.some((each) => isSameGrant(each, grant));
+  if (isRepeated && record.base !== null && compareVersions(record.base, version) === 0) return "granted";
   if (record.base !== null && compareVersions(record.base, base) > 0) return "stale_base";
+  // A repeated grant is checked too, because we may have inherited it from the only voter that made it.
+  if (isRepeated && version.timestamp > fence) return "granted";
   if (version.timestamp <= record.reserved) return "stale_time";
   if (version.timestamp <= fence || compareVersions(version, base) <= 0) return "stale_time";
   if (isHeldAgainst(node, directory, path, grant)) return "wait";
