@@ -36,6 +36,7 @@ import {
   type LocatedVersion,
   type OutcomeRequest,
   type OutcomeResponse,
+  LISTED_ADDRESSES_MAX,
   RECORDS_PER_COPY,
   RESERVATION_VERDICTS,
   type ReservationStatus,
@@ -115,7 +116,7 @@ export const VOTE_REQUEST = struct<VoteRequest>({
   path,
   epoch: nullable(epoch),
   operation: union<VoteOperation>({
-    status: {},
+    status: { sender: machine },
     reserve: { grant, key: fixedHex(PUBLIC_KEY_BYTES), signature },
     release: { version },
     read: { attempt },
@@ -135,6 +136,7 @@ export const VOTE_RESPONSE = struct<VoteResponse>({
   isListed: flag,
   result: union<VoteResult>({
     none: {},
+    status: { listedAs: listOf(address, LISTED_ADDRESSES_MAX) },
     reservation: { verdict: oneOf(RESERVATION_VERDICTS) },
     reading: {
       record: VOTE_RECORD,

@@ -14,6 +14,7 @@ import type {
 
 /** Maximum number of records in the response to a `copy` operation. */
 export const RECORDS_PER_COPY = 32;
+export const LISTED_ADDRESSES_MAX = 16;
 
 /** The signatures of one change that may have been published. Their timestamps lie between `first` and `last`. */
 export type ChangeAttempt = { readonly id: string; readonly first: number; readonly last: number };
@@ -26,7 +27,7 @@ export type VoteRequest = {
 };
 
 export type VoteOperation =
-  | { readonly kind: "status" }
+  | { readonly kind: "status"; readonly sender: MachineId }
   /** `key` is the hex public key that made the signature, which spares the voter a search. */
   | { readonly kind: "reserve"; readonly grant: Grant; readonly key: string; readonly signature: Uint8Array }
   /** The proposer will not publish this version for now, so other changes need not wait for it. */
@@ -74,6 +75,8 @@ export type PathReading = {
 export type VoteResult =
   /** The operation has no result, or the responder abstains from it. */
   | { readonly kind: "none" }
+  /** The addresses under which the responder lists the sender, which may not list itself. */
+  | { readonly kind: "status"; readonly listedAs: readonly Address[] }
   | { readonly kind: "reservation"; readonly verdict: ReservationVerdict }
   | ({ readonly kind: "reading" } & PathReading)
   /** The acceptor's state after a `prepare` or `accept`. The request succeeded if `promised` is its ballot. */

@@ -81,7 +81,10 @@ function pollWhenDue(node: NodeState, directory: LoadedVotes): void {
   directory.pollAt = null;
   directory.task = {
     kind: "poll",
-    round: startRound(node, directory, [null, ...addressesOf(wanted), ...members], { kind: "status" }),
+    round: startRound(node, directory, [null, ...addressesOf(wanted), ...members], {
+      kind: "status",
+      sender: node.config.machine,
+    }),
   };
 }
 
@@ -98,6 +101,10 @@ function advancePoll(node: NodeState, directory: LoadedVotes, poll: Round): void
       directory.identities.set(address, reply.response.machine);
     if (address !== null && reply.kind === "not_served") directory.identities.set(address, null);
   }
+  const listedAs = responsesOf(poll).flatMap(({ result }) =>
+    result.kind === "status" ? result.listedAs : [],
+  );
+  if (listedAs.length > 0) directory.listedAs = [...new Set(listedAs)];
   const wanted = wantedVotersOf(node, directory);
   if (wanted === null || addressesOf(wanted).some((address) => !poll.replies.has(address)))
     return endTask(node, directory, 0);

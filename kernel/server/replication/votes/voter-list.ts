@@ -11,6 +11,7 @@ import { keyedPrng, nextUint32 } from "../../../core/base/prng.ts";
 import { compareText } from "../../../core/base/text.ts";
 import { type Address, hostOf, type MachineId, parseMachineId, type VPath } from "../../../core/model/ids.ts";
 import { DERIVED_VOTERS_MAX, type Member, type VoterList, VOTERS_MAX } from "../../../core/model/votes.ts";
+import { LISTED_ADDRESSES_MAX } from "../../../core/wire/messages/vote-types.ts";
 import type { PeerListEntry } from "../../../gossip/peer-table.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryVotes, VoteTarget, WantedVoter, WantedVoters } from "../../state/replication/votes.ts";
@@ -33,7 +34,7 @@ export function wantedVotersOf(node: NodeState, directory: DirectoryVotes): Want
   ]);
   return {
     isPinned: false,
-    voters: voters.length > DERIVED_VOTERS_MAX ? selectByHash(directory.key, voters) : voters,
+    voters: voters.length > DERIVED_VOTERS_MAX ? selectByHash(node, directory, voters) : voters,
   };
 }
 
@@ -89,6 +90,17 @@ function machineAt(
   return isOwnName || view.loggedOwnAddresses.has(entry.address) ? config.machine : null;
 }
 
+export function listedAddressesOf(
+  node: NodeState,
+  directory: DirectoryVotes,
+  machine: MachineId,
+): readonly Address[] {
+  const entries = [...node.gossip.view.listed.values()].filter(
+    (entry) => machineAt(node, directory, entry) === machine,
+  );
+  return entries.slice(0, LISTED_ADDRESSES_MAX).map(({ address }) => address);
+}
+
 function groupByName(entries: readonly PeerListEntry[]): readonly (readonly PeerListEntry[])[] {
   const groups = new Map<string, PeerListEntry[]>();
   for (const entry of entries) {
@@ -136,11 +148,17 @@ function mergeByMachine(seats: readonly WantedVoter[]): readonly WantedVoter[] {
 }
 
 /** Selects voters by rendezvous hashing, so that adding or removing a server changes at most one seat. */
-function selectByHash(key: string, voters: readonly WantedVoter[]): readonly WantedVoter[] {
+function selectByHash(
+  { config }: NodeState,
+  { key, listedAs }: DirectoryVotes,
+  voters: readonly WantedVoter[],
+): readonly WantedVoter[] {
   const hash = (text: string): number => nextUint32(keyedPrng("voter", key, text));
-  // A server that does not list itself cannot know its rank, so it comes last.
-  const rankOf = ({ machine, name, addresses }: WantedVoter): number =>
-    machine === null && addresses.length === 0 ? hash(name) : Math.min(2 ** 32, ...addresses.map(hash));
+  const rankOf = ({ machine, name, addresses }: WantedVoter): number => {
+    if (addresses.length > 0) return Math.min(...addresses.map(hash));
+    // A server that does not list itself learns its addresses from its first poll. Until then, it comes last.
+    return machine === config.machine ? Math.min(2 ** 32, ...listedAs.map(hash)) : hash(name);
+  };
   return voters
     .map((voter) => ({ voter, rank: rankOf(voter) }))
     .toSorted((a, b) => a.rank - b.rank)

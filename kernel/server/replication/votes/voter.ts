@@ -23,7 +23,7 @@ import { schedulePollOfVoters, type VoterRequest } from "../../state/replication
 import { authorisedKeysFor } from "../admission/admission.ts";
 import { type LoadedVotes, respondWhenDurable, respondWithError, updateVoterState } from "./persistence.ts";
 import { currentRecordOf, isActiveVoter, readPath, release, reserve } from "./register.ts";
-import { voterListOf } from "./voter-list.ts";
+import { listedAddressesOf, voterListOf } from "./voter-list.ts";
 
 const NO_RESULT: VoteResult = { kind: "none" };
 
@@ -94,7 +94,10 @@ function perform(
   const isVoter = isActiveVoter(directory) && typeof directoryFor(node.config, path) !== "string";
   switch (operation.kind) {
     case "status":
-      return NO_RESULT;
+      return {
+        kind: "status",
+        listedAs: isListed ? listedAddressesOf(node, directory, operation.sender) : [],
+      };
     case "reserve":
       return isVoter
         ? { kind: "reservation", verdict: reserve(node, directory, path, operation.grant) }

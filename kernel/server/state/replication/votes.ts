@@ -132,6 +132,8 @@ export type DirectoryVotes = {
   consultations: Consultation[];
   /** The machine at each address according to our polls, or null if that server does not serve the directory. */
   readonly identities: Map<Address, MachineId | null>;
+  /** The addresses under which the polled servers list this one. */
+  listedAs: readonly Address[];
   task: EpochTask | null;
   pollAt: MonoMs | null;
   /** True once a poll has had time to identify the listed servers. */
@@ -195,6 +197,7 @@ export function openDirectoryVotes(votes: VotesState, key: string): DirectoryVot
     rounds: new Map(),
     consultations: [],
     identities: new Map(),
+    listedAs: [],
     task: null,
     pollAt: null,
     hasPolled: false,

@@ -31,7 +31,7 @@ const status = {
 
 const MESSAGES = [
   ...[
-    { kind: "status" },
+    { kind: "status", sender: machine },
     { kind: "reserve", grant, key: image, signature: new Uint8Array(64) },
     { kind: "release", version },
     { kind: "read", attempt: { id, first: 1, last: 2 } },
