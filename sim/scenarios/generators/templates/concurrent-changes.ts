@@ -144,6 +144,8 @@ export function concurrentChangesTemplate(random: TemplateRandom): string {
   let count = 1;
   for (let wave = 0, time = FIRST_WAVE_MS; wave < waves; wave++, time += 1_200 + below(2_500)) {
     const isEqual = below(6) === 0;
+    // Clients with slow clocks that start together sign the same timestamp, just after that of their base.
+    const isTied = !isEqual && below(4) === 0;
     const first = count + 1;
     const clients = Array.from({ length: 2 + below(3) }, () => ({
       name: `c${++count}`,
@@ -152,11 +154,15 @@ export function concurrentChangesTemplate(random: TemplateRandom): string {
     for (const [nth, { name, server }] of clients.entries()) {
       const kind = isEqual
         ? ` exclusive=yes think=${pick("0s", "100ms", "600ms")}`
-        : randomChangeOptions(random);
+        : isTied
+          ? " redo=5"
+          : randomChangeOptions(random);
       const to = below(4) === 0 ? [...new Set([server, pick(...core)])] : [server];
-      const skew = pick("", "", "", "", " skew=+2s", " skew=-2s", " skew=+100s", " skew=-100s");
+      const skew = isTied
+        ? " skew=-100s"
+        : pick("", "", "", "", " skew=+2s", " skew=-2s", " skew=+100s", " skew=-100s");
       lines.push(
-        `${at(time + below(2) * below(400))} change ${name} ${PATH} #${isEqual ? first : first + nth}${kind}${skew} to ${to.join(" ")}`,
+        `${isTied ? `at ${time}ms` : at(time + below(2) * below(400))} change ${name} ${PATH} #${isEqual ? first : first + nth}${kind}${skew} to ${to.join(" ")}`,
       );
     }
     const faults = servers.length === 1 ? SINGLE_SERVER_FAULTS : CLUSTER_FAULTS;
