@@ -55,11 +55,13 @@ test("the Containerfile uses Debian 13 base images for both its build stage and 
 });
 
 test("pins each runtime dependency to the tested version, because a global installation has no lock file", () => {
-  const { dependencies } = JSON.parse(read("package.json")) as { dependencies: Record<string, string> };
+  const { optionalDependencies } = JSON.parse(read("package.json")) as {
+    optionalDependencies: Record<string, string>;
+  };
   const { packages } = JSON.parse(read("package-lock.json")) as {
     packages: Record<string, { version: string }>;
   };
-  for (const [name, version] of Object.entries(dependencies))
+  for (const [name, version] of Object.entries(optionalDependencies))
     expect(version).toBe(packages[`node_modules/${name}`]?.version);
 });
 

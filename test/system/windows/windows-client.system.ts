@@ -34,7 +34,7 @@ const FILES = {
   "\u{1f600}.txt": "astral",
   "\uff21.txt": "wide",
 };
-const SERVERS = [1, 2];
+const SERVERS = [1, 2, 3];
 
 let wine: Wine;
 beforeAll(async () => {
@@ -43,7 +43,7 @@ beforeAll(async () => {
 }, 600_000);
 afterAll(() => wine.close());
 
-/** Starts two servers for the tests of a `describe` block, and returns functions that run clients against them. */
+/** Starts three servers for the tests of a `describe` block, and returns functions that run clients against them. */
 function useCluster(net: string, mode: "open" | "closed") {
   let rig: ClusterRig;
   beforeAll(async () => {
