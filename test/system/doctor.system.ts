@@ -46,8 +46,8 @@ const environment = () => ({
 });
 
 function shell(script: string): string {
-  const [program = "", ...args] = [...inside(), "sh", "-ec", SHELL_FUNCTIONS + script];
-  return execFileSync(program, args, { encoding: "utf8", env: environment(), stdio: "pipe" });
+  const args = [...inside().slice(1), "sh", "-ec", SHELL_FUNCTIONS + script];
+  return execFileSync("nsenter", args, { encoding: "utf8", env: environment(), stdio: "pipe" });
 }
 
 beforeAll(async () => {

@@ -4,7 +4,14 @@ import { okResult } from "../../../kernel/core/base/result.ts";
 import { parseVPath } from "../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../plural.ts";
 import { parseEntryPoints } from "../args/hosts.ts";
-import { accessOptions, flag, optional, type OptionValues, readOptions } from "../args/options.ts";
+import {
+  accessOptions,
+  flag,
+  optional,
+  type OptionValues,
+  parseDurationOption,
+  withDefault,
+} from "../args/options.ts";
 import { combineResults, invalidDirError } from "../args/path-arguments.ts";
 import { defineCommand } from "../command.ts";
 import { jsonObject } from "../output/json/json-schema.ts";
@@ -16,7 +23,12 @@ import type { TrustError } from "../workflows/doctor/network-checks.ts";
 
 const OPTIONS = {
   ...accessOptions("check the access of"),
-  deadlineMs: readOptions("15s").deadlineMs,
+  deadlineMs: withDefault(
+    "15s",
+    "-t, --deadline <DUR>",
+    "stop waiting for servers that do not respond after this time",
+    parseDurationOption,
+  ),
   dir: optional(
     "-d, --dir <PATH>",
     "check deployments to this path, such as /site/current (default: every base directory)",

@@ -66,8 +66,8 @@ export function checkSpace({ up, path }: ClusterFacts): CheckResult {
 
 export function checkReleases({ up }: ClusterFacts, ownRelease: string): CheckResult {
   const releases = groupsOf(up, ({ release }) => release);
-  const [[common = ""] = []] = releases;
-  if (releases.length === 0) return skipped("the servers do not report their release");
+  const common = releases[0]?.[0];
+  if (common === undefined) return skipped("the servers do not report their release");
   if (releases.length > 1) {
     const parts = releases.map(([release, members]) => `${printable(release)} on ${namesOf(members)}`);
     const minority = releases.slice(1).flatMap(([, members]) => members);
