@@ -34,6 +34,12 @@ const LEVELS_BY_SPEED = [
   { below: 400 * BYTES_PER_MS_PER_MBIT, level: 2 },
   { below: 800 * BYTES_PER_MS_PER_MBIT, level: 1 },
 ] as const;
+/**
+ * On a loopback connection, both ends compete for the same CPUs, whose delays then look like a slow link. One response
+ * above this speed therefore shows that there is no slow tunnel behind the address, and the link counts as unlimited.
+ */
+const LOOPBACK_SPEED_MIN = 150 * BYTES_PER_MS_PER_MBIT;
+const LOOPBACK_ADDRESS = /^(127\.|\[::1\])/;
 /** The level rises again only if the link is slower than a threshold by this factor, so that it does not oscillate. */
 const HYSTERESIS = 2;
 /** Shorter data saves too little to be worth a trip to another thread. */
@@ -215,12 +221,16 @@ function rejectData<Tag>(
 }
 
 function adjustLevel<Tag>(table: ConnectionTable<Tag>, id: ConnId, speedLimit: number, out: Effect[]): void {
-  const compression = table.conns.get(id)?.compression;
-  const measured = compression === undefined ? null : speedOf(compression.link);
-  if (compression === undefined || compression.hasFailed || measured === null) return;
-  const highest = levelForSpeed(Math.min(measured, speedLimit));
-  const lowest = levelForSpeed(Math.min(measured * HYSTERESIS, speedLimit));
-  requestLevel(table, id, Math.min(highest, Math.max(lowest, compression.receiveLevel)), out);
+  const conn = table.conns.get(id);
+  const measured = conn === undefined ? null : speedOf(conn.compression.link);
+  if (conn === undefined || conn.compression.hasFailed || measured === null) return;
+  const { link, receiveLevel } = conn.compression;
+  const isLoopback = LOOPBACK_ADDRESS.test(conn.address);
+  const levelAt = (factor: number): number => {
+    const isUnlimited = isLoopback && link.peakSpeed * factor >= LOOPBACK_SPEED_MIN;
+    return levelForSpeed(Math.min(isUnlimited ? Infinity : measured * factor, speedLimit));
+  };
+  requestLevel(table, id, Math.min(levelAt(1), Math.max(levelAt(HYSTERESIS), receiveLevel)), out);
 }
 
 function requestLevel<Tag>(table: ConnectionTable<Tag>, id: ConnId, level: number, out: Effect[]): void {

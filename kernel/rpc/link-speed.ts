@@ -26,6 +26,11 @@ const RATIO_HORIZON_BYTES = 1024 * 1024;
 export type LinkEstimate = {
   wireBytes: number;
   busyMs: number;
+  /**
+   * The highest speed of a recent response, counted from when it was ready. Scheduling delays cannot hide a fast link
+   * from this figure, but the burst of a traffic shaper inflates it.
+   */
+  peakSpeed: number;
   lastResponseAt: MonoMs;
   /** The decompressed and the transferred size of the same responses. */
   readonly ratio: { dataBytes: number; wireBytes: number };
@@ -40,7 +45,13 @@ export type ResponseSample = {
 };
 
 export function createLinkEstimate(now: MonoMs): LinkEstimate {
-  return { wireBytes: 0, busyMs: 0, lastResponseAt: now, ratio: { dataBytes: 0, wireBytes: 0 } };
+  return {
+    wireBytes: 0,
+    busyMs: 0,
+    peakSpeed: 0,
+    lastResponseAt: now,
+    ratio: { dataBytes: 0, wireBytes: 0 },
+  };
 }
 
 export function recordResponse(
@@ -53,6 +64,8 @@ export function recordResponse(
   const kept = HORIZON_BYTES / (HORIZON_BYTES + wireBytes);
   link.wireBytes = link.wireBytes * kept + wireBytes;
   link.busyMs = link.busyMs * kept + busyMs;
+  // Add 1 ms, because the clock rounds down to whole milliseconds.
+  link.peakSpeed = Math.max(link.peakSpeed * kept, wireBytes / (Math.max(0, now - readyAt) + 1));
   const { ratio } = link;
   const keptOfRatio = RATIO_HORIZON_BYTES / (RATIO_HORIZON_BYTES + dataBytes);
   ratio.dataBytes = ratio.dataBytes * keptOfRatio + dataBytes;

@@ -1,4 +1,4 @@
-/** What a server knows about the responses to its downloads' requests, for checking and tuning their compression. */
+/** A server's policy for compressed responses: the expected length of their data, and speed limits for their links. */
 import { bytesOfGivenBlocks } from "../../../core/index/blocks/block-batch.ts";
 import type { ResponsePolicy } from "../../../rpc/compression.ts";
 import type { NodeState, RequestTag } from "../../state/node-state.ts";

@@ -44,10 +44,10 @@ function blocksMessage(id: number, wireBytes: number, length: number | null, hel
   };
 }
 
-function connect(offer = "many-blocks, compression", policy: ResponsePolicy<string> = {}) {
+function connect(offer = "many-blocks, compression", policy: ResponsePolicy<string> = {}, host = "10.0.0.1") {
   const table = createConnectionTable<string>(DEFAULT_LIMITS, FEATURES);
   const out: Effect[] = [];
-  const address = "127.0.0.1:1" as Address;
+  const address = `${host}:1` as Address;
   handleConnOpened(table, { kind: "conn_open", conn: CONN, address, side: "accepted", offer }, at(0), out);
   let id = 0;
   let now = 0;
@@ -163,7 +163,7 @@ describe("the requester", () => {
     expect(decompressions()).toEqual([]);
   });
 
-  test("turns compression off for good after an invalid stream", () => {
+  test("turns compression off permanently after an invalid stream", () => {
     const { table, out, request, receive, decompressions, transfer, levels } = connect();
     receive(blocksMessage(request(), 30, 1_000));
     const event = { kind: "decompressed", op: decompressions()[0]!.op, bytes: null } as const;
@@ -205,6 +205,15 @@ describe("the requester", () => {
     expect(levels()).toEqual([0]);
     transfer(16, 20);
     expect(levels().at(-1)).toBe(5);
+  });
+
+  test("on loopback, one fast response among delayed ones turns compression off, but a slow tunnel keeps it", () => {
+    const { transfer, levels } = connect(undefined, {}, "127.0.0.1");
+    transfer(2, 50);
+    expect(levels()).toEqual([]);
+    transfer(0.25, 1_000);
+    transfer(2, 50);
+    expect(levels()).toEqual([0]);
   });
 
   test("keeps compressing a fast link that has a speed limit", () => {
