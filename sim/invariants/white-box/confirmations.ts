@@ -6,6 +6,7 @@ import { parseJsonPage, stringFieldOf } from "../../../kernel/boundary/status/st
 import { CONFIRMATION_ROUTE } from "../../../kernel/boundary/status/relay.ts";
 import { byteString, toHex } from "../../../kernel/core/base/text.ts";
 import { type DecodedFrame, cborFieldOf, readFrame } from "../black-box/network/frame-decoder.ts";
+import { decompressedBodyOf } from "../black-box/network/message-limits.ts";
 import { Violation } from "../black-box/oracle.ts";
 import { treeAt } from "../black-box/storage/published-trees.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
@@ -83,7 +84,7 @@ export function createConfirmationChecker(
     const path = kind === "response" ? indexRequests.get(`${conn} ${id}`) : undefined;
     if (path === undefined) return;
     indexRequests.delete(`${conn} ${id}`);
-    const data = cborFieldOf(body, "data");
+    const data = cborFieldOf(decompressedBodyOf(host.name, { kind, type, id, body }), "data");
     if (!(data instanceof Uint8Array) || cborFieldOf(body, "owing") === true) return;
     const image = byteString(data.subarray(IMAGE_ID_OFFSET, -1));
     checkConfirmation(host, "confirms", path, image);

@@ -106,7 +106,7 @@ function unescapeName(file: string): string {
 }
 
 /** Returns the body of a response with its data decompressed. Fails if the data does not have its declared length. */
-function decompressedBodyOf(host: string, { type, body }: DecodedFrame): DecodedCbor {
+export function decompressedBodyOf(host: string, { type, body }: DecodedFrame): DecodedCbor {
   const [length, stream] = [cborFieldOf(body, "length"), cborFieldOf(body, "data")];
   if (typeof length !== "number" || !(stream instanceof Uint8Array) || !(body instanceof Map)) return body;
   const data = fakeDecompress(stream, length);
