@@ -469,6 +469,7 @@ export function handleDeltaResponse(
 /** Handles the uploader's response that the index exceeds the limit in our request. */
 export function handleIndexOverLimit(download: Download, view: DownloadContext): readonly DownloadOutput[] {
   const out: DownloadOutput[] = [];
+  download.sourcesAt = (view.now - SOURCES_FRESH_MS) as MonoMs;
   startAwaitingSharedIndex(download, view, out);
   return out;
 }

@@ -16,10 +16,12 @@ const NEIGHBOUR_WAIT_MS = 2_000;
 /** Returns the size limit for a request for an index delta, or null if the source should send it regardless. */
 export function indexLimitFor(
   { sharedIndexUntil }: Download,
-  { holder, part }: DownloadSource,
+  { holder, client, part }: DownloadSource,
   view: DownloadContext,
 ): number | null {
-  const isSecondary = (part?.part ?? 0) > 0 && view.supportsDeltas(holder);
+  if (!client || !view.supportsDeltas(holder)) return null;
+  // The share may still be in flight. It arrives before the response, and `awaitsSharedIndex` then takes it into account.
+  const isSecondary = part?.part !== 0;
   return isSecondary && sharedIndexUntil === null ? SHARED_INDEX_BYTES_MIN : null;
 }
 
@@ -37,8 +39,9 @@ export function startAwaitingSharedIndex(
 
 /** Returns true while the index may be requested only from servers that are known to have it. */
 export function awaitsSharedIndex(
-  { sharedIndexUntil, neighbours }: Download,
+  { sharedIndexUntil, neighbours, sources }: Download,
   view: DownloadContext,
 ): boolean {
-  return sharedIndexUntil !== null && view.now < sharedIndexUntil && neighbours.all.size > 0;
+  if (sharedIndexUntil === null || view.now >= sharedIndexUntil || neighbours.all.size === 0) return false;
+  return [...sources.values()].some(({ client, part }) => client && (part?.part ?? 0) > 0);
 }

@@ -106,13 +106,18 @@ const STEP_RULES: AccountingRules = {
     antiEntropy.backlog.length === 0 ||
     downloads.running.size + admission.uploads.size >=
       Math.min(limits.downloadsPerBaseMax, limits.downloadsInflightMax, limits.pendingUploadsMax / 2),
-  "block requests": ({ fetches, calls, waiting, downloads }) =>
+  "block requests": ({ fetches, calls, waiting, downloads, config }) =>
     (calls.length > 0 || downloads.pacing.pace.reserved === 0) &&
-    all(fetches, ({ pending, slots, sources, early }) => {
+    all(fetches, ({ pending, slots, sources, early, deltas }) => {
       const isOwn = (each: RequestTag | PendingOperation): boolean =>
         each.kind === "fetch" && each.stage === pending.stage;
       if (calls.some(isOwn)) return true;
       const isWriting = early !== null || waiting.some(isOwn);
+      // A delta batch keeps its window between its requests, while it waits for the disk or for the bandwidth limit.
+      if (deltas.kind === "active" && deltas.batches.size > 0)
+        return all(deltas.batches.values(), (batch) =>
+          batch.pending === null ? config.settings.downloadRate !== null : waiting.some(isOwn),
+        );
       return (
         sum(sources.values(), ({ inflight }) => inflight) === 0 &&
         (isWriting || (slots?.inFlightBytes ?? 0) === 0)

@@ -56,8 +56,10 @@ at 6s cut c2 n3`;
   expect([1, 2, 3, 4, 5, 6].some(hasMismatch)).toBe(true);
 });
 
-test("the client sends the delta and a large index about once, however many servers it connects to", () => {
-  const tree = "files=300 bytes=3000";
+test.each([
+  ["the delta", "files=8 bytes=500000"],
+  ["a large index delta", "files=420 bytes=40"],
+])("the client sends %s about once, however many servers it connects to", (_, tree) => {
   const send = (cluster: string, servers: string) =>
     runUpdate(cluster, `at 12s upload c2 /site/a #541 ${tree} to ${servers}`, `#540 ${tree}`).clientBytes;
   expect(send("cluster 3", "n1 n2 n3")).toBeLessThan(1.3 * send("cluster 1", "n1"));
