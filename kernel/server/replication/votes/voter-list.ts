@@ -20,7 +20,7 @@ import type { DirectoryVotes, VoteTarget, WantedVoter, WantedVoters } from "../.
 export function wantedVotersOf(node: NodeState, directory: DirectoryVotes): WantedVoters | null {
   const { unresolved } = node.votes;
   if (unresolved === null) return null;
-  const entries = [...node.gossip.view.listed.values()];
+  const entries = listedEntriesOf(node);
   const { voters: pinned } = settingsOf(node.config.settings, directory.key);
   if (pinned !== undefined) {
     const voters = mergeByMachine(pinned.flatMap((name) => pinnedVotersOf(node, directory, entries, name)));
@@ -36,6 +36,11 @@ export function wantedVotersOf(node: NodeState, directory: DirectoryVotes): Want
     isPinned: false,
     voters: voters.length > DERIVED_VOTERS_MAX ? selectByHash(node, directory, voters) : voters,
   };
+}
+
+/** Returns the entries of `peers.txt` in an order that does not depend on the file's. */
+function listedEntriesOf({ gossip }: NodeState): readonly PeerListEntry[] {
+  return [...gossip.view.listed.values()].toSorted((a, b) => compareText(a.address, b.address));
 }
 
 function ownSeat({ config }: NodeState): WantedVoter {
@@ -95,9 +100,7 @@ export function listedAddressesOf(
   directory: DirectoryVotes,
   machine: MachineId,
 ): readonly Address[] {
-  const entries = [...node.gossip.view.listed.values()].filter(
-    (entry) => machineAt(node, directory, entry) === machine,
-  );
+  const entries = listedEntriesOf(node).filter((entry) => machineAt(node, directory, entry) === machine);
   return entries.slice(0, LISTED_ADDRESSES_MAX).map(({ address }) => address);
 }
 
