@@ -50,6 +50,7 @@ const LOSSLESS_TEMPLATES = [singleFeature.brokenConnectionsTemplate, singleFeatu
 const SLOTS_PER_ROUND = 12;
 const WEIGHTED_SLOTS = [0, 2, 3, 6];
 const RARE_EVENT_SLOT = 4;
+const CHANGE_SLOT = 7; // in every second round
 /** In every other round, this slot goes to the template for block deltas. */
 const BLOCK_DELTAS_SLOT = 10;
 const DEDICATED_SLOTS: Readonly<Record<number, ScenarioTemplate>> = {
@@ -66,6 +67,7 @@ const GOLDEN_RATIO = 0x9e3779b9;
 function templateAt(round: number, slot: number): ScenarioTemplate | undefined {
   if (slot === RARE_EVENT_SLOT) return RARE_EVENT_TEMPLATES[round % RARE_EVENT_TEMPLATES.length];
   if (slot === BLOCK_DELTAS_SLOT && round % 2 === 1) return blockDeltasTemplate;
+  if (slot === CHANGE_SLOT && round % 2 === 1) return concurrentChangesTemplate;
   if (!WEIGHTED_SLOTS.includes(slot)) return DEDICATED_SLOTS[slot];
   const spread = Math.imul(round * WEIGHTED_SLOTS.length + WEIGHTED_SLOTS.indexOf(slot), GOLDEN_RATIO) >>> 0;
   return TEMPLATES_BY_SHARE[Math.floor((spread * TEMPLATES_BY_SHARE.length) / 2 ** 32)];
