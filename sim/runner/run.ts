@@ -11,6 +11,7 @@ import { readStatusPage } from "../invariants/white-box/checker.ts";
 import { ABANDON_MICROS, allowancesOf, HOOK_DRAIN_MICROS } from "./checks/convergence-deadlines.ts";
 import { addNode } from "./cluster/create-server.ts";
 import { type SimulatedCluster, coreServers, createCluster, isCore } from "./cluster/cluster.ts";
+import { createChangingClients } from "./clients/changing-clients.ts";
 import { MachineFailure } from "../world/hosts/machine-failure.ts";
 import { performAction } from "./faults/perform-action.ts";
 import { healCluster } from "./faults/heal.ts";
@@ -101,7 +102,7 @@ export function runScript(script: Script, protocol: ProtocolUnderTest, options: 
 }
 
 function runDeterministically(script: Script, protocol: ProtocolUnderTest, options: RunOptions): RunOutcome {
-  const cluster = createCluster(script, protocol, options);
+  const cluster = createCluster(script, protocol, options, createChangingClients());
   const { world, oracle, coverage, triggers, nodes, clients } = cluster;
   const ineffectiveLines: string[] = [];
   const limits = { ...DEFAULT_LIMITS, ...script.cluster.limits };

@@ -80,8 +80,9 @@ function createJobQueue(concurrency: number): (job: Job) => void {
     else next(finished);
   }
   return (job) => {
-    if (running >= concurrency) return void waiting.push(job);
-    running += 1;
-    job(finished);
+    if (running < concurrency) {
+      running += 1;
+      job(finished);
+    } else waiting.push(job);
   };
 }

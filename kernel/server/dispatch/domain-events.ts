@@ -358,14 +358,14 @@ function updateProblems(
   }
 }
 
-/**
- * Caches the new index for serving, and evicts the one that was replaced or removed. Otherwise frequent updates would
- * fill the whole cache with dead versions. Must run before the catalog handler, which forgets the previous image.
- */
 function updateVotes(node: NodeState, event: EventOfKind<"committed" | "resigned">): void {
   countCommitted(node, event.kind === "committed" ? event.download.path : event.path);
 }
 
+/**
+ * Caches the new index for serving, and evicts the one that was replaced or removed. Otherwise frequent updates would
+ * fill the whole cache with dead versions. Must run before the catalog handler, which forgets the previous image.
+ */
 function updateIndexCache(node: NodeState, event: EventOfKind<"committed" | "removed">): void {
   const { path } = event.kind === "committed" ? event.download : event.removal;
   const { committed } = getEntry(node.catalog, path);

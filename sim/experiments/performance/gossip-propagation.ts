@@ -6,6 +6,7 @@ import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import { randomBelow, keyedPrng } from "../../../kernel/core/base/prng.ts";
 import { addNode } from "../../runner/cluster/create-server.ts";
 import { createCluster } from "../../runner/cluster/cluster.ts";
+import { createChangingClients } from "../../runner/clients/changing-clients.ts";
 import { startUpload } from "../../runner/clients/uploading-clients.ts";
 import type { Crypto } from "../../world/determinism/cached-crypto.ts";
 import type { ProtocolUnderTest } from "../../runner/protocols/protocol-interface.ts";
@@ -70,6 +71,7 @@ export function measurePropagation(
         if (times !== undefined && !times.has(host)) times.set(host, world.timeline.now());
       },
     },
+    createChangingClients(),
   );
   const { world } = cluster;
   world.network.addRule("*", "*", { loss: { hits: lossPercent, outOf: 100 } });

@@ -7,6 +7,7 @@ import { keyedPrng, nextUint32 } from "../../../kernel/core/base/prng.ts";
 import { byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { addNode } from "../../runner/cluster/create-server.ts";
 import { createCluster } from "../../runner/cluster/cluster.ts";
+import { createChangingClients } from "../../runner/clients/changing-clients.ts";
 import { startUpload } from "../../runner/clients/uploading-clients.ts";
 import type { Content, ContentEntry } from "../../world/disk/content/generated-trees.ts";
 import type { Crypto } from "../../world/determinism/cached-crypto.ts";
@@ -144,6 +145,7 @@ export function startSwarm(
     },
     protocol,
     { crypto, counted: true, ...(marked === undefined ? {} : { marked }) },
+    createChangingClients(),
   );
   const { world } = cluster;
   built?.(world);

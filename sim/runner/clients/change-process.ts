@@ -37,7 +37,7 @@ import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { routineFor } from "../../../kernel/storage/request-table.ts";
 import type { ChangeEnding } from "../../invariants/black-box/clients/conditional-changes.ts";
 import type { LedgerVersion } from "../../invariants/black-box/upload-ledger.ts";
-import type { ChangeVerb } from "../../scenarios/script/change-verb.ts";
+import type { ChangeVerb } from "../../scenarios/script/script.ts";
 import { withChangeFile } from "../../world/disk/content/change-files.ts";
 import {
   changedEntries,

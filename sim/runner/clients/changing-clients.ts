@@ -13,13 +13,12 @@ import {
 } from "../../invariants/black-box/clients/conditional-changes.ts";
 import { Violation } from "../../invariants/black-box/violation.ts";
 import { parseVerbText } from "../../scenarios/generators/generator-context.ts";
-import type { ChangeVerb } from "../../scenarios/script/change-verb.ts";
-import type { UploadVerb } from "../../scenarios/script/script.ts";
+import type { ChangeVerb, UploadVerb } from "../../scenarios/script/script.ts";
 import { contentBytes } from "../../world/disk/content/generated-trees.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
 import { committedImageAt } from "../checks/collect-version-history.ts";
-import type { SimulatedCluster } from "../cluster/cluster.ts";
+import type { ChangingClients, SimulatedCluster } from "../cluster/cluster.ts";
 import type { ClientSpec } from "../protocols/protocol-interface.ts";
 import { type ChangeObserver, changeProcess } from "./change-process.ts";
 import { addSignatureEntry } from "./signatures.ts";
@@ -36,16 +35,6 @@ type RunningChange = {
   readonly uploads: ChangeUpload[];
   /** Null while the client runs, and if it was killed. */
   end: { readonly ending: ChangeEnding; readonly at: number } | null;
-};
-
-export type ChangingClients = {
-  names(): readonly string[];
-  start(cluster: SimulatedCluster, verb: ChangeVerb, secret: Uint8Array): void;
-  onTraceEvent(mark: string): void;
-  /** After the faults have ended, runs the world until every change has ended. */
-  awaitEnd(cluster: SimulatedCluster, servers: readonly string[]): void;
-  /** Checks the changes against the versions that these servers have converged on. */
-  check(cluster: SimulatedCluster, servers: readonly string[]): void;
 };
 
 const SOURCE_ROOT = "/home/source" as RootName;

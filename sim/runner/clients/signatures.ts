@@ -11,10 +11,15 @@ import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { uploadPayload } from "../../../kernel/signatures/payload.ts";
 import type { LedgerVersion } from "../../invariants/black-box/upload-ledger.ts";
 import { type Content, contentBlocks } from "../../world/disk/content/generated-trees.ts";
-import type { SimulatedCluster } from "../cluster/cluster.ts";
+import type { DeliveryTracker } from "../../experiments/performance/traffic.ts";
+import type { Oracle } from "../../invariants/black-box/oracle.ts";
 import type { ClientSpec } from "../protocols/protocol-interface.ts";
 
-type Cluster = Pick<SimulatedCluster, "clients" | "oracle" | "deliveries">;
+type Cluster = {
+  readonly clients: Map<string, ClientSpec>;
+  readonly oracle: Oracle;
+  readonly deliveries: DeliveryTracker;
+};
 
 /** Offset added to an upload's ID to form the ID of its pre-signed rollback. */
 export const ROLLBACK_ID_OFFSET = 100_000;

@@ -30,10 +30,9 @@ import {
 } from "../checks/collect-version-history.ts";
 import { checkFailedRollback, checkSupersededClientsExit } from "../clients/exit-checks.ts";
 import { createCustomInvariantChecker, type CustomInvariantChecker } from "../protocols/custom-invariants.ts";
-import { type ChangingClients, createChangingClients } from "../clients/changing-clients.ts";
 import { createReadingClients, type ReadingClients } from "../clients/reading-clients.ts";
 import type { RunOptions } from "../run-options.ts";
-import { deedOf, type Script } from "../../scenarios/script/script.ts";
+import { type ChangeVerb, deedOf, type Script } from "../../scenarios/script/script.ts";
 import { initialSecureActions } from "./security-config.ts";
 import type {
   ProtocolUnderTest,
@@ -53,6 +52,17 @@ import { createLogObserver } from "./log-observer.ts";
 
 /** The host names in a peer file, and the addresses that they resolve to. */
 export type PeerNames = { readonly list: PeerList; readonly resolutions: Map<string, NameResolution> };
+
+/** The clients of the `change` verb (`clients/changing-clients.ts`). */
+export type ChangingClients = {
+  names(): readonly string[];
+  start(cluster: SimulatedCluster, verb: ChangeVerb, secret: Uint8Array): void;
+  onTraceEvent(mark: string): void;
+  /** After the faults have ended, runs the world until every change has ended. */
+  awaitEnd(cluster: SimulatedCluster, servers: readonly string[]): void;
+  /** Checks the changes against the versions that these servers have converged on. */
+  check(cluster: SimulatedCluster, servers: readonly string[]): void;
+};
 
 export type SimulatedCluster = {
   readonly script: Script;
@@ -139,6 +149,7 @@ export function createCluster(
   script: Script,
   protocol: ProtocolUnderTest,
   options: RunOptions,
+  changes: ChangingClients,
 ): SimulatedCluster {
   const crypto = options.crypto ?? createCrypto();
   const hostile = new Set<string>();
@@ -278,7 +289,6 @@ export function createCluster(
         if (client !== undefined && fields["ok"] !== true) checkFailedRollback(cluster, client);
         stallChecker.said(host, mark, fields);
         cluster.changes.onTraceEvent(mark);
-        cluster.changes.onTraceEvent(mark);
         logObserver.logged(cluster, host, { kind: "mark", mark, fields });
         options.marked?.(host.name, mark, fields);
       },
@@ -350,7 +360,7 @@ export function createCluster(
     nodes,
     clients,
     readers,
-    changes: createChangingClients(),
+    changes,
     checkedServers,
     deliveries,
     faults: new Map(),

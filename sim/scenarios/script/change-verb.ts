@@ -1,10 +1,7 @@
 /** The options of the `change` verb, which makes a conditional change as `ciruela put-file` or a mount does. */
 import { SECOND } from "../../world/hosts/timeline.ts";
 import { defaultedOption, flagOption } from "./line-grammar.ts";
-import type { ScriptAction } from "./script.ts";
 import { integerWord, SIGNED_TIME, TIME } from "./word-parsers.ts";
-
-export type ChangeVerb = Extract<ScriptAction, { kind: "change" }>;
 
 export const CHANGE_DEFAULTS = { bytes: 40, deadline: 120 * SECOND } as const;
 

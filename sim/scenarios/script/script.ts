@@ -84,6 +84,7 @@ export type Verb = VerbsOf<typeof VERBS> | { readonly kind: "run" };
 /** An action that takes effect immediately, unlike `when` and `config`. */
 export type ScriptAction = VerbsOf<typeof ACTIONS>;
 export type UploadVerb = Extract<ScriptAction, { kind: "upload" }>;
+export type ChangeVerb = Extract<ScriptAction, { kind: "change" }>;
 export type ReadVerb = Extract<ScriptAction, { kind: "read" }>;
 export type ConfigVerb = Extract<Verb, { kind: "config" }>;
 export type WhenVerb = Extract<Verb, { kind: "when" }>;

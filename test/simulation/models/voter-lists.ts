@@ -167,17 +167,18 @@ function epochRules(world) {
       };
       const own = { number: epoch.number + 1, members: membersOf(ids), previous: epoch.members };
       const announce = (next) => servers.forEach(({ id }) => later(() => adopt(servers[id], next), id));
-      if (bug === "successor_not_agreed") return announce(own);
-      round(
-        (voter) => voter.accepted ?? { ballot: 0, next: own },
-        (promises) => {
-          const { next } = promises.toSorted((a, b) => b.ballot - a.ballot)[0];
-          round(
-            (voter) => (voter.accepted = { ballot, next }),
-            () => announce(next),
-          );
-        },
-      );
+      if (bug === "successor_not_agreed") announce(own);
+      else
+        round(
+          (voter) => voter.accepted ?? { ballot: 0, next: own },
+          (promises) => {
+            const { next } = promises.toSorted((a, b) => b.ballot - a.ballot)[0];
+            round(
+              (voter) => (voter.accepted = { ballot, next }),
+              () => announce(next),
+            );
+          },
+        );
     },
     catchUp(server) {
       const epoch = server.view ?? pick(servers).view;

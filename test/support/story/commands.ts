@@ -107,7 +107,10 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
     );
   },
   begin(story, { words, options }) {
-    const { peers } = applyOptions({ ...DIRECTORY, ...HOOKS, ...DEFAULT_LIMITS, peers: 2 }, options);
+    const { peers, votes } = applyOptions(
+      { ...DIRECTORY, ...HOOKS, ...DEFAULT_LIMITS, peers: 2, votes: true },
+      options,
+    );
     const keys = words.length === 0 ? ["site"] : words.flat().map(String);
     const rig = createRig({
       keys,
@@ -116,6 +119,8 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
       limits: pickOptions(DEFAULT_LIMITS, options),
       server: settingsOf(options),
     });
+    if (!votes)
+      rig.node.config = { ...rig.node.config, features: FEATURES.filter((name) => name !== "votes") };
     story.scene = new StoryHarness(rig, story.lines);
     rig.begin();
   },

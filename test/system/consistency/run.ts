@@ -75,7 +75,7 @@ async function work(client, endAt) {
     const commands = [
       ["patch", "-d", PATH, "--put", `${join(tree, name)}:/${name}`, ...condition],
       ["put-file", "-d", PATH, "-s", join(tree, name), "-f", `/${name}`, ...condition],
-      ...(base === null ? [] : [["sync", "--replace", `${tree}:${PATH}:${base}`]]),
+      ...(base === null ? [] : [["sync", "--replace", [tree, PATH, base].join(":")]]),
     ];
     const { status, stdout } = await runClient(client, ...commands[randomBelow(prng, commands.length)]);
     changes.push({

@@ -39,7 +39,7 @@ export function reservationBaseOf(
 
 export function requestReservation(node: NodeState, upload: IncomingUpload, base: Version): void {
   const { origin, path, ticket, version, verified } = upload;
-  const [{ signature, by: [key] = [] } = {}] = verified;
+  const [signature, key] = [verified[0]?.signature, verified[0]?.by[0]];
   assert(
     origin.kind === "client" && signature !== undefined && key !== undefined,
     "a client's verified upload is reserved",

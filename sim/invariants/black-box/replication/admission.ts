@@ -87,6 +87,17 @@ export function createAdmissionChecker(
     return [...new Set([...served, ...past])];
   }
 
+  const acceptedVersions = new Set<string>();
+  const unguardedVersions = new Set<string>();
+
+  function versionKeyOf({
+    path,
+    image,
+    fields,
+  }: Pick<AdmissionDecision, "path" | "image" | "fields">): string {
+    return `${path} ${image} ${fields["timestamp"]}`;
+  }
+
   function isAborted({ host }: CheckedServer, path: string): boolean {
     const download = downloads.get(locationKey(host, path));
     return download !== undefined && download.endedAt !== null && !download.isSuperseded;
@@ -158,6 +169,9 @@ export function createAdmissionChecker(
     if (heads.length > 0 && offers.every(({ mode }) => mode === "append")) fail("older_taken", decision);
     // If another program deleted the image, the server's database still records it, so the head is uncertain.
     if (trees.hasLost(server.host, path)) return;
+    // Once its entry server has reserved and accepted a version, the client offers it to others without the condition.
+    const version = versionKeyOf(decision);
+    if (acceptedVersions.has(version) && !unguardedVersions.has(version)) return;
     const conditions = offers.map(({ old }) => old ?? null);
     // The image that a conditional replace expects may be aborted while the new upload's record is being written, so
     // accept the earlier heads too.
@@ -257,7 +271,10 @@ export function createAdmissionChecker(
       });
       switch (mark) {
         case "upload_accepted":
-          return checkAccepted(decision());
+          checkAccepted(decision());
+          return void acceptedVersions.add(versionKeyOf(traceEvent));
+        case "change_unguarded":
+          return void unguardedVersions.add(versionKeyOf(traceEvent));
         case "upload_refused":
           return checkRejected(decision());
         case "download_started": {

@@ -34,7 +34,7 @@ fed inProgress={/site/a={image=A mask=0 source=true stalled=false}}; unfed
   to c2: accepted /site/a B
 
 # rejects a conditional replace while a newer version is downloading, and accepts it once that download has no source
-has a C@-1; start; upload a A@0; half; upload a B@1 oldImage=C by=c2
+has a C@-1; start votes=false; upload a A@0; half; upload a B@1 oldImage=C by=c2
 ----
   to c2: refused /site/a B replace_doesnt_match_index
 close c1; wait 11s; upload a B@1 oldImage=Z by=c2; upload a B@1 oldImage=C by=c2; done put_promise

@@ -62,7 +62,7 @@ function connect(offer = "many-blocks, compression", policy: ResponsePolicy<stri
     request,
     receive,
     /** Transfers responses of 256 KiB, one at a time, over a link of this speed. */
-    transfer(mib: number, mbitPerSecond: number, heldMs = 0): void {
+    transfer: (mib: number, mbitPerSecond: number, heldMs = 0): void => {
       for (let each = 0; each < 4 * mib; each++) {
         const sent = request();
         now += heldMs + MIB / 4 / (mbitPerSecond * 125);

@@ -53,6 +53,8 @@ test("`sync` uses the same defaults as 0.6.12 when no options are given", async 
     replace: ["./build:/site/current"],
     multiple: false,
     dryRun: false,
+    exclude: [],
+    executable: [],
     withoutMajority: false,
     allowEmpty: false,
     canary: null,

@@ -177,6 +177,7 @@ describe("client options", () => {
         "--target",
         "--proxy",
         "--exclude",
+        "--executable",
         "--json",
         "--cluster",
         "--confirm",

@@ -100,10 +100,14 @@ test("the field names of messages and files are the released ones, although they
     encodeCbor(VOTE_RECORD.encode(record)),
     encodeCbor(VOTER_STATE.encode(state)),
   ];
-  expect([...new Set(encoded.flatMap((bytes) => fieldNamesOf(decode(bytes))))].toSorted().join(" ")).toBe(
+  expect(
+    [...new Set(encoded.flatMap((bytes) => fieldNamesOf(decode(bytes))))]
+      .toSorted((a, b) => (a < b ? -1 : 1))
+      .join(" "),
+  ).toBe(
     "accepted active_in address after arriving attempt ballot base cause change counted epoch epoch_id first forgotten grant grants hosts id " +
       "identities image is_forced is_held is_listed is_own is_unguarded key kind last machine machines members missing name newer_epoch newest " +
-      "number old_image old_timestamp operation path previous promised proposal record records reject_reason reserved result round signature " +
+      "number old_image old_timestamp operation path previous promised proposal record records reject_reason reserved result round sender signature " +
       "signatures size timestamp token verdict version vote wait_ms wanted",
   );
 });

@@ -94,7 +94,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ world: kind, make }) => {
     deploy = createDeployer(world);
     deploy();
   });
-  afterEach(() => void world.restart());
+  afterEach(() => world.restart());
 
   /** Changes the live `dir/one` as another process would, and then restores its mtime. */
   async function tamper(change: (dir: Handle) => StorageRoutine<void>): Promise<void> {

@@ -52,7 +52,7 @@ connect c2 from=n1; watch read_block=stage Error; every 1s: downloads
 wait 140s; second
 ----
   to c2: answer Error
-wait 15s; second
+wait 15s; second; done load_index blocks=2
 ----
   disk read_block /site/a stage=stage-A
 

@@ -29,7 +29,7 @@ function wantedFor(entries, { voters, event = {} } = {}) {
   return wanted && voterListOf(wanted.voters);
 }
 const [B, C] = [machineOf(1), machineOf(2)];
-const listOf = (size, ...machines) => ({ size, machines: machines.toSorted() });
+const listOf = (size, ...machines) => ({ size, machines: machines.toSorted((a, b) => (a < b ? -1 : 1)) });
 
 test("counts the server itself once, whether or not it is listed", () => {
   expect(wantedFor([["b", "10.1.0.2:1", B]])).toEqual(listOf(2, SELF, B));

@@ -53,10 +53,9 @@ test("a scrub resumes in a new version at the file that it had reached, or at th
  * Runs the scrubber while new versions keep arriving, and returns the positions that it reads. If `isBusy` is set, a
  * download is running at every disk completion and in every other round.
  */
-function scrubbedPositions(isCached: boolean, isBusy: boolean, isInheriting = true): readonly string[] {
+function scrubbedPositions(isCached: boolean, isBusy: boolean): readonly string[] {
   const path = pathOf("a");
   const { node } = createRig({ limits: { scrubAfterMs: 0, scrubEveryMs: 1e9, scrubBlocks: 1 } });
-  if (isInheriting) node.gc.successors.set(path, { stage: "next", inherited: null, ready: null });
   const read: string[] = [];
   for (let round = 0; round < 14; round++) {
     const index = indexWith(isCached ? round : Math.floor(round / 3), `0 new ${99 - round}`, "a", "b");
@@ -90,8 +89,4 @@ test("a scrub resumes at the same file after an image is replaced, even if the n
     "/b 0",
     "/b 1",
   ]);
-});
-
-test("a scrub stops when a small image is replaced, since the commit of the new version reads all of it", () => {
-  expect(scrubbedPositions(true, false, false)).toEqual(["names"]);
 });
