@@ -307,8 +307,8 @@ function holdingsOf(
       const image = parseImageId(stringFieldOf(entry, "image") ?? "");
       if (image === null) continue;
       const download = parseReportedDownload(downloading, path);
-      // The listing is fetched after `/downloading/`. If the listing names the committed image instead of the one being
-      // downloaded, the download was aborted between the two requests.
+      // `/downloading/` is fetched before and after the listing. If the listing names the committed image instead of the
+      // one being downloaded, the download was not running when the listing was served.
       const isAborted = download?.committed?.image === image && download.image !== image;
       const activeDownload = isAborted ? null : download;
       const committed = activeDownload?.committed ? versionOf(activeDownload.committed) : null;

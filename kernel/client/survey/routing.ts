@@ -49,8 +49,14 @@ export function advanceSurveyRequests(
 ): void {
   // Compare the set sizes before calling `missingPages`, which is slow: this runs on every event, and a server may have
   // thousands of listings.
-  if (server.needed.size <= server.unavailable.size && missingPages(server).length === 0)
-    return finish(state, server, "done");
+  if (server.needed.size <= server.unavailable.size && missingPages(server).length === 0) {
+    if (server.listings.size === 0 || server.isBalancer || server.hasRecheckedDownloads)
+      return finish(state, server, "done");
+    // A listing also names images that are still downloading. A download that started after `/downloading/` was served
+    // would look complete, so that page is fetched again after the listings.
+    server.hasRecheckedDownloads = true;
+    server.needed.set("/downloading/", null);
+  }
   if (hasUsedHeadStart(state, server, now) && isAlias(state, server)) return finish(state, server, "silent");
   advanceDirect(state, server, out);
   const isRelaying = advanceRelayed(state, server, now, out);

@@ -163,6 +163,8 @@ export type SurveyTarget = {
   readonly peers: Set<MachineId>;
   /** The contents of the server's `/downloading/` page. */
   downloading: JsonPage;
+  /** True once `/downloading/` has been requested again, after the last listing arrived. */
+  hasRecheckedDownloads: boolean;
   versions: readonly ListedVersion[] | null;
   refused: RefusedVersion | null;
   readonly listings: Map<VPath, JsonPage>;

@@ -267,7 +267,8 @@ function applyPage(
       recheckDuplicateId(state, server, server.page, out);
       return;
     case "/downloading/":
-      server.downloading = body;
+      // A download that ended after the listing was served may have been aborted, so it still counts as running.
+      server.downloading = server.hasRecheckedDownloads ? { ...server.downloading, ...body } : body;
       return;
     case "/peers/":
       for (const [id, peer] of Object.entries(body)) {
@@ -442,6 +443,7 @@ function addServer(state: SurveyState, address: Address, name: string): void {
     keys: null,
     peers: new Set(),
     downloading: {},
+    hasRecheckedDownloads: false,
     versions: null,
     refused: null,
     listings: new Map(),

@@ -184,7 +184,7 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
     expect(stderrText).toContain("no more than half of the servers have the changes");
     await Promise.all([rig.start(2), rig.start(3)]);
     expect((await ended).status, stderrText).toBe(0);
-    expect(SERVERS.filter((each) => textAt(each) === "new").length).toBeGreaterThan(1);
+    expect(SERVERS.filter((each) => textAt(each) === "new").length, stderrText).toBeGreaterThan(1);
     expect(await runMountCommand("status")).toContain("has no changes");
   });
 });

@@ -66,8 +66,8 @@ test("the `/downloading/` page gives the committed version as null for a new pat
   });
 });
 
-test("a survey reports the old version as complete and the new version as downloading", () => {
-  const { node } = rigWithPendingUpload();
+/** Surveys one server, whose state `nodeFor` returns for each requested page. */
+function surveyHoldings(nodeFor: (page: string) => Rig["node"]) {
   const now = { mono: 0 as MonoMs, wall: 0 as UnixMs };
   const survey = createSurvey({ path: PATH, entryPoints: ["n0"], deadlineMs: 1_000 }, now);
   let effects = step(survey, { kind: "wake" }, now);
@@ -76,13 +76,31 @@ test("a survey reports the old version as complete and the new version as downlo
       if (effect.kind === "resolve")
         return step(survey, { kind: "resolved", op: effect.op, addresses: [addressOf(9)] }, now);
       if (effect.kind !== "http_get") return [];
-      const body = utf8Encode(JSON.stringify(statusPage(node, effect.path)));
+      const body = utf8Encode(JSON.stringify(statusPage(nodeFor(effect.path), effect.path)));
       return step(survey, { kind: "http_got", op: effect.op, body }, now);
     });
-  expect(surveyResults(survey)[0]?.holdings).toMatchObject([
-    { path: PATH, image: OLD, state: "complete" },
-    { path: PATH, image: NEW, state: "downloading" },
-  ]);
+  return surveyResults(survey)[0]?.holdings;
+}
+
+const UPDATING = [
+  { path: PATH, image: OLD, state: "complete" },
+  { path: PATH, image: NEW, state: "downloading" },
+];
+
+test("a survey reports the old version as complete and the new version as downloading", () => {
+  const { node } = rigWithPendingUpload();
+  expect(surveyHoldings(() => node)).toMatchObject(UPDATING);
+});
+
+test("a survey does not report a version as complete whose download starts just before the listing is served", () => {
+  const idle = createRig();
+  idle.start([foundImage(PATH, stateOf(OLD, START_WALL_MS - 1_000))]);
+  let { node } = idle;
+  const holdings = surveyHoldings((page) => {
+    if (page.startsWith("/list-dir/")) ({ node } = rigWithPendingUpload());
+    return node;
+  });
+  expect(holdings).toMatchObject(UPDATING);
 });
 
 test("round-trips base64 and rejects malformed input", () => {
