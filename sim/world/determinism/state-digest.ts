@@ -112,7 +112,8 @@ export function shuffleUnorderedCollections({ inspect, bags }: InspectableState,
     if (imageIdOfIndex(value) !== null) return;
     for (const name in value) {
       const each = (value as Record<string, unknown>)[name];
-      if (typeof each === "object" && !DERIVED_FIELDS.has(name)) visit(each, name);
+      // A response that waits to be sent is encoded in its own order, even if its fields are named like unordered ones.
+      if (typeof each === "object" && !DERIVED_FIELDS.has(name) && name !== "response") visit(each, name);
     }
   };
   visit(inspect(), "");

@@ -86,6 +86,7 @@ test("/metrics has exactly the documented metrics, and the health probes respond
   expect(text).toMatch(/^ciruela_images 1$/m);
   expect(text).toMatch(/^ciruela_last_change_timestamp_seconds\{directory="\/site"\} 1\d{9}(\.\d+)?$/m);
   expect(text).toMatch(/^process_resident_memory_bytes \d{7,}$/m);
+  await until("the server has caught up", async () => (await get("/caught-up")).ok);
   for (const path of tableBelow(REFERENCE_DOC, "Health checks").flatMap(([page]) => codeSpansOf(page))) {
     const probe = await get(path);
     expect([path, probe.status, await probe.text()]).toEqual([path, 200, "ok\n"]);

@@ -60,7 +60,7 @@ describe("without voting", () => {
     const lines = `at 2s split n1,n2 n3,c2,c3
       at 3s change c2 /site/a #2 deadline=15s to n3
       at 8s change c3 /site/a #3 deadline=3s to n3
-      run until 25s`;
+      run until 40s`;
     expect(run(3, fallback, lines)).toEqual({ violation: null, c2: "unknown", c3: "unknown" });
   });
 

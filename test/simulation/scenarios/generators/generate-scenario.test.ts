@@ -45,7 +45,7 @@ test("generated scenarios inject no fault during the first second", () => {
 });
 
 test("generated scenarios include large images, many files, empty files and non-default limits", () => {
-  const scripts = Array.from({ length: 600 }, (_, seed) => generateScript(seed));
+  const scripts = Array.from({ length: 900 }, (_, seed) => generateScript(seed));
   const uploads = scripts.map(({ lines }) =>
     lines.flatMap(({ verb }) => (verb.kind === "upload" ? [verb] : [])),
   );

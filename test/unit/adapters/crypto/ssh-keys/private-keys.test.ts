@@ -284,7 +284,7 @@ test.each<[string, () => string, string]>([
 test("searches the default key locations in the order that --help lists, and removes duplicates", () => {
   let help = "";
   const client = describeClient("", (text) => (help += text));
-  client.commands[0]?.outputHelp();
+  client.commands.find((command) => command.name() === "sync")?.outputHelp();
   const locations = /CIRUELA_KEY, ~\/.ssh\/id_ed25519, ~\/.ssh\/id_ciruela, ~\/.ciruela\/id_ed25519;/;
   expect(help.replace(/\s+/g, " ")).toMatch(locations);
   writeKeyFile(".ssh/id_ed25519", VECTOR_2);
