@@ -180,7 +180,10 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
     events: {
       open: (conn, address, side, offer, proof) =>
         feed({ kind: "conn_open", conn, address, side, offer, ...(proof === null ? {} : { proof }) }),
-      frame: (conn, bytes) => feed({ kind: "frame", conn, bytes }),
+      frame(conn, bytes) {
+        memory.onActivity();
+        feed({ kind: "frame", conn, bytes });
+      },
       closed: (conn, why) => feed({ kind: "conn_closed", conn, why }),
     },
   });

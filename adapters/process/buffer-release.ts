@@ -61,7 +61,6 @@ export function createBufferReleaser(idleDelayMs = IDLE_COLLECT_DELAY_MS): Buffe
   let collections = 0;
   let isCollectionPending = false;
   let timer: NodeJS.Timeout | null = null;
-  let collect: (() => void) | null = null;
 
   function runCollection(): void {
     if (timer !== null) clearTimeout(timer);
@@ -70,8 +69,7 @@ export function createBufferReleaser(idleDelayMs = IDLE_COLLECT_DELAY_MS): Buffe
     smallBytes = 0;
     collections += 1;
     names.clear();
-    collect ??= exposeGc();
-    collect();
+    collectGarbage();
   }
 
   return {
@@ -108,6 +106,14 @@ export function createBufferReleaser(idleDelayMs = IDLE_COLLECT_DELAY_MS): Buffe
       isCollectionPending = false;
     },
   };
+}
+
+let gc: (() => void) | null = null;
+
+/** Runs a full garbage collection of the calling thread's heap. */
+export function collectGarbage(): void {
+  gc ??= exposeGc();
+  gc();
 }
 
 /**

@@ -1,9 +1,13 @@
 /**
- * Periodically returns free memory to the operating system. A server is idle most of the time, and should not keep the
- * memory that start-up or an upload needed.
+ * Returns free memory to the operating system: periodically, and whenever a busy server exceeds its soft limit. A server
+ * is idle most of the time, and should not keep the memory that start-up or an upload needed.
  */
+import { getHeapStatistics } from "node:v8";
 import { LONG_RESPONSE_BYTES_MAX } from "../../../kernel/core/wire/limits.ts";
-import { setMallocThresholds, releaseMemory } from "../../disk/linux/libc.ts";
+import { releaseMemory, setMallocThresholds } from "../../disk/linux/libc.ts";
+import { collectGarbage } from "../../process/buffer-release.ts";
+import { memoryBytes } from "../../process/process-stats.ts";
+import { createSoftMemoryLimit, type ProcessMemory, type SoftMemoryLimit } from "./soft-memory-limit.ts";
 
 const FIRST_RELEASE_MS = 2_000; // By then, all modules have been loaded.
 const RELEASE_INTERVAL_MS = 60_000; // Each release takes 1 to 5 ms.
@@ -17,19 +21,39 @@ const BUFFER_BYTES = LONG_RESPONSE_BYTES_MAX + 64 * 1024;
  * costs more than copying it.
  */
 const RETAINED_HEAP_BYTES = 16 * 1024 * 1024;
+/**
+ * Replaces that amount from when the soft limit is exceeded until the next periodic release. Each thread's heap retains
+ * its own free memory, and trimming releases it only for the main thread.
+ */
+const RETAINED_HEAP_BYTES_ABOVE_LIMIT = 2 * BUFFER_BYTES;
 
-export function createMemoryRelease(): { close(): void } {
+const processMemory: ProcessMemory = {
+  residentBytes: () => memoryBytes().get("VmRSS") ?? 0,
+  heap() {
+    const { used_heap_size: usedBytes, external_memory: bufferBytes } = getHeapStatistics();
+    return { usedBytes, bufferBytes };
+  },
+  collectGarbage,
+  trim(done) {
+    setMallocThresholds(BUFFER_BYTES, RETAINED_HEAP_BYTES_ABOVE_LIMIT);
+    releaseMemory(done);
+  },
+};
+
+export function createMemoryRelease(): SoftMemoryLimit & { close(): void } {
   setMallocThresholds(BUFFER_BYTES, RETAINED_HEAP_BYTES);
   let timer = setTimeout(release, FIRST_RELEASE_MS).unref();
   let closed = false;
 
   function release(): void {
+    setMallocThresholds(BUFFER_BYTES, RETAINED_HEAP_BYTES);
     releaseMemory(() => {
       if (!closed) timer = setTimeout(release, RELEASE_INTERVAL_MS).unref();
     });
   }
 
   return {
+    ...createSoftMemoryLimit(processMemory),
     close() {
       closed = true;
       clearTimeout(timer);
