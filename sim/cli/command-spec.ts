@@ -12,6 +12,7 @@ export const EXIT = {
   nondeterminism: 2,
   usage: 64,
   failed: 70,
+  unfinished: 75,
   interrupted: 130,
   closedPipe: 141,
 } as const;

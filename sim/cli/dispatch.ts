@@ -1,5 +1,6 @@
 /** The table of simulator commands, and the dispatcher that selects and runs one from the command line. */
 import { gaps, mutants } from "./mutation/mutation-commands.ts";
+import { mutate } from "./mutation/sample/mutate-command.ts";
 import { type SimCommand, EXIT, helpSection, type PreparedCommand, SimUsageError } from "./command-spec.ts";
 import { compare } from "./commands/compare-parameters.ts";
 import { demo } from "./commands/demo.ts";
@@ -17,7 +18,7 @@ import { verbs } from "./commands/verbs.ts";
 const COMMAND_GROUPS: Readonly<Record<string, Readonly<Record<string, SimCommand>>>> = {
   "Find failures": { demo, run, hunt, property, sweep },
   "Debug a failure": { replay, shrink, why, fork, keep, verbs },
-  "Check coverage": { map, merge, mutants, gaps },
+  "Check coverage": { map, merge, mutate, mutants, gaps },
   "Measure performance": { compare, swarm, gossip, speed },
 };
 

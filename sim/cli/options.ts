@@ -38,6 +38,9 @@ export function asInteger(min: number, max: number): OptionParser<number> {
 
 export const asSeed = asInteger(0, SEED_MAX);
 
+export const asMinutes: OptionParser<number> = (option, text) =>
+  /^\d{1,5}(\.\d+)?$/.test(text) ? Number(text) : rejectOption(option, text, "not a number");
+
 /** Returns a parser for a comma-separated list such as `3,10,30`. It preserves the order. */
 export function asList<Value>(read: OptionParser<Value>): OptionParser<readonly Value[]> {
   return (option, text) => text.split(",").map((each) => read(option, each));

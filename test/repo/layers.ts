@@ -206,7 +206,7 @@ export function mayImportPackage(from: string, name: string): boolean {
       return !/^adapters\/runtime\/(ports|driver)\.ts$/.test(from) && ADAPTER_PACKAGES.test(name);
     case "sim":
       if (name.startsWith("node:")) return /^sim\/(main\.ts|start\.ts|cli\/)/.test(from);
-      if (["esbuild", "hash-wasm", "commander"].includes(name)) return from.startsWith("sim/cli/");
+      if (/^(esbuild|hash-wasm|commander|rolldown\/.*)$/.test(name)) return from.startsWith("sim/cli/");
       return name === "fast-check" || name.startsWith("@noble/");
     default:
       return false;

@@ -6,27 +6,19 @@ import { sumCounts } from "../../runner/checking/counters.ts";
 import { FAULT_PHASE_CELLS, canOccurInPhase, FAULT_NAMES } from "../../scenarios/script/fault-kinds.ts";
 import { PHASES } from "../../scenarios/script/server-phases.ts";
 import { exitStatusOfRun } from "../output/failure-code.ts";
-import {
-  defineCommand,
-  EXIT,
-  flag,
-  optional,
-  type OptionParser,
-  printLine,
-  SimUsageError,
-} from "../command-spec.ts";
+import { defineCommand, EXIT, flag, optional, printLine, SimUsageError } from "../command-spec.ts";
 import { describeFailureGroups, groupFailures, summarizeFailure } from "../output/failure-groups.ts";
 import { runTasks, type WorkerOptions } from "../workers/task-runner.ts";
 import { describeHunt, huntSummaryJson } from "../output/hunt-summary.ts";
 import { scheduleSeedsAndScripts, scheduleSeeds } from "./hunt-schedule.ts";
 import {
+  asMinutes,
   asSeed,
   asSeeds,
   asText,
   MULTI_SEED_OPTIONS,
   JOBS_OPTION,
   PROTOCOL_OPTIONS,
-  rejectOption,
   type SeedRange,
   POSITIONALS_MAX,
 } from "../options.ts";
@@ -41,9 +33,6 @@ import type { SimTask } from "../workers/worker.ts";
 const DETERMINISM_CHECK_INTERVAL = 50;
 const SEEDS_MAX = 1_000_000;
 const SHRINK_RUNS_MAX = 150;
-
-const asMinutes: OptionParser<number> = (option, text) =>
-  /^\d{1,5}(\.\d+)?$/.test(text) ? Number(text) : rejectOption(option, text, "not a number");
 
 export const hunt = defineCommand({
   summary: "Search for failures for a given time, and report coverage",

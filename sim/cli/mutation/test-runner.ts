@@ -3,8 +3,9 @@
  * should catch it.
  */
 import { type ChildProcess, spawn } from "node:child_process";
+import { randomUUID } from "node:crypto";
 import { rmSync } from "node:fs";
-import { cp, mkdtemp, readFile, realpath, rm, symlink, writeFile } from "node:fs/promises";
+import { cp, mkdtemp, readFile, realpath, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -17,6 +18,9 @@ const SOURCES = [
   "adapters",
   "sim",
   "test",
+  "readers",
+  "packaging",
+  "docs",
   "package.json",
   "tsconfig.base.json",
   "vitest.config.ts",
@@ -42,6 +46,7 @@ type TestCaseResult = { readonly file: string; readonly fullName: string; readon
 type VitestReport = {
   readonly testResults: readonly {
     readonly name: string;
+    readonly status: string;
     readonly assertionResults: readonly Omit<TestCaseResult, "file">[];
   }[];
 };
@@ -51,9 +56,9 @@ export function hasNamedTest(bug: Mutant): bug is MutantWithTest {
 }
 
 /** Runs `work` in a temporary copy of the sources, and deletes the copy afterwards, even after SIGTERM. */
-export async function withSourceCopy(
-  work: (directory: string, abortSignal: AbortSignal) => Promise<void>,
-): Promise<void> {
+export async function withSourceCopy<Result>(
+  work: (directory: string, abortSignal: AbortSignal) => Promise<Result>,
+): Promise<Result> {
   const directory = await realpath(await mkdtemp(join(tmpdir(), "ciruela-gaps-")));
   const abortController = new AbortController();
   const exitInterrupted = (): never => process.exit(EXIT.interrupted);
@@ -67,7 +72,7 @@ export async function withSourceCopy(
     for (const each of SOURCES)
       await cp(join(PROJECT_ROOT, each), join(directory, each), { recursive: true });
     await symlink(join(PROJECT_ROOT, "node_modules"), join(directory, "node_modules"));
-    await work(directory, abortController.signal);
+    return await work(directory, abortController.signal);
   } finally {
     remove();
   }
@@ -140,15 +145,31 @@ async function runTests(
   timeoutMs: number,
   abortSignal?: AbortSignal,
 ): Promise<readonly TestCaseResult[] | "TIMED OUT" | "DIED"> {
-  const out = join(directory, "result.json");
-  await rm(out, { force: true });
   const files = new Set(mutants.map(({ test }) => test.file));
   const pattern = [...new Set(mutants.map(({ test }) => titlePattern(test.title)))].join("|");
-  const args = ["run", ...files, "-t", pattern, "--maxWorkers=1", "--reporter=json", `--outputFile=${out}`];
+  const run = await runVitest(directory, [...files, "-t", pattern], timeoutMs, abortSignal);
+  return typeof run === "string" ? run : run.tests;
+}
+
+/** Runs Vitest with one worker in a copy of the sources. Several runs may share a copy. */
+export async function runVitest(
+  directory: string,
+  selection: readonly string[],
+  timeoutMs: number,
+  abortSignal?: AbortSignal,
+  env: NodeJS.ProcessEnv = {},
+): Promise<
+  | { readonly tests: readonly TestCaseResult[]; readonly passedFiles: readonly string[] }
+  | "TIMED OUT"
+  | "DIED"
+> {
+  const out = join(directory, `${randomUUID()}.json`);
+  const args = ["run", ...selection, "--maxWorkers=1", "--reporter=json", `--outputFile=${out}`];
   const vitest = join(directory, "node_modules/vitest/vitest.mjs");
   // Start a new process group, so that we can also kill subprocesses that a mutant has left hanging.
   const child = spawn(process.execPath, [vitest, ...args], {
     cwd: directory,
+    env: { ...process.env, ...env },
     stdio: "ignore",
     detached: true,
   });
@@ -167,13 +188,18 @@ async function runTests(
   if (timedOut) return "TIMED OUT";
   if (child.signalCode !== null) return "DIED";
   const text = await readFile(out, "utf8").catch(() => null);
-  if (text === null) return [];
-  const report = JSON.parse(text) as VitestReport;
-  return report.testResults.flatMap(({ name, assertionResults }) =>
+  const files = text === null ? [] : (JSON.parse(text) as VitestReport).testResults;
+  const tests = files.flatMap(({ name, assertionResults }) =>
     assertionResults
       .filter(({ status }) => status === "passed" || status === "failed")
       .map(({ fullName, status }) => ({ file: relative(directory, name), fullName, status })),
   );
+  // If a worker dies, Vitest reports its file as passed and the remaining tests as pending.
+  const passed = files.filter(
+    ({ status, assertionResults }) =>
+      status === "passed" && assertionResults.every((test) => test.status !== "pending"),
+  );
+  return { tests, passedFiles: passed.map(({ name }) => relative(directory, name)) };
 }
 
 function killGroup({ pid }: ChildProcess): void {

@@ -7,15 +7,15 @@ const LINE_INTERVAL_MS = 10_000;
 const BAR_INTERVAL_MS = 100;
 const BAR_CHARACTERS = 30;
 
-export function startProgress(total: number, stream: NodeJS.WriteStream): SeedProgress {
+export function startProgress(total: number, stream: NodeJS.WriteStream, unit = "seeds"): SeedProgress {
   const startedAt = performance.now();
   let done = 0;
   const elapsed = (): string => `${Math.round((performance.now() - startedAt) / 1000)} s`;
-  const printLine = (): void => void stream.write(`${done} of ${total} seeds, ${elapsed()}\n`);
+  const printLine = (): void => void stream.write(`${done} of ${total} ${unit}, ${elapsed()}\n`);
   const drawBar = (): void => {
     const filled = Math.floor((done * BAR_CHARACTERS) / total);
     const drawn = "#".repeat(filled).padEnd(BAR_CHARACTERS, ".");
-    stream.write(`\r[${drawn}] ${done} of ${total} seeds, ${elapsed()} `);
+    stream.write(`\r[${drawn}] ${done} of ${total} ${unit}, ${elapsed()} `);
   };
   const timer = stream.isTTY
     ? setInterval(drawBar, BAR_INTERVAL_MS)

@@ -61,7 +61,7 @@ export type SourceOverrides = {
   /** Path of another checkout, or of its `kernel/` directory, to use instead of our kernel. */
   readonly kernel?: string | null;
   /** Rewrites functions into several variants, so that mutants can be switched on at run time. */
-  readonly switches?: MutantSwitches;
+  readonly switches?: Pick<MutantSwitches, "files" | "rewrite">;
 };
 
 export async function createBundle(

@@ -8,9 +8,11 @@ import { COVERAGE_REQUEST, type WorkerCoverage } from "../coverage/worker-protoc
 import { type BundleFile, BUNDLE_V8_FLAGS } from "./bundle.ts";
 import type { SimTaskResponse, SimTask } from "./worker.ts";
 
-export type SimWorkerPool = {
+type SimTaskResult = Extract<SimTaskResponse, { readonly ok: true }>;
+
+export type SimWorkerPool<Task = SimTask, Result = SimTaskResult> = {
   /** Runs the task on an idle worker, or starts a new one. Rejects if the worker fails. */
-  run(task: SimTask): Promise<Extract<SimTaskResponse, { readonly ok: true }>>;
+  run(task: Task): Promise<Result>;
   /** Collects the code coverage of every worker. All workers must be idle. */
   collectCoverage(): Promise<readonly WorkerCoverage[]>;
   /** Kills the idle workers. */
@@ -19,26 +21,37 @@ export type SimWorkerPool = {
   end(): void;
 };
 
-export class WorkerExitedError extends Error {}
+export class WorkerExitedError extends Error {
+  /** The worker's exit status, or the name of the signal that ended it. */
+  readonly status: number | string;
+
+  constructor(status: number | string) {
+    super(`a worker exited with ${status}`);
+    this.status = status;
+  }
+}
 
 /**
  * @param args command-line arguments for each worker
  * @param flags additional flags for Node.js itself
+ * @param env additional environment variables
  */
-export function createSimWorkerPool(
+export function createSimWorkerPool<Task extends object = SimTask, Result = SimTaskResult>(
   { program, remove }: BundleFile,
   args: readonly string[] = [],
   flags: readonly string[] = [],
-): SimWorkerPool {
+  env: NodeJS.ProcessEnv = {},
+): SimWorkerPool<Task, Result> {
+  const options = { execArgv: [...BUNDLE_V8_FLAGS, ...flags], env: { ...process.env, ...env } };
   const all: ChildProcess[] = [];
   const idle: ChildProcess[] = [];
   return {
     async run(task) {
-      const child = idle.pop() ?? fork(program, args, { execArgv: [...BUNDLE_V8_FLAGS, ...flags] });
+      const child = idle.pop() ?? fork(program, args, options);
       if (!all.includes(child)) all.push(child);
       const response = (await sendRequest(child, task)) as SimTaskResponse;
       idle.push(child);
-      if (response.ok) return response;
+      if (response.ok) return response as Result;
       if (response.isMistake === true) throw new SimUsageError(`invalid --cast file: ${response.error}`);
       throw new Error(`the simulator failed: ${response.error}`);
     },
@@ -54,10 +67,10 @@ export function createSimWorkerPool(
   };
 }
 
-function sendRequest(child: ChildProcess, task: SimTask | typeof COVERAGE_REQUEST): Promise<unknown> {
+function sendRequest(child: ChildProcess, task: object | typeof COVERAGE_REQUEST): Promise<unknown> {
   return new Promise((resolve, reject) => {
-    const onExit = (code: number | null): void =>
-      reject(new WorkerExitedError(`a worker exited with ${code ?? "a signal"}`));
+    const onExit = (code: number | null, signal: string | null): void =>
+      reject(new WorkerExitedError(code ?? signal ?? "a signal"));
     child.once("exit", onExit);
     child.once("message", (response) => {
       child.off("exit", onExit);

@@ -1,0 +1,58 @@
+/** The worker process of `mutate`: runs one seed at a time, with a given set of sampled mutants active. */
+import { Worker } from "node:worker_threads";
+import { castOf } from "../../../runner/protocols/active-protocol.ts";
+import { runScript } from "../../../runner/run.ts";
+import { generateScript } from "../../../scenarios/generators/generate-scenario.ts";
+import { createCrypto } from "../../../world/determinism/cached-crypto.ts";
+import { EXIT } from "../../command-spec.ts";
+import { createFastCrypto } from "../../workers/fast-crypto.ts";
+import { memos } from "../active-mutants.ts";
+import type { SeedOutcome, SeedTask } from "./seed-runner.ts";
+import { ACTIVE_VARIABLE, activate, takeHits } from "./switches.ts";
+
+/** Ends the process when a task exceeds its limit. It measures CPU time, so a loaded machine cannot kill a mutant. */
+const WATCHDOG = `
+  const seconds = () => (process.cpuUsage().user + process.cpuUsage().system) / 1e6;
+  let deadline = Infinity;
+  require("node:worker_threads").parentPort.on("message", (limit) => (deadline = seconds() + limit));
+  setInterval(() => seconds() > deadline && process.kill(process.pid, "SIGALRM"), 250);`;
+
+const watchdog = new Worker(WATCHDOG, { eval: true });
+const primitives = await createFastCrypto();
+const loadHits = takeHits();
+let hasRunMutants = false;
+
+process.on("disconnect", () => process.exit());
+process.on("message", (task: SeedTask) => {
+  const outcome = runSeed(task);
+  // An earlier mutant may have corrupted the state of this process. Count a kill only if the seed still passes without
+  // the mutant, and otherwise let the parent repeat the task in another process.
+  const needsControl = outcome.failure !== null && task.active.length === 1 && hasRunMutants;
+  if (needsControl && (ACTIVE_VARIABLE in process.env || runSeed({ ...task, active: [] }).failure !== null))
+    process.exit(EXIT.unfinished);
+  hasRunMutants ||= task.active.length > 0;
+  watchdog.postMessage(Infinity, []);
+  process.send?.({ ok: true, ...outcome });
+});
+
+function runSeed({ seed, active, cpuSecondsMax }: SeedTask): SeedOutcome {
+  watchdog.postMessage(cpuSecondsMax, []);
+  // Start with empty caches, so that the hits of a seed do not depend on the seeds that ran before it.
+  for (const memo of memos) memo.clear();
+  activate(active);
+  const outcome = { failure: "crash" as string | null, steps: 0 };
+  const before = process.cpuUsage();
+  try {
+    const options = { crypto: createCrypto(primitives), counted: true };
+    const { failure, steps } = runScript(generateScript(seed), castOf({}), options);
+    Object.assign(outcome, { failure: failure?.code ?? null, steps });
+  } catch {
+    // The simulator calls kernel functions too, so a mutant can make it throw outside of any simulated host.
+  }
+  const { user, system } = process.cpuUsage(before);
+  const atLoad = Object.keys(loadHits)
+    .map(Number)
+    .filter((id) => loadHits[id] !== 0);
+  const hits = { ...loadHits, ...takeHits(), ...Object.fromEntries(atLoad.map((id) => [id, 1])) };
+  return { ...outcome, seconds: (user + system) / 1e6, hits, atLoad };
+}
