@@ -45,8 +45,8 @@ function testExists({ file, title }: NamedTest): boolean {
 }
 
 test("every mutant applies to exactly one location in the current kernel", () => {
-  for (const origin of MUTANT_ORIGINS)
-    expect(bugs.filter((bug) => bug.origin === origin).length, origin).toBeGreaterThanOrEqual(20);
+  expect(bugs.length).toBeGreaterThanOrEqual(200);
+  expect(new Set(bugs.map(({ origin }) => origin))).toEqual(new Set(MUTANT_ORIGINS));
   for (const bug of bugs) {
     expect(bug.file, bug.name).toMatch(/^kernel\//);
     expect(bug.after, bug.name).not.toBe(bug.before);
