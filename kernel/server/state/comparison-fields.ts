@@ -25,7 +25,6 @@ const fields = (...names: readonly StateFieldName[]): ReadonlySet<string> => new
 /** Maps and sets whose iteration order must not matter. Code that chooses among their elements must sort them first. */
 export const UNORDERED_FIELDS = fields(
   "listed",
-  "hosts",
   "selfAt",
   "loggedOwnAddresses",
   "duplicateIds",
@@ -53,6 +52,7 @@ export const DERIVED_FIELDS = fields(
   "recent",
   "lastRound",
   "sorted",
+  "hosts",
   "unidentified",
   "activePeers",
 );

@@ -52,7 +52,7 @@ export const INVARIANTS = {
   told_too_much: "a server announces only blocks that it has stored",
   fetched_again: "a block that is already on a server's disk is not downloaded again",
   sent_twice: "identical blocks of an image are requested only once",
-  wrong_address: "a server contacts only the addresses in its peer file",
+  wrong_address: "a server contacts only the addresses in its peer file, and voters for their votes",
   too_fast: "a server stays within its bandwidth limit in every second",
   too_many: "connections, requests and packets stay within their limits",
   not_at_rest: "servers that agree send no requests and hold no leftover state",

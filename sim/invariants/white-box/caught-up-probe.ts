@@ -7,7 +7,9 @@ import { committedImageAt } from "../../runner/checks/collect-version-history.ts
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import { Violation } from "../black-box/oracle.ts";
+import type { LedgerVersion } from "../black-box/upload-ledger.ts";
 import {
+  catalogImagesAt,
   DISK_FAULT_CAUSES,
   FALSE_MESSAGE_CAUSES,
   type HasFault,
@@ -19,7 +21,7 @@ import {
 /** After a minute, a server that has data may stop waiting for peers that it cannot reach. */
 const TIMEOUT_MICROS = 59 * SECOND;
 
-type Expectation = { readonly startedAt: number; readonly images: ReadonlyMap<string, string> };
+type Expectation = { readonly startedAt: number; readonly images: ReadonlyMap<string, LedgerVersion> };
 
 export function createCaughtUpChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {
   const { script, world, nodes, clients } = cluster;
@@ -29,14 +31,9 @@ export function createCaughtUpChecker(cluster: InspectedCluster, has: HasFault):
   const canLoseData = has("*", ...DISK_FAULT_CAUSES.filter((cause) => cause !== "swap"));
   const expectations = new Map<string, Expectation>();
   const probe = (host: Host): Health | null => readStatusPage(host, "/caught-up") as Health | null;
-  const orderOf = (path: string, image: string | null): number =>
-    Math.max(
-      -Infinity,
-      ...[...clients.values()].flatMap(({ name, upload }) => {
-        const signed = cluster.signedBy(name);
-        return upload.path === path && signed?.image === image ? [signed.timestamp] : [];
-      }),
-    );
+  // A client that signs an image again may not have reached any server, so only the servers know its timestamp.
+  const orderOf = (name: string, path: string): number =>
+    catalogImagesAt(world.host(name)?.inspect() ?? null, path).timestamp;
 
   return {
     onStart({ name }) {
@@ -46,7 +43,8 @@ export function createCaughtUpChecker(cluster: InspectedCluster, has: HasFault):
       const others = [...nodes.keys()].filter((each) => each !== name);
       const images = [...clients.values()].flatMap(({ upload: { path } }) => {
         const [image = null, ...more] = new Set(others.map((each) => committedImageAt(cluster, each, path)));
-        return image === null || more.length > 0 ? [] : [[path, image] as const];
+        const timestamp = Math.min(...others.map((each) => orderOf(each, path)));
+        return image === null || more.length > 0 ? [] : [[path, { image, timestamp }] as const];
       });
       expectations.set(name, { startedAt: world.timeline.now(), images: new Map(images) });
     },
@@ -55,13 +53,10 @@ export function createCaughtUpChecker(cluster: InspectedCluster, has: HasFault):
       if (expected === undefined || probe(host)?.ok !== true) return;
       expectations.delete(host.name);
       if (world.timeline.now() - expected.startedAt >= TIMEOUT_MICROS) return;
-      for (const [path, image] of expected.images) {
+      for (const [path, { image, timestamp }] of expected.images) {
         const own = committedImageAt(cluster, host.name, path);
         // In an append-only directory, a server keeps its own image even if the others have a different one.
-        if (
-          own === null ||
-          (!script.cluster.append && own !== image && orderOf(path, own) < orderOf(path, image))
-        )
+        if (own === null || (!script.cluster.append && own !== image && orderOf(host.name, path) < timestamp))
           throw new Violation(
             "wrong_page",
             `${host.name} reports that it has caught up, but is missing ${path}`,

@@ -114,14 +114,15 @@ export function usesOnlyVerbs({ lines }: Script, kinds: readonly Verb["kind"][])
   return lines.every(({ verb }) => kinds.includes(deedOf(verb).kind));
 }
 
-/** Returns the committed and pending images at a path in a server's catalog. Both are null for a custom protocol. */
+/** Returns a path's committed image with its timestamp, and its pending image. A custom protocol has neither. */
 export function catalogImagesAt(
   state: Partial<NodeState> | null,
   path: string,
-): Record<"committed" | "promised", string | null> {
+): Record<"committed" | "promised", string | null> & { readonly timestamp: number } {
   const at = path.lastIndexOf("/");
   const entry = state?.catalog?.bases.get(path.slice(0, at) as VPath)?.entries.get(path.slice(at + 1));
-  return { committed: entry?.committed?.image ?? null, promised: entry?.pending?.image ?? null };
+  const { image: committed = null, timestamp = -Infinity } = entry?.committed ?? {};
+  return { committed, promised: entry?.pending?.image ?? null, timestamp };
 }
 
 /** Returns the clients that have signed this image for the path. */

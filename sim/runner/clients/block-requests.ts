@@ -46,12 +46,15 @@ type OpenVersion = {
   readonly canSupply: (server: string, expected: ExpectedBlock, since: number) => boolean;
   /** Returns true if a server still retains the replaced version that the client is reading. */
   readonly retainsVersion: (server: string) => boolean;
+  /** Returns true if the client may still have been backing off from a server at `since`, after failed dials. */
+  readonly wasInBackoff: (server: string, since: number) => boolean;
   /** True if the deadline is too short for the client to try other servers. */
   readonly isDeadlineShort: boolean;
 };
 
 export function createBlockRequestChecker(opened: OpenVersion): BlockRequestChecker {
-  const { client, index, content, servers, canSupply, retainsVersion, isDeadlineShort } = opened;
+  const { client, index, content, servers, canSupply, retainsVersion, wasInBackoff, isDeadlineShort } =
+    opened;
   const pending = new Map<number, PendingBlockRequest>();
 
   function bytesOf(block: number): ExpectedBlock | null {
@@ -96,7 +99,9 @@ export function createBlockRequestChecker(opened: OpenVersion): BlockRequestChec
       if (expected === null || result.code === "stopped" || (result.code === "deadline" && isDeadlineShort))
         return;
       dropUnsteadyServers(request); // an upload may have replaced the version in the meantime
-      const [server = [...healthy].find(retainsVersion)] = steady;
+      const server = [...steady, ...[...healthy].filter(retainsVersion)].find(
+        (each) => result.code !== "gone" || !wasInBackoff(each, request.since),
+      );
       if (server === undefined) return;
       throw new Violation("reading_failed", `${about} and got ${result.code}, although ${server} has it`);
     },

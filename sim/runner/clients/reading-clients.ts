@@ -7,6 +7,7 @@
 import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import { type Features, featuresWithout } from "../../../kernel/core/features/feature.ts";
+import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
@@ -46,6 +47,9 @@ const FIRST_RESPONSE_MICROS = 30 * SECOND;
 const REQUEST_TIMEOUT_MICROS = DEFAULT_LIMITS.requestMs * MILLISECOND + SECOND;
 /** How long a silent server may delay a block before the client requests it elsewhere. */
 const BLOCK_FAILOVER_MICROS = 3 * SECOND;
+/** After this many failed dials, a long-lived reader no longer waits for a server, and redials it at this interval. */
+const DOWN_AFTER_FAILURES = 4;
+const REDIAL_MICROS = 3 * SECOND;
 /** Faults that leave no lasting effect once the server is reachable again. Any other fault may persist. */
 const TRANSIENT_FAULTS =
   /^(crash_weak|crash_ordered|crash_kept|mass_crash|pause|restart|reset|halve|clock|peers|join|keep|upload)$/;
@@ -79,6 +83,9 @@ type ReadingClient = {
   server: { readonly name: string; readonly conn: ConnId; lastSeenAt: number } | null;
   /** The name of an unresponsive server that the client stayed connected to for too long, or null if there is none. */
   silent: string | null;
+  /** The server of each connection, and the times at which its connections have failed since its last message. */
+  readonly dials: Map<ConnId, string>;
+  readonly failedDials: Map<string, readonly number[]>;
   /** The tree that each of the client's servers had at the path when the read began. */
   readonly trees: ReadonlyMap<string, Subtree | null>;
   /** True if all servers were in closed mode when the read began. */
@@ -115,7 +122,7 @@ export type ReadingClients = {
   /** Records that a fault has hit a server or a client. */
   disturbed(kind: string, host: Host | null): void;
   onNetworkFault(fault: NetworkFault): void;
-  stepped(cluster: Cluster, host: Host, event: Event): void;
+  stepped(cluster: Cluster, host: Host, event: Event, effects: readonly Effect[]): void;
   /** Re-evaluates the running reads after a server's reachability or contents have changed. */
   changed(cluster: Cluster): void;
   /** Checks the result of a client whose process has exited normally. */
@@ -302,6 +309,10 @@ export function createReadingClients(): ReadingClients {
           hasRetainedVersion(checkedServer, DB_ROOT, verb.path, { image: index.image, limit })
         );
       },
+      wasInBackoff(server, wantedAt) {
+        const failures = client.failedDials.get(server) ?? [];
+        return failures.length >= DOWN_AFTER_FAILURES && Math.max(...failures) > wantedAt - REDIAL_MICROS;
+      },
       isDeadlineShort: verb.deadline < BLOCK_FAILOVER_MICROS * verb.from.length + 2 * SECOND,
     });
   }
@@ -346,6 +357,8 @@ export function createReadingClients(): ReadingClients {
         behindRelay: new Set(serversBehindRelay(cluster, host.station, verb)),
         server: null,
         silent: null,
+        dials: new Map(),
+        failedDials: new Map(),
         trees: new Map(verb.from.map((server) => [server, treeOf(cluster, server, verb)])),
         isShutOut: areClosed(cluster),
         isDisturbed: false,
@@ -384,10 +397,17 @@ export function createReadingClients(): ReadingClients {
         client.blocks?.disturbed(other.name);
       }
     },
-    stepped(cluster, host, event) {
+    stepped(cluster, host, event, effects) {
       const client = running.size === 0 ? undefined : clients.get(host.name);
       if (client === undefined) return;
       const lastSeenAt = cluster.world.timeline.now();
+      for (const effect of effects)
+        if (effect.kind === "dial")
+          client.dials.set(effect.conn, cluster.world.network.endpointAt(effect.address)?.name ?? "");
+      const dialled = "conn" in event ? client.dials.get(event.conn) : undefined;
+      if (dialled !== undefined && event.kind === "conn_closed")
+        client.failedDials.set(dialled, [...(client.failedDials.get(dialled) ?? []), lastSeenAt]);
+      if (dialled !== undefined && event.kind === "frame") client.failedDials.delete(dialled);
       if ((event.kind === "frame" || event.kind === "arriving") && client.server?.conn === event.conn)
         client.server.lastSeenAt = lastSeenAt;
       if (event.kind === "conn_closed" && client.server?.conn === event.conn) {

@@ -240,7 +240,7 @@ export function createCluster(
         oracle.onStep(host.name, checkedServers.get(host.name), event, effects);
         whiteBox.onStep(host, event, effects);
         if (nodes.has(host.name)) customChecker?.stepped();
-        if (event.kind !== "datagram" || effects.length > 0) readers.stepped(cluster, host, event);
+        if (event.kind !== "datagram" || effects.length > 0) readers.stepped(cluster, host, event, effects);
       },
       ending(host) {
         if (protocol.speaks) recordHistoryAtExit(cluster, host);

@@ -192,8 +192,9 @@ export function createMessageChecker({
   }
 
   function checkDial(host: string, traffic: HostTraffic, conn: number, address: string, time: number): void {
-    const list = peerLists.get(host);
-    if (list !== undefined && !list.has(address))
+    // An agreed voter list carries the addresses of its members, which some other server has listed.
+    const mayBeVoter = traffic.isVoting && [...peerLists.values()].some((list) => list.has(address));
+    if (peerLists.get(host)?.has(address) === false && !mayBeVoter)
       throw new Violation("wrong_address", `${host} connected to the unlisted address ${address}`);
     const failed = runsSeveralClients(host) ? undefined : traffic.failedAt.get(address);
     const delay = traffic.isVoting ? VOTER_REDIAL_DELAY_MICROS : REDIAL_DELAY_MICROS;
@@ -225,6 +226,9 @@ export function createMessageChecker({
     if (frame.kind !== "response") checkMessageFeature(host, frame.type, connection.features);
     checkIndexFields(host, frame, connection.features);
     if (frame.kind === "request") {
+      const { address } = connection;
+      if (frame.type !== "Vote" && address !== null && peerLists.get(host)?.has(address) === false)
+        throw new Violation("wrong_address", `${host} sent ${frame.type} to the unlisted address ${address}`);
       if (frame.type === "GetBlocks") {
         checkBlockRequestCount(host, frame, connection.features);
         checkBlockRequestSize(host, requestedBytes(frame.body), connection.features);

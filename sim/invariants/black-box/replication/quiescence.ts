@@ -14,7 +14,7 @@ import type { CheckedServer, PublishedTreeChecker } from "../storage/published-t
 import { checkRetainedTrees } from "../retention/retained-versions.ts";
 import { Violation } from "../violation.ts";
 
-export type QuiescenceChecker = Checker<"onStart" | "onAnyTraceEvent" | "onDiskFault"> & {
+export type QuiescenceChecker = Checker<"onStart" | "onStep" | "onAnyTraceEvent" | "onDiskFault"> & {
   /** Starts the period during which the servers must be idle. */
   begin(checkedServers: readonly CheckedServer[], time: number): void;
   end(end: QuiescenceReport): void;
@@ -52,6 +52,7 @@ export type QuiescenceReport = {
 const LISTING_REQUESTS_MAX = 2;
 const PACKETS_PER_AWAITED_PATH = 3; // packets per awaited path, peer and round
 const LATE_RESPONSES_MAX = 4; // packets per path in response to delayed gossip
+const PACKETS_PER_PROBE = 3; // a ping, the response to its challenge, and the list of directories
 const RESPONSE_LIMIT_MICROS = 12 * SECOND;
 const REPAIR_LIMIT_MICROS = 30 * SECOND;
 const PROPAGATION_LIMIT_MICROS = 15 * SECOND; // a lost request is retried after ten seconds
@@ -84,6 +85,8 @@ export function createQuiescenceChecker({
   const everFailed = new Set<string>();
   const listingRequestCounts = new Map<string, number>();
   const downloadCounts = new Map<string, number>();
+  /** A connection attempt from before the faults ended may fail late, and its server then probes its peers once. */
+  let probes = 0;
   /** Number of damaged images that each server has detected. Each of them justifies one more download. */
   const damaged = new Map<string, number>();
   /** Damaged images that were detected but not yet downloaded again, with the time of detection, by host and path. */
@@ -175,6 +178,9 @@ export function createQuiescenceChecker({
       for (const [location, found] of detectedDamage)
         if (found.host === host) detectedDamage.delete(location);
     },
+    onStep({ effects }) {
+      for (const effect of effects) if (effect.kind === "http_get" && effect.path === "/livez") probes += 1;
+    },
     onAnyTraceEvent({ host, mark, path, time }) {
       if (mark === "disk_failed" || mark === "problem") mayHaveLeftovers.add(host);
       if (mark === "image_damaged") {
@@ -194,6 +200,7 @@ export function createQuiescenceChecker({
     },
     begin(checkedServers, time) {
       startTime = time;
+      probes = 0;
       listingRequestCounts.clear();
       downloadCounts.clear();
       for (const { host } of checkedServers) sentBefore.set(host, traffic.datagrams(host));
@@ -222,6 +229,7 @@ export function createQuiescenceChecker({
         const fanout = Math.min(peers, servers - 1) * (1 + PACKETS_PER_AWAITED_PATH * waits);
         const packetLimit =
           (fanout + 2 * unresponsivePeers(host) + servers - checkedServers.length + requestCount) * rounds +
+          PACKETS_PER_PROBE * Math.min(probes, servers - 1) +
           LATE_RESPONSES_MAX * Math.max(1, paths);
         if (packets > packetLimit)
           throw new Violation("not_at_rest", `${host} sent ${packets} datagrams in ${rounds} rounds`);
