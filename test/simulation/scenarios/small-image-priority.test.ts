@@ -8,7 +8,7 @@ import { runScript } from "../../../sim/runner/run.ts";
 const SCRIPT = `seed 1
 cluster 5 levels=1 append=no disk=weak upload-rate=300000
 at 2s upload c1 /site/large #5 files=8 bytes=1600000 to n1
-at 3s upload c2 /site/small #6 files=3 bytes=60000 to n1
+at 2500ms upload c2 /site/small #6 files=3 bytes=60000 to n1
 `;
 
 test("a small image uploaded during a large upload reaches all servers before the large one reaches any", {
