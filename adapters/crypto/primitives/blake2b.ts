@@ -18,11 +18,13 @@ const LIBRARIES = ["libsodium.so.23", "libsodium.so.26"];
 /** Test vector: the digest of "abc" from `b2sum -l 256`. RFC 7693 only has a 512-bit vector. */
 const ABC_DIGEST_HEX = "bddd813c634239723171ef3fee98579b94964e3bb1cb3e427262c8c068d52319";
 
+let sodiumLoad: Promise<Blake2b | null> | null = null;
+
 /** @param native  pass false to use WebAssembly even if libsodium is installed */
 export async function createBlake2b(
   native = process.env["CIRUELA_NO_SODIUM"] === undefined,
 ): Promise<Blake2b> {
-  const sodiumHash = native && (await hasNativeBindings()) ? await loadSodium() : null;
+  const sodiumHash = native && (await hasNativeBindings()) ? await (sodiumLoad ??= loadSodium()) : null;
   if (sodiumHash !== null) return sodiumHash;
   const hasher = await createBLAKE2b(DIGEST_BYTES * 8);
   return (bytes, into, at) => into.set(hasher.init().update(bytes).digest("binary"), at);
