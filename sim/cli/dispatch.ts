@@ -90,16 +90,16 @@ function helpText(): string {
 Runs a Ciruela cluster on a virtual clock, injects faults and checks invariants.
 The same seed gives the same run on every machine.
 
-Examples:
-  npm run sim -- --seed 1             replay one seed
-  npm run sim -- hunt --minutes 5     search for a failing seed
-  npm run sim -- shrink --seed N      reduce a failing seed to a minimal script
-  npm run sim -- why found.sim        explain why a script fails
+Start with these four commands:
+  npm run sim -- hunt --minutes 5                  search for a failing seed
+  npm run sim -- --seed N                          replay a seed
+  npm run -s sim -- shrink --seed N > found.sim    reduce its failure to a minimal script
+  npm run sim -- why found.sim                     explain the failure
 
 ${groups.join("\n\n")}
 
 Exit status: 0 passed, 1 invariant violated, 2 nondeterministic run, 64 usage error,
-70 internal error, 130 interrupted, 141 output pipe closed.
+70 internal error, 75 unfinished, 130 interrupted, 141 output pipe closed.
 
 Run \`npm run sim -- COMMAND --help\` for options. The guide is docs/dev/simulator.md.
 `;

@@ -41,7 +41,11 @@ async function runDemo({ file, before, after }: Mutant, jobs: number | null): Pr
     `Seed ${first} fails, with a script of ${countScriptLines(found.script)} lines. Reducing the script ...`,
   );
   const shrunkScript = smallestScriptOf(
-    await runTask(workerOptions, { of: { script: found.script }, shrinkRunsMax: SHRINK_RUNS_MAX }),
+    await runTask(
+      workerOptions,
+      { of: { script: found.script }, shrinkRunsMax: SHRINK_RUNS_MAX },
+      { quiet: true },
+    ),
   );
   const lineCountText =
     countScriptLines(shrunkScript) === 1 ? "One line is" : `${countScriptLines(shrunkScript)} lines are`;

@@ -25,6 +25,7 @@ import {
 import type { KernelCoverage } from "../coverage/kernel-coverage.ts";
 import { type SeedResult, toSeedResult } from "../output/seed-result.ts";
 import { mergeResults, readResultFiles, writeResultFile } from "../output/result-files.ts";
+import { createFailureSaver } from "../output/save-failures.ts";
 import { formatAlignedTable } from "../output/table.ts";
 import { describeRunFailure, type ReproductionArgs, shrinkCommand } from "../output/run-summary.ts";
 import { generateTasks, createWorkload } from "../workers/workload.ts";
@@ -45,7 +46,12 @@ rate, and lists the marks, faults, phases and kernel functions that the search d
     "--first": optional("SEED", asSeed, "the first seed (default: 1)"),
     "--seeds": optional("A..B", asSeeds, "run exactly these seeds, with no time limit"),
     "--keep-going": flag(
-      "continue after a failure, and group the failures by invariant; scripts are not reduced",
+      "continue after a failure, and group the failures by invariant; only --save reduces scripts",
+    ),
+    "--save": optional(
+      "DIR",
+      asText,
+      "write the script of each failure to this directory, and reduce up to three per invariant",
     ),
     "--json": flag("print the summary as JSON, including kernel branch coverage (slower)"),
     ...MULTI_SEED_OPTIONS,
@@ -59,6 +65,7 @@ rate, and lists the marks, faults, phases and kernel functions that the search d
   },
   async run(args) {
     const { json, out, keepGoing } = args;
+    const saver = args.save === null ? null : createFailureSaver(args.save, args);
     // Regression scripts are written for Ciruela's kernel, so a hunt on a custom protocol (`--cast`) runs only seeds.
     const work = await (args.seeds !== null || args.cast !== null ? scheduleSeeds : scheduleSeedsAndScripts)(
       args.range,
@@ -81,6 +88,7 @@ rate, and lists the marks, faults, phases and kernel functions that the search d
       failed(runReport, at) {
         if (keepGoing)
           process.stderr.write(`${summarizeFailure(toSeedResult(work.nameOf(at), runReport))}\n`);
+        saver?.save(work.nameOf(at), runReport);
       },
       ...(args.seeds === null ? {} : { count: work.count }),
       spent: work.spent,
@@ -95,6 +103,7 @@ rate, and lists the marks, faults, phases and kernel functions that the search d
     const summary = [results, seconds, reach, work.shares()] as const;
     printLine(json ? JSON.stringify(huntSummaryJson(...summary)) : describeHunt(...summary));
     if (out !== null) await writeResultFile(out, { results, reach });
+    await saver?.reduce();
     const firstFailedAt = reports.findIndex(({ defect }) => defect !== null);
     const firstFailure = reports[firstFailedAt];
     if (firstFailure === undefined || json) return exitStatusOfRun(firstFailure);

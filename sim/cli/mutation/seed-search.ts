@@ -64,7 +64,11 @@ export async function findMutantsBySeeds(
 
 async function searchSingleMutant(bug: Mutant, options: MutantSearchOptions): Promise<void> {
   const linesOf = async (seed: number): Promise<number> => {
-    const report = await runTask({ mutant: [bug] }, { of: { seed }, shrinkRunsMax: SHRINK_RUNS_MAX });
+    const report = await runTask(
+      { mutant: [bug] },
+      { of: { seed }, shrinkRunsMax: SHRINK_RUNS_MAX },
+      { quiet: true },
+    );
     return countScriptLines(smallestScriptOf(report));
   };
   const { left, tried } = await runSeedPass([bug], options.seeds ?? SINGLE_MUTANT_SEEDS, options, {

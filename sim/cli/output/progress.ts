@@ -1,32 +1,45 @@
-/** Reports the progress of a long search on standard error: as a bar on a terminal, and as periodic lines otherwise. */
+/** Reports the progress of long work on standard error: in place on a terminal, and as periodic lines otherwise. */
 import { clearInterval, setInterval } from "node:timers";
+import type { ShrinkProgress } from "../../runner/checking/check-script.ts";
 
 export type SeedProgress = { count(done: number): void; end(): void };
+export type ShrinkDisplay = { update(progress: ShrinkProgress): void; end(): void };
 
 const LINE_INTERVAL_MS = 10_000;
 const BAR_INTERVAL_MS = 100;
 const BAR_CHARACTERS = 30;
 
 export function startProgress(total: number, stream: NodeJS.WriteStream, unit = "seeds"): SeedProgress {
-  const startedAt = performance.now();
   let done = 0;
-  const elapsed = (): string => `${Math.round((performance.now() - startedAt) / 1000)} s`;
-  const printLine = (): void => void stream.write(`${done} of ${total} ${unit}, ${elapsed()}\n`);
-  const drawBar = (): void => {
-    const filled = Math.floor((done * BAR_CHARACTERS) / total);
-    const drawn = "#".repeat(filled).padEnd(BAR_CHARACTERS, ".");
-    stream.write(`\r[${drawn}] ${done} of ${total} ${unit}, ${elapsed()} `);
-  };
-  const timer = stream.isTTY
-    ? setInterval(drawBar, BAR_INTERVAL_MS)
-    : setInterval(printLine, LINE_INTERVAL_MS);
+  const end = startStatusLine(stream, (seconds) => {
+    const bar = "#".repeat(Math.floor((done * BAR_CHARACTERS) / total)).padEnd(BAR_CHARACTERS, ".");
+    return `${stream.isTTY ? `[${bar}] ` : ""}${done} of ${total} ${unit}, ${Math.round(seconds)} s`;
+  });
+  return { count: (completed) => void (done = completed), end: () => void end() };
+}
+
+/** Displays the progress of shrinking a script, and finally prints its result and duration. */
+export function startShrinkDisplay(first: ShrinkProgress, stream: NodeJS.WriteStream): ShrinkDisplay {
+  let { runs, from, to } = first;
+  const describe = (seconds: number): string =>
+    `from ${from} to ${to} ${to === 1 ? "line" : "lines"} in ${runs} ${runs === 1 ? "run" : "runs"} and ${seconds.toFixed(1)} s`;
+  const end = startStatusLine(stream, (seconds) => `reducing the script: ${describe(seconds)} so far`);
   return {
-    count(completed) {
-      done = completed;
-    },
-    end() {
-      clearInterval(timer);
-      if (stream.isTTY) stream.write("\r\u001b[K");
-    },
+    update: (progress) => void ({ runs, from, to } = progress),
+    end: () => void stream.write(`reduced the script ${describe(end())}\n`),
+  };
+}
+
+/** Returns a function that stops the display and returns the elapsed seconds. */
+function startStatusLine(stream: NodeJS.WriteStream, describe: (seconds: number) => string): () => number {
+  const startedAt = performance.now();
+  const elapsed = (): number => (performance.now() - startedAt) / 1000;
+  const timer = stream.isTTY
+    ? setInterval(() => stream.write(`\r${describe(elapsed())} `), BAR_INTERVAL_MS)
+    : setInterval(() => stream.write(`${describe(elapsed())}\n`), LINE_INTERVAL_MS);
+  return () => {
+    clearInterval(timer);
+    if (stream.isTTY) stream.write("\r\u001b[K");
+    return elapsed();
   };
 }

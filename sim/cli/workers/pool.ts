@@ -3,16 +3,18 @@
  * its code stays compiled.
  */
 import { type ChildProcess, fork } from "node:child_process";
+import type { ShrinkProgress } from "../../runner/checking/check-script.ts";
 import { SimUsageError } from "../command-spec.ts";
 import { COVERAGE_REQUEST, type WorkerCoverage } from "../coverage/worker-protocol.ts";
 import { type BundleFile, BUNDLE_V8_FLAGS } from "./bundle.ts";
 import type { SimTaskResponse, SimTask } from "./worker.ts";
 
+type ShrinkListener = (progress: ShrinkProgress) => void;
 type SimTaskResult = Extract<SimTaskResponse, { readonly ok: true }>;
 
 export type SimWorkerPool<Task = SimTask, Result = SimTaskResult> = {
   /** Runs the task on an idle worker, or starts a new one. Rejects if the worker fails. */
-  run(task: Task): Promise<Result>;
+  run(task: Task, onShrinkRun?: ShrinkListener): Promise<Result>;
   /** Collects the code coverage of every worker. All workers must be idle. */
   collectCoverage(): Promise<readonly WorkerCoverage[]>;
   /** Kills the idle workers. */
@@ -46,10 +48,10 @@ export function createSimWorkerPool<Task extends object = SimTask, Result = SimT
   const all: ChildProcess[] = [];
   const idle: ChildProcess[] = [];
   return {
-    async run(task) {
+    async run(task, onShrinkRun) {
       const child = idle.pop() ?? fork(program, args, options);
       if (!all.includes(child)) all.push(child);
-      const response = (await sendRequest(child, task)) as SimTaskResponse;
+      const response = (await sendRequest(child, task, onShrinkRun)) as SimTaskResponse;
       idle.push(child);
       if (response.ok) return response as Result;
       if (response.isMistake === true) throw new SimUsageError(`invalid --cast file: ${response.error}`);
@@ -67,15 +69,20 @@ export function createSimWorkerPool<Task extends object = SimTask, Result = SimT
   };
 }
 
-function sendRequest(child: ChildProcess, task: object | typeof COVERAGE_REQUEST): Promise<unknown> {
+function sendRequest(
+  child: ChildProcess,
+  task: object | typeof COVERAGE_REQUEST,
+  onShrinkRun?: ShrinkListener,
+): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const onExit = (code: number | null, signal: string | null): void =>
       reject(new WorkerExitedError(code ?? signal ?? "a signal"));
-    child.once("exit", onExit);
-    child.once("message", (response) => {
-      child.off("exit", onExit);
-      resolve(response);
-    });
+    const onMessage = (message: { readonly shrinking?: ShrinkProgress }): void => {
+      if (message.shrinking !== undefined) return onShrinkRun?.(message.shrinking);
+      child.off("exit", onExit).off("message", onMessage);
+      resolve(message);
+    };
+    child.once("exit", onExit).on("message", onMessage);
     child.send(task, () => {}); // Ignore send errors, because the exit handler reports a dead worker.
   });
 }

@@ -2,14 +2,14 @@
  * Distributes simulation tasks to worker processes, which run the kernel with or without mutants. Reports are returned
  * in task order.
  */
-import type { RunReport } from "../../runner/checking/check-script.ts";
+import type { RunReport, ShrinkProgress } from "../../runner/checking/check-script.ts";
 import { type MutantSwitches, createMutantSwitches } from "../mutation/mutant-switching.ts";
 import { EXIT, SimUsageError } from "../command-spec.ts";
 import { COVERAGE_FLAGS } from "../coverage/worker-protocol.ts";
 import { type SourceChange, readMutant } from "../mutation/mutant-file.ts";
 import { createBundle, createCoverageBundle } from "./bundle.ts";
 import { createSimWorkerPool, type SimWorkerPool, WorkerExitedError } from "./pool.ts";
-import { startProgress } from "../output/progress.ts";
+import { type ShrinkDisplay, startProgress, startShrinkDisplay } from "../output/progress.ts";
 import { createCoverageAccumulator, type KernelCoverage } from "../coverage/kernel-coverage.ts";
 import { forEachInParallel } from "./parallel.ts";
 import type { SimTask } from "./worker.ts";
@@ -29,6 +29,8 @@ export type WorkerOptions = {
 export type RunTasksOptions = {
   /** Total number of tasks. If it is set, progress is displayed. */
   readonly count?: number;
+  /** Hides the progress of shrinking. */
+  readonly quiet?: boolean;
   /** Continues with the remaining tasks after the first failure. */
   readonly all?: boolean;
   /** Called for each failed run as soon as it ends. */
@@ -86,6 +88,15 @@ export async function runTasks(
   process.once("SIGINT", exitInterrupted);
   const reports: RunReport[] = [];
   let [reportLimit, done] = [Infinity, 0];
+  // Several workers may be shrinking at once. Only the earliest failure is reported, so display that one.
+  let shrinking = null as { readonly at: number; readonly display: ShrinkDisplay } | null;
+  function onShrinkRun(at: number, shrunk: ShrinkProgress): void {
+    if (options.quiet === true || at > (shrinking?.at ?? Infinity)) return;
+    if (options.all !== true) reportLimit = Math.min(reportLimit, at + 1);
+    if (shrinking === null) progress?.end();
+    shrinking = { at, display: shrinking?.display ?? startShrinkDisplay(shrunk, process.stderr) };
+    shrinking.display.update(shrunk);
+  }
   function* numbered(): Iterable<readonly [number, SimTask]> {
     let at = 0;
     for (const task of tasks) {
@@ -95,7 +106,9 @@ export async function runTasks(
   }
   try {
     await forEachInParallel(numbered(), workerOptions.jobs ?? null, async ([at, task]) => {
-      const { finding, seconds } = await pool.run({ ...task, versions: versions ?? [] });
+      const { finding, seconds } = await pool.run({ ...task, versions: versions ?? [] }, (shrunk) =>
+        onShrinkRun(at, shrunk),
+      );
       reports[at] = finding;
       if (options.all !== true && finding.defect !== null) reportLimit = Math.min(reportLimit, at + 1);
       if (finding.defect !== null) options.failed?.(finding, at);
@@ -110,13 +123,18 @@ export async function runTasks(
   } finally {
     reportLimit = 0;
     progress?.end();
+    shrinking?.display.end();
     process.off("SIGINT", exitInterrupted);
     end?.();
   }
 }
 
-export async function runTask(workerOptions: WorkerOptions, task: SimTask): Promise<RunReport> {
-  const [report] = await runTasks(workerOptions, [task]);
+export async function runTask(
+  workerOptions: WorkerOptions,
+  task: SimTask,
+  options: RunTasksOptions = {},
+): Promise<RunReport> {
+  const [report] = await runTasks(workerOptions, [task], options);
   if (report === undefined) throw new Error("a task has a finding");
   return report;
 }

@@ -54,6 +54,7 @@ export function recordRun(
         recorder.moment(tracedEvent);
         options.progress?.(tracedEvent.step);
       },
+      file: (id, path) => tracer.reader.file?.(id, path),
       note(note) {
         tracer.reader.note?.(note);
         recorder.note(note);

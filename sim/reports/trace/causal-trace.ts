@@ -78,6 +78,7 @@ const TRACE_EVENT_PHRASES: Readonly<Record<string, string>> = {
   last_run_cut: "was not shut down cleanly and verifies its images",
   looks_again: "could not scan all of its disk and will retry",
   start_failed: "cannot start",
+  problem: "reports a problem:",
 };
 
 /** Runs a script and returns the lines of its causal trace, or an empty list if it passes. */
@@ -130,6 +131,12 @@ export function createCausalTracer(isKernelProtocol = true): CausalTracer {
         now = note.time;
         add(note.id, note.host, { kind: "note", note });
       },
+      file(id, path) {
+        const each = itemsById.get(id);
+        if (each?.kind !== "note") return;
+        const text = `${each.note.text} (affects ${JSON.stringify(path)})`;
+        itemsById.set(id, { kind: "note", note: { ...each.note, text } });
+      },
     },
     onNetworkFault: (fault, cause) => void networkFaults.push({ fault, time: now, cause }),
     explain(failure) {
@@ -146,7 +153,12 @@ export function createCausalTracer(isKernelProtocol = true): CausalTracer {
       const messageLines = summariseMessages(past, itemsById, !isKernelProtocol);
       const faultLines = summariseNetworkFaults(networkFaults, failure.host);
       const sentences = isKernelProtocol
-        ? [...eventLines, ...messageLines, ...faultLines]
+        ? [
+            ...describeLastDiskError(itemsById, failure.host, all),
+            ...eventLines,
+            ...messageLines,
+            ...faultLines,
+          ]
         : [...messageLines, ...eventLines, ...faultLines];
       const inOrder = sentences.toSorted((a, b) => a.time - b.time || a.id - b.id);
       return { sentences: inOrder, verdict: formatVerdict(failure), past };
@@ -254,12 +266,33 @@ function describeKernelEffect(
   if (effect.kind !== "trace") return [];
   const phrase = TRACE_EVENT_PHRASES[effect.mark];
   if (phrase === undefined) return [];
-  const { path, image, reason, base, code } = effect.fields;
+  const { path, image, reason, base, code, what, detail } = effect.fields;
   const about = images.get(String(image)) ?? path ?? image ?? base ?? "";
-  const why = reason ?? code;
-  return [
-    `${host} ${phrase} ${String(about)}${why === undefined ? "" : ` (${String(why)})`}`.replace(/ +$/, ""),
-  ];
+  const error = [what, reason ?? code, detail].filter((part) => part !== undefined && part !== "").join(": ");
+  const parts = [host, phrase, about, error === "" || effect.mark === "problem" ? error : `(${error})`];
+  return [parts.filter((part) => part !== "").join(" ")];
+}
+
+/** Describes the last failed disk request of the failed host, unless one of the `lines` already has its error. */
+function describeLastDiskError(
+  itemsById: ReadonlyMap<number, TraceItem>,
+  host: string | null,
+  lines: readonly CausalTraceLine[],
+): readonly CausalTraceLine[] {
+  const requests = new Map<number, string>();
+  let last: readonly CausalTraceLine[] = [];
+  for (const [id, each] of itemsById) {
+    if (each.kind !== "moment" || each.moment.host !== host) continue;
+    const { event, effects, time } = each.moment;
+    // A server looks for the index of every new image on its disk first, so `index_missing` is routine.
+    if (event.kind === "disk_done" && !event.result.ok && event.result.code !== "index_missing") {
+      const error = `${event.result.code}: ${event.result.detail}`;
+      const text = `${host}'s disk request ${requests.get(event.op)} fails (${error})`;
+      last = lines.some((line) => line.text.includes(error)) ? [] : [{ id, time, hit: false, text }];
+    }
+    for (const effect of effects) if (effect.kind === "disk") requests.set(effect.op, effect.request.kind);
+  }
+  return last;
 }
 
 /**

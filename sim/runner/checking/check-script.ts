@@ -81,6 +81,9 @@ export type CheckFailure =
    */
   | { readonly kind: "nondeterminism"; readonly again: string; readonly where: string | null };
 
+/** The number of runs spent on shrinking so far, and the lines of the original and of the smallest failing script. */
+export type ShrinkProgress = { readonly runs: number; readonly from: number; readonly to: number };
+
 export type CheckOptions = {
   readonly crypto: Crypto;
   /** Runs the script twice, and compares the effects and the states of the two runs. */
@@ -89,6 +92,8 @@ export type CheckOptions = {
   readonly hashed?: boolean;
   /** Maximum number of runs to spend on shrinking a failing script. */
   readonly shrinkRunsMax: number;
+  /** Called after each run that is spent on shrinking. */
+  readonly onShrinkRun?: (progress: ShrinkProgress) => void;
   readonly sent?: boolean;
   /** If set, the report includes a hash of all events before this simulated time, in microseconds. */
   readonly past?: number;
@@ -153,8 +158,13 @@ export function checkScript(script: Script, cast: ProtocolUnderTest, options: Ch
   function reportViolation({ failure, world }: RunOutcome): CheckFailure | null {
     if (failure === null) return null;
     const events = world.trace.recent().slice(-EVENTS_SHOWN).map(formatTraceStep);
-    const fails = (smaller: Script): boolean =>
-      runScript(smaller, cast, { crypto, counted: true }).failure?.code === failure.code;
+    const progress = { runs: 0, from: script.lines.length, to: script.lines.length };
+    const fails = (smaller: Script): boolean => {
+      const isSame = runScript(smaller, cast, { crypto, counted: true }).failure?.code === failure.code;
+      if (isSame) progress.to = smaller.lines.length;
+      options.onShrinkRun?.({ ...progress, runs: (progress.runs += 1) });
+      return isSame;
+    };
     const smaller = shrinkScript(script, fails, shrinkRunsMax);
     const shrunk = smaller === script ? null : printScript(smaller);
     return { kind: "violation", failure, events, shrunk };

@@ -30,6 +30,7 @@ export function mountVolume(
   const isFirst = host.disk.mountPoints(IMAGES_ROOT).length === 0;
   const options = { isBind: verb.isBind === true, isReadOnly: verb.isReadOnly === true };
   if (path === undefined || !host.disk.mount(IMAGES_ROOT, path, options)) return false;
+  cluster.world.trace.nameFile(path);
   cluster.oracle.onDiskFault(host.name); // disk calls may now fail at the mount point
   if (isFirst) pollMounts(cluster, host);
   return true;

@@ -27,6 +27,7 @@ export function createCountingTrace(timeline: Timeline): Trace {
       timeline.setCause(ids);
       return ids;
     },
+    nameFile() {},
     absorb() {},
     digest() {
       assert(false, "a counting trace has no digest");

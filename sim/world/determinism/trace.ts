@@ -42,6 +42,8 @@ export type TraceListener = {
    */
   readonly state?: (digest: () => number, state: InspectableState) => void;
   readonly note?: (note: TraceNote) => void;
+  /** Receives the path of the file that the fault with this ID has affected. */
+  readonly file?: (id: number, path: string) => void;
 };
 
 export type Trace = {
@@ -58,6 +60,8 @@ export type Trace = {
   ): TraceStep;
   /** Records an entry that is not a state machine event, optionally for one host, and returns its ID. */
   note(text: string, host?: string): number;
+  /** Names the file that the latest fault has affected, for explanations. The digest does not include it. */
+  nameFile(path: string): void;
   /** Adds a plain value to the digest, such as a snapshot of a server's state. */
   absorb(value: unknown): void;
   /** Returns the hash of the whole run so far as 32 hex digits. */
@@ -104,6 +108,7 @@ export function createTrace(timeline: Timeline, reader: TraceListener = {}): Tra
       hash.text(text);
       return ids;
     },
+    nameFile: (path) => reader.file?.(ids, path),
     absorb: (value) => hash.plain(value),
     digest: () => hash.digest(),
     steps: () => steps,

@@ -1,0 +1,43 @@
+# Runs the simulator on seeds that have never run before, and keeps the reduced script of each failure.
+name: Hunt
+on:
+  schedule:
+    - cron: "23 */6 * * *"
+  workflow_dispatch:
+    inputs:
+      minutes:
+        description: How long to search, in minutes (at most 240)
+        default: "60"
+permissions:
+  contents: read
+concurrency:
+  group: hunt
+jobs:
+  hunt:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 345
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+          cache: npm
+      - run: npm ci
+      - name: Search for failures
+        timeout-minutes: 330 # This step ends before the job does, so that the scripts are still uploaded.
+        shell: bash # Naming the shell enables pipefail.
+        env:
+          MINUTES: ${{ inputs.minutes || '60' }}
+        # The first seed grows by 100 a second, which is faster than a hunt uses seeds up, so no two hunts overlap.
+        run: |
+          first=$(($(date +%s) * 100))
+          mkdir hunt
+          echo "commit $GITHUB_SHA, first seed $first" | tee hunt/summary.txt
+          npm run --silent sim -- hunt --first "$first" --minutes "$MINUTES" --keep-going --save hunt | tee -a hunt/summary.txt
+      - name: Keep the scripts of the failures
+        if: ${{ failure() || cancelled() }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: failures-${{ github.run_number }}-${{ github.run_attempt }}
+          path: hunt
+          retention-days: 90
