@@ -8,6 +8,7 @@
  * it and passed their hooks. There is no leader. Each server gossips the progress that it knows of, so a release
  * continues without the client and across restarts.
  */
+import { commitStatusOf } from "../../../block-scheduling/download-state.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import { isHookStateLoaded, hasAfterHookFailed, hasPendingHook } from "../hooks/persistent-state.ts";
@@ -107,6 +108,8 @@ function abortWithoutRollback(node: NodeState, canary: CanaryRelease, machine: M
   recordFailedRelease(node, path, version, machine);
   const download = node.downloads.running.get(path);
   if (download?.pending.image !== version.image || download.pending.timestamp !== version.timestamp) return;
+  // A running commit cannot be cancelled. Wait for its result, or the image would be live without a catalog entry.
+  if (commitStatusOf(download) === "running") return;
   emitDomainEvent(node, { kind: "given_up", download, reason: CANARY_FAILED });
 }
 
