@@ -57,7 +57,9 @@ export const property = defineCommand({
     const detail = defect?.kind === "violation" ? defect.failure.detail : "";
     if (defect === null) printLine(`// ${args.runs} scripts passed`);
     else
-      process.stdout.write(`${detail.replace(/^/gm, "// ")}\n// fails: ${failureCodeOf(report)}\n${script}`);
+      process.stdout.write(
+        `${detail.replace(/^/gm, "// ")}\n// found by fast-check with --first ${args.first}\n// fails: ${failureCodeOf(report)}\n${script}`,
+      );
     return exitStatusOfRun(report);
   },
 });

@@ -2,7 +2,7 @@
 import type { RunReport } from "../../runner/checking/check-script.ts";
 import { withGeneratedContinuation, withContinuation } from "../../scenarios/generators/fork-script.ts";
 import { parseScript } from "../../scenarios/script/parse-script.ts";
-import { generateScript } from "../../scenarios/generators/generate-scenario.ts";
+import { scriptOfSeed } from "../../scenarios/fast-check/seed-range.ts";
 import { printTime } from "../../scenarios/script/print-time.ts";
 import { printScript, type Script } from "../../scenarios/script/script.ts";
 import { failureCodeOf } from "../output/failure-code.ts";
@@ -67,7 +67,7 @@ prefix, the number of continuations that fail, and one script for each kind of f
 });
 
 async function loadScript(target: RunTarget): Promise<Script> {
-  if (target.kind === "seeds") return generateScript(target.from);
+  if (target.kind === "seeds") return await scriptOfSeed(target.from);
   const parsed = parseScript(await readScript(target));
   if (!parsed.ok) throw new SimUsageError(`${target.file}:${parsed.line}: ${parsed.what}`);
   return target.seeds === undefined ? parsed.script : { ...parsed.script, seed: target.seeds.from };

@@ -1,13 +1,14 @@
 /**
  * Schedules the runs of a hunt. New bugs often appear near old ones, where random seeds rarely reach. A hunt therefore
- * also runs each regression script, first unchanged and later with other seeds. Scripts and new seeds alternate so that
- * they share the CPU time.
+ * also runs each regression script, first unchanged and later with other seeds, and scripts that fast-check draws. The
+ * three kinds of run alternate so that they share the CPU time.
  */
 import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
 import { readdir, readFile } from "node:fs/promises";
 import { relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { assert } from "../../../kernel/core/base/assert.ts";
+import { toFastCheckSeed } from "../../scenarios/fast-check/seed-range.ts";
 import { parseScript } from "../../scenarios/script/parse-script.ts";
 import { printScript, type Script } from "../../scenarios/script/script.ts";
 import { type SeedRange, type Shard, SINGLE_SHARD } from "../options.ts";
@@ -20,17 +21,20 @@ export type HuntSchedule = SimWorkload & {
   readonly spent: (seconds: number, at: number) => void;
   readonly shares: () => HuntCpuTime;
 };
-/** CPU seconds spent on new seeds and on regression scripts (`kept`). */
-export type HuntCpuTime = { readonly seeds: number; readonly kept: number };
+/** CPU seconds spent on new seeds, on regression scripts (`kept`) and on the scripts of fast-check. */
+export type HuntCpuTime = { readonly seeds: number; readonly kept: number; readonly fastCheck: number };
+type RunKind = keyof HuntCpuTime;
 type RegressionScript = { readonly file: string; readonly script: Script };
 type RunSource = Pick<SimWorkload, "of" | "nameOf" | "argumentsOf">;
 
 /** The directory of regression scripts, each of which reproduces a fixed bug. */
 export const REGRESSION_SCRIPTS_DIR = new URL("../../../test/simulation/regressions/", import.meta.url);
-const INITIAL_ESTIMATE_SECONDS = 1; // Estimated CPU time of a regression script, used until the first one finishes.
+const INITIAL_ESTIMATE_SECONDS = 1; // Estimated CPU time of a run, used until the first one of its kind finishes.
+/** Regression scripts and fast-check each get at most this fraction of the CPU time that new seeds have had. */
+const SHARE_OF_SEED_TIME = 0.5;
 
 export async function scheduleSeeds(seeds: SeedRange, shard: Shard | null): Promise<HuntSchedule> {
-  return interleaveByCpuTime(await createWorkload(seeds, shard), null);
+  return interleaveByCpuTime(await createWorkload(seeds, shard), {});
 }
 
 /** Returns the path and the text of each regression script. */
@@ -56,40 +60,45 @@ export async function scheduleSeedsAndScripts(seeds: SeedRange, part: Shard | nu
     nameOf: (at) => `${runAt(at).file}, seed ${runAt(at).script.seed}`,
     argumentsOf: (at) => `--script ${quoteShellArgument(runAt(at).file)} --seed ${runAt(at).script.seed}`,
   };
-  return interleaveByCpuTime(seedRuns, all.length === 0 ? null : regressionRuns);
+  const from = toFastCheckSeed(seeds.from);
+  const fastCheck = await createWorkload({ kind: "seeds", from, to: from + seeds.to - seeds.from }, shard);
+  return interleaveByCpuTime(seedRuns, { ...(all.length === 0 ? {} : { kept: regressionRuns }), fastCheck });
 }
 
-/**
- * Interleaves seeds and regression scripts lazily. A script runs next only if seeds would still have had more CPU time
- * afterwards.
- */
-function interleaveByCpuTime(seedRuns: SimWorkload, regressionRuns: RunSource | null): HuntSchedule {
-  const schedule: { readonly runs: RunSource; readonly at: number }[] = [];
-  const shares = { seeds: 0, kept: 0 };
-  const count = { begun: 0, ended: 0 }; // counts regression scripts only
+/** Interleaves the runs lazily. A run of another kind is next only if it would not exceed that kind's share. */
+function interleaveByCpuTime(
+  seedRuns: SimWorkload,
+  others: Partial<Record<RunKind, RunSource>>,
+): HuntSchedule {
+  const schedule: { readonly kind: RunKind; readonly runs: RunSource; readonly at: number }[] = [];
+  const shares = { seeds: 0, kept: 0, fastCheck: 0 };
+  const [begun, ended] = [{ ...shares }, { ...shares }];
+
+  function isDue(kind: RunKind): boolean {
+    const meanSeconds = ended[kind] === 0 ? INITIAL_ESTIMATE_SECONDS : shares[kind] / ended[kind];
+    return shares[kind] + meanSeconds * (1 + begun[kind] - ended[kind]) <= SHARE_OF_SEED_TIME * shares.seeds;
+  }
 
   function scheduledAt(at: number): (typeof schedule)[number] {
     for (;;) {
       const scheduled = schedule[at];
       if (scheduled !== undefined) return scheduled;
-      const meanSeconds = count.ended === 0 ? INITIAL_ESTIMATE_SECONDS : shares.kept / count.ended;
-      const isDue = shares.kept + meanSeconds * (1 + count.begun - count.ended) <= shares.seeds;
-      if (regressionRuns !== null && isDue) schedule.push({ runs: regressionRuns, at: count.begun++ });
-      else schedule.push({ runs: seedRuns, at: schedule.length - count.begun });
+      const kind = (Object.keys(others) as RunKind[]).find(isDue) ?? "seeds";
+      schedule.push({ kind, runs: others[kind] ?? seedRuns, at: begun[kind]++ });
     }
   }
 
-  const isKept = (at: number): boolean => scheduledAt(at).runs === regressionRuns;
   return {
     name: seedRuns.name,
     count: seedRuns.count,
     of: (at) => scheduledAt(at).runs.of(scheduledAt(at).at),
     nameOf: (at) => scheduledAt(at).runs.nameOf(scheduledAt(at).at),
     argumentsOf: (at) => scheduledAt(at).runs.argumentsOf(scheduledAt(at).at),
-    isKept,
+    isKept: (at) => scheduledAt(at).kind === "kept",
     spent(seconds, at) {
-      shares[isKept(at) ? "kept" : "seeds"] += seconds;
-      if (isKept(at)) count.ended += 1;
+      const { kind } = scheduledAt(at);
+      shares[kind] += seconds;
+      ended[kind] += 1;
     },
     shares: () => ({ ...shares }),
   };

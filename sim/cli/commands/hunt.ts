@@ -38,8 +38,9 @@ const SHRINK_RUNS_MAX = 150;
 export const hunt = defineCommand({
   summary: "Search for failures for a given time, and report coverage",
   examples: ["--minutes 5", "--seeds 1000..1999 --keep-going"],
-  about: `Searches for failures: alternates new seeds with the regression scripts in test/simulation/regressions/ until the time is
-up or a run fails. New seeds get at least half of the CPU time. The summary gives an upper bound on the failure
+  about: `Searches for failures: alternates new seeds, scripts that fast-check draws and the regression scripts in
+test/simulation/regressions/ until the time is up or a run fails. New seeds get at least half of the CPU time, and the
+others a quarter each. The seeds of fast-check start at 67000000000. The summary gives an upper bound on the failure
 rate, and lists the marks, faults, phases and kernel functions that the search did not cover.`,
   options: {
     "--minutes": optional("N", asMinutes, "how long to search (default: 1)"),

@@ -137,7 +137,11 @@ export function huntSummaryJson(
     seeds: results.filter(({ isKept }) => isKept !== true).length,
     kept: results.filter(({ isKept }) => isKept === true).length,
     seconds: Math.round(seconds),
-    processorSeconds: { seeds: Number(cpuTime.seeds.toFixed(1)), kept: Number(cpuTime.kept.toFixed(1)) },
+    processorSeconds: {
+      seeds: Number(cpuTime.seeds.toFixed(1)),
+      kept: Number(cpuTime.kept.toFixed(1)),
+      fastCheck: Number(cpuTime.fastCheck.toFixed(1)),
+    },
     failed: results.flatMap(({ name, trouble }) => (trouble === null ? [] : [{ name, trouble }])),
     failureGroups: groupFailures(results).map(({ code, runs }) => ({
       code,
@@ -189,11 +193,13 @@ function describeRuns(results: readonly SeedResult[], seconds: number | null): r
 }
 
 function describeCpuTime(cpuTime: HuntCpuTime | null): readonly string[] {
-  if (cpuTime === null || cpuTime.kept === 0) return [];
-  const { seeds, kept } = cpuTime;
+  if (cpuTime === null || cpuTime.kept + cpuTime.fastCheck === 0) return [];
+  const { seeds, kept, fastCheck } = cpuTime;
   const part = (seconds: number): string =>
-    `${seconds.toFixed(1)} s (${Math.round((100 * seconds) / (seeds + kept))} %)`;
-  return [`CPU time: ${part(seeds)} for new seeds, ${part(kept)} for regression scripts`];
+    `${seconds.toFixed(1)} s (${Math.round((100 * seconds) / (seeds + kept + fastCheck))} %)`;
+  return [
+    `CPU time: ${part(seeds)} for new seeds, ${part(kept)} for regression scripts, ${part(fastCheck)} for fast-check`,
+  ];
 }
 
 function listRunNames(results: readonly SeedResult[]): string {

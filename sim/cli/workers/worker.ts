@@ -7,7 +7,7 @@ import { setActiveMutants } from "../mutation/active-mutants.ts";
 import { COVERAGE_REQUEST } from "../coverage/worker-protocol.ts";
 import { createCrypto } from "../../world/determinism/cached-crypto.ts";
 import { createFastCrypto } from "./fast-crypto.ts";
-import { generateScript } from "../../scenarios/generators/generate-scenario.ts";
+import { scriptOfSeed } from "../../scenarios/fast-check/seed-range.ts";
 import { traceAsJsonLines } from "../../reports/trace/ndjson.ts";
 import { parseScript } from "../../scenarios/script/parse-script.ts";
 import { describeApiMisuse } from "../../runner/protocols/custom-protocol.ts";
@@ -84,7 +84,7 @@ async function handleTask({
       "drawnFrom" in of
         ? await searchWithFastCheck(of, cast)
         : "seed" in of
-          ? suited(generateScript(of.seed, nodes ?? null))
+          ? suited(await scriptOfSeed(of.seed, nodes ?? null))
           : parseScriptOrThrow(of.script);
     const finding = checkScript(script, cast, { crypto, twice: false, shrinkRunsMax: 0, ...checkOptions });
     const extras = {
@@ -119,7 +119,12 @@ async function searchWithFastCheck(
   cast: ProtocolUnderTest,
 ): Promise<Script> {
   const { findCounterexample } = await import("../../scenarios/fast-check/invariant-property.ts");
-  const found = findCounterexample(cast, { runs: search.runs, seed: search.drawnFrom, crypto });
+  const found = findCounterexample(cast, {
+    runs: search.runs,
+    seed: search.drawnFrom,
+    crypto,
+    adapt: suited,
+  });
   return found?.script ?? { seed: 0, cluster: DEFAULT_CLUSTER, lines: [] };
 }
 

@@ -250,6 +250,7 @@ export function createOracle(options: OracleOptions): Oracle {
     isDamaged,
     replacedBy,
     runsSeveralClients: options.runsSeveralClients,
+    retryMs: options.limits.retryMs,
   });
   const admission = createAdmissionChecker(
     ledger,

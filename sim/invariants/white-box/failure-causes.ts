@@ -157,8 +157,11 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
     const unconfirmed = [...results.accepted].find(
       (server) => !results.received.has(server) && !results.rejections.has(server) && !has(server, "leave"),
     );
+    // A conditional upload that the voters have decided stops waiting once a later change supersedes it.
+    const isBuiltOn = report.outcome?.kind === "made" && report.outcome.replacedBy !== null;
     if (
       ok &&
+      !isBuiltOn &&
       unconfirmed !== undefined &&
       upload.confirm === undefined &&
       report.elapsedMs < UPLOADER_DEFAULTS.earlyMs

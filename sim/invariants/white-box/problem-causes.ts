@@ -3,7 +3,7 @@
  * must report it once the cause has persisted, and must clear it after the cause is gone.
  */
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
-import { NON_UTF8_CONTENT_MIN } from "../../world/disk/content/generated-trees.ts";
+import { hasNonUtf8Name } from "../../world/disk/content/generated-trees.ts";
 import { Violation } from "../black-box/oracle.ts";
 import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
@@ -89,7 +89,7 @@ function problemRulesOf(cluster: InspectedCluster, has: HasFault): Readonly<Reco
   const hasDisruptiveFaults = (): boolean => !usesOnlyVerbs(script, BENIGN_VERBS);
   const hasNonUtf8Names = script.lines.some(({ verb }) => {
     const action = deedOf(verb);
-    return action.kind === "upload" && action.content >= NON_UTF8_CONTENT_MIN;
+    return action.kind === "upload" && hasNonUtf8Name(action.content);
   });
   const causedBy =
     (...causes: readonly FaultCause[]) =>

@@ -3,7 +3,7 @@
  * to it.
  */
 import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
-import { NON_UTF8_CONTENT_MIN } from "../../world/disk/content/generated-trees.ts";
+import { hasNonUtf8Name } from "../../world/disk/content/generated-trees.ts";
 import { roundsToConverge } from "../../invariants/black-box/oracle.ts";
 import { deedOf, type Line, type Verb } from "../../scenarios/script/script.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
@@ -70,7 +70,7 @@ export function allowancesOf(cluster: SimulatedCluster): ConvergenceAllowances {
     // image and back off.
     const isRefused = (verb: Verb): boolean =>
       verb.kind === "upload"
-        ? verb.content >= NON_UTF8_CONTENT_MIN
+        ? hasNonUtf8Name(verb.content)
         : verb.kind === "fail" && verb.code === "unsupported";
     const refused = actions.some(isRefused) ? RETRY_BACKOFF_MICROS : 0;
     // In append-only mode, an incomplete image without a source blocks its path until the download is aborted.

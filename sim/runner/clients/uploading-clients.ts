@@ -2,12 +2,14 @@
  * Implements the `upload` verb: creates a client on its own host, with a source tree, and registers the upload with the
  * oracle.
  */
+import { keyedPrng } from "../../../kernel/core/base/prng.ts";
 import { featuresWithout } from "../../../kernel/core/features/feature.ts";
 import type { Address, VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
 import { ROLLBACK_ID_OFFSET } from "./signatures.ts";
+import { injectCacheFault } from "./cache-faults.ts";
 import { startSwitchingSource } from "./changing-source.ts";
 import { type SimulatedCluster, secretOf } from "../cluster/cluster.ts";
 import { committedImageAt } from "../checks/collect-version-history.ts";
@@ -207,7 +209,13 @@ export function startUpload(
   }
   const isScanned = protocol.speaks && part === null && rollback === null;
   const wrap = isScanned ? changingSourceOf(cluster, host, verb, content) : null;
-  installDiskErrorHook(cluster, host);
+  if (verb.stamps !== undefined) host.disk.setStampQuality(verb.stamps);
+  const stream = keyedPrng(cluster.script.seed, "cache fault", name);
+  installDiskErrorHook(
+    cluster,
+    host,
+    verb.cacheFault && injectCacheFault(host.disk, verb.cacheFault, stream),
+  );
   host.clock.stepWall(Math.round(verb.skew / MILLISECOND));
   host.start();
 }

@@ -1,5 +1,6 @@
 /** Injects errors into file-system calls, as the script's `fail` verb specifies. */
 import type { FsCall, FsCode } from "../../../kernel/storage/io/syscall-types.ts";
+import type { FaultHook } from "../../world/disk/disk.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { FAILING_CALLS } from "../../scenarios/script/script.ts";
 import type { Oracle } from "../../invariants/black-box/oracle.ts";
@@ -20,10 +21,11 @@ type Cluster = {
   readonly oracle: Pick<Oracle, "onDiskFault">;
 };
 
-export function installDiskErrorHook(cluster: Cluster, host: Host): void {
+/** @param otherwise injects errors into a host for which the script has no `fail` line */
+export function installDiskErrorHook(cluster: Cluster, host: Host, otherwise: FaultHook | null = null): void {
   host.disk.setFaultHook((call) => {
     const faults = cluster.faults.get(host.name);
-    if (faults === undefined) return null;
+    if (faults === undefined) return otherwise?.(call) ?? null;
     const canFail = FAILING_CALLS.some((each) => each === call.call);
     const fault = faults.find(
       (each) => each.left > 0 && (each.call === call.call || (each.call === "*" && canFail)),

@@ -203,7 +203,7 @@ function applyToAllServers(
     const known = cluster.world.host(host);
     if (verb.kind === "crash" && known !== undefined && known.state() !== "down") {
       cluster.coverage.hit("mass_crash", known);
-      hadEffect = crash(cluster, known, verb.disk) || hadEffect;
+      hadEffect = crash(cluster, known, verb.disk, verb.only) || hadEffect;
     } else if (verb.kind === "start" && known?.state() === "down" && !cluster.left.has(host)) {
       known.start();
       hadEffect = true;

@@ -11,6 +11,7 @@ import {
   type KeyRing,
   type Limits,
 } from "../../../kernel/boundary/config.ts";
+import { SCAN_CACHE_FILE } from "../clients/cache-faults.ts";
 import { ROLLBACK_OFFSET_MS } from "../../../kernel/reconciliation/version.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
@@ -18,7 +19,6 @@ import { formatFeaturesHeader } from "../../../kernel/core/features/handshake-he
 import type { ImageId, MachineId, Now, VPath } from "../../../kernel/core/model/ids.ts";
 import * as node from "../../../kernel/server/dispatch/step.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
-import type { FileName } from "../../../kernel/storage/io/syscall-types.ts";
 import { routineFor } from "../../../kernel/storage/request-table.ts";
 import { createHttpHandler } from "../cluster/http-handler.ts";
 import { asLegacyStatusPage, asLegacyDiskRequest, isEndpointMissing } from "../cluster/legacy-server.ts";
@@ -71,7 +71,6 @@ const KEY_GROUP = "team"; // name of the key group that directories list in `upl
  * can exceed it.
  */
 const LARGE_BYTES = 40_000;
-const SCAN_CACHE_FILE = "source.digests" as FileName;
 const VERSION_QUERY_MS = 2_000; // the same as in `ciruela upload`
 const INDEX_GC_MS = 20_000; // short enough for the indexes of removed images to be collected within a run
 

@@ -8,7 +8,7 @@
  *   }));
  */
 import * as fc from "fast-check";
-import { arbitraryScript, type ScriptBounds } from "./script-arbitrary.ts";
+import { arbitraryScript, type ScriptBounds, withScriptPrinter } from "./script-arbitrary.ts";
 import { createCrypto, type Crypto } from "../../world/determinism/cached-crypto.ts";
 import { type RunFailure, runScript } from "../../runner/run.ts";
 import { printScript, type Script } from "../script/script.ts";
@@ -32,24 +32,33 @@ export function assertInvariants(script: Script, cast: ProtocolUnderTest, crypto
   if (failure !== null) throw new InvariantViolationError(script, failure);
 }
 
-/**
- * Returns the property that every script satisfies all invariants. Runs share `crypto`, so that they reuse its cached
- * digests.
- */
+export type PropertyOptions = {
+  readonly bounds?: ScriptBounds;
+  /** Shared between runs, so that they reuse its cached digests. */
+  readonly crypto?: Crypto;
+  /** Adapts each script to the protocol, for example by removing the verbs that it does not support. */
+  readonly adapt?: (script: Script) => Script;
+};
+
+/** Returns the property that every script satisfies all invariants. */
 export function scriptProperty(
   cast: ProtocolUnderTest,
-  { bounds, crypto = createCrypto() }: { readonly bounds?: ScriptBounds; readonly crypto?: Crypto } = {},
+  { bounds, crypto = createCrypto(), adapt = (script) => script }: PropertyOptions = {},
 ): fc.IProperty<[Script]> {
-  return fc.property(arbitraryScript(bounds), (script) => assertInvariants(script, cast, crypto));
+  // Many of the candidates that fast-check tries while it shrinks yield the same script.
+  const passed = new Set<string>();
+  return fc.property(arbitraryScript(bounds).map(adapt).map(withScriptPrinter), (script) => {
+    const text = printScript(script);
+    if (!passed.has(text)) assertInvariants(script, cast, crypto);
+    passed.add(text);
+  });
 }
 
-export type PropertySearchOptions = {
+export type PropertySearchOptions = PropertyOptions & {
   /** Maximum number of scripts to try. */
   readonly runs: number;
   /** Seed for fast-check. The same seed generates the same scripts. */
   readonly seed: number;
-  readonly bounds?: ScriptBounds;
-  readonly crypto?: Crypto;
 };
 
 /** Returns the shrunk failing script with its failure, or null if every script passes. */

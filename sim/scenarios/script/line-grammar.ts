@@ -1,14 +1,16 @@
 /**
  * Combinators that define the grammar of a script line as a list of elements.
  *
- * Each element parses, prints and documents its own words, so a verb's type, parser, printer and help text cannot
- * disagree. The specification `"for as lasting"` stores the option `for=` in the field `lasting`.
+ * Each element parses, prints and documents its own words, so a verb's type, parser, printer, help text and
+ * generated lines cannot disagree. The specification `"for as lasting"` stores the option `for=` in the field `lasting`.
  */
+import { field, optional, sequence, type Syntax } from "./syntax.ts";
 import { failSyntax, type WordType, type WordCursor, YES_NO } from "./word-parsers.ts";
 
 export type GrammarElement<Fields> = {
   /** The syntax of this element in the help text. */
   readonly usage: string;
+  readonly syntax: Syntax;
   readonly about?: string | undefined;
   /** Names of this element's `name=value` options, which may appear anywhere in the line. */
   readonly names?: readonly string[];
@@ -44,6 +46,7 @@ export function defineGrammar<const Elements extends readonly GrammarElement<obj
     elements,
     names,
     usage: elements.map(({ usage }) => usage).join(" "),
+    syntax: sequence(...elements.flatMap(({ syntax }) => [" ", syntax])),
     parse(words) {
       words.extractOptions(names);
       return Object.assign({}, ...elements.map((element) => element.parse(words))) as Flat<
@@ -62,6 +65,7 @@ export function positional<const Key extends string, T>(
 ): GrammarElement<Record<Key, T>> {
   return {
     usage: wordType.usage,
+    syntax: field(key, wordType.syntax),
     parse: (words) => ({ [key]: wordType.parse(words.take(description)) }) as Record<Key, T>,
     print: (fields) => [wordType.print(fields[key])],
   };
@@ -71,6 +75,7 @@ export function positional<const Key extends string, T>(
 export function keyword(text: string, errorMessage: string): GrammarElement<object> {
   return {
     usage: text,
+    syntax: text,
     parse: (words) => (words.take(`\`${text}\``) === text ? {} : failSyntax(errorMessage)),
     print: () => [text],
   };
@@ -97,13 +102,8 @@ export function requiredOption<const Spec extends string, T>(
   wordType: WordType<T>,
   about?: string,
 ): GrammarElement<OptionField<Spec, T>> {
-  const element = option<OptionField<Spec, T>, T>(
-    spec,
-    wordType,
-    about,
-    (name) => failSyntax(`${name}= is missing`),
-    () => true,
-  );
+  const whenOmitted = (name: string): never => failSyntax(`${name}= is missing`);
+  const element = option<OptionField<Spec, T>, T>(spec, wordType, about, whenOmitted, "always");
   return { ...element, usage: element.usage.slice(1, -1) };
 }
 
@@ -145,13 +145,7 @@ export function printedOption<const Spec extends string, T>(
   value: NoInfer<T>,
   about?: string,
 ): GrammarElement<OptionField<Spec, T>> {
-  return option(
-    spec,
-    wordType,
-    about,
-    () => value,
-    () => true,
-  );
+  return option(spec, wordType, about, () => value, "always");
 }
 
 /** Defines a flag whose field is either true or absent. `on` is the word that sets it. */
@@ -162,6 +156,7 @@ export function flagOption<const Spec extends string>(
 ): GrammarElement<Partial<OptionField<Spec, true>>> {
   const wordType: WordType<true | undefined> = {
     usage: on,
+    syntax: on,
     parse: (text: string) => YES_NO.parse(text) === (on === "yes") || undefined,
     print: () => on,
   };
@@ -179,11 +174,13 @@ function option<Fields, T>(
   wordType: WordType<T>,
   about: string | undefined,
   whenOmitted: (name: string) => unknown,
-  isPrinted: (value: unknown) => boolean,
+  isPrinted: ((value: unknown) => boolean) | "always",
 ): GrammarElement<Fields> {
   const [name = "", key = name] = spec.split(" as ");
+  const words = [`${name}=`, field(name, wordType.syntax)];
   return {
     usage: `[${name}=${wordType.usage}]`,
+    syntax: isPrinted === "always" ? sequence(...words) : optional(...words),
     about,
     names: [name],
     parse(words) {
@@ -193,7 +190,7 @@ function option<Fields, T>(
     },
     print(fields) {
       const value = (fields as UntypedFields)[key];
-      return isPrinted(value) ? [`${name}=${wordType.print(value as T)}`] : [];
+      return isPrinted === "always" || isPrinted(value) ? [`${name}=${wordType.print(value as T)}`] : [];
     },
   };
 }

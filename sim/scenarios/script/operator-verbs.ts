@@ -29,6 +29,7 @@ import {
   integerWord,
   YES_NO,
 } from "./word-parsers.ts";
+import { choice, sequence } from "./syntax.ts";
 import { AUTO_CLEAN_RULES } from "./retention-rules.ts";
 
 /** The two disks of a server: `images` holds images and stages, and `indexes` holds the database. */
@@ -59,6 +60,7 @@ export const cleanOption = defaultedOption("clean", orKeyword(AUTO_CLEAN_RULES, 
 
 const keyValidityArg: GrammarElement<{ key: SigningKey; term: KeyValidity }> = {
   usage: "KEY=yes|no|retired|TIME",
+  syntax: sequence(choice(...SIGNING_KEYS), "=", choice("yes", "no", "retired", TIME.syntax)),
   parse(words) {
     const [key = "", term = "", extra] = words.take("a key like second=no").split("=");
     if (extra !== undefined) return failSyntax("a key can have only one expiry");
@@ -72,6 +74,7 @@ const keyValidityArg: GrammarElement<{ key: SigningKey; term: KeyValidity }> = {
 
 const nameResolutionArg: GrammarElement<{ name: string; leads: NameResolution }> = {
   usage: "HOST=one|both|none",
+  syntax: sequence(HOST.syntax, "=", choice(...NAME_RESOLUTIONS)),
   parse(words) {
     const [name = "", leads = ""] = words.take("a name like n2=both").split("=");
     return { name: HOST.parse(name), leads: oneOf(NAME_RESOLUTIONS).parse(leads) };
@@ -142,7 +145,7 @@ export const OPERATOR_VERBS = {
       positional("mode", oneOf(SECURITY_MODES), "a mode"),
       defaultedOption(
         "keys",
-        listOf(matchingWord("KEY", /^K\d$/, "key like K1")),
+        listOf(matchingWord("key", /^K\d$/, "key like K1")),
         [],
         "all keys are accepted, and the first one encrypts",
       ),

@@ -1,4 +1,5 @@
 /** The script notation for a directory's auto-clean rules. */
+import { choice, field, sequence } from "./syntax.ts";
 import { failSyntax, TIME, integerWord, type WordType } from "./word-parsers.ts";
 
 export type AutoCleanRules = {
@@ -11,15 +12,18 @@ export type AutoCleanRules = {
   readonly list: boolean;
 };
 
+const [MIN, MAX] = [integerWord(1, 1e6), integerWord(0, 1e6)];
+
 export const AUTO_CLEAN_RULES: WordType<AutoCleanRules> = {
   usage: "MIN,MAX,RECENT[,list]",
+  syntax: sequence(MIN.syntax, ",", MAX.syntax, ",", field("recent", TIME.syntax), choice("", ",list")),
   parse(word) {
     const [min = "", max = "", recent = "", list, extra] = word.split(",");
     if (extra !== undefined || (list !== undefined && list !== "list"))
       failSyntax(`${word} is not a rule like 1,100,20s or 1,100,20s,list`);
     return {
-      min: integerWord(1, 1e6).parse(min),
-      max: integerWord(0, 1e6).parse(max),
+      min: MIN.parse(min),
+      max: MAX.parse(max),
       recent: TIME.parse(recent),
       list: list !== undefined,
     };

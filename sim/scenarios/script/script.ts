@@ -3,7 +3,7 @@
  * property tests produce scripts, the shrinker edits them, and people read them. `printScript` and `parseScript` are
  * inverses.
  *
- * Each verb is declared once, in the tables below, from which its type, parser, printer and help
+ * Each verb is declared once, in the tables below, from which its type, parser, printer, fast-check arbitrary and help
  * (`npm run sim -- verbs`) are derived. `faults/perform-action.ts` implements the verbs. Times are whole microseconds.
  *
  * The field names of scripts and verbs are visible to user-defined protocols (`--cast`), so they must not change. In
@@ -11,6 +11,7 @@
  */
 import type { FsCall, FsCode } from "../../../kernel/storage/io/syscall-types.ts";
 import { FEATURES, type Features } from "../../../kernel/core/features/feature.ts";
+import { STAMP_QUALITIES } from "../../world/disk/calls/batch-calls.ts";
 import type { CrashModel } from "../../world/disk/disk.ts";
 import { TRAFFIC_KINDS } from "../../world/network/network.ts";
 import { type LimitOverrides, LIMIT_MAX, LIMIT_NAMES } from "../generators/features/limit-overrides.ts";
@@ -67,6 +68,7 @@ import {
   YES_NO,
 } from "./word-parsers.ts";
 import { PHASES } from "./server-phases.ts";
+import { choice, field, optional, sequence, terminal } from "./syntax.ts";
 import { isLikelyTypo } from "./typo-match.ts";
 import { printTime } from "./print-time.ts";
 import { AUTO_CLEAN_RULES } from "./retention-rules.ts";
@@ -150,6 +152,8 @@ export const FAILING_CODES = [
   "unsupported",
 ] as const satisfies readonly FsCode[];
 
+export const CACHE_FAULTS = ["flip", "torn", "errors"] as const;
+
 const NTH = integerWord(1, 1e6);
 const CALL = orKeyword(oneOf(FAILING_CALLS, "CALL"), "*", "*");
 const FEATURE_LIST = listOf(oneOf(FEATURES, "FEATURE"));
@@ -157,16 +161,19 @@ const SORTED_FEATURES: WordType<Features> = {
   ...FEATURE_LIST,
   parse: (text) => FEATURES.filter((each) => FEATURE_LIST.parse(text).includes(each)),
 };
+const CONTENT_NUMBER = integerWord(0, 1e9);
 const CONTENT: WordType<number> = {
   usage: "#N",
+  syntax: sequence("#", CONTENT_NUMBER.syntax),
   parse: (text) =>
     text.startsWith("#")
-      ? integerWord(0, 1e9).parse(text.slice(1))
+      ? CONTENT_NUMBER.parse(text.slice(1))
       : failSyntax(`${text} is not a content number like #7`),
   print: (content) => `#${content}`,
 };
 const FILE: WordType<string> = {
   usage: "FILE",
+  syntax: terminal("file"),
   parse(text) {
     try {
       return decodeURIComponent(text);
@@ -188,6 +195,7 @@ const nthFile = printedOption("nth", integerWord(0, 1e6), 0);
 
 const directedPair: GrammarElement<{ from: string; to: string }> = {
   usage: "FROM>TO",
+  syntax: sequence(from.syntax, ">", to.syntax),
   parse(words) {
     const text = words.take("FROM>TO");
     const [first, second, extra] = text.split(">");
@@ -200,6 +208,7 @@ const directedPair: GrammarElement<{ from: string; to: string }> = {
 
 const hostPair: GrammarElement<{ from: string; to: string; oneWay: boolean }> = {
   usage: "FROM TO|FROM>TO",
+  syntax: sequence(from.syntax, choice(" ", ">"), to.syntax),
   parse: (words) =>
     words.isNext(/>/)
       ? { ...directedPair.parse(words), oneWay: true }
@@ -209,12 +218,18 @@ const hostPair: GrammarElement<{ from: string; to: string; oneWay: boolean }> = 
 
 const pairOrAll: GrammarElement<FieldsOf<typeof hostPair> & { only?: undefined }> = {
   usage: `[${hostPair.usage}]`,
+  syntax: optional(hostPair.syntax),
   parse: (words) => (words.done() ? { from: "*", to: "*", oneWay: false } : hostPair.parse(words)),
   print: (ends) => (ends.from === "*" && ends.to === "*" && !ends.oneWay ? [] : hostPair.print(ends)),
 };
 
+const CRASH_KINDS = ["weak", "ordered", "kept"];
 const diskAfterCrash: GrammarElement<{ disk: string; only?: DiskLocation }> = {
   usage: "[disk|images|indexes=weak|ordered|kept|empty|old|HOST]",
+  syntax: choice(
+    sequence("disk=", choice(...CRASH_KINDS)),
+    sequence(choice("disk", ...DISK_LOCATIONS), "=", choice("empty", "old", HOST.syntax)),
+  ),
   about:
     "`empty`: a new disk; `old`: the copy made by `save`; HOST: a copy of that server's disk. With `images` or `indexes`, the process is killed and only that disk is replaced",
   names: ["disk", ...DISK_LOCATIONS],
@@ -223,11 +238,9 @@ const diskAfterCrash: GrammarElement<{ disk: string; only?: DiskLocation }> = {
     if (["disk", ...DISK_LOCATIONS].filter((name) => words.option(name) !== undefined).length > 1)
       failSyntax("crash takes only one of disk=, images= and indexes=");
     const text = words.option(only ?? "disk") ?? "weak";
-    const disk = /^[a-z]+\d+$/.test(text)
-      ? text
-      : oneOf(["weak", "ordered", "kept", "empty", "old"]).parse(text);
+    const disk = /^[a-z]+\d+$/.test(text) ? text : oneOf([...CRASH_KINDS, "empty", "old"]).parse(text);
     if (only === undefined) return { disk };
-    return ["weak", "ordered", "kept"].includes(disk)
+    return CRASH_KINDS.includes(disk)
       ? failSyntax(`${disk} applies to all disks, so use it with disk=`)
       : { disk, only };
   },
@@ -271,6 +284,7 @@ function serversAfter<const Key extends string>(
 ): GrammarElement<Record<Key, readonly string[]>> {
   return {
     usage: `${key} HOST...`,
+    syntax: sequence(`${key} `, field(key, listOf(HOST, " ").syntax)),
     parse(words) {
       keyword(key, `\`${key}\` and its servers are missing`).parse(words);
       const servers: readonly string[] = words.rest().map(HOST.parse);
@@ -281,7 +295,7 @@ function serversAfter<const Key extends string>(
   };
 }
 
-const ACTIONS = {
+export const ACTIONS = {
   upload: defineGrammar(
     "a client uploads a directory; the same number always gives the same content (sim/world/disk/content/generated-trees.ts)",
     client,
@@ -314,6 +328,16 @@ const ACTIONS = {
     flagOption(
       "cache as caches",
       "cache file digests; a later client with this name reuses the disk, with changed files",
+    ),
+    optionalOption(
+      "cache-fault as cacheFault",
+      oneOf(CACHE_FAULTS),
+      "with `cache`: the cache is damaged or fails",
+    ),
+    optionalOption(
+      "stamps",
+      oneOf(STAMP_QUALITIES),
+      "some or all of the source's timestamps cannot be trusted",
     ),
     optionalOption(
       "other",
@@ -495,6 +519,13 @@ type Trigger = {
  */
 const trigger: GrammarElement<Trigger> = {
   usage: "[nth=N] [call=CALL:N] [+TIME] VERB ...",
+  syntax: sequence(
+    optional("nth=", field("nth", NTH.syntax)),
+    optional(" call=", CALL.syntax, ":", field("call", NTH.syntax)),
+    optional(" +", field("delay", TIME.syntax)),
+    " ",
+    terminal("action"),
+  ),
   about: "the nth time the phase is entered from now, after the Nth such disk call in it, plus this delay",
   parse(words) {
     const nth = NTH.parse(words.takeIf(/^nth=/)?.slice("nth=".length) ?? "1");

@@ -1,6 +1,7 @@
 /** Splits a script line into words, and defines parsers for single words such as numbers, times, hosts and paths. */
 import type { Probability } from "../../world/network/network.ts";
 import { printTime } from "./print-time.ts";
+import { choice, sequence, type Syntax, terminal, type Terminal } from "./syntax.ts";
 
 /** A syntax error in a script line. */
 export class ScriptSyntaxError extends Error {}
@@ -59,16 +60,18 @@ export function failSyntax(description: string): never {
   throw new ScriptSyntaxError(description);
 }
 
-/** The parser, printer and help text for one type of word. */
+/** The parser, printer, syntax and help text for one type of word. */
 export type WordType<T> = {
   readonly usage: string;
+  readonly syntax: Syntax;
   readonly parse: (word: string) => T;
   readonly print: (value: T) => string;
 };
 
-export function matchingWord(usage: string, pattern: RegExp, description: string): WordType<string> {
+export function matchingWord(name: Terminal, pattern: RegExp, description: string): WordType<string> {
   return {
-    usage,
+    usage: name.toUpperCase(),
+    syntax: terminal(name),
     parse: (word) => (pattern.test(word) ? word : failSyntax(`${word} is not a ${description}`)),
     print: String,
   };
@@ -81,24 +84,25 @@ export function integerWord(lowest: number, highest: number): WordType<number> {
       failSyntax(`${word} is not a whole number from ${lowest} to ${highest}`);
     return value === 0 ? 0 : value; // Normalise -0 to 0.
   };
-  return { usage: "N", parse, print: String };
+  return { usage: "N", syntax: { kind: "integer", min: lowest, max: highest }, parse, print: String };
 }
 
 export function oneOf<const T extends string>(choices: readonly T[], usage = choices.join("|")): WordType<T> {
   const parse = (word: string): T =>
     choices.find((each) => each === word) ?? failSyntax(`${word} is not one of ${choices.join(", ")}`);
-  return { usage, parse, print: String };
+  return { usage, syntax: choice(...choices), parse, print: String };
 }
 
 /** Defines a boolean that is written as one of two words. */
 export function booleanWord(on: string, off: string): WordType<boolean> {
-  const { usage, parse } = oneOf([on, off]);
-  return { usage, parse: (word) => parse(word) === on, print: (is) => (is ? on : off) };
+  const base = oneOf([on, off]);
+  return { ...base, parse: (word) => base.parse(word) === on, print: (is) => (is ? on : off) };
 }
 
 export function listOf<T>(base: WordType<T>, separator = ","): WordType<readonly T[]> {
   return {
     usage: `${base.usage}${separator}...`,
+    syntax: { kind: "list", item: base.syntax, separator },
     parse: (word) =>
       word
         .split(separator)
@@ -118,6 +122,7 @@ export function orKeyword<T, const Value>(
 ): WordType<T | Value> {
   return {
     usage: `${base.usage}|${text}`,
+    syntax: choice(base.syntax, text),
     parse: (word) => (word === text ? value : base.parse(word)),
     print: (actual) => (actual === value ? text : base.print(actual as T)),
   };
@@ -145,20 +150,22 @@ export function restrictedWord<T>(
 }
 
 export const YES_NO = booleanWord("yes", "no");
-export const HOST = matchingWord("HOST", /^[a-z][a-z0-9]*$/, "host like n1");
+export const HOST = matchingWord("host", /^[a-z][a-z0-9]*$/, "host like n1");
 export const HOSTS = listOf(HOST);
 export const HOST_PATTERN: WordType<string> = orKeyword(HOST, "*", "*");
-export const PATH = matchingWord("PATH", /^(\/[\wäöü.-]+)+$/, "path like /site/current");
+export const PATH = matchingWord("path", /^(\/[\wäöü.-]+)+$/, "path like /site/current");
 
 /** A time such as `5ms` or `2s`, parsed into microseconds. */
 export const TIME: WordType<number> = {
   usage: "TIME",
+  syntax: terminal("time"),
   parse: (word) => parseTime(word) ?? failSyntax(`${word} is not a time like 5ms or 2s`),
   print: printTime,
 };
 
 export const SIGNED_TIME: WordType<number> = {
   usage: "±TIME",
+  syntax: terminal("offset"),
   parse(word) {
     const micros = TIME.parse(word.replace(/^[+-]/, ""));
     return word.startsWith("-") && micros !== 0 ? -micros : micros;
@@ -168,6 +175,7 @@ export const SIGNED_TIME: WordType<number> = {
 
 export const FRACTION: WordType<Probability> = {
   usage: "N/N",
+  syntax: terminal("fraction"),
   parse(word) {
     const [hits = "", outOf = "", extra] = word.split("/");
     if (extra !== undefined) failSyntax(`${word} is not a fraction like 1/100`);
@@ -179,6 +187,7 @@ export const FRACTION: WordType<Probability> = {
 
 export const TIME_RANGE: WordType<{ readonly min: number; readonly max: number }> = {
   usage: "TIME..TIME",
+  syntax: sequence(TIME.syntax, "..", TIME.syntax),
   parse(word) {
     const [lowest = "", highest = "", extra] = word.split("..");
     if (extra !== undefined) failSyntax(`${word} is not a range like 5ms..40ms`);

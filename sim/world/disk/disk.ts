@@ -10,6 +10,7 @@
  */
 import type { FileName, FileSystem, Handle, RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { createCrypto, type Crypto } from "../determinism/cached-crypto.ts";
+import type { StampQuality } from "./calls/batch-calls.ts";
 import { createDiskCalls, type FaultHook, type FileNameRule } from "./calls/file-system-calls.ts";
 import { type CrashModel, type DiskImage, imageAfterPowerCut } from "./crash/power-loss.ts";
 import { NO_WRITEBACK_ERRORS } from "./state/writeback-errors.ts";
@@ -81,6 +82,7 @@ export type SimDisk = FileSystem & {
   /** Simulates a killed process: closes all handles and releases all locks, but loses no data. */
   kill(): void;
   setFaultHook(hook: FaultHook | null): void;
+  setStampQuality(quality: StampQuality): void;
   /** Sets how file names are compared below a root directory. By default, names are compared byte by byte. */
   setNames(root: RootName, rule: FileNameRule): void;
   /**
@@ -157,6 +159,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
   return {
     perform: calls.perform,
     setFaultHook: calls.setFaultHook,
+    setStampQuality: calls.setStampQuality,
     setNames: calls.setNames,
     loseWrites: calls.loseWrites,
     dropCaches() {

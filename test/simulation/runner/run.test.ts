@@ -1,6 +1,7 @@
 /** Tests the script runner and the oracle against a toy protocol, both correct and with deliberate bugs. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { filterForProtocol } from "../../../sim/runner/protocols/script-filter.ts";
 import { arbitraryScript } from "../../../sim/scenarios/fast-check/script-arbitrary.ts";
 import { createFastCrypto } from "../../../sim/cli/workers/fast-crypto.ts";
 import { createCrypto } from "../../../sim/world/determinism/cached-crypto.ts";
@@ -64,10 +65,13 @@ describe("a correct toy protocol", () => {
 
   test("a correct toy protocol violates no invariant in random scripts from fast-check", () => {
     fc.assert(
-      fc.property(arbitraryScript(), (script) => {
+      fc.property(arbitraryScript(), (drawn) => {
+        const script = suited(
+          filterForProtocol(drawn, toyCast("none"), { uploads: true, disk: true, end: true }),
+        );
         expect(runScript(script, toyCast("none"), { crypto }).failure, printScript(script)).toBeNull();
       }),
-      { numRuns: 60 },
+      { seed: 1, numRuns: 60 },
     );
   });
 });

@@ -31,12 +31,6 @@ function scriptOf(cluster: ClusterSettings, lines: readonly string[]): Script {
 }
 
 const disk = fc.constantFrom("weak" as const, "ordered" as const);
-const node = fc.integer({ min: 1, max: 3 }).map((number) => `n${number}`);
-/**
- * Generates a delay in milliseconds after an upload starts, biased towards the first 400 ms, when most of the work
- * happens.
- */
-const earlyDelayMs = fc.oneof({ weight: 3, arbitrary: fc.nat(400) }, fc.nat(3_000));
 
 afterAll(() => {
   // Guard against vacuous scenarios: these trace events must have occurred at least once.
@@ -59,55 +53,7 @@ describe("kernel invariants", () => {
   test("the simulator finds no invariant violation in the kernel for random scripts from fast-check", () => {
     fc.assert(
       fc.property(arbitraryScript(), (script) => void runAndCheck(script)),
-      { numRuns: 16 },
-    );
-  });
-
-  test("the simulator finds no invariant violation when the cluster is partitioned during an upload", () => {
-    const sides = fc.uniqueArray(node, { minLength: 1, maxLength: 2 });
-    const scenario = fc.record({
-      disk,
-      sides,
-      after: earlyDelayMs,
-      lasting: fc.nat(8_000),
-      to: node,
-      other: node,
-    });
-    fc.assert(
-      fc.property(scenario, ({ disk, sides, after, lasting, to, other }) => {
-        const rest = ["n1", "n2", "n3"].filter((name) => !sides.includes(name));
-        const cuts = sides.flatMap((a) => rest.map((b) => `at ${500 + after}ms cut ${a} ${b}`));
-        const script = scriptOf({ nodes: 3, levels: 1, append: false, disk }, [
-          `at 500ms upload c1 /site/current #1 files=6 to ${to}`,
-          ...cuts,
-          `at ${600 + after}ms upload c2 /site/current #2 files=6 to ${other}`,
-          `at ${700 + after + lasting}ms heal`,
-        ]);
-        runAndCheck(script);
-      }),
-      { numRuns: 16 },
-    );
-  });
-
-  test("the simulator finds no invariant violation when a server joins and crashes while an image is being replaced", () => {
-    const scenario = fc.record({
-      disk,
-      join: earlyDelayMs,
-      crash: earlyDelayMs,
-      how: fc.constantFrom("weak", "ordered", "kept"),
-    });
-    fc.assert(
-      fc.property(scenario, ({ disk, join, crash, how }) => {
-        const script = scriptOf({ nodes: 2, levels: 1, append: false, disk }, [
-          "at 500ms upload c1 /site/current #1 files=6 to n1",
-          "at 4s upload c2 /site/current #2 files=6 to n2",
-          `at ${4_000 + join}ms join n3 peers=n1`,
-          `at ${4_000 + join + crash}ms crash n3 disk=${how}`,
-          `at ${5_000 + join + crash}ms start n3`,
-        ]);
-        runAndCheck(script);
-      }),
-      { numRuns: 16 },
+      { seed: 1, numRuns: 30, unbiased: true },
     );
   });
 

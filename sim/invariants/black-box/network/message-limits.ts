@@ -60,6 +60,8 @@ export type MessageCheckerOptions = {
   readonly replacedBy: (host: string, path: string) => Content | null;
   /** Returns true if the host runs several client state machines, each with its own backoffs. */
   readonly runsSeveralClients: (host: string) => boolean;
+  /** Minimum time before a server dials an address again after a failure. */
+  readonly retryMs: number;
 };
 
 type IncomingRequest = { readonly type: string; readonly body: DecodedCbor; readonly since: number };
@@ -93,7 +95,6 @@ const BLOCK_BYTES = 32_768;
 const REQUESTS_IN_FLIGHT_MAX = 256;
 const DIALS_MAX = 100;
 const PACKET_BYTES_MAX = 1_400;
-const REDIAL_DELAY_MICROS = SECOND;
 const VOTER_REDIAL_DELAY_MICROS = SECOND / 5; // a voter that has just returned may be needed for a majority
 const DRIFT_MICROS = SECOND / 100; // margin for fast clocks
 const REQUEST_TIMEOUT_MICROS = 90 * SECOND; // the longest request timeout
@@ -125,6 +126,7 @@ export function createMessageChecker({
   isDamaged,
   replacedBy,
   runsSeveralClients,
+  retryMs,
 }: MessageCheckerOptions): MessageChecker {
   const trafficByHost = new Map<string, HostTraffic>();
   const peerLists = new Map<string, Set<string>>();
@@ -197,7 +199,7 @@ export function createMessageChecker({
     if (peerLists.get(host)?.has(address) === false && !mayBeVoter)
       throw new Violation("wrong_address", `${host} connected to the unlisted address ${address}`);
     const failed = runsSeveralClients(host) ? undefined : traffic.failedAt.get(address);
-    const delay = traffic.isVoting ? VOTER_REDIAL_DELAY_MICROS : REDIAL_DELAY_MICROS;
+    const delay = Math.min(traffic.isVoting ? VOTER_REDIAL_DELAY_MICROS : SECOND, (retryMs * SECOND) / 1_000);
     if (failed !== undefined && time - failed < delay - DRIFT_MICROS)
       throw new Violation(
         "too_many",

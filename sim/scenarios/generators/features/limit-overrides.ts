@@ -3,9 +3,8 @@
  * a large load or several minutes then occurs within seconds. The overrides are part of the script, so shrinking and
  * replay preserve them.
  *
- * The values must not invalidate the oracles' assumptions. We never override limits that are guarantees themselves
- * (`futureSkewMs`, `sourceLostMs`, `silentAfterMs`, `silentAsksMax`, `retryMs`), or that matter only in larger clusters
- * (`peersMax`, `quietFanout`).
+ * The table names every limit, so a new limit does not compile without values. They must not invalidate the oracles'
+ * assumptions.
  */
 import { DEFAULT_LIMITS, type Limits } from "../../../../kernel/boundary/config.ts";
 import { randomBelow, chance, type Prng } from "../../../../kernel/core/base/prng.ts";
@@ -16,7 +15,7 @@ export const LIMIT_NAMES = Object.keys(DEFAULT_LIMITS) as readonly (keyof Limits
 /** The largest time or size that a script may set as a limit. */
 export const LIMIT_MAX = 1e12;
 
-const OVERRIDE_VALUES: Readonly<Partial<Record<keyof Limits, readonly number[]>>> = {
+export const OVERRIDE_VALUES: Readonly<Record<keyof Limits, readonly number[]>> = {
   gossipIntervalMs: [500, 2_000],
   gossipFanout: [2, 8],
   quietAfterMs: [1_000, 60_000],
@@ -65,6 +64,16 @@ const OVERRIDE_VALUES: Readonly<Partial<Record<keyof Limits, readonly number[]>>
   baseDirsInPacketMax: [1, 2],
   verifiedCacheBytesMin: [1],
   spareEntriesMin: [1, 4],
+  quietFanout: [2],
+  silentAfterMs: [20_000],
+  silentAsksMax: [1],
+  retryMs: [100],
+  stillMs: [10_000],
+  sourceLostMs: [3_000],
+  differenceBytesMin: [1],
+  indexCollectBytes: [1],
+  peersMax: [32], // A lower value drops peers, which the membership checkers would report.
+  futureSkewMs: [DEFAULT_LIMITS.futureSkewMs], // Clients rely on this value, so it is part of the protocol.
 };
 
 const OVERRIDE_ONE_IN = 5; // In a run with overrides, each limit is overridden with a probability of one in this many.
@@ -72,9 +81,8 @@ const OVERRIDE_ONE_IN = 5; // In a run with overrides, each limit is overridden 
 export function randomLimitOverrides(stream: Prng): LimitOverrides {
   const overrides: Partial<Record<keyof Limits, number>> = {};
   for (const name of LIMIT_NAMES) {
-    const values = OVERRIDE_VALUES[name] ?? [];
-    if (values.length > 0 && chance(stream, 1, OVERRIDE_ONE_IN))
-      overrides[name] = values[randomBelow(stream, values.length)] ?? 0;
+    const values = OVERRIDE_VALUES[name];
+    if (chance(stream, 1, OVERRIDE_ONE_IN)) overrides[name] = values[randomBelow(stream, values.length)] ?? 0;
   }
   return overrides;
 }

@@ -33,20 +33,31 @@ import { concatChunks } from "../../../../kernel/storage/io/batch-syscalls.ts";
 import { runRoutine } from "../../../../kernel/storage/io/interpreter.ts";
 import { isSameExceptCtime } from "../../../../kernel/storage/source/stat-fingerprints.ts";
 import { byteString, equalBytes } from "../../../../kernel/core/base/text.ts";
+import { hashString } from "../../determinism/string-hash.ts";
 
 const EXECUTABLE_BIT = 0o100;
 const DIGEST_BYTES = 32;
 
 /**
- * Performs a batch call.
- *
- * @param now the disk's logical clock, which counts changes
+ * How far the timestamps of a file system fall short. With `recent`, some entries were changed just before they are
+ * read, so their fingerprints cannot be cached, and some are racy. With `remote`, no fingerprint can be cached.
  */
-export function performBatchCall(call: BatchCall, perform: (call: FsCall) => FsValue, now: number): FsValue {
-  return runRoutine({ perform }, runBatch(call, now));
+export const STAMP_QUALITIES = ["recent", "remote"] as const;
+export type StampQuality = (typeof STAMP_QUALITIES)[number];
+const RECENT_ONE_IN = 4;
+
+/** The disk's logical clock, which counts changes, and the quality of its timestamps if they are not perfect. */
+type DiskClock = { readonly now: number; readonly quality: StampQuality | null };
+
+export function performBatchCall(
+  call: BatchCall,
+  perform: (call: FsCall) => FsValue,
+  clock: DiskClock,
+): FsValue {
+  return runRoutine({ perform }, runBatch(call, clock));
 }
 
-function* runBatch(call: BatchCall, now: number): StorageRoutine<FsValue> {
+function* runBatch(call: BatchCall, { now, quality }: DiskClock): StorageRoutine<FsValue> {
   const { dir, names } = call;
   const parts: Uint8Array[] = [];
   switch (call.call) {
@@ -54,16 +65,18 @@ function* runBatch(call: BatchCall, now: number): StorageRoutine<FsValue> {
       if (call.stamped !== undefined) return yield* compareFingerprints(dir, call.stamped);
       const found: FileStat[] = names.length === 0 ? [yield* stat(dir)] : [];
       for (const name of names) found.push(yield* statName(dir, name));
+      const isDrawn = ({ identity }: FileStat, oneIn: number): boolean =>
+        quality !== null && hashString(`${identity} ${now}`).low % oneIn === 0;
       return {
         kinds: found.map(({ kind }) => kind),
         modes: found.map(({ mode }) => mode),
         sizes: found.map(({ size }) => size),
         modifiedMs: found.map(({ modifiedMs }) => modifiedMs),
         stamps: Uint32Array.from(found.flatMap(fingerprintOf)),
-        settledAtMs: found.map(({ changedMs }) => changedMs),
-        cacheable: found.map(() => true),
+        settledAtMs: found.map((each) => (isDrawn(each, 2 * RECENT_ONE_IN) ? now + 1 : each.changedMs)),
+        cacheable: found.map((each) => quality !== "remote" && !isDrawn(each, RECENT_ONE_IN)),
         nowMs: now,
-        isLocal: true,
+        isLocal: quality !== "remote",
       };
     }
     case "digest_names":

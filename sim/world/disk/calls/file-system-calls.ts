@@ -14,7 +14,7 @@ import type { Crypto } from "../../determinism/cached-crypto.ts";
 import { equalBytesFast } from "../../determinism/byte-interning.ts";
 import { sampleErrorCount, withErrorReported } from "../state/writeback-errors.ts";
 import { type DiskLog, syncFile } from "../state/write-log.ts";
-import { performBatchCall, performBatchWrite } from "./batch-calls.ts";
+import { performBatchCall, performBatchWrite, type StampQuality } from "./batch-calls.ts";
 import { createSimVerifiedFiles } from "./verified-files.ts";
 import { handleModifiedBy, type Mount, type MountTable } from "../state/mounts.ts";
 import {
@@ -86,6 +86,7 @@ export type DiskCalls = {
   /** Closes all handles, releases all locks and forgets the verified-file cache, as the end of a process does. */
   readonly closeAllHandles: () => void;
   readonly setFaultHook: (hook: FaultHook | null) => void;
+  readonly setStampQuality: (quality: StampQuality) => void;
   readonly setNames: (root: RootName, rule: FileNameRule) => void;
   /**
    * Fails the write-back of all unsynced data. If `isErrorConsumed` is true, another process then syncs the disk and consumes
@@ -125,6 +126,7 @@ export function createDiskCalls(
   const verified = createSimVerifiedFiles(perform);
   let hook: FaultHook | null = null;
   const rules = new Map<RootName, FileNameRule>();
+  let stampQuality: StampQuality | null = null;
   let calls = 0;
   let volumeWrite: string | null = null;
   let handleCount = 2; // Handles start at 3, like file descriptors.
@@ -441,7 +443,7 @@ export function createDiskCalls(
       case "stat_names":
       case "digest_names":
       case "read_names":
-        return performBatchCall(call, perform, log.now());
+        return performBatchCall(call, perform, { now: log.now(), quality: stampQuality });
       case "digest_ranges":
       case "write_names":
       case "set_times_names":
@@ -552,6 +554,7 @@ export function createDiskCalls(
     setFaultHook(next) {
       hook = next;
     },
+    setStampQuality: (quality) => void (stampQuality = quality),
     setNames(root, rule) {
       rules.set(root, rule);
     },

@@ -23,6 +23,7 @@ import {
   textOfByteString,
 } from "../../../../kernel/core/base/text.ts";
 import type { SimDisk } from "../disk.ts";
+import { drawnEntriesOf } from "./drawn-entries.ts";
 import { EDITED_CONTENTS, editedFilesOf } from "./edited-trees.ts";
 
 export type ContentEntry =
@@ -62,7 +63,21 @@ export const RENAMED_CONTENTS = { from: 860, count: 40 } as const;
 /** The content numbers whose files consist of hexadecimal digits, so that they are transferred compressed. */
 export const TEXT_CONTENTS = { from: 400, count: 140 } as const;
 
+/** Content `variant * step + N` is the tree of content N, plus the entries that `drawn-entries.ts` draws for the variant. */
+export const CONTENT_VARIANTS = { step: 100_000, max: 9_999 } as const;
+
+export function hasNonUtf8Name(number: number): boolean {
+  return number % CONTENT_VARIANTS.step >= NON_UTF8_CONTENT_MIN;
+}
+
 export function contentOf(number: number, files: number, bytesMax: number): Content {
+  const [variant, version] = [Math.floor(number / CONTENT_VARIANTS.step), number % CONTENT_VARIANTS.step];
+  const fixed = fixedTreeOf(version, files, bytesMax, number);
+  return variant === 0 ? fixed : new Map([...fixed, ...drawnEntriesOf(variant, version, bytesMax)]);
+}
+
+/** @param label the number that the file `number` contains, by which hooks recognise the tree */
+function fixedTreeOf(number: number, files: number, bytesMax: number, label: number): Content {
   if (number >= RENAMED_CONTENTS.from && number < RENAMED_CONTENTS.from + RENAMED_CONTENTS.count)
     return renamedTree(number, files, bytesMax);
   if (number >= EDITED_CONTENTS.from && number < EDITED_CONTENTS.from + EDITED_CONTENTS.count)
@@ -107,7 +122,7 @@ export function contentOf(number: number, files: number, bytesMax: number): Cont
   // Add a file with the content number, so that trees differ even if all their other files are equal.
   content.set("number", {
     kind: "file",
-    bytes: bytesOf(byteStringOfText(String(number))),
+    bytes: bytesOf(byteStringOfText(String(label))),
     executable: false,
   });
   return content;

@@ -25,17 +25,21 @@ function simulateHunt(work: HuntSchedule, count: number, jobs = 1): readonly num
 }
 
 test.each([1, 8])(
-  "`hunt` with %i workers runs new seeds before regression scripts, and gives new seeds half of its CPU time",
+  "`hunt` with %i workers runs new seeds first, and gives them half of its CPU time and fast-check a quarter",
   async (jobs) => {
     const work = await scheduleSeedsAndScripts(SEEDS, SINGLE_SHARD);
     const positions = simulateHunt(work, 200, jobs);
     expect(work.isKept(0)).toBe(false);
     expect(positions.findIndex((at) => work.isKept(at))).toBe(jobs);
-    const planned = positions.filter((at) => !work.isKept(at)).map((at) => work.argumentsOf(at));
+    const drawn = positions.filter((at) => !work.isKept(at)).map((at) => work.argumentsOf(at));
+    const isFastCheck = (each: string): boolean => /^--seed 67\d{9}$/.test(each);
+    const [planned, checked] = [drawn.filter((each) => !isFastCheck(each)), drawn.filter(isFastCheck)];
     expect(planned).toEqual(planned.map((_, at) => `--seed ${5 + at}`));
-    const { seeds, kept } = work.shares();
-    expect(seeds / (seeds + kept)).toBeGreaterThan(0.48);
-    expect(seeds / (seeds + kept)).toBeLessThan(0.56);
+    expect(checked).toEqual(checked.map((_, at) => `--seed ${67_000_000_005 + at}`));
+    const { seeds, kept, fastCheck } = work.shares();
+    expect(seeds / (seeds + kept + fastCheck)).toBeGreaterThan(0.48);
+    expect(seeds / (seeds + kept + fastCheck)).toBeLessThan(0.56);
+    expect(fastCheck / (seeds + kept + fastCheck)).toBeGreaterThan(0.22);
   },
 );
 
@@ -44,7 +48,7 @@ test("`hunt` runs each regression script unchanged before it reruns any with oth
     await scheduleSeedsAndScripts(SEEDS, SINGLE_SHARD),
     (await regressionScriptTexts()).map(([, text]) => text),
   ];
-  const kept = simulateHunt(work, 3 * texts.length).filter((at) => work.isKept(at));
+  const kept = simulateHunt(work, 4 * texts.length).filter((at) => work.isKept(at));
   const scripts = kept.map((at) => (work.of(at) as { script: string }).script);
   expect(scripts.slice(0, texts.length).toSorted()).toEqual(texts.toSorted());
   expect(scripts[texts.length]).toBe(scripts[0]?.replace(/^seed \d+/, "seed 5"));

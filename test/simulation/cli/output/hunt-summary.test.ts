@@ -61,9 +61,9 @@ test("the `hunt` summary reports the percentage of runs in which some path was e
   expect(text).toContain("paths exempt from the convergence check: 2, in 50.0 % of the runs: seed 2");
 });
 
-test("reports how CPU time was split between new seeds and regression scripts", () => {
-  expect(describeHunt([PASSING_RESULT], 10, null, { seeds: 6, kept: 4 })).toContain(
-    "CPU time: 6.0 s (60 %) for new seeds, 4.0 s (40 %) for regression scripts",
+test("reports how CPU time was split between new seeds, regression scripts and fast-check", () => {
+  expect(describeHunt([PASSING_RESULT], 10, null, { seeds: 6, kept: 3, fastCheck: 1 })).toContain(
+    "CPU time: 6.0 s (60 %) for new seeds, 3.0 s (30 %) for regression scripts, 1.0 s (10 %) for fast-check",
   );
 });
 

@@ -1,0 +1,68 @@
+/** Tests that the scripts of fast-check cover the whole script language, and refer to hosts that exist. */
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { FIELD_HOSTS, FIELD_RANGES } from "../../../../sim/scenarios/fast-check/line-arbitrary.ts";
+import { arbitraryScript } from "../../../../sim/scenarios/fast-check/script-arbitrary.ts";
+import { scriptOfSeed, toFastCheckSeed } from "../../../../sim/scenarios/fast-check/seed-range.ts";
+import { generateScript } from "../../../../sim/scenarios/generators/generate-scenario.ts";
+import { CLUSTER_GRAMMAR, deedOf, printVerb, VERBS } from "../../../../sim/scenarios/script/script.ts";
+import type { Syntax } from "../../../../sim/scenarios/script/syntax.ts";
+
+const GRAMMARS = Object.entries({ ...VERBS, cluster: CLUSTER_GRAMMAR });
+const scripts = fc.sample(arbitraryScript(), { seed: 1, numRuns: 1_000, unbiased: true });
+
+function fieldsOf(syntax: Syntax): readonly string[] {
+  if (typeof syntax === "string") return [];
+  if (syntax.kind === "field") return [syntax.name, ...fieldsOf(syntax.value)];
+  if ("parts" in syntax) return syntax.parts.flatMap(fieldsOf);
+  return "value" in syntax ? fieldsOf(syntax.value) : "item" in syntax ? fieldsOf(syntax.item) : [];
+}
+
+test("generates every verb and every option that the parser accepts", () => {
+  const lines = scripts.flatMap(({ cluster, lines }) => [
+    `cluster ${CLUSTER_GRAMMAR.print(cluster).join(" ")}`,
+    ...lines.map(({ verb }) => printVerb(verb)),
+  ]);
+  const seen = new Set(
+    lines.flatMap((line) => {
+      const [verb = "", ...words] = line.split(" ");
+      return [verb, ...words.map((word) => `${verb}.${word.split("=")[0]}`)];
+    }),
+  );
+  const wanted = GRAMMARS.flatMap(([verb, { names = [] }]) => [
+    verb,
+    ...names.map((name) => `${verb}.${name}`),
+  ]);
+  expect(wanted.length).toBeGreaterThan(150);
+  expect(wanted.filter((each) => !seen.has(each))).toEqual([]);
+});
+
+test("the tables of ranges and hosts name only fields that exist", () => {
+  const fields = GRAMMARS.flatMap(([verb, { syntax }]) =>
+    fieldsOf(syntax).flatMap((name) => [name, `${verb}.${name}`]),
+  );
+  expect(Object.keys({ ...FIELD_RANGES, ...FIELD_HOSTS }).filter((name) => !fields.includes(name))).toEqual(
+    [],
+  );
+});
+
+test("every script uploads, and its lines name only servers that exist by then", () => {
+  const wrong = scripts.flatMap(({ cluster, lines }) => {
+    let count = cluster.nodes;
+    const timed = lines.filter(({ verb }) => verb.kind !== "config");
+    const unknown = timed.filter(({ verb }) => {
+      if (verb.kind === "join" && verb.host === `n${count + 1}`) count += 1;
+      return [...printVerb(verb).matchAll(/\bn(\d+)/g)].some(([, number]) => Number(number) > count);
+    });
+    return timed.some(({ verb }) => deedOf(verb).kind === "upload") ? unknown : ["no upload"];
+  });
+  expect(wrong).toEqual([]);
+});
+
+test("a seed in the range of fast-check always yields the same script, and other seeds yield the generator's", async () => {
+  const seed = toFastCheckSeed(5);
+  expect(await scriptOfSeed(seed)).toEqual(await scriptOfSeed(seed));
+  expect((await scriptOfSeed(seed)).lines).not.toEqual((await scriptOfSeed(seed + 1)).lines);
+  expect(await scriptOfSeed(seed)).not.toEqual(generateScript(seed));
+  expect(await scriptOfSeed(5)).toEqual(generateScript(5));
+});
