@@ -66,7 +66,7 @@ export const INVARIANTS = {
   received_early: "a server confirms an upload only after its after hook has finished",
   version_lost: "a server retains the configured number of previous versions, each complete and only once",
   wrong_history:
-    "a server's history has the previous version, marks rollbacks correctly and survives a restart",
+    "a server's history has the previous version, marks rollbacks and failed hooks correctly and survives a restart",
   refusal_untold: "a version rejected by the check hook is reported as a problem, even after a restart",
   shown_again: "a rejected or rolled-back version is not served again without a newer signature",
   removed_wrongly:
@@ -82,13 +82,13 @@ export const INVARIANTS = {
     "an idle server knows exactly the live servers in its peer file, each once and by its current machine ID",
   silence_untold: "an unreachable peer is reported within two minutes, and a reachable peer is not",
   standstill_untold:
-    "a server that misses an available version for minutes reports a problem with the real cause",
+    "a server that misses an available version, or whose disk hangs, reports a problem with the real cause",
   deceived:
     "a server with a cluster key trusts only authenticated datagrams sent since it started, and each only once",
   spoke_plainly: "nothing is sent unencrypted by a closed server, or to an authenticated peer",
   cluster_opened:
     "a new server queries its peers before it sends unencrypted traffic, and accepts nothing from a closed peer until it is closed itself",
-  removed_key_opens: "a connection is closed when the key that authenticated it is removed",
+  removed_key_opens: "a connection is closed when the key that authenticated it is removed or expires",
   read_by_stranger: "a closed cluster serves a client only the data that its key may read",
   recording_differs: "replaying a server's recording reproduces its behaviour exactly",
   own_promise: "the protocol's `check` holds after every step",

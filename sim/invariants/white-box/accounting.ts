@@ -153,6 +153,12 @@ const STEP_RULES: AccountingRules = {
     accounting.retention.running.size ===
       countPending(accounting, "remove") + accounting.gc.failedRemovals.length &&
     all(accounting.retention.stuck, (path) => accounting.retention.running.has(path)),
+  "images marked for removal": ({ retention: { markedForRemoval }, catalog, entries }) =>
+    all(entries, ({ path, committed }) => {
+      const { image, timestamp } = markedForRemoval.get(path) ?? {};
+      const isMarked = committed !== null && committed.image === image && committed.timestamp === timestamp;
+      return !isMarked || catalog.sparse.get(path)?.isHidden === true;
+    }),
 };
 
 /** Rules that must hold once the cluster has converged and is idle. */

@@ -9,7 +9,7 @@ import { createConfirmationChecker } from "./confirmations.ts";
 import { createAccountingChecker } from "./accounting.ts";
 import { createProblemCauseChecker } from "./problem-causes.ts";
 import { createFailureCauseChecker } from "./failure-causes.ts";
-import { createMetricsChecker } from "./metrics-and-history.ts";
+import { createMetricsChecker } from "./metrics.ts";
 import { createRetentionChecker } from "./retention.ts";
 import { createDownloadTimeChecker } from "./download-time.ts";
 import { createMembershipChecker } from "./client-membership.ts";
@@ -20,6 +20,9 @@ import { createDiskReserveChecker } from "./disk-reserve.ts";
 import { createDurableVoteChecker } from "./durable-votes.ts";
 import { createReconfigurationChecker } from "./reconfiguration.ts";
 import { createCaughtUpChecker } from "./caught-up-probe.ts";
+import { createHistoryChecker } from "../model/history.ts";
+import { createObligationChecker } from "../model/obligations.ts";
+import { createStallCauseChecker } from "../model/stalls.ts";
 import { indexFaultCauses, type HasFault, type InspectedCluster, type WhiteBoxChecker } from "./checker.ts";
 
 const CHECKER_FACTORIES: readonly ((cluster: InspectedCluster, has: HasFault) => WhiteBoxChecker)[] = [
@@ -38,6 +41,9 @@ const CHECKER_FACTORIES: readonly ((cluster: InspectedCluster, has: HasFault) =>
   createReconfigurationChecker,
   createDurableVoteChecker,
   createCaughtUpChecker,
+  createHistoryChecker,
+  createObligationChecker,
+  createStallCauseChecker,
 ];
 
 /**

@@ -4,17 +4,19 @@
  */
 import type { Health } from "../../../kernel/server/monitoring/status/status.ts";
 import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
+import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import { Violation } from "../black-box/oracle.ts";
 import type { LedgerVersion } from "../black-box/upload-ledger.ts";
 import {
-  catalogImagesAt,
   DISK_FAULT_CAUSES,
   FALSE_MESSAGE_CAUSES,
   type HasFault,
   type InspectedCluster,
   readStatusPage,
+  signersOf,
+  versionsAt,
   type WhiteBoxChecker,
 } from "./checker.ts";
 
@@ -31,9 +33,6 @@ export function createCaughtUpChecker(cluster: InspectedCluster, has: HasFault):
   const canLoseData = has("*", ...DISK_FAULT_CAUSES.filter((cause) => cause !== "swap"));
   const expectations = new Map<string, Expectation>();
   const probe = (host: Host): Health | null => readStatusPage(host, "/caught-up") as Health | null;
-  // A client that signs an image again may not have reached any server, so only the servers know its timestamp.
-  const orderOf = (name: string, path: string): number =>
-    catalogImagesAt(world.host(name)?.inspect() ?? null, path).timestamp;
 
   return {
     onStart({ name }) {
@@ -43,7 +42,8 @@ export function createCaughtUpChecker(cluster: InspectedCluster, has: HasFault):
       const others = [...nodes.keys()].filter((each) => each !== name);
       const images = [...clients.values()].flatMap(({ upload: { path } }) => {
         const [image = null, ...more] = new Set(others.map((each) => committedImageAt(cluster, each, path)));
-        const timestamp = Math.min(...others.map((each) => orderOf(each, path)));
+        // A client that signs an image again may not have reached any server, so only the servers know its timestamp.
+        const timestamp = Math.min(...others.map((each) => versionsAt(world.host(each), path).timestamp));
         return image === null || more.length > 0 ? [] : [[path, { image, timestamp }] as const];
       });
       expectations.set(name, { startedAt: world.timeline.now(), images: new Map(images) });
@@ -54,9 +54,13 @@ export function createCaughtUpChecker(cluster: InspectedCluster, has: HasFault):
       expectations.delete(host.name);
       if (world.timeline.now() - expected.startedAt >= TIMEOUT_MICROS) return;
       for (const [path, { image, timestamp }] of expected.images) {
-        const own = committedImageAt(cluster, host.name, path);
+        const { committed: own, promised, timestamp: ownTimestamp } = versionsAt(host, path);
+        // A server stays in service with its previous version until it learns that the earlier canary steps have passed.
+        const isLaterStep = ({ upload }: ClientSpec): boolean =>
+          upload.canary?.[0]?.includes(host.name) === false;
+        if (own !== null && promised === image && signersOf(cluster, path, image).some(isLaterStep)) continue;
         // In an append-only directory, a server keeps its own image even if the others have a different one.
-        if (own === null || (!script.cluster.append && own !== image && orderOf(host.name, path) < timestamp))
+        if (own === null || (!script.cluster.append && own !== image && ownTimestamp < timestamp))
           throw new Violation(
             "wrong_page",
             `${host.name} reports that it has caught up, but is missing ${path}`,

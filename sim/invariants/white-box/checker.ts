@@ -56,6 +56,8 @@ export type InspectedCluster = {
   readonly clients: ReadonlyMap<string, ClientSpec>;
   readonly hostile: ReadonlySet<string>;
   readonly signedBy: (client: string) => LedgerVersion | null;
+  /** Returns true once the faults have ended. */
+  readonly isHealed: () => boolean;
 };
 
 /**
@@ -123,6 +125,18 @@ export function catalogImagesAt(
   const entry = state?.catalog?.bases.get(path.slice(0, at) as VPath)?.entries.get(path.slice(at + 1));
   const { image: committed = null, timestamp = -Infinity } = entry?.committed ?? {};
   return { committed, promised: entry?.pending?.image ?? null, timestamp };
+}
+
+export function versionsAt(host: Host | undefined, path: string): ReturnType<typeof catalogImagesAt> {
+  return catalogImagesAt(host?.inspect() ?? null, path);
+}
+
+/** Returns the subjects of the problems on a server's status page. */
+export function problemsAt(host: Host): readonly string[] {
+  const page = readStatusPage(host, "/status/") as {
+    readonly problems?: readonly { about: string }[];
+  } | null;
+  return page?.problems?.map(({ about }) => about) ?? [];
 }
 
 /** Returns the clients that have signed this image for the path. */

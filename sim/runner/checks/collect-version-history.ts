@@ -1,9 +1,7 @@
 /** Reads the current, retained and rejected versions from servers, and passes them to the history and hook checkers. */
-import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
-import { historyPagePath } from "../../../kernel/boundary/status/status-page-parser.ts";
-import type { HistoryPage } from "../../../kernel/server/monitoring/status/status.ts";
-import { catalogImagesAt, readStatusPage } from "../../invariants/white-box/checker.ts";
+import { historiesOf } from "../../invariants/model/history.ts";
+import { catalogImagesAt, problemsAt } from "../../invariants/white-box/checker.ts";
 import type { RetainedVersionRow } from "../../invariants/black-box/retention/version-history.ts";
 import { type Oracle, type CheckedServer, Violation } from "../../invariants/black-box/oracle.ts";
 import { deedOf, type Script } from "../../scenarios/script/script.ts";
@@ -35,18 +33,12 @@ export function hasHeldDownload(host: Host): boolean {
   return [...(state?.downloads?.running.values() ?? [])].some(({ phase }) => phase.kind === "held");
 }
 
-/** Records the retained versions when a process exits, so that the next process can be compared with them. */
+/** Records a process exit that may have interrupted a change to the retained versions. */
 export function recordHistoryAtExit(cluster: Cluster, host: Host): void {
   // Skip a process that has not finished recovery, because it does not know its history yet.
   if (!cluster.nodes.has(host.name) || host.station.state === "closed") return;
   const isClear = host.requests().size === 0 && cluster.checkedServers.get(host.name)?.isChanged === false;
-  cluster.oracle.histories.recordExit(host.name, isClear ? retainedVersionsOf(cluster, host) : null);
-}
-
-export function checkHistoryAfterRecovery(cluster: Cluster, host: Host): void {
-  // A server that was reconfigured while it was down correctly omits the versions of paths that it no longer serves.
-  if (cluster.checkedServers.get(host.name)?.isChanged === true) return;
-  cluster.oracle.histories.recovered(host.name, retainedVersionsOf(cluster, host));
+  if (!isClear) cluster.oracle.histories.recordInterruption(host.name);
 }
 
 /**
@@ -66,10 +58,7 @@ export function checkVersionHistories(cluster: Cluster, checkedServers: readonly
       retainsVersions(cluster, server.host)
     )
       oracle.histories.checkQuiescent(server, retainedVersionsOf(cluster, host));
-    const { problems } = readStatusPage(host, "/status/") as {
-      readonly problems: readonly { about: string }[];
-    };
-    const isReported = (path: string): boolean => problems.some(({ about }) => about === `hooks of ${path}`);
+    const isReported = (path: string): boolean => problemsAt(host).includes(`hooks of ${path}`);
     const unreported = oracle.hooks.rejectedPaths(server).find((path) => !isReported(path));
     if (unreported !== undefined)
       throw new Violation(
@@ -84,12 +73,9 @@ function retainsVersions({ nodes }: Cluster, host: string): boolean {
 }
 
 function retainedVersionsOf(cluster: Cluster, host: Host): readonly RetainedVersionRow[] {
-  if (!retainsVersions(cluster, host.name)) return [];
-  const paths = new Set([...cluster.clients.values()].map(({ upload }) => upload.path));
-  return [...paths].flatMap((path) => {
-    const page = readStatusPage(host, historyPagePath(path as VPath)) as HistoryPage | null;
-    return (page?.versions ?? []).flatMap(({ image, state, taken_back }) =>
+  return [...historiesOf(cluster, host)].flatMap(([path, rows]) =>
+    rows.flatMap(({ image, state, taken_back }) =>
       state === "kept" ? [{ path, image, isRolledBack: taken_back }] : [],
-    );
-  });
+    ),
+  );
 }

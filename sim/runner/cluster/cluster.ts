@@ -7,9 +7,9 @@ import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import type { Features } from "../../../kernel/core/features/feature.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
+import type { PeerListModel } from "../../invariants/model/peer-list.ts";
 import type { PeerList } from "../../../kernel/gossip/peer-list.ts";
 import { keyedPrng, nextUint32 } from "../../../kernel/core/base/prng.ts";
-import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
 import { createCrypto } from "../../world/determinism/cached-crypto.ts";
 import type { DiskImage } from "../../world/disk/disk.ts";
@@ -23,11 +23,7 @@ import {
   type EventAndEffects,
 } from "../../invariants/black-box/network/cluster-auth.ts";
 import { hasOnlyClientFaults } from "../checks/fault-free-scripts.ts";
-import {
-  checkHistoryAfterRecovery,
-  recordHistoryAtExit,
-  hasHeldDownload,
-} from "../checks/collect-version-history.ts";
+import { recordHistoryAtExit, hasHeldDownload } from "../checks/collect-version-history.ts";
 import { checkFailedRollback, checkSupersededClientsExit } from "../clients/exit-checks.ts";
 import { createCustomInvariantChecker, type CustomInvariantChecker } from "../protocols/custom-invariants.ts";
 import { createReadingClients, type ReadingClients } from "../clients/reading-clients.ts";
@@ -41,7 +37,6 @@ import type {
   NodeSpec,
 } from "../protocols/protocol-interface.ts";
 import { createDeliveryTracker, type DeliveryTracker } from "../../experiments/performance/traffic.ts";
-import { createStallChecker } from "../checks/stall-reporting.ts";
 import { createFaultCoverage, type FaultCoverage } from "../faults/fault-coverage.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import { createTriggers, type PhaseTriggers } from "../faults/phase-triggers.ts";
@@ -51,7 +46,11 @@ import type { InjectedDiskError } from "../faults/disk-errors.ts";
 import { createLogObserver } from "./log-observer.ts";
 
 /** The host names in a peer file, and the addresses that they resolve to. */
-export type PeerNames = { readonly list: PeerList; readonly resolutions: Map<string, NameResolution> };
+export type PeerNames = {
+  readonly list: PeerList;
+  readonly model: PeerListModel;
+  readonly resolutions: Map<string, NameResolution>;
+};
 
 /** The clients of the `change` verb (`clients/changing-clients.ts`). */
 export type ChangingClients = {
@@ -136,13 +135,6 @@ export type SimulatedCluster = {
   bytes: number;
 };
 
-/** Disk requests that write downloaded data, and so count as progress. */
-const DOWNLOAD_WRITE_REQUESTS: readonly DiskRequest["kind"][] = [
-  "store_index",
-  "write_block",
-  "write_blocks",
-  "rebuild_blocks",
-];
 const RESTART_DELAY_MICROS = 2 * SECOND; // delay before the supervisor restarts a server that has exited
 
 export function createCluster(
@@ -225,11 +217,8 @@ export function createCluster(
         triggers.performed(host.name, call.call, request);
         const checkedServer = checkedServers.get(host.name);
         if (checkedServer !== undefined) oracle.onFsCall(checkedServer, call, request);
-        if (call.call === "write" && DOWNLOAD_WRITE_REQUESTS.includes(request))
-          stallChecker.recordProgress(host.name);
       },
       started(host) {
-        stallChecker.started(host.name);
         whiteBox.onStart(host);
         clusterAuth.started(host.name, nodes.get(host.name)?.security ?? OPEN_SECURITY, world.timeline.now());
         withDeletedImages.delete(host.name); // recovery detects the deleted images
@@ -274,7 +263,6 @@ export function createCluster(
           cluster.unreadableSince = Math.min(cluster.unreadableSince, world.timeline.now());
         triggers.changed(host.name);
         if (protocol.speaks) checkSupersededClientsExit(cluster, host, mark, fields);
-        if (protocol.speaks && mark === "recovered") checkHistoryAfterRecovery(cluster, host);
         const checkedServer = checkedServers.get(host.name);
         const eventTime = {
           time: world.timeline.now(),
@@ -287,7 +275,6 @@ export function createCluster(
         const client = mark === "upload_ended" ? clients.get(host.name) : undefined;
         if (client !== undefined) oracle.ended(client.id, fields["ok"] === true);
         if (client !== undefined && fields["ok"] !== true) checkFailedRollback(cluster, client);
-        stallChecker.said(host, mark, fields);
         cluster.changes.onTraceEvent(mark);
         logObserver.logged(cluster, host, { kind: "mark", mark, fields });
         options.marked?.(host.name, mark, fields);
@@ -346,7 +333,17 @@ export function createCluster(
 
   const signedBy = (client: string): LedgerVersion | null => logObserver.signed.get(client) ?? null;
   const whiteBox = createWhiteBoxCheckers(
-    { script, world, oracle, nodes, checkedServers, clients, hostile, signedBy },
+    {
+      script,
+      world,
+      oracle,
+      nodes,
+      checkedServers,
+      clients,
+      hostile,
+      signedBy,
+      isHealed: () => cluster.healed,
+    },
     protocol.speaks,
   );
   const cluster: SimulatedCluster = {
@@ -398,7 +395,6 @@ export function createCluster(
     unreadableSince: Infinity,
     bytes: 0,
   };
-  const stallChecker = createStallChecker(cluster);
   return cluster;
 }
 

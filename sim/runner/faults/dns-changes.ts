@@ -11,9 +11,9 @@ import {
   dueNames,
   recordResolution,
   takePeerListUpdate,
-  type PeerList,
   setPeerNames,
 } from "../../../kernel/gossip/peer-list.ts";
+import { createPeerListModel } from "../../invariants/model/peer-list.ts";
 import { addressOf } from "../../world/network/addresses.ts";
 import type { SimulatedCluster, PeerNames } from "../cluster/cluster.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
@@ -34,7 +34,11 @@ export function setNameResolution(
   if (cluster.healed || spec?.peers.some((peer) => peer.name === name) !== true) return false;
   if (resolution === "both") addIpv6Address(cluster, name);
   const known = cluster.peerNames.get(host.name);
-  const names = known ?? { list: createPeerList(), resolutions: new Map<string, NameResolution>() };
+  const names = known ?? {
+    list: createPeerList(),
+    model: createPeerListModel(),
+    resolutions: new Map<string, NameResolution>(),
+  };
   names.resolutions.set(name, resolution);
   forceResolveAll(names.list);
   cluster.coverage.hit("peers", host);
@@ -50,26 +54,30 @@ export function setNameResolution(
   return true;
 }
 
-function tick(cluster: SimulatedCluster, host: Host, { list, resolutions }: PeerNames): void {
+function tick(cluster: SimulatedCluster, host: Host, names: PeerNames): void {
   const { world } = cluster;
+  const { list, model, resolutions } = names;
   if (cluster.healed) return;
   for (const { text } of dueNames(list, host.clock.now().mono))
     world.timeline.after(RESOLVE_LATENCY_MICROS, () => {
-      recordResolution(list, text, addressesOf(text, resolutions.get(text) ?? "one"), host.clock.now().mono);
-      notifyResolvedPeers(cluster, host, list);
+      const addresses = addressesOf(text, resolutions.get(text) ?? "one");
+      recordResolution(list, text, addresses, host.clock.now().mono);
+      model.recordLookup(text, addresses, host.clock.now().mono);
+      notifyResolvedPeers(cluster, host, names);
     });
-  world.timeline.after(RESOLVE_INTERVAL_MICROS, () => tick(cluster, host, { list, resolutions }));
+  world.timeline.after(RESOLVE_INTERVAL_MICROS, () => tick(cluster, host, names));
 }
 
 /**
  * Sends the resolved peers to the server. The original peer file is saved, so that it can be restored when the faults
  * end.
  */
-function notifyResolvedPeers(cluster: SimulatedCluster, host: Host, list: PeerList): void {
+function notifyResolvedPeers(cluster: SimulatedCluster, host: Host, { list, model }: PeerNames): void {
   const spec = cluster.nodes.get(host.name);
   const isResolving = [...list.resolutions.values()].some(({ isResolving }) => isResolving);
   const update = cluster.healed || isResolving ? null : takePeerListUpdate(list, host.clock.now().mono);
   if (spec === undefined || update === null) return;
+  model.check(host.name, update.peers, host.clock.now().mono);
   if (!cluster.peerFiles.has(host.name)) cluster.peerFiles.set(host.name, spec.peers);
   cluster.nodes.set(host.name, { ...spec, peers: update.peers });
   cluster.oracle.onPeerListChange(

@@ -299,7 +299,9 @@ export function createHookChecker(
       return ledger.pathsBelow(key).filter((path) => {
         const { image, signings } = refused.get(locationKey(host, path)) ?? { image: "", signings: 0 };
         const uploads = ledger.uploadsOf(path, image);
-        const version = ledger.versionOf(uploads.map(({ id }) => id));
+        // A rejected version is not listed, so a signature that only other servers have accepted never arrives here.
+        const own = uploads.filter(({ id }) => ledger.accepted.get(id)?.has(host) === true);
+        const version = ledger.versionOf((own.length > 0 ? own : uploads).map(({ id }) => id));
         // The served image may have been re-signed since its commit. Servers do not log a new signature, so consider
         // all uploads of the image.
         const served = imageOf(trees.shownAt(host, path).ids) ?? "";

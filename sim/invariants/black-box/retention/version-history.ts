@@ -1,6 +1,6 @@
 /**
- * Checks the retained versions that a server reports: the previous version is listed, rolled-back versions are flagged,
- * and a restart changes nothing.
+ * Checks the retained versions that a server reports: the previous version is listed, and rolled-back versions are
+ * flagged.
  */
 import type { Checker } from "../checker.ts";
 import { type UploadLedger, locationKey } from "../upload-ledger.ts";
@@ -17,12 +17,8 @@ export type RetainedVersionRow = {
 export type VersionHistoryChecker = Checker<"onTreeChange" | "onDataLoss"> & {
   /** Records that a server learnt of a failed canary release. The next version at that path counts as a rollback. */
   recordCanaryFailure(host: string, path: string, image: string): void;
-  /**
-   * Records the retained versions when a process exits. `retained` is null if a disk operation is about to change them.
-   */
-  recordExit(host: string, retained: readonly RetainedVersionRow[] | null): void;
-  /** Checks that a restarted server reports the same retained versions as before. */
-  recovered(host: string, retained: readonly RetainedVersionRow[]): void;
+  /** Records that a process has exited while a disk operation may have been changing its retained versions. */
+  recordInterruption(host: string): void;
   /** Checks the retained versions of a quiescent server. */
   checkQuiescent(site: CheckedServer, retained: readonly RetainedVersionRow[]): void;
 };
@@ -43,7 +39,6 @@ export function createVersionHistoryChecker(
   hasDiskFault: (host: string) => boolean,
 ): VersionHistoryChecker {
   const currentVersions = new Map<string, CurrentVersion>();
-  const retainedAtExit = new Map<string, string>();
   /** Failed canary releases, keyed by host, path and image. */
   const failed = new Set<string>();
 
@@ -76,23 +71,10 @@ export function createVersionHistoryChecker(
       }
     },
     recordCanaryFailure: (host, path, image) => void failed.add(`${locationKey(host, path)} ${image}`),
-    recordExit(host, retained) {
-      retainedAtExit.delete(host);
-      if (retained !== null) {
-        retainedAtExit.set(host, formatRetained(retained));
-        return;
-      }
+    recordInterruption(host) {
       // The most recently replaced version may not be recorded on disk yet.
       for (const [location, { image }] of currentVersions)
         if (location.startsWith(`${host} `)) currentVersions.set(location, { image, before: null });
-    },
-    recovered(host, retained) {
-      const [before, now] = [retainedAtExit.get(host), formatRetained(retained)];
-      if (before !== undefined && before !== now && !hasDiskFault(host))
-        throw new Violation(
-          "wrong_history",
-          `${host} retained ${before} before its restart, and ${now} after it`,
-        );
     },
     checkQuiescent({ host }, retained) {
       if (hasDiskFault(host)) return;
@@ -117,17 +99,8 @@ export function createVersionHistoryChecker(
       }
     },
     onDataLoss(host) {
-      retainedAtExit.delete(host);
       for (const location of currentVersions.keys())
         if (location.startsWith(`${host} `)) currentVersions.delete(location);
     },
   };
-}
-
-function formatRetained(retained: readonly RetainedVersionRow[]): string {
-  const rows = retained.map(
-    ({ path, image, isRolledBack }) =>
-      `${image.slice(0, 8)} of ${path}${isRolledBack ? ", rolled back" : ""}`,
-  );
-  return rows.length === 0 ? "nothing" : rows.join("; ");
 }

@@ -1,10 +1,13 @@
 /**
  * Checks that servers detect damaged images: by the next scrub pass, and before they send a receipt to a client that
- * uploads the same image again. A new version must also replace a file that another program has edited.
+ * uploads the same image again. A new version must also replace a file that another program has edited, and a restored
+ * version must be verified at once.
  */
 import { DEFAULT_LIMITS, type Limits } from "../../../../kernel/boundary/config.ts";
 import { byteString, fromHex } from "../../../../kernel/core/base/text.ts";
 import { MILLISECOND } from "../../../world/hosts/timeline.ts";
+import { DB_ROOT } from "../../../world/network/addresses.ts";
+import { hasRetainedVersion } from "../retention/retained-versions.ts";
 import { expectedBlocksOf } from "../network/expected-blocks.ts";
 import { cborFieldOf, readFrame } from "../network/frame-decoder.ts";
 import type { Checker } from "../checker.ts";
@@ -73,6 +76,8 @@ export function createDamageDetectionChecker(
    */
   const firstPassAt = new Map<string, number>();
   const committedAt = new Map<string, number>();
+  /** By host and path: when this process restored the current image from a retained version. */
+  const restoredAt = new Map<string, number>();
 
   /**
    * Returns true if the first scrub pass must read this image even if new versions arrive, because a commit that reuses
@@ -138,19 +143,23 @@ export function createDamageDetectionChecker(
     onStart(host, time) {
       firstPassAt.set(host, time + 0.9 * scrubAfterMs * MILLISECOND);
       uncleanStartAt.delete(host);
-      for (const map of [detected, acceptedAt, committedAt])
+      for (const map of [detected, acceptedAt, committedAt, restoredAt])
         for (const location of map.keys()) if (location.startsWith(`${host} `)) map.delete(location);
     },
     recordFault(host, time, isEdit = false) {
       changedAt.set(host, time);
       if (!isEdit) silentlyDamaged.add(host);
     },
-    onTraceEvent({ host, mark, path, time }) {
+    onTraceEvent({ host, server, mark, path, image, time }) {
       if (mark === "last_run_cut") uncleanStartAt.set(host, time);
       const location = locationKey(host, path);
       if (mark === "image_damaged") detected.add(location);
       if (mark === "download_done") for (const map of [detected, acceptedAt]) map.delete(location);
       if (mark === "download_done" && !committedAt.has(location)) committedAt.set(location, time);
+      if (mark === "download_started") restoredAt.delete(location);
+      const mayBeDamaged = mark === "download_done" && changedAt.has(host);
+      if (mayBeDamaged && hasRetainedVersion(server, DB_ROOT, path, { image, limit: Infinity }))
+        restoredAt.set(location, time);
       if (INTERRUPTION_EVENTS.includes(mark)) firstPassAt.delete(host);
       if (mark === "upload_accepted" && !acceptedAt.has(location)) acceptedAt.set(location, time);
       if (ACTIVITY_EVENTS.includes(mark)) busyAt.set(location, time);
@@ -178,7 +187,8 @@ export function createDamageDetectionChecker(
         if (!trees.shownAt(host, path).isCorrupted || detected.has(location)) continue;
         const wasRead =
           uncleanStart > (changedAt.get(host) ?? 0) && uncleanStart > (busyAt.get(location) ?? 0);
-        if (isRegular || wasRead || mustScrub(server, location)) return path;
+        const wasRestored = (restoredAt.get(location) ?? 0) > (changedAt.get(host) ?? 0);
+        if (isRegular || wasRead || wasRestored || mustScrub(server, location)) return path;
       }
       return null;
     },

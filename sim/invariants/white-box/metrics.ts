@@ -1,11 +1,5 @@
-/**
- * Checks the metrics of an idle server and the bytes that each download fetches. Also checks that the version history
- * is correct and survives a restart.
- */
-import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
-import type { VPath } from "../../../kernel/core/model/ids.ts";
-import { historyPagePath } from "../../../kernel/boundary/status/status-page-parser.ts";
-import type { HistoryPage, Metric } from "../../../kernel/server/monitoring/status/status.ts";
+/** Checks the metrics of an idle server, and the bytes that each download fetches. */
+import type { Metric } from "../../../kernel/server/monitoring/status/status.ts";
 import { contentBytes, changedEntries } from "../../world/disk/content/generated-trees.ts";
 import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import { Violation } from "../black-box/oracle.ts";
@@ -13,14 +7,15 @@ import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import {
   contentAt,
-  afterHookFails,
   type HasFault,
   DISK_FAULT_CAUSES,
   FALSE_MESSAGE_CAUSES,
+  problemsAt,
   readStatusPage,
   type InspectedCluster,
   type WhiteBoxChecker,
 } from "./checker.ts";
+import { historiesOf } from "../model/history.ts";
 import type { LoggedTraceEvent } from "../dispatch.ts";
 
 /**
@@ -30,7 +25,7 @@ import type { LoggedTraceEvent } from "../dispatch.ts";
 type TransferTotals = { fetched: number; linked: number };
 
 export function createMetricsChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {
-  const { script, world, clients, nodes } = cluster;
+  const { world, clients, nodes } = cluster;
   /**
    * By server and path: when the last download finished, and the image that was in place when the next one started
    * (null if too soon after).
@@ -38,34 +33,6 @@ export function createMetricsChecker(cluster: InspectedCluster, has: HasFault): 
   const doneAt = new Map<string, number>();
   const previousImages = new Map<string, string | null>();
   const totals = new Map<string, TransferTotals>();
-  /**
-   * The version history that each server reported before its last exit, unless a disk request was about to change it.
-   */
-  const historyAtExit = new Map<string, ReadonlyMap<string, string>>();
-
-  function historiesOf(host: Host): ReadonlyMap<string, HistoryPage["versions"]> {
-    const paths = new Set(Array.from(clients.values(), ({ upload }) => upload.path as VPath));
-    const versionsAt = (path: VPath): HistoryPage["versions"] =>
-      (readStatusPage(host, historyPagePath(path)) as HistoryPage | null)?.versions ?? [];
-    return new Map(Array.from(paths, (path) => [path, versionsAt(path)]));
-  }
-
-  /**
-   * Serialises each path's history for comparison. It ignores `after_failed` for the current version, which recovery
-   * loads later, and for rolled-back versions, whose records omit it.
-   */
-  function serialisedHistoriesOf(host: Host): ReadonlyMap<string, string> {
-    return new Map(
-      Array.from(historiesOf(host), ([path, rows]) => [
-        path,
-        JSON.stringify(
-          rows.map((row) =>
-            row.state === "present" || row.taken_back ? { ...row, after_failed: false } : row,
-          ),
-        ),
-      ]),
-    );
-  }
 
   /** Checks that a download fetched only changed files. Files of the previous version must be linked instead. */
   function checkFetchedBytes({ name }: Host, { mark, fields, path, image }: LoggedTraceEvent): void {
@@ -91,21 +58,11 @@ export function createMetricsChecker(cluster: InspectedCluster, has: HasFault): 
       );
   }
 
-  /** Returns the first path whose history wrongly reports whether its `after` hook failed. */
-  function findWrongHookResult(host: Host): string | undefined {
-    if (script.cluster.hooks?.timeout != null || has(host.name, ...DISK_FAULT_CAUSES)) return undefined;
-    return [...historiesOf(host)].find(([path, rows]) =>
-      rows.some(({ state, image, after_failed }) =>
-        afterHookFails(cluster, path, image) ? state === "present" && !after_failed : after_failed,
-      ),
-    )?.[0];
-  }
-
   /** Returns the permitted minimum and maximum of each metric. */
   function expected(host: Host): Readonly<Record<string, readonly [number, number]>> {
     const exactly = (count: number) => [count, count] as const;
-    const { problems = [] } = readStatusPage(host, "/status/") as { readonly problems?: readonly unknown[] };
-    const images = [...historiesOf(host).values()].flat().filter(({ state }) => state === "present");
+    const problems = problemsAt(host);
+    const images = [...historiesOf(cluster, host).values()].flat().filter(({ state }) => state === "present");
     const peers = Object.keys(readStatusPage(host, "/peers/") ?? {}).length;
     const { fetched = 0, linked = 0 } = totals.get(host.name) ?? {};
     return {
@@ -125,16 +82,6 @@ export function createMetricsChecker(cluster: InspectedCluster, has: HasFault): 
 
   return {
     onStart: ({ name }) => void totals.set(name, { fetched: 0, linked: 0 }),
-    onExit(host) {
-      if (host.station.state === "closed") return; // recovery has not finished
-      historyAtExit.delete(host.name);
-      // A commit may have finished on disk while its result is still waiting for the server's next tick.
-      const state: Partial<NodeState> | null = host.inspect();
-      const downloads = [...(state?.downloads?.running.values() ?? [])];
-      if (downloads.some(({ phase }) => phase.kind === "committing")) return;
-      if (host.requests().size === 0 && !has(host.name, ...DISK_FAULT_CAUSES, "reload"))
-        historyAtExit.set(host.name, serialisedHistoriesOf(host));
-    },
     onTraceEvent(host, event) {
       const { mark, fields } = event;
       checkFetchedBytes(host, event);
@@ -143,21 +90,8 @@ export function createMetricsChecker(cluster: InspectedCluster, has: HasFault): 
         own.fetched += Number(fields["fetched_bytes"]);
         own.linked += Number(fields["linked_bytes"]);
       }
-      const before = mark === "recovered" ? historyAtExit.get(host.name) : undefined;
-      if (before === undefined) return;
-      historyAtExit.delete(host.name);
-      const now = serialisedHistoriesOf(host);
-      const [path] = [...before].find(([each, text]) => now.get(each) !== text) ?? [];
-      if (path !== undefined)
-        throw new Violation(
-          "wrong_history",
-          `${host.name} reports different versions or signatures of ${path} after a restart`,
-        );
     },
     checkQuiescent(host) {
-      const path = findWrongHookResult(host);
-      if (path !== undefined)
-        return new Violation("wrong_history", `${host.name} reports the wrong hook result for ${path}`);
       const metrics = readStatusPage(host, "/metrics") as readonly Metric[];
       for (const [name, [min, max]] of Object.entries(expected(host))) {
         const samples = metrics.find((each) => each.name === `ciruela_${name}`)?.samples ?? [];
