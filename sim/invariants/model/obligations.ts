@@ -23,7 +23,7 @@ import {
 import { overfullBasesOf } from "./history.ts";
 import { stallObligationsOf } from "./stalls.ts";
 
-/** What the model has observed of one server process. */
+/** The model's observations of one server process. */
 type Observations = {
   /** The user keys that each open connection has proved. */
   readonly userKeys: Map<ConnId, readonly string[]>;
@@ -96,7 +96,7 @@ function obligationsOf(cluster: InspectedCluster, has: HasFault): readonly Oblig
       isMet: (host) => problemsAt(host).some((about) => about.startsWith("frozen disk ")),
     },
     {
-      // Retained versions give way to live images.
+      // Retained versions are dropped to make space for live images.
       code: "kept_too_long",
       withinMs: gossipIntervalMs,
       open: (host) =>
