@@ -22,6 +22,11 @@ export type ChangeSettings = ReplaceSettings &
     readonly redo: number;
     /** The ID of the only image that may be changed (`--old-image`), or a prefix of it. Null allows any image. */
     readonly oldImage: string | null;
+    /**
+     * True if the new content depends on the old one, as in `edit`. A rival change with the same result then supersedes
+     * ours, or two increments of a counter would both succeed. `oldImage` implies this.
+     */
+    readonly dependsOnBase?: boolean;
   };
 
 /** The result of preparing a change. `Exit` is the caller's own reason for ending without an upload. */
@@ -61,7 +66,7 @@ export function* applyChange<Exit>(
   settings: ChangeSettings,
   strategy: ChangeStrategy<Exit>,
 ): UpdateRoutine<ChangeResult<Exit>> {
-  const isExclusive = settings.oldImage !== null;
+  const isExclusive = settings.oldImage !== null || settings.dependsOnBase === true;
   let previous = null as SupersededAttempt | null;
   let redosLeft = settings.redo;
   for (;;) {
@@ -78,7 +83,7 @@ export function* applyChange<Exit>(
     const { outcome } = result;
     const isIncluded: boolean = previous?.isIncluded === true || ("by" in outcome && outcome.isIn === true);
     // Once the change is in effect, a failure must not suggest that it should be repeated.
-    if (isIncluded && outcome.kind !== "made" && (outcome.kind !== "redo" || isExclusive))
+    if (isIncluded && outcome.kind !== "made" && (outcome.kind !== "redo" || settings.oldImage !== null))
       return { kind: "uploaded", base: image, result: { ...result, outcome: { kind: "failed" } } };
     if (!("by" in outcome)) return { kind: "uploaded", base: image, result };
     previous = { base, result, winner: outcome.by, isIncluded };

@@ -88,6 +88,7 @@ export type StagingPaths = {
 
 /** The command-specific part of the workflow, which produces the new contents of the file. */
 export type FileChangeStrategy = {
+  /** True if the new contents are made from the current ones, so the file must exist. */
   readonly mustExist: boolean;
   /** True if the user can be prompted on a terminal. */
   readonly canPrompt: boolean;
@@ -198,6 +199,7 @@ async function applyAndUpload(context: FileChangeContext): Promise<FileChangeRes
     readMs: READ_TIMEOUT_MS,
     redo: command.redo,
     oldImage: command.oldImage ?? null,
+    dependsOnBase: mustExist,
   };
   const session = createReplaceSession(command, { keys, reporter, trust: () => trust.value, rewriteReport });
   const change = await runUpdateRoutine(

@@ -220,6 +220,15 @@ describe("an unsuccessful edit leaves the servers unchanged", () => {
     await waitForContentOnAllServers("/data.json", Buffer.from("{}"));
   });
 
+  test("`edit` fails when another client has made the identical change, so that two increments cannot both count", async () => {
+    const ended = await edit(
+      "/data.json",
+      editor(`${competingUploadCommand("/data.json", "2")}\nprintf 2 > "$1"`),
+    );
+    expect(ended).toMatchObject({ status: 3, stderr: expect.stringMatching(/superseded/) });
+    expect(takeSavedEdits(ended)).toBe("2");
+  });
+
   test("saves the edits locally when another client changed the same file, even with --redo", async () => {
     const script = `${competingUploadCommand("/data.json", "theirs")}\necho mine > "$1"`;
     const ended = await edit("/data.json", editor(script), "--redo", "3");
