@@ -143,13 +143,19 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
         : (expected?.[1].slice(0, 1) ?? []);
     const [first, next] = [...new Set(firsts)].slice(attempt);
     const serverName = first === undefined ? FIRST_KEY_NAME : serverNameOf(first);
-    const connected = await connectTls({ address, localAddress, serverName, tunnel }).catch(
-      (error: unknown) => {
+    const handshake = (): ReturnType<typeof connectTls> =>
+      connectTls({ address, localAddress, serverName, tunnel });
+    // A server that is stopping also resets the connection. Only a second reset suggests that it does not use TLS.
+    const connected = await handshake()
+      .catch((error: unknown) => {
+        if (expected !== null && isNoTls(error)) return handshake();
+        throw error;
+      })
+      .catch((error: unknown) => {
         onAttempt(address, expected !== null && isNoTls(error) ? "no_tls" : null);
         if (expected !== null && isNoTls(error)) notify({ kind: "no_tls", host, expected: expected[0] });
         throw error;
-      },
-    );
+      });
     const { socket, server: key } = connected;
     const contradiction = expected === null ? null : findContradiction(host, key, expected);
     if (contradiction !== null) {

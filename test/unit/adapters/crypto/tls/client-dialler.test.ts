@@ -272,6 +272,16 @@ test("the client warns when a server that should use TLS responds in plaintext, 
   ]);
 });
 
+test("the client does not mistake a server that stops during the handshake for one without TLS", async () => {
+  const server = createPlain((socket) => {
+    server.close();
+    socket.destroy();
+  });
+  const { open, notices } = createClient({ named: [keyOne.id] });
+  await expect(open(await listen(server))).rejects.toThrow("ECONNREFUSED");
+  expect(notices).toEqual([]);
+});
+
 test("connects with a warning when there is no home directory or known_clusters is unusable", async () => {
   const { address } = await startServer(keyOne);
   const withoutHome = createClient({ known: readKnownClusters(knownClustersFile({})) });
