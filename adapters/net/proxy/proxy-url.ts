@@ -15,6 +15,8 @@ export type Proxy = {
 /** As in curl, a URL without a scheme means `http://`. The `detail` of an error completes "the proxy ...". */
 export function parseProxyUrl(text: string): Result<Proxy, "proxy"> {
   const full = text.includes("://") ? text : `http://${text}`;
+  if (/[#?/].*@/.test(full.slice(full.indexOf("://") + "://".length)))
+    return errorResult("proxy", "has #, ? or / in its user name or password: write them as %23, %3F and %2F");
   if (!URL.canParse(full)) return errorResult("proxy", "is not a URL");
   const { protocol, hostname, port, username, password, pathname, search, hash, origin } = new URL(full);
   if (protocol !== "http:" && protocol !== "https:")

@@ -5,7 +5,7 @@
  * are therefore uploaded whole, even if they contain a `.ciruelaignore`.
  */
 import { existsSync, realpathSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { basename, join, resolve } from "node:path";
 import { type Result, errorResult, okResult } from "../../../../kernel/core/base/result.ts";
 import { type ByteString, byteStringOfText } from "../../../../kernel/core/base/text.ts";
 import { fileCount } from "../../../../kernel/core/index/accessors.ts";
@@ -131,7 +131,7 @@ export function excludingStorage(
 
 /** Returns a function that prints warnings and, in a dry run, the excluded entries. A rescan repeats nothing. */
 export function createExclusionReporter(
-  { dryRun = false }: ExclusionOptions,
+  { dryRun = false, exclude, project }: ExclusionOptions,
   reporter: Reporter,
 ): (report: ExclusionReport) => void {
   const printed = new Set<string>();
@@ -142,6 +142,8 @@ export function createExclusionReporter(
   return ({ source, rules, excluded, suspects, hasFiles }) => {
     const localPath = (path: ByteString): string => join(source, textOfPath(path));
     for (const message of describeMistakes(source, rules).slice(0, MISTAKES_SHOWN_MAX))
+      warn("ignore_pattern", message);
+    for (const message of describeSourcePrefixes(source, [...(project?.exclude ?? []), ...exclude]))
       warn("ignore_pattern", message);
     for (const path of dryRun ? excluded : []) {
       const line = `excluded ${printable(localPath(path))}`;
@@ -161,6 +163,20 @@ export function createExclusionReporter(
       );
     }
   };
+}
+
+/** Describes the patterns that begin with the source directory's own name, as shell completion writes them. */
+function describeSourcePrefixes(source: string, patterns: readonly string[]): readonly string[] {
+  const name = basename(resolve(source));
+  if (existsSync(join(source, name))) return [];
+  return patterns.flatMap((pattern) => {
+    const rest = pattern.startsWith(`${name}/`) ? pattern.slice(name.length) : "/";
+    return rest === "/"
+      ? []
+      : [
+          `the pattern ${quoted(pattern)} matches nothing, because patterns are relative to ${quoted(source)}: use ${quoted(rest)}`,
+        ];
+  });
 }
 
 function describeMistakes(source: string, { files }: ExclusionRules): readonly string[] {

@@ -314,3 +314,13 @@ test.each([scanned, patched])(
     );
   },
 );
+
+test("warns about a pattern that begins with the name of the source, unless the source has such a directory", async () => {
+  const source = writeFileTree(join(base, "build"), { "drafts/a": "", b: "" });
+  await scanned(source, { exclude: ["build/drafts", "build/"] });
+  expect(lines).toEqual([expect.stringMatching(/"build\/drafts" matches nothing.*use "\/drafts"/)]);
+  lines = [];
+  mkdirSync(join(source, "build"));
+  await scanned(source, { exclude: ["build/drafts"] });
+  expect(lines).toEqual([]);
+});
