@@ -97,7 +97,7 @@ score of each module. Exits with status 1 if a seed or a test fails without a mu
         noTests || survivors.length === 0
           ? null
           : await judgeByTests(sample, survivors, {
-              files: listSources("test/unit").filter((file) => /\.(test\.ts|story)$/.test(file)),
+              files: listUnitTests(),
               jobs,
               memoise: memoiseFor([
                 ...inputs,
@@ -136,6 +136,14 @@ function readKernelSources(paths: readonly string[]): ReadonlyMap<string, string
     return found;
   });
   return new Map(files.map((file) => [file, readProjectSource(file)]));
+}
+
+/** Omits the test files that run the compiled programs, because hits in other processes are not recorded. */
+function listUnitTests(): readonly string[] {
+  return listSources("test/unit").filter(
+    (file) =>
+      /\.(test\.ts|story)$/.test(file) && !/(ensure-built|cluster-rig)\.ts"/.test(readProjectSource(file)),
+  );
 }
 
 function listSources(...directories: readonly string[]): readonly string[] {
