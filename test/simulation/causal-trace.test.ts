@@ -11,6 +11,7 @@ cluster 1
 at 1s upload c1 /site/a #7 files=2 bytes=200 to n1
 at 2s mount n1 visible nth=1
 at 2s unmount n1
+at 2s edit n1 images nth=0
 at 3s when n1 committing fail n1 sync io count=3
 at 3s upload c2 /site/b #8 files=1 bytes=200 to n1`);
   if (!parsed.ok) throw new Error(parsed.what);
@@ -19,5 +20,6 @@ at 3s upload c2 /site/b #8 files=1 bytes=200 to n1`);
   const { sentences } = tracer.explain({ code: "not_converged", detail: "", host: "n1", step: steps, time });
   const text = sentences.map((sentence) => sentence.text).join("\n");
   expect(text).toMatch(/^\* mount n1 visible nth=1 \(affects ".+\/.+"\)$/m);
+  expect(text).toMatch(/^\* edit n1 images nth=0 \(affects ".+\/.+"\)$/m);
   expect(text).toMatch(/^n1.* \(.*io: .*sync.*\)$/m);
 });

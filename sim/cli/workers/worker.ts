@@ -86,7 +86,13 @@ async function handleTask({
         : "seed" in of
           ? suited(await scriptOfSeed(of.seed, nodes ?? null))
           : parseScriptOrThrow(of.script);
-    const finding = checkScript(script, cast, { crypto, twice: false, shrinkRunsMax: 0, ...checkOptions });
+    const finding = checkScript(script, cast, {
+      crypto,
+      twice: false,
+      shrinkRunsMax: 0,
+      onShrinkRun: (shrinking) => process.send?.({ shrinking }),
+      ...checkOptions,
+    });
     const extras = {
       ...(trace === true ? { trace: traceAsJsonLines(script, cast, crypto) } : {}),
       ...(story === true ? { story: explainFailure(script, cast, crypto) } : {}),

@@ -363,6 +363,7 @@ function corruptFile(
   const only = verb.place === "images" ? "" : "indexes/";
   const path = host.disk.damage(root, verb.nth, (limit) => randomBelow(stream, limit), verb.kind, only);
   if (path === null) return false;
+  cluster.world.trace.nameFile(path);
   cluster.coverage.hit(verb.kind, host);
   cluster.hasDataLoss = true;
   if (verb.place === "images") cluster.oracle.damaged(server, path, verb.kind === "edit");

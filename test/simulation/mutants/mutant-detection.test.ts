@@ -137,8 +137,9 @@ test("reports when a saved script no longer fails or contains an unknown verb", 
 });
 
 test("prints a reduced script and the command that reproduces a failing run", async () => {
-  const { code, out } = await runSimulatorInProcess("--seed", "4", "--mutant", "reported_early");
+  const { code, out, err } = await runSimulatorInProcess("--seed", "4", "--mutant", "reported_early");
   expect(code).toBe(1);
+  expect(err).toMatch(/^reduced the script from \d+ to \d+ lines? in \d+ runs and [\d.]+ s$/m);
   expect(out).toMatch(/^seed 4: false_success: the upload of c[\dx]+ was confirmed for n\d/);
   expect(out).toMatch(/^at step \d+, \d+(us|ms|s) of simulated time$/m);
   expect(out).toContain("npm run sim -- --script - --mutant reported_early <<'END'\nseed 4\ncluster");

@@ -2,7 +2,7 @@
 import { Worker } from "node:worker_threads";
 import { castOf } from "../../../runner/protocols/active-protocol.ts";
 import { runScript } from "../../../runner/run.ts";
-import { generateScript } from "../../../scenarios/generators/generate-scenario.ts";
+import { scriptOfSeed } from "../../../scenarios/fast-check/seed-range.ts";
 import { createCrypto } from "../../../world/determinism/cached-crypto.ts";
 import { EXIT } from "../../command-spec.ts";
 import { createFastCrypto } from "../../workers/fast-crypto.ts";
@@ -23,19 +23,24 @@ const loadHits = takeHits();
 let hasRunMutants = false;
 
 process.on("disconnect", () => process.exit());
-process.on("message", (task: SeedTask) => {
-  const outcome = runSeed(task);
+process.on("message", (task: SeedTask) => void handleTask(task));
+
+async function handleTask(task: SeedTask): Promise<void> {
+  const outcome = await runSeed(task);
   // An earlier mutant may have corrupted the state of this process. Count a kill only if the seed still passes without
   // the mutant, and otherwise let the parent repeat the task in another process.
   const needsControl = outcome.failure !== null && task.active.length === 1 && hasRunMutants;
-  if (needsControl && (ACTIVE_VARIABLE in process.env || runSeed({ ...task, active: [] }).failure !== null))
+  if (
+    needsControl &&
+    (ACTIVE_VARIABLE in process.env || (await runSeed({ ...task, active: [] })).failure !== null)
+  )
     process.exit(EXIT.unfinished);
   hasRunMutants ||= task.active.length > 0;
   watchdog.postMessage(Infinity, []);
   process.send?.({ ok: true, ...outcome });
-});
+}
 
-function runSeed({ seed, active, cpuSecondsMax }: SeedTask): SeedOutcome {
+async function runSeed({ seed, active, cpuSecondsMax }: SeedTask): Promise<SeedOutcome> {
   watchdog.postMessage(cpuSecondsMax, []);
   // Start with empty caches, so that the hits of a seed do not depend on the seeds that ran before it.
   for (const memo of memos) memo.clear();
@@ -44,7 +49,7 @@ function runSeed({ seed, active, cpuSecondsMax }: SeedTask): SeedOutcome {
   const before = process.cpuUsage();
   try {
     const options = { crypto: createCrypto(primitives), counted: true };
-    const { failure, steps } = runScript(generateScript(seed), castOf({}), options);
+    const { failure, steps } = runScript(await scriptOfSeed(seed), castOf({}), options);
     Object.assign(outcome, { failure: failure?.code ?? null, steps });
   } catch {
     // The simulator calls kernel functions too, so a mutant can make it throw outside of any simulated host.
