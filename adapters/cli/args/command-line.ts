@@ -146,14 +146,16 @@ async function parseSubcommand(
       : command.locateHosts(given, words);
   const chosen = await chooseTarget(located, name, environment);
   if (!chosen.ok) return chosen;
-  if (chosen.value === null) return parseValues(command, own, words, null);
-  if (chosen.value === "not_found") {
+  if (chosen.value === null || chosen.value === "not_found") {
     const parsed = parseValues(command, own, words, null);
     if (parsed.ok || parsed.code !== "see_help" || !INCOMPLETE_PATTERN.test(parsed.detail)) return parsed;
-    return errorResult(
-      parsed.code,
-      `${parsed.detail}; no ${PROJECT_FILE_NAME} was found (\`ciruela init\` creates one)`,
-    );
+    const [host] = located?.hosts ?? [];
+    if (chosen.value === null && host === undefined) return parsed;
+    const hint =
+      host === undefined
+        ? `no ${PROJECT_FILE_NAME} was found (\`ciruela init\` creates one)`
+        : `${quoted(host)} was read as a host, so ${PROJECT_FILE_NAME} is not used (--target NAME selects a target)`;
+    return errorResult(parsed.code, `${parsed.detail}; ${hint}`);
   }
   const isGiven = (option: string): boolean => subcommand.getOptionValueSource(option) === "cli";
   const { values, target } = applyTarget(chosen.value, own, isGiven, environment.variables);

@@ -138,10 +138,7 @@ function parse(
     uploads.set(path, { source: source as RootName, path, mode: "replace", oldImage: null });
   }
   if (uploads.size === 0)
-    return errorResult(
-      "see_help",
-      "nothing to upload: add --replace SRC:DEST or --append SRC:DEST, or select a target of ciruela.yaml with --target NAME",
-    );
+    return errorResult("see_help", "nothing to upload: add --replace SRC:DEST or --append SRC:DEST");
   if (clusters.value.length === 0)
     return errorResult("see_help", "no server given: add a host at the end of the command, or --target NAME");
   return okResult({ uploads: [...uploads.values()], clusters: clusters.value });

@@ -6,6 +6,8 @@ import { asArray, asObject } from "./json-values.ts";
 import { isJsonObject, type JsonPage, stringFieldOf } from "./status-page-parser.ts";
 
 export const DIAGNOSTICS_ROUTE = "/diagnostics/";
+/** The value of an optional setting that the configuration omits. */
+export const NOT_SET = "not set";
 
 export type DirectoryDiagnostics = {
   /** The settings that all servers should share, as text, by their names in the configuration files. */

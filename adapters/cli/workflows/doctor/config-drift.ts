@@ -1,5 +1,6 @@
 /** The check of `ciruela doctor` for configuration that differs between servers. */
-import { keyOf } from "../../../../kernel/core/model/ids.ts";
+import { type Address, hostOf, keyOf } from "../../../../kernel/core/model/ids.ts";
+import { NOT_SET } from "../../../../kernel/boundary/status/diagnostics-page.ts";
 import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
 import { printable } from "../../output/text-formatting.ts";
@@ -32,6 +33,7 @@ export function checkConfiguration({ up, path }: ClusterFacts, keys: readonly Us
     ...directories.flatMap((key) => [
       ...findMissingDirectory(up, key),
       ...compareSettings(up, key),
+      ...findUnknownVoters(up, key),
       ...compareDeployKeys(up, key, keys),
     ]),
   ];
@@ -91,6 +93,36 @@ function compareSettings(up: readonly ExaminedServer[], key: string): readonly F
       ),
     ];
   });
+}
+
+/** Finds pinned voters that no server lists or is. Such a voter counts as one that is permanently down. */
+function findUnknownVoters(up: readonly ExaminedServer[], key: string): readonly Finding[] {
+  const pages = up.flatMap(({ diagnostics }) => diagnostics ?? []);
+  const spellings = pages.flatMap(({ hostname, machine_id: own, peers }) => [
+    hostname,
+    own,
+    ...peers.flatMap(({ name, addr, machine_id: machine }) => [
+      name,
+      name.replace(/:\d+$/, ""),
+      addr,
+      hostOf(addr as Address).replaceAll(/[[\]]/g, ""),
+      machine ?? name,
+    ]),
+  ]);
+  const known = new Set(spellings.map((each) => each.toLowerCase()));
+  const unknownOn = ({ settings }: ExaminedServer): string | null => {
+    const pinned = settings.get(key)?.["voters"] ?? NOT_SET;
+    // A server omits its own entry, so only a second server can confirm that spelling.
+    if (pinned === NOT_SET || pages.length < 2) return null;
+    return listOf(pinned.split(" ").filter((name) => !known.has(name.toLowerCase()))) || null;
+  };
+  return groupsOf(up, unknownOn).map(([names, members]) =>
+    warning(
+      members,
+      `voters of /${printable(key)} on ${namesOf(members)} names ${names}, which peers.txt does not list`,
+      "correct voters in server.yaml, and reload ciruela-server",
+    ),
+  );
 }
 
 function compareDeployKeys(

@@ -253,6 +253,10 @@ async function stageChange(
   if (exit !== null) return { kind: "exit", exit };
   const isExecutable = file?.executable ?? (statSync(staged).mode & 0o100) !== 0;
   setExecutable(staged, isExecutable);
+  if (file === null && previous === null && context.name.startsWith(`${context.command.path}/`))
+    context.reporter.note(
+      `warning: --file is relative to ${context.command.path}, so this creates ${quoted(context.command.path + context.name)}`,
+    );
   if (IS_WINDOWS && file === null && previous === null)
     warnAboutUnmarkedPrograms(
       [context.command.file],

@@ -1,6 +1,10 @@
 /** Builds the `/diagnostics/` page: the parts of this server's configuration and state that `ciruela doctor` compares. */
 import { type DirectoryConfig, settingsOf } from "../../../boundary/config.ts";
-import type { Diagnostics, DirectoryDiagnostics } from "../../../boundary/status/diagnostics-page.ts";
+import {
+  type Diagnostics,
+  type DirectoryDiagnostics,
+  NOT_SET,
+} from "../../../boundary/status/diagnostics-page.ts";
 import { compareText } from "../../../core/base/text.ts";
 import { byHookEvent } from "../../../core/model/hook-events.ts";
 import { lastSeenAtAddress } from "../../../gossip/peer-table.ts";
@@ -47,10 +51,10 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
       "auto-clean": `${autoClean}`,
       ...(autoClean ? retention : {}),
       "keep-versions": `${own.keepVersions}`,
-      voters: own.voters?.toSorted(compareText).join(" ") ?? "not set",
+      voters: own.voters?.toSorted(compareText).join(" ") ?? NOT_SET,
       "enforce-download-keys": `${settings.enforceDownloadKeys.includes(key)}`,
       // A hook's arguments may contain secrets, so the page shows only whether there is one.
-      ...byHookEvent((event) => (own[event] === null ? "not set" : "set")),
+      ...byHookEvent((event) => (own[event] === null ? NOT_SET : "set")),
     },
     deploy_keys: [...new Set(uploadersOf(node, directory))].toSorted(compareText),
     free_bytes: volume === undefined || volume.totalBytes === 0 ? null : volume.freeBytes,

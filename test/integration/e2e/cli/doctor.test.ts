@@ -2,7 +2,7 @@
  * Runs `ciruela doctor` against a healthy closed cluster, with correct and with broken client settings.
  * `test/system/doctor.system.ts` breaks the servers and their network.
  */
-import { mkdirSync, writeFileSync } from "node:fs";
+import { appendFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { newClusterKey } from "../../../../adapters/crypto/auth/cluster-key.ts";
 import { build } from "../../../support/ensure-built.ts";
@@ -145,3 +145,15 @@ test.each([
   },
   120_000,
 );
+
+test("warns about a misspelt voter", async () => {
+  const voters = `[${rig.addressOf(1)}, n2, wbe3]`;
+  for (const server of [1, 2]) {
+    appendFileSync(`${rig.configOf(server)}/server.yaml`, `directories: {site: {voters: ${voters}}}\n`);
+    process.kill(rig.pidOf(server), "SIGHUP");
+  }
+  const finding = { check: "config", message: expect.stringContaining("on n1 and n2 names wbe3, which") };
+  await expect
+    .poll(() => doctor("-i", rig.keyFile, rig.addressOf(1)), WAIT)
+    .toMatchObject({ status: 0, findings: [finding] });
+}, 120_000);

@@ -290,6 +290,12 @@ test("put-file keeps the executable bit of an existing file, and copies the loca
   });
 });
 
+test("put-file warns when --file repeats the deployed path", async () => {
+  writeFileSync(rig.path("flags"), "{}");
+  const { stderr } = await put(rig.path("flags"), "/site/current/flags.json");
+  expect(stderr).toContain('so this creates "/site/current/site/current/flags.json"');
+});
+
 test("put-file reads from a pipe and from a /proc file that reports no size", async () => {
   const args = rig.signed("put-file", "-d", "/site/current", "-f", "/piped", "-s");
   const line = (source: string) => `${rig.commandLine(args)} ${source} ${rig.addressOf(1)}`;
