@@ -166,7 +166,7 @@ export function createObligationChecker(cluster: InspectedCluster, has: HasFault
       for (const { code, withinMs, open, isMet } of obligations)
         for (const description of open(host, observed)) {
           const ms = (observed.openMs.get(description) ?? -elapsedMs) + elapsedMs;
-          if (ms > withinMs + roundMs && isMet?.(host) !== true)
+          if (ms >= withinMs + roundMs && isMet?.(host) !== true)
             throw new Violation(code, `${host.name} ${description}`);
           openMs.set(description, ms);
         }
