@@ -47,20 +47,25 @@ score of each module. Exits with status 1 if a seed or a test fails without a mu
       asInteger(1, SEEDS_MAX),
       "maximum number of reaching seeds to run for each mutant",
     ),
+    "--tests": withDefault("test/unit", asText, "run only the unit tests under this path"),
     "--no-tests": flag("run only seeds, and no unit tests"),
     "--journal": optional("FILE", asText, "save every result in this file, and resume from it"),
     "--minutes": optional("N", asMinutes, "start no more runs after this time; needs --journal"),
     "--json": flag("print the score and every mutant as JSON"),
     ...JOBS_OPTION,
   },
-  derive({ words, seeds: { from, to }, minutes, journal }) {
+  derive({ words, seeds: { from, to }, minutes, journal, tests }) {
     if (minutes !== null && journal === null)
       throw new SimUsageError("--minutes needs --journal FILE, from which the measurement can be resumed");
     if (to - from >= SEEDS_MAX) rejectOption("--seeds", `${from}..${to}`, `more than ${SEEDS_MAX} seeds`);
-    return { paths: words.length === 0 ? ["kernel"] : words };
+    const testFiles = listUnitTests().filter((file) => isUnder(file, tests));
+    if (testFiles.length === 0)
+      rejectOption("--tests", tests, "not a path with unit tests, such as test/unit/kernel");
+    return { paths: words.length === 0 ? ["kernel"] : words, testFiles };
   },
   async run({
     paths,
+    testFiles,
     seed,
     size,
     seeds: { from, to },
@@ -97,7 +102,7 @@ score of each module. Exits with status 1 if a seed or a test fails without a mu
         noTests || survivors.length === 0
           ? null
           : await judgeByTests(sample, survivors, {
-              files: listUnitTests(),
+              files: testFiles,
               jobs,
               memoise: memoiseFor([
                 ...inputs,
@@ -128,7 +133,7 @@ score of each module. Exits with status 1 if a seed or a test fails without a mu
 function readKernelSources(paths: readonly string[]): ReadonlyMap<string, string> {
   const kernel = listSources("kernel");
   const files = paths.flatMap((path) => {
-    const found = kernel.filter((file) => `${file}/`.startsWith(posix.normalize(`${path}/`)));
+    const found = kernel.filter((file) => isUnder(file, path));
     if (found.length === 0)
       throw new SimUsageError(
         `${path} is not a source file or directory of the kernel, such as kernel/gossip`,
@@ -136,6 +141,10 @@ function readKernelSources(paths: readonly string[]): ReadonlyMap<string, string
     return found;
   });
   return new Map(files.map((file) => [file, readProjectSource(file)]));
+}
+
+function isUnder(file: string, path: string): boolean {
+  return `${file}/`.startsWith(posix.normalize(`${path}/`));
 }
 
 /** Omits the test files that run the compiled programs, because hits in other processes are not recorded. */
