@@ -22,6 +22,7 @@ type WaveFault = (context: WaveContext) => readonly string[];
 
 const PATH = "/site/a";
 const FIRST_WAVE_MS = 3_000;
+const MOVING_PARTITION_EXTRA_MS = 6_000; // Time for a hold to expire, and for the client to try another server.
 const CRASH_KINDS = ["weak", "weak", "ordered", "kept"];
 
 /** Cuts off up to half of the servers, with their clients or without. The cut may fall between a grant and a commit. */
@@ -36,6 +37,21 @@ const partition: WaveFault = ({ at, below, pick, time, end, order, clients }) =>
   );
   const trigger = pick("", "", `when ${pick(...order)} ${pick("preparing", "committing")} `);
   return [`${at(time - 200)} ${trigger}split ${near} ${far}`, `${at(end)} heal`];
+};
+
+/**
+ * Isolates each entry server as soon as it has its grants, and reconnects the previous one. Several granted versions
+ * then exist at once, each known to a different server.
+ */
+const movingPartition: WaveFault = ({ at, time, end, servers, clients }) => {
+  const armed = at(time - 200);
+  const moves = [...new Set(clients.map(({ server }) => server))].flatMap((entry) => {
+    const near = [entry, ...clients.filter(({ server }) => server === entry).map(({ name }) => name)];
+    const far = [...servers, ...clients.map(({ name }) => name)].filter((name) => !near.includes(name));
+    const when = `${armed} when ${entry} promising`;
+    return [`${when} heal`, `${when} split ${near.join(",")} ${far.join(",")}`];
+  });
+  return [...moves, `${at(end + MOVING_PARTITION_EXTRA_MS)} heal`];
 };
 
 const crash: WaveFault = ({ at, below, pick, time, end, order }) => {
@@ -90,6 +106,8 @@ const CLUSTER_FAULTS: readonly WaveFault[] = [
   partition,
   partition,
   partition,
+  movingPartition,
+  movingPartition,
   crash,
   // Cut single links, so that two majorities overlap in only one server.
   ({ at, below, time, end, order }) => [
