@@ -1,10 +1,11 @@
 /** Manages a mount's changes directory: the journal, and the data files that it refers to. */
 import * as fs from "node:fs";
+import { dirname } from "node:path";
 import type { ImageId } from "../../../../kernel/core/model/ids.ts";
 import { flockExclusive } from "../../../disk/linux/libc.ts";
 import { closeQuietly, isDiskFull, osErrorName } from "../../../process/io/os-error.ts";
 import { type DataFiles, openDataFiles } from "./data-files.ts";
-import { journalChangesFor, openJournal, readJournal } from "./journal.ts";
+import { fsyncDirectory, journalChangesFor, openJournal, readJournal } from "./journal.ts";
 import type { JournalRecord } from "./journal-format.ts";
 import type { TreeNode, NodeTable } from "../nodes.ts";
 import { totalRangeBytes } from "../byte-ranges.ts";
@@ -44,6 +45,8 @@ export function openChangeStore(directory: string, nodes: NodeTable): ChangeStor
   const lock = syscall(() => fs.openSync(directory, "r"));
   try {
     flockExclusive(lock);
+    // Syncing the journal does not make the entry of its directory durable.
+    syscall(() => fsyncDirectory(dirname(directory)));
     return openLocked(directory, nodes, lock);
   } catch (error) {
     closeQuietly(lock);
