@@ -51,12 +51,17 @@ const UNSUPPORTED_VERBS = [
 export const cast: ProtocolUnderTest = toyCast("none");
 
 /**
- * Removes the script lines that this protocol does not support: keys, large clock skew, bit rot and Byzantine servers.
+ * Removes the script lines that this protocol does not support: keys, large clock skew, a second signature for an
+ * image, bit rot and Byzantine servers.
  */
 export function suited(script: Script): Script {
+  const images = new Set<string>();
   const isSuited = ({ verb }: Line): boolean => {
     const action = deedOf(verb);
     if (action.kind === "upload") {
+      const image = `${action.path} ${action.content} ${action.files} ${action.bytes}`;
+      if (images.has(image)) return false;
+      images.add(image);
       const hasSmallSkew = !action.frozen && Math.abs(action.skew) < MINUTE;
       return action.key === "known" && hasSmallSkew && (action.mode === "append") === script.cluster.append;
     }

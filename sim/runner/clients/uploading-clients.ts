@@ -140,6 +140,18 @@ function changingSourceOf(
   });
 }
 
+/** Reads a client's source directory, which need not hold the tree of its `upload` line. */
+function sourceOn({ disk }: Host): Content {
+  return new Map(
+    Array.from(disk.tree(SOURCE_ROOT), ([path, entry]) => [
+      path,
+      entry.kind === "file"
+        ? { kind: "file", bytes: entry.bytes, executable: (entry.mode & 0o100) !== 0 }
+        : entry,
+    ]),
+  );
+}
+
 /** Starts an upload. Each upload runs on its own host, so a script may use one client name twice. */
 export function startUpload(
   cluster: SimulatedCluster,
@@ -205,7 +217,7 @@ export function startUpload(
     if (verb.caches === true) writeStaleScanCaches(host.disk, DB_ROOT);
   } else {
     host.disk.continue(disk);
-    updateTreeInPlace(host.disk, SOURCE_ROOT, contentOfUpload(before.upload), content);
+    updateTreeInPlace(host.disk, SOURCE_ROOT, sourceOn(host), content);
   }
   const isScanned = protocol.speaks && part === null && rollback === null;
   const wrap = isScanned ? changingSourceOf(cluster, host, verb, content) : null;

@@ -52,6 +52,8 @@ function fitAction(verb: Verb, { cluster }: Script, { servers, earlier }: Scene)
   switch (verb.kind) {
     case "upload":
       return fitUpload(verb, cluster.append, earlier);
+    case "read": // A user with a key of their own does not trust the keys that sign the uploads.
+      return { ...verb, isSigned: verb.isSigned && verb.key === undefined };
     case "split": {
       const from = verb.from.slice(0, servers.length - 1);
       const groups = [verb.to, servers].map((group) => group.filter((name) => !from.includes(name)));

@@ -48,6 +48,7 @@ import { addReads } from "./workload/reads.ts";
 import { addRareFaults } from "./faults/rare-faults.ts";
 import { addSecurity, CLUSTER_KEYS_ONE_IN } from "./features/cluster-keys.ts";
 import { templateScriptOf } from "./templates/select-template.ts";
+import { withVariedServers, withVariedSources } from "./variations.ts";
 import { addUploads, FIRST_UPLOAD_MICROS } from "./workload/uploads.ts";
 import { addRetainedVersions } from "./workload/retained-versions.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
@@ -79,10 +80,14 @@ const TICK_MICROS = 100 * MILLISECOND; // Random times are a multiple of this ti
 
 /**
  * Returns the script for a seed. `nodeCount` overrides the number of servers, without changing the kinds or number of
- * faults.
+ * faults. Such a script is for measurements, so it has neither a template nor variations.
  */
 export function generateScript(seed: number, nodeCount: number | null = null): Script {
-  return (nodeCount === null ? templateScriptOf(seed) : null) ?? generateGeneralScript(seed, nodeCount);
+  if (nodeCount !== null) return generateGeneralScript(seed, nodeCount);
+  const template = templateScriptOf(seed);
+  return withVariedSources(
+    template === null ? generateGeneralScript(seed, null) : withVariedServers(template),
+  );
 }
 
 function generateGeneralScript(seed: number, nodeCount: number | null): Script {

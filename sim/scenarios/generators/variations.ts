@@ -53,7 +53,10 @@ export function withContentVariant(script: Script, variant: number): Script {
 export function withVariedSources(script: Script): Script {
   const trees = drawFor(script, "trees");
   const variant = chance(trees, 1, DRAWN_TREES_ONE_IN) ? 1 + randomBelow(trees, CONTENT_VARIANTS.max) : 0;
-  return mapUploads(withContentVariant(script, variant), (verb, nth) => {
+  // Small indexes are normally sent and parsed whole, which would hide the edits from the code for index deltas.
+  const limits = { differenceBytesMin: 1, ...script.cluster.limits };
+  const cluster = variant > 0 && chance(trees, 2, 3) ? { ...script.cluster, limits } : script.cluster;
+  return mapUploads(withContentVariant({ ...script, cluster }, variant), (verb, nth) => {
     // Timestamps matter only if the client caches digests, or its source changes during the scan.
     if (verb.caches === undefined && verb.other === undefined) return verb;
     const stream = drawFor(script, "source", String(nth));

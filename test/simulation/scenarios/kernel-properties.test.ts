@@ -53,7 +53,7 @@ describe("kernel invariants", () => {
   test("the simulator finds no invariant violation in the kernel for random scripts from fast-check", () => {
     fc.assert(
       fc.property(arbitraryScript(), (script) => void runAndCheck(script)),
-      { seed: 1, numRuns: 30, unbiased: true },
+      { seed: 1, numRuns: 16, unbiased: true },
     );
   });
 

@@ -151,12 +151,18 @@ const OPERATOR_ACTIONS: Readonly<Record<string, FaultGenerator>> = {
     for (const nth of [1, 2]) add(healedAt + nth * ms(500, 1_000), `reset ${host} *`);
   }),
   record: defineFault(6, ({ add, at, host }) => add(at, `record ${host}`)),
-  names: defineFault(14, ({ add, at, host, servers, pick, chance, ms }) => {
-    const [name, resolution] = [pick(servers), pick(["none", "both", "both"])];
+  names: defineFault(14, ({ add, at, host, servers, pick, below, chance, ms }) => {
+    const [name, resolution] = [
+      pick(servers.filter((each) => each !== host)) ?? host,
+      pick(["one", "none", "both", "both"]),
+    ];
     // Sometimes make the peer a 0.6.12 server, whose status page has fewer fields.
     if (resolution === "both" && chance(1, 2)) add(0, `config ${name} old=yes`);
-    add(ms(1_000, 8_000), `names ${host} ${name}=${resolution}`);
-    add(at + 12 * SECOND, `names ${host} ${name}=one`);
+    let time = ms(1_000, 8_000);
+    add(time, `names ${host} ${name}=${resolution}`);
+    for (let more = 2 + below(3); more > 0; more--)
+      add((time += ms(2_100, 3_000)), `names ${host} ${name}=${pick(["one", "both", "none", "none"])}`);
+    add(Math.max(time + SECOND, at + 12 * SECOND), `names ${host} ${name}=one`);
   }),
 };
 

@@ -41,6 +41,7 @@ const DEFAULT_ONE_IN = 12; // By default, each kind of fault appears in one in t
  */
 const ONE_IN_BY_KIND: Readonly<Record<string, number>> = {
   away: 6,
+  resigned: 5,
   orphan: 40,
   edit: 40,
   rot: 24,
@@ -194,6 +195,13 @@ const RARE_FAULTS: Readonly<Record<string, RareFaultGenerator>> = {
     const [path, startAt] = [pick(paths), LATE_MICROS + ms(0, 3_000)];
     add(startAt, upload(65, path, host));
     add(startAt + 3 * SECOND, upload(65, path, other, "files=4", "c66"));
+  },
+  // Sign the image of any upload again later. Sometimes the client dies as soon as a server has accepted it.
+  resigned({ add, host, uploads, pick, chance, randomDuration }) {
+    const { at, verb } = pick(uploads);
+    const later = at + randomDuration();
+    add(later, { ...verb, client: "c45", old: null, to: [host] });
+    if (chance(1, 3)) add(later, `when ${host} indexing crash c45 disk=kept`);
   },
   // Corrupt files of the current image, which the next image may try to reuse.
   stained({ add, at, victim, other, paths, pick, below, upload }) {

@@ -49,6 +49,11 @@ export function addAutoClean(original: ScenarioContext, rules: AutoCleanRules): 
   }
   if (rules.list)
     for (let nth = 1 + below(3); nth > 0; nth--) add(randomTime(), randomKeepLine(generator, paths));
+  // Change the keep list between the retention checks, so that an image is condemned and then reprieved.
+  const changes = generatorFor(scenario, "clean", "lists");
+  if (rules.list && changes.chance(1, 2))
+    for (let at = 10 * SECOND; at < 35 * SECOND; at += changes.ms(2_000, 9_000))
+      add(at, randomKeepLine(changes, paths));
   for (const host of servers) add((24 + below(8)) * SECOND, `look ${host}`);
   if (scenario.isFaultFree) return;
   if (chance(1, 4))

@@ -172,7 +172,7 @@ const FEATURE_SPECS: Readonly<Record<string, FeatureSpec>> = {
   damage: {
     oneIn: 4,
     without: ["canary", "missing"],
-    settings: ({ pick }) => `scrubAfterMs=3000 scrubEveryMs=5000 ${pick("", "readAtOnceBlocks=1")}`,
+    settings: ({ pick }) => `scrubAfterMs=3000 scrubEveryMs=5000 ${pick("", "readAtOnceBlocks=0")}`,
     steps: [({ pick, below }) => `${pick("rot", "edit")} n1 images nth=${below(9)}`],
   },
   operator: {

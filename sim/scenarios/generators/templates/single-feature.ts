@@ -61,7 +61,7 @@ export function retainedVersionsTemplate(random: TemplateRandom): string {
       `${pick("rot", "edit")} n1 images nth=${below(9)}`,
       `look ${host()}`,
     );
-  return `cluster 2 versions=${1 + below(3)} ${pick("", "after=yes", "check=4 after=5")} ${pick("", "", "readAtOnceBlocks=1")}
+  return `cluster 2 versions=${1 + below(3)} ${pick("", "after=yes", "check=4 after=5")} ${pick("", "", "readAtOnceBlocks=0")}
 at 1s upload c1 /site/a #1 ${SMALL_TREE} to n1
 at 2s upload c2 /site/a #2 ${SMALL_TREE} to n1
 ${timedLines(random, 5, 3_000, 3_000, step)}
