@@ -79,7 +79,7 @@ export const FIELD_HOSTS: Readonly<Record<string, (scene: Scene) => readonly str
   "upload.old": uploaders,
   "upload.back": uploaders,
   "upload.stop": uploaders,
-  "cut.from": serversAndUploader,
+  "cut.to": serversAndUploader,
   "link.to": serversAndUploader,
   "reset.to": serversAndUploader,
   "rate.host": serversAndUploader,

@@ -7,7 +7,7 @@
  */
 import { keyedPrng, nextUint32, type Prng, randomBelow } from "../../../../kernel/core/base/prng.ts";
 import { type ByteString, byteStringOfText } from "../../../../kernel/core/base/text.ts";
-import type { Content, ContentEntry } from "./generated-trees.ts";
+import type { Content, ContentEntry } from "./content-types.ts";
 
 /** No name of a fixed tree consists of these fragments, even on a file system that ignores case. */
 const FRAGMENTS = ["k", "k", "lib", ".so", ".1", "0", "-", "_", " ", "\\", "\n", "~", "é", "\u{1f351}"];

@@ -23,18 +23,11 @@ import {
   textOfByteString,
 } from "../../../../kernel/core/base/text.ts";
 import type { SimDisk } from "../disk.ts";
+import type { Content, ContentEntry } from "./content-types.ts";
 import { drawnEntriesOf } from "./drawn-entries.ts";
 import { EDITED_CONTENTS, editedFilesOf } from "./edited-trees.ts";
 
-export type ContentEntry =
-  | { readonly kind: "directory" }
-  | { readonly kind: "file"; readonly bytes: Uint8Array; readonly executable: boolean }
-  | { readonly kind: "link"; readonly target: ByteString };
-
-/**
- * A directory tree as a map from path (`a/b`, one byte per character) to entry. Each directory precedes its children.
- */
-export type Content = ReadonlyMap<string, ContentEntry>;
+export type { Content, ContentEntry };
 
 const UNUSUAL_NAMES = ["plain", "two words", "tab\there", "new\nline", "ünï", "back\\slash", "-dash", "#7"];
 const LONG_NAME = "long".repeat(63); // 252 bytes, just under the usual limit of 255
