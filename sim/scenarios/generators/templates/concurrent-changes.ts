@@ -127,9 +127,9 @@ const MEMBERSHIP_FAULTS: readonly WaveFault[] = [
     `${at(time + 300)} start ${order[0]}`,
   ],
   ({ at, below, time, order }) => [
-    `${at(FIRST_WAVE_MS - 200 + below(2) * 1_500)} save ${order[0]}`,
-    `${at(time - 300 + below(500))} crash ${order[0]} disk=old`,
-    `${at(time + 300)} start ${order[0]}`,
+    `${at(below(4) === 0 ? FIRST_WAVE_MS - 200 : time - 200)} save ${order[0]}`,
+    `${at(time + below(600))} crash ${order[0]} disk=old`,
+    `${at(time + 700)} start ${order[0]}`,
   ],
   ({ at, below, time, servers }) => [
     `${at(time - 300 + below(500))} join n${servers.length + 1} peers=${servers.join(",")}`,
