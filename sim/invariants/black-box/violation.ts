@@ -67,6 +67,7 @@ export const INVARIANTS = {
   version_lost: "a server retains the configured number of previous versions, each complete and only once",
   wrong_history:
     "a server's history has the previous version, marks rollbacks and failed hooks correctly and survives a restart",
+  wrong_shutdown: "a server knows at its start whether its previous process shut down cleanly",
   refusal_untold: "a version rejected by the check hook is reported as a problem, even after a restart",
   shown_again: "a rejected or rolled-back version is not served again without a newer signature",
   removed_wrongly:

@@ -22,6 +22,7 @@ import { createReconfigurationChecker } from "./reconfiguration.ts";
 import { createCaughtUpChecker } from "./caught-up-probe.ts";
 import { createHistoryChecker } from "../model/history.ts";
 import { createObligationChecker } from "../model/obligations.ts";
+import { createShutdownChecker } from "../model/shutdown.ts";
 import { createStallCauseChecker } from "../model/stalls.ts";
 import { indexFaultCauses, type HasFault, type InspectedCluster, type WhiteBoxChecker } from "./checker.ts";
 
@@ -44,6 +45,7 @@ const CHECKER_FACTORIES: readonly ((cluster: InspectedCluster, has: HasFault) =>
   createHistoryChecker,
   createObligationChecker,
   createStallCauseChecker,
+  createShutdownChecker,
 ];
 
 /**
