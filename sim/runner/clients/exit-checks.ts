@@ -68,6 +68,11 @@ export function checkSupersededClientsExit(
     const queue = Math.max(0, Math.ceil(server.station.up.freeAt) - since);
     world.timeline.after(EXIT_LIMIT_MICROS + longestDelay(script) + queue, () => {
       if (!isStillConnected() || !isUndisturbed(client) || !isUndisturbed(server)) return;
+      // The voters decide a conditional change, and a fault on any other server can delay them.
+      const mayLackVoters = [...cluster.nodes.keys()].some(
+        (name) => name !== server.name && disturbedAt.has(name),
+      );
+      if (spec.oldImage !== null && mayLackVoters) return;
       throw new Violation(
         "end_untold",
         `#${spec.id} was superseded on ${server.name}, but its client is still waiting`,

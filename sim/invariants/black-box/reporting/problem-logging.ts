@@ -1,6 +1,6 @@
 /**
  * Checks that a server's log agrees with the problems on its status page. Each problem is logged once per distinct
- * message, and again only after it has been resolved.
+ * message, and again only after it has been resolved. The exception is a failed reload, which is logged every time.
  */
 import type { Checker } from "../checker.ts";
 import { Violation } from "../violation.ts";
@@ -32,7 +32,7 @@ export function createProblemLogChecker(): ProblemLogChecker {
             "problem_untold",
             `${host} logged the problem ${about} as resolved, but never logged its start`,
           );
-      } else if (texts?.has(what) === true)
+      } else if (texts?.has(what) === true && about !== "configuration")
         throw new Violation("problem_untold", `${host} logged the problem ${about} twice: ${what}`);
       else problems.set(about, new Set([...(texts ?? []), what]));
       open.set(host, problems);
