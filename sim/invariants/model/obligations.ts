@@ -8,10 +8,8 @@
  * takes its causes from the script, the simulated world and a server's inputs, never from that server's state.
  */
 import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
-import type { ConnId } from "../../../kernel/core/model/ids.ts";
-import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
-import { Violation, type ViolationCode } from "../black-box/violation.ts";
+import { Violation } from "../black-box/violation.ts";
 import {
   FALSE_MESSAGE_CAUSES,
   type HasFault,
@@ -21,32 +19,8 @@ import {
   type WhiteBoxChecker,
 } from "../white-box/checker.ts";
 import { overfullBasesOf } from "./history.ts";
+import type { Obligation, Observations } from "./obligation-types.ts";
 import { stallObligationsOf } from "./stalls.ts";
-
-/** The model's observations of one server process. */
-type Observations = {
-  /** The user keys that each open connection has proved. */
-  readonly userKeys: Map<ConnId, readonly string[]>;
-  /** The number of disk requests that have completed or reported progress. */
-  diskProgress: number;
-  /** The number of downloads started, plus the disk requests that have written their data. */
-  downloadProgress: number;
-  /** By path: the last download that the server started, and whether it has aborted it. */
-  readonly downloads: Map<string, { readonly image: string; readonly timestamp: number; isAborted: boolean }>;
-  /** For how many milliseconds each obligation has been open, by description. */
-  openMs: ReadonlyMap<string, number>;
-  polledAt: number;
-};
-
-export type Obligation = {
-  readonly code: ViolationCode;
-  /** The deadline, not counting the gossip round in which the server acts. */
-  readonly withinMs: number;
-  /** Describes the open obligations. A changed description restarts the deadline. */
-  readonly open: (host: Host, observed: Observations) => readonly string[];
-  /** Returns true if the server has met an obligation whose cause persists. Called only at the deadline. */
-  readonly isMet?: (host: Host) => boolean;
-};
 
 const FROZEN_DISK_MS = 60_000;
 const DOWNLOAD_WRITE_REQUESTS: readonly string[] = [
