@@ -82,6 +82,15 @@ const SILENT_PEER_CAUSES: readonly FaultCause[] = [
   "clone",
 ];
 
+/**
+ * Returns true if an append-only server loses only its database. Its images then look like foreign directories, which it
+ * reports but never replaces.
+ */
+export function hasForgottenTrees({ cluster, lines }: InspectedCluster["script"]): boolean {
+  const actions = lines.map(({ verb }) => deedOf(verb));
+  return cluster.append && actions.some((verb) => verb.kind === "crash" && verb.only === "indexes");
+}
+
 /** Returns the rules for each kind of problem, keyed by the prefix of the problem's subject. */
 function problemRulesOf(cluster: InspectedCluster, has: HasFault): Readonly<Record<string, ProblemRule>> {
   const { script, nodes, clients, signedBy } = cluster;
@@ -207,7 +216,9 @@ function problemRulesOf(cluster: InspectedCluster, has: HasFault): Readonly<Reco
         return script.cluster.hooks?.timeout != null || hasFailed(host, path) || !hasNewest(host, path);
       },
     },
-    "download ": { mayPersist: () => hasNonUtf8Names || has("*", ...DIVERGENCE_CAUSES) },
+    "download ": {
+      mayPersist: () => hasNonUtf8Names || hasForgottenTrees(script) || has("*", ...DIVERGENCE_CAUSES),
+    },
     "mount in ": { isAllowed: causedBy("mount") },
     "cleanup of ": { isAllowed: causedBy(...DISK_FAULT_CAUSES, "reload") },
     "removal of ": { isAllowed: causedBy(...DISK_FAULT_CAUSES, "reload") },

@@ -6,6 +6,7 @@ import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import { hasNonUtf8Name } from "../../world/disk/content/generated-trees.ts";
 import { roundsToConverge } from "../../invariants/black-box/oracle.ts";
 import { deedOf, type Line, type Verb } from "../../scenarios/script/script.ts";
+import { hasForgottenTrees } from "../../invariants/white-box/problem-causes.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import type { SimulatedCluster } from "../cluster/cluster.ts";
 import { hasConflictingUploads } from "../faults/heal.ts";
@@ -154,7 +155,9 @@ export function allowancesOf(cluster: SimulatedCluster): ConvergenceAllowances {
   function isFaultFree(): boolean {
     // Auto-clean may remove an image before it reaches every server.
     if (script.cluster.clean !== undefined) return false;
-    const refused = script.cluster.hooks?.check ?? [];
+    // The client reports a failure if either hook fails.
+    const refused = [...(script.cluster.hooks?.check ?? []), ...(script.cluster.hooks?.after ?? [])];
+    if (script.cluster.hooks?.timeout != null) return false;
     return script.lines.every(
       ({ at, verb }) =>
         (verb.kind === "secure" && at === 0) ||
@@ -165,8 +168,6 @@ export function allowancesOf(cluster: SimulatedCluster): ConvergenceAllowances {
         // A client that needs only a few confirmations does not wait for every server.
         (verb.kind === "upload" &&
           !refused.includes(verb.content) &&
-          // If a canary release fails, its pre-signed rollback wins, and that version has no client.
-          (verb.canary === undefined || script.cluster.hooks?.after?.includes(verb.content) !== true) &&
           verb.key === "known" &&
           verb.skew === 0 &&
           typeof verb.confirm !== "number"),
@@ -199,7 +200,10 @@ export function allowancesOf(cluster: SimulatedCluster): ConvergenceAllowances {
     if (isSignedAgain() && script.lines.some(isBlockingDiskFault)) return true;
     // Listings keep differing if servers retain different images, or disagree about the age of an image.
     if (script.cluster.clean !== undefined && (isSignedAgain() || has("keep", "clock"))) return true;
-    return script.cluster.append && (hasConflictingUploads(cluster) || isBlockedByForeignDirectory());
+    return (
+      script.cluster.append &&
+      (hasConflictingUploads(cluster) || isBlockedByForeignDirectory() || hasForgottenTrees(script))
+    );
   }
 
   /**

@@ -107,7 +107,19 @@ export function comparableStateDigest(state: NodeState, unorderedFields: Inspect
   );
   const connections = { ...state.connections, conns: new Map(conns) };
   const auth = { ...state.auth, keys: null };
-  const comparable = { ...state, auth, admission: null, downloads, connections };
+  // A pending reservation carries the public key of its signature.
+  const votes = Array.from(state.votes.directories, ([key, each]) => [
+    key,
+    { ...each, consultations: [...each.consultations].length },
+  ]);
+  const comparable = {
+    ...state,
+    auth,
+    admission: null,
+    downloads,
+    connections,
+    votes: { ...state.votes, directories: votes },
+  };
   const before = [...payloadBuffersOf(state)].flatMap((each) =>
     each instanceof Uint8Array ? [[each, each.slice()] as const] : [],
   );

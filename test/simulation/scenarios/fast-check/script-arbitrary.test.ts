@@ -54,7 +54,9 @@ test("every script uploads, and its lines name only servers that exist by then",
       if (verb.kind === "join" && verb.host === `n${count + 1}`) count += 1;
       return [...printVerb(verb).matchAll(/\bn(\d+)/g)].some(([, number]) => Number(number) > count);
     });
-    return timed.some(({ verb }) => deedOf(verb).kind === "upload") ? unknown : ["no upload"];
+    return timed.some(({ verb }) => deedOf(verb).kind === "upload")
+      ? unknown.map(({ verb }) => printVerb(verb))
+      : ["no upload"];
   });
   expect(wrong).toEqual([]);
 });
