@@ -2,6 +2,7 @@
  * Checks when uploading clients exit. A client must exit soon after a connected server supersedes its version, and a
  * rollback must not fail merely because one server missed the version that it replaces.
  */
+import { hasOnlyClientFaults } from "../checks/fault-free-scripts.ts";
 import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
 import { isOlderVersion, type LedgerVersion } from "../../invariants/black-box/upload-ledger.ts";
 import { Violation } from "../../invariants/black-box/oracle.ts";
@@ -55,6 +56,8 @@ export function checkSupersededClientsExit(
     if (client === undefined || !isSuperseded(cluster, spec, mark, fields)) continue;
     // The server has already reported the abort, so the client is waiting for other servers.
     if (cluster.givenUp.has(downloadKey(cluster.signedBy(spec.name)?.image))) continue;
+    // A conditional upload waits for the verdict of the voters, which a fault on any of them can delay.
+    if (spec.oldImage !== null && !hasOnlyClientFaults(script)) continue;
     const process = client.machine();
     const isStillConnected = (): boolean =>
       client.state() === "running" &&
