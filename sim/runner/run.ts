@@ -300,8 +300,10 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       checkLevelMismatchReported(cluster, coreServers(cluster));
     if (end.exemptions.length === 0 && cluster.hostile.size === 0 && script.cluster.core === undefined)
       cluster.whiteBox.settle(hostsOf(checkedServers.map(({ host }) => host)), "checkConverged");
-    const isKnown = end.exemptions.length === 0 && cluster.hostile.size === 0 && !isReconfigured;
-    if (protocol.speaks && isKnown) checkFinalScrub(cluster, coreServers(cluster), limits);
+    // Detecting damage needs no peer, so only a server's own reconfiguration exempts it.
+    const unchanged = coreServers(cluster).filter(({ isChanged }) => !isReconfigured || !isChanged);
+    if (protocol.speaks && end.exemptions.length === 0 && cluster.hostile.size === 0)
+      checkFinalScrub(cluster, unchanged, limits);
     return {
       convergedAfter: convergedSince === null ? null : convergedSince - healAt,
       excused: end.exemptions,
