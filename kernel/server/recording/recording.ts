@@ -16,7 +16,7 @@ import type { Now } from "../../core/model/ids.ts";
 import { bytesOfIndex } from "../../core/index/cache.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import type { NodeState } from "../state/node-state.ts";
-import { toHex, utf8Encode } from "../../core/base/text.ts";
+import { byteString, fromHex, toHex, utf8Encode } from "../../core/base/text.ts";
 import { payloadBuffersOf } from "./payload-buffers.ts";
 import { readEvent, writeEvent } from "./event-codec.ts";
 import { hashEffects } from "./effect-digest.ts";
@@ -125,7 +125,11 @@ export function createItemWriter(onIndex: (index: PackedIndex) => void): ItemWri
     },
     event(event, now, bytesMax) {
       const redactedEvent =
-        event.kind === "keys_changed" ? { ...event, keys: withoutComments(event.keys) } : event;
+        event.kind === "keys_changed"
+          ? { ...event, keys: withoutComments(event.keys) }
+          : event.kind === "frame" && isVoteRequest(event.bytes)
+            ? { ...event, bytes: withKeyPseudonym(event.bytes, pseudonyms) }
+            : event;
       writeAtomically(() => {
         writer.byte(ITEM.event);
         writeClocks(now);
@@ -233,6 +237,26 @@ export function* readItems(bytes: Uint8Array, state: RecordingReadState): Genera
         );
     }
   }
+}
+
+/** The CBOR encodings of the start of a `Vote` request, and of the start of its field `key`. */
+const VOTE_REQUEST_HEAD = utf8Encode("\x01\x64Vote");
+const KEY_FIELD_HEAD = "\x63key\x58\x20";
+
+function isVoteRequest(frame: Uint8Array): boolean {
+  return VOTE_REQUEST_HEAD.every((byte, at) => frame[at + 1] === byte);
+}
+
+/** Replaces the public key in a reservation, so that a replay finds it in the key ring of the recording. */
+function withKeyPseudonym(frame: Uint8Array, pseudonyms: ReadonlyMap<string, string>): Uint8Array {
+  const field = byteString(frame).lastIndexOf(KEY_FIELD_HEAD);
+  const at = field + KEY_FIELD_HEAD.length;
+  const pseudonym =
+    field < 0 ? undefined : pseudonyms.get(toHex(frame.subarray(at, at + KEY_TEXT_LENGTH / 2)));
+  if (pseudonym === undefined) return frame;
+  const copy = Uint8Array.from(frame);
+  copy.set(fromHex(pseudonym), at);
+  return copy;
 }
 
 /** Returns a stable pseudonym for a public key, in the same format as a key. */

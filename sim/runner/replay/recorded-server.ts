@@ -107,25 +107,14 @@ export function comparableStateDigest(state: NodeState, unorderedFields: Inspect
   );
   const connections = { ...state.connections, conns: new Map(conns) };
   const auth = { ...state.auth, keys: null };
-  // A pending reservation carries the public key of its signature.
-  const votes = Array.from(state.votes.directories, ([key, each]) => [
-    key,
-    { ...each, consultations: [...each.consultations].length },
-  ]);
-  const comparable = {
-    ...state,
-    auth,
-    admission: null,
-    downloads,
-    connections,
-    votes: { ...state.votes, directories: votes },
-  };
+  const comparable = { ...state, auth, admission: null, downloads, connections };
   const before = [...payloadBuffersOf(state)].flatMap((each) =>
     each instanceof Uint8Array ? [[each, each.slice()] as const] : [],
   );
   for (const [content] of before) content.fill(0);
   try {
-    return String(stateDigest({ inspect: () => comparable, bags: unorderedFields }));
+    // A reservation has the public key of its signature in the field `key`.
+    return String(stateDigest({ inspect: () => comparable, bags: unorderedFields }, "key"));
   } finally {
     for (const [content, bytes] of before) content.set(bytes);
   }

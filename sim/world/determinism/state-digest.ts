@@ -42,7 +42,7 @@ const COLLECTION_TAG = 7;
 const RECORD_TAG = 8;
 
 /** Returns a 32-bit hash of the state, covering types, values, and the order of ordered collections. */
-export function stateDigest({ inspect, bags }: InspectableState): number {
+export function stateDigest({ inspect, bags }: InspectableState, ignoredField: string | null = null): number {
   function digest(value: unknown, field: string): number {
     switch (typeof value) {
       case "string":
@@ -79,7 +79,7 @@ export function stateDigest({ inspect, bags }: InspectableState): number {
     let record = RECORD_TAG;
     for (const name in value) {
       const sum = hashFieldName(name);
-      if (sum === null) continue;
+      if (sum === null || name === ignoredField) continue;
       const entryHash = digest((value as Record<string, unknown>)[name], name);
       record = mix(mix(mix(record, sum.low), sum.high), entryHash);
     }
