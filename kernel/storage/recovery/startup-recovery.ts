@@ -12,6 +12,7 @@
  *   state file, tree with another mtime         reported as suspect: a backup was restored, or this is another disk
  *   corrupt file                                moved to a backup name, and reported
  *   unreferenced stage, trash or temporary      deleted (later, if large), unless it is a retained version (`database/retained-versions.ts`)
+ *   directory that the database never had       not examined, since its files may belong to another database
  *   state file of another `num-levels`          left with its image and index, and reported once per directory
  *
  * Anything unreadable is left unchanged and reported, because the error may be transient. Recovery is idempotent. Each

@@ -68,6 +68,12 @@ export type QuiescenceOptions = {
   readonly versionsOf: (host: string) => number;
 };
 
+/** A server deletes nothing from a directory of which its database knows nothing, so leftovers stay until the next start. */
+function hasTreesWithoutRecords({ disk, root, key }: CheckedServer, db: RootName): boolean {
+  const hasLeftover = [...disk.tree(root).keys()].some((name) => /(?:^|\/)\.tmp\./.test(name));
+  return hasLeftover && !disk.tree(db).has(`signatures/${key}`);
+}
+
 export function createQuiescenceChecker({
   ledger,
   traffic,
@@ -172,8 +178,9 @@ export function createQuiescenceChecker({
   }
 
   return {
-    onStart(host) {
+    onStart(host, _, server) {
       mayHaveLeftovers.delete(host);
+      if (server !== undefined && hasTreesWithoutRecords(server, db)) mayHaveLeftovers.add(host);
       // A restart cancels any repair in progress, and the server must detect the damage again.
       for (const [location, found] of detectedDamage)
         if (found.host === host) detectedDamage.delete(location);
