@@ -28,7 +28,7 @@ import {
   startDeltaBatch,
 } from "./deltas/delta-batch.ts";
 import {
-  deltaPatienceMsOf,
+  deltaTimeoutMsOf,
   hasDeltaSupplier,
   isDeltaCandidate,
   suppliesDeltas,
@@ -310,8 +310,9 @@ function planBlocks(download: Download, view: DownloadContext, out: DownloadOutp
   const { all: neighbours } = download.neighbours;
   if (neighbours.size > 0) scheduleRequests(download, slots, view, out);
   // Fall back to other sources if the neighbours have not supplied a block for a while.
-  const patienceMs = Math.max(SOURCE_FALLBACK_MS, deltaPatienceMsOf(download));
-  const isFallback = neighbours.size === 0 || (!isBusy() && view.now - download.lastProgressAt >= patienceMs);
+  const fallbackAfterMs = Math.max(SOURCE_FALLBACK_MS, deltaTimeoutMsOf(download));
+  const isFallback =
+    neighbours.size === 0 || (!isBusy() && view.now - download.lastProgressAt >= fallbackAfterMs);
   const isExcluded = (source: DownloadSource): boolean => !isFallback && (source.client || source.announces);
   if (!isFallback && download.scheduler.coversAllSources) return;
   if (isBusy() && inFlightLimit - slots.inFlightBytes < view.limits.blocksTogether * CREDIT_UNIT_BYTES)
@@ -326,19 +327,21 @@ function planBlocks(download: Download, view: DownloadContext, out: DownloadOutp
       const probing = isFallback && (!isSmall || view.now >= download.probeAt);
       // A delta is worth waiting for, so other sources are not used while a complete source supplies deltas.
       const wantsDelta = isDeltaCandidate(download, slot);
-      const lacksDeltas = ({ holder }: DownloadSource): boolean => !suppliesDeltas(download, holder, view);
+      const isWithoutDeltas = ({ holder }: DownloadSource): boolean =>
+        !suppliesDeltas(download, holder, view);
       const isDeltaOnly = wantsDelta && hasDeltaSupplier(download, view);
       const criteria = {
         aligned,
         isSmall,
         probing: probing && !isDeltaOnly,
-        isExcluded: (source: DownloadSource) => isExcluded(source) || (isDeltaOnly && lacksDeltas(source)),
+        isExcluded: (source: DownloadSource) =>
+          isExcluded(source) || (isDeltaOnly && isWithoutDeltas(source)),
       };
       const source = bestSource(download.sources, slice, criteria, view);
       if (source === null) break;
       const has = mayHaveSlice(source, slice, aligned);
       if (!has) download.probeAt = (view.now + PROBE_MS) as MonoMs;
-      if (has && wantsDelta && !lacksDeltas(source)) {
+      if (has && wantsDelta && !isWithoutDeltas(source)) {
         out.push(
           startDeltaBatch(download, slot, source, deltaCandidatesOf(download, slots, source, slice), view),
         );

@@ -21,7 +21,7 @@ import { type Prng, randomBelow } from "../core/base/prng.ts";
 import { BLOCKS_RESPONSE_BYTES_MAX, BLOCKS_PER_REQUEST_MAX, CREDIT_UNIT_BYTES } from "../core/wire/limits.ts";
 import { requestSlots, buildBlockRequest, markSlotRequested } from "./blocks/block-transfer.ts";
 import { startDeltaBatch } from "./deltas/delta-batch.ts";
-import { deltaPatienceMsOf, isDeltaCandidate, suppliesDeltas } from "./deltas/delta-policy.ts";
+import { deltaTimeoutMsOf, isDeltaCandidate, suppliesDeltas } from "./deltas/delta-policy.ts";
 import { type Neighbour, hasBlock } from "./sources/neighbours.ts";
 import {
   type PieceLayout,
@@ -187,7 +187,7 @@ function requestOtherShares(
 ): void {
   if (source.inflight > 0 || isFull(download, slots, view)) return;
   source.shareDoneAt ??= view.now;
-  const delayMs = Math.max(OTHER_SHARES_DELAY_FACTOR * source.responseMs, deltaPatienceMsOf(download));
+  const delayMs = Math.max(OTHER_SHARES_DELAY_FACTOR * source.responseMs, deltaTimeoutMsOf(download));
   if (view.now - source.shareDoneAt < delayMs) return;
   const slot = pickRarestBlock(download, slots, null, view.prng);
   if (slot === null) return;
@@ -232,8 +232,8 @@ function requestFromNeighbours(
   if (download.peerBlocksInFlight >= scheduler.windowBlocks) return "enough";
   const perNeighbourMax = Math.max(largestBatch, Math.ceil(windowBlocks / Math.max(1, neighbours.all.size)));
   const free: FollowedSource[] = [];
-  const patienceMs = Math.max(SOURCE_FALLBACK_MS, deltaPatienceMsOf(download));
-  const isStuck = slots.inFlightBytes === 0 && view.now - download.lastProgressAt >= patienceMs;
+  const fallbackAfterMs = Math.max(SOURCE_FALLBACK_MS, deltaTimeoutMsOf(download));
+  const isStuck = slots.inFlightBytes === 0 && view.now - download.lastProgressAt >= fallbackAfterMs;
   const isOpen = isCrossZoneUnrestricted(crossZone, isStuck, view.now);
   for (const pair of scheduler.followed) {
     const { source, neighbour } = pair;

@@ -143,19 +143,23 @@ function gatherBlocks(scope: BatchScope, chosen: number, { mayExtend, nextSlot }
   const isOpen = (slot: number): boolean => isWanted(slots, slot) && isDeltaCandidate(download, slot);
   const blocks: number[] = [];
   let bytes = 0;
-  const hasRoom = (): boolean =>
+  const hasCapacity = (): boolean =>
     blocks.length < BATCH_BLOCKS_MAX && bytes + BLOCK_BYTES <= SUMMARISED_BYTES_MAX;
   let rejected = 0;
   for (let first: number | null = chosen; first !== null; first = nextSlot()) {
     if (!isOpen(first)) rejected += 1;
-    for (let slot = first; hasRoom() && isOpen(slot) && (slot === first || mayExtend(first, slot)); slot++) {
+    for (
+      let slot = first;
+      hasCapacity() && isOpen(slot) && (slot === first || mayExtend(first, slot));
+      slot++
+    ) {
       const block = download.blocks[slot] ?? 0;
       const { length } = locateBlock(index, block);
       markRequested(slots, slot, batch.holder, Math.ceil(length / IN_FLIGHT_DIVISOR));
       blocks.push(block);
       bytes += length;
     }
-    if (!hasRoom() || rejected >= REJECTED_PROPOSALS_MAX) break;
+    if (!hasCapacity() || rejected >= REJECTED_PROPOSALS_MAX) break;
   }
   return blocks.sort((a, b) => a - b);
 }

@@ -33,7 +33,7 @@ export function hasDeltaSupplier(download: Download, view: DownloadContext): boo
 }
 
 /** Returns the minimum time to wait for neighbours, which is 0 for a download without deltas. */
-export function deltaPatienceMsOf({ deltas }: Download): number {
+export function deltaTimeoutMsOf({ deltas }: Download): number {
   if (deltas.kind !== "active") return 0;
   return Math.min(PATIENCE_MS_MAX, PATIENCE_BASE_MS + PATIENCE_BATCHES * deltas.slowestMs);
 }

@@ -62,7 +62,7 @@ export const PROBLEMS = {
   ],
   "voters of KEY": [
     "The voters for conditional changes have differed from this server's configuration for a minute, because the servers disagree or a majority is down.",
-    "Give all servers the same `peers.txt` and `voters`. If most voters are gone for good, set `force-voters` as the message describes.",
+    "Give all servers the same `peers.txt` and `voters`. If most voters are permanently lost, set `force-voters` as the message describes.",
   ],
   "clocks of peers": [
     "This server's clock differs from most of its peers by more than a minute.",

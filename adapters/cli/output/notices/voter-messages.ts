@@ -67,7 +67,7 @@ function remediesFor({ epoch, missing }: MissingMajority): readonly string[] {
     ...(has("never_seen") ? ["remove entries that are not servers from peers.txt"] : []),
     ...(epoch === 0
       ? []
-      : [`if most voters are gone for good, set \`force-voters: ${epoch}\` in server.yaml`]),
+      : [`if most voters are permanently lost, set \`force-voters: ${epoch}\` in server.yaml`]),
     "--without-majority proceeds at the risk of losing a change",
   ];
 }

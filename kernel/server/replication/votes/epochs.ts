@@ -172,7 +172,7 @@ function reportProblem(node: NodeState, directory: LoadedVotes, situation: Epoch
     epoch !== null && directory.reviewDelayMs >= REVIEW_DELAY_MS_MAX && !matchesEpoch(wanted, epoch);
   const remedy =
     disputeIn(situation) === null
-      ? `start a majority of both lists; if most current voters are gone for good, set \`force-voters: ${epoch?.number}\` for this directory in server.yaml`
+      ? `start a majority of both lists; if most current voters are permanently lost, set \`force-voters: ${epoch?.number}\` for this directory in server.yaml`
       : "give all servers the same peers.txt, or pin `voters` in server.yaml";
   const message = `the voters are still ${names(epoch?.members ?? [])}, but this server's configuration calls for ${names(wanted.voters)}: ${remedy}`;
   setProblem(node, `voters of ${directory.key}`, isStuck ? message : null);
