@@ -46,6 +46,11 @@ const SLOWEST = [
   "interop",
   "mutant-detection",
   "fuse-mount",
+  "client-authorisation",
+  "no-data-loss",
+  "crash-points/sweep",
+  "custom-protocol",
+  "crash-recordings",
   "interrupted-commands",
   "edit-and-put-file",
   "storage/auto-clean",
@@ -74,6 +79,12 @@ const STORIES = {
       : null,
 };
 
+/**
+ * The settings of the long suite, whose tests spend much of their time waiting for real servers. A project with its own
+ * number of workers needs its own group, and ignores `--maxWorkers`.
+ */
+const WAITING = { maxWorkers: 5, sequence: { groupOrder: 1 } };
+
 /** Suites that repeat files of the others. Only `--mode` selects one, so that naming a file runs it once. */
 const REPEATED: Readonly<Record<string, TestProjectConfiguration[]>> = {
   portable: [{ extends: true, test: { name: "portable", include: PORTABLE, env: { CIRUELA_TEST_HIDE_KOFFI: "1" } } }],
@@ -88,7 +99,7 @@ export default defineConfig(({ mode }) => ({
     pool: "forks",
     execArgv: [...BUNDLE_V8_FLAGS],
     isolate: false, // Each worker loads the kernel once, instead of once per file.
-    maxWorkers: 3, // Tests with real servers spend a third of their time waiting.
+    maxWorkers: 3,
     sequence: { sequencer: SlowestFirst },
     // Node.js loads everything except the test files. Vitest turns each use of an import into a call, which makes loops several times slower.
     setupFiles: ["test/support/typescript.setup.ts"],
@@ -96,7 +107,7 @@ export default defineConfig(({ mode }) => ({
     projects: REPEATED[mode] ?? [
       { extends: true, test: { name: "quick", include: ["test/**/*.{test.ts,story}"], exclude: [...LONG, ...ALONE] } },
       { extends: true, test: { name: "alone", include: ALONE, isolate: true, server: { deps: { inline: [/\.ts$/] } } } },
-      { extends: true, test: { name: "long", include: LONG } },
+      { extends: true, test: { name: "long", include: LONG, ...WAITING } },
     ],
   },
 }));

@@ -5,7 +5,8 @@ import { setTimeout as pause } from "node:timers/promises";
 export { pause };
 
 const DEFAULT_TIMEOUT_MS = 20_000;
-const POLL_INTERVAL_MS = 10;
+const FIRST_POLL_DELAY_MS = 5;
+const POLL_DELAY_MS_MAX = 50;
 
 export type ProcessResult = {
   readonly status: number | null;
@@ -106,8 +107,13 @@ export async function until(
   timeoutMs = DEFAULT_TIMEOUT_MS,
 ): Promise<void> {
   const deadline = performance.now() + timeoutMs;
-  while (!(await condition())) {
+  for (let polls = 0; !(await condition()); polls++) {
     if (performance.now() > deadline) throw new Error(`timed out after ${timeoutMs} ms: ${description}`);
-    await pause(POLL_INTERVAL_MS);
+    await pauseBeforePoll(polls);
   }
+}
+
+/** Backs off between polls, because a fast poll takes CPU time from the server that it is waiting for. */
+export function pauseBeforePoll(polls: number): Promise<void> {
+  return pause(Math.min(POLL_DELAY_MS_MAX, FIRST_POLL_DELAY_MS + 2 * polls));
 }

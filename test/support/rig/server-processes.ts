@@ -8,12 +8,16 @@ import { join } from "node:path";
 import { newKeyPair } from "../../../adapters/crypto/ssh-keys/generate-key-pair.ts";
 import { type PageResponse, fetchSecurePage } from "./closed-mode.ts";
 import type { TestNetwork } from "./test-network.ts";
-import { pause, type RunningProcess, spawnProcess, type ProcessOptions } from "./child-processes.ts";
+import {
+  pauseBeforePoll,
+  type RunningProcess,
+  spawnProcess,
+  type ProcessOptions,
+} from "./child-processes.ts";
 import { type TestServerConfig, type DirectoryOptions, writeConfig } from "./server-config.ts";
 
 const START_TIMEOUT_MS = 55_000; // Allows for a machine with a load of twenty times its CPU count.
 const CRASH_EXIT_STATUS = 70; // The server's exit status after an internal error.
-const POLL_INTERVAL_MS = 5;
 const PAGE_TIMEOUT_MS = 5_000;
 
 export type UploadKeyPair = {
@@ -96,12 +100,12 @@ export class ServerProcesses {
     this.#starts.set(server, [...(this.#starts.get(server) ?? []), running]);
     this.#running.set(server, running);
     const deadline = performance.now() + startMs;
-    while ((await this.#get(server, "/status/").catch(() => null)) === null) {
+    for (let polls = 0; (await this.#get(server, "/status/").catch(() => null)) === null; polls++) {
       const end = running.end();
       if (end !== null) this.fail(`${this.nameOf(server)} exited with ${end} during startup`, running.log());
       if (performance.now() > deadline)
         this.fail(`${this.nameOf(server)} did not respond within ${startMs} ms`, running.log());
-      await pause(POLL_INTERVAL_MS);
+      await pauseBeforePoll(polls);
     }
   }
 
