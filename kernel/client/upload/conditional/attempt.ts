@@ -228,6 +228,7 @@ export function handleOutcomeResponse(change: Change, conn: ConnId, response: Re
   }
   const { outcome } = response;
   const isMade = condition.outcome?.kind === "made";
+  condition.hasVotingEnded = isMade && outcome.kind === "unguarded";
   if (outcome.kind !== "read")
     return isMade
       ? schedule(change, "query", NO_MAJORITY_DELAY_MS)

@@ -30,6 +30,8 @@ export type ConditionState = {
   isReserved: boolean;
   /** The servers that have a later version than the current signature. */
   readonly overtaken: Set<Address>;
+  /** True if the cluster stopped voting after the change was made, so that no query can name a later version. */
+  hasVotingEnded: boolean;
   /** The server to use for the next request if it can be reached, and until when we wait for its connection. */
   preferred: { readonly address: Address; readonly until: MonoMs } | null;
   /** When each server last reported that it cannot reach a majority. */
@@ -60,6 +62,7 @@ export function createConditionState(
     published: null,
     isReserved: false,
     overtaken: new Set(),
+    hasVotingEnded: false,
     preferred: null,
     isolatedAt: new Map(),
     waitMs: MAJORITY_WAIT_MS,

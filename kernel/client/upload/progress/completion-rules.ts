@@ -240,8 +240,11 @@ function decideOutcome(state: UploaderState, transfer: UploadTransfer, now: Now)
   const { outcome, unguarded } = condition;
   if (unguarded !== null || outcome?.kind === "made") {
     // Servers that have moved on to a later version send no receipt for ours.
+    const isOvertaken = condition.hasVotingEnded && condition.overtaken.size > 0;
     const isReplaced =
-      outcome?.kind === "made" && outcome.replacedBy !== null && signed?.canary === undefined;
+      outcome?.kind === "made" &&
+      (outcome.replacedBy !== null || isOvertaken) &&
+      signed?.canary === undefined;
     return state.config.confirm === null && (isReplaced || haveLiveServersReported(transfer))
       ? "received"
       : why;
