@@ -97,7 +97,8 @@ export default defineConfig(({ mode }) => ({
     testTimeout: 60_000,
     hookTimeout: 60_000,
     pool: "forks",
-    execArgv: [...BUNDLE_V8_FLAGS],
+    // The last flag wins. Tests are short, so a smaller young generation saves more page faults than it costs collections.
+    execArgv: [...BUNDLE_V8_FLAGS, "--max-semi-space-size=32"],
     isolate: false, // Each worker loads the kernel once, instead of once per file.
     maxWorkers: 3,
     sequence: { sequencer: SlowestFirst },
