@@ -45,7 +45,16 @@ const CONFLICTS: readonly (readonly [VerbTest, VerbTest])[] = [
 ];
 
 function hasConflict(actions: readonly Verb[]): boolean {
-  return CONFLICTS.some((pair) => pair.every((test) => actions.some(test)));
+  return CONFLICTS.some((pair) => pair.every((test) => actions.some(test))) || hasBlockedCanary(actions);
+}
+
+/** A canary rollout also waits for ever for a server to which a rival has appended another version. */
+function hasBlockedCanary(actions: readonly Verb[]): boolean {
+  const appends = actions.filter((verb) => verb.kind === "upload").filter(({ mode }) => mode === "append");
+  return appends.some(
+    (ours) =>
+      "canary" in ours && appends.some(({ path, content }) => path === ours.path && content !== ours.content),
+  );
 }
 
 function fitAction(verb: Verb, { cluster }: Script, { servers, earlier }: Scene): Verb | null {
