@@ -99,7 +99,7 @@ describe.each([
   const images: string[] = [];
 
   test("sync finds the default key, computes the same image ID as on Linux, and prints no warning", async () => {
-    const tree = writeFileTree(wine.path("work", mode), FILES);
+    const tree = writeFileTree(wine.path("site", mode), FILES);
     mkdirSync(join(tree, "empty"));
     const synced = await run(
       "sync",
@@ -107,7 +107,7 @@ describe.each([
       "--confirm",
       "all",
       "--replace",
-      `C:\\work\\${mode}:/site/current`,
+      `C:\\site\\${mode}:/site/current`,
     );
     images.push(imageOf(synced));
     expect(images[0]).toMatch(/^[0-9a-f]{64}$/);
@@ -119,14 +119,14 @@ describe.each([
   });
 
   test("get downloads an equal tree", async () => {
-    await run("get", "-d", "/site/current", "-o", `C:/work/${mode}-copy`);
-    execFileSync("diff", ["-r", wine.path("work", mode), wine.path("work", `${mode}-copy`)]);
+    await run("get", "-d", "/site/current", "-o", `C:/site/${mode}-copy`);
+    execFileSync("diff", ["-r", wine.path("site", mode), wine.path("site", `${mode}-copy`)]);
   });
 
   test("put-file and patch change files, and leave no temporary directory", async () => {
-    writeFileSync(wine.path("work", "nuevo ñ.txt"), "new");
+    writeFileSync(wine.path("site", "nuevo ñ.txt"), "new");
     const put = await run("put-file", "-d", "/site/current", "-s", "nuevo ñ.txt", "-f", "/año/put.txt");
-    const changes = ["--put", `C:/work/${mode}/año:/copia`, "--rename", "/index.html:/a:b.html"];
+    const changes = ["--put", `C:/site/${mode}/año:/copia`, "--rename", "/index.html:/a:b.html"];
     const patch = await run("patch", "--confirm", "all", "-d", "/site/current", ...changes);
     expect(read(deployed("current/año/put.txt"))).toBe("new");
     expect(read(deployed("current/copia/niño/größe.txt"))).toBe("ñ");
@@ -142,7 +142,7 @@ describe.each([
     expect((await run("ls", "-d", "/site/current")).stdout).toContain("größe.txt");
     expect((await run("cat", "-d", "/site/current", "-f", "/a:b.html")).stdout).toBe(FILES["index.html"]);
     await run("rollback", "--confirm", "all", "-d", "/site/current", "--to", images[0] ?? "");
-    execFileSync("diff", ["-r", wine.path("work", mode), deployed("current")]);
+    execFileSync("diff", ["-r", wine.path("site", mode), deployed("current")]);
     await run("audit", "-d", "/site/current", "--local", mode);
   });
 });
@@ -163,7 +163,7 @@ describe("the conventions of Windows", () => {
     expect(imageOf(await run("sync", "--json", "--dry-run", "--replace", "tools:/site/tools"))).toBe(image);
     await run("audit", "-d", "/site/tools", "--local", "tools");
 
-    writeFileTree(wine.path("work/tools"), { "bin/new": "#!/bin/sh\n", "bin/run": "#!/bin/sh\n# two\n" });
+    writeFileTree(wine.path("site/tools"), { "bin/new": "#!/bin/sh\n", "bin/run": "#!/bin/sh\n# two\n" });
     const { stderr } = await run("sync", "--replace", "tools:/site/tools");
     expect(stderr).toMatch(/warning: .*"\/bin\/new".*--executable/);
     const bits = () =>
@@ -203,17 +203,17 @@ describe("the conventions of Windows", () => {
     const tree = writeFileTree(rig().path(name), files ?? { file: "x" });
     if (files === null) symlinkSync("file", join(tree, "link"));
     await syncFromLinux(tree, `/site/${name}`);
-    mkdirSync(wine.path("work", name, "inner"), { recursive: true });
+    mkdirSync(wine.path("site", name, "inner"), { recursive: true });
     const { status, stderr } = await windows(["get", "-d", `/site/${name}`, "-o", `${name}\\inner\\copy`]);
     expect(stderr).toContain(message);
     expect(stderr).toContain("unsupported_name");
     expect(status).toBe(74);
-    expect(readdirSync(wine.path("work", name), { recursive: true })).toEqual(["inner"]);
+    expect(readdirSync(wine.path("site", name), { recursive: true })).toEqual(["inner"]);
   });
 
   test("put-file and patch refuse paths that their temporary directory cannot hold", async () => {
     await syncFromLinux(writeFileTree(rig().path("small"), { "a&b%PATH%.txt": "one\n" }), "/site/small");
-    writeFileSync(wine.path("work/local"), "x");
+    writeFileSync(wine.path("site/local"), "x");
     const put = await windows(["put-file", "-d", "/site/small", "-s", "local", "-f", "/..\\..\\escaped"]);
     expect([put.status, put.stderr]).toEqual([
       1,
@@ -225,8 +225,8 @@ describe("the conventions of Windows", () => {
   });
 
   test("edit runs a batch file as the editor, and put-file reads stdin", async () => {
-    writeFileSync(wine.path("work/my editor.cmd"), "@copy /y C:\\work\\local %1 >nul\r\n");
-    const environment = { EDITOR: "C:\\work\\my editor.cmd" };
+    writeFileSync(wine.path("site/my editor.cmd"), "@copy /y C:\\site\\local %1 >nul\r\n");
+    const environment = { EDITOR: "C:\\site\\my editor.cmd" };
     await windows(["put-file", "-d", "/site/small", "-s", "/dev/stdin", "-f", "/a&b ñ.txt"], {
       stdin: "piped",
     });
@@ -237,7 +237,7 @@ describe("the conventions of Windows", () => {
   });
 
   test("a drive letter is not mistaken for the source, and a path that Git Bash rewrote is explained", async () => {
-    expect((await windows(["sync", "--replace", "C:/work/tools"])).stderr).toContain(
+    expect((await windows(["sync", "--replace", "C:/site/tools"])).stderr).toContain(
       "the destination is missing",
     );
     const rewritten = ["ls", "-d", "C:/Program Files/Git/site/current"];
@@ -248,7 +248,7 @@ describe("the conventions of Windows", () => {
 
   test("caches block hashes in %LOCALAPPDATA%, and notices a later change", async () => {
     const files = Object.fromEntries(Array.from({ length: 300 }, (_, at) => [`file-${at}`, "one"]));
-    const tree = writeFileTree(wine.path("work/many"), files);
+    const tree = writeFileTree(wine.path("site/many"), files);
     const cache = wine.profile("AppData/Local/ciruela");
     await until(
       "the files are old enough to be cached",
@@ -264,10 +264,10 @@ describe("the conventions of Windows", () => {
   });
 
   test("prompts for a passphrase at the console without echo, and prints Unicode there", async () => {
-    const key = wine.path("work/locked");
+    const key = wine.path("site/locked");
     cpSync(rig().keyFile, key);
     execFileSync("ssh-keygen", ["-q", "-p", "-a", "1", "-N", "contraseña", "-f", key]);
-    writeFileTree(wine.path("work/größe"), { file: "locked" });
+    writeFileTree(wine.path("site/größe"), { file: "locked" });
     const child = wine.startAtConsole(argsOf(["sync", "-i", "locked", "--replace", "größe:/site/locked"]));
     let screen = "";
     child.stdout?.on("data", (bytes: Buffer) => (screen += bytes.toString()));
@@ -285,7 +285,7 @@ describe("the conventions of Windows", () => {
 
   test("signs through the agent at the named pipe of Windows OpenSSH", async () => {
     const { publicLine, file } = rig().key;
-    writeFileSync(wine.path("work/agent.pub"), publicLine);
+    writeFileSync(wine.path("site/agent.pub"), publicLine);
     const agent = await startAgentBehindPipe(wine, rig(), file);
     try {
       await run("sync", "-i", "agent.pub", "--replace", "größe:/site/agent");
@@ -296,7 +296,7 @@ describe("the conventions of Windows", () => {
   });
 
   test("init writes a project file whose exclusions and executable patterns apply in a subdirectory", async () => {
-    const project = writeFileTree(wine.path("work/project"), {
+    const project = writeFileTree(wine.path("site/project"), {
       ".ciruelaignore": "*.map\r\nout/site/cache/\r\n",
       "out/site/bin/run": "#!/bin/sh\n",
       "out/site/app.js": "console.log(1);\n".repeat(50_000),
@@ -326,16 +326,16 @@ describe("the conventions of Windows", () => {
 
   test("compresses text in an upload, and downloads it again", async () => {
     const text = Array.from({ length: 50_000 }, (_, at) => `console.log(${at});\n`).join("");
-    writeFileTree(wine.path("work/text"), { "app.js": text });
+    writeFileTree(wine.path("site/text"), { "app.js": text });
     const result = parseJsonResult(await run("sync", "--json", "--replace", "text:/site/text"));
     expect(result["sent_bytes"]).toBeLessThan(text.length / 2);
     await run("get", "-d", "/site/text", "-o", "text-copy");
-    expect(read(wine.path("work/text-copy/app.js"))).toBe(text);
+    expect(read(wine.path("site/text-copy/app.js"))).toBe(text);
   });
 
   test("reads trusted_keys from %APPDATA%", async () => {
     const other = rig().newKey("other");
-    writeFileSync(wine.path("work/other"), other.privateText);
+    writeFileSync(wine.path("site/other"), other.privateText);
     const preview = () =>
       windows(["patch", "--dry-run", "-i", "other", "-d", "/site/small", "--remove", "/a&b ñ.txt"]);
     expect((await preview()).stderr).toContain("trusted_keys");
