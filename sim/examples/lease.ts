@@ -12,7 +12,7 @@ import { utf8Decode, utf8Encode } from "../../kernel/core/base/text.ts";
 import { mark, type CustomProtocol } from "../runner/protocols/custom-protocol.ts";
 import type { Check } from "../runner/protocols/custom-invariants.ts";
 import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
-import { deedOf, type Line, type Script } from "../scenarios/script/script.ts";
+import { actionOfVerb, type Line, type Script } from "../scenarios/script/script.ts";
 import type { Start } from "../world/hosts/host-types.ts";
 
 const LEASE_MS = 3_000;
@@ -94,7 +94,7 @@ export const atEnd: Check<Server> = (servers) =>
 /** Removes the faults that this protocol does not tolerate: membership changes and corrupted datagrams. */
 export function suited(script: Script): Script {
   const isSuited = ({ verb }: Line): boolean => {
-    const action = deedOf(verb);
+    const action = actionOfVerb(verb);
     return (
       !["join", "leave", "peers"].includes(action.kind) &&
       !(action.kind === "link" && action.corrupt !== undefined)

@@ -16,7 +16,7 @@ import { removeTree } from "../../kernel/storage/io/remove-tree.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
 import { utf8Decode, utf8Encode } from "../../kernel/core/base/text.ts";
 import { contentOf, plantEntry } from "../world/disk/content/generated-trees.ts";
-import { deedOf, type Line, type Script } from "../scenarios/script/script.ts";
+import { actionOfVerb, type Line, type Script } from "../scenarios/script/script.ts";
 import type { ProtocolUnderTest, ClientSpec, NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import { readWhole } from "../world/disk/calls/whole-file.ts";
 
@@ -57,7 +57,7 @@ export const cast: ProtocolUnderTest = toyCast("none");
 export function suited(script: Script): Script {
   const images = new Set<string>();
   const isSuited = ({ verb }: Line): boolean => {
-    const action = deedOf(verb);
+    const action = actionOfVerb(verb);
     if (action.kind === "upload") {
       const image = `${action.path} ${action.content} ${action.files} ${action.bytes}`;
       if (images.has(image)) return false;

@@ -34,7 +34,7 @@ import { ProtocolApiError } from "./protocols/custom-invariants.ts";
 import { checkFinalScrub } from "./checks/final-scrub.ts";
 import type { RunOptions } from "./run-options.ts";
 import {
-  deedOf,
+  actionOfVerb,
   type Line,
   printLine,
   printVerb,
@@ -350,7 +350,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
   }
 
   function scheduleLine(line: Line): void {
-    const action = deedOf(line.verb);
+    const action = actionOfVerb(line.verb);
     const execute = (): void => {
       world.trace.note(printVerb(action), hostOf(action));
       if (!performAction(cluster, protocol, action)) ineffectiveLines.push(printLine(line));

@@ -16,7 +16,7 @@ import type { LoggedTraceEvent } from "../dispatch.ts";
 import type { LedgerVersion } from "../black-box/upload-ledger.ts";
 import type { Oracle, CheckedServer, Violation } from "../black-box/oracle.ts";
 import type { ClientSpec, NodeSpec } from "../../runner/protocols/protocol-interface.ts";
-import { deedOf, type Script, type Verb } from "../../scenarios/script/script.ts";
+import { actionOfVerb, type Script, type Verb } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { World } from "../../world/hosts/world.ts";
 
@@ -90,7 +90,7 @@ export const FALSE_MESSAGE_CAUSES: readonly FaultCause[] = ["betray", "flip"];
 
 export function indexFaultCauses({ lines }: Script): HasFault {
   const hosts = new Map<FaultCause, Set<string>>();
-  for (const action of lines.map(({ verb }) => deedOf(verb))) {
+  for (const action of lines.map(({ verb }) => actionOfVerb(verb))) {
     const host = "host" in action ? action.host : "*";
     for (const cause of [action.kind, ...specialCausesOf(action)])
       hosts.set(cause, (hosts.get(cause) ?? new Set()).add(host));
@@ -113,7 +113,7 @@ function specialCausesOf(action: Verb): readonly FaultCause[] {
 
 /** Returns true if the script uses only these verbs. */
 export function usesOnlyVerbs({ lines }: Script, kinds: readonly Verb["kind"][]): boolean {
-  return lines.every(({ verb }) => kinds.includes(deedOf(verb).kind));
+  return lines.every(({ verb }) => kinds.includes(actionOfVerb(verb).kind));
 }
 
 /** Returns a path's committed image with its timestamp, and its pending image. A custom protocol has neither. */

@@ -7,7 +7,7 @@ import { hasNonUtf8Name } from "../../world/disk/content/generated-trees.ts";
 import { Violation } from "../black-box/oracle.ts";
 import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
-import { deedOf } from "../../scenarios/script/script.ts";
+import { actionOfVerb } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import {
@@ -87,7 +87,7 @@ const SILENT_PEER_CAUSES: readonly FaultCause[] = [
  * reports but never replaces.
  */
 export function hasForgottenTrees({ cluster, lines }: InspectedCluster["script"]): boolean {
-  const actions = lines.map(({ verb }) => deedOf(verb));
+  const actions = lines.map(({ verb }) => actionOfVerb(verb));
   return cluster.append && actions.some((verb) => verb.kind === "crash" && verb.only === "indexes");
 }
 
@@ -97,7 +97,7 @@ function problemRulesOf(cluster: InspectedCluster, has: HasFault): Readonly<Reco
   const isBenign = usesOnlyVerbs(script, [...BENIGN_VERBS, "join", "secure"]);
   const hasDisruptiveFaults = (): boolean => !usesOnlyVerbs(script, BENIGN_VERBS);
   const hasNonUtf8Names = script.lines.some(({ verb }) => {
-    const action = deedOf(verb);
+    const action = actionOfVerb(verb);
     return action.kind === "upload" && hasNonUtf8Name(action.content);
   });
   const causedBy =

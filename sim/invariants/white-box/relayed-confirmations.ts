@@ -4,7 +4,7 @@
  */
 import { Violation } from "../black-box/oracle.ts";
 import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
-import { deedOf } from "../../scenarios/script/script.ts";
+import { actionOfVerb } from "../../scenarios/script/script.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import type { InspectedCluster, WhiteBoxChecker } from "./checker.ts";
 
@@ -17,7 +17,7 @@ const SUPPORTED_VERBS: readonly string[] = ["upload", "read", "cut", "secure", "
 
 export function createRelayedConfirmChecker(cluster: InspectedCluster): WhiteBoxChecker {
   const { script, world, nodes, clients } = cluster;
-  if (!script.lines.every(({ verb }) => SUPPORTED_VERBS.includes(deedOf(verb).kind))) return {};
+  if (!script.lines.every(({ verb }) => SUPPORTED_VERBS.includes(actionOfVerb(verb).kind))) return {};
   const confirmableSince = new Map<string, number>();
 
   function areConnected(a: string, b: string): boolean {

@@ -4,7 +4,7 @@ import { historiesOf } from "../../invariants/model/history.ts";
 import { catalogImagesAt, problemsAt } from "../../invariants/white-box/checker.ts";
 import type { RetainedVersionRow } from "../../invariants/black-box/retention/version-history.ts";
 import { type Oracle, type CheckedServer, Violation } from "../../invariants/black-box/oracle.ts";
-import { deedOf, type Script } from "../../scenarios/script/script.ts";
+import { actionOfVerb, type Script } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { World } from "../../world/hosts/world.ts";
 import type { ClientSpec, NodeSpec } from "../protocols/protocol-interface.ts";
@@ -47,7 +47,7 @@ export function recordHistoryAtExit(cluster: Cluster, host: Host): void {
 export function checkVersionHistories(cluster: Cluster, checkedServers: readonly CheckedServer[]): void {
   const { oracle, script, world } = cluster;
   // A server that runs out of disk space deletes retained versions.
-  const limitsDiskSpace = script.lines.some(({ verb }) => deedOf(verb).kind === "space");
+  const limitsDiskSpace = script.lines.some(({ verb }) => actionOfVerb(verb).kind === "space");
   for (const server of checkedServers) {
     const host = world.host(server.host);
     if (host === undefined || host.state() !== "running") continue;

@@ -5,7 +5,7 @@
 import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import { hasNonUtf8Name } from "../../world/disk/content/generated-trees.ts";
 import { roundsToConverge } from "../../invariants/black-box/oracle.ts";
-import { deedOf, type Line, type Verb } from "../../scenarios/script/script.ts";
+import { actionOfVerb, type Line, type Verb } from "../../scenarios/script/script.ts";
 import { hasForgottenTrees } from "../../invariants/white-box/problem-causes.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import type { SimulatedCluster } from "../cluster/cluster.ts";
@@ -39,7 +39,7 @@ const RESCAN_MIN_MICROS = 9 * SECOND; // minimum delay before a server rescans a
 export function allowancesOf(cluster: SimulatedCluster): ConvergenceAllowances {
   const { script, world, nodes, clients } = cluster;
   const { gossipIntervalMs, requestMs } = { ...DEFAULT_LIMITS, ...script.cluster.limits };
-  const actions = script.lines.map(({ verb }) => deedOf(verb));
+  const actions = script.lines.map(({ verb }) => actionOfVerb(verb));
   const has = (...kinds: readonly Verb["kind"][]): boolean =>
     actions.some(({ kind }) => kinds.includes(kind));
   /** True if the script changes a server's configuration or keys, so it may accept different images than its peers. */
@@ -135,7 +135,7 @@ export function allowancesOf(cluster: SimulatedCluster): ConvergenceAllowances {
   }
 
   function isBlockingDiskFault({ verb }: Line): boolean {
-    const action = deedOf(verb);
+    const action = actionOfVerb(verb);
     return action.kind === "fail" && BLOCKING_ERROR_CODES.includes(action.code);
   }
 
@@ -221,7 +221,7 @@ export function allowancesOf(cluster: SimulatedCluster): ConvergenceAllowances {
    */
   function isSignedAgain(): boolean {
     const all = script.lines.flatMap(({ at, verb }) => {
-      const action = deedOf(verb);
+      const action = actionOfVerb(verb);
       return action.kind === "upload" ? [{ ...action, signed: at + action.skew }] : [];
     });
     return all.some((a) =>

@@ -1,5 +1,5 @@
 /** Recognises scripts without server or network faults, to which stricter checks apply. */
-import { deedOf, type Script } from "../../scenarios/script/script.ts";
+import { actionOfVerb, type Script } from "../../scenarios/script/script.ts";
 
 const NON_FAULT_VERBS = ["upload", "read", "look", "record", "disable", "run"];
 
@@ -10,7 +10,7 @@ const NON_FAULT_VERBS = ["upload", "read", "look", "record", "disable", "run"];
 export function hasOnlyClientFaults({ cluster, lines }: Script): boolean {
   if (cluster.limits?.downloadIndexBytesMax !== undefined || cluster.clean !== undefined) return false;
   return lines.every(({ verb }) => {
-    const action = deedOf(verb);
+    const action = actionOfVerb(verb);
     const isClientFault = (action.kind === "crash" || action.kind === "rate") && action.host.startsWith("c");
     return isClientFault || NON_FAULT_VERBS.includes(action.kind);
   });

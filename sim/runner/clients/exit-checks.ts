@@ -6,7 +6,7 @@ import { hasOnlyClientFaults } from "../checks/fault-free-scripts.ts";
 import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
 import { isOlderVersion, type LedgerVersion } from "../../invariants/black-box/upload-ledger.ts";
 import { Violation } from "../../invariants/black-box/oracle.ts";
-import { deedOf, type Script } from "../../scenarios/script/script.ts";
+import { actionOfVerb, type Script } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import type { World } from "../../world/hosts/world.ts";
@@ -136,7 +136,7 @@ function isSuperseded(
 /** Returns the longest round-trip delay that the script configures. */
 function longestDelay({ lines }: Script): number {
   return lines.reduce((longest, { verb }) => {
-    const action = deedOf(verb);
+    const action = actionOfVerb(verb);
     if (action.kind !== "link") return longest;
     return Math.max(longest, 2 * ((action.delay?.max ?? 0) + (action.long ?? 0)));
   }, 0);

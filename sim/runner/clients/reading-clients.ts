@@ -20,7 +20,7 @@ import { IMAGE_CONTENT_ERRORS } from "../../invariants/black-box/clients/read-re
 import { checkReportedMtimes } from "../../invariants/black-box/clients/reported-mtimes.ts";
 import { relativeDiskPath, treeAt } from "../../invariants/black-box/storage/published-trees.ts";
 import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
-import { deedOf, type ReadVerb, type Script } from "../../scenarios/script/script.ts";
+import { actionOfVerb, type ReadVerb, type Script } from "../../scenarios/script/script.ts";
 import { serversBehindRelay } from "./relayed-servers.ts";
 import { COPY_DIRECTORY } from "./reader-process.ts";
 import type {
@@ -277,7 +277,7 @@ export function createReadingClients(): ReadingClients {
     const tree = sender === undefined ? undefined : client.trees.get(sender);
     const isSame = tree !== undefined && sender !== undefined && treeOf(cluster, sender, verb) === tree;
     const wasClockStepped = cluster.script.lines.some((line) => {
-      const action = deedOf(line.verb);
+      const action = actionOfVerb(line.verb);
       return action.kind === "clock" && action.host === sender;
     });
     if (times !== null && isSame && tree !== null && !isDamaged)

@@ -4,7 +4,7 @@
  */
 import { isJsonObject, parseJsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { NetworkEndpoint } from "../../world/network/network.ts";
-import { deedOf, type ReadVerb, type Script } from "../../scenarios/script/script.ts";
+import { actionOfVerb, type ReadVerb, type Script } from "../../scenarios/script/script.ts";
 import type { CheckedServer } from "../../invariants/black-box/oracle.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import type { World } from "../../world/hosts/world.ts";
@@ -55,7 +55,7 @@ export function serversBehindRelay(
     world.network.reaches(a, b, traffic) && world.network.reaches(b, a, traffic);
   const [relay, second] = servers.filter((each) => areConnected(client, each, "connections"));
   if (relay === undefined || second !== undefined || !verb.from.includes(relay.name)) return [];
-  if (script.lines.some((line) => UNPREDICTABLE_VERBS.includes(deedOf(line.verb).kind))) return [];
+  if (script.lines.some((line) => UNPREDICTABLE_VERBS.includes(actionOfVerb(line.verb).kind))) return [];
   const isUsable = ({ name, state }: NetworkEndpoint): boolean =>
     state === "up" && checkedServers.get(name)?.isLegacy === false;
   if (!isUsable(relay) || !areConnected(client, relay, "large")) return [];

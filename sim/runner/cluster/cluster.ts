@@ -28,7 +28,7 @@ import { checkFailedRollback, checkSupersededClientsExit } from "../clients/exit
 import { createCustomInvariantChecker, type CustomInvariantChecker } from "../protocols/custom-invariants.ts";
 import { createReadingClients, type ReadingClients } from "../clients/reading-clients.ts";
 import type { RunOptions } from "../run-options.ts";
-import { type ChangeVerb, deedOf, type Script } from "../../scenarios/script/script.ts";
+import { type ChangeVerb, actionOfVerb, type Script } from "../../scenarios/script/script.ts";
 import { initialSecureActions } from "./security-config.ts";
 import type {
   ProtocolUnderTest,
@@ -161,7 +161,7 @@ export function createCluster(
       const now = nodes.get(host)?.peers ?? [];
       const isLegacy = ({ name }: { readonly name: string }): boolean => nodes.get(name)?.isOld === true;
       const isAlways = [now, peerFiles.get(host) ?? now].every((peers) => peers.some(isLegacy));
-      return isAlways && !script.lines.some(({ verb }) => deedOf(verb).kind === "peers");
+      return isAlways && !script.lines.some(({ verb }) => actionOfVerb(verb).kind === "peers");
     },
     runsSeveralClients: (host) => cluster.changes.names().includes(host),
     isFaultFree: hasOnlyClientFaults(script),

@@ -12,7 +12,7 @@ import {
   type CheckedServer,
   Violation,
 } from "../../invariants/black-box/oracle.ts";
-import { deedOf, type Script, type Verb } from "../../scenarios/script/script.ts";
+import { actionOfVerb, type Script, type Verb } from "../../scenarios/script/script.ts";
 import type { DeliveryTracker } from "../../experiments/performance/traffic.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { World } from "../../world/hosts/world.ts";
@@ -169,7 +169,7 @@ export function createLogObserver(
   ): { readonly hosts: readonly string[]; readonly count: number } {
     const hosts = [...nodes.keys()];
     if (typeof confirm === "number") return { hosts, count: confirm };
-    const hasStableMembership = !lines.some(({ verb }) => changesMembership(deedOf(verb), confirm));
+    const hasStableMembership = !lines.some(({ verb }) => changesMembership(actionOfVerb(verb), confirm));
     const count = confirm === "all" ? hosts.length : Math.floor(hosts.length / 2) + 1;
     return { hosts, count: hasStableMembership ? count : 1 };
   }

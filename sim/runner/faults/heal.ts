@@ -11,7 +11,7 @@ import { FAULT_FREE_LINK, type NetworkEndpoint, TRAFFIC_KINDS } from "../../worl
 import { healSecurity } from "./security-changes.ts";
 import { restoreFreeSpace } from "./operator-actions.ts";
 import { unmountVolumes } from "./volume-mounts.ts";
-import { deedOf } from "../../scenarios/script/script.ts";
+import { actionOfVerb } from "../../scenarios/script/script.ts";
 
 const CLOCK_ERROR_MS_MAX = 150_000; // the operator corrects a clock that is further off than this
 
@@ -86,9 +86,9 @@ function healPeerFiles(cluster: SimulatedCluster, shouldHeal: (name: string) => 
     (name) => !nodes.get(name)?.peers.some((peer) => members.includes(peer.name)),
   );
   const differing =
-    script.lines.some(({ verb }) => ["config", "reload", "keys"].includes(deedOf(verb).kind)) ||
+    script.lines.some(({ verb }) => ["config", "reload", "keys"].includes(actionOfVerb(verb).kind)) ||
     script.cluster.core !== undefined;
-  const hasForeign = script.lines.some(({ verb }) => deedOf(verb).kind === "put");
+  const hasForeign = script.lines.some(({ verb }) => actionOfVerb(verb).kind === "put");
   const conflicts = script.cluster.append && (hasConflictingUploads(cluster) || hasForeign);
   if (
     cluster.hostile.size > 0 ||

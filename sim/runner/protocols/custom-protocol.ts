@@ -7,7 +7,7 @@ import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
 import { generateGenericFaults } from "../../scenarios/generators/faults/generic-faults.ts";
 import { isLikelyTypo } from "../../scenarios/script/typo-match.ts";
-import { DEFAULT_CLUSTER, deedOf, type Script } from "../../scenarios/script/script.ts";
+import { DEFAULT_CLUSTER, actionOfVerb, type Script } from "../../scenarios/script/script.ts";
 import type { Process, Start } from "../../world/hosts/host-types.ts";
 import { validatedRoutine } from "./custom-storage.ts";
 import { filterForProtocol } from "./script-filter.ts";
@@ -109,7 +109,8 @@ export function playedOf(file: Exports): LoadedProtocol {
       const withUploads = hasUploads
         ? applyUserFilter(filterForProtocol(script, baseProtocol, capabilities))
         : null;
-      if (withUploads?.lines.some(({ verb }) => deedOf(verb).kind === "upload") === true) return withUploads;
+      if (withUploads?.lines.some(({ verb }) => actionOfVerb(verb).kind === "upload") === true)
+        return withUploads;
       const lines = [...script.lines, ...generateGenericFaults(script)];
       return applyUserFilter(
         filterForProtocol({ ...script, lines }, baseProtocol, { ...capabilities, uploads: false }),

@@ -4,7 +4,7 @@
  */
 import {
   type ScriptAction,
-  deedOf,
+  actionOfVerb,
   type Line,
   printVerb,
   type Script,
@@ -66,7 +66,7 @@ export function filterForProtocol(
     ...(protocol.reader === undefined ? [] : (["read"] as const)),
   ];
   const isSupported = ({ verb }: Line): boolean =>
-    kinds.includes(deedOf(verb).kind) &&
+    kinds.includes(actionOfVerb(verb).kind) &&
     !(capabilities.uploads ? OTHER_DIRECTORY_PATH : CLIENT_NAME).test(printVerb(verb));
   // Without uploads, a server never enters Ciruela's phases, so schedule the fault at a fixed time instead.
   const withFixedTime = ({ at, verb }: Line): Line =>

@@ -6,7 +6,7 @@
 import { HOOK_EVENTS } from "../../../kernel/core/model/hook-events.ts";
 import {
   type ClusterSettings,
-  deedOf,
+  actionOfVerb,
   type Line,
   type Script,
   type UploadVerb,
@@ -21,7 +21,7 @@ export function isMeaningfulCluster({ hooks }: ClusterSettings): boolean {
 
 /** Adapts a line to the script that it is appended to. Returns null if the line must be discarded. */
 export function fitToFaultModel({ at, verb }: Line, script: Script, scene: Scene): Line | null {
-  const action = fitAction(deedOf(verb), script, scene);
+  const action = fitAction(actionOfVerb(verb), script, scene);
   if (action === null || hasConflict([...scene.earlier, action])) return null;
   if (verb.kind !== "when") return { at: action.kind === "config" ? 0 : at, verb: action };
   // A trigger fires at an unknown time, so later lines could not know which servers exist.

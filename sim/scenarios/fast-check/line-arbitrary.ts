@@ -12,7 +12,7 @@ import { OVERRIDE_VALUES } from "../generators/features/limit-overrides.ts";
 import { ACTIONS, CLUSTER_GRAMMAR, type Verb, VERBS } from "../script/script.ts";
 import type { Syntax, Terminal } from "../script/syntax.ts";
 
-/** What a line may refer to. `earlier` holds the actions of the preceding lines. */
+/** The servers and paths that a line may refer to. `earlier` holds the actions of the preceding lines. */
 export type Scene = {
   readonly servers: readonly string[];
   readonly paths: readonly string[];

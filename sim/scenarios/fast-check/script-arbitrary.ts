@@ -10,7 +10,14 @@ import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { parseVerbText } from "../generators/generator-context.ts";
 import { withContentVariant } from "../generators/variations.ts";
 import { FIRST_UPLOAD_MICROS } from "../generators/workload/uploads.ts";
-import { CLUSTER_GRAMMAR, deedOf, type Line, printScript, type Script, VERBS } from "../script/script.ts";
+import {
+  CLUSTER_GRAMMAR,
+  actionOfVerb,
+  type Line,
+  printScript,
+  type Script,
+  VERBS,
+} from "../script/script.ts";
 import { ScriptSyntaxError, WordCursor } from "../script/word-parsers.ts";
 import { fitToFaultModel, isMeaningfulCluster } from "./fault-model.ts";
 import {
@@ -91,7 +98,7 @@ function sceneAfter({ cluster: { nodes, levels }, lines }: Script): Scene {
     if (verb.kind === "join") servers.add(verb.host);
     if (verb.kind === "leave") servers.delete(verb.host);
   }
-  const earlier = lines.map(({ verb }) => deedOf(verb));
+  const earlier = lines.map(({ verb }) => actionOfVerb(verb));
   // Repeat the paths of earlier uploads, so that most lines concern an image that exists.
   const used = earlier.flatMap((verb) => (verb.kind === "upload" ? [verb.path, verb.path] : []));
   const fresh = ["a", "b"].map((name) => `/site${"/x".repeat(levels - 1)}/${name}`);

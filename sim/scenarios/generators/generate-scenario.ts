@@ -10,7 +10,7 @@ import { randomBelow, chance, keyedPrng, type Prng } from "../../../kernel/core/
 import type { CrashModel } from "../../world/disk/disk.ts";
 import {
   type ClusterSettings,
-  deedOf,
+  actionOfVerb,
   BYZANTINE_BEHAVIOURS,
   type Line,
   type Script,
@@ -219,12 +219,12 @@ function generateGeneralScript(seed: number, nodeCount: number | null): Script {
   const hasManyDirectories = chance(draw("beside"), 1, MANY_DIRECTORIES_ONE_IN);
   // If a client may read only one base directory, add other directories to check that they stay hidden from it.
   const hasRestrictedReader = lines.some(({ verb }) => verb.kind === "read" && verb.key === "second");
-  const hasCorruption = lines.some(({ verb }) => ["rot", "edit"].includes(deedOf(verb).kind));
+  const hasCorruption = lines.some(({ verb }) => ["rot", "edit"].includes(actionOfVerb(verb).kind));
   // If the script corrupts files, usually scrub often enough to find the damage within seconds.
   const scrubLimits = hasCorruption && chance(draw("reading"), 2, 3) ? FREQUENT_SCRUB_LIMITS : {};
   // If the script reloads the configuration, usually make index garbage collection frequent, so that unused indexes are
   // deleted within the run.
-  const isReloaded = lines.some(({ verb }) => deedOf(verb).kind === "reload");
+  const isReloaded = lines.some(({ verb }) => actionOfVerb(verb).kind === "reload");
   const gcLimits = isReloaded && chance(draw("collecting"), 2, 3) ? FREQUENT_GC_LIMITS : {};
   const limits = { ...randomLimits, ...scrubLimits, ...gcLimits };
   const sorted = lines.toSorted((a, b) => a.at - b.at);

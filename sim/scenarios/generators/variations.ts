@@ -8,7 +8,7 @@ import { chance, keyedPrng, type Prng, randomBelow } from "../../../kernel/core/
 import { byHookEvent } from "../../../kernel/core/model/hook-events.ts";
 import { STAMP_QUALITIES } from "../../world/disk/calls/batch-calls.ts";
 import { CONTENT_VARIANTS } from "../../world/disk/content/generated-trees.ts";
-import { CACHE_FAULTS, deedOf, type Script, type UploadVerb } from "../script/script.ts";
+import { CACHE_FAULTS, actionOfVerb, type Script, type UploadVerb } from "../script/script.ts";
 import { randomLimitOverrides } from "./features/limit-overrides.ts";
 import { addMixedFeatures } from "./features/mixed-versions.ts";
 import { pickOne } from "./generator-context.ts";
@@ -25,7 +25,7 @@ function drawFor({ seed }: Script, ...identity: readonly string[]): Prng {
 
 function mapUploads(script: Script, change: (verb: UploadVerb, nth: number) => UploadVerb): Script {
   const lines = script.lines.map(({ at, verb }, nth) => {
-    const action = deedOf(verb);
+    const action = actionOfVerb(verb);
     if (action.kind !== "upload") return { at, verb };
     return { at, verb: verb.kind === "when" ? { ...verb, deed: change(action, nth) } : change(action, nth) };
   });
@@ -78,7 +78,9 @@ export function withVariedServers(script: Script): Script {
   const limits = { ...overrides, ...script.cluster.limits };
   const lines = [...script.lines];
   // A client refuses a canary rollout or a guarded change unless the servers support it.
-  const needsFeatures = lines.some(({ verb }) => "canary" in deedOf(verb) || deedOf(verb).kind === "change");
+  const needsFeatures = lines.some(
+    ({ verb }) => "canary" in actionOfVerb(verb) || actionOfVerb(verb).kind === "change",
+  );
   if (!needsFeatures && chance(draw("mixed"), 1, TEMPLATE_FEATURES_ONE_IN)) {
     const servers = Array.from({ length: script.cluster.nodes }, (_, at) => `n${at + 1}`);
     const add = (at: number, verb: Script["lines"][number]["verb"]): void => void lines.unshift({ at, verb });

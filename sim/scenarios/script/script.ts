@@ -625,7 +625,7 @@ export const CLUSTER_GRAMMAR = defineGrammar(
 export const DEFAULT_CLUSTER: ClusterSettings = { nodes: 3, levels: 1, append: false, disk: "weak" };
 
 /** Returns the action of a line: the triggered action for `when`, and otherwise the verb itself. */
-export function deedOf(verb: Verb): Exclude<Verb, WhenVerb> {
+export function actionOfVerb(verb: Verb): Exclude<Verb, WhenVerb> {
   return verb.kind === "when" ? verb.deed : verb;
 }
 

@@ -1,6 +1,6 @@
 /** Turns the last ordinary upload of some scenarios into a canary rollout. */
 import { chance, type Prng, shuffle } from "../../../../kernel/core/base/prng.ts";
-import { deedOf, type Line, type UploadVerb } from "../../script/script.ts";
+import { actionOfVerb, type Line, type UploadVerb } from "../../script/script.ts";
 
 const CANARY_ONE_IN = 2; // One in this many eligible scenarios gets a canary rollout.
 /**
@@ -41,7 +41,7 @@ export function withCanary(
   servers: readonly string[],
 ): readonly Line[] {
   const isEligible = lines.every(({ verb }) => {
-    const action = deedOf(verb);
+    const action = actionOfVerb(verb);
     if (action.kind === "crash")
       return ["weak", "ordered", "kept"].includes(action.disk) && action.only === undefined;
     if (action.kind === "start") return action.machine === null;

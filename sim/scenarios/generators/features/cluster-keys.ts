@@ -5,7 +5,7 @@
  * The simulated operator reconfigures one server at a time, may stop halfway, and may start a step before the previous
  * one is complete.
  */
-import { deedOf, type Line } from "../../script/script.ts";
+import { actionOfVerb, type Line } from "../../script/script.ts";
 import { MILLISECOND, SECOND } from "../../../world/hosts/timeline.ts";
 import { type GeneratorContext, generatorFor, type ScenarioContext, yesNo } from "../generator-context.ts";
 
@@ -58,7 +58,7 @@ export function addSecurity(original: ScenarioContext, lines: readonly Line[]): 
   if (!chance(2, 3)) return;
   const [host, at] = [pick(servers), randomTime()];
   add(at, `deceive ${host} for=${3 + below(12)}s`);
-  if (!chance(1, 2) || lines.some(({ verb }) => deedOf(verb).kind === "leave")) return;
+  if (!chance(1, 2) || lines.some(({ verb }) => actionOfVerb(verb).kind === "leave")) return;
   // Restart the server, so that datagrams recorded before the restart are replayed after it.
   add(at + ms(2_000, 2_000), `restart ${host}`);
 }

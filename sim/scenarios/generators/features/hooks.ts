@@ -3,7 +3,7 @@
  */
 import { chance as drawn } from "../../../../kernel/core/base/prng.ts";
 import type { HookRules } from "../../script/hook-rules.ts";
-import { deedOf, type Line } from "../../script/script.ts";
+import { actionOfVerb, type Line } from "../../script/script.ts";
 import { SECOND } from "../../../world/hosts/timeline.ts";
 import { type GeneratorContext, generatorFor, type ScenarioContext } from "../generator-context.ts";
 
@@ -20,7 +20,7 @@ export function addHooks(scenario: ScenarioContext, lines: readonly Line[]): Hoo
   const contents = [
     ...new Set(
       lines.flatMap(({ verb }) => {
-        const action = deedOf(verb);
+        const action = actionOfVerb(verb);
         return action.kind === "upload" ? [action.content] : [];
       }),
     ),

@@ -5,7 +5,7 @@ import { FIELD_HOSTS, FIELD_RANGES } from "../../../../sim/scenarios/fast-check/
 import { arbitraryScript } from "../../../../sim/scenarios/fast-check/script-arbitrary.ts";
 import { scriptOfSeed, toFastCheckSeed } from "../../../../sim/scenarios/fast-check/seed-range.ts";
 import { generateScript } from "../../../../sim/scenarios/generators/generate-scenario.ts";
-import { CLUSTER_GRAMMAR, deedOf, printVerb, VERBS } from "../../../../sim/scenarios/script/script.ts";
+import { CLUSTER_GRAMMAR, actionOfVerb, printVerb, VERBS } from "../../../../sim/scenarios/script/script.ts";
 import type { Syntax } from "../../../../sim/scenarios/script/syntax.ts";
 
 const GRAMMARS = Object.entries({ ...VERBS, cluster: CLUSTER_GRAMMAR });
@@ -54,7 +54,7 @@ test("every script uploads, and its lines name only servers that exist by then",
       if (verb.kind === "join" && verb.host === `n${count + 1}`) count += 1;
       return [...printVerb(verb).matchAll(/\bn(\d+)/g)].some(([, number]) => Number(number) > count);
     });
-    return timed.some(({ verb }) => deedOf(verb).kind === "upload")
+    return timed.some(({ verb }) => actionOfVerb(verb).kind === "upload")
       ? unknown.map(({ verb }) => printVerb(verb))
       : ["no upload"];
   });

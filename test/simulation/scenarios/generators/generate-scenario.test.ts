@@ -7,7 +7,7 @@ import {
 } from "../../../../sim/scenarios/generators/faults/targeted-faults.ts";
 import { generateScript } from "../../../../sim/scenarios/generators/generate-scenario.ts";
 import { contentBlocks, contentOf } from "../../../../sim/world/disk/content/generated-trees.ts";
-import { deedOf, type UploadVerb } from "../../../../sim/scenarios/script/script.ts";
+import { actionOfVerb, type UploadVerb } from "../../../../sim/scenarios/script/script.ts";
 
 test("a few hundred generated scenarios target every combination of fault and server phase, even with only one shard's seeds", () => {
   const targetsOf = (seeds: readonly number[]): ReadonlySet<string> =>
@@ -39,7 +39,9 @@ test("scenarios with auto-clean target faults in the removal and garbage collect
 test("generated scenarios inject no fault during the first second", () => {
   const harmless = ["rate", "config", "disable", "secure"];
   for (let seed = 0; seed < 300; seed++) {
-    const faults = generateScript(seed).lines.filter(({ verb }) => !harmless.includes(deedOf(verb).kind));
+    const faults = generateScript(seed).lines.filter(
+      ({ verb }) => !harmless.includes(actionOfVerb(verb).kind),
+    );
     expect(Math.min(...faults.map(({ at }) => at)), String(seed)).toBeGreaterThanOrEqual(1_000_000);
   }
 });

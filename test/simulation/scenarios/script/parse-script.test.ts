@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { arbitraryScript } from "../../../../sim/scenarios/fast-check/script-arbitrary.ts";
 import { generateScript } from "../../../../sim/scenarios/generators/generate-scenario.ts";
 import { parseScript } from "../../../../sim/scenarios/script/parse-script.ts";
-import { deedOf, printScript } from "../../../../sim/scenarios/script/script.ts";
+import { actionOfVerb, printScript } from "../../../../sim/scenarios/script/script.ts";
 
 const EXAMPLE = `seed 42
 cluster 3 levels=1 append=no disk=weak
@@ -186,7 +186,7 @@ test("generateScript is deterministic for each seed, and uses every script comma
   expect(generateScript(5)).not.toEqual(generateScript(6));
   const kinds = new Set<string>();
   for (let seed = 0; seed < 200; seed++)
-    for (const { verb } of generateScript(seed).lines) kinds.add(verb.kind).add(deedOf(verb).kind);
+    for (const { verb } of generateScript(seed).lines) kinds.add(verb.kind).add(actionOfVerb(verb).kind);
   const all =
     "betray change clock config crash cut deceive disable edit fail flap freeze halve hang heal join keep keys leave link litter look lose mount names pause peers put rate read";
   expect([...kinds].toSorted((a, b) => (a < b ? -1 : 1))).toEqual([
