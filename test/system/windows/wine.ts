@@ -12,7 +12,7 @@ export const WINDOWS_SERVER = String.raw`C:\package\dist\adapters\daemon\main.js
 
 export type WineOptions = {
   readonly environment?: Environment;
-  readonly stdin?: string /** The working directory, below `C:\work`. */;
+  readonly stdin?: string /** The working directory, below `C:\site`. */;
   readonly directory?: string;
 };
 
@@ -36,7 +36,7 @@ export class Wine {
     const pack = ["pack", "--silent", "--ignore-scripts", "--pack-destination", this.#prefix];
     const tarball = execFileSync("npm", pack, { encoding: "utf8" }).trim();
     execFileSync("tar", ["-xzf", join(this.#prefix, tarball), "-C", this.path()]);
-    mkdirSync(this.path("work"));
+    mkdirSync(this.path("site"));
   }
 
   /** Returns the Linux path of a file on drive C. */
@@ -49,7 +49,7 @@ export class Wine {
     return this.path("users", userInfo().username, ...parts);
   }
 
-  /** Runs Node.js in `C:\work`. Its streams are files, because it cannot use a Unix pipe under Wine. */
+  /** Runs Node.js in `C:\site`. Its streams are files, because it cannot use a Unix pipe under Wine. */
   async node(args: readonly string[], options: WineOptions = {}): Promise<ProcessResult> {
     const { child, output } = this.start(args, options);
     const { status } = await collectOutput(child);
@@ -66,7 +66,7 @@ export class Wine {
     const env = { ...this.#environment, ...environment };
     // Without a controlling terminal, Wine attaches no console.
     const child = spawn("wine", [this.#node, ...args], {
-      cwd: this.path("work", directory),
+      cwd: this.path("site", directory),
       env,
       stdio,
       detached: true,
@@ -81,7 +81,7 @@ export class Wine {
     const line = ["wine", this.#node, ...args].map(quoteShellArgument).join(" ");
     // Turn off the echo of the pseudo-terminal itself, so that any echo comes from the console.
     return spawn("script", ["-qec", `stty -echo cols 200 rows 50; ${line}`, "/dev/null"], {
-      cwd: this.path("work"),
+      cwd: this.path("site"),
       env: { ...this.#environment, TERM: "xterm" },
     });
   }
