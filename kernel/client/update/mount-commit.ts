@@ -24,7 +24,7 @@ import {
   type ReplaceResult,
 } from "./replace.ts";
 import { SURVEY_TIMEOUT_MS } from "./unguarded-race.ts";
-import { notify, runTask, type UpdateRoutine } from "./routine.ts";
+import { notify, runTask, sleep, type UpdateRoutine } from "./routine.ts";
 
 /** An earlier commit of the same mount whose outcome is not known. */
 export type EarlierCommit = {
@@ -110,6 +110,10 @@ export type MountCommitResult<Failure> =
   | { readonly kind: "unreadable"; readonly failure: Failure }
   | { readonly kind: "failed"; readonly result: ReplaceResult };
 
+/** How often, and at what interval, a version that is older than the mounted one is read again. */
+const LAGGING_READS_MAX = 10;
+const LAGGING_READ_DELAY_MS = 500;
+
 export function* commitMountChanges<Sealed extends SealedTree, Failure>(
   { entryPoints, redo }: { readonly entryPoints: readonly string[]; readonly redo: number },
   changes: MountChanges<Sealed>,
@@ -133,7 +137,13 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
       entryPoints,
     };
     if (needsMerge) {
-      const current = yield* cluster.newest(aheadServers.length > 0 ? aheadServers : entryPoints);
+      let current = yield* cluster.newest(aheadServers.length > 0 ? aheadServers : entryPoints);
+      // Without voters, the response may come from a lagging server, and a merge with its version would revert the
+      // mounted one. If the version stays, the cluster has been restored from a backup.
+      for (let reads = 0; reads < LAGGING_READS_MAX && current.ok && predates(current, changes); reads++) {
+        if (reads > 0) yield* sleep(LAGGING_READ_DELAY_MS);
+        current = yield* cluster.newest(entryPoints);
+      }
       if (!current.ok) return { kind: "unreadable", failure: current.failure };
       const { index, origin } = current;
       after = origin.timestamp ?? 0;
@@ -147,7 +157,8 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
       for (const each of earlier)
         sent.push({
           tree: each.index,
-          wasCommitted: yield* wasApplied(index.image, mounted.image, each, cluster),
+          wasCommitted:
+            !predates(current, changes) && (yield* wasApplied(index.image, mounted.image, each, cluster)),
         });
       const merged = mergeTrees(mounted, changed.tree, index, sent);
       if (!merged.ok) return { kind: "conflict", paths: merged.conflicts };
@@ -180,6 +191,13 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
     yield* notify({ kind: "merging", winner: outcome.by });
     [needsMerge, aheadServers] = [true, []];
   }
+}
+
+function predates(
+  { index, origin }: BaseVersion,
+  { mounted, mountedAt }: Pick<MountChanges<SealedTree>, "mounted" | "mountedAt">,
+): boolean {
+  return index.image !== mounted.image && (origin.timestamp ?? mountedAt) < mountedAt;
 }
 
 /**
