@@ -27,6 +27,8 @@ type VoterHistory = {
   readonly stored: Map<string, number>;
   /** The versions that the server may grant out of order: it has granted them before, or inherited their grants. */
   readonly known: Set<string>;
+  /** The grants on its disk. They include those of its own rounds, which send no frame. */
+  readonly saved: Set<string>;
   /** Unanswered reservation requests by connection and request ID, and unfinished disk requests by operation. */
   readonly requests: Map<string, Reservation>;
   readonly saves: Map<number, readonly VoteRecord[]>;
@@ -42,11 +44,12 @@ export function createDurableVoteChecker(_: InspectedCluster, has: HasFault): Wh
       const frame = readFrame(event.bytes);
       const reservation =
         frame?.kind === "request" && frame.type === "Vote" ? reservationIn(frame.body) : null;
-      if (frame?.kind === "request" && reservation !== null)
-        voter.requests.set(`${event.conn} ${frame.id}`, reservation);
+      if (frame?.kind !== "request" || reservation === null) return;
+      voter.requests.set(`${event.conn} ${frame.id}`, reservation);
+      if (voter.saved.has(keyOf(reservation))) voter.known.add(keyOf(reservation));
     }
     if (event.kind !== "disk_done" || !event.result.ok) return;
-    for (const { path, reserved } of voter.saves.get(event.op) ?? []) voter.stored.set(path, reserved);
+    for (const record of voter.saves.get(event.op) ?? []) noteStored(voter, record);
     voter.saves.delete(event.op);
     const [key, { value }] = [voter.loads.get(event.op), event.result];
     if (key === undefined || value.kind !== "votes") return;
@@ -55,7 +58,7 @@ export function createDurableVoteChecker(_: InspectedCluster, has: HasFault): Wh
       throw new Violation("vote_forgotten", `${host} lost its seat, although its database is intact`);
     voter.tokens.set(key, value.state.token);
     if (!isSameDatabase) voter.granted.clear();
-    for (const { path, reserved } of value.records) voter.stored.set(path, reserved);
+    for (const record of value.records) noteStored(voter, record);
     for (const [path, timestamp] of voter.granted)
       if (
         path.startsWith(`/${key}/`) &&
@@ -100,6 +103,7 @@ export function createDurableVoteChecker(_: InspectedCluster, has: HasFault): Wh
         granted,
         known,
         stored: new Map(),
+        saved: new Set(),
         requests: new Map(),
         saves: new Map(),
         loads: new Map(),
@@ -118,6 +122,11 @@ export function createDurableVoteChecker(_: InspectedCluster, has: HasFault): Wh
       for (const effect of effects) onEffect(name, voter, effect);
     },
   };
+}
+
+function noteStored(voter: VoterHistory, { path, reserved, grants }: VoteRecord): void {
+  voter.stored.set(path, reserved);
+  for (const { version } of grants) voter.saved.add(keyOf({ path, ...version }));
 }
 
 function keyOf({ path, timestamp, image }: Reservation): string {
