@@ -41,6 +41,7 @@ import {
   type Script,
   type Verb,
 } from "../scenarios/script/script.ts";
+import { withConstants } from "../scenarios/script/kernel-constants.ts";
 import type { ProtocolUnderTest } from "./protocols/protocol-interface.ts";
 import type { CoverageCounts } from "./faults/fault-coverage.ts";
 import { MILLISECOND, SECOND } from "../world/hosts/timeline.ts";
@@ -98,7 +99,8 @@ const RESOLUTION_GRACE_MICROS = 12 * SECOND; // grace period for logging a probl
 const QUIESCENCE_MICROS = 5 * SECOND; // duration of the quiescence check
 
 export function runScript(script: Script, protocol: ProtocolUnderTest, options: RunOptions = {}): RunOutcome {
-  return withDeterminismGuard(() => runDeterministically(script, protocol, options));
+  const run = (): RunOutcome => runDeterministically(script, protocol, options);
+  return withConstants(script.cluster.constants, () => withDeterminismGuard(run));
 }
 
 function runDeterministically(script: Script, protocol: ProtocolUnderTest, options: RunOptions): RunOutcome {

@@ -11,4 +11,5 @@ const REGISTERED = Symbol.for("tsx is registered");
 if (!(REGISTERED in globalThis)) {
   Object.assign(globalThis, { [REGISTERED]: register() });
   registerHooks("./drop-name-helper.mjs", import.meta.url);
+  registerHooks("./instrument-constants.mjs", import.meta.url);
 }

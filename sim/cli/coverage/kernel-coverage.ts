@@ -3,6 +3,7 @@
  * lines.
  */
 import { SourceMap } from "node:module";
+import { CONSTANT_REGISTRY } from "../../scenarios/script/kernel-constants.ts";
 import type { WorkerCoverage } from "./worker-protocol.ts";
 
 /** A function, identified by the file and line at which it starts. */
@@ -128,6 +129,7 @@ function createSourceLocator(text: string, map: string): (at: number, name: stri
     if (!("originalSource" in entry) || !entry.originalSource.startsWith(KERNEL_PREFIX)) return null;
     const { originalSource: file, originalLine } = entry;
     const line = sources.get(file)?.[originalLine]?.trim() ?? "";
+    if (line.includes(CONSTANT_REGISTRY)) return null; // the bundler added this line
     return { file, line: originalLine + 1, name: originalFunctionName(line, name), text: line };
   };
 }

@@ -8,6 +8,7 @@ import { tmpdir } from "node:os";
 import { join, relative, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { build, type BuildFailure, type BuildOptions, type Plugin } from "esbuild";
+import { CONSTANT_MODULES, instrumentConstants } from "../../scenarios/script/kernel-constants.ts";
 import type { MutantSwitches } from "../mutation/mutant-switching.ts";
 import { redirectLegacyImports } from "./legacy-imports.ts";
 import { SimUsageError } from "../command-spec.ts";
@@ -172,8 +173,8 @@ function firstBuildError(error: unknown): string {
 }
 
 /**
- * Returns the esbuild plugin that applies mutants and overrides, and preserves each source file's original
- * `import.meta.url`.
+ * Returns the esbuild plugin that applies mutants and overrides, instruments the kernel's constants, and preserves each
+ * source file's original `import.meta.url`.
  */
 function createSourcePlugin(
   mutant: MutantSelection,
@@ -186,6 +187,7 @@ function createSourcePlugin(
   const changed = [
     "sim/cli/.*",
     "adapters/.*",
+    `kernel/.*/(${CONSTANT_MODULES.join("|")})\\.ts`,
     relative(PROJECT_ROOT, PROTOCOL_MODULE_PATH),
     ...bugs.map(({ file }) => file),
     ...(switches?.files ?? []),
@@ -219,7 +221,8 @@ function createSourcePlugin(
         const mutated = bugs.filter((bug) => bug.file === file).reduce(mutate, text);
         const switched = switches?.files.includes(file) === true ? switches.rewrite(file, mutated) : mutated;
         const own = JSON.stringify(pathToFileURL(path).href);
-        return { contents: switched.replace(/\bimport\.meta\.url\b/g, own), loader: "ts" };
+        const contents = instrumentConstants(file, switched).replace(/\bimport\.meta\.url\b/g, own);
+        return { contents, loader: "ts" };
       });
     },
   };

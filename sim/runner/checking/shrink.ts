@@ -3,7 +3,6 @@
  * then individually, then removes servers, then simplifies each line. It repeats these steps until none succeeds.
  */
 import { CHANGE_DEFAULTS } from "../../scenarios/script/change-verb.ts";
-import { LIMIT_NAMES } from "../../scenarios/generators/features/limit-overrides.ts";
 import {
   type ScriptAction,
   DEFAULT_DEADLINE_MICROS,
@@ -54,14 +53,18 @@ export function shrinkScript(script: Script, fails: (smaller: Script) => boolean
     if (turn !== undefined) acceptIfFailing({ ...best, cluster });
   }
 
-  /** Tries to restore the default limits, first all at once and then one at a time. */
-  function restoreDefaultLimits(): void {
-    const { limits, ...cluster } = best.cluster;
-    if (limits === undefined || acceptIfFailing({ ...best, cluster })) return;
-    for (const name of LIMIT_NAMES) {
-      const { [name]: value, ...others } = best.cluster.limits ?? {};
-      if (value !== undefined) acceptIfFailing({ ...best, cluster: { ...cluster, limits: others } });
-    }
+  /** Tries to restore the defaults of these limits or constants, first all at once and then by halves. */
+  function restoreDefaults(
+    field: "limits" | "constants",
+    names = Object.keys(best.cluster[field] ?? {}),
+  ): void {
+    if (names.length === 0) return;
+    const { [field]: overrides = {}, ...others } = best.cluster;
+    const kept = Object.entries(overrides).filter(([name]) => !names.includes(name));
+    const cluster = kept.length === 0 ? others : { ...others, [field]: Object.fromEntries(kept) };
+    if (acceptIfFailing({ ...best, cluster }) || names.length === 1) return;
+    restoreDefaults(field, names.slice(0, names.length >> 1));
+    restoreDefaults(field, names.slice(names.length >> 1));
   }
 
   /** Replaces each line with the first of its simpler variants that still fails. Returns true if any line changed. */
@@ -83,7 +86,8 @@ export function shrinkScript(script: Script, fails: (smaller: Script) => boolean
   }
 
   removeTurnOption();
-  restoreDefaultLimits();
+  restoreDefaults("constants");
+  restoreDefaults("limits");
   for (let size = Math.ceil(best.lines.length / 2); size > 1; size = Math.ceil(size / 2)) removeChunks(size);
   // Repeat until nothing changes, because removing a server or simplifying a line can make other lines unnecessary.
   for (let hasShrunk = true; hasShrunk; ) {

@@ -39,7 +39,9 @@ import {
   randomHelpersOf,
   pickOne,
   type ScenarioContext,
-  parseVerbText,
+  linesAdder,
+  randomDuration,
+  randomTimeNear,
 } from "./generator-context.ts";
 import { addHooks, HOOKS_ONE_IN } from "./features/hooks.ts";
 import { addOperatorActions } from "./faults/operator-actions.ts";
@@ -48,7 +50,7 @@ import { addReads } from "./workload/reads.ts";
 import { addRareFaults } from "./faults/rare-faults.ts";
 import { addSecurity, CLUSTER_KEYS_ONE_IN } from "./features/cluster-keys.ts";
 import { templateScriptOf } from "./templates/select-template.ts";
-import { withVariedServers, withVariedSources } from "./variations.ts";
+import { withVariedConstants, withVariedServers, withVariedSources } from "./variations.ts";
 import { addUploads, FIRST_UPLOAD_MICROS } from "./workload/uploads.ts";
 import { addRetainedVersions } from "./workload/retained-versions.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
@@ -85,9 +87,8 @@ const TICK_MICROS = 100 * MILLISECOND; // Random times are a multiple of this ti
 export function generateScript(seed: number, nodeCount: number | null = null): Script {
   if (nodeCount !== null) return generateGeneralScript(seed, nodeCount);
   const template = templateScriptOf(seed);
-  return withVariedSources(
-    template === null ? generateGeneralScript(seed, null) : withVariedServers(template),
-  );
+  const script = template === null ? generateGeneralScript(seed, null) : withVariedServers(template);
+  return withVariedConstants(withVariedSources(script));
 }
 
 function generateGeneralScript(seed: number, nodeCount: number | null): Script {
@@ -104,11 +105,7 @@ function generateGeneralScript(seed: number, nodeCount: number | null): Script {
   const disk: CrashModel = chance(shape, 1, 3) ? "ordered" : "weak";
   const servers = Array.from({ length: nodes }, (_, at) => `n${at + 1}`);
   const lines: Line[] = [];
-
-  const add: ScenarioContext["add"] = (at, ...added) => {
-    for (const line of added) lines.push({ at, verb: typeof line === "string" ? parseVerbText(line) : line });
-  };
-
+  const add = linesAdder(lines);
   const rules = chance(draw("clean"), 1, AUTO_CLEAN_ONE_IN)
     ? randomAutoCleanRules(randomHelpersOf(draw("clean", "rules")))
     : null;
@@ -122,9 +119,7 @@ function generateGeneralScript(seed: number, nodeCount: number | null): Script {
    * cluster.
    */
   const randomTime = (stream: Prng): number =>
-    chance(stream, 1, 2)
-      ? pickOne(stream, uploadTimes) + randomBelow(stream, 2_000) * MILLISECOND
-      : uniformTime(stream);
+    chance(stream, 1, 2) ? randomTimeNear(stream, uploadTimes) : uniformTime(stream);
   const victim = pickOne(draw("victim"), servers);
   const scenario: ScenarioContext = {
     draw,
@@ -302,8 +297,4 @@ function uniformTime(stream: Prng): number {
   return (
     FIRST_UPLOAD_MICROS + randomBelow(stream, ticks) * TICK_MICROS + randomBelow(stream, 100) * MILLISECOND
   );
-}
-
-function randomDuration(stream: Prng): number {
-  return (100 + randomBelow(stream, chance(stream, 1, 2) ? 900 : 12_000)) * MILLISECOND;
 }

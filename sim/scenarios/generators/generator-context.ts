@@ -4,7 +4,7 @@
  */
 import { randomBelow, chance, type Prng, sample, shuffle } from "../../../kernel/core/base/prng.ts";
 import { WordCursor } from "../script/word-parsers.ts";
-import { parseVerb, type UploadVerb, type Verb, VERBS } from "../script/script.ts";
+import { type Line, parseVerb, type UploadVerb, type Verb, VERBS } from "../script/script.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 
 /** The scenario that is being generated. `draw` returns the random stream for a named decision. */
@@ -43,12 +43,14 @@ export type RandomHelpers = {
   readonly ms: (minMs: number, spreadMs: number) => number;
 };
 
-export type GeneratorContext = Omit<ScenarioContext, "randomTime" | "randomDuration"> &
-  RandomHelpers & {
-    /** These two functions return a random start time and a random duration for a fault, in microseconds. */
-    readonly randomTime: () => number;
-    readonly randomDuration: () => number;
-  };
+/** The part of a scenario that the common faults need. The script of a template provides it too. */
+export type BasicScenario = Pick<ScenarioContext, "draw" | "servers" | "uploadTimes" | "add" | RandomTimes>;
+type RandomTimes = "randomTime" | "randomDuration";
+
+/** `randomTime` and `randomDuration` return a random start time and a random duration for a fault, in microseconds. */
+export type GeneratorContext<Scenario = ScenarioContext> = Omit<Scenario, RandomTimes> &
+  RandomHelpers &
+  Readonly<Record<RandomTimes, () => number>>;
 
 /** The random helpers that a scenario template can use. */
 export type TemplateRandom = {
@@ -71,7 +73,10 @@ export function defineFault<Extra>(
   return { oneIn, lines };
 }
 
-export function generatorFor(scenario: ScenarioContext, ...identity: readonly string[]): GeneratorContext {
+export function generatorFor<Scenario extends BasicScenario>(
+  scenario: Scenario,
+  ...identity: readonly string[]
+): GeneratorContext<Scenario> {
   const stream = scenario.draw(...identity);
   return {
     ...scenario,
@@ -94,6 +99,21 @@ export function randomHelpersOf(stream: Prng): RandomHelpers {
 
 export function pickOne<T>(stream: Prng, items: readonly T[]): T {
   return items[randomBelow(stream, items.length)] as T;
+}
+
+/** Returns a random time within two seconds after one of `times`. */
+export function randomTimeNear(stream: Prng, times: readonly number[]): number {
+  return pickOne(stream, times) + randomBelow(stream, 2_000) * MILLISECOND;
+}
+
+export function randomDuration(stream: Prng): number {
+  return (100 + randomBelow(stream, chance(stream, 1, 2) ? 900 : 12_000)) * MILLISECOND;
+}
+
+export function linesAdder(lines: Line[]): ScenarioContext["add"] {
+  return (at, ...added) => {
+    for (const line of added) lines.push({ at, verb: typeof line === "string" ? parseVerbText(line) : line });
+  };
 }
 
 /** Parses one verb. Throws on a syntax error, which indicates a bug in a generator. */

@@ -1,6 +1,6 @@
 /**
  * Varies the inputs that templates and generators would otherwise fix: the uploaded trees, the timestamps of the client's
- * files, the state of its digest cache, the kernel's limits and the protocol features.
+ * files, the state of its digest cache, the kernel's limits and constants, the protocol features and the faults.
  *
  * Each kind of variation is enabled for a random subset of the seeds, and becomes part of the script.
  */
@@ -9,13 +9,20 @@ import { byHookEvent } from "../../../kernel/core/model/hook-events.ts";
 import { STAMP_QUALITIES } from "../../world/disk/calls/batch-calls.ts";
 import { CONTENT_VARIANTS } from "../../world/disk/content/generated-trees.ts";
 import { CACHE_FAULTS, actionOfVerb, type Script, type UploadVerb } from "../script/script.ts";
+import { CONSTANT_BOUNDS } from "../script/kernel-constants.ts";
+import { COMMON_FAULTS } from "./faults/common-faults.ts";
 import { randomLimitOverrides } from "./features/limit-overrides.ts";
 import { addMixedFeatures } from "./features/mixed-versions.ts";
-import { pickOne } from "./generator-context.ts";
+import { generatorFor, linesAdder, pickOne, randomDuration, randomTimeNear } from "./generator-context.ts";
 
 const DRAWN_TREES_ONE_IN = 3;
 const STAMPS_ONE_IN = 2;
 const CACHE_FAULT_ONE_IN = 3;
+const CONSTANTS_ONE_IN = 4;
+const CONSTANT_ONE_IN = 4; // In a run with overrides, each constant is shrunk with a probability of one in this many.
+const TEMPLATE_FAULTS_ONE_IN = 4;
+const TEMPLATE_FAULT_ONE_IN = 5; // In a template run with faults, each kind occurs with a probability of one in this many.
+const TEMPLATE_SETTING_ONE_IN = 8;
 const TEMPLATE_LIMITS_ONE_IN = 6;
 const TEMPLATE_FEATURES_ONE_IN = 8;
 
@@ -69,26 +76,50 @@ export function withVariedSources(script: Script): Script {
   });
 }
 
-/** Overrides the limits that a template leaves at their defaults, and disables protocol features on its servers. */
+/** Shrinks a random subset of the kernel's constants. Each has its own stream, so a new constant changes few seeds. */
+export function withVariedConstants(script: Script): Script {
+  if (!chance(drawFor(script, "constants"), 1, CONSTANTS_ONE_IN)) return script;
+  const drawn = Object.entries(CONSTANT_BOUNDS).filter(([name]) =>
+    chance(drawFor(script, "constants", name), 1, CONSTANT_ONE_IN),
+  );
+  return { ...script, cluster: { ...script.cluster, constants: Object.fromEntries(drawn) } };
+}
+
+/** Gives a template's script a random subset of the limits, cluster settings, protocol features and common faults. */
 export function withVariedServers(script: Script): Script {
   const draw = (...identity: readonly string[]): Prng => drawFor(script, ...identity);
   const overrides = chance(draw("limits"), 1, TEMPLATE_LIMITS_ONE_IN)
     ? randomLimitOverrides(draw("values"))
     : {};
   const limits = { ...overrides, ...script.cluster.limits };
-  const lines = [...script.lines];
-  // A client refuses a canary rollout or a guarded change unless the servers support it.
-  const needsFeatures = lines.some(
-    ({ verb }) => "canary" in actionOfVerb(verb) || actionOfVerb(verb).kind === "change",
+  const settings = Object.entries({ zones: 2, versions: 2, turn: 1_000, beside: 2 }).filter(([name]) =>
+    chance(draw("setting", name), 1, TEMPLATE_SETTING_ONE_IN),
   );
-  if (!needsFeatures && chance(draw("mixed"), 1, TEMPLATE_FEATURES_ONE_IN)) {
-    const servers = Array.from({ length: script.cluster.nodes }, (_, at) => `n${at + 1}`);
-    const add = (at: number, verb: Script["lines"][number]["verb"]): void => void lines.unshift({ at, verb });
+  const lines = [...script.lines];
+  const add = linesAdder(lines);
+  const servers = Array.from({ length: script.cluster.nodes }, (_, at) => `n${at + 1}`);
+  const actions = lines.map(({ verb }) => actionOfVerb(verb));
+  // A client refuses a canary rollout or a guarded change unless the servers support it.
+  const needsFeatures = actions.some((action) => "canary" in action || action.kind === "change");
+  if (!needsFeatures && chance(draw("mixed"), 1, TEMPLATE_FEATURES_ONE_IN))
     addMixedFeatures({ draw, servers, clients: [], isFaultFree: true, randomTime: () => 0, add });
+  const uploadTimes = lines.flatMap(({ at, verb }) => ("client" in verb ? [at] : []));
+  if (uploadTimes.length > 0 && chance(draw("faults"), 1, TEMPLATE_FAULTS_ONE_IN)) {
+    const randomTime = (stream: Prng): number => randomTimeNear(stream, uploadTimes);
+    const scenario = { draw, servers, uploadTimes, add, randomTime, randomDuration };
+    for (const [kind, [, addOne]] of Object.entries(COMMON_FAULTS)) {
+      // A template decides the membership of its cluster itself.
+      if (kind !== "join" && chance(draw("swarm", kind), 1, TEMPLATE_FAULT_ONE_IN))
+        addOne(generatorFor(scenario, kind));
+    }
   }
   return {
     ...script,
-    cluster: { ...script.cluster, ...(Object.keys(limits).length === 0 ? {} : { limits }) },
-    lines,
+    cluster: {
+      ...Object.fromEntries(settings),
+      ...script.cluster,
+      ...(Object.keys(limits).length === 0 ? {} : { limits }),
+    },
+    lines: lines.toSorted((a, b) => a.at - b.at),
   };
 }

@@ -32,6 +32,7 @@ import {
 } from "./line-grammar.ts";
 import { CHANGE_OPTIONS } from "./change-verb.ts";
 import { HOOK_OPTIONS } from "./hook-rules.ts";
+import { CONSTANT_BOUNDS, type ConstantOverrides } from "./kernel-constants.ts";
 import { KEEP_LIST_FORMATS } from "./keep-lists.ts";
 import {
   appendOption,
@@ -582,6 +583,23 @@ const limits: GrammarElement<{ limits?: LimitOverrides }> = {
   print: (fields) => LIMIT_OPTIONS.print(fields.limits ?? {}),
 };
 
+/** The syntax is empty, so that fast-check draws no constants: its scripts must also run on a kernel that is not instrumented. */
+const constants: GrammarElement<{ constants?: ConstantOverrides }> = {
+  usage: "[MODULE.CONSTANT=N]...",
+  syntax: "",
+  about: "a constant from `sim/scenarios/script/kernel-constants.ts`, for all hosts",
+  parse(words) {
+    const names = Object.keys(CONSTANT_BOUNDS);
+    words.extractOptions(names);
+    const given = names.filter((name) => words.option(name) !== undefined);
+    const valueOf = (name: string): number => integerWord(1, LIMIT_MAX).parse(words.option(name) ?? "");
+    return given.length === 0
+      ? {}
+      : { constants: Object.fromEntries(given.map((name) => [name, valueOf(name)])) };
+  },
+  print: (fields) => Object.entries(fields.constants ?? {}).map(([name, value]) => `${name}=${value}`),
+};
+
 export const CLUSTER_GRAMMAR = defineGrammar(
   "servers n1 to nN, which list each other as peers",
   positional("nodes", integerWord(1, NODES_MAX), "a number of servers"),
@@ -620,6 +638,7 @@ export const CLUSTER_GRAMMAR = defineGrammar(
   ),
   HOOK_OPTIONS,
   limits,
+  constants,
 );
 
 export const DEFAULT_CLUSTER: ClusterSettings = { nodes: 3, levels: 1, append: false, disk: "weak" };

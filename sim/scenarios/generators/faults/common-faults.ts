@@ -1,10 +1,12 @@
 /** Generates the common network, process, clock and disk faults. Each kind appears in about half of all runs. */
 import { FAILING_CALLS, FAILING_CODES } from "../../script/script.ts";
-import type { GeneratorContext } from "../generator-context.ts";
+import type { BasicScenario, GeneratorContext } from "../generator-context.ts";
+
+type FaultContext = GeneratorContext<BasicScenario>;
 
 /** For each kind of fault: the maximum number per run, and a function that adds one occurrence. */
 export const COMMON_FAULTS: Readonly<
-  Record<string, readonly [most: number, lines: (generator: GeneratorContext) => void]>
+  Record<string, readonly [most: number, lines: (generator: FaultContext) => void]>
 > = {
   loss: [2, linkFault(({ below }) => `loss=${1 + below(30)}/100`)],
   dup: [2, linkFault(({ below }) => `dup=${1 + below(20)}/100 late=${1 + below(20_000)}ms`)],
@@ -48,7 +50,7 @@ export const COMMON_FAULTS: Readonly<
  * Returns a generator that applies a link fault to one pair of hosts, to all traffic to or from one host, or to all
  * traffic.
  */
-function linkFault(options: (generator: GeneratorContext) => string): (generator: GeneratorContext) => void {
+function linkFault(options: (generator: FaultContext) => string): (generator: FaultContext) => void {
   return (generator) => {
     const { add, servers, pickMany, chance, randomTime } = generator;
     const [at, [from = "*", to = "*"]] = [randomTime(), pickMany(servers, 2)];
@@ -56,14 +58,14 @@ function linkFault(options: (generator: GeneratorContext) => string): (generator
   };
 }
 
-function addLatency(generator: GeneratorContext): void {
+function addLatency(generator: FaultContext): void {
   const min = 1 + generator.below(20);
   const max = min + generator.below(400);
   linkFault(() => `delay=${min}ms..${max}ms`)(generator);
 }
 
 function addPartition(
-  { add, servers, pick, pickMany, chance, randomTime, randomDuration }: GeneratorContext,
+  { add, servers, pick, pickMany, chance, randomTime, randomDuration }: FaultContext,
   separator: string,
 ): void {
   const [from = "n1", to = "*"] = chance(1, 4) ? [pick(servers), "*"] : pickMany(servers, 2);
@@ -72,7 +74,7 @@ function addPartition(
   add(at + randomDuration(), `heal ${from}${separator}${to}`);
 }
 
-function addPowerCut({ add, servers, pick, chance, randomTime, randomDuration }: GeneratorContext): void {
+function addPowerCut({ add, servers, pick, chance, randomTime, randomDuration }: FaultContext): void {
   const [host, at] = [pick(servers), randomTime()];
   add(at, `crash ${host} disk=${chance(2, 3) ? "weak" : "ordered"}`);
   add(at + randomDuration(), `start ${host}`);
@@ -91,7 +93,7 @@ function addKill({
   ms,
   randomTime,
   randomDuration,
-}: GeneratorContext): void {
+}: FaultContext): void {
   if (chance(1, 200)) return add((uploadTimes[0] ?? 0) + ms(0, 150), "crash c1 disk=kept");
   const [host, at] = [pick(servers), randomTime()];
   if (chance(1, 2)) return add(at, `restart ${host}`);
@@ -99,21 +101,13 @@ function addKill({
   add(at + randomDuration(), `start ${host}`);
 }
 
-function addPause({ add, servers, pick, randomTime, randomDuration }: GeneratorContext): void {
+function addPause({ add, servers, pick, randomTime, randomDuration }: FaultContext): void {
   const [host, at] = [pick(servers), randomTime()];
   add(at, `pause ${host}`);
   add(at + randomDuration(), `resume ${host}`);
 }
 
-function addDiskError({
-  add,
-  servers,
-  uploadTimes,
-  pick,
-  below,
-  chance,
-  randomTime,
-}: GeneratorContext): void {
+function addDiskError({ add, servers, uploadTimes, pick, below, chance, randomTime }: FaultContext): void {
   const [host, at, call] = [pick(servers), randomTime(), pick(FAILING_CALLS)];
   const how = `${pick(FAILING_CODES)} count=${1 + below(3)}`;
   if (!chance(1, 2)) return add(at, `fail ${host} ${call} ${how}`);

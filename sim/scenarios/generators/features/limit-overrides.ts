@@ -86,10 +86,3 @@ export function randomLimitOverrides(stream: Prng): LimitOverrides {
   }
   return overrides;
 }
-
-/** Formats overrides like `gossipFanout=2 blocksTogether=1`, in the order of `DEFAULT_LIMITS`. */
-export function printLimitOverrides(overrides: LimitOverrides): string {
-  return LIMIT_NAMES.flatMap((name) =>
-    overrides[name] === undefined ? [] : [`${name}=${overrides[name]}`],
-  ).join(" ");
-}
