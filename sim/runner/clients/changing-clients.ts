@@ -46,6 +46,7 @@ export function createChangingClients(): ChangingClients {
   const changes: RunningChange[] = [];
   /** True once the voters have changed without a majority of their databases, which ends the guarantee. */
   let isForced = false;
+  const seated = new Set<string>();
 
   function observerOf(cluster: SimulatedCluster, change: RunningChange, client: ClientSpec): ChangeObserver {
     const { oracle, world } = cluster;
@@ -129,7 +130,8 @@ export function createChangingClients(): ChangingClients {
       host.clock.stepWall(Math.round(skew / MILLISECOND));
       host.start();
     },
-    onTraceEvent(mark) {
+    onTraceEvent(host, mark) {
+      if (mark === "voter_active") seated.add(host);
       if (mark === "voters_forced") isForced = true;
     },
     awaitEnd(cluster, servers) {
@@ -145,7 +147,7 @@ export function createChangingClients(): ChangingClients {
           uploads.every(({ isGuarded }) => isGuarded) &&
           verb.to.some((name) => servers.includes(name)) &&
           now - progress.at > verb.think + PROGRESS_LIMIT_MICROS;
-        const stuck = isProgressRequired(cluster, servers) ? pending.find(isEntitled) : undefined;
+        const stuck = isProgressRequired(cluster, servers, seated) ? pending.find(isEntitled) : undefined;
         if (stuck !== undefined)
           throw new Violation(
             "change_hangs",
@@ -190,7 +192,16 @@ function durationMaxOf({ deadline, redo, think }: ChangeVerb): number {
   return think + (redo + 2) * (4 * deadline + 10 * SECOND);
 }
 
-/** Returns true if all servers but at most one of three or more are healthy, so any list of voters has a majority. */
-function isProgressRequired({ nodes, hostile }: SimulatedCluster, healthy: readonly string[]): boolean {
-  return hostile.size === 0 && nodes.size - healthy.length <= (nodes.size >= 3 ? 1 : 0);
+/**
+ * Returns true if all servers are healthy, or if one of three or more is missing and the others have a majority of the
+ * seats. A server that missed the first election gets its seat only from a majority of the seated ones.
+ */
+function isProgressRequired(
+  { nodes, hostile }: SimulatedCluster,
+  healthy: readonly string[],
+  seated: ReadonlySet<string>,
+): boolean {
+  const missing = nodes.size - healthy.length;
+  const voters = seated.size === 0 ? healthy : healthy.filter((name) => seated.has(name));
+  return hostile.size === 0 && (missing === 0 || (missing === 1 && 2 * voters.length > nodes.size));
 }

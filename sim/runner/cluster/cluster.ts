@@ -56,7 +56,7 @@ export type PeerNames = {
 export type ChangingClients = {
   names(): readonly string[];
   start(cluster: SimulatedCluster, verb: ChangeVerb, secret: Uint8Array): void;
-  onTraceEvent(mark: string): void;
+  onTraceEvent(host: string, mark: string): void;
   /** After the faults have ended, runs the world until every change has ended. */
   awaitEnd(cluster: SimulatedCluster, servers: readonly string[]): void;
   /** Checks the changes against the versions that these servers have converged on. */
@@ -275,7 +275,7 @@ export function createCluster(
         const client = mark === "upload_ended" ? clients.get(host.name) : undefined;
         if (client !== undefined) oracle.ended(client.id, fields["ok"] === true);
         if (client !== undefined && fields["ok"] !== true) checkFailedRollback(cluster, client);
-        cluster.changes.onTraceEvent(mark);
+        cluster.changes.onTraceEvent(host.name, mark);
         logObserver.logged(cluster, host, { kind: "mark", mark, fields });
         options.marked?.(host.name, mark, fields);
       },
