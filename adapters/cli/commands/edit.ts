@@ -9,7 +9,7 @@ import { proxyWithoutCredentials } from "../../net/proxy/proxy-url.ts";
 import { defineCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
-import { quoted, shellQuote } from "../output/text-formatting.ts";
+import { printable, quoted, shellQuote } from "../output/text-formatting.ts";
 import type { Reporter } from "../output/reporter.ts";
 import { formatHostArguments } from "../args/hosts.ts";
 import {
@@ -37,6 +37,7 @@ import {
   renderFileDiff,
   editFile,
   isInteractive,
+  mergeIntoFile,
 } from "../workflows/local/editor-and-prompts.ts";
 
 /**
@@ -45,6 +46,10 @@ import {
  */
 const QUICK_EXIT_MS = 3_000;
 const GUI_EDITOR_HINT = " If the editor opens its own window, make it wait, as in `EDITOR='code --wait'`.";
+const MERGE_NOTES = {
+  clean: "another deployment changed this file too, and your edit was merged with it",
+  conflict: "another deployment changed the same lines: resolve the conflicts marked with <<<<<<<",
+};
 
 export default defineCommand({
   options: {
@@ -108,9 +113,11 @@ function createEditorStrategy(
       const { name, directory, staged } = paths;
       const file = editorCopyPath(paths);
       const remoteBytes = now.file?.bytes ?? new Uint8Array();
-      const wasChangedRemotely =
-        before !== null && Buffer.compare(before.file?.bytes ?? new Uint8Array(), remoteBytes) !== 0;
-      if (wasChangedRemotely && !canPrompt)
+      const baseBytes = before === null ? remoteBytes : (before.file?.bytes ?? new Uint8Array());
+      const wasChangedRemotely = Buffer.compare(baseBytes, remoteBytes) !== 0;
+      const merge =
+        wasChangedRemotely && canPrompt ? mergeIntoFile(file, baseBytes, remoteBytes, directory) : null;
+      if (wasChangedRemotely && merge === null)
         return {
           kind: "failed",
           code: "remote",
@@ -122,7 +129,8 @@ function createEditorStrategy(
       }
       downloadedBytes = remoteBytes;
       const startedAt = performance.now();
-      if (before === null || wasChangedRemotely) {
+      if (merge !== null) reporter.note(`${printable(name)}: ${MERGE_NOTES[merge]}`);
+      if (before === null || merge === "conflict") {
         isEditing = true;
         const editorError = await editFile(file);
         isEditing = false;

@@ -1,4 +1,4 @@
-/** Runs the user's editor, shows diffs, and asks yes/no questions on the terminal. */
+/** Runs the user's editor, shows diffs, merges edits, and asks yes/no questions on the terminal. */
 import { spawnSync } from "node:child_process";
 import { existsSync, statSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
@@ -11,6 +11,7 @@ import { IS_WINDOWS } from "../../../process/platform.ts";
 
 const EDITOR_VARIABLES = ["CIRUELA_EDITOR", "VISUAL", "EDITOR"];
 const EDITORS = ["vim", "vi", "nano", "editor"];
+const FILES_DIFFER_STATUS = 1;
 const STDIN = 0;
 const STDERR = 2;
 /** Maximum size of the diff output. For a larger diff, only the file sizes are shown. */
@@ -121,7 +122,6 @@ export function renderFileDiff(
   const { status, stdout } = spawnSync("diff", ["-u", ...labels, "--", old, file], {
     maxBuffer: DIFF_BYTES_MAX,
   });
-  const FILES_DIFFER_STATUS = 1;
   if (status === FILES_DIFFER_STATUS && stdout.length > 0)
     return stdout
       .toString()
@@ -130,4 +130,26 @@ export function renderFileDiff(
       .map((line) => printable(line.replaceAll("\t", "    ")));
   const sizes = [before.length, statSync(file).size].map(formatBytes).join(" before, ");
   return [`${printable(name)}: ${sizes} now`];
+}
+
+/**
+ * Adds the changes from `base` to `theirs` to the edited file, and marks conflicts as git does. Returns null, and leaves
+ * the file unchanged, if it is binary or `diff3` is unavailable.
+ */
+export function mergeIntoFile(
+  file: string,
+  base: Uint8Array,
+  theirs: Uint8Array,
+  directory: string,
+): "clean" | "conflict" | null {
+  const [basePath, theirsPath] = [join(directory, "base"), join(directory, "theirs")];
+  writeFileSync(basePath, base);
+  writeFileSync(theirsPath, theirs);
+  const labels = ["-L", "yours", "-L", "original", "-L", "deployed"];
+  const { status, stdout } = spawnSync("diff3", ["-m", "-E", ...labels, file, basePath, theirsPath], {
+    maxBuffer: DIFF_BYTES_MAX,
+  });
+  if (status !== 0 && status !== FILES_DIFFER_STATUS) return null;
+  writeFileSync(file, stdout);
+  return status === 0 ? "clean" : "conflict";
 }
