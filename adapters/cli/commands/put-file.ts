@@ -1,5 +1,5 @@
 /** `ciruela put-file`: adds one local file to a deployed image, or replaces an existing file. */
-import { createWriteStream, statSync } from "node:fs";
+import { createWriteStream, existsSync, statSync } from "node:fs";
 import { pipeline } from "node:stream/promises";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
@@ -37,7 +37,9 @@ import {
 import { setExecutable } from "../../disk/portable/file-modes.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
 
-const SOURCE_OPTION = required("-s, --source <FILE>", "local file to upload");
+const SOURCE_OPTION = required("-s, --source <FILE>", "local file to upload, or - for standard input");
+const EMPTY_PIPE_WARNING =
+  "the pipe is empty, so an empty file is deployed; if the command that writes to it has failed, run `ciruela rollback`";
 
 export default defineCommand({
   options: {
@@ -57,7 +59,7 @@ export default defineCommand({
   common: ["--dir", "--source", "--file", "--identity", "--redo"],
   examples: [
     "ciruela put-file -d /site/current -s rates.json -f /rates.json web1",
-    "./make-rates | ciruela put-file -d /site/current -s /dev/stdin -f /rates.json --redo 5 web1",
+    "./make-rates | ciruela put-file -d /site/current -s - -f /rates.json --redo 5 web1",
   ],
   remarks: [CONDITIONAL_REMARK],
   statuses: {
@@ -72,7 +74,8 @@ export default defineCommand({
   exits: EXIT_BY_ERROR,
   parse: parseFileCommand,
   run: withSigningKeys(async (command, reporter, keys) => {
-    const { local } = command;
+    // Earlier releases read a file that is named "-".
+    const local = command.local === "-" && !existsSync("-") ? "/dev/stdin" : command.local;
     const problem = validateSourceFile(local);
     if (problem !== null) return reporter.fail("source", problem, EXIT_BY_ERROR.source);
     return changeFile(command, reporter, keys, {
@@ -103,6 +106,8 @@ async function stageLocalFile(
       await copyContent(local, staged);
       setExecutable(staged, (entry.stats.mode & 0o100) !== 0);
       await awaitSettling(attempt);
+      if (entry.stats.isFIFO() && statSync(staged).size === 0)
+        reporter.note(`warning: ${EMPTY_PIPE_WARNING}`);
       if (!entry.stats.isFile() || !hasLocalEntryChanged(entry, staged)) return null;
       const message = await awaitRescan(entry.file, attempt, reporter);
       if (message !== null) return { kind: "failed", code: "source", message };

@@ -301,6 +301,7 @@ test("put-file reads from a pipe and from a /proc file that reports no size", as
   const line = (source: string) => `${rig.commandLine(args)} ${source} ${rig.addressOf(1)}`;
   for (const [shell, content] of [
     [`echo stdin | ${line("/dev/stdin")}`, "stdin\n"],
+    [`echo dash | ${line("-")}`, "dash\n"],
     [line("<(echo command)"), "command\n"],
     [line("/proc/version"), readFileSync("/proc/version", "utf8")],
   ] as const) {
@@ -377,6 +378,19 @@ describe("edit in a terminal", () => {
     const { status, output } = await editAtTerminal(`echo other > "$1"`, [[upload, INTERRUPT]]);
     expect(status).toBe(130);
     expect(takeSavedEdits({ status, stdout: "", stderr: output })).toBe("other\n");
+  });
+
+  test("merges the edit with a concurrent change to another line of the same file", async () => {
+    writeFileSync(rig.path("lines"), "a\nb\nc\nd\n");
+    expect(await put(rig.path("lines"), "/data.json")).toMatchObject({ status: 0 });
+    const script = `${competingUploadCommand("/data.json", "a\nb\nc\ntheirs\n")}\nsed -i s/^a/mine/ "$1"`;
+    const { status, output } = await editAtTerminal(script, [
+      [upload, "y"],
+      [/Apply your change to it\? /, "y"],
+      [/was merged with it.*Upload it to/s, "y"],
+    ]);
+    expect({ status, output }).toMatchObject({ status: 0 });
+    await waitForContentOnAllServers("/data.json", Buffer.from("mine\nb\nc\ntheirs\n"));
   });
 
   test("offers to reapply the edit on top of a concurrent upload", async () => {
