@@ -10,6 +10,7 @@ import { quoted } from "../output/text-formatting.ts";
 import {
   applyTarget,
   chooseTarget,
+  formatHostHint,
   type CommandEnvironment,
   type HostArguments,
   missingSettingError,
@@ -154,7 +155,7 @@ async function parseSubcommand(
     const hint =
       host === undefined
         ? `no ${PROJECT_FILE_NAME} was found (\`ciruela init\` creates one)`
-        : `${quoted(host)} was read as a host, so ${PROJECT_FILE_NAME} is not used (--target NAME selects a target)`;
+        : formatHostHint(host);
     return errorResult(parsed.code, `${parsed.detail}; ${hint}`);
   }
   const isGiven = (option: string): boolean => subcommand.getOptionValueSource(option) === "cli";
@@ -219,6 +220,8 @@ async function formatParseError(
   const candidates = options.filter(
     ({ long, hidden }) => typedPrefix !== undefined && long?.startsWith(typedPrefix) && !hidden,
   );
+  if (candidates.some(({ long }) => long === typedPrefix))
+    return `${message}; put it after the command, as in \`ciruela ${name} ${typedPrefix} ...\``;
   if (candidates.length > 0)
     return `${message}; did you mean ${candidates.map(({ long }) => long).join(" or ")}?`;
   return `${message.replace(/\.$/, "")}; ${advice === "" ? helpHint(name) : advice}`;

@@ -15,6 +15,7 @@ const MISTAKES: readonly (readonly [pattern: RegExp, what: string, remedy: strin
   [/(?<!\\)\s#/, "contains a comment, which is part of the pattern", "put the comment on its own line"],
   [/^!?\.\.?[/\\]/, "starts with ./ or ../, which never matches", "start with / to match from the top"],
   [/(?<!\\)\\(?:\\\\)*(?:[\w.]|$)/, "uses a backslash as a separator", "separate directories with /"],
+  [/(?<!\\), +[*./!]/, "is a comma-separated list", "write one pattern for each, or \\, to match a comma"],
   [/^(["']).*\1$/, "includes its quotation marks", "remove them"],
   [/\{[^{}]*,[^{}]*\}/, "uses braces, which gitignore syntax does not expand", "write one pattern for each"],
 ];

@@ -1,4 +1,7 @@
 /** `ciruela status`: shows which version each server has, and why a server is missing the newest one. */
+import { existsSync } from "node:fs";
+import { formatHostHint } from "../project/apply-target.ts";
+import { PROJECT_FILE_NAME } from "../project/target.ts";
 import {
   affectsCurrentVersion,
   type CommitHold,
@@ -63,8 +66,12 @@ export default defineCommand({
     const servers = await surveyWithRetry(command.path, command);
     const where = command.path ?? "status";
     if (isReadAccessDenied(servers)) return failRead(reporter, where, READ_ACCESS_DENIED);
-    if (!servers.some(({ answered }) => answered))
-      return failRead(reporter, where, errorResult("unreachable", command.entryPoints.join(" ")));
+    if (!servers.some(({ answered }) => answered)) {
+      const hosts = command.entryPoints.join(" ");
+      if (command.project === undefined && existsSync(PROJECT_FILE_NAME))
+        reporter.note(`note: ${formatHostHint(hosts)}`);
+      return failRead(reporter, where, errorResult("unreachable", hosts));
+    }
     if (reporter.terminal === undefined) {
       const newest = latestSignatureTimes(servers);
       for (const server of servers) printServer(server, newest, reporter);

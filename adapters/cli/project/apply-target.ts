@@ -100,3 +100,8 @@ export function missingSettingError(
     `the target ${name} has no ${key}: add one to ${quoted(file)}, or give ${option}`,
   );
 }
+
+/** Explains why a word that may have been meant as the name of a target did not select one. */
+export function formatHostHint(host: string): string {
+  return `${quoted(host)} was read as a host, so ${PROJECT_FILE_NAME} is not used (--target NAME selects a target)`;
+}

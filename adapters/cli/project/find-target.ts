@@ -54,6 +54,15 @@ export function findTargetFromWorkingDirectory(name: string | null): ReturnType<
   return cwd === null ? okResult(null) : findTarget(name, cwd);
 }
 
+/** Returns the relative path of a project file that a new one in `cwd` would hide, or null. */
+export function findProjectFileAbove(cwd: string): string | null {
+  const found = directoriesToSearch(cwd)
+    .slice(1)
+    .map((directory) => readProjectFile(directory, cwd))
+    .find((each) => each.ok && each.value !== null);
+  return found?.ok === true ? (found.value?.file ?? null) : null;
+}
+
 function directoriesToSearch(directory: string): readonly string[] {
   const parent = dirname(directory);
   const isTop = parent === directory || existsSync(join(directory, ".git")) || isShared(parent, directory);

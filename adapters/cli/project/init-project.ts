@@ -20,7 +20,7 @@ import type { Reporter } from "../output/reporter.ts";
 import { printable, quoted } from "../output/text-formatting.ts";
 import { loadFingerprints } from "../session/cluster-access.ts";
 import { SYSEXIT, SYSEXIT_BY_ERROR } from "../session/exit-status.ts";
-import { type ProjectFile, projectError, readProjectFile } from "./find-target.ts";
+import { findProjectFileAbove, type ProjectFile, projectError, readProjectFile } from "./find-target.ts";
 import { NO_TARGET_PROBLEM, parseProjectFile, TARGET_KEYS } from "./project-file.ts";
 import { PROJECT_FILE_NAME, type Target } from "./target.ts";
 import { addTarget, formatNewProject } from "./write-project-file.ts";
@@ -58,6 +58,11 @@ export function initProject(command: InitCommand, reporter: Reporter): number {
     const message = `${quoted(file)} cannot be written (${failure}): check the directory's permissions and free space`;
     return reporter.fail("local_disk", message, SYSEXIT.local);
   }
+  const hidden = existing.value === null ? findProjectFileAbove(directory) : null;
+  if (hidden !== null)
+    reporter.note(
+      `warning: commands in this directory now use the new file, not ${quoted(hidden)}; to add a target to that project, delete the new file and run \`ciruela init\` there`,
+    );
   const { targets, defaultTarget } = parsed.project;
   const isDefault = targets.length === 1 || defaultTarget === command.name;
   printSummary(target.value, { file, isChanged: text.value !== null, isDefault }, reporter);

@@ -7,7 +7,7 @@
  */
 import { posix, win32 } from "node:path";
 import { InvalidArgumentError } from "commander";
-import { isMap, isScalar } from "yaml";
+import { isMap, isScalar, isSeq } from "yaml";
 import type { ConfirmRequirement } from "../../../kernel/client/upload/uploader.ts";
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { linesOf } from "../../../kernel/core/base/text.ts";
@@ -184,6 +184,18 @@ function readTarget(name: string, values: OptionValues<TargetKey>, report: Probl
     const { node, offset = 0 } = values.get(key) ?? {};
     if (isScalar(node) && node.type === "PLAIN" && /[,\s]/.test(String(node.value)))
       report(offset, `${key} is not a list`, `write ${key}: ["PATTERN", "PATTERN"]`);
+    // YAML joins an over-indented item to the previous one, and the result would match neither.
+    for (const item of isSeq(node) ? node.items : []) {
+      if (!isScalar(item) || item.type !== "PLAIN") continue;
+      const [start = 0, end = 0] = item.range ?? [];
+      const text = String(item.value);
+      if (end - start > text.length && text.includes(" "))
+        report(
+          start,
+          `the pattern ${quoteForMessage(text)} continues on the next line`,
+          "start each pattern with a dash, and align the dashes",
+        );
+    }
   }
   return {
     name,

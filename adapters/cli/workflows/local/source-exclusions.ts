@@ -26,6 +26,7 @@ import { jsonObject } from "../../output/json/json-schema.ts";
 import type { WARNING_REASONS } from "../../output/reason-codes.ts";
 import type { Reporter } from "../../output/reporter.ts";
 import { printable, quoted, textOfPath } from "../../output/text-formatting.ts";
+import { PROJECT_FILE_NAME } from "../../project/target.ts";
 import { findSensitiveEntries, type SourceEntry, suspectEntriesOf } from "./sensitive-files.ts";
 
 export type ExclusionOptions = ConnectionOptions & {
@@ -154,12 +155,16 @@ export function createExclusionReporter(
         "ignore_pattern",
         `${quoted(source)}: the exclusions leave no files; --dry-run lists what is excluded`,
       );
+    const unused =
+      project === undefined && existsSync(PROJECT_FILE_NAME)
+        ? ` (the exclusions in ${PROJECT_FILE_NAME} apply only if you use --target instead of a host)`
+        : "";
     for (const [{ description, remedy }, paths] of findSensitiveEntries(source, suspects, rules)) {
       const names = paths.slice(0, NAMES_SHOWN_MAX).map((path) => quoted(localPath(path)));
       const more = paths.length > NAMES_SHOWN_MAX ? `, ... (${paths.length} in total)` : "";
       warn(
         "sensitive_file",
-        `${dryRun ? "would publish" : "publishing"} ${description}: ${names.join(", ")}${more}; ${remedy}`,
+        `${dryRun ? "would publish" : "publishing"} ${description}: ${names.join(", ")}${more}; ${remedy}${unused}`,
       );
     }
   };

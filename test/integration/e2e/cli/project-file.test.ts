@@ -62,6 +62,20 @@ test("init writes a target once, and never changes it", async () => {
   expect(readFileSync(join(project, "ciruela.yaml"), "utf8")).toBe(text);
 });
 
+test("commands mention the project file when they hide or ignore it", async () => {
+  const inner = writeFileTree(join(project, "inner"), { ".env": "SECRET=1" });
+  const outputs = await Promise.all([
+    run(["init", "-i", rig.keyFile, ...hosts], {}, inner),
+    run(["status", `${rig.addressOf(9)}:${rig.port}`]),
+    run(["sync", "--dry-run", "--replace", "inner:/site/current", "-i", rig.keyFile, ...hosts]),
+  ]);
+  expect(outputs.map(({ stderr }) => stderr)).toEqual([
+    expect.stringContaining('use the new file, not "../ciruela.yaml"'),
+    expect.stringContaining("was read as a host"),
+    expect.stringContaining("the exclusions in ciruela.yaml apply only if you use --target"),
+  ]);
+});
+
 test("sync deploys through a proxy that allows only one server of a cluster, or that resolves its name", async () => {
   const args = ["-i", rig.keyFile, "--replace", "build:/site/current", "--confirm", "all"];
   const [closed, open] = await Promise.all(

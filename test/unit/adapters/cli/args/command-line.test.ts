@@ -174,6 +174,7 @@ test.each([
   ["host", ["sync", "--append", "a:/k/1", "1.2.3"], /not a valid host/],
   ["usage", ["sync", "--append", "a:/k/1"], /no server/],
   ["usage", ["sync", "n1"], /nothing to upload.*"n1" was read as a host/],
+  ["usage", ["--target", "staging", "sync"], /put it after the command, as in `ciruela sync --target/],
   ["usage", ["sync", "--apend", "a:/k/1", "n1"], /did you mean --append/],
   ["usage", ["sync", "--rep", "a:/k/1", "n1"], /unknown option "--rep"; did you mean --replace\?$/],
   ["usage", ["patch", "-d", "/k/1", "--re=a", "n1"], /; did you mean --remove or --rename or --redo\?$/],

@@ -193,6 +193,8 @@ test.each<[string, string, string]>([
     "!keep",
     '10:9: a value that starts with ! has a special meaning in YAML: put it in quotes: "!keep"',
   ],
+  [".git", ".git\n        - .env", '9:9: the pattern ".git - .env" continues on the next line'],
+  [".git", ".git, *.bak", '9:9: the pattern ".git, *.bak" is a comma-separated list'],
   [".git", "./.git", '9:9: the pattern "./.git" starts with ./'],
   ["web1", "http://web1", '3:13: "http://web1": not a valid host'],
   [FINGERPRINT, "cluster.txt", '4:14: "cluster.txt" is not a fingerprint'],
