@@ -13,7 +13,7 @@ import type { Codec } from "../../core/wire/cbor/schema.ts";
 import { VOTE_ID_BYTES, VOTE_RECORD, VOTER_STATE } from "../../core/wire/vote-codec.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import { putFile, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
-import { VOTES, votesPathOf } from "../io/on-disk-names.ts";
+import { TEMPORARY_PREFIX, VOTES, votesPathOf } from "../io/on-disk-names.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import {
   checkpoint,
@@ -52,6 +52,7 @@ export function* loadVotes(
   { key, random }: DiskRequest<"load_votes">,
 ): StorageRoutine<StoredVotes> {
   return yield* usingMadePath(yield* root(db), votesPathOf(key), function* (dir) {
+    yield* removeTemporaryFiles(dir);
     const stored = yield* readFile(dir, STATE, VOTER_STATE);
     const found = yield* unless("missing", using(openDirectory(dir, PATHS), readRecords));
     const { records = [], corrupt = [] } = found ?? {};
@@ -99,7 +100,7 @@ export function* saveVotes(
 
 function* readRecords(paths: Handle): StorageRoutine<{ records: VoteRecord[]; corrupt: FileName[] }> {
   const found = { records: [] as VoteRecord[], corrupt: [] as FileName[] };
-  for (const name of yield* list(paths)) {
+  for (const name of yield* removeTemporaryFiles(paths)) {
     if (!/^[0-9a-f]{32}$/.test(name)) continue;
     yield* checkpoint();
     const record = yield* readFile(paths, name, VOTE_RECORD);
@@ -107,6 +108,13 @@ function* readRecords(paths: Handle): StorageRoutine<{ records: VoteRecord[]; co
     else found.corrupt.push(name);
   }
   return found;
+}
+
+/** Removes the files of writes that a crash interrupted, and returns the names of the other entries. */
+function* removeTemporaryFiles(dir: Handle): StorageRoutine<readonly FileName[]> {
+  const names = yield* list(dir);
+  for (const name of names) if (name.startsWith(TEMPORARY_PREFIX)) yield* unlink(dir, name);
+  return names.filter((name) => !name.startsWith(TEMPORARY_PREFIX));
 }
 
 function* readFile<T>(dir: Handle, name: FileName, codec: Codec<T>): StorageRoutine<T | null> {
