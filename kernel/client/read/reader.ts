@@ -416,7 +416,11 @@ function handleResponse(
   if (what === "listing") {
     // Use the listing if the server sent one. Otherwise continue without signatures, because the index may still be
     // usable.
-    if (response.type === "GetBaseDir") return handleListing(state, conn, response.listing, now, out);
+    if (response.type === "GetBaseDir") {
+      if (state.candidate !== null && response.canaries?.has(nameOf(state.config.path)) === true)
+        state.candidate = { ...state.candidate, hasCanaryPlan: true };
+      return handleListing(state, conn, response.listing, now, out);
+    }
     return acceptIndex(state, conn, UNLISTED, [], now, out);
   }
   if (what === "newest") return handleQuorumResponse(state, response, now, out);
@@ -635,7 +639,13 @@ function acceptIndex(
     );
   }
   const origin = { address, timestamp, signatures, signers, hosts: candidate.hosts, arriving: newer };
-  continueAfterQuorumRead(state, { ...candidate, origin }, now, out);
+  const { hasCanaryPlan, ...verified } = candidate;
+  continueAfterQuorumRead(
+    state,
+    { ...verified, origin: hasCanaryPlan ? { ...origin, hasCanaryPlan } : origin },
+    now,
+    out,
+  );
 }
 
 /** Error codes, most informative first. The reader reports the first one that any server produced. */

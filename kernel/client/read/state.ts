@@ -92,6 +92,8 @@ export type IndexOrigin = {
   readonly hosts: Hosts;
   /** A newer version that the server is downloading, or null if there is none. */
   readonly arriving: IncomingVersion | null;
+  /** Present if the server lists a canary plan for the path, so that a rollout may be in progress. */
+  readonly hasCanaryPlan?: true;
   /** Present if a majority of the voters was asked. A non-null `address` is a server that has a newer version. */
   readonly newest?: { readonly address: Address | null };
   /** The outcome of the configured `attempt`. Absent unless a majority of the voters was asked. */
@@ -179,6 +181,7 @@ export type CandidateIndex = {
   readonly index: PackedIndex;
   readonly text: Uint8Array;
   readonly hosts: Hosts;
+  readonly hasCanaryPlan?: true;
 };
 
 export type VerifiedIndex = CandidateIndex & { readonly origin: IndexOrigin };

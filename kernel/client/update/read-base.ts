@@ -1,12 +1,13 @@
 /** Reads the version on which a change will be based: the newest one, even if the entry point is behind. */
-import type { VPath } from "../../core/model/ids.ts";
+import type { ImageId, VPath } from "../../core/model/ids.ts";
 import type { IndexOrigin, ReadResult, ReadTarget } from "../read/reader.ts";
-import { currentTime, notify, runTask, sleep, type UpdateRoutine } from "./routine.ts";
+import { currentTime, notify, runTask, sleep, type UpdateNotice, type UpdateRoutine } from "./routine.ts";
 import { findServerWithNewerVersion } from "./stale-base-probe.ts";
 
 const READ_TIMEOUT_MS = 60_000;
 /** How long to wait for a newer version before telling the user why the command is waiting. */
 const WAIT_NOTICE_DELAY_MS = 3_000;
+const ROLLOUT_SURVEY_MS = 3_000;
 const RETRY_DELAY_MS = 100;
 const RETRY_DELAY_MAX_MS = 5_000; // Maximum delay between reads. The delay grows because an index can be several megabytes.
 
@@ -37,7 +38,8 @@ export type FailedRead = Extract<ReadResult, { ok: false }>;
 /**
  * If the servers are downloading a newer version, this waits for it, because otherwise one version would overwrite the
  * other. It does not wait if no client or server can supply the rest of that version, since servers then accept a
- * change to the current one.
+ * change to the current one. It also waits for a canary rollout to end, because a change to the canary version would
+ * put that version on every server.
  */
 export function* readBaseVersion(
   target: UpdateTarget,
@@ -74,13 +76,32 @@ export function* readBaseVersion(
     }
     const { arriving } = origin;
     const waitedMs = (yield* currentTime()) - startedAt;
-    if (arriving?.hasSource !== true || waitedMs >= waitMs) return { ...result, entryPoints };
+    const notice: UpdateNotice | null =
+      arriving?.hasSource === true
+        ? { kind: "awaiting_version", image: arriving.image }
+        : origin.hasCanaryPlan === true && (yield* isRollingOut(index.image, entryPoints))
+          ? { kind: "awaiting_rollout", image: index.image }
+          : null;
+    if (notice?.kind === "awaiting_rollout" && waitedMs >= waitMs && waitMs > 0)
+      return { ok: false, code: "deadline", detail: `the canary rollout of ${index.image} has not ended` };
+    if (notice === null || waitedMs >= waitMs) return { ...result, entryPoints };
     if (!hasNotified && waitedMs >= WAIT_NOTICE_DELAY_MS) {
       hasNotified = true;
-      yield* notify({ kind: "awaiting_version", image: arriving.image });
+      yield* notify(notice);
     }
     yield* sleep(retryDelayMs);
   }
+}
+
+/**
+ * Returns true if a server waits for the canaries, or if most are still downloading the image. A minority that is stuck
+ * for another reason does not block changes.
+ */
+function* isRollingOut(image: ImageId, entryPoints: readonly string[]): UpdateRoutine<boolean> {
+  const servers = yield* runTask("survey", { entryPoints, deadlineMs: ROLLOUT_SURVEY_MS });
+  const copies = servers.flatMap(({ holdings }) => holdings.filter((each) => each.image === image));
+  const pending = copies.filter(({ state }) => state === "downloading");
+  return pending.some(({ hold }) => (hold?.waitsFor.length ?? 0) > 0) || 2 * pending.length > copies.length;
 }
 
 /**

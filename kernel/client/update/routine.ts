@@ -64,6 +64,8 @@ export type TaskOf<Kind extends TaskKind> = {
 export type UpdateNotice =
   /** The change waits, because the servers are downloading a newer version. */
   | { readonly kind: "awaiting_version"; readonly image: ImageId }
+  /** The change waits, because the current version is in a canary rollout. */
+  | { readonly kind: "awaiting_rollout"; readonly image: ImageId }
   /** The change has no reservation, and only a minority of the servers has received it. */
   | { readonly kind: "awaiting_majority" }
   /** A mount's changes are being merged with the version that superseded the mounted one. */

@@ -40,6 +40,10 @@ export function formatWaitingForNewerVersion(path: string, image: string): strin
   return `${printable(path)}: the servers are downloading a newer version, ${image}: waiting to apply the change on top of it`;
 }
 
+export function formatWaitingForRollout(path: string, image: string): string {
+  return `${printable(path)}: waiting for the canary rollout of ${image} to end; \`ciruela release stop\` cancels it`;
+}
+
 /** Formats the error for a change that was rejected because the servers are still downloading a newer version. */
 export function formatNewerVersionConflict(path: string, image: string): string {
   return `${printable(path)}: not changed: the servers are downloading a newer version, ${image}: run the command again when \`ciruela status\` shows it as complete`;

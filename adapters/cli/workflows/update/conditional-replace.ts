@@ -14,6 +14,7 @@ import type { ClusterOptions } from "../../args/options.ts";
 import {
   formatNewerVersionConflict,
   formatWaitingForNewerVersion,
+  formatWaitingForRollout,
 } from "../../output/notices/version-origin.ts";
 import { formatDeployedThenReplaced } from "../../output/plain/messages.ts";
 import type { Reporter } from "../../output/reporter.ts";
@@ -90,6 +91,7 @@ export function createReplaceSession(
           );
         if (notice.kind === "awaiting_version")
           reporter.note(formatWaitingForNewerVersion(path, notice.image));
+        if (notice.kind === "awaiting_rollout") reporter.note(formatWaitingForRollout(path, notice.image));
       },
     },
     reportFinished,

@@ -73,6 +73,26 @@ test("other servers wait until the canary's hook succeeds, and then install the 
   await until("all servers have the version", () => SERVERS.every((server) => pageOn(server) === "new"));
 }, 60_000);
 
+test("put-file waits for a running rollout, instead of deploying the canary version everywhere", async () => {
+  writeFileSync(rig.path("hold"), "");
+  const rollout = rig.sync(...syncArgs({ page: "unverified" }, "--canary", "1,all"));
+  await until("the first server has the version", () => pageOn(1) === "unverified");
+  const args = ["-d", DEST, "-s", rig.path("source/page"), "-f", "/copy", "--redo", "3", rig.addressOf(1)];
+  const client = rig.spawnClient(rig.signed("put-file", ...args));
+  let output = "";
+  client.stderr?.on("data", (bytes: Buffer) => (output += bytes.toString()));
+  const changed = collectOutput(client);
+  await until(
+    "put-file waits",
+    () => output.includes("waiting for the canary") || pageOn(2) === "unverified",
+  );
+  expect(OTHERS.map(pageOn)).toEqual(OTHERS.map(() => `before ${baselineCount}`));
+  rmSync(rig.path("hold"));
+  expect(await changed).toMatchObject({ status: 0 });
+  await rollout;
+  expect(readFileSync(join(rig.rootOf(2), "current/copy"), "utf8")).toBe("unverified");
+}, 60_000);
+
 test("rejects the pre-signed rollback once the rollout has completed", async () => {
   const ended = await rig.sync(...syncArgs({ page: "complete" }, "--canary", "1,all"));
   expect(ended, ended.stderr).toMatchObject({ status: 0, stderr: expect.not.stringContaining("warning") });
