@@ -29,6 +29,16 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(restartAndRecover(world, "r2").voting).toEqual(["key"]);
   });
 
+  test.each(["votes/key", "votes/key/paths"])("loading removes an interrupted write from %s", (directory) => {
+    const state = storeActiveVoter();
+    const before = inDirectory(world, world.roots.db, directory, calls.list);
+    inDirectory(world, world.roots.db, directory, (dir) =>
+      calls.durableReplace(dir, fileName(".tmp.state.votes"), new Uint8Array([1]), "copy"),
+    );
+    expect(load().state).toEqual(state);
+    expect(inDirectory(world, world.roots.db, directory, calls.list).toSorted()).toEqual(before.toSorted());
+  });
+
   test.each([
     ["the token is replaced by a copy", "votes/key", "token", null],
     ["the state is corrupt", "votes/key", "state", new Uint8Array([1])],
