@@ -192,10 +192,10 @@ function* changeThroughMount(run: ChangeRun, seed: string): UpdateRoutine<Change
         changed,
         earlier,
         *seal(tree: IndexBody) {
-          const merged = sealedTreeOf(
-            run,
-            new Map([...observer.contentOf(current.index.image), ...ownFiles]),
-          );
+          // A merge omits our files if a later version seems to have reverted them. `change_lost` judges that.
+          const isLater = (current.origin.timestamp ?? 0) > (mounted.origin.timestamp ?? 0);
+          const added = isLater && isSameTree(tree, current.index) ? [] : ownFiles;
+          const merged = sealedTreeOf(run, new Map([...observer.contentOf(current.index.image), ...added]));
           assert(isSameTree(tree, merged.tree), "a merge adds the mount's files to the current version");
           yield* sleep(0);
           return merged;

@@ -186,6 +186,7 @@ export function createAdmissionChecker(
    */
   function hasRival({ id, path, old }: LedgerUpload, reason: string): boolean {
     if (old === null) return false;
+    if (ledger.accepted.has(id) && reason === "replace_doesnt_match_index") return true; // the voters may have committed it
     const others = ledger.uploadsAt(path).filter((each) => each.id !== id);
     const isAsLate = (own: number): boolean => {
       const timestamp = ledger.signed.get(own)?.timestamp ?? Infinity;
