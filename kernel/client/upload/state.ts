@@ -31,7 +31,13 @@ import type { ScanStep, SourceScan } from "../../storage/source/source-scan.ts";
 import type { ByteString } from "../../core/base/text.ts";
 import type { SurveyedServer, SurveyState } from "../survey/survey.ts";
 import type { ReportedPeerName } from "../peer-names.ts";
-import type { AddressBook, ClusterMembership, DownloadPoll, WaitLog } from "./cluster/cluster-view.ts";
+import type {
+  AddressBook,
+  ClusterMembership,
+  DownloadPoll,
+  PollSchedule,
+  WaitLog,
+} from "./cluster/cluster-view.ts";
 import type { ConditionState } from "./conditional/state.ts";
 import type { ThroughputMeter } from "./progress/throughput.ts";
 
@@ -169,6 +175,8 @@ export type ClusterSurveys = {
   /** The number of surveys that have finished. */
   completedCount: number;
   nextAt: MonoMs;
+  /** The next survey is not postponed beyond this time. */
+  latestAt: MonoMs;
   /** True if the running survey was started early, to confirm that a server has been removed. */
   isFollowUp: boolean;
   /**
@@ -208,8 +216,7 @@ export type UploadCluster = {
   readonly surveys: ClusterSurveys;
   readonly book: AddressBook;
   readonly membership: ClusterMembership;
-  /** Round-robin position of the next progress poll, within the list of servers that are missing an image. */
-  pollCursor: number;
+  readonly pollSchedule: PollSchedule;
 };
 
 /** The batch of uploads that is currently being sent to a cluster, and the queue behind it. See `offers/batches.ts`. */

@@ -69,6 +69,7 @@ import {
   handleIndexDelta,
   serveUploaderRequest,
 } from "./source/serve-requests.ts";
+import { createPollSchedule, isAdvancingNormally } from "./progress/poll-schedule.ts";
 import { pollServerProgress, handleProgressResponse } from "./progress/server-progress.ts";
 import { assignShares } from "./offers/share-assignment.ts";
 import {
@@ -147,7 +148,7 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
       surveys: createSurveys(now),
       book: createAddressBook(),
       membership: createClusterMembership(),
-      pollCursor: 0,
+      pollSchedule: createPollSchedule(now.mono),
     }),
   );
   const prng = keyedPrng(seed, "uploader");
@@ -391,7 +392,7 @@ function plan(state: UploaderState, now: Now, out: Effect[]): void {
   }
   // Send no upload request until every source is signed, because one unreadable source fails the whole command.
   if (state.transfers.some((transfer) => transfer.signed === null)) return connectEarly(state, now, out);
-  for (const cluster of state.clusters) surveyWhenDue(state, cluster, now, out);
+  for (const cluster of state.clusters) surveyWhenDue(state, cluster, isAdvancingNormally, now, out);
   for (const batch of state.batches) beginBatch(state, batch, now);
   for (const transfer of activeTransfers(state)) {
     reportOutcome(state, transfer, now, out);

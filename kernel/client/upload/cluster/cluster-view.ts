@@ -53,6 +53,16 @@ export type DownloadPoll = {
   readonly download: Pick<OutstandingServer, "cause" | "waitsFor"> | null;
 };
 
+/** The state of `progress/poll-schedule.ts`. */
+export type PollSchedule = {
+  /** When each server was last polled for its progress. */
+  readonly polledAt: Map<Address, MonoMs>;
+  /** The image data that the client had sent at the last round of polls. */
+  sentBytes: number;
+  /** When the client last sent image data, or a server last reported progress. */
+  advancedAt: MonoMs;
+};
+
 export type WaitLog = {
   /** For each server, the reason why the upload was waiting for it when the reasons were last computed. */
   previous: ReadonlyMap<string, WaitCause>;

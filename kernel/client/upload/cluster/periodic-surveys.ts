@@ -5,6 +5,8 @@
  * identify each machine regardless of its address, and show the problems that servers without the image report.
  *
  *   idle -> surveying -> results stored -> idle, with exponential backoff
+ *
+ * `progress/poll-schedule.ts` explains why a repeated survey is postponed while the upload advances normally.
  */
 import type { Effect } from "../../../boundary/effect.ts";
 import type { Event } from "../../../boundary/event.ts";
@@ -63,6 +65,7 @@ export function createSurveys(now: Now): ClusterSurveys {
     survey: null,
     completedCount: 0,
     nextAt: now.mono,
+    latestAt: now.mono,
     isFollowUp: false,
     areEntryPointsDown: false,
     unaddressed: null,
@@ -70,14 +73,27 @@ export function createSurveys(now: Now): ClusterSurveys {
   };
 }
 
-export function surveyWhenDue(state: UploaderState, cluster: UploadCluster, now: Now, out: Effect[]): void {
+/** @param isAdvancing  returns true if a survey is unlikely to tell this transfer anything new */
+export function surveyWhenDue(
+  state: UploaderState,
+  cluster: UploadCluster,
+  isAdvancing: (transfer: UploadTransfer, now: MonoMs) => boolean,
+  now: Now,
+  out: Effect[],
+): void {
   const { surveys } = cluster;
   if (surveys.survey !== null) {
     if (now.mono >= wakeAt(surveys.survey)) stepSurvey(state, cluster, { kind: "wake" }, now, out);
     return;
   }
-  const isWanted = state.transfers.some((each) => each.cluster === cluster && needsSurvey(state, each, now));
-  if (isWanted && now.mono >= surveys.nextAt) startSurvey(state, cluster, now, out);
+  if (now.mono < surveys.nextAt) return;
+  const wanting = state.transfers.filter((each) => each.cluster === cluster && needsSurvey(state, each, now));
+  if (wanting.length === 0) return;
+  const isPostponed =
+    now.mono < surveys.latestAt &&
+    wanting.every((each) => each.clocks !== "wanted" && isAdvancing(each, now.mono));
+  if (isPostponed) surveys.nextAt = (now.mono + PAUSE_MS) as MonoMs;
+  else startSurvey(state, cluster, now, out);
 }
 
 function startSurvey(state: UploaderState, cluster: UploadCluster, now: Now, out: Effect[]): void {
@@ -231,6 +247,7 @@ function handleSurveyEnded(
   const longest = Math.max(PAUSE_MS_SMALL_CLUSTER, PAUSE_MS_PER_SERVER * survey.servers.size);
   const pause = Math.min(PAUSE_MS_MAX, longest, PAUSE_MS * 2 ** Math.min(surveys.completedCount - 1, 16));
   surveys.nextAt = (now.mono + (surveys.isFollowUp ? 0 : pause)) as MonoMs;
+  surveys.latestAt = (now.mono + (surveys.isFollowUp ? 0 : PAUSE_MS_MAX)) as MonoMs;
   storeResults(state, cluster, survey);
   addJoinedServers(state, cluster, survey, out);
   for (const transfer of state.transfers) {

@@ -26,9 +26,8 @@ import {
   type UploaderOperation,
 } from "../state.ts";
 import { surveyedServerAt } from "../cluster/periodic-surveys.ts";
+import { choosePolledServers } from "./poll-schedule.ts";
 
-/** Maximum number of servers polled per round. Larger clusters are polled in rotation. */
-const POLLS_PER_ROUND_MAX = 16;
 /**
  * Number of slices in which a server reports a download's progress, with one bit each. One further bit stands for the
  * index.
@@ -48,11 +47,8 @@ export function pollServerProgress(state: UploaderState, out: Effect[]): void {
           : [address],
       ),
     );
-    const all = [...new Set(addresses)];
-    const { pollCursor } = cluster;
-    const next = [...all.slice(pollCursor), ...all.slice(0, pollCursor)].slice(0, POLLS_PER_ROUND_MAX);
-    cluster.pollCursor = all.length === 0 ? 0 : (pollCursor + next.length) % all.length;
-    for (const address of next.filter((each) => !inFlight.has(each))) {
+    const candidates = [...new Set(addresses)].filter((each) => !inFlight.has(each));
+    for (const address of choosePolledServers(cluster.pollSchedule, transfers, candidates, state.now)) {
       const acceptedTransfers = transfers.filter(({ accepted }) => accepted.has(address));
       const [seen] = transfers.slice(0, 1).map((transfer) => surveyedServerAt(transfer, address));
       const route = seen?.relayedBy === undefined ? undefined : seen.relayRoute;
@@ -73,7 +69,7 @@ export function pollServerProgress(state: UploaderState, out: Effect[]): void {
 }
 
 export function handleProgressResponse(
-  { transfers }: UploaderState,
+  { transfers, now }: UploaderState,
   { cluster, address, taken: acceptedTransfers, isRelayed }: Extract<UploaderOperation, { kind: "share" }>,
   body: Uint8Array | null,
   out: Effect[],
@@ -96,6 +92,7 @@ export function handleProgressResponse(
     const hasBegun = before > 0 || acceptedTransfers.includes(transfer);
     const fraction = Math.max(before, reported ?? (hasBegun ? 1 : 0));
     transfer.serverProgress.set(address, fraction);
+    if (fraction > before) cluster.pollSchedule.advancedAt = now;
     const subject = reportSubjectOf(transfer);
     if (fraction === 1 && before < 1 && subject !== null)
       emitReport(out, { type: "whole", address, ...subject });

@@ -33,6 +33,8 @@ class FakeCluster {
   readonly bench: UploaderTestBench;
   readonly servers = new Map<number, FakeServer>();
   readonly conns: ConnId[] = [];
+  /** The paths of all status pages that the client has requested. */
+  readonly requested: string[] = [];
 
   constructor(confirm: ConfirmRequirement | null = null, { isThirdKnown = true, pool = [1, 2, 3] } = {}) {
     for (const number of [1, 2, 3, 4]) {
@@ -120,6 +122,7 @@ class FakeCluster {
   }
 
   #page(address: Address, path: string): object | null {
+    this.requested.push(path);
     const number = this.#numberAt(address);
     const { isUp, peers, silent, status, peerFields, downloading } = this.server(number);
     if (!isUp) return null;
@@ -284,6 +287,27 @@ test("an upload reports once that a server has become unreachable, and no longer
     /; unreachable: [^;]*3:1\)?$/,
   );
   expect(formatMissingServers(upload)).toEqual([expect.stringMatching(/3:1\)?: is not responding[^%]*$/)]);
+});
+
+test("an upload sends few status requests while all servers are fetching, and surveys them again when one stops", () => {
+  const cluster = new FakeCluster("all");
+  cluster.server(3).isUp = true;
+  /** Returns the number of surveyed servers and of progress polls. */
+  const fetch = (servers: readonly number[], from: number, to: number): readonly number[] => {
+    cluster.requested.length = 0;
+    for (let stored = from; stored < to; stored++) {
+      const download = { image_id: IMAGE, new_blocks: 100, missing_blocks: 100 - stored };
+      for (const [number, server] of cluster.servers)
+        server.downloading = servers.includes(number) ? { [PATH]: download } : {};
+      cluster.wait(1);
+    }
+    return ["/status/", "/downloading/"].map(
+      (page) => cluster.requested.filter((each) => each === page).length,
+    );
+  };
+  fetch([1, 2, 3], 0, 15);
+  expect(fetch([1, 2, 3], 15, 30)).toEqual([0, 30]);
+  expect(fetch([1, 2], 30, 34)[0]).toBe(3);
 });
 
 test.each([
