@@ -11,7 +11,11 @@ import type { DownloadSource } from "./source-selection.ts";
 
 /** A smaller response, measured before compression, is not worth the delay of another hop. */
 const SHARED_INDEX_BYTES_MIN = 32 * 1024;
-const NEIGHBOUR_WAIT_MS = 2_000;
+/**
+ * Long enough for a first server that is busy or has a slow link. The wait ends sooner if that server leaves the upload,
+ * because the shares are then reassigned, or if no neighbour can be reached.
+ */
+const NEIGHBOUR_WAIT_MS = 10_000;
 
 /** Returns the size limit for a request for an index delta, or null if the source should send it regardless. */
 export function indexLimitFor(

@@ -57,10 +57,12 @@ at 6s cut c2 n3`;
 });
 
 test.each([
-  ["the delta", "files=8 bytes=500000"],
-  ["a large index delta", "files=420 bytes=40"],
-])("the client sends %s about once, however many servers it connects to", (_, tree) => {
+  ["the delta", "files=8 bytes=500000", ""],
+  // The index takes several seconds to reach the first server.
+  ["a large index delta", "files=420 bytes=40", "at 11s rate n1 up=0 down=80\n"],
+])("the client sends %s about once, however many servers it connects to", (_, tree, link) => {
   const send = (cluster: string, servers: string) =>
-    runUpdate(cluster, `at 12s upload c2 /site/a #541 ${tree} to ${servers}`, `#540 ${tree}`).clientBytes;
+    runUpdate(cluster, `${link}at 12s upload c2 /site/a #541 ${tree} to ${servers}`, `#540 ${tree}`)
+      .clientBytes;
   expect(send("cluster 3", "n1 n2 n3")).toBeLessThan(1.3 * send("cluster 1", "n1"));
 });
