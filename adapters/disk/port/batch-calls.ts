@@ -6,6 +6,7 @@
  */
 import * as fs from "node:fs";
 import { assert, unreachable } from "../../../kernel/core/base/assert.ts";
+import { HEADROOM_BYTES, withHeadroom } from "../../../kernel/core/base/headroom.ts";
 import {
   type FileKind,
   type FsValue,
@@ -104,8 +105,8 @@ export function createBatchCallHandler(
     isConfined: boolean,
   ): Uint8Array {
     // Uninitialised memory is safe here, because the reads overwrite every byte.
-    const allocation = Buffer.allocUnsafeSlow(lengths.reduce((sum, length) => sum + length, 0));
-    const all = new Uint8Array(allocation.buffer, allocation.byteOffset, allocation.length);
+    const bytes = lengths.reduce((sum, length) => sum + length, 0);
+    const all = withHeadroom(Buffer.allocUnsafeSlow(HEADROOM_BYTES + bytes).buffer);
     let end = 0;
     let fd = -1;
     try {

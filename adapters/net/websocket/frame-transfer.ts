@@ -4,6 +4,7 @@
  * time for a large file.
  */
 import { MessageChannel } from "node:worker_threads";
+import { takenBufferOf } from "../../../kernel/core/base/headroom.ts";
 
 /** The size of one socket read, whose buffer several frames may share. A longer frame has a buffer of its own. */
 export const SHARED_BYTES_MAX = 65_536;
@@ -29,4 +30,10 @@ export function exclusiveBufferOf({ length, buffer }: Uint8Array): ArrayBuffer |
 
 export function freeBuffer(buffer: ArrayBuffer): void {
   closedPort.postMessage(null, [buffer]);
+}
+
+/** Frees a large frame that owns its buffer, so that the next read reuses the memory instead of faulting in new pages. */
+export function freeSentFrame(frame: Uint8Array): void {
+  const buffer = frame.length > SHARED_BYTES_MAX ? takenBufferOf(frame) : null;
+  if (buffer !== null) freeBuffer(buffer);
 }

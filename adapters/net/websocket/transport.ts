@@ -30,6 +30,7 @@ import {
 } from "../../../kernel/core/wire/limits.ts";
 import { coalesceTlsRecords } from "./coalesce-tls-records.ts";
 import { enableDirectReads } from "./direct-reads.ts";
+import { freeSentFrame } from "./frame-transfer.ts";
 import { createMessageQueue } from "./fair-message-queue.ts";
 import { rawSocketOf } from "../tcp/raw-socket.ts";
 import { replyAndClose } from "../http/reply-and-close.ts";
@@ -413,7 +414,9 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
         link.exemptBytes -= exemptBytes;
         resumeReading(link);
         messageQueue.resume();
-        if (failure === undefined || failure === null) sent?.();
+        if (failure !== undefined && failure !== null) return;
+        freeSentFrame(bytes);
+        sent?.();
       });
       if (!socket.isPaused && !isSendQueueWithin(link, 1)) socket.pause();
     },

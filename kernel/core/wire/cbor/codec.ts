@@ -4,6 +4,7 @@
  */
 import { Encoder, type Options } from "cbor-x/index-no-eval";
 import { assert } from "../../base/assert.ts";
+import { prependInPlace } from "../../base/headroom.ts";
 import { type Result, okResult, errorResult } from "../../base/result.ts";
 import { toHex } from "../../base/text.ts";
 import { type CborError, validateCbor } from "./validator.ts";
@@ -34,17 +35,21 @@ export function encodeCbor(value: Cbor): Uint8Array<ArrayBuffer> {
 }
 
 /**
- * Encodes `value`, whose last item must be an empty byte string, with `bytes` in its place. This copies block data only
- * once.
+ * Encodes `value`, whose last item must be an empty byte string, with `bytes` in its place. This copies block data once, or
+ * not at all if it has headroom.
  */
 export function encodeCborEndingIn(value: Cbor, bytes: Uint8Array): Uint8Array<ArrayBuffer> {
   const before = encodeCbor(value);
   assert(before.at(-1) === BYTES, "the value ends with an empty byte string");
-  const head = headOfBytes(bytes.length);
-  const out = new Uint8Array(before.length - 1 + head.length + bytes.length);
-  out.set(before);
-  out.set(head, before.length - 1);
-  out.set(bytes, before.length - 1 + head.length);
+  const lengthHead = headOfBytes(bytes.length);
+  const head = new Uint8Array(before.length - 1 + lengthHead.length);
+  head.set(before);
+  head.set(lengthHead, before.length - 1);
+  const inPlace = prependInPlace(head, bytes);
+  if (inPlace !== null) return inPlace;
+  const out = new Uint8Array(head.length + bytes.length);
+  out.set(head);
+  out.set(bytes, head.length);
   return out;
 }
 

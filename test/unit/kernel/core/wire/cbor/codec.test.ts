@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { decode as strictDecode } from "cborg";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { HEADROOM_BYTES, withHeadroom } from "../../../../../../kernel/core/base/headroom.ts";
 import {
   type Cbor,
   decodeCbor,
@@ -214,3 +215,11 @@ test.each([0, 1, 23, 24, 255, 256, 32_768, 65_535, 65_536, 100_000])(
     );
   },
 );
+
+test("a payload with headroom is encoded without a copy, but only once", () => {
+  const data = withHeadroom(new ArrayBuffer(HEADROOM_BYTES + 300)).fill(9);
+  const frameOf = (id: number, bytes: Uint8Array): Cbor => [2, "GetBlock", id, new Map([["data", bytes]])];
+  const [first, second] = [7, 8].map((id) => encodeCborEndingIn(frameOf(id, new Uint8Array()), data));
+  expect([first, second]).toEqual([7, 8].map((id) => encodeCbor(frameOf(id, data))));
+  expect([first?.buffer === data.buffer, second?.buffer === data.buffer]).toEqual([true, false]);
+});
