@@ -12,6 +12,7 @@ import { largeFileBenchmark } from "./rows/large-file.ts";
 import { rateLimitedLinksBenchmark } from "./rows/rate-limited-links.ts";
 import { fileCountBenchmark } from "./rows/file-count-scaling.ts";
 import { realDataBenchmarks } from "./rows/real-data-traffic.ts";
+import { clusterUpdateBenchmark } from "./rows/cluster-update-traffic.ts";
 import { mountBenchmarks } from "./rows/mount-reads.ts";
 import { serverCountBenchmarks } from "./rows/server-count-scaling.ts";
 import { smallUploadBenchmarks } from "./rows/small-upload-latency.ts";
@@ -29,6 +30,7 @@ export const BENCHMARK_GROUPS: readonly BenchmarkGroup[] = [
   largeFileBenchmark,
   insertionBenchmark,
   ...realDataBenchmarks,
+  clusterUpdateBenchmark,
   smallUploadBenchmarks,
   serverStartupBenchmarks,
   serverCountBenchmarks,

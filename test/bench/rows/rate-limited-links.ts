@@ -4,10 +4,9 @@
  */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import type { LinkRoundResult } from "../lines/inside.ts";
 import { LINK_BITS_PER_SECOND } from "../lines/rate-limited-network.ts";
-import { isProgramOnPath, runMeasured } from "../harness/process-usage.ts";
+import { runInNamespaces } from "../lines/namespaces.ts";
 import {
   type TargetCheck,
   CostsByTool,
@@ -21,18 +20,13 @@ import { seededRandomBytes } from "../harness/source-trees.ts";
 const FILES = 40;
 const FILE_BYTES = 1_000_000;
 const ROWS = { lines: "40 MB to 8 servers, 50 Mbit/s links" } as const;
-const ROUND_SCRIPT = fileURLToPath(new URL("../lines/inside.ts", import.meta.url));
-const REQUIRED_PROGRAMS = ["ip", "tc", "unshare", "setpriv"];
+const ROUND_SCRIPT = new URL("../lines/inside.ts", import.meta.url);
 const TIME_LABEL = "time until the last server has it / lower bound";
 const COPIES_LABEL = "copies on the client's link";
 
 export const rateLimitedLinksBenchmark: BenchmarkGroup = { rows: ROWS, measure };
 
 async function measure(context: BenchmarkContext): Promise<readonly BenchmarkResult[]> {
-  if (process.getuid?.() !== 0) throw new Error("network namespaces need root: run with sudo");
-  const missing = REQUIRED_PROGRAMS.filter((program) => !isProgramOnPath(program));
-  if (missing.length > 0)
-    throw new Error(`needs ${missing.join(", ")}: install Debian's iproute2 and util-linux`);
   const source = join(context.directory, "files");
   mkdirSync(source);
   const bytes = FILE_BYTES / context.scale;
@@ -81,23 +75,13 @@ async function measure(context: BenchmarkContext): Promise<readonly BenchmarkRes
   return [{ id: "lines", title: ROWS.lines, costs, checks }];
 }
 
-/**
- * Runs one round in new namespaces. If this process dies, Linux kills the processes in them and removes the namespaces.
- */
 async function measureInNamespaces(
   source: string,
   directory: string,
   baselineCheckout: string | null,
 ): Promise<LinkRoundResult> {
   const result = `${directory}.json`;
-  const unshare = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"] as const;
-  const program = [process.execPath, ...process.execArgv, ROUND_SCRIPT] as const;
-  await runMeasured([
-    "setpriv",
-    "--pdeathsig",
-    "KILL",
-    ...unshare,
-    ...program,
+  await runInNamespaces(ROUND_SCRIPT, [
     source,
     directory,
     result,
