@@ -107,9 +107,10 @@ export function withVariedServers(script: Script): Script {
   if (uploadTimes.length > 0 && chance(draw("faults"), 1, TEMPLATE_FAULTS_ONE_IN)) {
     const randomTime = (stream: Prng): number => randomTimeNear(stream, uploadTimes);
     const scenario = { draw, servers, uploadTimes, add, randomTime, randomDuration };
+    // A template decides its own membership. Voting relies on TCP or TLS to deliver requests unaltered.
+    const omitted = actions.some(({ kind }) => kind === "change") ? ["join", "flip"] : ["join"];
     for (const [kind, [, addOne]] of Object.entries(COMMON_FAULTS)) {
-      // A template decides the membership of its cluster itself.
-      if (kind !== "join" && chance(draw("swarm", kind), 1, TEMPLATE_FAULT_ONE_IN))
+      if (!omitted.includes(kind) && chance(draw("swarm", kind), 1, TEMPLATE_FAULT_ONE_IN))
         addOne(generatorFor(scenario, kind));
     }
   }
