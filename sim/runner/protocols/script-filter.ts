@@ -12,6 +12,7 @@ import {
   type WhenPhase,
 } from "../../scenarios/script/script.ts";
 import type { ProtocolUnderTest } from "./protocol-interface.ts";
+import { TRANSIENT_VERBS } from "../../scenarios/script/fault-kinds.ts";
 
 export type ProtocolCapabilities = {
   readonly uploads: boolean;
@@ -21,27 +22,7 @@ export type ProtocolCapabilities = {
 };
 
 type VerbKinds = readonly Verb["kind"][];
-const GENERIC_VERBS: VerbKinds = [
-  "link",
-  "rate",
-  "cut",
-  "heal",
-  "flap",
-  "split",
-  "reset",
-  "halve",
-  "stall",
-  "crash",
-  "start",
-  "restart",
-  "pause",
-  "resume",
-  "join",
-  "leave",
-  "peers",
-  "clock",
-  "run",
-];
+const GENERIC_VERBS: VerbKinds = [...TRANSIENT_VERBS, "join", "leave", "peers"];
 const DISK_VERBS: VerbKinds = ["fail", "slow", "hang", "freeze", "lose", "save"];
 const UPLOAD_VERBS: VerbKinds = ["upload", "config", "rot", "edit", "remove"];
 const OPERATOR_VERBS: VerbKinds = ["reload", "keys", "put", "space"];

@@ -30,7 +30,6 @@ import {
   addClientFault,
   addEmptyUpload,
   addKilledUpload,
-  addUploadToAllServers,
 } from "./workload/special-uploads.ts";
 import { COMMON_FAULTS } from "./faults/common-faults.ts";
 import {
@@ -45,7 +44,7 @@ import {
 } from "./generator-context.ts";
 import { addHooks, HOOKS_ONE_IN } from "./features/hooks.ts";
 import { addOperatorActions } from "./faults/operator-actions.ts";
-import { addMixedFeatures, MIXED_FEATURES_ONE_IN } from "./features/mixed-versions.ts";
+import { addMixedFeatures, MIXED_FEATURES_ONE_IN, addFeatureChange } from "./features/mixed-versions.ts";
 import { addReads } from "./workload/reads.ts";
 import { addRareFaults } from "./faults/rare-faults.ts";
 import { addSecurity, CLUSTER_KEYS_ONE_IN } from "./features/cluster-keys.ts";
@@ -141,8 +140,8 @@ function generateGeneralScript(seed: number, nodeCount: number | null): Script {
     for (let nth = 1; nth <= count; nth++) addOne(generatorFor(scenario, kind, String(nth)));
   }
   if (chance(draw("features"), 1, MIXED_FEATURES_ONE_IN)) {
-    const clients = [...new Set(uploads.map(({ verb }) => verb.client))];
-    addMixedFeatures({ draw, servers, clients, isFaultFree, randomTime, add });
+    addMixedFeatures(scenario, [...servers, ...new Set(uploads.map(({ verb }) => verb.client))]);
+    if (!isFaultFree) addFeatureChange(scenario);
   }
   if (rules !== null) addAutoClean(scenario, rules);
   // With auto-clean, every server must recover at the end. Images then have so few copies that a permanently broken
@@ -151,14 +150,13 @@ function generateGeneralScript(seed: number, nodeCount: number | null): Script {
   if (!isFaultFree) addRareFaults(scenario);
   addOperatorActions(scenario, core !== undefined);
   if (!isFaultFree && !hasAutoClean) addRetryFaults(scenario);
-  const versions =
-    append || hasAutoClean ? null : addRetainedVersions({ draw, servers, uploads, randomTime, add });
-  addCachedUploads({ draw, uploads, add });
-  if (!isFaultFree && !append) addEmptyUpload({ draw, uploads, add });
-  if (!isFaultFree) addChangingSource({ draw, uploads, add });
-  if (!isFaultFree) addClientFault({ draw, uploads, add });
-  else if (!hasAutoClean) addKilledUpload({ draw, servers, uploads, add });
-  addReads({ draw, servers, uploads, isFaultFree, append, lasting: randomDuration, add });
+  const versions = append || hasAutoClean ? null : addRetainedVersions(scenario);
+  addCachedUploads(scenario);
+  if (!isFaultFree && !append) addEmptyUpload(scenario);
+  if (!isFaultFree) addChangingSource(scenario);
+  if (!isFaultFree) addClientFault(scenario);
+  else if (!hasAutoClean) addKilledUpload(scenario);
+  addReads(scenario);
   if (chance(draw("security"), 1, CLUSTER_KEYS_ONE_IN)) addSecurity(scenario, lines);
   const isLong = !isFaultFree && chance(draw("long"), 1, LONG_RUN_ONE_IN);
   if (isLong) {
@@ -198,8 +196,6 @@ function generateGeneralScript(seed: number, nodeCount: number | null): Script {
   // for it.
   const findsMovedBlocks = chance(draw("moved"), 1, 2);
   const isFollowing = nodes === LARGE_CLUSTER_NODES || chance(draw("following"), 1, ALWAYS_FOLLOW_ONE_IN);
-  // Add a large upload, for which the client sends to more servers than usual.
-  if (isFollowing && !hasAutoClean) addUploadToAllServers({ draw, servers, uploads, add });
   const randomLimits = {
     ...(findsMovedBlocks ? { movedBytesMin: 1 } : {}),
     // Lower the size threshold for sending an index as a delta, because simulated indexes are normally too small.
@@ -272,15 +268,8 @@ function randomRateLimits(
 }
 
 /** Sometimes selects a core of servers that recover at the end, and gives each other server a permanent fault. */
-function chooseCore({
-  add,
-  servers,
-  pick,
-  pickMany,
-  below: upTo,
-  chance: isDrawn,
-  ms,
-}: GeneratorContext): readonly string[] | undefined {
+function chooseCore(generator: GeneratorContext): readonly string[] | undefined {
+  const { add, servers, pick, pickMany, below: upTo, chance: isDrawn, ms } = generator;
   if (servers.length < 3 || !isDrawn(1, PARTIAL_RECOVERY_ONE_IN)) return undefined;
   const core = pickMany(servers, 2 + upTo(servers.length - 2)).toSorted((a, b) => (a < b ? -1 : 1));
   for (const host of servers.filter((each) => !core.includes(each))) {

@@ -102,7 +102,7 @@ export function withVariedServers(script: Script): Script {
   // A client refuses a canary rollout or a guarded change unless the servers support it.
   const needsFeatures = actions.some((action) => "canary" in action || action.kind === "change");
   if (!needsFeatures && chance(draw("mixed"), 1, TEMPLATE_FEATURES_ONE_IN))
-    addMixedFeatures({ draw, servers, clients: [], isFaultFree: true, randomTime: () => 0, add });
+    addMixedFeatures({ draw, add }, servers);
   const uploadTimes = lines.flatMap(({ at, verb }) => ("client" in verb ? [at] : []));
   if (uploadTimes.length > 0 && chance(draw("faults"), 1, TEMPLATE_FAULTS_ONE_IN)) {
     const randomTime = (stream: Prng): number => randomTimeNear(stream, uploadTimes);

@@ -102,3 +102,23 @@ export const FAULT_PHASE_CELLS: readonly string[] = FAULT_NAMES.flatMap((kind) =
 export function canOccurInPhase(kind: string, phase: Phase): boolean {
   return PHASE_RESTRICTIONS.every(({ kinds, never }) => !kinds.includes(kind) || !never.includes(phase));
 }
+
+/** The network, process and clock faults, which apply to any protocol and end with the run's faults. */
+export const TRANSIENT_VERBS = [
+  "link",
+  "rate",
+  "cut",
+  "heal",
+  "flap",
+  "split",
+  "reset",
+  "halve",
+  "stall",
+  "crash",
+  "start",
+  "restart",
+  "pause",
+  "resume",
+  "clock",
+  "run",
+] as const;

@@ -84,16 +84,8 @@ function addPowerCut({ add, servers, pick, chance, randomTime, randomDuration }:
  * Kills or restarts a server at a random time. Rarely, it kills a client in mid-upload instead, which may leave no
  * complete copy of the image.
  */
-function addKill({
-  add,
-  servers,
-  uploadTimes,
-  pick,
-  chance,
-  ms,
-  randomTime,
-  randomDuration,
-}: FaultContext): void {
+function addKill(generator: FaultContext): void {
+  const { add, servers, uploadTimes, pick, chance, ms, randomTime, randomDuration } = generator;
   if (chance(1, 200)) return add((uploadTimes[0] ?? 0) + ms(0, 150), "crash c1 disk=kept");
   const [host, at] = [pick(servers), randomTime()];
   if (chance(1, 2)) return add(at, `restart ${host}`);

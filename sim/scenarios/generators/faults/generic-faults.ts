@@ -6,7 +6,7 @@
  */
 import { keyedPrng } from "../../../../kernel/core/base/prng.ts";
 import type { Line, Script } from "../../script/script.ts";
-import { randomHelpersOf, parseVerbText } from "../generator-context.ts";
+import { randomHelpersOf, linesAdder } from "../generator-context.ts";
 
 const ROUNDS_MAX = 4;
 
@@ -14,7 +14,7 @@ export function generateGenericFaults({ seed, cluster }: Script): readonly Line[
   const { below, chance, pick, shuffled, ms } = randomHelpersOf(keyedPrng(seed, "unrest"));
   const servers = Array.from({ length: cluster.nodes }, (_, at) => `n${at + 1}`);
   const lines: Line[] = [];
-  const add = (at: number, text: string): void => void lines.push({ at, verb: parseVerbText(text) });
+  const add = linesAdder(lines);
   for (let round = below(ROUNDS_MAX + 1); round > 0; round--) {
     const [host = "n1", other = "*"] = shuffled(servers);
     const [at, durationMs] = [ms(2_000, 20_000), 500 + below(8_000)];

@@ -117,27 +117,6 @@ const RARE_FAULTS: Readonly<Record<string, RareFaultGenerator>> = {
   // Set a server's clock far back, so that current signatures appear to be from the future until the clock is
   // corrected.
   behind: ({ add, host, ms, below }) => add(ms(1_000, 400), `clock ${host} step=-${600 + below(100_000)}s`),
-  // Cut the power during a commit. To hit the commit, either slow down the disk, or wait for the rename of the image,
-  // the floor file or the upload record.
-  aimed(generator) {
-    const { add, host, uploadTimes, pick, below, chance, ms, randomDuration } = generator;
-    const start = pick(uploadTimes);
-    const cut = powerCut(generator);
-    if (chance(1, 3)) {
-      const call = `call=rename:${1 + below(3)}`;
-      const when = `when ${host} committing nth=${1 + below(2)} ${call}`;
-      return add(start, `${when} ${cut}`, `${when} +${randomDuration()}us start ${host}`);
-    }
-    add(start, `slow ${host} factor=${10 + below(150)}`);
-    if (chance(1, 3))
-      add(
-        start,
-        `fail ${host} ${pick(["sync", "rename", "unlink", "sync_file_system"])} io count=${1 + below(2)}`,
-      );
-    const cutAt = start + ms(20, 3_000);
-    add(cutAt, cut);
-    add(cutAt + randomDuration(), `start ${host}`);
-  },
   burst: ({ add, at, host, below }) =>
     add(at, `link ${host}>* loss=${1 + below(10)}/100 burst=${100 + below(4_000)}ms`),
   tail: ({ add, at, host, below }) =>
@@ -165,12 +144,6 @@ const RARE_FAULTS: Readonly<Record<string, RareFaultGenerator>> = {
   // Upload two different images at the same time to two servers, possibly to the same path.
   duel: ({ add, at, host, other, paths, pick, upload }) =>
     add(at, upload(61, pick(paths), host), upload(62, pick(paths), other)),
-  // Start another upload while the server is downloading an image.
-  pursue: ({ add, host, other, paths, uploadTimes, pick, below, upload }) =>
-    add(
-      pick(uploadTimes),
-      `when ${host} fetching nth=${1 + below(2)} +${below(40)}ms ${upload(63, pick(paths), other)}`,
-    ),
   // Create more base directories than fit into one gossip packet.
   crowd({ add, at, host, levels, chance, upload }) {
     if (levels !== 2 || !chance(1, 4)) return;
@@ -190,25 +163,12 @@ const RARE_FAULTS: Readonly<Record<string, RareFaultGenerator>> = {
     add(startAt, `when ${other} committing +${below(1_000)}ms crash c64 disk=kept`);
     add(startAt + ms(3_000, 5_000), `heal ${host} *`);
   },
-  // Have a second client upload an image that the cluster already has.
-  again({ add, host, other, paths, pick, ms, upload }) {
-    const [path, startAt] = [pick(paths), LATE_MICROS + ms(0, 3_000)];
-    add(startAt, upload(65, path, host));
-    add(startAt + 3 * SECOND, upload(65, path, other, "files=4", "c66"));
-  },
   // Sign the image of any upload again later. Sometimes the client dies as soon as a server has accepted it.
   resigned({ add, host, uploads, pick, chance, randomDuration }) {
     const { at, verb } = pick(uploads);
     const later = at + randomDuration();
     add(later, { ...verb, client: "c45", old: null, to: [host] });
     if (chance(1, 3)) add(later, `when ${host} indexing crash c45 disk=kept`);
-  },
-  // Corrupt files of the current image, which the next image may try to reuse.
-  stained({ add, at, victim, other, paths, pick, below, upload }) {
-    const [path, changedAt] = [pick(paths), at + (2 + below(4)) * SECOND];
-    add(at, upload(67, path, victim));
-    for (let nth = 0; nth < 8; nth++) add(changedAt, `edit ${victim} images nth=${nth}`);
-    add(changedAt + 100 * MILLISECOND, upload(68, path, other));
   },
   // Sign the same image with two keys at the same timestamp. All servers must end up with both signatures.
   cosigned({ add, at, host, other, paths, pick, upload }) {

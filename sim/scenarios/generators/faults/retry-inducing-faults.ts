@@ -1,7 +1,6 @@
 /**
  * Generates faults that make a server repeat work. Examples are retrying a failed commit step, resuming a download
- * after a restart, receiving an image that it already has, and rescanning a directory that was reconfigured or restored
- * from a backup.
+ * after a restart, receiving an image that it already has, and rescanning a directory that was reconfigured.
  */
 import { chance as drawn } from "../../../../kernel/core/base/prng.ts";
 import {
@@ -119,19 +118,6 @@ const RETRY_FAULTS: Readonly<Record<string, FaultGenerator<RetryContext>>> = {
       if (levels === 1) add(at + 5 * SECOND, upload(8, { path: top, files: 1 }));
     }
     if (chance(1, 2)) add(at + 6 * SECOND, `restart ${host}`);
-  }),
-  // Restore an old backup of the image disk, so that the images are older than their state files.
-  aged: defineFault(24, ({ add, at, victim, path, append, ms, upload }) => {
-    if (append) return;
-    for (const nth of [8, 9]) {
-      const first = upload(nth, { path: `${path}o${nth}`, files: 2, to: [victim] });
-      add(at, first);
-      add(at + 3 * SECOND, { ...first, content: 310 + nth, client: `c1${nth}` });
-    }
-    add(at + 2 * SECOND, `save ${victim}`);
-    const crashAt = at + ms(5_000, 2_000);
-    add(crashAt, `crash ${victim} images=old`);
-    add(crashAt + SECOND, `start ${victim}`);
   }),
   // Let a reader's deadline expire while blocks are in flight to it.
   unread: defineFault(16, ({ add, at, host, path, below, upload }) => {

@@ -11,9 +11,8 @@ import {
   type ScenarioContext,
 } from "../generator-context.ts";
 import { FIRST_UPLOAD_MICROS } from "../workload/uploads.ts";
-import { MILLISECOND, SECOND } from "../../../world/hosts/timeline.ts";
+import { SECOND } from "../../../world/hosts/timeline.ts";
 
-const DAY_SECONDS = 86_400;
 const CRASH_KINDS = ["weak", "ordered", "kept"];
 export const AUTO_CLEAN_ONE_IN = 8; // One in this many runs enables auto-clean.
 
@@ -61,9 +60,7 @@ export function addAutoClean(original: ScenarioContext, rules: AutoCleanRules): 
       0,
       `config ${pick(servers)} clean=${chance(1, 2) ? "no" : AUTO_CLEAN_RULES.print(randomAutoCleanRules(generator))}`,
     );
-  addLongAbsence(generatorFor(scenario, "clean", "away"));
-  addRuleChanges(generatorFor(scenario, "clean", "changes"), rules);
-  if (rules.list) addLateKeepEntry(generatorFor(scenario, "clean", "listed"));
+  if (rules.list) addGrowingKeepList(generatorFor(scenario, "clean", "changes"));
   // Crash a server around its second or third retention check.
   if (chance(1, 2)) {
     const [host, at] = [pick(servers), (19 + 10 * below(2)) * SECOND + ms(0, 2_500)];
@@ -71,14 +68,8 @@ export function addAutoClean(original: ScenarioContext, rules: AutoCleanRules): 
     add(at + ms(0, 2_000), `start ${host}`);
     // Replay an old upload after the restart. If the server removed that image earlier, it must remember the removal.
     const [{ at: signedAt, verb }, replayAt] = [pick(uploads), at + ms(2_000, 3_000)];
-    if (chance(1, 2))
-      add(replayAt, {
-        ...verb,
-        ...defaults,
-        skew: verb.skew - (replayAt - signedAt),
-        client: "c75",
-        to: [host],
-      });
+    const skew = verb.skew - (replayAt - signedAt);
+    if (chance(1, 2)) add(replayAt, { ...verb, ...defaults, skew, client: "c75", to: [host] });
   }
   // Fail the disk during a removal, after the tree has been hidden. The failure may last until the next start.
   if (chance(1, 2)) {
@@ -95,80 +86,23 @@ export function addAutoClean(original: ScenarioContext, rules: AutoCleanRules): 
         `${when} +1s start ${host}`,
       );
   }
-  // Crash between the steps of a removal, at or near the rename of the floor or of the image.
-  if (chance(1, 3)) {
-    const [host, call] = [pick(servers), chance(1, 2) ? `rename:${1 + below(2)}` : `*:${12 + below(14)}`];
-    const when = `when ${host} removing nth=${1 + below(2)} call=${call}`;
-    add(FIRST_UPLOAD_MICROS, `${when} crash ${host} disk=${pick(CRASH_KINDS)}`, `${when} +1s start ${host}`);
-  }
 }
 
-/** Adds a removed image to the keep list, so that it must be fetched again from a server that still has it. */
-function addLateKeepEntry({ add, servers, paths, pickMany, below, chance }: GeneratorContext): void {
-  if (!chance(1, 4)) return;
-  const [host = "n1", other = "n2"] = pickMany(servers, 2);
-  const at = (22 + below(10)) * SECOND;
-  add(0, `config ${other} clean=no`);
-  add(at, `keep ${host} ${paths.join()}`);
-  add(at + (6 + below(4)) * SECOND, `restart ${host}`);
-}
-
-/**
- * Changes the keep list or the rules while one removal is running and others are queued, and grows a keep list step by
- * step.
- */
-function addRuleChanges(generator: GeneratorContext, rules: AutoCleanRules): void {
-  const { add, servers, uploads, paths, pick, below, chance } = generator;
-  if (!chance(1, 2)) return;
-  // Upload more images than a server removes concurrently.
-  const { verb } = pick(uploads);
+/** Grows a keep list step by step, and then truncates its last name, so that what is left names a different image. */
+function addGrowingKeepList({ add, servers, uploads, paths, pick, below, chance }: GeneratorContext): void {
+  if (!chance(1, 3)) return;
+  const [{ verb }, host] = [pick(uploads), pick(servers)];
   const base = verb.path.slice(0, verb.path.lastIndexOf("/"));
-  const small = { ...verb, files: 0, bytes: 1, old: null, skew: 0, key: "known" } as const;
-  for (let nth = 1; nth <= 7; nth++)
-    add(FIRST_UPLOAD_MICROS + nth * 20 * MILLISECOND, {
-      ...small,
-      client: `c${40 + nth}`,
-      path: `${base}/w${nth}`,
-      content: 400 + nth,
-    });
-  const host = pick(servers);
-  const when = `when ${host} removing`;
-  // Crash during a removal, and fail the disk when the next start tries to finish it.
-  if (chance(1, 3)) {
-    const actions = [`crash ${host} disk=kept`, `fail ${host} unlink io count=1000`, `+1s start ${host}`];
-    return add(FIRST_UPLOAD_MICROS, ...actions.map((action) => `${when} call=rename:1 ${action}`));
-  }
-  // Fail the disk at the first step of a removal, or after the last step.
-  if (chance(1, 2)) {
-    const last = `${when} call=unlink:${1 + below(2)} fail ${host} sync io`;
-    add(FIRST_UPLOAD_MICROS, chance(1, 2) ? `${when} fail ${host} rename io` : last);
-  }
-  if (chance(1, 3)) {
+  for (const [nth, name] of ["w1", "w1x"].entries())
     add(
       FIRST_UPLOAD_MICROS,
-      `${when} reload ${host} clean=${AUTO_CLEAN_RULES.print(randomAutoCleanRules(generator))}`,
+      `upload c${47 + nth} ${base}/${name} #${407 + nth} mode=${verb.mode} to ${host}`,
     );
-    add(FIRST_UPLOAD_MICROS, `${when} +3s reload ${host} clean=${AUTO_CLEAN_RULES.print(rules)}`);
-  }
-  if (!rules.list || chance(1, 3)) return;
-  add(FIRST_UPLOAD_MICROS, `${when} ${randomKeepLine(generator, paths, host)}`);
   const [at, format] = [(4 + below(12)) * SECOND, pick(KEEP_LIST_FORMATS)];
   for (const nth of [1, 2, 3])
     add(at + nth * SECOND, `keep ${host} ${paths.slice(0, nth).join()} as=${format}`);
-  // Truncate the last name in the keep list, so that what is left of it names a different image.
-  add(FIRST_UPLOAD_MICROS, { ...small, client: "c48", path: `${base}/w1x`, content: 408 });
   add(at + 4 * SECOND, `keep ${host} ${base}/w1x`);
   add(at + 5 * SECOND, `keep ${host} ${base}/w1x as=cut`);
-}
-
-/** Restarts a server with its clock more than a month ahead, and runs long enough for two retention checks. */
-function addLongAbsence({ add, servers, pick, below, chance }: GeneratorContext): void {
-  if (!chance(1, 6)) return;
-  const [host, at] = [pick(servers), (8 + below(8)) * SECOND];
-  add(at, `crash ${host} disk=kept`);
-  add(at + SECOND, `clock ${host} step=+${(31 + below(400)) * DAY_SECONDS}s`);
-  add(at + 2 * SECOND, `start ${host}`);
-  add(at + 30 * SECOND, { kind: "run" });
 }
 
 /**

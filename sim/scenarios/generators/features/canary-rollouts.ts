@@ -1,38 +1,13 @@
 /** Turns the last ordinary upload of some scenarios into a canary rollout. */
 import { chance, type Prng, shuffle } from "../../../../kernel/core/base/prng.ts";
 import { actionOfVerb, type Line, type UploadVerb } from "../../script/script.ts";
+import { TRANSIENT_VERBS } from "../../script/fault-kinds.ts";
 
 const CANARY_ONE_IN = 2; // One in this many eligible scenarios gets a canary rollout.
-/**
- * Verbs that are compatible with a canary rollout, which needs every canary server to recover with its identity and
- * data.
- */
+/** Verbs that are compatible with a canary rollout, whose servers must recover with their identity and data. */
 const COMPATIBLE_VERBS: readonly string[] = [
-  "upload",
-  "link",
-  "rate",
-  "cut",
-  "heal",
-  "flap",
-  "crash",
-  "start",
-  "pause",
-  "resume",
-  "restart",
-  "slow",
-  "fail",
-  "hang",
-  "clock",
-  "split",
-  "secure",
-  "disable",
-  "reset",
-  "halve",
-  "stall",
-  "read",
-  "look",
-  "record",
-  "run",
+  ...TRANSIENT_VERBS,
+  ...(["upload", "read", "look", "record", "slow", "fail", "hang", "secure", "disable"] as const),
 ];
 
 export function withCanary(

@@ -3,42 +3,34 @@
  * a fault, so all invariants must still hold.
  */
 import { FEATURES, type Features } from "../../../../kernel/core/features/feature.ts";
-import { randomBelow, chance, type Prng } from "../../../../kernel/core/base/prng.ts";
-import type { Verb } from "../../script/script.ts";
+import {
+  type RandomHelpers,
+  generatorFor,
+  type BasicScenario,
+  randomHelpersOf,
+} from "../generator-context.ts";
 
 export const MIXED_FEATURES_ONE_IN = 3; // One in this many runs has mixed protocol features.
 
-export type MixedFeatureOptions = {
-  readonly draw: (...identity: readonly string[]) => Prng;
-  readonly servers: readonly string[];
-  readonly clients: readonly string[];
-  /** True for a fault-free run, in which no server is restarted. */
-  readonly isFaultFree: boolean;
-  readonly randomTime: (stream: Prng) => number;
-  readonly add: (at: number, verb: Verb) => void;
-};
-
-export function addMixedFeatures({
-  draw,
-  servers,
-  clients,
-  isFaultFree,
-  randomTime,
-  add,
-}: MixedFeatureOptions): void {
-  for (const host of [...servers, ...clients]) {
-    const features = randomDisabledFeatures(draw("features", host));
+/** Disables a random subset of the features on each of these hosts, from the start. */
+export function addMixedFeatures(
+  { draw, add }: Pick<BasicScenario, "draw" | "add">,
+  hosts: readonly string[],
+): void {
+  for (const host of hosts) {
+    const features = randomDisabledFeatures(randomHelpersOf(draw("features", host)));
     if (features.length > 0) add(0, { kind: "disable", host, features });
   }
-  const stream = draw("features", "exchanged");
-  if (isFaultFree || !chance(stream, 1, 2)) return;
-  // Restart one server with a different set of features while it has open connections.
-  const host = servers[randomBelow(stream, servers.length)] as string;
-  const at = randomTime(stream);
-  add(at, { kind: "disable", host, features: randomDisabledFeatures(stream) });
-  add(at, { kind: "restart", host });
 }
 
-function randomDisabledFeatures(stream: Prng): Features {
-  return FEATURES.filter(() => chance(stream, 1, 2));
+/** Sometimes restarts one server with a different set of features while it has open connections. */
+export function addFeatureChange(scenario: BasicScenario): void {
+  const generator = generatorFor(scenario, "features", "exchanged");
+  if (!generator.chance(1, 2)) return;
+  const [host, at] = [generator.pick(scenario.servers), generator.randomTime()];
+  scenario.add(at, { kind: "disable", host, features: randomDisabledFeatures(generator) }, `restart ${host}`);
+}
+
+function randomDisabledFeatures({ chance }: RandomHelpers): Features {
+  return FEATURES.filter(() => chance(1, 2));
 }

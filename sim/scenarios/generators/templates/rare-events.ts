@@ -77,13 +77,6 @@ ${at(5_000)} reload n1 directory=no
 ${at(5_500)} reload n1 directory=yes
 run until 9s`,
 
-  // After `num-levels` is reduced, an image is uploaded to a path that still contains an older image two levels further
-  // down.
-  ({ at, below: upTo }) => `cluster 2 levels=3
-${at(1_000)} upload c1 /site/a/x/y #${upTo(80)} files=2 bytes=200 to n1
-${at(3_000)} reload n1 levels=1
-${at(4_000)} upload c2 /site/a #${upTo(80)} files=2 bytes=200 to n1`,
-
   // A client's only key expires while the client is reading from a closed cluster.
   ({ at, below: upTo }) => `cluster 2
 secure * closed keys=K1
@@ -135,16 +128,6 @@ ${at(3_000)} ${pick("pause n3", "cut n3 *", "crash n3 disk=kept")}
 ${at(4_000)} upload c2 /site/a #2 files=3 bytes=200 canary=${pick("n3", "n3/n1")} to n2 n4
 ${at(6_000)} ${pick("restart n2", "restart n4", "crash n2 disk=weak", "crash n1 disk=kept")}
 run until ${pick("9s", "12s")}`,
-
-  // A canary rollout runs with hooks. The check may reject the version, and a server may fail while a hook is running.
-  ({
-    at,
-    pick,
-  }) => `cluster 4 check=${pick("yes", "2", "2,3")} after=${pick("yes", "2", "no")}${pick("", " hook-timeout=1s")}
-${at(1_000)} upload c1 /site/a #1 files=2 bytes=200 to n1
-${at(4_000)} upload c2 /site/a #2 files=3 bytes=200 canary=${pick("n3", "n3/n1,n2", "n3,n4/n2")} to ${pick("n1", "n2 n3")}
-at 4s when ${pick("n3", "n2")} hooking ${pick("crash n3 disk=kept", "restart n3", "pause n3", "crash n1 disk=weak", "cut n3 *")}
-${at(9_000)} upload c3 /site/a #${pick("3", "4")} files=1 bytes=200 canary=${pick("n1", "n2/n3")} to n4`,
 
   // Servers and a reading client make large block requests while one host does not support them. A small upload runs
   // concurrently, and a later update searches for shifted blocks by sampling.

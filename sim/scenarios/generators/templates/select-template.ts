@@ -20,24 +20,24 @@ import { incrementalUpdatesTemplate } from "./incremental-updates.ts";
 type ScenarioTemplate = (random: TemplateRandom) => string;
 
 /** The templates that are selected by weight, each with its relative share of the seeds. */
-const WEIGHTED_TEMPLATES = {
-  pairs: [faultPairsTemplate, 12],
-  world: [changedEnvironmentTemplate, 7],
-  versions: [singleFeature.retainedVersionsTemplate, 2],
-  rules: [singleFeature.ruleChangesTemplate, 2],
-  cleaning: [singleFeature.autoCleanTemplate, 2],
-  lines: [singleFeature.brokenConnectionsTemplate, 2],
-  trouble: [singleFeature.lastingProblemTemplate, 2],
-  reading: [singleFeature.readersTemplate, 2],
-  damage: [singleFeature.corruptionTemplate, 2],
-  missed: [singleFeature.catchUpTemplate, 1],
-  closed: [singleFeature.closedClusterTemplate, 2],
-  client: [singleFeature.waitingClientTemplate, 1],
-  room: [singleFeature.lowDiskSpaceTemplate, 1],
-  last: [singleFeature.finalSignatureTemplate, 1],
-} as const satisfies Readonly<Record<string, readonly [ScenarioTemplate, share: number]>>;
+const WEIGHTED_TEMPLATES: readonly (readonly [ScenarioTemplate, share: number])[] = [
+  [faultPairsTemplate, 12],
+  [changedEnvironmentTemplate, 7],
+  [singleFeature.retainedVersionsTemplate, 2],
+  [singleFeature.ruleChangesTemplate, 2],
+  [singleFeature.autoCleanTemplate, 2],
+  [singleFeature.brokenConnectionsTemplate, 2],
+  [singleFeature.lastingProblemTemplate, 2],
+  [singleFeature.readersTemplate, 2],
+  [singleFeature.corruptionTemplate, 2],
+  [singleFeature.catchUpTemplate, 1],
+  [singleFeature.closedClusterTemplate, 2],
+  [singleFeature.waitingClientTemplate, 1],
+  [singleFeature.lowDiskSpaceTemplate, 1],
+  [singleFeature.finalSignatureTemplate, 1],
+];
 
-const TEMPLATES_BY_SHARE = Object.values(WEIGHTED_TEMPLATES).flatMap(([template, share]) =>
+const TEMPLATES_BY_SHARE = WEIGHTED_TEMPLATES.flatMap(([template, share]) =>
   Array.from({ length: share }, () => template),
 );
 /** Templates that never get a lossy network, because their checkers account only for the template's own faults. */

@@ -6,28 +6,24 @@
  */
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import { randomBelow, chance, type Prng, sample } from "../../../../kernel/core/base/prng.ts";
-import { pickOne } from "../generator-context.ts";
+import { pickOne, type ScenarioContext } from "../generator-context.ts";
 import { COLLIDING_CONTENT_MIN, TEXT_CONTENTS } from "../../../world/disk/content/generated-trees.ts";
-import type { UploadVerb, Verb } from "../../script/script.ts";
+import type { UploadVerb } from "../../script/script.ts";
 import { MILLISECOND, SECOND } from "../../../world/hosts/timeline.ts";
 
-export type UploadOptions = {
-  readonly draw: (...identity: readonly string[]) => Prng;
-  readonly servers: readonly string[];
-  readonly levels: number;
-  readonly append: boolean;
+/** With auto-clean, the run uploads several images to one base directory, so that some must be removed. */
+export type UploadOptions = Pick<
+  ScenarioContext,
+  "draw" | "servers" | "levels" | "append" | "hasAutoClean" | "add"
+> & {
   readonly skewed: boolean;
-  /**
-   * True if auto-clean is enabled. The run then uploads several images to one base directory, so that some must be
-   * removed.
-   */
-  readonly hasAutoClean: boolean;
   readonly uniformTime: (stream: Prng) => number;
-  readonly add: (at: number, verb: Verb) => void;
 };
 
+/** For each pattern, its least number of uploads, and the most that it adds to them. */
+const UPLOAD_COUNTS = { few: [1, 3], burst: [2, 2], chain: [2, 2], many: [5, 3], clean: [3, 3] } as const;
+type UploadPattern = keyof typeof UPLOAD_COUNTS;
 const PATTERNS = ["few", "few", "few", "few", "burst", "burst", "many", "chain"] as const;
-type UploadPattern = (typeof PATTERNS)[number] | "clean";
 
 /**
  * Unusual image names. They resemble the server's own file names, are not ASCII, or have the maximum length that 0.6.12
@@ -52,7 +48,8 @@ export function addUploads(options: UploadOptions): void {
   const unusualName = hasUnusualName ? pickOne(naming, UNUSUAL_NAMES) : null;
   const stream = draw("uploads");
   const pattern = hasAutoClean ? "clean" : append ? "few" : pickOne(stream, PATTERNS);
-  const count = countOf(pattern, stream);
+  const [least, more] = UPLOAD_COUNTS[pattern];
+  const count = least + randomBelow(stream, more + 1);
   const resizedNth = 1 + randomBelow(draw("size"), count);
   let at = FIRST_UPLOAD_MICROS;
   for (let nth = 1; nth <= count; nth++) {
@@ -70,22 +67,6 @@ export function addUploads(options: UploadOptions): void {
     const looks = chance(draw("look", String(nth)), 1, QUERY_FIRST_ONE_IN) ? { looks: true as const } : {};
     add(at, { ...upload, ...(confirm === null ? {} : { confirm }), ...looks });
     addProblematicUpload(draw("odd", String(nth)), at, upload, options);
-  }
-}
-
-function countOf(pattern: UploadPattern, stream: Prng): number {
-  switch (pattern) {
-    case "few":
-      return 1 + randomBelow(stream, 4);
-    case "burst":
-    case "chain":
-      return 2 + randomBelow(stream, 3);
-    case "many":
-      return 5 + randomBelow(stream, 4);
-    case "clean":
-      return 3 + randomBelow(stream, 4);
-    default:
-      return unreachable(pattern);
   }
 }
 
@@ -182,15 +163,10 @@ function addProblematicUpload(
       return add(soon, { ...variant, skew: (600 + randomBelow(stream, 31_536_000)) * SECOND });
     case 2:
       return add(soon, { ...variant, mode: upload.mode === "append" ? "replace" : "append" });
-    default:
-      add(soon, { ...variant, frozen: true, skew: 0 });
-      return add(soon, {
-        ...variant,
-        client: `${client}9`,
-        content: content + 1,
-        frozen: true,
-        skew: 0,
-        to: [pickOne(stream, servers)],
-      });
+    default: {
+      const frozen = { ...variant, frozen: true, skew: 0 };
+      const rival = { ...frozen, client: `${client}9`, content: content + 1, to: [pickOne(stream, servers)] };
+      return add(soon, frozen, rival);
+    }
   }
 }
