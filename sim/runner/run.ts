@@ -10,8 +10,7 @@ import { keyedPrng, shuffle } from "../../kernel/core/base/prng.ts";
 import { readStatusPage } from "../invariants/white-box/checker.ts";
 import { ABANDON_MICROS, allowancesOf, HOOK_DRAIN_MICROS } from "./checks/convergence-deadlines.ts";
 import { addNode } from "./cluster/create-server.ts";
-import { type SimulatedCluster, coreServers, createCluster, isCore } from "./cluster/cluster.ts";
-import { createChangingClients } from "./clients/changing-clients.ts";
+import { createCluster } from "./cluster/cluster.ts";
 import { MachineFailure } from "../world/hosts/machine-failure.ts";
 import { performAction } from "./faults/perform-action.ts";
 import { healCluster } from "./faults/heal.ts";
@@ -47,6 +46,7 @@ import type { CoverageCounts } from "./faults/fault-coverage.ts";
 import { MILLISECOND, SECOND } from "../world/hosts/timeline.ts";
 import { type TrafficTotals, measureTraffic } from "../experiments/performance/traffic.ts";
 import type { World } from "../world/hosts/world.ts";
+import { type SimulatedCluster, coreServers, isCore } from "./cluster/cluster-state.ts";
 
 export type RunOutcome = {
   readonly digest: string;
@@ -77,6 +77,8 @@ export type RunOutcome = {
   readonly world: World;
 };
 
+type RunResult = Pick<RunOutcome, "convergedAfter" | "excused">;
+
 export type RunFailure = {
   readonly code: ViolationCode;
   readonly detail: string;
@@ -104,18 +106,13 @@ export function runScript(script: Script, protocol: ProtocolUnderTest, options: 
 }
 
 function runDeterministically(script: Script, protocol: ProtocolUnderTest, options: RunOptions): RunOutcome {
-  const cluster = createCluster(script, protocol, options, createChangingClients());
+  const cluster = createCluster(script, protocol, options);
   const { world, oracle, coverage, triggers, nodes, clients } = cluster;
   const ineffectiveLines: string[] = [];
   const limits = { ...DEFAULT_LIMITS, ...script.cluster.limits };
   const { gossipIntervalMs, gossipFanout, requestMs } = limits;
   const allowances = allowancesOf(cluster);
-  const {
-    isOperated: isReconfigured,
-    isMixed: hasMixedHooks,
-    unheard: unresponsivePeers,
-    unchecked: hookBackoff,
-  } = allowances;
+  const { isReconfigured, hasMixedHooks, unresponsivePeers, hookBackoff } = allowances;
   const round = gossipIntervalMs * MILLISECOND;
   options.built?.(world);
 
@@ -158,7 +155,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
     });
   }
 
-  function run(): { convergedAfter: number | null; excused: readonly ConvergenceExemption[] } {
+  function run(): RunResult {
     const names = Array.from({ length: script.cluster.nodes }, (_, at) => `n${at + 1}`);
     const order =
       options.shuffle === undefined ? names : shuffle(keyedPrng("order", String(options.shuffle)), names);
@@ -187,13 +184,9 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
     const coreNames = (): readonly string[] => coreServers(cluster).map(({ host }) => host);
     cluster.changes.awaitEnd(cluster, coreNames());
     healAt = world.timeline.now();
-    const rounds = allowances.rounds();
-    const transfer = transferMicros(
-      cluster.bytes,
-      nodes.size,
-      Math.min(allowances.slowest(), allowances.slowestBound()),
-    );
-    const span = rounds + transfer + allowances.patience();
+    const rounds = allowances.gossipTime();
+    const transfer = transferMicros(cluster.bytes, nodes.size, allowances.slowestBits());
+    const span = rounds + transfer + allowances.faultRecoveryTime();
     let deadline = healAt + span;
     let now = healAt;
     let wasOffered = false;
@@ -238,11 +231,12 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       script.cluster.core === undefined &&
       evaluateConvergence().exemptions.length === 0 &&
       cluster.hostile.size === 0 &&
-      !allowances.isNeverQuiet()
+      !allowances.isNeverQuiescent()
     ) {
       // Before requiring the cluster to be idle, wait until delayed duplicate packets have arrived and crashed servers
       // have verified and repaired their images.
-      const quietAt = healAt + Math.max(allowances.latest(), cluster.hasDataLoss ? REPAIR_MICROS : 0);
+      const quietAt =
+        healAt + Math.max(allowances.duplicateDelayMax(), cluster.hasDataLoss ? REPAIR_MICROS : 0);
       // A version whose check hook timed out is retried later, and the other servers may hold it back until then.
       const checkedAt =
         hookBackoff() === 0 ? 0 : world.timeline.now() + hookBackoff() + HOOK_DRAIN_MICROS + rounds;
@@ -274,8 +268,8 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       checkVersionHistories(cluster, checkedServers);
       checkPeerViews(cluster, checkedServers);
       cluster.whiteBox.settle(hostsOf(checkedServers.map(({ host }) => host)), "checkQuiescent");
-      if (allowances.isStable()) oracle.checkClientsExited(waitingClients());
-      if (allowances.isCalm()) oracle.checkFaultFreeEnd(checkedServers.map(({ host }) => host));
+      if (allowances.hasStableMembership()) oracle.checkClientsExited(waitingClients());
+      if (allowances.isFaultFree()) oracle.checkFaultFreeEnd(checkedServers.map(({ host }) => host));
     }
     for (const server of checkedServers) oracle.check(server);
     const unfinishedHook = oracle.hooks.findUnfinished(checkedServers);
@@ -402,10 +396,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
     });
   }
 
-  let result: { convergedAfter: number | null; excused: readonly ConvergenceExemption[] } = {
-    convergedAfter: null,
-    excused: [],
-  };
+  let result: RunResult = { convergedAfter: null, excused: [] };
   let failure: RunFailure | null = null;
   try {
     result = run();
@@ -456,12 +447,10 @@ function failureOf(error: unknown, { world, nodes, clients }: SimulatedCluster):
 }
 
 function sortByName<T>(map: Map<string, T>, names: readonly string[]): void {
-  const entries = names.flatMap((name) => {
-    const value = map.get(name);
-    return value === undefined ? [] : [[name, value] as const];
-  });
-  map.clear();
-  for (const [name, value] of entries) map.set(name, value);
+  for (const name of names) {
+    const value = map.get(name) as T;
+    if (map.delete(name)) map.set(name, value);
+  }
 }
 
 /** Returns the host that an action applies to. */

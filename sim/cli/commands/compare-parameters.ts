@@ -2,7 +2,6 @@
 import { DEFAULT_LIMITS, type Limits } from "../../../kernel/boundary/config.ts";
 import type { RunReport } from "../../runner/checking/check-script.ts";
 import { comparePairs, type PairedComparison } from "../../experiments/performance/paired-statistics.ts";
-import { NODES_MAX } from "../../scenarios/script/script.ts";
 import {
   defineCommand,
   EXIT,
@@ -23,6 +22,7 @@ import {
 import { asList, asSeeds, asText, asInteger, JOBS_OPTION, type SeedRange } from "../options.ts";
 import { formatAlignedTable } from "../output/table.ts";
 import { generateTasks, createWorkload } from "../workers/workload.ts";
+import { NODES_MAX } from "../../scenarios/script/action-verbs.ts";
 
 const LIMIT_MAX = 2 ** 40;
 
@@ -74,15 +74,12 @@ export type ComparisonVariant = {
 export function parseVariant(option: string, text: string): ComparisonVariant {
   const limits: Record<string, number> = {};
   let nodes: number | null = null;
-  const stringParameters = { mutant: null, kernel: null, cast: null } as Record<
-    StringParameter,
-    string | null
-  >;
+  const code: Record<StringParameter, string | null> = { mutant: null, kernel: null, cast: null };
   for (const part of text === "" ? [] : text.split(",")) {
     const [name = "", value = "", extra] = part.split("=");
     if (value === "" || extra !== undefined) throw new SimUsageError(`${option} ${part} is not NAME=VALUE`);
     if (name === "nodes") nodes = asInteger(1, NODES_MAX)(`${option} nodes`, value);
-    else if (isStringParameter(name)) stringParameters[name] = value;
+    else if (isStringParameter(name)) code[name] = value;
     else if (Object.hasOwn(DEFAULT_LIMITS, name))
       limits[name] = asInteger(0, LIMIT_MAX)(`${option} ${name}`, value);
     else {
@@ -90,14 +87,11 @@ export function parseVariant(option: string, text: string): ComparisonVariant {
       throw new SimUsageError(`${option} ${name} is not one of ${known}`);
     }
   }
-  if (
-    stringParameters.cast !== null &&
-    (stringParameters.kernel !== null || stringParameters.mutant !== null || Object.keys(limits).length > 0)
-  )
+  if (code.cast !== null && (code.kernel !== null || code.mutant !== null || Object.keys(limits).length > 0))
     throw new SimUsageError(
-      `${option}: limits, mutant= and kernel= apply only to Ciruela's protocol, not to ${stringParameters.cast}`,
+      `${option}: limits, mutant= and kernel= apply only to Ciruela's protocol, not to ${code.cast}`,
     );
-  return { text: text === "" ? "defaults" : text, limits, nodes, ...stringParameters };
+  return { text: text === "" ? "defaults" : text, limits, nodes, ...code };
 }
 
 const STRING_PARAMETERS = ["mutant", "kernel", "cast"] as const;
@@ -126,10 +120,10 @@ export function describeComparison(
   seeds: SeedRange,
   measures: readonly ComparisonMetric[] = comparisonMetrics([]),
 ): string {
-  const pairs = left.flatMap((a, at) => {
-    const b = right[at];
-    return b === undefined || a.defect !== null || b.defect !== null ? [] : [[a, b] as const];
-  });
+  const all = left.flatMap((a, at) => (right[at] === undefined ? [] : [[a, right[at]] as const]));
+  const pairs = all.filter(([a, b]) => a.defect === null && b.defect === null);
+  const rowOf = (name: string, { of }: ComparisonMetric, runs: typeof all): readonly string[] =>
+    formatComparisonRow(name, comparePairs(runs.map(([a, b]) => [of(a), of(b)])));
   const describeFailedSeeds = (reports: readonly RunReport[]): string => {
     const names = reports.flatMap(({ defect }, at) => (defect === null ? [] : [String(seeds.from + at)]));
     return names.length === 0 ? "" : `; ${names.length} seeds failed: ${names.join(", ")}`;
@@ -138,17 +132,11 @@ export function describeComparison(
     `A: ${variants[0].text}${describeFailedSeeds(left)}`,
     `B: ${variants[1].text}${describeFailedSeeds(right)}`,
   ];
-  const all = left.flatMap((one, at) => {
-    const other = right[at];
-    return other === undefined ? [] : [[FAILURE_METRIC.of(one), FAILURE_METRIC.of(other)] as const];
-  });
   if (pairs.length === 0) return [...head, "no seed passed with both sets of parameters"].join("\n");
   const titles = ["", "A", "B", "B - A", "95 %", "less", "same", "more", "sign test"];
   const rows = [
-    formatComparisonRow(`${FAILURE_METRIC.name}, of ${all.length}`, comparePairs(all)),
-    ...measures.map(({ name, of }) =>
-      formatComparisonRow(name, comparePairs(pairs.map(([a, b]) => [of(a), of(b)]))),
-    ),
+    rowOf(`${FAILURE_METRIC.name}, of ${all.length}`, FAILURE_METRIC, all),
+    ...measures.map((metric) => rowOf(metric.name, metric, pairs)),
   ];
   return [
     ...head,
@@ -159,15 +147,7 @@ export function describeComparison(
 
 function formatComparisonRow(name: string, paired: PairedComparison): readonly string[] {
   const { meanA, meanB, difference, margin, less, same, more: extra, chance } = paired;
-  const number = (value: number): string => value.toFixed(2);
+  const means = [meanA, meanB, difference].map((value) => value.toFixed(2));
   const counts = [less, same, extra].map(String);
-  return [
-    name,
-    number(meanA),
-    number(meanB),
-    number(difference),
-    `± ${number(margin)}`,
-    ...counts,
-    `p = ${chance.toPrecision(2)}`,
-  ];
+  return [name, ...means, `± ${margin.toFixed(2)}`, ...counts, `p = ${chance.toPrecision(2)}`];
 }

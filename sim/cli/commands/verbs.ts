@@ -1,7 +1,9 @@
 /** The `verbs` command: prints the syntax of script lines. */
 import type { LineGrammar } from "../../scenarios/script/line-grammar.ts";
-import { CLUSTER_GRAMMAR, FAILING_CALLS, VERBS } from "../../scenarios/script/script.ts";
+import { VERBS } from "../../scenarios/script/script.ts";
 import { defineCommand, EXIT, printLine, SimUsageError } from "../command-spec.ts";
+import { CLUSTER_GRAMMAR } from "../../scenarios/script/cluster-grammar.ts";
+import { FAILING_CALLS } from "../../scenarios/script/action-verbs.ts";
 
 const VERB_SYNTAX: ReadonlyMap<string, LineGrammar<object>> = new Map(
   Object.entries({ cluster: CLUSTER_GRAMMAR, ...VERBS }),

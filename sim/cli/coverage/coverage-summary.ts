@@ -5,7 +5,9 @@
 import { isListedAsUnreachable, isExcludedFromCoverage } from "./coverage-exclusions.ts";
 import type { FunctionLocation, KernelCoverage } from "./kernel-coverage.ts";
 
-export type CoverageSummary = { readonly counts: readonly string[]; readonly lacking: readonly string[] };
+/** One kind of thing that a hunt never saw. `list` names the `count` items, and follows the title and a colon. */
+export type CoverageGap = { readonly title: string; readonly count: number; readonly list: string };
+export type CoverageSummary = { readonly counts: readonly string[]; readonly gap: CoverageGap };
 
 export function describeKernelCoverage(coverage: KernelCoverage): CoverageSummary {
   const { functions, entered, neverEntered } = coverage;
@@ -20,10 +22,11 @@ export function describeKernelCoverage(coverage: KernelCoverage): CoverageSummar
             `entered, although sim/cli/coverage/coverage-exclusions.txt lists them as unreachable: ${formatLocations(wronglyExcluded)}`,
           ]),
     ],
-    lacking:
-      lacking.length === 0
-        ? []
-        : [`  kernel functions never entered, ${lacking.length}:`, ...formatByFile(lacking)],
+    gap: {
+      title: `kernel functions never entered, ${lacking.length}`,
+      count: lacking.length,
+      list: formatByFile(lacking).join(""),
+    },
   };
 }
 
@@ -43,7 +46,7 @@ function formatByFile(locations: readonly FunctionLocation[]): readonly string[]
     const names = locations
       .filter((location) => location.file === file)
       .map(({ name, line }) => `${name === "" ? "unnamed" : name}:${line}`);
-    return `    ${file}  ${names.join(", ")}`;
+    return `\n    ${file}  ${names.join(", ")}`;
   });
 }
 

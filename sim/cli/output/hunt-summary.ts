@@ -9,7 +9,11 @@ import { SECOND } from "../../world/hosts/timeline.ts";
 import { groupFailures } from "./failure-groups.ts";
 import type { HuntCpuTime } from "../commands/hunt-schedule.ts";
 import type { KernelCoverage } from "../coverage/kernel-coverage.ts";
-import { describeKernelCoverage, kernelCoverageJson } from "../coverage/coverage-summary.ts";
+import {
+  describeKernelCoverage,
+  kernelCoverageJson,
+  type CoverageGap,
+} from "../coverage/coverage-summary.ts";
 import type { SeedResult } from "./seed-result.ts";
 import { describeCustomChecks } from "./run-summary.ts";
 
@@ -43,6 +47,8 @@ const REQUIRED_TRACE_EVENTS = [
 ];
 
 const LISTED_RUNS_MAX = 10;
+const LISTED_GAPS_MAX = 20;
+const FULL_LISTS_HINT = "for the full lists, use --json, or use --out FILE and then `merge FILE`";
 const RAREST_SHOWN = 8;
 
 /** The rule of three: if n seeds all pass, the failure rate is below 3/n with 95 % confidence. */
@@ -64,19 +70,27 @@ function totalCounts(results: readonly SeedResult[], kind: CoverageKind | "excus
   return sumCounts(results.map((each) => each[kind]));
 }
 
+function listGap(what: string, names: readonly string[], total = ""): CoverageGap {
+  return { title: `${what}, ${names.length}${total}`, count: names.length, list: ` ${names.join(", ")}` };
+}
+
 function neverSeen(results: readonly SeedResult[], kind: CoverageKind): readonly string[] {
   const seen = totalCounts(results, kind);
   return REQUIRED_COVERAGE[kind].filter((name) => seen[name] === undefined);
 }
 
-/** Formats the summary of a hunt. `coverage` is the kernel's code coverage, or null if it was not collected. */
+/**
+ * Formats the summary of a hunt. `coverage` is the kernel's code coverage, or null if it was not collected. `seconds` is
+ * null for merged results, whose summary lists everything that never occurred, however long the lists are.
+ */
 export function describeHunt(
   results: readonly SeedResult[],
   seconds: number | null,
   coverage: KernelCoverage | null = null,
   cpuTime: HuntCpuTime | null = null,
 ): string {
-  const kernel = coverage === null ? { counts: [], lacking: [] } : describeKernelCoverage(coverage);
+  const listedMax = seconds === null ? Infinity : LISTED_GAPS_MAX;
+  const kernel = coverage === null ? null : describeKernelCoverage(coverage);
   const [marks, faults, cells] = [
     totalCounts(results, "marks"),
     totalCounts(results, "faults"),
@@ -94,17 +108,17 @@ export function describeHunt(
       `marks: ${formatCounts(marks) || "none"}`,
     ].join("\n");
   const idle = ineffectiveLineKinds(results);
-  const missingLines = [
-    ...COVERAGE_KINDS.flatMap((kind) => {
+  const gaps = [
+    ...COVERAGE_KINDS.map((kind) => {
       const never = neverSeen(results, kind);
-      return never.length === 0
-        ? []
-        : `  ${kind} never seen, ${never.length} of ${REQUIRED_COVERAGE[kind].length}: ${never.join(", ")}`;
+      return listGap(`${kind} never seen`, never, ` of ${REQUIRED_COVERAGE[kind].length}`);
     }),
-    ...(idle.length === 0
-      ? []
-      : [`  script lines that never had an effect, ${idle.length}: ${idle.join(", ")}`]),
-    ...kernel.lacking,
+    listGap("script lines that never had an effect", idle),
+    ...(kernel === null ? [] : [kernel.gap]),
+  ].filter(({ count }) => count > 0);
+  const missingLines = [
+    ...gaps.map(({ title, count, list }) => `  ${title}${count > listedMax ? "" : `:${list}`}`),
+    ...(gaps.some(({ count }) => count > listedMax) ? [`  ${FULL_LISTS_HINT}`] : []),
   ];
   const impossible = Object.keys(cells).filter((cell) => !FAULT_PHASE_CELLS.includes(cell));
   return [
@@ -118,7 +132,7 @@ export function describeHunt(
       : [
           `cells seen although sim/scenarios/script/fault-kinds.ts lists them as impossible: ${impossible.join(", ")}`,
         ]),
-    ...kernel.counts,
+    ...(kernel?.counts ?? []),
     ...(missingLines.length === 0
       ? ["coverage is complete"]
       : ["COVERAGE IS INCOMPLETE: hunt for longer, or find out why these never occur", ...missingLines]),

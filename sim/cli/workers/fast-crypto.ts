@@ -15,37 +15,33 @@ const CACHED_KEYS_MAX = 1_000;
 
 export async function createFastCrypto(): Promise<CryptoPrimitives> {
   const blake2b = await fastBlake2b();
-  const publicKeys = new Map<string, KeyObject>();
-  const publicKey = (key: PublicKey): KeyObject => {
-    const cached = publicKeys.get(key);
-    if (cached !== undefined) return cached;
-    if (publicKeys.size >= CACHED_KEYS_MAX) publicKeys.clear();
-    const x = Buffer.from(key, "hex").toString("base64url");
-    const created = createPublicKey({ key: { kty: "OKP", crv: "Ed25519", x }, format: "jwk" });
-    publicKeys.set(key, created);
-    return created;
-  };
-  const privateKeys = new Map<string, KeyObject>();
-  const privateKey = (secret: Uint8Array): KeyObject => {
-    const name = toHex(secret);
-    const cached = privateKeys.get(name);
-    if (cached !== undefined) return cached;
-    if (privateKeys.size >= CACHED_KEYS_MAX) privateKeys.clear();
-    const key = Buffer.concat([PKCS8_PREFIX, secret]);
-    const created = createPrivateKey({ key, format: "der", type: "pkcs8" });
-    privateKeys.set(name, created);
-    return created;
-  };
+  const publicKey = cachedKeys((hex) => {
+    const x = Buffer.from(hex, "hex").toString("base64url");
+    return createPublicKey({ key: { kty: "OKP", crv: "Ed25519", x }, format: "jwk" });
+  });
+  const privateKey = cachedKeys((hex) =>
+    createPrivateKey({ key: Buffer.concat([PKCS8_PREFIX, fromHex(hex)]), format: "der", type: "pkcs8" }),
+  );
   return {
     blake2b,
     sha512: (bytes) => toUint8Array(createHash("sha512-256").update(bytes).digest()),
     verify: (key, payload, signature) =>
       signature.length === SIGNATURE_BYTES && verify(null, payload, publicKey(key), signature),
-    sign: (secret, payload) => toUint8Array(sign(null, payload, privateKey(secret))),
+    sign: (secret, payload) => toUint8Array(sign(null, payload, privateKey(toHex(secret)))),
     publicKeyOf(secret) {
-      const { x = "" } = createPublicKey(privateKey(secret)).export({ format: "jwk" });
+      const { x = "" } = createPublicKey(privateKey(toHex(secret))).export({ format: "jwk" });
       return toHex(Buffer.from(x, "base64url")) as PublicKey;
     },
+  };
+}
+
+function cachedKeys(create: (hex: string) => KeyObject): (hex: string) => KeyObject {
+  const keys = new Map<string, KeyObject>();
+  return (hex) => {
+    const key = keys.get(hex) ?? create(hex);
+    if (keys.size >= CACHED_KEYS_MAX) keys.clear();
+    keys.set(hex, key);
+    return key;
   };
 }
 

@@ -37,6 +37,7 @@ const FORMER_EXPORTS: Readonly<Record<string, readonly [clause: string, module: 
   ],
   "kernel/storage/calls.ts": ["removeTree", "kernel/storage/io/remove-tree.ts"],
   "kernel/text.ts": ["copyOfBytes as ownBytes", "kernel/core/base/text.ts"],
+  "sim/script/script.ts": ["actionOfVerb as deedOf", "sim/scenarios/script/script.ts"],
   "sim/disk/content.ts": ["writeGeneratedTree as plantTree", "sim/world/disk/content/generated-trees.ts"],
 };
 

@@ -12,10 +12,11 @@ import { traceAsJsonLines } from "../../reports/trace/ndjson.ts";
 import { parseScript } from "../../scenarios/script/parse-script.ts";
 import { describeApiMisuse } from "../../runner/protocols/custom-protocol.ts";
 import { castOf, suited } from "../../runner/protocols/active-protocol.ts";
-import { DEFAULT_CLUSTER, type Script } from "../../scenarios/script/script.ts";
+import type { Script } from "../../scenarios/script/script.ts";
 import type { ProtocolUnderTest } from "../../runner/protocols/protocol-interface.ts";
 import { explainFailure } from "../../reports/trace/causal-trace.ts";
 import { recordRun, type HostSelection } from "../../reports/recording/recorder.ts";
+import { DEFAULT_CLUSTER } from "../../scenarios/script/cluster-grammar.ts";
 
 export type SimTask = {
   /**

@@ -93,29 +93,21 @@ export type SweepScenario = {
   };
 };
 
-const FIRST_UPLOAD: FixtureUpload = {
-  path: TARGET_PATH,
-  sealed: OLD_IMAGE,
-  stage: "s1",
-  mode: "append",
-  sources: [],
-};
+const NEW_PATH = { mode: "append", sources: [] } as const;
+const FIRST_UPLOAD: FixtureUpload = { ...NEW_PATH, path: TARGET_PATH, sealed: OLD_IMAGE, stage: "s1" };
 const NEIGHBOUR_UPLOAD: FixtureUpload = {
+  ...NEW_PATH,
   path: NEIGHBOUR_PATH,
   sealed: NEIGHBOUR_IMAGE,
   stage: "s0",
-  mode: "append",
-  sources: [],
 };
+const NEIGHBOUR_SOURCE = { path: NEIGHBOUR_PATH, image: NEIGHBOUR_IMAGE.index.image };
 const NEXT_UPLOAD: FixtureUpload = {
   path: TARGET_PATH,
   sealed: NEW_IMAGE,
   stage: "s2",
   mode: "replace",
-  sources: [
-    { path: TARGET_PATH, image: OLD_IMAGE.index.image },
-    { path: NEIGHBOUR_PATH, image: NEIGHBOUR_IMAGE.index.image },
-  ],
+  sources: [{ path: TARGET_PATH, image: OLD_IMAGE.index.image }, NEIGHBOUR_SOURCE],
 };
 
 /** Performs the given uploads, then makes the whole disk durable, as if a long time had passed. */
@@ -283,6 +275,10 @@ function leavePendingUpload(disk: SimDisk): void {
   makeDurable(disk);
 }
 
+function replacedBy(sealed: FixtureImage): ScenarioSetup {
+  return { after: sealed, requests: () => uploadRequests({ ...NEXT_UPLOAD, sealed }) };
+}
+
 function halfCommitted(disk: SimDisk): ScenarioSetup {
   runUntilKilled(disk, uploadRequests(NEXT_UPLOAD), (kind, renames) => kind === "commit" && renames === 1);
   return { promised: true, after: NEW_IMAGE, requests: startupRequests };
@@ -371,31 +367,19 @@ export const SWEEP_SCENARIOS: readonly SweepScenario[] = [
     "append",
     () => ({
       before: null,
-      requests: () =>
-        uploadRequests({
-          ...FIRST_UPLOAD,
-          sources: [{ path: NEIGHBOUR_PATH, image: NEIGHBOUR_IMAGE.index.image }],
-        }),
+      requests: () => uploadRequests({ ...FIRST_UPLOAD, sources: [NEIGHBOUR_SOURCE] }),
     }),
     [NEIGHBOUR_UPLOAD],
   ),
   defineScenario("replace", () => ({ after: NEW_IMAGE, requests: replaceRequests })),
-  defineScenario("equal files", () => ({
-    after: DUPLICATE_FILES_IMAGE,
-    requests: () => uploadRequests({ ...NEXT_UPLOAD, sealed: DUPLICATE_FILES_IMAGE }),
-  })),
+  defineScenario("equal files", () => replacedBy(DUPLICATE_FILES_IMAGE)),
   defineScenario("removal", () => ({ after: null, requests: removalRequests })),
   defineScenario("collection", (disk) => {
     performDiskRequest(disk, { kind: "store_index", image: NEW_IMAGE.index.image, text: NEW_IMAGE.text });
     makeDurable(disk);
     return { after: NEW_IMAGE, requests: indexCollectionRequests };
   }),
-  asLarge(
-    defineScenario("many files", () => ({
-      after: MANY_FILES_IMAGE,
-      requests: () => uploadRequests({ ...NEXT_UPLOAD, sealed: MANY_FILES_IMAGE }),
-    })),
-  ),
+  asLarge(defineScenario("many files", () => replacedBy(MANY_FILES_IMAGE))),
   defineScenario("synced at once", (disk) => ({
     promised: true,
     after: BULK_SYNC_IMAGE,
@@ -412,7 +396,7 @@ export const SWEEP_SCENARIOS: readonly SweepScenario[] = [
       (kind) => kind === "store_index",
     );
     makeDurable(disk);
-    return { displaced: MANY_FILES_IMAGE, after: NEW_IMAGE, requests: () => uploadRequests(NEXT_UPLOAD) };
+    return { displaced: MANY_FILES_IMAGE, ...replacedBy(NEW_IMAGE) };
   }),
   defineScenario("signed again", (disk) => {
     leavePendingUpload(disk);

@@ -6,11 +6,12 @@ import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import { randomBelow, keyedPrng } from "../../../kernel/core/base/prng.ts";
 import { addNode } from "../../runner/cluster/create-server.ts";
 import { createCluster } from "../../runner/cluster/cluster.ts";
-import { createChangingClients } from "../../runner/clients/changing-clients.ts";
 import { startUpload } from "../../runner/clients/uploading-clients.ts";
 import type { Crypto } from "../../world/determinism/cached-crypto.ts";
 import type { ProtocolUnderTest } from "../../runner/protocols/protocol-interface.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
+import type { UploadVerb } from "../../scenarios/script/script.ts";
+import { parseVerbText } from "../../scenarios/generators/generator-context.ts";
 
 export type PropagationOptions = {
   readonly seed: number;
@@ -71,7 +72,6 @@ export function measurePropagation(
         if (times !== undefined && !times.has(host)) times.set(host, world.timeline.now());
       },
     },
-    createChangingClients(),
   );
   const { world } = cluster;
   world.network.addRule("*", "*", { loss: { hits: lossPercent, outOf: 100 } });
@@ -93,20 +93,9 @@ export function measurePropagation(
     done.set(path, has);
     // Start the upload at a random point in the gossip round, as a real user would.
     world.runUntil(world.timeline.now() + randomBelow(stream, GOSSIP_ROUND_MICROS));
-    startUpload(cluster, protocol, {
-      kind: "upload",
-      client: `c${nth}`,
-      path,
-      content: nth,
-      files: 1,
-      bytes: FILE_BYTES_MAX,
-      mode: "replace",
-      skew: 0,
-      frozen: false,
-      key: "known",
-      old: null,
-      to: [names[randomBelow(stream, servers)] ?? "n1"],
-    });
+    const to = `n${1 + randomBelow(stream, servers)}`;
+    const upload = `upload c${nth} ${path} #${nth} files=1 bytes=${FILE_BYTES_MAX} to ${to}`;
+    startUpload(cluster, protocol, parseVerbText(upload) as UploadVerb);
     const end = world.timeline.now() + TIMEOUT_MICROS;
     while (has.size < servers && world.timeline.now() < end)
       world.runUntil(world.timeline.now() + POLL_INTERVAL_MICROS);

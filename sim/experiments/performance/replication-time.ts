@@ -7,7 +7,6 @@ import { keyedPrng, nextUint32 } from "../../../kernel/core/base/prng.ts";
 import { byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { addNode } from "../../runner/cluster/create-server.ts";
 import { createCluster } from "../../runner/cluster/cluster.ts";
-import { createChangingClients } from "../../runner/clients/changing-clients.ts";
 import { startUpload } from "../../runner/clients/uploading-clients.ts";
 import type { Content, ContentEntry } from "../../world/disk/content/generated-trees.ts";
 import type { Crypto } from "../../world/determinism/cached-crypto.ts";
@@ -21,6 +20,8 @@ import { blocksPerSecond, type TrafficTotals, measureTraffic } from "./traffic.t
 import { createCpuModel, type CpuCosts, type CpuModel } from "../../world/hosts/cpu-model.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import type { World } from "../../world/hosts/world.ts";
+import { parseVerbText } from "../../scenarios/generators/generator-context.ts";
+import { DEFAULT_CLUSTER } from "../../scenarios/script/cluster-grammar.ts";
 
 export type SwarmOptions = {
   readonly seed: number;
@@ -127,26 +128,13 @@ export function startSwarm(
   options: SwarmOptions,
   protocol: ProtocolUnderTest,
   crypto: Crypto,
-  { built, marked }: Pick<RunOptions, "built" | "marked">,
+  { built, ...observers }: Pick<RunOptions, "built" | "marked">,
 ): RunningSwarm {
   const { seed, servers, bytes, bitsPerSecond, zones, prices } = options;
   const names = Array.from({ length: servers }, (_, at) => `n${at + 1}`);
-  const cluster = createCluster(
-    {
-      seed,
-      cluster: {
-        nodes: servers,
-        levels: 1,
-        append: false,
-        disk: "ordered",
-        ...(zones === undefined ? {} : { zones }),
-      },
-      lines: [],
-    },
-    protocol,
-    { crypto, counted: true, ...(marked === undefined ? {} : { marked }) },
-    createChangingClients(),
-  );
+  const settings = { ...DEFAULT_CLUSTER, nodes: servers, disk: "ordered" } as const;
+  const script = { seed, cluster: zones === undefined ? settings : { ...settings, zones }, lines: [] };
+  const cluster = createCluster(script, protocol, { ...observers, crypto, counted: true });
   const { world } = cluster;
   built?.(world);
   world.network.addRule("*", "*", SERVER_DELAY);
@@ -161,21 +149,9 @@ export function startSwarm(
     return [processor];
   });
 
-  const verb: UploadVerb = {
-    kind: "upload",
-    client: "c1",
-    path: "/site/image",
-    content: 1,
-    files: Math.ceil(bytes / FILE_BYTES),
-    bytes: FILE_BYTES,
-    mode: "replace",
-    skew: 0,
-    frozen: false,
-    key: "known",
-    old: null,
-    to: names.slice(0, ENTRY_POINTS),
-  };
-  startUpload(cluster, protocol, verb, generateSwarmImage(bytes));
+  const size = `files=${Math.ceil(bytes / FILE_BYTES)} bytes=${FILE_BYTES}`;
+  const upload = `upload c1 /site/image #1 ${size} to ${names.slice(0, ENTRY_POINTS).join(" ")}`;
+  startUpload(cluster, protocol, parseVerbText(upload) as UploadVerb, generateSwarmImage(bytes));
   // Delay the client's scan, so that name resolution and connection setup finish before it signs.
   world.host("c1")?.hang("digest_names", SCAN_DELAY_MICROS, () => {});
   const rates = new Map(names.map((name, at) => [name, linkRateAt(options, at)]));

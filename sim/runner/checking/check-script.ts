@@ -12,36 +12,16 @@ import type { ProtocolUnderTest } from "../protocols/protocol-interface.ts";
 import type { CoverageCounts } from "../faults/fault-coverage.ts";
 import { printScript, type Script } from "../../scenarios/script/script.ts";
 import { shrinkScript } from "./shrink.ts";
-import type { TrafficTotals } from "../../experiments/performance/traffic.ts";
 import { formatTraceStep, type TraceListener } from "../../world/determinism/trace.ts";
 import type { RunRecording } from "../../reports/recording/run-recording.ts";
 
-export type RunReport = {
-  readonly digest: string;
-  readonly steps: number;
-  /** Simulated duration of the run, in microseconds. */
-  readonly time: number;
+export type RunReport = Omit<RunOutcome, "excused" | "failure" | "servers" | "sights" | "world"> & {
   /** Number of paths exempt from the convergence check because faults made their newest version unavailable. */
   readonly excused: number;
   /** Number of paths that were exempt from the convergence check, by reason. */
   readonly excuses: CoverageCounts;
-  /** Simulated microseconds from the end of the faults to convergence, or null if the cluster never converged. */
-  readonly convergedAfter: number | null;
   /** Number of occurrences of each trace event, and of each rare situation that the simulator observed. */
   readonly marks: Readonly<Record<string, number>>;
-  /** Number of faults that took effect, by kind. `cells` breaks them down by the phase that the server was in. */
-  readonly faults: CoverageCounts;
-  readonly cells: CoverageCounts;
-  /**
-   * Bytes sent during the run. `efficiencies` holds, for each upload over rate-limited links, its theoretical minimum
-   * time divided by its actual time.
-   */
-  readonly traffic: TrafficTotals;
-  readonly efficiencies: readonly number[];
-  /** True if there was enough traffic before the first fault for the run to count towards the failure rate. */
-  readonly isValid: boolean;
-  /** Script lines that had no effect. */
-  readonly idle: readonly string[];
   /** Simulated microseconds, summed over all servers. */
   readonly serverTime: number;
   readonly script: string;
@@ -130,32 +110,23 @@ export function checkScript(script: Script, cast: ProtocolUnderTest, options: Ch
   });
   // A failure report needs the last events and the digest, so repeat the run with hashing enabled.
   if (counted && outcome.failure !== null) return checkScript(script, cast, { ...options, hashed: true });
-  const { digest, steps, time, convergedAfter } = outcome;
+  const { excused, failure, servers, sights, world, ...measured } = outcome;
+  const { digest, time } = measured;
   return {
-    digest,
-    steps,
-    time,
-    convergedAfter,
-    excused: outcome.excused.length,
-    excuses: countOccurrences(outcome.excused.map(({ why }) => why)),
-    faults: outcome.faults,
-    cells: outcome.cells,
-    traffic: outcome.traffic,
-    efficiencies: outcome.efficiencies,
-    isValid: outcome.isValid,
-    idle: outcome.idle,
-    serverTime: time * outcome.servers,
-    marks: cast.speaks ? { ...marks, ...outcome.sights } : marks,
+    ...measured,
+    excused: excused.length,
+    excuses: countOccurrences(excused.map(({ why }) => why)),
+    serverTime: time * servers,
+    marks: cast.speaks ? { ...marks, ...sights } : marks,
     ...customProtocolChecksOf(cast),
     script: printScript(script),
     ...(options.sent === true ? { sent: meter.sent() } : {}),
     ...(past === null ? {} : { past }),
     defect:
-      (twice ? checkDeterminism(script, cast, crypto, digest, states.sum()) : null) ??
-      reportViolation(outcome),
+      (twice ? checkDeterminism(script, cast, crypto, digest, states.sum()) : null) ?? reportViolation(),
   };
 
-  function reportViolation({ failure, world }: RunOutcome): CheckFailure | null {
+  function reportViolation(): CheckFailure | null {
     if (failure === null) return null;
     const events = world.trace.recent().slice(-EVENTS_SHOWN).map(formatTraceStep);
     const progress = { runs: 0, from: script.lines.length, to: script.lines.length };
@@ -184,17 +155,9 @@ function checkDeterminism(
 ): CheckFailure | null {
   const crypto = first.afresh();
   const states = createStateChecksum();
-  const secondDigest = runScript(script, cast, {
-    crypto,
-    shuffle: SHUFFLE_SEED,
-    reader: states.reader,
-  }).digest;
-  if (secondDigest === digest && states.sum() === sum) return null;
-  return {
-    kind: "nondeterminism",
-    again: secondDigest,
-    where: describeFirstDivergence(script, cast, crypto),
-  };
+  const again = runScript(script, cast, { crypto, shuffle: SHUFFLE_SEED, reader: states.reader }).digest;
+  if (again === digest && states.sum() === sum) return null;
+  return { kind: "nondeterminism", again, where: describeFirstDivergence(script, cast, crypto) };
 }
 
 /**

@@ -7,13 +7,13 @@ import { printTime } from "../../scenarios/script/print-time.ts";
 import type { Script } from "../../scenarios/script/script.ts";
 import type { ProtocolUnderTest } from "../protocols/protocol-interface.ts";
 import { type InspectableState, copyState } from "../../world/determinism/state-digest.ts";
-import { type TraceStep, formatTraceStep } from "../../world/determinism/trace.ts";
+import { type TraceStep, formatTraceStep, type TraceListener } from "../../world/determinism/trace.ts";
+import type { RunOptions } from "../run-options.ts";
 
 /** Shuffle seed for the second run of a determinism check. Any positive number works. */
 export const SHUFFLE_SEED = 1;
 
 type RecordedStep = { readonly moment: TraceStep; readonly hash: number; readonly state: number };
-type Divergence = { readonly at: number; readonly moment: TraceStep; readonly machineState: unknown };
 
 /**
  * Runs the script twice, and compares each event, its effects and the resulting state. The second run creates and lists
@@ -26,92 +26,42 @@ export function describeFirstDivergence(
   cast: ProtocolUnderTest,
   crypto: Crypto,
 ): string | null {
-  const first = recordSteps(script, cast, crypto);
-  const { parting: divergence, steps } = findDivergence(first, script, cast, crypto);
-  if (divergence === null) {
-    const last = first[steps];
-    return last === undefined
-      ? null
-      : `one run ends after ${steps} events:\n${formatIndentedEvent(last.moment)}`;
+  /** Runs the script, and records its steps. It copies the machine's state only at the step with the index `copyAt`. */
+  function record(order: Pick<RunOptions, "shuffle">, copyAt = -1): { steps: RecordedStep[]; copy: unknown } {
+    const run = { steps: [] as RecordedStep[], copy: null as unknown };
+    let [state, current] = [0, null as InspectableState | null];
+    const reader: TraceListener = {
+      state: (digest, now) => void ([state, current] = [digest(), now]),
+      moment(moment, hash) {
+        if (run.steps.length === copyAt && current !== null) run.copy = copyState(current);
+        run.steps.push({ moment, hash, state });
+      },
+    };
+    runScript(script, cast, { crypto, reader, ...order });
+    return run;
   }
-  const { at, moment } = divergence;
-  const before = first[at]?.moment;
-  if (before === undefined) return `one run ends after ${at} events:\n${formatIndentedEvent(moment)}`;
-  const eventDifference = findDifference(before, moment);
+  const shuffled = { shuffle: SHUFFLE_SEED };
+  const [first, second] = [record({}).steps, record(shuffled).steps];
+  const differs = second.findIndex(
+    ({ hash, state }, at) => first[at]?.hash !== hash || first[at].state !== state,
+  );
+  const at = differs < 0 ? second.length : differs;
+  const [before, moment] = [first[at]?.moment, second[at]?.moment];
+  if (before === undefined || moment === undefined) {
+    const last = before ?? moment;
+    return last === undefined ? null : `one run ends after ${at} events:\n${formatIndentedEvent(last)}`;
+  }
   const field =
-    eventDifference === null
-      ? findDifferingStateField(divergence, script, cast, crypto)
-      : eventDifference.path.join(".");
+    findDifference(before, moment)?.path.join(".") ??
+    describeStateDifference(record({}, at).copy, record(shuffled, at).copy);
   const where = `event ${moment.step} at ${printTime(moment.time)}`;
   return `the runs diverge at ${where}, in ${field}:\n${formatIndentedEvent(before)}\nand\n${formatIndentedEvent(moment)}`;
 }
 
-function recordSteps(script: Script, cast: ProtocolUnderTest, crypto: Crypto): readonly RecordedStep[] {
-  const steps: RecordedStep[] = [];
-  let state = 0;
-  runScript(script, cast, {
-    crypto,
-    reader: {
-      state: (digest) => void (state = digest()),
-      moment: (moment, hash) => void steps.push({ moment, hash, state }),
-    },
-  });
-  return steps;
-}
-
-/** Runs the script a second time, and records the first event that differs from the first run. */
-function findDivergence(
-  first: readonly RecordedStep[],
-  script: Script,
-  cast: ProtocolUnderTest,
-  crypto: Crypto,
-) {
-  let divergence: Divergence | null = null;
-  let steps = 0;
-  let state = 0;
-  let currentState: InspectableState | null = null;
-  runScript(script, cast, {
-    crypto,
-    shuffle: SHUFFLE_SEED,
-    reader: {
-      state(digest, now) {
-        [state, currentState] = [digest(), now];
-      },
-      moment(moment, hash) {
-        const at = steps++;
-        const other = first[at];
-        if (divergence !== null || (other !== undefined && other.hash === hash && other.state === state))
-          return;
-        divergence = { at, moment, machineState: currentState === null ? null : copyState(currentState) };
-      },
-    },
-  });
-  return { parting: divergence as Divergence | null, steps };
-}
-
-/** Repeats the first run to capture its state at the divergence, and returns the name of the field that differs. */
-function findDifferingStateField(
-  { at, machineState }: Divergence,
-  script: Script,
-  cast: ProtocolUnderTest,
-  crypto: Crypto,
-): string {
-  let steps = 0;
-  let field = "earlier state that no event shows";
-  let currentState: InspectableState | null = null;
-  runScript(script, cast, {
-    crypto,
-    reader: {
-      state: (_, now) => void (currentState = now),
-      moment() {
-        if (steps++ !== at || currentState === null) return;
-        const found = findDifference(copyState(currentState), machineState);
-        if (found === null) return;
-        field = `${["state", ...found.path].join(".")} (${formatValue(found.left)} and ${formatValue(found.right)})`;
-      },
-    },
-  });
-  return field;
+function describeStateDifference(first: unknown, second: unknown): string {
+  const found = findDifference(first, second);
+  if (found === null) return "earlier state that no event shows";
+  return `${["state", ...found.path].join(".")} (${formatValue(found.left)} and ${formatValue(found.right)})`;
 }
 
 function formatValue(value: unknown): string {

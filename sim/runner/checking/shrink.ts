@@ -3,14 +3,11 @@
  * then individually, then removes servers, then simplifies each line. It repeats these steps until none succeeds.
  */
 import { CHANGE_DEFAULTS } from "../../scenarios/script/change-verb.ts";
-import {
-  type ScriptAction,
-  DEFAULT_DEADLINE_MICROS,
-  type Line,
-  type Script,
-  type Verb,
-} from "../../scenarios/script/script.ts";
+import type { ScriptAction, Line, Script, Verb } from "../../scenarios/script/script.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
+import { DEFAULT_DEADLINE_MICROS } from "../../scenarios/script/action-verbs.ts";
+
+const REMOVABLE_SETTINGS = ["turn", "zones", "beside", "versions", "uploadRate", "downloadRate"] as const;
 
 /**
  * @param fails returns true if a candidate script still fails in the same way; called at most `runsMax` times
@@ -48,9 +45,9 @@ export function shrinkScript(script: Script, fails: (smaller: Script) => boolean
     return hasShrunk;
   }
 
-  function removeTurnOption(): void {
-    const { turn, ...cluster } = best.cluster;
-    if (turn !== undefined) acceptIfFailing({ ...best, cluster });
+  function removeSetting(name: (typeof REMOVABLE_SETTINGS)[number]): void {
+    const { [name]: value, ...cluster } = best.cluster;
+    if (value !== undefined) acceptIfFailing({ ...best, cluster });
   }
 
   /** Tries to restore the defaults of these limits or constants, first all at once and then by halves. */
@@ -85,10 +82,11 @@ export function shrinkScript(script: Script, fails: (smaller: Script) => boolean
     return hasShrunk;
   }
 
-  removeTurnOption();
+  for (let size = Math.ceil(best.lines.length / 2); size > 1; size = Math.ceil(size / 2)) removeChunks(size);
+  // The settings come after the large chunks, because each attempt is then much cheaper.
   restoreDefaults("constants");
   restoreDefaults("limits");
-  for (let size = Math.ceil(best.lines.length / 2); size > 1; size = Math.ceil(size / 2)) removeChunks(size);
+  for (const name of REMOVABLE_SETTINGS) removeSetting(name);
   // Repeat until nothing changes, because removing a server or simplifying a line can make other lines unnecessary.
   for (let hasShrunk = true; hasShrunk; ) {
     while (removeChunks(1));

@@ -8,17 +8,8 @@ import { roundsToConverge } from "../../invariants/black-box/oracle.ts";
 import { actionOfVerb, type Line, type Verb } from "../../scenarios/script/script.ts";
 import { hasForgottenTrees } from "../../invariants/white-box/problem-causes.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
-import type { SimulatedCluster } from "../cluster/cluster.ts";
 import { hasConflictingUploads } from "../faults/heal.ts";
-
-/**
- * Time limits (in microseconds) and exemptions for one script. Each is documented at its implementation in
- * `allowancesOf`.
- */
-export type ConvergenceAllowances = Record<"isOperated" | "isMixed", boolean> &
-  Record<"isStable" | "isCalm" | "isNeverQuiet", () => boolean> &
-  Record<"rounds" | "patience" | "unchecked" | "latest" | "slowest" | "slowestBound", () => number> &
-  Record<"unheard", (host: string) => number>;
+import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 
 const ASSUMED_BITS_PER_SECOND = 10_000_000; // bits per second assumed for a link without a bandwidth limit
 const UNLISTED_POLL_MICROS = 10 * SECOND; // polling interval of a server that no peer lists, and that therefore gets no gossip
@@ -36,7 +27,8 @@ const UNRESPONSIVE_PEER_MICROS = 35 * SECOND; // allows for three requests to a 
 export const HOOK_DRAIN_MICROS = 15 * SECOND; // allows for hooks that started before the faults ended, which run a few at a time
 const RESCAN_MIN_MICROS = 9 * SECOND; // minimum delay before a server rescans a directory that it could not read
 
-export function allowancesOf(cluster: SimulatedCluster): ConvergenceAllowances {
+/** Returns the time limits (in microseconds) and the exemptions for the cluster's script. */
+export function allowancesOf(cluster: SimulatedCluster) {
   const { script, world, nodes, clients } = cluster;
   const { gossipIntervalMs, requestMs } = { ...DEFAULT_LIMITS, ...script.cluster.limits };
   const actions = script.lines.map(({ verb }) => actionOfVerb(verb));
@@ -161,10 +153,7 @@ export function allowancesOf(cluster: SimulatedCluster): ConvergenceAllowances {
     return script.lines.every(
       ({ at, verb }) =>
         (verb.kind === "secure" && at === 0) ||
-        verb.kind === "disable" ||
-        verb.kind === "read" ||
-        verb.kind === "look" ||
-        verb.kind === "record" ||
+        ["disable", "read", "look", "record"].includes(verb.kind) ||
         // A client that needs only a few confirmations does not wait for every server.
         (verb.kind === "upload" &&
           !refused.includes(verb.content) &&
@@ -272,21 +261,17 @@ export function allowancesOf(cluster: SimulatedCluster): ConvergenceAllowances {
     return 8 * Math.min(uploadRate, downloadRate);
   }
 
-  const times = {
-    rounds: gossipTime,
-    patience: faultRecoveryTime,
-    unchecked: hookBackoff,
-    latest: duplicateDelayMax,
-    slowest: slowestLinkBits,
-    slowestBound: lowestRateLimitBits,
-  };
   return {
-    ...times,
-    isOperated: isReconfigured,
-    isMixed: hasMixedHooks,
-    isStable: hasStableMembership,
-    isCalm: isFaultFree,
-    isNeverQuiet: isNeverQuiescent,
-    unheard: unresponsivePeers,
+    isReconfigured,
+    hasMixedHooks,
+    gossipTime,
+    faultRecoveryTime,
+    hookBackoff,
+    duplicateDelayMax,
+    hasStableMembership,
+    isFaultFree,
+    isNeverQuiescent,
+    unresponsivePeers,
+    slowestBits: () => Math.min(slowestLinkBits(), lowestRateLimitBits()),
   };
 }

@@ -1,8 +1,8 @@
 /** Extends a run with damaged images until a scrub pass must have detected them all, then checks that it has. */
 import type { Limits } from "../../../kernel/boundary/config.ts";
-import type { SimulatedCluster } from "../cluster/cluster.ts";
 import { type CheckedServer, Violation } from "../../invariants/black-box/oracle.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
+import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 
 /** Longest wait for a scrub pass. Slower schedules, such as the weekly default, are not checked. */
 const WAIT_MAX_MICROS = 200 * SECOND;

@@ -3,10 +3,10 @@
  */
 import type { Health } from "../../../kernel/server/monitoring/status/status.ts";
 import { readStatusPage } from "../../invariants/white-box/checker.ts";
-import type { SimulatedCluster } from "../cluster/cluster.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { Violation } from "../../invariants/black-box/oracle.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
+import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 
 /** Disk requests that change the set of images. */
 const IMAGE_CHANGING_REQUESTS = ["recover", "adopt", "put_promise", "commit", "remove", "abort"];

@@ -4,28 +4,14 @@
  */
 import { hasOnlyClientFaults } from "../checks/fault-free-scripts.ts";
 import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
-import { isOlderVersion, type LedgerVersion } from "../../invariants/black-box/upload-ledger.ts";
+import { isOlderVersion } from "../../invariants/black-box/upload-ledger.ts";
 import { Violation } from "../../invariants/black-box/oracle.ts";
 import { actionOfVerb, type Script } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
-import type { World } from "../../world/hosts/world.ts";
 import { committedImageAt } from "../checks/collect-version-history.ts";
-import type { ClientSpec, NodeSpec } from "../protocols/protocol-interface.ts";
-
-/** The parts of the cluster state that these checks need. */
-type Cluster = {
-  readonly script: Script;
-  readonly world: World;
-  readonly nodes: ReadonlyMap<string, NodeSpec>;
-  readonly clients: ReadonlyMap<string, ClientSpec>;
-  readonly hostile: ReadonlySet<string>;
-  readonly damaged: ReadonlySet<string>;
-  readonly refused: ReadonlyMap<string, string>;
-  readonly givenUp: Set<string>;
-  readonly disturbedAt: ReadonlyMap<string, number>;
-  readonly signedBy: (client: string) => LedgerVersion | null;
-};
+import type { ClientSpec } from "../protocols/protocol-interface.ts";
+import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 
 /**
  * A client waits 3 s for other servers to report, and then 2 s for a survey that explains why they are missing the
@@ -38,7 +24,7 @@ const EXIT_LIMIT_MICROS = 6 * SECOND;
  * exited.
  */
 export function checkSupersededClientsExit(
-  cluster: Cluster,
+  cluster: SimulatedCluster,
   server: Host,
   mark: string,
   fields: TraceFields,
@@ -87,7 +73,10 @@ export function checkSupersededClientsExit(
 /**
  * Checks that a client whose rollback failed had tried every reachable server that holds the version to be replaced.
  */
-export function checkFailedRollback(cluster: Cluster, { name, upload, known, oldImage }: ClientSpec): void {
+export function checkFailedRollback(
+  cluster: SimulatedCluster,
+  { name, upload, known, oldImage }: ClientSpec,
+): void {
   const { clients, disturbedAt, hostile, nodes, refused, signedBy, world } = cluster;
   const client = world.host(name);
   const rejections = [...refused].filter(([key]) => key.startsWith(`${name} `));
@@ -116,7 +105,7 @@ export function checkFailedRollback(cluster: Cluster, { name, upload, known, old
 }
 
 function isSuperseded(
-  { clients, signedBy }: Cluster,
+  { clients, signedBy }: SimulatedCluster,
   { name, upload }: ClientSpec,
   mark: string,
   { path, image, timestamp }: TraceFields,

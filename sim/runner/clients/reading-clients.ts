@@ -5,35 +5,26 @@
  * fault. The client must leave a server that has been silent for a full request timeout.
  */
 import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
-import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
-import { type Features, featuresWithout } from "../../../kernel/core/features/feature.ts";
-import type { Effect } from "../../../kernel/boundary/effect.ts";
-import type { Event } from "../../../kernel/boundary/event.ts";
+import { featuresWithout } from "../../../kernel/core/features/feature.ts";
 import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { NetworkFault } from "../../world/network/network.ts";
-import { type Oracle, type CheckedServer, Violation } from "../../invariants/black-box/oracle.ts";
+import { Violation } from "../../invariants/black-box/oracle.ts";
 import { hasRetainedVersion } from "../../invariants/black-box/retention/retained-versions.ts";
 import { IMAGE_CONTENT_ERRORS } from "../../invariants/black-box/clients/read-results.ts";
 import { checkReportedMtimes } from "../../invariants/black-box/clients/reported-mtimes.ts";
 import { relativeDiskPath, treeAt } from "../../invariants/black-box/storage/published-trees.ts";
 import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
-import { actionOfVerb, type ReadVerb, type Script } from "../../scenarios/script/script.ts";
+import { actionOfVerb, type ReadVerb } from "../../scenarios/script/script.ts";
 import { serversBehindRelay } from "./relayed-servers.ts";
 import { COPY_DIRECTORY } from "./reader-process.ts";
-import type {
-  ProtocolUnderTest,
-  NodeSpec,
-  ReaderSpec,
-  ReaderNotification,
-} from "../protocols/protocol-interface.ts";
-import type { SigningKey } from "../../scenarios/script/operator-verbs.ts";
+import type { ReaderSpec, ReaderNotification } from "../protocols/protocol-interface.ts";
 import { checkStatusEndpoints } from "../../invariants/black-box/reporting/status-endpoints.ts";
 import { createBlockRequestChecker, containsBlock, type BlockRequestChecker } from "./block-requests.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
-import type { World } from "../../world/hosts/world.ts";
+import type { SimulatedCluster, ReadingClients } from "../cluster/cluster-state.ts";
 
 const TARGET_ROOT = "/home/target" as RootName;
 /** Time allowed after the deadline for the client to delete its partial copy. */
@@ -55,18 +46,6 @@ const TRANSIENT_FAULTS =
   /^(crash_weak|crash_ordered|crash_kept|mass_crash|pause|restart|reset|halve|clock|peers|join|keep|upload)$/;
 /** Network faults that only add delay. */
 const DELAY_ONLY_FAULTS: readonly NetworkFault["kind"][] = ["retransmit", "tail"];
-
-/** The parts of the cluster state that reading clients need. */
-type Cluster = {
-  readonly script: Script;
-  readonly world: World;
-  readonly nodes: ReadonlyMap<string, Pick<NodeSpec, "security" | "settings">>;
-  readonly oracle: Oracle;
-  readonly checkedServers: ReadonlyMap<string, CheckedServer>;
-  readonly hostile: ReadonlySet<string>;
-  readonly disabled: ReadonlyMap<string, Features>;
-  readonly publicKeyOf: (key: SigningKey) => PublicKey;
-};
 
 type ReadingClient = {
   readonly spec: ReaderSpec;
@@ -97,13 +76,22 @@ type ReadingClient = {
   blocks: BlockRequestChecker | null;
 };
 
-function treeOf({ checkedServers, hostile }: Cluster, server: string, { path }: ReadVerb): Subtree | null {
+function treeOf(
+  { checkedServers, hostile }: SimulatedCluster,
+  server: string,
+  { path }: ReadVerb,
+): Subtree | null {
   const checkedServer = hostile.has(server) ? undefined : checkedServers.get(server);
   return checkedServer === undefined ? null : treeAt(checkedServer, path);
 }
 
 /** Returns true if a volume is mounted on a file of the image, or on one of its parent directories. */
-function isCovered({ checkedServers }: Cluster, server: string, { path }: ReadVerb, file: string): boolean {
+function isCovered(
+  { checkedServers }: SimulatedCluster,
+  server: string,
+  { path }: ReadVerb,
+  file: string,
+): boolean {
   const checkedServer = checkedServers.get(server);
   if (checkedServer === undefined) return false;
   const full = `/${relativeDiskPath(checkedServer, path)}/${file}/`;
@@ -115,22 +103,6 @@ function maxDurationOf({ deadline, lasts = 0 }: ReadVerb): number {
   return deadline + lasts + CLEANUP_MICROS;
 }
 
-export type ReadingClients = {
-  names(): readonly string[];
-  /** Starts a reading client. Returns false if the protocol under test has no reader. */
-  start(cluster: Cluster, protocol: ProtocolUnderTest, verb: ReadVerb): boolean;
-  /** Records that a fault has hit a server or a client. */
-  disturbed(kind: string, host: Host | null): void;
-  onNetworkFault(fault: NetworkFault): void;
-  stepped(cluster: Cluster, host: Host, event: Event, effects: readonly Effect[]): void;
-  /** Re-evaluates the running reads after a server's reachability or contents have changed. */
-  changed(cluster: Cluster): void;
-  /** Checks the result of a client whose process has exited normally. */
-  stopped(cluster: Cluster, host: Host): void;
-  /** Returns the time (virtual microseconds) by which all running reads must have ended, or 0 if none is running. */
-  endsAt(): number;
-};
-
 export function createReadingClients(): ReadingClients {
   const clients = new Map<string, ReadingClient>();
   const running = new Set<ReadingClient>();
@@ -138,7 +110,7 @@ export function createReadingClients(): ReadingClients {
   const impairedServers = new Set<string>();
   let isDamaged = false;
 
-  function isHealthy(cluster: Cluster, client: ReadingClient, name: string): boolean {
+  function isHealthy(cluster: SimulatedCluster, client: ReadingClient, name: string): boolean {
     const { world, hostile } = cluster;
     const { station: endpoint } = client.host;
     const server = world.host(name)?.station;
@@ -152,7 +124,11 @@ export function createReadingClients(): ReadingClients {
   }
 
   /** Returns true if the server is in closed mode and does not trust the client's only key. */
-  function isClosedTo({ nodes, checkedServers }: Cluster, { spec }: ReadingClient, name: string): boolean {
+  function isClosedTo(
+    { nodes, checkedServers }: SimulatedCluster,
+    { spec }: ReadingClient,
+    name: string,
+  ): boolean {
     const { key } = spec.read;
     const isClosed = nodes.get(name)?.security?.mode === "closed";
     return (
@@ -160,7 +136,7 @@ export function createReadingClients(): ReadingClients {
     );
   }
 
-  function dropUnsteadyServers(cluster: Cluster, client: ReadingClient): void {
+  function dropUnsteadyServers(cluster: SimulatedCluster, client: ReadingClient): void {
     const { steady, spec, since } = client;
     for (const name of steady) {
       const checkedServer = cluster.checkedServers.get(name);
@@ -176,7 +152,7 @@ export function createReadingClients(): ReadingClients {
   }
 
   /** Checks the status endpoints of the given servers, whatever they are currently doing. */
-  function checkEndpoints({ world, hostile, oracle }: Cluster, from: readonly string[]): void {
+  function checkEndpoints({ world, hostile, oracle }: SimulatedCluster, from: readonly string[]): void {
     if (hostile.size > 0) return;
     for (const name of new Set(from)) {
       const server = world.host(name);
@@ -185,11 +161,11 @@ export function createReadingClients(): ReadingClients {
     }
   }
 
-  function areClosed({ nodes }: Cluster): boolean {
+  function areClosed({ nodes }: SimulatedCluster): boolean {
     return [...nodes.values()].every(({ security }) => security?.mode === "closed");
   }
 
-  function checkResult(cluster: Cluster, client: ReadingClient): void {
+  function checkResult(cluster: SimulatedCluster, client: ReadingClient): void {
     const { spec, host, since, steady, silent, isDisturbed, result: told } = client;
     if (!isDisturbed) client.blocks?.checkOverdue(Infinity);
     if (told === null || isDisturbed) return;
@@ -254,7 +230,11 @@ export function createReadingClients(): ReadingClients {
   }
 
   /** Handles a notification from a running client, and checks it immediately where possible. */
-  function onNotification(cluster: Cluster, client: ReadingClient, notification: ReaderNotification): void {
+  function onNotification(
+    cluster: SimulatedCluster,
+    client: ReadingClient,
+    notification: ReaderNotification,
+  ): void {
     const { spec, since, blocks, isDisturbed } = client;
     const { name, read: verb } = spec;
     const { oracle, world, hostile, checkedServers, disabled } = cluster;
@@ -445,7 +425,7 @@ export function createReadingClients(): ReadingClients {
  * may be damaged.
  */
 function lastIndexIn(
-  { script, checkedServers }: Cluster,
+  { script, checkedServers }: SimulatedCluster,
   server: string | undefined,
   nth: number,
 ): Pick<ReaderSpec, "last"> {

@@ -4,11 +4,9 @@
  */
 import { isJsonObject, parseJsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { NetworkEndpoint } from "../../world/network/network.ts";
-import { actionOfVerb, type ReadVerb, type Script } from "../../scenarios/script/script.ts";
-import type { CheckedServer } from "../../invariants/black-box/oracle.ts";
+import { actionOfVerb, type ReadVerb } from "../../scenarios/script/script.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
-import type { World } from "../../world/hosts/world.ts";
-import type { NodeSpec } from "../protocols/protocol-interface.ts";
+import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 
 /** Minimum deadline for a relayed survey: one direct timeout, then a few relayed round trips. */
 const SURVEY_MIN_MICROS = 10 * SECOND;
@@ -25,20 +23,12 @@ const UNPREDICTABLE_VERBS: readonly string[] = [
   "keys",
 ];
 
-type Cluster = {
-  readonly script: Script;
-  readonly world: World;
-  readonly nodes: ReadonlyMap<string, Pick<NodeSpec, "security">>;
-  readonly checkedServers: ReadonlyMap<string, CheckedServer>;
-  readonly hostile: ReadonlySet<string>;
-};
-
 /**
  * Returns the servers that are currently reachable only by relay. The caller intersects the results over the duration
  * of the survey.
  */
 export function serversBehindRelay(
-  cluster: Cluster,
+  cluster: SimulatedCluster,
   client: NetworkEndpoint,
   verb: ReadVerb,
 ): readonly string[] {

@@ -11,15 +11,8 @@ import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { uploadPayload } from "../../../kernel/signatures/payload.ts";
 import type { LedgerVersion } from "../../invariants/black-box/upload-ledger.ts";
 import { type Content, contentBlocks } from "../../world/disk/content/generated-trees.ts";
-import type { DeliveryTracker } from "../../experiments/performance/traffic.ts";
-import type { Oracle } from "../../invariants/black-box/oracle.ts";
 import type { ClientSpec } from "../protocols/protocol-interface.ts";
-
-type Cluster = {
-  readonly clients: Map<string, ClientSpec>;
-  readonly oracle: Oracle;
-  readonly deliveries: DeliveryTracker;
-};
+import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 
 /** Offset added to an upload's ID to form the ID of its pre-signed rollback. */
 export const ROLLBACK_ID_OFFSET = 100_000;
@@ -37,7 +30,11 @@ export function versionToSign(
 }
 
 /** Adds an entry for one signature of the host that `client` describes. The signature must be recorded next. */
-export function addSignatureEntry(cluster: Cluster, client: ClientSpec, content: Content): ClientSpec {
+export function addSignatureEntry(
+  cluster: SimulatedCluster,
+  client: ClientSpec,
+  content: Content,
+): ClientSpec {
   const id = cluster.clients.size + 1;
   const spec = { ...client, id, name: `${client.name}s${id}`, signer: client.name };
   cluster.clients.set(spec.name, spec);
@@ -49,7 +46,11 @@ export function addSignatureEntry(cluster: Cluster, client: ClientSpec, content:
  * Gives a client a new upload ID, because it signs its image again. Returns the entry to which its earlier signature
  * has moved. A new pre-signed rollback gets a new ID too.
  */
-export function renewSignatureEntry(cluster: Cluster, client: ClientSpec, content: Content): ClientSpec {
+export function renewSignatureEntry(
+  cluster: SimulatedCluster,
+  client: ClientSpec,
+  content: Content,
+): ClientSpec {
   const { canary, upload } = client;
   const id = cluster.clients.size + 1;
   const retreat = ROLLBACK_ID_OFFSET + id;
@@ -73,7 +74,7 @@ export function renewSignatureEntry(cluster: Cluster, client: ClientSpec, conten
   return earlier;
 }
 
-function expectSignature({ oracle, deliveries }: Cluster, spec: ClientSpec, content: Content): void {
+function expectSignature({ oracle, deliveries }: SimulatedCluster, spec: ClientSpec, content: Content): void {
   const { id, upload, oldImage } = spec;
   deliveries.expect(id, contentBlocks(content));
   oracle.expectUpload({ id, path: upload.path, content, key: upload.key, mode: upload.mode, old: oldImage });

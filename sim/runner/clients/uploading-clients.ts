@@ -11,7 +11,6 @@ import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
 import { ROLLBACK_ID_OFFSET } from "./signatures.ts";
 import { injectCacheFault } from "./cache-faults.ts";
 import { startSwitchingSource } from "./changing-source.ts";
-import { type SimulatedCluster, secretOf } from "../cluster/cluster.ts";
 import { committedImageAt } from "../checks/collect-version-history.ts";
 import { installDiskErrorHook } from "../faults/disk-errors.ts";
 import {
@@ -28,6 +27,7 @@ import type { UploadVerb } from "../../scenarios/script/script.ts";
 import type { ProtocolUnderTest, ClientSpec } from "../protocols/protocol-interface.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
+import { type SimulatedCluster, secretOf } from "../cluster/cluster-state.ts";
 
 const SOURCE_ROOT = "/home/source" as RootName;
 type RollbackTarget = { readonly upload: UploadVerb; readonly image: string };

@@ -5,7 +5,7 @@ import type { ScriptAction } from "../../scenarios/script/script.ts";
 import { checkedServerOf } from "./checker-config-view.ts";
 import type { SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
 import { IMAGES_ROOT } from "../../world/network/addresses.ts";
-import type { SimulatedCluster } from "./cluster.ts";
+import type { SimulatedCluster } from "./cluster-state.ts";
 
 /** Replaces the rule for a signing key, or removes it if `rule` is null. */
 export function withKeyRule(

@@ -15,7 +15,7 @@ import type { ProtocolUnderTest, SigningKeyRule, NodeSpec } from "../protocols/p
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import { withKeyRule, updateCheckedServer } from "./config-changes.ts";
 import { installDiskErrorHook } from "../faults/disk-errors.ts";
-import type { SimulatedCluster } from "./cluster.ts";
+import type { SimulatedCluster } from "./cluster-state.ts";
 
 const IMAGES_DEVICE = 2; // a separate file system, so syncing the images does not sync the database
 const CASE_INSENSITIVE_NAMES = { fold: (name: string) => name.toLowerCase(), bytesMax: 255 };

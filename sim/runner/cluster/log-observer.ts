@@ -6,16 +6,9 @@ import { SOURCE_EMPTY } from "../../../kernel/client/upload/uploader.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { FUTURE_SIGNATURE_MAX_MS } from "../../invariants/black-box/replication/convergence.ts";
 import type { LedgerVersion } from "../../invariants/black-box/upload-ledger.ts";
-import {
-  type UploadObservation,
-  type Oracle,
-  type CheckedServer,
-  Violation,
-} from "../../invariants/black-box/oracle.ts";
+import { type UploadObservation, Violation } from "../../invariants/black-box/oracle.ts";
 import { actionOfVerb, type Script, type Verb } from "../../scenarios/script/script.ts";
-import type { DeliveryTracker } from "../../experiments/performance/traffic.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
-import type { World } from "../../world/hosts/world.ts";
 import type {
   ProtocolUnderTest,
   ClientSpec,
@@ -25,33 +18,17 @@ import type {
 } from "../protocols/protocol-interface.ts";
 import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
 import { addSignatureEntry, renewSignatureEntry } from "../clients/signatures.ts";
-import type { FaultCoverage } from "../faults/fault-coverage.ts";
-
-/** The parts of the cluster state that the observer needs. */
-type Cluster = {
-  readonly script: Script;
-  readonly world: World;
-  readonly oracle: Oracle;
-  readonly coverage: FaultCoverage;
-  readonly deliveries: DeliveryTracker;
-  readonly clients: Map<string, ClientSpec>;
-  readonly checkedServers: ReadonlyMap<string, CheckedServer>;
-  readonly hostile: ReadonlySet<string>;
-  readonly damaged: ReadonlySet<string>;
-  readonly clockSteppedAt: ReadonlyMap<string, number>;
-  readonly refused: Map<string, string>;
-  readonly spuriouslyRejected: Set<string>;
-};
+import type { SimulatedCluster } from "./cluster-state.ts";
 
 export type LogObserver = {
   /** The version that each client has signed, by client name. */
   readonly signed: ReadonlyMap<string, LedgerVersion>;
   /** Handles a trace event from a server or client. */
-  logged(cluster: Cluster, host: Host, output: Extract<MachineOutput, { kind: "mark" }>): void;
+  logged(cluster: SimulatedCluster, host: Host, output: Extract<MachineOutput, { kind: "mark" }>): void;
   /** Records the signature of an entry that `addSignatureEntry` has created. */
-  recordSignature(cluster: Cluster, entry: ClientSpec, version: LedgerVersion): void;
+  recordSignature(cluster: SimulatedCluster, entry: ClientSpec, version: LedgerVersion): void;
   /** Handles a report from a client to its user. */
-  reported(cluster: Cluster, host: Host, report: UploaderReport): void;
+  reported(cluster: SimulatedCluster, host: Host, report: UploaderReport): void;
   /** Records that a fault has hit this client. */
   disturbed(client: string): void;
   /** Records that some message was corrupted in transit. */
@@ -111,7 +88,7 @@ export function createLogObserver(
     hostOfAddress: (address) => [...nodes.values()].find((spec) => spec.address === address)?.name ?? null,
   };
 
-  function observeOutput(cluster: Cluster, host: Host, output: MachineOutput): void {
+  function observeOutput(cluster: SimulatedCluster, host: Host, output: MachineOutput): void {
     const isSignedAgain = output.kind === "mark" && output.mark === "signing" && signed.has(host.name);
     if (isSignedAgain && !prepareToSignAgain(cluster, host, output.fields)) return;
     const spec = nodes.get(host.name) ?? cluster.clients.get(host.name);
@@ -123,7 +100,7 @@ export function createLogObserver(
    * Gives a client's further signature an entry in the ledger. Returns false if it is for another client's image, in
    * which case it has been recorded too.
    */
-  function prepareToSignAgain(cluster: Cluster, { name }: Host, fields: TraceFields): boolean {
+  function prepareToSignAgain(cluster: SimulatedCluster, { name }: Host, fields: TraceFields): boolean {
     const [client, before] = [cluster.clients.get(name), signed.get(name)];
     const version = { image: String(fields["image"]), timestamp: Number(fields["timestamp"]) };
     const content = cluster.oracle.clientReads.contentOf(client?.upload.path ?? "", version.image);
@@ -143,7 +120,7 @@ export function createLogObserver(
     return false;
   }
 
-  function recordEntry(cluster: Cluster, { id, signer }: ClientSpec, version: LedgerVersion): void {
+  function recordEntry(cluster: SimulatedCluster, { id, signer }: ClientSpec, version: LedgerVersion): void {
     const host = cluster.world.host(signer ?? "");
     if (host !== undefined) observe(cluster, { kind: "signed", upload: id, ...version }, host);
   }
@@ -175,7 +152,7 @@ export function createLogObserver(
   }
 
   function recordSignature(
-    cluster: Cluster,
+    cluster: SimulatedCluster,
     observation: Extract<UploadObservation, { kind: "signed" }>,
     wall: number,
   ): void {
@@ -226,7 +203,7 @@ export function createLogObserver(
     uploadsBySignature.set(name, [...(uploadsBySignature.get(name) ?? []), observation.upload]);
   }
 
-  function observe(cluster: Cluster, observation: UploadObservation, host: Host): void {
+  function observe(cluster: SimulatedCluster, observation: UploadObservation, host: Host): void {
     const { clients, deliveries, hostile, oracle, checkedServers, clockSteppedAt, coverage, world } = cluster;
     if (observation.kind === "signed") recordSignature(cluster, observation, host.clock.now().wall);
     // If the server's clock was stepped after the client signed, the server may have validated the timestamp against

@@ -9,27 +9,15 @@ import { byteString, textOfByteString } from "../../../kernel/core/base/text.ts"
 import type { HookRules } from "../../scenarios/script/hook-rules.ts";
 import type { SimHookCommand } from "../../world/hosts/hook-commands.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
-import type { Oracle, CheckedServer } from "../../invariants/black-box/oracle.ts";
 import { serverDirectoryAt } from "../../invariants/black-box/storage/published-trees.ts";
-import type { Script } from "../../scenarios/script/script.ts";
-import type { World } from "../../world/hosts/world.ts";
-
-type HookEnvironment = {
-  readonly script: Script;
-  readonly world: World;
-  readonly oracle: Oracle;
-  readonly checkedServers: ReadonlyMap<string, CheckedServer>;
-  readonly healed: boolean;
-  /** Time of the last hook timeout. */
-  hookFailedAt: number;
-};
+import type { SimulatedCluster } from "./cluster-state.ts";
 
 const SHORT_RUN_MICROS = 20 * MILLISECOND;
 /** One hook in this many runs for a random time of up to 125% of its timeout. */
 const LONG_RUN_ONE_IN = 3;
 
 export function simulateHook(
-  cluster: HookEnvironment,
+  cluster: SimulatedCluster,
   host: string,
   run: HookRun,
   prng: Prng,

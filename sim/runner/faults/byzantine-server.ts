@@ -17,9 +17,9 @@ import { cborFieldOf, readFrame } from "../../invariants/black-box/network/frame
 import { DELTA_MESSAGE_TYPES } from "../../invariants/black-box/network/delta-responses.ts";
 import { forgeDeltaData } from "./forged-deltas.ts";
 import type { Host, TrafficInterceptor } from "../../world/hosts/host-types.ts";
-import type { ByzantineBehaviour } from "../../scenarios/script/script.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import type { World } from "../../world/hosts/world.ts";
+import type { ByzantineBehaviour } from "../../scenarios/script/action-verbs.ts";
 
 const SLOW_DELAY_MICROS = 9 * SECOND;
 /** Offset of the machine ID in a packet, after the CBOR map header, the key `machine_id` and the byte string header. */

@@ -2,27 +2,16 @@
 import type { FsCall, FsCode } from "../../../kernel/storage/io/syscall-types.ts";
 import type { FaultHook } from "../../world/disk/disk.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
-import { FAILING_CALLS } from "../../scenarios/script/script.ts";
-import type { Oracle } from "../../invariants/black-box/oracle.ts";
-import type { RareEvent, FaultCoverage } from "./fault-coverage.ts";
-
-/** An injected disk error. The next `left` matching calls fail with `code`. */
-export type InjectedDiskError = {
-  readonly call: FsCall["call"] | "*";
-  readonly code: FsCode;
-  readonly count: number;
-  left: number;
-};
-
-/** The parts of the cluster state that error injection needs. */
-type Cluster = {
-  readonly faults: ReadonlyMap<string, readonly InjectedDiskError[]>;
-  readonly coverage: FaultCoverage;
-  readonly oracle: Pick<Oracle, "onDiskFault">;
-};
+import type { RareEvent } from "./fault-coverage.ts";
+import { FAILING_CALLS } from "../../scenarios/script/action-verbs.ts";
+import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 
 /** @param otherwise injects errors into a host for which the script has no `fail` line */
-export function installDiskErrorHook(cluster: Cluster, host: Host, otherwise: FaultHook | null = null): void {
+export function installDiskErrorHook(
+  cluster: SimulatedCluster,
+  host: Host,
+  otherwise: FaultHook | null = null,
+): void {
   host.disk.setFaultHook((call) => {
     const faults = cluster.faults.get(host.name);
     if (faults === undefined) return otherwise?.(call) ?? null;

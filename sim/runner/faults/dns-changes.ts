@@ -15,10 +15,10 @@ import {
 } from "../../../kernel/gossip/peer-list.ts";
 import { createPeerListModel } from "../../invariants/model/peer-list.ts";
 import { addressOf } from "../../world/network/addresses.ts";
-import type { SimulatedCluster, PeerNames } from "../cluster/cluster.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { NameResolution } from "../../scenarios/script/operator-verbs.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
+import type { SimulatedCluster, PeerNames } from "../cluster/cluster-state.ts";
 
 const RESOLVE_INTERVAL_MICROS = 2 * SECOND;
 const RESOLVE_LATENCY_MICROS = 10 * MILLISECOND;

@@ -3,7 +3,6 @@
  *
  * Servers outside the core stay broken, and Byzantine servers stay Byzantine.
  */
-import { type SimulatedCluster, isCore } from "../cluster/cluster.ts";
 import { peerFileOf } from "../cluster/create-server.ts";
 import { setPeers } from "../cluster/config-changes.ts";
 import { leaveCluster } from "./perform-action.ts";
@@ -12,6 +11,7 @@ import { healSecurity } from "./security-changes.ts";
 import { restoreFreeSpace } from "./operator-actions.ts";
 import { unmountVolumes } from "./volume-mounts.ts";
 import { actionOfVerb } from "../../scenarios/script/script.ts";
+import { type SimulatedCluster, isCore } from "../cluster/cluster-state.ts";
 
 const CLOCK_ERROR_MS_MAX = 150_000; // the operator corrects a clock that is further off than this
 

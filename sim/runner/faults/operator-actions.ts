@@ -6,7 +6,6 @@ import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { ServerSettings } from "../../../kernel/boundary/config.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import { WALL_ZERO_MS } from "../../world/hosts/clock.ts";
-import type { SimulatedCluster } from "../cluster/cluster.ts";
 import { IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
 import { updateCheckedServer, withKeyRule } from "../cluster/config-changes.ts";
 import { settingsOf } from "../cluster/create-server.ts";
@@ -25,6 +24,7 @@ import { changeSecurity } from "./security-changes.ts";
 import { mountVolume, unmountVolumes } from "./volume-mounts.ts";
 import type { ProtocolUnderTest, SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
+import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 
 const MIB = 2 ** 20;
 const DISK_BYTES = 100 * 1024 * MIB;

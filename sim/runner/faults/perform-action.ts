@@ -8,19 +8,19 @@ import { byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { DB_ROOT, IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
 import { makeByzantine } from "./byzantine-server.ts";
 import { addNode, machineOf, peerFileOf } from "../cluster/create-server.ts";
-import { secretOf, type SimulatedCluster } from "../cluster/cluster.ts";
 import { hasHeldDownload } from "../checks/collect-version-history.ts";
 import { setKeepList, setPeers } from "../cluster/config-changes.ts";
 import { changeSecurity } from "./security-changes.ts";
 import { startUpload } from "../clients/uploading-clients.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
-import type { LinkRule, HostPairs } from "../../world/network/network.ts";
+import type { HostPairs } from "../../world/network/network.ts";
 import type { DiskImage } from "../../world/disk/disk.ts";
 import { isOperatorVerb, type DiskLocation } from "../../scenarios/script/operator-verbs.ts";
 import { changeKeys, performOperatorAction } from "./operator-actions.ts";
-import type { ScriptAction, LinkFields, Verb, WhenVerb } from "../../scenarios/script/script.ts";
+import type { ScriptAction, Verb, WhenVerb } from "../../scenarios/script/script.ts";
 import type { ProtocolUnderTest } from "../protocols/protocol-interface.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
+import { secretOf, type SimulatedCluster } from "../cluster/cluster-state.ts";
 
 const HOUR_MICROS = 3_600 * SECOND;
 const YEAR_MICROS = 8_766 * HOUR_MICROS;
@@ -44,9 +44,15 @@ export function performAction(
       return protocol.speaks;
     case "read":
       return cluster.readers.start(cluster, protocol, verb);
-    case "link":
-      network.addRule(verb.from, verb.to, ruleOf(verb));
+    case "link": {
+      const { kind: _, from, to, delay, ...rule } = verb;
+      network.addRule(
+        from,
+        to,
+        delay === undefined ? rule : { ...rule, delayMin: delay.min, delayMax: delay.max },
+      );
       return true;
+    }
     case "cut":
     case "heal": {
       const { from, to, oneWay, only } = verb;
@@ -173,7 +179,7 @@ export function performAction(
     case "edit":
       return corruptFile(cluster, host, verb);
     case "litter":
-      return addStrayFile(host, verb.nth);
+      return addStrayFile(cluster, host, verb.nth);
     case "remove":
       return deleteImage(cluster, host, verb.path);
     case "betray":
@@ -301,13 +307,8 @@ export function leaveCluster(cluster: SimulatedCluster, host: Host): boolean {
   oracle.onDataLoss(server);
   host.crash("kept");
   for (const { name, peers } of nodes.values()) {
-    if (peers.some((peer) => peer.name === host.name)) {
-      setPeers(
-        cluster,
-        name,
-        peers.filter((peer) => peer.name !== host.name),
-      );
-    }
+    const others = peers.filter((peer) => peer.name !== host.name);
+    if (others.length < peers.length) setPeers(cluster, name, others);
   }
   return true;
 }
@@ -375,10 +376,12 @@ function corruptFile(
  * Adds a stray file to a replaced tree. It does nothing while the tree is being reused, because a file added just
  * before a rename would enter the new version.
  */
-function addStrayFile(host: Host, nth: number): boolean {
+function addStrayFile({ world }: SimulatedCluster, host: Host, nth: number): boolean {
   const requests = host.requests();
   if (requests.has("prepare_stage") || requests.has("commit") || requests.has("keep_version")) return false;
-  return createStrayFile(host.disk, IMAGES_ROOT, DB_ROOT, nth);
+  const path = createStrayFile(host.disk, IMAGES_ROOT, DB_ROOT, nth);
+  if (path !== null) world.trace.nameFile(path);
+  return path !== null;
 }
 
 function deleteImage(cluster: SimulatedCluster, host: Host, path: string): boolean {
@@ -391,30 +394,4 @@ function deleteImage(cluster: SimulatedCluster, host: Host, path: string): boole
   cluster.hasDataLoss = true;
   cluster.oracle.onDataLoss(server, path);
   return true;
-}
-
-function ruleOf({
-  loss,
-  burst,
-  dup,
-  flip,
-  corrupt,
-  mtu,
-  late,
-  tail,
-  long,
-  delay,
-}: LinkFields): Partial<LinkRule> {
-  return {
-    ...(loss === undefined ? {} : { loss }),
-    ...(burst === undefined ? {} : { burst }),
-    ...(dup === undefined ? {} : { dup }),
-    ...(flip === undefined ? {} : { flip }),
-    ...(corrupt === undefined ? {} : { corrupt }),
-    ...(mtu === undefined ? {} : { mtu }),
-    ...(late === undefined ? {} : { late }),
-    ...(tail === undefined ? {} : { tail }),
-    ...(long === undefined ? {} : { long }),
-    ...(delay === undefined ? {} : { delayMin: delay.min, delayMax: delay.max }),
-  };
 }

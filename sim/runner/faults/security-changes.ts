@@ -1,8 +1,8 @@
-/** Implements the `changeSecurity` verb, which changes the cluster keys and security mode of servers as an operator would. */
+/** Implements the `secure` verb, which changes the cluster keys and security mode of servers as an operator would. */
 import { OPEN_SECURITY, type Security } from "../../../kernel/boundary/security-mode.ts";
 import type { SecureVerb } from "../../scenarios/script/operator-verbs.ts";
-import type { SimulatedCluster } from "../cluster/cluster.ts";
 import { scriptedSecurityOf } from "../cluster/security-config.ts";
+import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 
 export function changeSecurity(cluster: SimulatedCluster, verb: SecureVerb): boolean {
   cluster.securityChanges.push(verb);
@@ -30,7 +30,7 @@ function isSame(a: Security, b: Security): boolean {
 }
 
 /**
- * Applies the last `changeSecurity` action to all servers if any two have incompatible settings, because they could never
+ * Applies the last `secure` action to all servers if any two have incompatible settings, because they could never
  * converge.
  */
 export function healSecurity(cluster: SimulatedCluster): void {

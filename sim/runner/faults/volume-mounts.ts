@@ -5,7 +5,7 @@ import { IMAGES_ROOT } from "../../world/network/addresses.ts";
 import type { OperatorVerb } from "../../scenarios/script/operator-verbs.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
-import type { SimulatedCluster } from "../cluster/cluster.ts";
+import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 
 /** The interval at which the daemon reads the mount table. */
 const POLL_MICROS = 5 * SECOND;

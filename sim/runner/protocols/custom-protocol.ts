@@ -7,7 +7,7 @@ import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
 import { generateGenericFaults } from "../../scenarios/generators/faults/generic-faults.ts";
 import { isLikelyTypo } from "../../scenarios/script/typo-match.ts";
-import { DEFAULT_CLUSTER, actionOfVerb, type Script } from "../../scenarios/script/script.ts";
+import { actionOfVerb, type Script } from "../../scenarios/script/script.ts";
 import type { Process, Start } from "../../world/hosts/host-types.ts";
 import { validatedRoutine } from "./custom-storage.ts";
 import { filterForProtocol } from "./script-filter.ts";
@@ -22,6 +22,7 @@ import {
 } from "./custom-invariants.ts";
 import type { ProtocolUnderTest, NodeSpec } from "./protocol-interface.ts";
 import { runScript } from "../run.ts";
+import { DEFAULT_CLUSTER } from "../../scenarios/script/cluster-grammar.ts";
 
 /** The object that a custom protocol's `node` returns. It may have extra fields for `check` and `atEnd` to inspect. */
 export type CustomProcess = Pick<Process, "machine"> & Partial<Process>;

@@ -4,15 +4,9 @@
  * Discard a scenario only if no user could cause it, or no correct server could satisfy the invariants in it, and say why.
  */
 import { HOOK_EVENTS } from "../../../kernel/core/model/hook-events.ts";
-import {
-  type ClusterSettings,
-  actionOfVerb,
-  type Line,
-  type Script,
-  type UploadVerb,
-  type Verb,
-} from "../script/script.ts";
+import { actionOfVerb, type Line, type Script, type UploadVerb, type Verb } from "../script/script.ts";
 import type { Scene } from "./line-arbitrary.ts";
+import type { ClusterSettings } from "../script/cluster-grammar.ts";
 
 /** Returns false for a cluster with hook options but no hook, which cannot be printed. */
 export function isMeaningfulCluster({ hooks }: ClusterSettings): boolean {

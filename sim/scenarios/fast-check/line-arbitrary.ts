@@ -9,8 +9,10 @@ import * as fc from "fast-check";
 import { unreachable } from "../../../kernel/core/base/assert.ts";
 import { fileNameOf } from "../../world/disk/content/generated-trees.ts";
 import { OVERRIDE_VALUES } from "../generators/features/limit-overrides.ts";
-import { ACTIONS, CLUSTER_GRAMMAR, type Verb, VERBS } from "../script/script.ts";
+import { type Verb, VERBS } from "../script/script.ts";
 import type { Syntax, Terminal } from "../script/syntax.ts";
+import { ACTIONS } from "../script/action-verbs.ts";
+import { CLUSTER_GRAMMAR } from "../script/cluster-grammar.ts";
 
 /** The servers and paths that a line may refer to. `earlier` holds the actions of the preceding lines. */
 export type Scene = {

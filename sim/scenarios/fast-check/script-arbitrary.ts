@@ -10,14 +10,7 @@ import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { parseVerbText } from "../generators/generator-context.ts";
 import { withContentVariant } from "../generators/variations.ts";
 import { FIRST_UPLOAD_MICROS } from "../generators/workload/uploads.ts";
-import {
-  CLUSTER_GRAMMAR,
-  actionOfVerb,
-  type Line,
-  printScript,
-  type Script,
-  VERBS,
-} from "../script/script.ts";
+import { actionOfVerb, type Line, printScript, type Script, VERBS } from "../script/script.ts";
 import { ScriptSyntaxError, WordCursor } from "../script/word-parsers.ts";
 import { fitToFaultModel, isMeaningfulCluster } from "./fault-model.ts";
 import {
@@ -27,6 +20,7 @@ import {
   type Scene,
   type VerbKind,
 } from "./line-arbitrary.ts";
+import { CLUSTER_GRAMMAR } from "../script/cluster-grammar.ts";
 
 export type ScriptBounds = {
   readonly nodesMin?: number;

@@ -8,13 +8,7 @@
 import { withCanary } from "./features/canary-rollouts.ts";
 import { randomBelow, chance, keyedPrng, type Prng } from "../../../kernel/core/base/prng.ts";
 import type { CrashModel } from "../../world/disk/disk.ts";
-import {
-  type ClusterSettings,
-  actionOfVerb,
-  BYZANTINE_BEHAVIOURS,
-  type Line,
-  type Script,
-} from "../script/script.ts";
+import { actionOfVerb, type Line, type Script } from "../script/script.ts";
 import { randomLimitOverrides } from "./features/limit-overrides.ts";
 import { addRetryFaults } from "./faults/retry-inducing-faults.ts";
 import { addTargetedFault, TARGETED_FAULTS_MAX } from "./faults/targeted-faults.ts";
@@ -53,6 +47,8 @@ import { withVariedConstants, withVariedServers, withVariedSources } from "./var
 import { addUploads, FIRST_UPLOAD_MICROS } from "./workload/uploads.ts";
 import { addRetainedVersions } from "./workload/retained-versions.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
+import type { ClusterSettings } from "../script/cluster-grammar.ts";
+import { BYZANTINE_BEHAVIOURS } from "../script/action-verbs.ts";
 
 const FAULTS_END_MICROS = 25 * SECOND;
 /** One in this many runs lasts long enough for duplicate datagrams to arrive more than a minute late. */

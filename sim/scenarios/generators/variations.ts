@@ -8,12 +8,13 @@ import { chance, keyedPrng, type Prng, randomBelow } from "../../../kernel/core/
 import { byHookEvent } from "../../../kernel/core/model/hook-events.ts";
 import { STAMP_QUALITIES } from "../../world/disk/calls/batch-calls.ts";
 import { CONTENT_VARIANTS } from "../../world/disk/content/generated-trees.ts";
-import { CACHE_FAULTS, actionOfVerb, type Script, type UploadVerb } from "../script/script.ts";
+import { actionOfVerb, type Script, type UploadVerb } from "../script/script.ts";
 import { CONSTANT_BOUNDS } from "../script/kernel-constants.ts";
 import { COMMON_FAULTS } from "./faults/common-faults.ts";
 import { randomLimitOverrides } from "./features/limit-overrides.ts";
 import { addMixedFeatures } from "./features/mixed-versions.ts";
 import { generatorFor, linesAdder, pickOne, randomDuration, randomTimeNear } from "./generator-context.ts";
+import { CACHE_FAULTS } from "../script/action-verbs.ts";
 
 const DRAWN_TREES_ONE_IN = 3;
 const STAMPS_ONE_IN = 2;

@@ -4,8 +4,8 @@
  *
  * Exclude a combination only if it is impossible by construction, never because searches happen to miss it.
  */
-import { FAILING_CODES } from "./script.ts";
 import { type Phase, PHASES } from "./server-phases.ts";
+import { FAILING_CODES } from "./action-verbs.ts";
 
 /** A group of fault kinds, the phases in which they cannot occur, and the reason. */
 type PhaseRestriction = {

@@ -1,6 +1,7 @@
 /** Parses the text of a script. An invalid script yields the line number and the reason. */
 import { failSyntax, TIME, ScriptSyntaxError, integerWord, WordCursor } from "./word-parsers.ts";
-import { CLUSTER_GRAMMAR, DEFAULT_CLUSTER, type Line, parseVerb, type Script, VERBS } from "./script.ts";
+import { type Line, parseVerb, type Script, VERBS } from "./script.ts";
+import { CLUSTER_GRAMMAR, DEFAULT_CLUSTER } from "./cluster-grammar.ts";
 
 export type ParsedScript =
   | { readonly ok: true; readonly script: Script }

@@ -9,7 +9,8 @@ import { generateScript } from "../../../sim/scenarios/generators/generate-scena
 import { runScript } from "../../../sim/runner/run.ts";
 import { parseScript } from "../../../sim/scenarios/script/parse-script.ts";
 import { benchmarkScript } from "../../../sim/scenarios/generators/benchmark-scenario.ts";
-import { printScript, type ClusterSettings, type Script } from "../../../sim/scenarios/script/script.ts";
+import { printScript, type Script } from "../../../sim/scenarios/script/script.ts";
+import type { ClusterSettings } from "../../../sim/scenarios/script/cluster-grammar.ts";
 
 const fast = await createFastCrypto();
 const crypto = createCrypto(fast);

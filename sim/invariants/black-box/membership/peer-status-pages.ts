@@ -3,10 +3,10 @@
  * mismatch is reported.
  */
 import { utf8Decode } from "../../../../kernel/core/base/text.ts";
-import type { SimulatedCluster } from "../../../runner/cluster/cluster.ts";
 import { type CheckedServer, Violation } from "../oracle.ts";
 import { type KnownPeer, type LiveServer, findPeerViewError } from "./peer-views.ts";
 import { SECOND } from "../../../world/hosts/timeline.ts";
+import type { SimulatedCluster } from "../../../runner/cluster/cluster-state.ts";
 
 /**
  * Grace period for learning new machine IDs. A server queries an address at most every ten seconds, and two IDs may

@@ -1,6 +1,6 @@
 /** Generates the common network, process, clock and disk faults. Each kind appears in about half of all runs. */
-import { FAILING_CALLS, FAILING_CODES } from "../../script/script.ts";
 import type { BasicScenario, GeneratorContext } from "../generator-context.ts";
+import { FAILING_CALLS, FAILING_CODES } from "../../script/action-verbs.ts";
 
 type FaultContext = GeneratorContext<BasicScenario>;
 

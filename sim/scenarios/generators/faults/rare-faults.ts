@@ -12,10 +12,10 @@ import {
   type ScenarioContext,
   yesNo,
 } from "../generator-context.ts";
-import { BYZANTINE_BEHAVIOURS } from "../../script/script.ts";
 import { FIRST_UPLOAD_MICROS } from "../workload/uploads.ts";
 import { TRAFFIC_KINDS } from "../../../world/network/network.ts";
 import { MILLISECOND, SECOND } from "../../../world/hosts/timeline.ts";
+import { BYZANTINE_BEHAVIOURS } from "../../script/action-verbs.ts";
 
 type RareFaultContext = {
   /** A second random server, which may be the same as `host`. */

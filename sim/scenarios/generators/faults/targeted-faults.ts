@@ -11,8 +11,8 @@ import { randomKeepLine } from "../features/auto-clean.ts";
 import { type GeneratorContext, yesNo } from "../generator-context.ts";
 import { randomReloadOption, randomKeyValidity } from "./operator-actions.ts";
 import { type Phase, PHASES } from "../../script/server-phases.ts";
-import { FAILING_CODES, BYZANTINE_BEHAVIOURS } from "../../script/script.ts";
 import { MILLISECOND, SECOND } from "../../../world/hosts/timeline.ts";
+import { FAILING_CODES, BYZANTINE_BEHAVIOURS } from "../../script/action-verbs.ts";
 
 type FaultTarget = {
   readonly seed: number;

@@ -5,8 +5,9 @@
 import { chance as drawn, randomBelow } from "../../../../kernel/core/base/prng.ts";
 import { type ScenarioContext, generatorFor, type GeneratorContext } from "../generator-context.ts";
 import { SECOND, MILLISECOND } from "../../../world/hosts/timeline.ts";
-import { type UploadVerb, type ReadVerb, DEFAULT_DEADLINE_MICROS } from "../../script/script.ts";
+import type { UploadVerb, ReadVerb } from "../../script/script.ts";
 import { fileNameOf } from "../../../world/disk/content/generated-trees.ts";
+import { DEFAULT_DEADLINE_MICROS } from "../../script/action-verbs.ts";
 
 const READS_ONE_IN = 3; // One in this many runs has reading clients.
 

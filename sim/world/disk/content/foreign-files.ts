@@ -46,9 +46,9 @@ export const STRAY_FILE_NAME = "left by a program" as FileName;
 
 /**
  * Creates a stray file in the `nth` directory of the hidden trees, excluding stages and retained versions. Returns
- * false if there is no such directory.
+ * its path, or null if there is no such directory.
  */
-export function createStrayFile(disk: SimDisk, root: RootName, db: RootName, nth: number): boolean {
+export function createStrayFile(disk: SimDisk, root: RootName, db: RootName, nth: number): string | null {
   const records = [...disk.tree(db)]
     .filter(([name]) => name.startsWith("history/") || name.endsWith(".new.state"))
     .map(([, entry]) => (entry.kind === "file" ? byteString(entry.bytes) : ""));
@@ -61,12 +61,12 @@ export function createStrayFile(disk: SimDisk, root: RootName, db: RootName, nth
     return kind === "directory" && tag !== undefined && !records.some((record) => record.includes(tag));
   });
   const [directory] = directories[nth % Math.max(1, directories.length)] ?? [];
-  if (directory === undefined) return false;
+  if (directory === undefined) return null;
   const top = runRoutine(disk, calls.root(root));
   const routine = calls.usingPath(top, directory.split("/") as FileName[], (dir) =>
     calls.using(calls.createFile(dir, STRAY_FILE_NAME), (file) => calls.write(file, 0, FOREIGN_FILE_BYTES)),
   );
-  return runRoutine(disk, calls.orElse(null, routine)) !== null;
+  return runRoutine(disk, calls.orElse(null, routine)) === null ? null : `${directory}/${STRAY_FILE_NAME}`;
 }
 
 /** Returns true if the subtree is the foreign directory that was created at `path` on `host`. */

@@ -40,6 +40,12 @@ test("the `hunt` summary lists the combinations of fault and server phase that n
   expect(text).not.toContain("faults never seen");
 });
 
+test("the `hunt` summary only counts a long list of gaps, and `merge` prints it", () => {
+  const title = `cells never seen, ${FAULT_PHASE_CELLS.length} of ${FAULT_PHASE_CELLS.length}`;
+  expect(describeHunt([PASSING_RESULT], 10)).toContain(`${title}\n  for the full lists, use --json`);
+  expect(describeHunt([PASSING_RESULT], null)).toContain(`${title}: ${FAULT_PHASE_CELLS.join(", ")}`);
+});
+
 test("the `hunt` summary reports a combination of fault and server phase that occurred although it is listed as impossible", () => {
   const text = describeHunt([{ ...PASSING_RESULT, cells: { "pause down": 2 } }], 10);
   expect(text).toContain("lists them as impossible: pause down");

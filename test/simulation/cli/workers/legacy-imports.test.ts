@@ -14,7 +14,7 @@ const RELEASED_IMPORTS = `
   export { contentOf, plantEntry } from "../disk/content.ts";
   export { readWhole } from "../disk/whole-file.ts";
   export { mark } from "../run/own-cast.ts";
-  export { actionOfVerb } from "../script/script.ts";
+  export { deedOf } from "../script/script.ts";
   export { toyCast } from "./toy-cluster.ts";`;
 
 /** Bundles a module in `sim/examples/`, and returns the names that it exports. */

@@ -5,8 +5,9 @@ import { FIELD_HOSTS, FIELD_RANGES } from "../../../../sim/scenarios/fast-check/
 import { arbitraryScript } from "../../../../sim/scenarios/fast-check/script-arbitrary.ts";
 import { scriptOfSeed, toFastCheckSeed } from "../../../../sim/scenarios/fast-check/seed-range.ts";
 import { generateScript } from "../../../../sim/scenarios/generators/generate-scenario.ts";
-import { CLUSTER_GRAMMAR, actionOfVerb, printVerb, VERBS } from "../../../../sim/scenarios/script/script.ts";
+import { actionOfVerb, printVerb, VERBS } from "../../../../sim/scenarios/script/script.ts";
 import type { Syntax } from "../../../../sim/scenarios/script/syntax.ts";
+import { CLUSTER_GRAMMAR } from "../../../../sim/scenarios/script/cluster-grammar.ts";
 
 const GRAMMARS = Object.entries({ ...VERBS, cluster: CLUSTER_GRAMMAR });
 const scripts = fc.sample(arbitraryScript(), { seed: 1, numRuns: 1_000, unbiased: true });
