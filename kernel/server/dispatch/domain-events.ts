@@ -69,6 +69,7 @@ import {
   clearDirectoryProblems,
   resolveMissingImage,
   clearStartupProblem,
+  clearUnsignedOfferProblem,
 } from "../monitoring/problems/image-problems.ts";
 import { sendReceipts, notifyAborted } from "../replication/receipts/receipts.ts";
 import { discardAntiEntropyState, invalidateReconciledBase } from "../state/replication/anti-entropy.ts";
@@ -329,6 +330,7 @@ function updateProblems(
       if (at === "committed" && !isResurrected && !isDowngrade(metadata, version))
         clearStartupProblem(node, path);
       if (at === "committed") updateHookProblem(node, path);
+      if (at === "committed") clearUnsignedOfferProblem(node, path);
       return;
     }
     case "directory_gone":
@@ -351,6 +353,7 @@ function updateProblems(
       clearStartupProblem(node, path);
       updateHookProblem(node, path);
       if (event.kind === "committed") clearRootProblem(node, directory.root);
+      if (event.kind === "committed") clearUnsignedOfferProblem(node, path);
       return;
     }
     default:

@@ -14,7 +14,8 @@ import type { StartCheck } from "../../../storage/recovery/startup-checks.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import { type DISK_ERROR_EXPLANATIONS, describeDiskError } from "../../../storage/io/error-messages.ts";
 import { setRetryBackoff } from "../../replication/downloads/retry-backoff.ts";
-import { reportExpiringProblem } from "./expiring-problems.ts";
+import { invalidateReconciledDirectory } from "../../state/replication/anti-entropy.ts";
+import { clearExpiringProblem, reportExpiringProblem } from "./expiring-problems.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { setProblem, type StartFinding } from "../../state/monitoring/problems.ts";
 
@@ -218,6 +219,17 @@ export function reportUnsignedOffer(node: NodeState, { path, version }: Upload):
     subject,
     `${message}: ${retired}; otherwise give all servers the same keys and upload-keys`,
   );
+}
+
+/**
+ * Clears the problem about an unsigned offer of a path, after a valid version was committed there. The listings are then
+ * fetched again, so that any offer that is still rejected raises the problem again.
+ */
+export function clearUnsignedOfferProblem(node: NodeState, path: VPath): void {
+  const subject: ProblemSubject = `upload-keys of ${keyOf(path)}`;
+  if (node.problems.list.get(subject)?.startsWith(`${path}: `) !== true) return;
+  clearExpiringProblem(node, subject);
+  invalidateReconciledDirectory(node.antiEntropy, keyOf(path));
 }
 
 /**

@@ -94,6 +94,13 @@ wait 1h step=30s; page /status/ problems.what
   after 1530s: log problem
   /status/ problems.what=["/site/b: another server has a version signed on 2023-11-14 22:13 UTC, but not by any key that was valid on this server at that time: if you removed the key, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: expiry-time=\"20231115Z\" ssh-ed25519 AAAA...; otherwise give all servers the same keys and upload-keys"]
 
+# clears the problem as soon as a valid version of the path is committed
+start peers=1; watch problems; lists n1 a=A@0; fail verify; wait 2s
+upload a B@1s; done put_promise load_index prepare_stage commit; wait 2s
+----
+  problem: upload-keys of site
+  problem over: upload-keys of site
+
 # verifies a rejected image again after the keys change
 offered; watch problems; fail verify; wait 2s; keys 2; watch problems verify; every 1s: lists n1 a=A@0
 wait 2s
