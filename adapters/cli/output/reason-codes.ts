@@ -367,6 +367,10 @@ export const WARNING_REASONS = {
     "this is the first connection to a cluster that uses TLS",
     "verify the fingerprint in the message with the cluster's operator",
   ],
+  outdated_fingerprint: [
+    "the pinned fingerprint is that of a replaced cluster key, and only clients that saw the rotation still trust the servers",
+    "pin the fingerprint in the message instead",
+  ],
   untrusted_signer: [
     "the command is signing files from a version that is not signed by a key you trust",
     "if you know the key, add the line in the message to `trusted_keys`; use `--trusted-keys` to make this an error",

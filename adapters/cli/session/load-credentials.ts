@@ -88,7 +88,7 @@ export function setUpUploadAccess(
 ): Promise<number | null> {
   return setUpAccess(options, context, keys, options.clusters.length === 1, ({ reason, message, host }) => {
     const line = `warning: ${message}`;
-    if (reason === "new_cluster")
+    if (reason === "new_cluster" || reason === "outdated_fingerprint")
       context.reporter.note(line, jsonObject("warning", { reason, message: line }));
     else context.reporter.error(reason, message, { host });
   });
@@ -98,16 +98,20 @@ export function setUpUploadAccess(
  * Sets up TLS for a command that reads. Returns null on success, or else an exit status.
  *
  * @param keys the user's keys if they are already loaded, or null to load them when a server requires authentication
+ * @param collect if given, receives the notices about faults, which are then not printed
  */
 export async function setUpReadAccess(
   options: AccessOptions & GlobalOptions,
   context: CommandContext,
   keys: SigningKeys | null,
   isOneCluster = true,
+  collect?: (notice: TlsNoticeMessage) => void,
 ): Promise<number | null> {
   await readPipes(options.identityFiles);
   return setUpAccess(options, context, keys, isOneCluster, ({ reason, message, host }) => {
-    if (reason !== "new_cluster") context.reporter.error(reason, message);
+    if (collect !== undefined && reason !== "new_cluster") collect({ reason, message, host });
+    else if (reason !== "new_cluster" && reason !== "outdated_fingerprint")
+      context.reporter.error(reason, message);
     else context.reporter.note(`warning: ${message}`, jsonObject("warning", { reason, message, host }));
   });
 }

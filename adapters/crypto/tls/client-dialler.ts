@@ -27,6 +27,13 @@ export type TrustNotice =
    * saved, and is null if it was saved.
    */
   | { readonly kind: "new_cluster"; readonly host: string; readonly key: KeyId; readonly why: string | null }
+  /** The server's key is trusted only because `known_clusters` records it as the successor of the pinned key. */
+  | {
+      readonly kind: "outdated_fingerprint";
+      readonly host: string;
+      readonly key: KeyId;
+      readonly origin: KeyOrigin;
+    }
   /** The server's key is not trusted. */
   | {
       readonly kind: "other_cluster";
@@ -37,7 +44,7 @@ export type TrustNotice =
   | { readonly kind: "no_tls"; readonly host: string; readonly expected: KeyOrigin }
   | { readonly kind: "key_not_allowed"; readonly host: string; readonly keys: readonly SigningKey[] };
 
-export type TrustFailure = Exclude<TrustNotice["kind"], "new_cluster">;
+export type TrustFailure = Exclude<TrustNotice["kind"], "new_cluster" | "outdated_fingerprint">;
 
 export type ClientTrustOptions = {
   readonly known: KnownClusters;
@@ -166,6 +173,8 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
       throw new Error(`${host} presented the untrusted cluster key ${key}`);
     }
     const isNew = expected === null && !known.has(key) && !seenKeys.has(key);
+    if (named !== null && !named.includes(key) && !seenKeys.has(key))
+      notify({ kind: "outdated_fingerprint", host, key, origin: isNamedByProject ? "project" : "named" });
     seenKeys.add(key);
     presentedKeys.set(address, key);
     if (known.keysOf(host) === null) {

@@ -61,7 +61,8 @@ export function reasonOfDenial(denial: AccessDenial): ClientErrorCode {
 }
 
 export function recordAuthFailure(address: string, notice: TrustNotice): void {
-  if (notice.kind !== "new_cluster") authFailures.set(address, notice.kind);
+  if (notice.kind !== "new_cluster" && notice.kind !== "outdated_fingerprint")
+    authFailures.set(address, notice.kind);
   if ("expected" in notice && notice.expected === "known") pinMismatches.add(address);
 }
 

@@ -9,7 +9,7 @@ import type { COMMAND_REASONS, WARNING_REASONS } from "../reason-codes.ts";
 import { printable, quoted } from "../text-formatting.ts";
 
 export type TlsNoticeReason =
-  | (keyof typeof WARNING_REASONS & "new_cluster")
+  | (keyof typeof WARNING_REASONS & ("new_cluster" | "outdated_fingerprint"))
   | (keyof typeof COMMAND_REASONS & ("other_cluster_key" | "no_tls" | "key_not_allowed"));
 
 export type TlsNoticeMessage = {
@@ -31,6 +31,11 @@ export function formatTlsNotice(notice: TrustNotice, file: string | null): TlsNo
           : `the key cannot be saved (${notice.why}), so specify it with --cluster`;
       const message = `${name}: first connection to the cluster with the key ${notice.key}: verify this fingerprint with the cluster's operator; ${saveResult}`;
       return { reason: "new_cluster", message, host };
+    }
+    case "outdated_fingerprint": {
+      const place = notice.origin === "project" ? "the project file" : "--cluster or CIRUELA_CLUSTER";
+      const message = `the fingerprint in ${place} is that of a replaced cluster key, so a new client, such as a CI runner, will reject the servers: change it to ${notice.key}`;
+      return { reason: "outdated_fingerprint", message, host };
     }
     case "other_cluster": {
       const advice = {

@@ -169,7 +169,9 @@ test("the client pins the new cluster key when it contacts a server that announc
   later.dialler.acceptsKeys?.(after.address, keyTwo.id);
   expect([later.notices, readKnownText()]).toEqual([[], `${REPLACED_COMMENT}${host} ${keyTwo.id}\n`]);
   // A script may still name the old key: `known_clusters` records its successor.
-  await createClient({ named: [keyOne.id] }).open(after.address);
+  const script = createClient({ named: [keyOne.id] });
+  await script.open(after.address);
+  expect(script.notices).toMatchObject([{ kind: "outdated_fingerprint", key: keyTwo.id, origin: "named" }]);
   // The client ignores key lists that share no trusted key or that contain an invalid fingerprint.
   later.dialler.acceptsKeys?.(after.address, otherKey.id);
   later.dialler.acceptsKeys?.(after.address, `${keyTwo.id} x`);
