@@ -8,7 +8,7 @@
  * UDP is bound before anything on disk is touched, so that a port conflict is detected first. TCP is opened only after
  * recovery, so that clients and peers never reach a server that does not yet know its images.
  */
-import { DIAGNOSTICS_ROUTE } from "../../kernel/boundary/status/diagnostics-page.ts";
+import { type Diagnostics, DIAGNOSTICS_ROUTE } from "../../kernel/boundary/status/diagnostics-page.ts";
 import type { Event } from "../../kernel/boundary/event.ts";
 import type { Features } from "../../kernel/core/features/feature.ts";
 import type { Address, MachineId } from "../../kernel/core/model/ids.ts";
@@ -366,7 +366,12 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
     const page = options.page(path);
     if (path === "/") return withDashboardEndpoints(page);
     if (typeof page !== "object" || page === null) return page;
-    if (path === DIAGNOSTICS_ROUTE) return { ...page, version: options.version };
+    if (path === DIAGNOSTICS_ROUTE) {
+      const directories = Object.entries((page as Diagnostics).directories).map(
+        ([key, each]) => [key, { ...each, hook_errors: options.files.hookErrors(key) }] as const,
+      );
+      return { ...page, directories: Object.fromEntries(directories), version: options.version };
+    }
     if (path !== "/status/") return page;
     return { ...page, version: options.version, process: stats.process(), threads: stats.threads() };
   }

@@ -6,7 +6,8 @@ import { randomBytes } from "node:crypto";
 import { availableParallelism, hostname } from "node:os";
 import { join } from "node:path";
 import { setFlagsFromString } from "node:v8";
-import type { Config } from "../../kernel/boundary/config.ts";
+import { type Config, directoryAt } from "../../kernel/boundary/config.ts";
+import { authorisedKeysFor } from "../../kernel/server/replication/admission/admission.ts";
 import {
   createNode,
   mayConnect,
@@ -21,9 +22,9 @@ import {
   pathsAfter,
 } from "../../kernel/server/monitoring/status/dashboard-data.ts";
 import { describeOsError, errnoOf, osErrorName } from "../process/io/os-error.ts";
+import { probeHealth } from "./monitoring/health-probes.ts";
 import { withVersionSigners } from "./monitoring/version-signers.ts";
 import {
-  healthOf,
   formatHealthSummary,
   metricsOf,
   planRelay,
@@ -144,9 +145,14 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
       page: withVersionSigners(
         (path) => statusPage(node, path),
         () => node.auth.keys,
+        (path, timestamp) => {
+          const directory = directoryAt(node.config, path);
+          const offer = { origin: { kind: "peer" }, version: { timestamp } } as const;
+          return directory === undefined ? [] : authorisedKeysFor(node.auth.keys, directory, offer, node.now);
+        },
       ),
       metrics: () => metricsOf(node),
-      health: (path) => healthOf(node, path),
+      health: (path) => probeHealth(node, path),
       dashboard: {
         overview: (paths) => overviewOf(node, paths),
         paths: (after) => pathsAfter(node, after),

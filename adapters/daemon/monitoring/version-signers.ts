@@ -3,7 +3,8 @@
  */
 import { createPublicKey, verify } from "node:crypto";
 import type { KeyRing } from "../../../kernel/boundary/config.ts";
-import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { parseRfc3339 } from "../../../kernel/core/base/rfc3339.ts";
+import type { UnixMs, VPath } from "../../../kernel/core/model/ids.ts";
 import { HISTORY_ROUTE } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import {
@@ -21,10 +22,15 @@ import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
  */
 const CACHED_SIGNERS_MAX = 10_000;
 
-/** Wraps `page`, which renders status pages, so that history pages also name each version's signer. */
+/**
+ * Wraps `page`, which renders status pages, so that history pages also name each version's signer.
+ *
+ * @param authorisedKeys returns the keys from which this server would accept a peer's version with this timestamp
+ */
 export function withVersionSigners(
   page: (path: string) => Json | null,
   keyring: () => KeyRing,
+  authorisedKeys: (path: VPath, timestamp: UnixMs) => readonly PublicKey[],
 ): (path: string) => Json | null {
   const signerCache = new BoundedMap<PublicKey>(CACHED_SIGNERS_MAX);
   /**
@@ -52,7 +58,20 @@ export function withVersionSigners(
       );
       return { ...row, key, key_comment, first_key, first_key_comment };
     });
-    return { path, ...more, versions: signed };
+    const isAuthorised = ({ image, signatures }: SignedVersion): boolean =>
+      signatures.some((each) => {
+        const allowed = authorisedKeys(path, (parseRfc3339(each.timestamp) ?? 0) as UnixMs);
+        // The cache may return a key that has since been revoked.
+        const signer = signerOf(path, { image, signatures: [each] }, () => allowed, signerCache);
+        return signer !== null && allowed.includes(signer);
+      });
+    const current = versions.find(({ state }) => state === "present");
+    return {
+      path,
+      ...more,
+      is_authorised: current === undefined ? null : isAuthorised(current),
+      versions: signed,
+    };
   };
 }
 

@@ -22,7 +22,7 @@ import {
   loadConfigDirectory,
   readPeers,
 } from "../config/load-config.ts";
-import { hookWarnings } from "../config/warnings/hook-warnings.ts";
+import { findHookErrors, hookWarnings } from "../config/warnings/hook-warnings.ts";
 import { keepListContext, readKeepList } from "../config/keep-list.ts";
 import { memoiseLast } from "../config/values/memoise.ts";
 import { type ConfigProblem, formatConfigProblem, fileProblem } from "../config/values/config-problem.ts";
@@ -52,6 +52,8 @@ export type LiveConfig = {
   readonly watchedDirectories: () => readonly string[];
   /** Returns the disk paths of the base directories. */
   readonly roots: () => readonly RootName[];
+  /** Returns the reasons why the hooks of a base directory cannot be started now. */
+  readonly hookErrors: (key: string) => readonly string[];
   readonly adoptMode: LiveSecurity["adoptMode"];
   /** Called once this server holds the database lock. */
   readonly onDatabaseLocked: () => void;
@@ -196,6 +198,7 @@ export function createLiveConfig({ path, db, start, host, security }: LiveConfig
       return { events: [{ kind: "config_changed", directories, settings }, ...events], peers: entries };
     },
     roots: () => roots,
+    hookErrors: (key) => findHookErrors(active, key),
     adoptMode: (mode, log) => security.adoptMode(mode, log),
     onDatabaseLocked: () => security.onDatabaseLocked(),
     watchedDirectories: () => [

@@ -16,8 +16,14 @@ export type DirectoryDiagnostics = {
   readonly deploy_keys: readonly string[];
   /** Null until the server has measured the disk. */
   readonly free_bytes: number | null;
-  /** True if the server rejects deployments because this disk or that of the database is below its reserve. */
+  /** True if this disk or that of the database is below its reserve, so that the server rejects deployments. */
   readonly is_full: boolean;
+  /** The path on the server's disk. */
+  readonly directory: string;
+  /** The disk code of the error that prevents the server from writing there, or null. */
+  readonly write_error: string | null;
+  /** Why the directory's hooks cannot be started. The daemon adds this field, because it requires file-system calls. */
+  readonly hook_errors?: readonly string[];
 };
 
 /** Another server in the peer list. */
@@ -85,6 +91,11 @@ function parseDirectory(row: JsonPage): DirectoryDiagnostics {
     ),
     free_bytes: numberOf(row["free_bytes"]),
     is_full: row["is_full"] === true,
+    directory: stringFieldOf(row, "directory") ?? "",
+    write_error: stringFieldOf(row, "write_error"),
+    hook_errors: asArray(row["hook_errors"])
+      .slice(0, ROWS_MAX)
+      .filter((each) => typeof each === "string"),
   };
 }
 

@@ -3,7 +3,7 @@
  * installed later.
  */
 import { isAbsolute, join } from "node:path";
-import type { Hook } from "../../../../kernel/boundary/config.ts";
+import { type Hook, settingsOf } from "../../../../kernel/boundary/config.ts";
 import { HOOK_EVENTS, type HookEvent } from "../../../../kernel/core/model/hook-events.ts";
 import { checkWorkingDirectory, checkExecutable } from "../../../process/spawn-errors.ts";
 import { type LoadedConfig, locateOption } from "../load-config.ts";
@@ -70,4 +70,29 @@ export function hookWarnings(
   for (const [key, hooks] of [[null, settings.everywhere] as const, ...settings.directories])
     for (const event of HOOK_EVENTS) checkHook(key, event, hooks[event]);
   return [...warnings.values()];
+}
+
+/**
+ * Returns the reasons why the hooks of one base directory cannot be started now. Programs and working directories among
+ * the deployed files are not checked, because the next version may supply them.
+ */
+export function findHookErrors(
+  { settings, directories }: Pick<LoadedConfig, "settings" | "directories">,
+  key: string,
+): readonly string[] {
+  const isDeployed = (file: string): boolean =>
+    file.includes("{}") || directories.some(({ root }) => file.startsWith(`${root}/`));
+  return HOOK_EVENTS.flatMap((event) => {
+    const hook = settingsOf(settings, key)[event];
+    if (hook === null) return [];
+    const [program = ""] = hook.command;
+    const directory = isDeployed(hook.directory ?? "") ? null : (hook.directory ?? null);
+    const directoryError = directory === null ? null : checkWorkingDirectory(directory);
+    if (directoryError !== null)
+      return [`hook-directory ${quoteForMessage(directory ?? "")} cannot be used: ${directoryError}`];
+    const error = isDeployed(program) ? null : checkExecutable(program, directory);
+    return error === null
+      ? []
+      : [`the ${event} hook ${quoteForMessage(program)} cannot be started: ${error}`];
+  });
 }

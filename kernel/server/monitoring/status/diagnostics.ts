@@ -10,6 +10,7 @@ import { byHookEvent } from "../../../core/model/hook-events.ts";
 import { lastSeenAtAddress } from "../../../gossip/peer-table.ts";
 import { uploadersOf } from "../../cluster/auth/read-authorisation.ts";
 import { addressesOfServers } from "../../cluster/membership/failure-detector.ts";
+import { isBelowReserve } from "../../maintenance/gc/free-space-monitor.ts";
 import type { NodeState } from "../../state/node-state.ts";
 
 export function diagnosticsPage(node: NodeState): Diagnostics {
@@ -38,7 +39,8 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
   const { key, root, appendOnly, numLevels, autoClean, keepMin, keepMax, keepRecentMs } = directory;
   const { settings } = node.config;
   const own = settingsOf(settings, key);
-  const volume = node.gc.space.volumes.get(root);
+  const { volumes } = node.gc.space;
+  const volume = volumes.get(root);
   const retention = {
     "keep-min-directories": `${keepMin}`,
     "keep-max-directories": `${keepMax}`,
@@ -58,6 +60,9 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
     },
     deploy_keys: [...new Set(uploadersOf(node, directory))].toSorted(compareText),
     free_bytes: volume === undefined || volume.totalBytes === 0 ? null : volume.freeBytes,
-    is_full: node.gc.fullRoots.has(root) || node.gc.fullRoots.has(null),
+    // `gc.fullRoots` omits a full disk while the server is still deleting kept versions from it.
+    is_full: [volume, volumes.get(null)].some((each) => each !== undefined && isBelowReserve(each)),
+    directory: root,
+    write_error: volume?.refusal?.code ?? null,
   };
 }

@@ -31,6 +31,7 @@ const createFakeConfig = (poll: () => ConfigChanges): LiveConfig => ({
   reload: poll,
   watchedDirectories: () => [],
   roots: () => [],
+  hookErrors: () => [],
   adoptMode: () => [],
   onDatabaseLocked: () => {},
 });
