@@ -122,6 +122,17 @@ test("reports nothing on a healthy open cluster", async () => {
   await expect.poll(() => doctor("--strict", "web1"), WAIT).toEqual([0]);
 });
 
+test("warns about a version whose key was revoked, until it is deployed again", async () => {
+  shell("cat other.pub | tee -a 1/master.key 2/master.key >> 3/master.key; mkdir build; echo 1 > build/a");
+  await startServers();
+  const sync = "ciruela sync --confirm all --replace build:/site/current web1";
+  shell(`unset CIRUELA_KEY; ${sync} -i other; sed -i /other@ci/d ?/master.key`);
+  const finding = expect.stringMatching(/^warning data a new server would never fetch \/site\/current,/);
+  await expect.poll(() => doctor("web1"), WAIT).toEqual([0, finding]);
+  shell(sync);
+  expect(await doctor("--strict", "web1")).toEqual([0]);
+});
+
 type BrokenSetUp = {
   readonly name: string;
   /** A shell script that runs before the servers start. */
@@ -158,6 +169,22 @@ test.each<BrokenSetUp>([
     finding: /^failed tcp web3: the server is running, but TCP port 24783 is blocked => open TCP port 24783/,
   },
   {
+    name: "a firewall that blocks TCP only from another server",
+    before: "block ip saddr 127.0.0.3 tcp dport 24783 drop",
+    finding: /^failed tcp no TCP traffic from web3 reaches web1 and web2 => open TCP port 24783 on web3/,
+  },
+  {
+    name: "a missing base directory",
+    before: "rmdir site3",
+    finding: /^failed disk web3 cannot find \S+site3 => .*install -d/,
+  },
+  {
+    name: "a hook that is not executable",
+    before: 'touch smoke; for n in 1 2 3; do echo "after: $PWD/smoke" >> $n/server.yaml; done',
+    finding:
+      /^failed hooks web1, web2 and web3 report that the after hook .* not allowed to execute it => .*chmod/,
+  },
+  {
     name: "a firewall that blocks UDP",
     before: "block ip daddr 127.0.0.3 udp dport 24783 drop",
     finding: /^failed udp .*UDP traffic.* => open UDP port 24783 on web3,/,
@@ -186,7 +213,7 @@ test.each<BrokenSetUp>([
     name: "a server that does not have a colleague's key",
     before: "cat other.pub | tee -a 1/master.key >> 2/master.key",
     finding:
-      /^failed config web3 rejects versions of \/site that other servers accept from SHA256:.* => .*master.key/,
+      /^failed config SHA256:\S+ may deploy to \/site on web1 and web2, but not on web3 => .*master.key/,
   },
   {
     name: "a wrong clock",

@@ -54,7 +54,7 @@ export default defineCommand({
     "ciruela doctor --strict --json web1",
   ],
   remarks: [
-    "The client examines every server of the cluster, and changes nothing on them. It checks name resolution, the TCP and UDP ports, TLS, whether your key may deploy, clocks, free space, releases, differences in configuration and data, and the problems that the servers report.",
+    "The client examines every server of the cluster, and changes nothing on them. It checks the target's source, name resolution, the TCP and UDP ports, TLS, whether your key may deploy, clocks, base directories, free space, releases, hooks, differences in configuration and data, and the problems that the servers report.",
     "Each check prints one line, or one line and a remedy for each fault. A warning is something that works but is probably not intended, such as a hook that only some servers have.",
   ],
   statuses: {
@@ -70,15 +70,12 @@ export default defineCommand({
     if (problems.length > 0) return context.exits.keys;
     // The TLS layer reports an untrusted server as an error. Collect those errors, because they are findings here.
     const trustErrors: TrustError[] = [];
-    const collecting: Reporter = {
-      ...reporter,
-      error: (reason, message) => trustErrors.push({ reason, message }),
-    };
-    const refused = await setUpReadAccess(command, { ...context, reporter: collecting }, keys);
+    const refused = await setUpReadAccess(command, context, keys, true, (each) => trustErrors.push(each));
     if (refused !== null) return refused;
     const { examineCluster } = await import("../workflows/doctor/examine-cluster.ts");
     const { runChecks } = await import("../workflows/doctor/run-checks.ts");
-    const client = { keys, release: context.version, trustErrors };
+    const { checkSource } = await import("../workflows/doctor/source-check.ts");
+    const client = { keys, release: context.version, source: checkSource(command.project), trustErrors };
     const examine = async () => runChecks(await examineCluster(command.path, command), client);
     const first = await examine();
     const isUnsettled = TRANSIENT_CHECKS.some((check) => first[check].findings.length > 0);

@@ -134,17 +134,22 @@ function compareDeployKeys(
   const keysOf = ({ diagnostics }: ExaminedServer) => diagnostics?.directories[key]?.deploy_keys ?? [];
   const all = [...new Set(servers.flatMap(keysOf))].toSorted();
   const isOwn = (each: string): boolean => own.some(({ publicKey }) => publicKey === each);
-  const missingOn = (server: ExaminedServer): string | null => {
-    const listed = new Set(keysOf(server));
-    // If the server accepts none of the user's keys, the access check has reported those.
-    const missing = all.filter((each) => !listed.has(each) && (!isOwn(each) || [...listed].some(isOwn)));
-    return listOf(missing.map((each) => printFingerprint(each as PublicKey))) || null;
-  };
-  return groupsOf(servers, missingOn).map(([fingerprints, members]) =>
-    failure(
-      members,
-      `${subjectOf(members, "rejects", "reject")} versions of /${printable(key)} that other servers accept from ${fingerprints}`,
-      "use the same master.key and keys/ on every server",
-    ),
-  );
+  const splits = all.flatMap((publicKey) => {
+    const accepting = servers.filter((server) => keysOf(server).includes(publicKey));
+    // If a server accepts none of the user's keys, the access check has reported those.
+    const rejecting = servers.filter(
+      (server) => !keysOf(server).includes(publicKey) && (!isOwn(publicKey) || keysOf(server).some(isOwn)),
+    );
+    return rejecting.length === 0 ? [] : [{ publicKey, accepting, rejecting }];
+  });
+  // The client cannot know whether a key is being added or revoked, so the remedy covers both, with the safe one first.
+  return groupsOf(splits, ({ rejecting }) => rejecting.map(({ name }) => name).join()).map(([, members]) => {
+    const { accepting = [], rejecting = [] } = members[0] ?? {};
+    const fingerprints = listOf(members.map(({ publicKey }) => printFingerprint(publicKey as PublicKey)));
+    return failure(
+      accepting.length < rejecting.length ? accepting : rejecting,
+      `${fingerprints} may deploy to /${printable(key)} on ${namesOf(accepting)}, but not on ${namesOf(rejecting)}`,
+      `to revoke a key, remove it from master.key and keys/ on ${namesOf(accepting)}; to allow it, add it on ${namesOf(rejecting)}`,
+    );
+  });
 }

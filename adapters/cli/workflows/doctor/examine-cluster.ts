@@ -20,6 +20,8 @@ import { currentClusterAccess } from "../../session/cluster-access.ts";
 import type { SurveyedServerAccess } from "../cluster/access-denials.ts";
 import { createStatusClient, type StatusClient } from "../cluster/status-client.ts";
 import { surveyWithRetry } from "../read/read-image.ts";
+import type { BrokenLink } from "./peer-links.ts";
+import { findBlockedTcpLinks, findUnauthorisedPaths, mapConcurrently } from "./server-probes.ts";
 
 export type ExaminedServer = {
   /** The name under which the server is printed. It is unique in the cluster. */
@@ -56,9 +58,12 @@ export type ClusterFacts = {
   readonly servers: readonly ExaminedServer[];
   /** The servers that are up. */
   readonly up: readonly ExaminedServer[];
+  /** The links on which one running server cannot connect to another over TCP. */
+  readonly blockedLinks: readonly BrokenLink[];
+  /** The paths whose current version was signed by a key that the servers no longer accept. */
+  readonly unauthorisedPaths: readonly VPath[];
 };
 
-const CONCURRENT_SERVERS_MAX = 16;
 /** The survey has already reached these servers, so a slow response is no reason to give up on one. */
 const PAGE_TIMEOUT_MS = 10_000;
 
@@ -74,22 +79,20 @@ export async function examineCluster(
   ]);
   const entryPointOf = ({ addresses }: SurveyedServerAccess): string | undefined =>
     entryPoints.find((_, at) => resolved[at]?.some((address) => addresses.includes(address)));
-  const examined: ExaminedServer[] = [];
-  const queue = surveyed.entries();
-  const work = async (): Promise<void> => {
-    for (const [at, survey] of queue) examined[at] = await examineServer(survey, entryPointOf(survey), pages);
-  };
-  await Promise.all(Array.from({ length: CONCURRENT_SERVERS_MAX }, work));
+  const examined = await mapConcurrently(surveyed, (each) => examineServer(each, entryPointOf(each), pages));
   const servers = withDisplayNames(examined).toSorted((a, b) =>
     a.name.localeCompare(b.name, "en", { numeric: true }),
   );
+  const up = servers.filter(({ isUp }) => isUp);
   return {
     path,
     entryPoints,
     unresolved: entryPoints.filter((_, at) => resolved[at]?.length === 0),
     isProxied: (currentClusterAccess()?.proxy ?? null) !== null,
     servers,
-    up: servers.filter(({ isUp }) => isUp),
+    up,
+    blockedLinks: await findBlockedTcpLinks(up, pages.get),
+    unauthorisedPaths: await findUnauthorisedPaths(up, ({ survey }, page) => fetchPage(survey, page, pages)),
   };
 }
 

@@ -3,15 +3,18 @@ import { printable } from "../../output/text-formatting.ts";
 
 /** The names of the checks, in the order in which they are printed. They are also the `check` values of `--json`. */
 export const CHECKS = [
+  "source",
   "dns",
   "tcp",
   "udp",
   "tls",
   "access",
   "clock",
+  "disk",
   "space",
   "version",
   "config",
+  "hooks",
   "data",
   "problems",
 ] as const;

@@ -17,7 +17,7 @@ import {
 } from "./findings.ts";
 import { type BrokenLink, findBrokenLinks, identitiesOf } from "./peer-links.ts";
 
-/** An error that the TLS layer reported during the survey, in the form `HOST: CAUSE: REMEDY`. */
+/** An error that the TLS layer reported during the survey, in the form `[HOST: ]CAUSE: REMEDY`. */
 export type TrustError = { readonly reason: string; readonly message: string };
 
 export function checkNames({ unresolved, isProxied, up }: ClusterFacts): CheckResult {
@@ -45,7 +45,7 @@ export function checkNames({ unresolved, isProxied, up }: ClusterFacts): CheckRe
   return { findings, summary: `all names resolve ${here}${up.length > 0 ? " and on the servers" : ""}` };
 }
 
-export function checkTcp({ servers, up, isProxied, path }: ClusterFacts): CheckResult {
+export function checkTcp({ servers, up, isProxied, path, blockedLinks }: ClusterFacts): CheckResult {
   if (servers.length === 0) return skipped("no address to connect to");
   const down = servers.filter(({ isUp, survey }) => !isUp && survey.denial === null);
   const causes = down.map((server) => ({ server, ...explainUnreachable(server) }));
@@ -56,6 +56,7 @@ export function checkTcp({ servers, up, isProxied, path }: ClusterFacts): CheckR
     const advice = down.length === servers.length && !isProxied ? withProxyAdvice(remedy) : remedy;
     return failure(affected, `${namesOf(affected)}: ${cause}`, advice);
   });
+  findings.push(...blameServers(blockedLinks, "TCP"));
   const relayed = up.filter(({ survey }) => survey.relayedBy !== undefined);
   // Behind a bastion, every server that the user did not name is relayed. Any other pattern suggests a firewall rule.
   const hasDirectPeer = up.some((each) => !each.isEntryPoint && !relayed.includes(each));
@@ -136,29 +137,42 @@ export function checkUdp({ up }: ClusterFacts): CheckResult {
   if (up.length < 2) return skipped("only one server responded");
   if (up.every(({ peers }) => peers === null))
     return skipped("this release of the servers does not report gossip");
-  const findings: Finding[] = [];
-  // Blame the server that is part of the most broken links, and repeat with the links that remain.
-  for (let links = findBrokenLinks(up).silent; links.length > 0 && findings.length < up.length; ) {
-    const ends = links.flatMap(({ receiver, sender }) => [receiver, sender]);
-    const [suspect] = groupsOf(ends, ({ name }) => name)[0]?.[1] ?? [];
-    if (suspect === undefined) break;
-    findings.push(describeSilence(suspect, links));
-    links = links.filter(({ receiver, sender }) => receiver !== suspect && sender !== suspect);
-  }
+  const findings = blameServers(findBrokenLinks(up).silent, "UDP");
   return { findings, summary: "the servers receive each other's gossip" };
 }
 
-function describeSilence(suspect: ExaminedServer, links: readonly BrokenLink[]): Finding {
+type Protocol = "TCP" | "UDP";
+
+/** Blames the server that is part of the most broken links, and repeats with the links that remain. */
+function blameServers(broken: readonly BrokenLink[], protocol: Protocol): readonly Finding[] {
+  const findings: Finding[] = [];
+  for (let links = broken; links.length > 0; ) {
+    const ends = links.flatMap(({ receiver, sender }) => [receiver, sender]);
+    const all = [...new Set(ends)].toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
+    const [first] = all;
+    if (all.length > 2 && links.length === all.length * (all.length - 1)) {
+      const remedy = `open ${protocol} port ${portOf(first)} between these servers, in both directions`;
+      return [...findings, failure(all, `${protocol} traffic is blocked between ${namesOf(all)}`, remedy)];
+    }
+    const [suspect] = groupsOf(ends, ({ name }) => name)[0]?.[1] ?? [];
+    if (suspect === undefined) break;
+    findings.push(describeSilence(suspect, links, protocol));
+    links = links.filter(({ receiver, sender }) => receiver !== suspect && sender !== suspect);
+  }
+  return findings;
+}
+
+function describeSilence(suspect: ExaminedServer, links: readonly BrokenLink[], protocol: Protocol): Finding {
   const senders = links.flatMap(({ receiver, sender }) => (receiver === suspect ? [sender] : []));
   const receivers = links.flatMap(({ receiver, sender }) => (sender === suspect ? [receiver] : []));
   const others = [...new Set([...senders, ...receivers])];
   const name = printable(suspect.name);
   const message =
     receivers.length === 0
-      ? `${name} receives no UDP traffic from ${namesOf(others)}`
+      ? `${name} receives no ${protocol} traffic from ${namesOf(others)}`
       : senders.length === 0
-        ? `no UDP traffic from ${name} reaches ${namesOf(others)}`
-        : `UDP traffic is blocked between ${name} and ${namesOf(others)}`;
+        ? `no ${protocol} traffic from ${name} reaches ${namesOf(others)}`
+        : `${protocol} traffic is blocked between ${name} and ${namesOf(others)}`;
   // 0.6.12 does not report its peer list, so a missing entry there looks the same as a closed port.
   const unknown = others.filter(({ peers }) => peers === null);
   const listing =
@@ -167,7 +181,7 @@ function describeSilence(suspect: ExaminedServer, links: readonly BrokenLink[]):
   return failure(
     [suspect, ...others],
     message,
-    `open UDP port ${portOf(suspect)} on ${where}, in both directions${listing}`,
+    `open ${protocol} port ${portOf(suspect)} on ${where}, in both directions${listing}`,
   );
 }
 
@@ -177,7 +191,7 @@ export function checkTls({ servers, up }: ClusterFacts, errors: readonly TrustEr
   const isTrusted = up.length > 0 || deniedBy("key_not_allowed").length > 0;
   // If no server is trusted, the client's own expectation is the likely cause, and the TLS layer knows its source.
   const findings = isTrusted
-    ? []
+    ? errors.filter(({ reason }) => reason === "outdated_fingerprint").map(describeOutdatedFingerprint)
     : errors.filter(({ reason }) => reason !== "key_not_allowed").map(splitTrustError);
   const copyKey = "copy /etc/ciruela from a working server, and reload ciruela-server";
   if (isTrusted && foreign.length > 0)
@@ -213,6 +227,11 @@ export function checkTls({ servers, up }: ClusterFacts, errors: readonly TrustEr
 function splitTrustError({ message }: TrustError): Finding {
   const [name = "", cause = "", ...remedy] = message.split(": ");
   return failure([{ name }], `${name} is ${cause}`, remedy.join(": "));
+}
+
+function describeOutdatedFingerprint({ message }: TrustError): Finding {
+  const at = message.lastIndexOf(": ");
+  return failure([], message.slice(0, at), message.slice(at + 2));
 }
 
 function portOf(server: ExaminedServer | undefined): number {

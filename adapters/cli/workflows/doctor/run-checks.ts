@@ -1,6 +1,7 @@
 /** Runs all checks of `ciruela doctor` on the collected facts. The checks do no I/O. */
 import { checkAccess, type UserKey } from "./access-check.ts";
 import { checkConfiguration } from "./config-drift.ts";
+import { checkDisks, checkHooks } from "./directory-checks.ts";
 import type { ClusterFacts } from "./examine-cluster.ts";
 import { type CheckName, type CheckResult, skipped } from "./findings.ts";
 import { checkNames, checkTcp, checkTls, checkUdp, type TrustError } from "./network-checks.ts";
@@ -10,6 +11,7 @@ import { checkClocks, checkData, checkReleases, checkSpace } from "./server-chec
 export type ClientFacts = {
   readonly keys: readonly UserKey[];
   readonly release: string;
+  readonly source: CheckResult;
   readonly trustErrors: readonly TrustError[];
 };
 
@@ -20,15 +22,18 @@ export function runChecks(
   const ifUp = (check: () => CheckResult): CheckResult =>
     cluster.up.length > 0 ? check() : skipped("no server could be examined");
   const results: Record<CheckName, CheckResult> = {
+    source: client.source,
     dns: checkNames(cluster),
     tcp: checkTcp(cluster),
     udp: ifUp(() => checkUdp(cluster)),
     tls: checkTls(cluster, client.trustErrors),
     access: checkAccess(cluster, client.keys),
     clock: ifUp(() => checkClocks(cluster)),
+    disk: ifUp(() => checkDisks(cluster)),
     space: ifUp(() => checkSpace(cluster)),
     version: ifUp(() => checkReleases(cluster, client.release)),
     config: ifUp(() => checkConfiguration(cluster, client.keys)),
+    hooks: ifUp(() => checkHooks(cluster)),
     data: ifUp(() => checkData(cluster)),
     problems: ifUp(() =>
       cluster.up.some(({ status }) => status !== null)

@@ -90,7 +90,7 @@ export function checkReleases({ up }: ClusterFacts, ownRelease: string): CheckRe
 }
 
 /** Checks that every server has the newest version of each path. A download in progress is not a fault. */
-export function checkData({ up }: ClusterFacts): CheckResult {
+export function checkData({ up, unauthorisedPaths }: ClusterFacts): CheckResult {
   const readable = up.filter(({ survey }) => survey.answered);
   if (readable.length === 0) return skipped("your keys may not read the deployed paths");
   const newest = new Map<VPath, { readonly image: string; readonly since: string }>();
@@ -118,6 +118,14 @@ export function checkData({ up }: ClusterFacts): CheckResult {
       "fix any other failure first; `ciruela status` shows the progress",
     ),
   );
+  if (unauthorisedPaths.length > 0)
+    findings.push(
+      warning(
+        [],
+        `a new server would never fetch ${listOf(unauthorisedPaths)}, because the key that signed the current version is no longer accepted`,
+        "deploy a trusted copy again with a current key; or, only if the old key was not stolen, add it to retired-keys/ on every server",
+      ),
+    );
   const summary =
     newest.size === 0 ? "nothing is deployed yet" : `the servers agree on ${pluralise(newest.size, "path")}`;
   return { findings, summary };

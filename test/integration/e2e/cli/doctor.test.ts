@@ -72,15 +72,18 @@ test("reports nothing on a healthy cluster, using only the project file and its 
   await expect.poll(run, WAIT).toEqual({
     status: 0,
     lines: [
+      "skip  source    the target production has no source",
       "ok    dns       all names resolve at the proxy and on the servers",
       "ok    tcp       reached 2 servers through the proxy",
       "ok    udp       the servers receive each other's gossip",
       `ok    tls       closed cluster ${TEST_CLUSTER_KEY.id}`,
       "ok    access    the key key may deploy to /site/current",
       "ok    clock     all clocks agree to within a minute",
+      "ok    disk      the servers can write to their base directories",
       "ok    space     at least SIZE free",
       "ok    version   RELEASE on all servers and this client",
       "ok    config    the servers have the same peers, settings and deploy keys",
+      "ok    hooks     no hook is missing or not executable",
       "ok    data      nothing is deployed yet",
       "ok    problems  the servers report no other problems",
       "All checks passed.",

@@ -1,0 +1,193 @@
+/** Tests the findings and remedies of `ciruela doctor` for given responses of three servers. */
+import { expect, test } from "vitest";
+import type {
+  ClusterFacts,
+  ExaminedServer,
+} from "../../../../../adapters/cli/workflows/doctor/examine-cluster.ts";
+import { runChecks } from "../../../../../adapters/cli/workflows/doctor/run-checks.ts";
+import {
+  findBlockedTcpLinks,
+  findUnauthorisedPaths,
+} from "../../../../../adapters/cli/workflows/doctor/server-probes.ts";
+import { checkSource } from "../../../../../adapters/cli/workflows/doctor/source-check.ts";
+import { parseDiagnostics } from "../../../../../kernel/boundary/status/diagnostics-page.ts";
+import { parseRelayRequest, printRelayResponse } from "../../../../../kernel/boundary/status/relay.ts";
+import { parseServerStatus } from "../../../../../kernel/boundary/status/server-status.ts";
+import type { PublicKey } from "../../../../../kernel/signatures/public-key.ts";
+
+const [OWN, OTHER] = ["a".repeat(64), "b".repeat(64)] as const;
+const addressOf = (n: number): string => `10.0.0.${n}:24783`;
+
+/** The differences from a healthy server: fields of its base directories, and its problems by subject. */
+type Fault = { readonly directory?: object; readonly problems?: Readonly<Record<string, string>> };
+
+function createServers(faults: readonly Fault[] = []): readonly ExaminedServer[] {
+  return [1, 2, 3].map((n) => {
+    const { directory = {}, problems = {} } = faults[n - 1] ?? {};
+    const [name, address] = [`web${n}`, addressOf(n)];
+    const describe = (key: string) => ({ deploy_keys: [OWN], directory: `/srv/${key}`, ...directory });
+    const diagnostics = parseDiagnostics({
+      hostname: name,
+      machine_id: `${n}`,
+      mode: "open",
+      now: 0,
+      peers: [1, 2, 3].flatMap((peer) => (peer === n ? [] : [{ addr: addressOf(peer), silent_ms: 0 }])),
+      directories: { flags: describe("flags"), site: describe("site") },
+    });
+    const status = {
+      ...parseServerStatus({}),
+      problems: Object.entries(problems).map(([about, what]) => ({ about, what })),
+    };
+    const holdings = [{ path: "/site/current", image: "1", since: "", state: "complete" }];
+    const survey = { address, addresses: [address], machine: null, answered: true, denial: null, holdings };
+    const settings = new Map([["site", {}]]);
+    const unknown = { release: null, fingerprint: null, aheadMs: null };
+    return {
+      name,
+      survey,
+      isUp: true,
+      status,
+      diagnostics,
+      peers: diagnostics?.peers,
+      settings,
+      ...unknown,
+    } as unknown as ExaminedServer;
+  });
+}
+
+function findingsOf(
+  up: readonly ExaminedServer[],
+  more: Partial<ClusterFacts> = {},
+  trustErrors: readonly { reason: string; message: string }[] = [],
+): readonly string[] {
+  const facts = {
+    path: null,
+    entryPoints: [],
+    unresolved: [],
+    isProxied: false,
+    servers: up,
+    up,
+    blockedLinks: [],
+    unauthorisedPaths: [],
+    ...more,
+  };
+  const client = {
+    keys: [{ publicKey: OWN as PublicKey }],
+    release: "1",
+    source: checkSource(undefined),
+    trustErrors,
+  };
+  return Object.entries(runChecks(facts, client)).flatMap(([check, { findings }]) =>
+    findings.map(({ status, message, remedy }) => `${status} ${check} ${message} => ${remedy}`),
+  );
+}
+
+test.each([
+  { name: "no link", isBlocked: () => false, expected: [] },
+  {
+    name: "every link",
+    isBlocked: () => true,
+    expected: [/^failed tcp TCP traffic is blocked between web1, web2 and web3 => open TCP/],
+  },
+  {
+    name: "the links to one server",
+    isBlocked: (to: unknown) => to === addressOf(2),
+    expected: [/^failed tcp web2 receives no TCP traffic from web1 and web3 => open TCP port 24783 on web2/],
+  },
+])("probes TCP between the servers when a firewall blocks $name", async ({ isBlocked, expected }) => {
+  const up = createServers();
+  const blockedLinks = await findBlockedTcpLinks(up, (_, url) => {
+    const outcome = isBlocked(parseRelayRequest(url)?.address) ? {} : { status: 403 };
+    return Promise.resolve(printRelayResponse([{ page: null, ...outcome }]));
+  });
+  expect(findingsOf(up, { blockedLinks })).toEqual(expected.map((each) => expect.stringMatching(each)));
+});
+
+const WIPED = {
+  directory: { write_error: "missing" },
+  problems: { "disk of /srv/site": "", "start: directory /srv/flags": "", "download /site/current": "" },
+};
+const UNSIGNED =
+  "/site/a: another server has a version signed on 2026-01-01 09:03 UTC, but not by any key: if you removed the key, add it";
+
+test.each<readonly [string, readonly Fault[], RegExp]>([
+  [
+    "missing base directories",
+    [{}, WIPED, WIPED],
+    /^failed disk web2 and web3 cannot find \/srv\/flags and \/srv\/site => .*`install -d -o ciruela -g ciruela \/srv\/flags \/srv\/site`/,
+  ],
+  [
+    "an unwritable base directory",
+    [{ directory: { write_error: "not_permitted", directory: "/srv/a b" } }],
+    /^failed disk web1 may not write to \/srv\/a b => .*`chown ciruela: '\/srv\/a b' /,
+  ],
+  [
+    "an unwritable database",
+    [
+      {
+        problems: {
+          "disk of the database": "cannot write new files there: denied (not_permitted: EACCES); give access",
+        },
+      },
+    ],
+    /^failed disk web1 reports .*EACCES\) => give access$/,
+  ],
+  [
+    "a full disk",
+    [
+      {
+        directory: { is_full: true },
+        problems: { "download /site/a": "too large (no_space): free up space" },
+      },
+    ],
+    /^failed space web1 has too little/,
+  ],
+  [
+    "a hook that cannot be started",
+    [{ directory: { hook_errors: ["the after hook fails"] } }],
+    /^failed hooks web1 reports that the after hook fails => .*chmod/,
+  ],
+  [
+    "a key that one server still accepts",
+    [{}, {}, { directory: { deploy_keys: [OWN, OTHER] } }],
+    /^failed config SHA256:\S+ may deploy to \/site on web3, but not on web1 and web2 => to revoke a key, remove it .* on web3;/,
+  ],
+  [
+    "a version with an unknown signer",
+    [{ problems: { "upload-keys of site": UNSIGNED } }],
+    /any key => if the key was revoked, deploy a trusted copy of \/site\/a again .* not stolen, add it$/,
+  ],
+  [
+    "a missing key file",
+    [{ problems: { "upload-keys of site": "missing key file keys/ci.key: add the public key there" } }],
+    /keys\/ci.key => add the public key there$/,
+  ],
+])("reports %s once, with a specific remedy", (_, faults, finding) => {
+  expect(findingsOf(createServers(faults))).toEqual([expect.stringMatching(finding)]);
+});
+
+test("warns about a current version whose key was revoked, unless the server is too old to report that", async () => {
+  const up = createServers();
+  expect(await findUnauthorisedPaths(up, () => Promise.resolve({}))).toEqual([]);
+  const unauthorisedPaths = await findUnauthorisedPaths(up, () => Promise.resolve({ is_authorised: false }));
+  expect(findingsOf(up, { unauthorisedPaths })).toEqual([
+    expect.stringMatching(/^warning data a new server would never fetch \/site\/current,/),
+  ]);
+});
+
+test("fails if the pinned fingerprint is outdated, although this client trusts the servers", () => {
+  const notice = { reason: "outdated_fingerprint", message: "it was replaced: change it to SHA256:new" };
+  expect(findingsOf(createServers(), {}, [notice])).toEqual([
+    "failed tls it was replaced => change it to SHA256:new",
+  ]);
+});
+
+test("fails if the target's source is missing or is not a directory", () => {
+  const messagesFor = (source: string) =>
+    checkSource({ name: "a", file: "ciruela.yaml", source }).findings.map(({ message }) => message);
+  expect(["docs", "absent", "package.json"].map(messagesFor)).toEqual([
+    [],
+    ['the source "absent" of the target a does not exist'],
+    ['the source "package.json" of the target a is not a directory'],
+  ]);
+});
