@@ -6,8 +6,7 @@ import { randomBytes } from "node:crypto";
 import { availableParallelism, hostname } from "node:os";
 import { join } from "node:path";
 import { setFlagsFromString } from "node:v8";
-import { type Config, directoryAt } from "../../kernel/boundary/config.ts";
-import { authorisedKeysFor } from "../../kernel/server/replication/admission/admission.ts";
+import type { Config } from "../../kernel/boundary/config.ts";
 import {
   createNode,
   mayConnect,
@@ -26,6 +25,7 @@ import { probeHealth } from "./monitoring/health-probes.ts";
 import { withVersionSigners } from "./monitoring/version-signers.ts";
 import {
   formatHealthSummary,
+  keysAcceptedFromPeers,
   metricsOf,
   planRelay,
   authorisationQueryFor,
@@ -145,11 +145,7 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
       page: withVersionSigners(
         (path) => statusPage(node, path),
         () => node.auth.keys,
-        (path, timestamp) => {
-          const directory = directoryAt(node.config, path);
-          const offer = { origin: { kind: "peer" }, version: { timestamp } } as const;
-          return directory === undefined ? [] : authorisedKeysFor(node.auth.keys, directory, offer, node.now);
-        },
+        (path, signedAt) => keysAcceptedFromPeers(node, path, signedAt),
       ),
       metrics: () => metricsOf(node),
       health: (path) => probeHealth(node, path),

@@ -3,7 +3,7 @@
  * up with, so `/caught-up` must not let a load balancer send traffic to it. A real single server lists itself, or has data.
  */
 import { type Health, healthOf } from "../../../kernel/server/monitoring/status/status.ts";
-import type { NodeState } from "../../../kernel/server/state/node-state.ts";
+import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 
 export function probeHealth(node: NodeState, path: string): Health | null {
   const health = healthOf(node, path);

@@ -3,8 +3,7 @@
  */
 import { createPublicKey, verify } from "node:crypto";
 import type { KeyRing } from "../../../kernel/boundary/config.ts";
-import { parseRfc3339 } from "../../../kernel/core/base/rfc3339.ts";
-import type { UnixMs, VPath } from "../../../kernel/core/model/ids.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { HISTORY_ROUTE } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import {
@@ -25,12 +24,12 @@ const CACHED_SIGNERS_MAX = 10_000;
 /**
  * Wraps `page`, which renders status pages, so that history pages also name each version's signer.
  *
- * @param authorisedKeys returns the keys from which this server would accept a peer's version with this timestamp
+ * @param authorisedKeys returns the keys from which this server would accept a peer's version that was signed at this time
  */
 export function withVersionSigners(
   page: (path: string) => Json | null,
   keyring: () => KeyRing,
-  authorisedKeys: (path: VPath, timestamp: UnixMs) => readonly PublicKey[],
+  authorisedKeys: (path: VPath, signedAt: string) => readonly PublicKey[],
 ): (path: string) => Json | null {
   const signerCache = new BoundedMap<PublicKey>(CACHED_SIGNERS_MAX);
   /**
@@ -60,7 +59,7 @@ export function withVersionSigners(
     });
     const isAuthorised = ({ image, signatures }: SignedVersion): boolean =>
       signatures.some((each) => {
-        const allowed = authorisedKeys(path, (parseRfc3339(each.timestamp) ?? 0) as UnixMs);
+        const allowed = authorisedKeys(path, each.timestamp);
         // The cache may return a key that has since been revoked.
         const signer = signerOf(path, { image, signatures: [each] }, () => allowed, signerCache);
         return signer !== null && allowed.includes(signer);

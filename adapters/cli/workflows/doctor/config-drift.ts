@@ -5,7 +5,7 @@ import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
 import { printable } from "../../output/text-formatting.ts";
 import type { UserKey } from "./access-check.ts";
-import type { ClusterFacts, ExaminedServer } from "./examine-cluster.ts";
+import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import {
   type CheckResult,
   failure,

@@ -2,7 +2,7 @@
 import { quoteShellArgument } from "../../../../kernel/core/base/shell-quote.ts";
 import { keyOf } from "../../../../kernel/core/model/ids.ts";
 import { printable } from "../../output/text-formatting.ts";
-import type { ClusterFacts, ExaminedServer } from "./examine-cluster.ts";
+import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { type CheckResult, failure, groupsOf, listOf, namesOf, skipped, subjectOf } from "./findings.ts";
 
 /** A base directory on one server. `root` is its path on the server's disk, and `code` is a disk code. */

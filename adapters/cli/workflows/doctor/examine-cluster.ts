@@ -2,12 +2,7 @@
  * Collects the facts that the checks of `ciruela doctor` evaluate. A survey discovers the servers, and each server's
  * status and diagnostics pages are then fetched over the route that the survey found. Nothing is written to a server.
  */
-import {
-  DIAGNOSTICS_ROUTE,
-  type Diagnostics,
-  type ListedPeerDiagnostics,
-  parseDiagnostics,
-} from "../../../../kernel/boundary/status/diagnostics-page.ts";
+import { DIAGNOSTICS_ROUTE, parseDiagnostics } from "../../../../kernel/boundary/status/diagnostics-page.ts";
 import { asArray, asObject } from "../../../../kernel/boundary/status/json-values.ts";
 import { parseRelayResponse, printRelayRequest } from "../../../../kernel/boundary/status/relay.ts";
 import { parseServerStatus, type ServerStatus } from "../../../../kernel/boundary/status/server-status.ts";
@@ -20,49 +15,8 @@ import { currentClusterAccess } from "../../session/cluster-access.ts";
 import type { SurveyedServerAccess } from "../cluster/access-denials.ts";
 import { createStatusClient, type StatusClient } from "../cluster/status-client.ts";
 import { surveyWithRetry } from "../read/read-image.ts";
-import type { BrokenLink } from "./peer-links.ts";
+import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { findBlockedTcpLinks, findUnauthorisedPaths, mapConcurrently } from "./server-probes.ts";
-
-export type ExaminedServer = {
-  /** The name under which the server is printed. It is unique in the cluster. */
-  readonly name: string;
-  readonly survey: SurveyedServerAccess;
-  /** True if the server responded and accepted one of the user's keys. */
-  readonly isUp: boolean;
-  /** True if the user or the project file names this server. */
-  readonly isEntryPoint: boolean;
-  /** Null if the user may deploy, but may not read. */
-  readonly status: ServerStatus | null;
-  /** Null if the server's release has no such page. */
-  readonly diagnostics: Diagnostics | null;
-  /** The other servers in its `peers.txt`, or null if its release does not report them all. */
-  readonly peers: readonly ListedPeerDiagnostics[] | null;
-  /** The settings of each base directory. Older releases report fewer settings. */
-  readonly settings: ReadonlyMap<string, Readonly<Record<string, string>>>;
-  readonly release: string | null;
-  /** The security mode, and the fingerprint of the cluster key in use. Each is null if the server does not report it. */
-  readonly mode: string | null;
-  readonly fingerprint: string | null;
-  /** How far the server's clock is ahead of ours, or null if that is unknown. */
-  readonly aheadMs: number | null;
-  /** Why a plain TCP connection failed. Null if it succeeded, or was not needed because the server responded. */
-  readonly connectError: { readonly code: string; readonly message: string } | null;
-};
-
-export type ClusterFacts = {
-  readonly path: VPath | null;
-  readonly entryPoints: readonly string[];
-  /** The entry points that did not resolve. */
-  readonly unresolved: readonly string[];
-  readonly isProxied: boolean;
-  readonly servers: readonly ExaminedServer[];
-  /** The servers that are up. */
-  readonly up: readonly ExaminedServer[];
-  /** The links on which one running server cannot connect to another over TCP. */
-  readonly blockedLinks: readonly BrokenLink[];
-  /** The paths whose current version was signed by a key that the servers no longer accept. */
-  readonly unauthorisedPaths: readonly VPath[];
-};
 
 /** The survey has already reached these servers, so a slow response is no reason to give up on one. */
 const PAGE_TIMEOUT_MS = 10_000;

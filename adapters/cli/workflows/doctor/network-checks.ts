@@ -3,7 +3,7 @@ import { splitAddress } from "../../../net/address.ts";
 import { pluralise } from "../../../plural.ts";
 import { withProxyAdvice } from "../../output/notices/proxy-advice.ts";
 import { printable } from "../../output/text-formatting.ts";
-import type { ClusterFacts, ExaminedServer } from "./examine-cluster.ts";
+import type { BrokenLink, ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import {
   type CheckResult,
   failure,
@@ -15,7 +15,7 @@ import {
   subjectOf,
   warning,
 } from "./findings.ts";
-import { type BrokenLink, findBrokenLinks, identitiesOf } from "./peer-links.ts";
+import { findBrokenLinks, identitiesOf } from "./peer-links.ts";
 
 /** An error that the TLS layer reported during the survey, in the form `[HOST: ]CAUSE: REMEDY`. */
 export type TrustError = { readonly reason: string; readonly message: string };

@@ -1,9 +1,6 @@
 /** Determines from the servers' peer lists which running servers list each other, and whose datagrams arrive. */
 import { DEFAULT_LIMITS } from "../../../../kernel/boundary/config.ts";
-import type { ExaminedServer } from "./examine-cluster.ts";
-
-/** A fault in one direction between two running servers. */
-export type BrokenLink = { readonly receiver: ExaminedServer; readonly sender: ExaminedServer };
+import type { BrokenLink, ExaminedServer } from "./cluster-facts.ts";
 
 export type BrokenLinks = {
   /** The receiver's `peers.txt` does not list the sender. */

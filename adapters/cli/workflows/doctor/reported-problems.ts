@@ -6,7 +6,7 @@ import { directoryOfProblem, remedyOfProblem } from "../../../../kernel/boundary
 import type { ReportedProblem } from "../../../../kernel/boundary/status/server-status.ts";
 import { printable } from "../../output/text-formatting.ts";
 import { unwritableDirectoriesOf } from "./directory-checks.ts";
-import type { ClusterFacts, ExaminedServer } from "./examine-cluster.ts";
+import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { type CheckName, failure, type Finding, groupsOf, subjectOf, warning } from "./findings.ts";
 
 /** For each pattern of problem subjects: its check, and the checks whose failures can explain it. */

@@ -2,7 +2,7 @@
 import { checkAccess, type UserKey } from "./access-check.ts";
 import { checkConfiguration } from "./config-drift.ts";
 import { checkDisks, checkHooks } from "./directory-checks.ts";
-import type { ClusterFacts } from "./examine-cluster.ts";
+import type { ClusterFacts } from "./cluster-facts.ts";
 import { type CheckName, type CheckResult, skipped } from "./findings.ts";
 import { checkNames, checkTcp, checkTls, checkUdp, type TrustError } from "./network-checks.ts";
 import { findReportedProblems } from "./reported-problems.ts";

@@ -3,7 +3,7 @@ import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import { formatBytes } from "../../../format-bytes.ts";
 import { pluralise } from "../../../plural.ts";
 import { printable } from "../../output/text-formatting.ts";
-import type { ClusterFacts, ExaminedServer } from "./examine-cluster.ts";
+import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import {
   type CheckResult,
   failure,

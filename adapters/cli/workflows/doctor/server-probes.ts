@@ -6,9 +6,9 @@ import { parseRelayResponse, printRelayRequest } from "../../../../kernel/bounda
 import { historyPagePath, type JsonPage } from "../../../../kernel/boundary/status/status-page-parser.ts";
 import type { Address, VPath } from "../../../../kernel/core/model/ids.ts";
 import type { StatusClient } from "../cluster/status-client.ts";
-import type { ExaminedServer } from "./examine-cluster.ts";
+import type { BrokenLink, ExaminedServer } from "./cluster-facts.ts";
 import { groupsOf } from "./findings.ts";
-import { type BrokenLink, identitiesOf } from "./peer-links.ts";
+import { identitiesOf } from "./peer-links.ts";
 
 /** Each server connects to this many of the servers that follow it, which covers every link of a cluster of five. */
 const PROBED_PEERS_MAX = 4;

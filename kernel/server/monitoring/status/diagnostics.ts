@@ -1,16 +1,20 @@
 /** Builds the `/diagnostics/` page: the parts of this server's configuration and state that `ciruela doctor` compares. */
-import { type DirectoryConfig, settingsOf } from "../../../boundary/config.ts";
+import { directoryAt, type DirectoryConfig, settingsOf } from "../../../boundary/config.ts";
 import {
   type Diagnostics,
   type DirectoryDiagnostics,
   NOT_SET,
 } from "../../../boundary/status/diagnostics-page.ts";
+import { parseRfc3339 } from "../../../core/base/rfc3339.ts";
 import { compareText } from "../../../core/base/text.ts";
 import { byHookEvent } from "../../../core/model/hook-events.ts";
+import type { VPath } from "../../../core/model/ids.ts";
+import type { PublicKey } from "../../../signatures/public-key.ts";
 import { lastSeenAtAddress } from "../../../gossip/peer-table.ts";
 import { uploadersOf } from "../../cluster/auth/read-authorisation.ts";
 import { addressesOfServers } from "../../cluster/membership/failure-detector.ts";
 import { isBelowReserve } from "../../maintenance/gc/free-space-monitor.ts";
+import { authorisedKeysFor } from "../../replication/admission/admission.ts";
 import type { NodeState } from "../../state/node-state.ts";
 
 export function diagnosticsPage(node: NodeState): Diagnostics {
@@ -65,4 +69,12 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
     directory: root,
     write_error: volume?.refusal?.code ?? null,
   };
+}
+
+/** Returns the keys whose signature of a path, made at a time in RFC 3339, this server would accept from a peer. */
+export function keysAcceptedFromPeers(node: NodeState, path: VPath, signedAt: string): readonly PublicKey[] {
+  const [directory, timestamp] = [directoryAt(node.config, path), parseRfc3339(signedAt)];
+  if (directory === undefined || timestamp === null) return [];
+  const offer = { origin: { kind: "peer" }, version: { timestamp } } as const;
+  return authorisedKeysFor(node.auth.keys, directory, offer, node.now);
 }

@@ -37,6 +37,7 @@ import { confirmationPage } from "../../replication/serving/confirmation.ts";
 import { compareText, toBase64 } from "../../../core/base/text.ts";
 import type { Version } from "../../../reconciliation/version.ts";
 
+export { keysAcceptedFromPeers } from "./diagnostics.ts";
 export { type Health, formatHealthSummary } from "./health.ts";
 export { type HistoryPage, type HistoryRow, signedBytes } from "../../releases/history/history-endpoint.ts";
 export { type Metric, metricsOf, printMetrics } from "./metrics.ts";

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import type {
   ClusterFacts,
   ExaminedServer,
-} from "../../../../../adapters/cli/workflows/doctor/examine-cluster.ts";
+} from "../../../../../adapters/cli/workflows/doctor/cluster-facts.ts";
 import { runChecks } from "../../../../../adapters/cli/workflows/doctor/run-checks.ts";
 import {
   findBlockedTcpLinks,
