@@ -112,6 +112,7 @@ const KERNEL_INTERFACE = [
   "core/base/assert.ts",
   "core/base/bounded-map.ts",
   "core/base/brand.ts",
+  "core/base/headroom.ts",
   "core/base/result.ts",
   "core/base/shell-quote.ts",
   "core/base/text.ts",
