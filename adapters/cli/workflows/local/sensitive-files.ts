@@ -6,7 +6,7 @@
  */
 import { closeSync, constants, openSync, readSync } from "node:fs";
 import { type ByteString, bytesOf } from "../../../../kernel/core/base/text.ts";
-import { baseNameOf, kindOf, pathOf, sizeOf } from "../../../../kernel/core/index/accessors.ts";
+import { kindOf, pathOf, sizeOf } from "../../../../kernel/core/index/accessors.ts";
 import type { IndexBody } from "../../../../kernel/core/index/builder.ts";
 import { KIND_DIRECTORY, KIND_LINK } from "../../../../kernel/core/index/packed.ts";
 import { createExclusions, type ExclusionRules } from "../../../../kernel/storage/source/exclusions.ts";
@@ -30,6 +30,8 @@ const SENSITIVE_NAMES: readonly (readonly [RegExp, Sensitivity])[] = [
   [/^\.env(?:\.(?!(?:.*\.)?(?:example|sample|template|dist)$).+)?$/, ENVIRONMENT],
   [/^(?!\.ciruelaignore$)\.?[Cc]iruela[-_.]?[Ii]gnore(?:\.txt)?$/, MISNAMED],
 ];
+/** Matches every name in `SENSITIVE_NAMES`. */
+const SPECIAL_NAME = /^(?:\.|[Cc]iruela)/;
 const LIKELY_KEY_NAME = /\.(?:pem|ppk|p8|asc)$|key|^id_|priv|secret|rsa|ed25519|ecdsa/i;
 /** Keys are also saved without an extension, under any name. */
 const POSSIBLE_KEY_NAME = /^\.?[^.]+$/;
@@ -40,19 +42,28 @@ const POSSIBLE_READS_MAX = 100;
 /** Requires key material after the header, so that documentation and source code do not match. */
 const KEY_PATTERN =
   /^-----BEGIN [A-Z0-9 ]*PRIVATE KEY(?: BLOCK)?-----\r?\n(?:[\w-]+: .*\r?\n|\r?\n)*[A-Za-z0-9+/]{40}|^PuTTY-User-Key-File-\d/m;
-const DOT = 0x2e;
 
-/** Returns the entries of a tree that `findSensitiveEntries` has to examine. */
+/**
+ * Returns the entries of a tree that `findSensitiveEntries` has to examine. This runs for every file of every upload, so
+ * it builds no path for a file that would exceed the limits on reads.
+ */
 export function* suspectEntriesOf(tree: IndexBody): Iterable<SourceEntry> {
+  const { names: bytes, nameStarts } = tree;
+  const names = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
+  const readsLeft = { likely: LIKELY_READS_MAX, possible: POSSIBLE_READS_MAX };
   for (let at = 1; at < tree.entryCount; at++) {
     const kind = kindOf(tree, at);
     if (kind === KIND_LINK) continue;
     const size = kind === KIND_DIRECTORY ? null : sizeOf(tree, at);
-    const isHidden = tree.names[tree.nameStarts[at] ?? 0] === DOT;
-    if (size === null || isHidden || size < KEY_BYTES_MAX) {
-      const name = baseNameOf(tree, at);
-      if (size === null || isHidden || mayBeKey(name, size) || /^ciruela/i.test(name))
-        yield { path: pathOf(tree, at), size };
+    const name = names.slice(nameStarts[at], nameStarts[at + 1]);
+    if (size === null || SPECIAL_NAME.test(name)) yield { path: pathOf(tree, at), size };
+    else if (size >= KEY_BYTES_MIN && size <= KEY_BYTES_MAX) {
+      const odds = LIKELY_KEY_NAME.test(name) ? "likely" : "possible";
+      if (readsLeft[odds] === 0 || !mayBeKey(name, size)) continue;
+      const path = pathOf(tree, at);
+      if (path.includes("/.git/")) continue;
+      readsLeft[odds] -= 1;
+      yield { path, size };
     }
   }
 }
