@@ -221,8 +221,6 @@ export type Network = {
   /** Registers a listener that sees every datagram sent, until it returns false. */
   tap(listener: (datagram: CapturedDatagram) => boolean): void;
   resolve(endpoint: NetworkEndpoint, name: string, done: (addresses: readonly Address[]) => void): void;
-  /** Sets the addresses that a DNS name resolves to. By default, a host's name resolves to its own address. */
-  setName(name: string, addresses: readonly Address[]): void;
   getPage(endpoint: NetworkEndpoint, address: Address, path: string, done: PageCallback, tls?: boolean): void;
   /** Registers a listener that is called whenever a server responds to a request with a status page. */
   onPage(served: PageListener): void;
@@ -260,7 +258,6 @@ export type Network = {
 export function createNetwork(timeline: Timeline, draws: RandomStreams, pollMicros: number): Network {
   const byAddress = new Map<Address, NetworkEndpoint>();
   const byName = new Map<string, NetworkEndpoint>();
-  const names = new Map<string, readonly Address[]>();
   /** The active partitions: for each kind of traffic and each source host, the set of blocked destinations. */
   const cuts = new Map<TrafficKind | "all", Map<string, Set<string>>>();
   const rules: { readonly from: string; readonly to: string; readonly rule: Partial<LinkRule> }[] = [];
@@ -450,7 +447,6 @@ export function createNetwork(timeline: Timeline, draws: RandomStreams, pollMicr
       };
       byAddress.set(address, endpoint);
       byName.set(name, endpoint);
-      if (!names.has(name)) names.set(name, [address]);
       return endpoint;
     },
     endpointAt: (address) => byAddress.get(address),
@@ -528,12 +524,10 @@ export function createNetwork(timeline: Timeline, draws: RandomStreams, pollMicr
     },
     resolve(endpoint, name, done) {
       const stream = draws.next("resolve", endpoint.name, name);
-      timeline.after(MILLISECOND + randomBelow(stream, 20 * MILLISECOND), () =>
-        done(names.get(name) ?? (byAddress.has(name as Address) ? [name as Address] : [])),
-      );
-    },
-    setName(name, addresses) {
-      names.set(name, addresses);
+      timeline.after(MILLISECOND + randomBelow(stream, 20 * MILLISECOND), () => {
+        const address = byName.get(name)?.address ?? (name as Address);
+        done(byAddress.has(address) ? [address] : []);
+      });
     },
     getPage,
     onPage(served) {
