@@ -3,7 +3,14 @@
  * then individually, then removes servers, then simplifies each line. It repeats these steps until none succeeds.
  */
 import { CHANGE_DEFAULTS } from "../../scenarios/script/change-verb.ts";
-import type { ScriptAction, Line, Script, Verb } from "../../scenarios/script/script.ts";
+import {
+  printScript,
+  type ScriptAction,
+  type Line,
+  type Script,
+  type Verb,
+} from "../../scenarios/script/script.ts";
+import { parseScript } from "../../scenarios/script/parse-script.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { DEFAULT_DEADLINE_MICROS } from "../../scenarios/script/action-verbs.ts";
 
@@ -39,7 +46,7 @@ export function shrinkScript(script: Script, fails: (smaller: Script) => boolean
   function removeServers(): boolean {
     let hasShrunk = false;
     while (best.cluster.nodes > 1) {
-      if (!acceptIfFailing({ ...best, cluster: { ...best.cluster, nodes: best.cluster.nodes - 1 } })) break;
+      if (!withOneServerFewer(best).some(acceptIfFailing)) break;
       hasShrunk = true;
     }
     return hasShrunk;
@@ -94,6 +101,20 @@ export function shrinkScript(script: Script, fails: (smaller: Script) => boolean
     hasShrunk = simplifyLines() || removedServer;
   }
   return best;
+}
+
+/** Removes the last server. If the script names it, first tries to give its role to a server that has none. */
+function withOneServerFewer(script: Script): readonly Script[] {
+  const { nodes } = script.cluster;
+  const smaller = { ...script, cluster: { ...script.cluster, nodes: nodes - 1 } };
+  const text = printScript(smaller);
+  const patternOf = (number: number): RegExp => new RegExp(`\\bn${number}\\b`, "g");
+  const unnamed = Array.from({ length: nodes - 1 }, (_, at) => at + 1).find(
+    (each) => !patternOf(each).test(text),
+  );
+  if (unnamed === undefined || !patternOf(nodes).test(text)) return [smaller];
+  const renamed = parseScript(text.replace(patternOf(nodes), `n${unnamed}`));
+  return renamed.ok ? [renamed.script, smaller] : [smaller];
 }
 
 function simplerVariants({ at, verb }: Line): readonly Line[] {

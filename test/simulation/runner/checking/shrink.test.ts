@@ -10,18 +10,23 @@ const crashes = ({ lines }: Script): number => lines.filter(({ verb }) => verb.k
 test("the shrunk script still fails and contains only the lines needed to fail", () => {
   let shrunk = 0;
   fc.assert(
-    fc.property(arbitraryScript(), (script) => {
-      // Models a bug that needs two crashes and two servers.
-      const fails = (each: Script): boolean => crashes(each) >= 2 && each.cluster.nodes >= 2;
-      if (!fails(script)) return;
-      shrunk += 1;
-      const smaller = shrinkScript(script, fails, 1_000);
-      expect(smaller.lines.map(({ verb }) => verb.kind)).toEqual(["crash", "crash"]);
-      expect(smaller.cluster.nodes).toBe(2);
-      const verbs = script.lines.map(({ verb }) => printVerb(verb));
-      for (const { verb } of smaller.lines) expect(verbs).toContain(printVerb(verb));
-    }),
-    { numRuns: 1_500 },
+    fc.property(
+      arbitraryScript({ nodesMax: 4, linesMax: 12, lengthMs: 12_000, including: ["crash", "crash"] }),
+      (script) => {
+        // Models a bug that needs two crashes and two servers.
+        const fails = (each: Script): boolean => crashes(each) >= 2 && each.cluster.nodes >= 2;
+        if (!fails(script)) return;
+        shrunk += 1;
+        const smaller = shrinkScript(script, fails, 1_000);
+        expect(smaller.lines.map(({ verb }) => verb.kind)).toEqual(["crash", "crash"]);
+        expect(smaller.cluster.nodes).toBe(2);
+        // The shrinker may rename servers.
+        const verbsOf = ({ lines }: Script): string[] =>
+          lines.map(({ verb }) => printVerb(verb).replace(/\bn\d+/g, "n"));
+        expect(verbsOf(script)).toEqual(expect.arrayContaining(verbsOf(smaller)));
+      },
+    ),
+    { numRuns: 100 },
   );
   expect(shrunk).toBeGreaterThan(10);
 });
@@ -33,6 +38,15 @@ test("the shrinker removes script lines that become unnecessary once it has redu
   const smaller = shrinkScript(script, fails, 1_000);
   expect(smaller.cluster.nodes).toBe(1);
   expect(smaller.lines).toHaveLength(1);
+});
+
+test("the shrinker removes servers although the failure needs the last one", () => {
+  const lines = [{ at: 0, verb: { kind: "pause" as const, host: "n5" } }];
+  const script: Script = { seed: 1, cluster: { nodes: 5, levels: 1, append: false, disk: "weak" }, lines };
+  const fails = ({ cluster, lines: [line] }: Script): boolean =>
+    line !== undefined && Number(printVerb(line.verb).at(-1)) <= cluster.nodes;
+  const smaller = shrinkScript(script, fails, 1_000);
+  expect([smaller.cluster.nodes, smaller.lines[0]?.verb]).toEqual([1, { kind: "pause", host: "n1" }]);
 });
 
 test("the shrinker keeps only those non-default kernel limits that are needed to reproduce the failure", () => {
