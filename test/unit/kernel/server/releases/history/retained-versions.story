@@ -34,6 +34,11 @@ keeps 5 autoClean=true keepMax=4 keepMin=1; put b Z@1; three; put a D@40; put a 
 ----
   /history/site/a versions.image=[E D C]
 
+# reports a full disk to doctor while it is still evicting versions
+keeps 5; three; skip 3s; space root=null freeBytes=1; page /diagnostics/ directories.site.is_full
+----
+  /diagnostics/ directories.site.is_full=true
+
 # evicts the older half of the versions when space is low, and rejects uploads only when none is left
 keeps 5; three; put a D@40; put a E@50; skip 3s
 repeat 4: space root=null freeBytes=1; versions; wait 1s
