@@ -1,6 +1,7 @@
 /** The `mutate` command: measures the simulator and the unit tests with a random sample of mechanical mutants. */
 import { readdirSync } from "node:fs";
 import { posix } from "node:path";
+import { toFastCheckSeed } from "../../../scenarios/fast-check/seed-range.ts";
 import {
   defineCommand,
   EXIT,
@@ -30,6 +31,8 @@ import { judgeByTests } from "./test-trials.ts";
 
 const SAMPLE_SIZE_MAX = 10_000;
 const SEEDS_MAX = 100_000;
+/** As in a hunt, fast-check draws some scripts. The number is coprime with the cycle of templates, so none is omitted. */
+const FAST_CHECK_ONE_IN = 5;
 
 export const mutate = defineCommand({
   summary: "Measure the share of random mutants that seeds and unit tests kill",
@@ -89,7 +92,9 @@ score of each module. Exits with status 1 if a seed or a test fails without a mu
     const runner = await startSeedRunner(sample);
     try {
       const options = {
-        seeds: Array.from({ length: to - from + 1 }, (_, at) => from + at),
+        seeds: Array.from({ length: to - from + 1 }, (_, at) => from + at).map((each) =>
+          each % FAST_CHECK_ONE_IN === 0 ? toFastCheckSeed(each) : each,
+        ),
         runsMax: runs,
         jobs,
         run: (task: SeedTask) => memoise([task.seed, task.active], () => runner.run(task)),

@@ -2,7 +2,8 @@
  * Runs unit tests against the sampled mutants that seeds did not kill, in an instrumented copy of the sources.
  *
  * One pass without mutants records the hits of each test file. A mutant then runs only the files that passed and in
- * which it acts, starting with those that mirror its source file, and stops at the first failure.
+ * which it acts: first alone, with the files that mirror its source file, and then together with the other survivors.
+ * A shared failure is bisected, and only a run with one active mutant kills it.
  */
 import { appendFile, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -63,10 +64,15 @@ export function judgeByTests(
       return await Promise.all(passed);
     }
 
-    async function findFailure(id: number, batch: readonly FileBaseline[]): Promise<string | null> {
+    async function findFailure(
+      ids: readonly number[],
+      batch: readonly FileBaseline[],
+    ): Promise<string | null> {
       const timeoutMs = batch.reduce((sum, { ms }) => sum + HANG_FACTOR * ms, HANG_ALLOWANCE_MS);
       const args = [...batch.map(({ file }) => file), "--bail=1"];
-      const run = await runVitest(directory, args, timeoutMs, abortSignal, { [ACTIVE_VARIABLE]: `[${id}]` });
+      const run = await runVitest(directory, args, timeoutMs, abortSignal, {
+        [ACTIVE_VARIABLE]: JSON.stringify(ids),
+      });
       if (run === "DIED") throw new Error("another process killed the unit tests");
       if (run === "TIMED OUT") return "hang";
       const failed = run.tests.find(({ status }) => status === "failed");
@@ -80,24 +86,58 @@ export function judgeByTests(
       measuring.count(baselines.push(...(await memoise(batch, () => measure(batch)))));
     }).finally(() => measuring.end());
 
-    const verdicts = new Map<number, TestVerdict>();
-    const judging = startProgress(survivors.length, process.stderr, "survivors tried with unit tests");
-    await forEachInParallel(survivors, jobs, async ({ id, file }) => {
-      const closeness = (test: FileBaseline): number => commonPrefixLength(test.file, `test/unit/${file}`);
-      const acting = baselines
-        .filter(({ hits }) => (hits[id] ?? 0) > 0)
-        .toSorted((a, b) => closeness(b) - closeness(a) || a.ms - b.ms || (a.file < b.file ? -1 : 1));
-      let killedBy: string | null = null;
-      for (const batch of [
-        acting.slice(0, FIRST_BATCH_FILES),
-        ...batchesOf(acting.slice(FIRST_BATCH_FILES)),
-      ]) {
-        if (killedBy !== null || batch.length === 0) break;
-        killedBy = await memoise([id, ...batch.map((test) => test.file)], () => findFailure(id, batch));
+    const killers = new Map<number, string>();
+    const actsIn = (id: number, { hits }: FileBaseline): boolean => (hits[id] ?? 0) > 0;
+    async function runTrial(candidates: readonly number[], tests: readonly FileBaseline[]): Promise<void> {
+      const ids = candidates.filter((id) => !killers.has(id) && tests.some((test) => actsIn(id, test)));
+      const batch = tests.filter((test) => ids.some((id) => actsIn(id, test)));
+      const [first] = ids;
+      if (first === undefined) return;
+      const failure = await memoise([ids, batch.map(({ file }) => file)], () => findFailure(ids, batch));
+      if (failure === null) return;
+      if (ids.length === 1) return void killers.set(first, failure);
+      const failed = batch.filter(({ file }) => !failure.includes(" > ") || failure.startsWith(`${file} > `));
+      const half = Math.ceil(ids.length / 2);
+      for (const part of [ids.slice(0, half), ids.slice(half)]) await runTrial(part, failed);
+      await runTrial(
+        ids,
+        batch.filter((test) => !failed.includes(test)),
+      );
+    }
+
+    const batches = batchesOf(baselines.toSorted((a, b) => (a.file < b.file ? -1 : 1)));
+    const judging = startProgress(
+      survivors.length + batches.length,
+      process.stderr,
+      "test batches run with mutants",
+    );
+    let done = 0;
+    try {
+      await forEachInParallel(survivors, jobs, async ({ id, file }) => {
+        const closeness = (test: FileBaseline): number => commonPrefixLength(test.file, `test/unit/${file}`);
+        const acting = batches.flat().filter((test) => actsIn(id, test));
+        await runTrial(
+          [id],
+          acting.toSorted((a, b) => closeness(b) - closeness(a) || a.ms - b.ms).slice(0, FIRST_BATCH_FILES),
+        );
+        judging.count((done += 1));
+      });
+      for (const batch of batches) {
+        await runTrial(
+          survivors.map(({ id }) => id),
+          batch,
+        );
+        judging.count((done += 1));
       }
-      const reaching = baselines.filter(({ hits }) => id in hits).length;
-      judging.count(verdicts.set(id, { reaching, acting: acting.length, killedBy }).size);
-    }).finally(() => judging.end());
+    } finally {
+      judging.end();
+    }
+    const verdictOf = (id: number): TestVerdict => ({
+      reaching: baselines.filter(({ hits }) => id in hits).length,
+      acting: baselines.filter((test) => actsIn(id, test)).length,
+      killedBy: killers.get(id) ?? null,
+    });
+    const verdicts = new Map(survivors.map(({ id }) => [id, verdictOf(id)]));
     return { verdicts, failing: files.filter((file) => !baselines.some((test) => test.file === file)) };
   });
 }
