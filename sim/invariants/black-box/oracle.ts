@@ -165,6 +165,8 @@ export type Oracle = Checker<"onStart" | "onClockStep" | "onDiskFault" | "onFsCa
   /** Records that a fault destroyed a server's images and pending uploads, either all of them or those at `path`. */
   onDataLoss(server: CheckedServer, path?: string): void;
   check(server: CheckedServer): void;
+  readonly uploads: ReadonlyMap<number, LedgerUpload>;
+  readonly shared: OracleOptions["shared"];
   readonly clientReads: ReadResultChecker;
   readonly hooks: HookChecker;
   readonly histories: VersionHistoryChecker;
@@ -420,6 +422,8 @@ export function createOracle(options: OracleOptions): Oracle {
   }
 
   return {
+    uploads: ledger.uploads,
+    shared: intern,
     clientReads,
     hooks,
     histories,

@@ -18,6 +18,7 @@ import {
   versionsAt,
   type WhiteBoxChecker,
 } from "../white-box/checker.ts";
+import { clientObligationsOf } from "./client-obligations.ts";
 import { overfullBasesOf } from "./history.ts";
 import type { Obligation, Observations } from "./obligation-types.ts";
 import { stallObligationsOf } from "./stalls.ts";
@@ -43,6 +44,7 @@ function obligationsOf(cluster: InspectedCluster, has: HasFault): readonly Oblig
     [clean, core, hooks?.check].some((each) => each != null);
   return [
     ...stallObligationsOf(cluster),
+    ...clientObligationsOf(cluster, has),
     {
       // A connection ends with the last key that it has proved.
       code: "removed_key_opens",

@@ -163,7 +163,23 @@ const STEP_RULES: AccountingRules = {
 
 /** Rules that must hold once the cluster has converged and is idle. */
 const IDLE_RULES: AccountingRules = {
-  "queued uploads": ({ admission }) => admission.uploads.size === 0,
+  "queued uploads": ({ admission: { uploads, queues, storing, reverts } }) =>
+    areEmpty(uploads, queues, storing, reverts),
+  "download state": ({ downloads: { early, pushedIndexes, subscriptions }, gc, history, stalls }) =>
+    areEmpty(
+      early,
+      pushedIndexes,
+      subscriptions.incoming,
+      gc.space.reservations,
+      history.estimates,
+      stalls.diskProgress,
+    ),
+  "listing state": ({ antiEntropy: { lagNotifiedAt }, catalog }) => areEmpty(lagNotifiedAt, catalog.dirty),
+  "unfinished votes": ({ votes }) =>
+    all(votes.directories.values(), ({ consultations, inbox, rounds, unsaved }) =>
+      areEmpty(consultations, inbox, rounds, unsaved.paths, unsaved.responses),
+    ),
+  "directory scans": ({ directories }) => areEmpty(directories.scans),
   "pending hooks": ({ hooks }) => hooks.queue.length + hooks.running.size === 0,
   "download shares": ({ gc, downloads }) => gc.successors.size + downloads.subscriptions.outgoing.size === 0,
   "queued scrubs": ({ scrub }) => scrub.rechecks.length + scrub.postponed.size === 0,
@@ -216,6 +232,10 @@ function countPending({ waiting }: AccountingView, kind: PendingOperation["kind"
 function matchesCounts(counts: ReadonlyMap<string, number>, images: readonly string[]): boolean {
   const countIn = (image: string): number => sum(images, (each) => Number(each === image));
   return counts.size === new Set(images).size && all(counts, ([image, count]) => count === countIn(image));
+}
+
+function areEmpty(...tables: readonly Iterable<unknown>[]): boolean {
+  return all(tables, (table) => all(table, () => false));
 }
 
 function all<T>(items: Iterable<T>, holds: (item: T) => boolean): boolean {

@@ -9,11 +9,9 @@ import { createConfirmationChecker } from "./confirmations.ts";
 import { createAccountingChecker } from "./accounting.ts";
 import { createProblemCauseChecker } from "./problem-causes.ts";
 import { createFailureCauseChecker } from "./failure-causes.ts";
-import { createMetricsChecker } from "./metrics.ts";
 import { createRetentionChecker } from "./retention.ts";
 import { createDownloadTimeChecker } from "./download-time.ts";
 import { createMembershipChecker } from "./client-membership.ts";
-import { createRelayedConfirmChecker } from "./relayed-confirmations.ts";
 import { createMajorityChecker } from "./majority-confirmations.ts";
 import { createReleaseChecker } from "./hooks-and-canaries.ts";
 import { createDiskReserveChecker } from "./disk-reserve.ts";
@@ -21,9 +19,13 @@ import { createDurableVoteChecker } from "./durable-votes.ts";
 import { createReconfigurationChecker } from "./reconfiguration.ts";
 import { createCaughtUpChecker } from "./caught-up-probe.ts";
 import { createHistoryChecker } from "../model/history.ts";
+import { createIdlePageChecker } from "../model/idle-pages.ts";
 import { createObligationChecker } from "../model/obligations.ts";
 import { createShutdownChecker } from "../model/shutdown.ts";
 import { createStallCauseChecker } from "../model/stalls.ts";
+import { createTransferChecker } from "../model/transfers.ts";
+import { createUploadReportChecker } from "../model/upload-reports.ts";
+import { createWasteChecker } from "../model/waste.ts";
 import { indexFaultCauses, type HasFault, type InspectedCluster, type WhiteBoxChecker } from "./checker.ts";
 
 const CHECKER_FACTORIES: readonly ((cluster: InspectedCluster, has: HasFault) => WhiteBoxChecker)[] = [
@@ -31,11 +33,11 @@ const CHECKER_FACTORIES: readonly ((cluster: InspectedCluster, has: HasFault) =>
   createAccountingChecker,
   createProblemCauseChecker,
   createFailureCauseChecker,
-  createMetricsChecker,
+  createTransferChecker,
+  createIdlePageChecker,
   createRetentionChecker,
   createDownloadTimeChecker,
   createMembershipChecker,
-  createRelayedConfirmChecker,
   createMajorityChecker,
   createReleaseChecker,
   createDiskReserveChecker,
@@ -46,6 +48,8 @@ const CHECKER_FACTORIES: readonly ((cluster: InspectedCluster, has: HasFault) =>
   createObligationChecker,
   createStallCauseChecker,
   createShutdownChecker,
+  createUploadReportChecker,
+  createWasteChecker,
 ];
 
 /**
@@ -63,7 +67,7 @@ const SETTLE_STEP_MICROS = 3 * SECOND;
 type FinalCheck = "checkConverged" | "checkQuiescent";
 
 export type WhiteBoxCheckers = Required<
-  Pick<WhiteBoxChecker, "onStart" | "onExit" | "onStep" | "onClientReport">
+  Pick<WhiteBoxChecker, "onStart" | "onExit" | "onStep" | "onFsCall" | "onClientReport">
 > & {
   /**
    * Continues the run until the checkers find no violation on these servers, and fails if one persists for too long.
@@ -84,10 +88,12 @@ export function createWhiteBoxCheckers(cluster: InspectedCluster, runsKernel: bo
   const isChecked = ({ name }: Host): boolean => isOn && nodes.has(name) && !hostile.has(name);
   const dispatchTraceEvent = combineHandlers(checkers, "onTraceEvent");
   const dispatchStep = combineHandlers(checkers, "onStep");
+  const dispatchClientStep = combineHandlers(checkers, "onClientStep");
   const dispatchPoll = combineHandlers(checkers, "onPoll");
   const dispatchExit = combineHandlers(checkers, "onExit");
 
   function onStep(host: Host, event: Event, effects: readonly Effect[]): void {
+    if (!nodes.has(host.name)) return dispatchClientStep(host, event, effects);
     if (!isChecked(host) || (event.kind === "datagram" && effects.length === 0)) return;
     for (const effect of effects)
       if (effect.kind === "trace") dispatchTraceEvent(host, parseTraceEvent(effect.mark, effect.fields));
@@ -109,6 +115,7 @@ export function createWhiteBoxCheckers(cluster: InspectedCluster, runsKernel: bo
   return {
     onStep,
     onStart: combineHandlers(checkers, "onStart"),
+    onFsCall: combineHandlers(checkers, "onFsCall"),
     onClientReport: combineHandlers(checkers, "onClientReport"),
     onExit(host) {
       if (isChecked(host)) dispatchExit(host);

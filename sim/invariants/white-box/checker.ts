@@ -10,6 +10,8 @@ import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
+import type { FsCall } from "../../../kernel/storage/io/syscall-types.ts";
 import { utf8Decode } from "../../../kernel/core/base/text.ts";
 import type { Content } from "../../world/disk/content/generated-trees.ts";
 import type { LoggedTraceEvent } from "../dispatch.ts";
@@ -31,6 +33,10 @@ export type WhiteBoxChecker = Partial<{
   onExit(host: Host): void;
   /** Called after a server has handled an event and returned its effects. */
   onStep(host: Host, event: Event, effects: readonly Effect[]): void;
+  /** Like `onStep`, for a client of any kind. */
+  onClientStep(host: Host, event: Event, effects: readonly Effect[]): void;
+  /** Called after each file-system call of a server or client. */
+  onFsCall(host: Host, call: FsCall, request: DiskRequest["kind"]): void;
   /** Called for each trace event that a server logs, before `onStep` is called for the same step. */
   onTraceEvent(host: Host, event: LoggedTraceEvent): void;
   /** Called about once a second for each server that has finished recovery. */

@@ -103,6 +103,7 @@ export function createCluster(
         triggers.performed(host.name, call.call, request);
         const checkedServer = checkedServers.get(host.name);
         if (checkedServer !== undefined) oracle.onFsCall(checkedServer, call, request);
+        whiteBox.onFsCall(host, call, request);
       },
       started(host) {
         whiteBox.onStart(host);

@@ -1,0 +1,65 @@
+/**
+ * The vocabulary of the reference model: patterns that describe a whole output, and the period before the first fault.
+ */
+import { actionOfVerb, type Script, type UploadVerb, type Verb } from "../../scenarios/script/script.ts";
+import { Violation, type ViolationCode } from "../black-box/violation.ts";
+
+const WORKLOAD_VERBS: readonly Verb["kind"][] = ["upload", "change", "read", "look", "record", "run"];
+const SETUP_VERBS: readonly Verb["kind"][] = ["disable", "secure"];
+
+/**
+ * Returns the time of the first line that is neither workload, initial setup nor `isTolerated`, or Infinity. Shrunk
+ * constants count as a fault from the start, because they make the kernel waste work.
+ */
+export function firstFaultAt({ cluster, lines }: Script, isTolerated?: (action: Verb) => boolean): number {
+  if (cluster.constants !== undefined) return 0;
+  const faults = lines.filter(({ at, verb }) => {
+    const action = actionOfVerb(verb);
+    const isSetup = at === 0 && verb === action && SETUP_VERBS.includes(action.kind);
+    return !isSetup && !WORKLOAD_VERBS.includes(action.kind) && isTolerated?.(action) !== true;
+  });
+  return Math.min(...faults.map(({ at }) => at));
+}
+
+/** Returns true if the configuration may delay this upload even without a fault. */
+export function mayDelay({ cluster }: Script, { canary }: UploadVerb): boolean {
+  return (
+    (cluster.hooks ?? cluster.clean ?? cluster.uploadRate ?? cluster.downloadRate ?? canary) !== undefined
+  );
+}
+
+export function between(min: number, max: number): (value: number) => boolean {
+  return Object.assign((value: number) => value >= min && value <= max, {
+    toString: () => `${min} to ${max}`,
+  });
+}
+
+/**
+ * Compares an output with a pattern, and describes the first difference. A function is a predicate, an object names
+ * only the fields that matter, an array must have the same length, and `undefined` matches anything.
+ */
+export function mismatchOf(actual: unknown, pattern: unknown, field = ""): string | null {
+  const isObject = (value: unknown): value is Record<string, unknown> =>
+    typeof value === "object" && value !== null;
+  if (
+    pattern === undefined ||
+    (typeof pattern === "function" ? pattern(actual) === true : pattern === actual)
+  )
+    return null;
+  if (
+    !isObject(actual) ||
+    !isObject(pattern) ||
+    (Array.isArray(pattern) && pattern.length !== actual["length"])
+  )
+    return `${field} is ${JSON.stringify(actual)}, expected ${typeof pattern === "function" ? String(pattern) : JSON.stringify(pattern)}`;
+  for (const [name, inner] of Object.entries(pattern)) {
+    const found = mismatchOf(actual[name], inner, field === "" ? name : `${field}.${name}`);
+    if (found !== null) return found;
+  }
+  return null;
+}
+
+export function expectMatch(code: ViolationCode, subject: string, actual: unknown, pattern: unknown): void {
+  const mismatch = mismatchOf(actual, pattern);
+  if (mismatch !== null) throw new Violation(code, `${subject}: ${mismatch}`);
+}
