@@ -11,7 +11,7 @@ export const STRIKES_MAX = 3;
  */
 const PATIENCE_BASE_MS = 500;
 const PATIENCE_BATCHES = 4;
-const PATIENCE_MS_MAX = 5_000;
+const PATIENCE_MS_MAX = 15_000;
 
 /** Returns true if the source supports block deltas and has not failed at them too often. */
 export function suppliesDeltas({ deltas }: Download, holder: BlockSourceId, view: DownloadContext): boolean {
