@@ -68,9 +68,9 @@ export function createWasteChecker({ script, world, nodes }: InspectedCluster): 
         checkOnce(host, effect.request.kind, effect.request.stage);
       if (effect.kind !== "send_frame" || effect.bytes.length > SHORT_FRAME_BYTES) continue;
       const frame = readFrame(effect.bytes);
-      mayRetry ||= frame?.type === "Error";
-      if (frame?.type === "Error" && !EXPECTED_ERRORS.test(String(frame.body)))
-        symptoms.push(`the error "${String(frame.body)}"`);
+      const error = frame?.type === "Error" && typeof frame.body === "string" ? frame.body : null;
+      mayRetry ||= error !== null;
+      if (error !== null && !EXPECTED_ERRORS.test(error)) symptoms.push(`the error "${error}"`);
       if (frame !== null && frame.kind !== "response" && !(readsRandomly && !nodes.has(host.name)))
         checkOnce(host, frame.type, [effect.conn, frame.body]);
     }
