@@ -71,7 +71,6 @@ export function createUploadReportChecker(cluster: InspectedCluster, has: HasFau
     const elapsedMs = (now - startedAt) / MILLISECOND;
     const isShort = client.upload.confirm === undefined && received.length > 0;
     const rows = [...(report.missing ?? []), ...(report.unconfirmed ?? [])];
-    const isCounted = hasFixedMembers && rows.every(({ refusal }) => refusal === null);
     const isBelowQuorum = received.length < UPLOADER_DEFAULTS.earlyHosts && report.waitingFor.length > 0;
     const server = { name: isServer, cause: (cause?: WaitCause) => mayWaitFor(client, cause) };
     for (const row of [...rows, ...(report.holders ?? [])])
@@ -100,11 +99,7 @@ export function createUploadReportChecker(cluster: InspectedCluster, has: HasFau
       missing: report.missing?.map(
         () => (row: ServerName) => !received.some(({ machine }) => machine === row.machine),
       ),
-      unmet: !isShort
-        ? []
-        : isCounted
-          ? (unmet: readonly string[]) => unmet.includes("hosts") === isBelowQuorum
-          : undefined,
+      unmet: isShort ? (unmet: readonly string[]) => !isBelowQuorum || unmet.includes("hosts") : [],
       elapsedMs:
         isDone && client.upload.other === undefined
           ? between(elapsedMs - 2_500, Math.min(elapsedMs + 1, durationMsMax(client, content)))
