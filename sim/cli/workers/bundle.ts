@@ -232,7 +232,7 @@ function generateProtocolModule(file: string): string {
   const from = JSON.stringify(file);
   return `import { cast } from ${from};
 import * as own from ${from};
-import { playedOf } from "../../runner/protocols/custom-protocol.ts";
+import { playedOf } from "./sim/runner/protocols/custom-protocol.ts";
 let played;
 export const castOf = () => (played ??= playedOf({ ...own, cast })).cast;
 export const suited = (script) => (castOf(), played.suited(script));`;
