@@ -165,15 +165,8 @@ const STEP_RULES: AccountingRules = {
 const IDLE_RULES: AccountingRules = {
   "queued uploads": ({ admission: { uploads, queues, storing, reverts } }) =>
     areEmpty(uploads, queues, storing, reverts),
-  "download state": ({ downloads: { early, pushedIndexes, subscriptions }, gc, history, stalls }) =>
-    areEmpty(
-      early,
-      pushedIndexes,
-      subscriptions.incoming,
-      gc.space.reservations,
-      history.estimates,
-      stalls.diskProgress,
-    ),
+  "download state": ({ downloads: { early, pushedIndexes, subscriptions }, stalls }) =>
+    areEmpty(early, pushedIndexes, subscriptions.incoming, stalls.diskProgress),
   "listing state": ({ antiEntropy: { lagNotifiedAt }, catalog }) => areEmpty(lagNotifiedAt, catalog.dirty),
   "unfinished votes": ({ votes }) =>
     all(votes.directories.values(), ({ consultations, inbox, rounds, unsaved }) =>
