@@ -27,13 +27,14 @@ type VerbTest = (verb: Verb) => boolean;
 
 /** Pairs of actions that must not occur in one script. */
 const CONFLICTS: readonly (readonly [VerbTest, VerbTest])[] = [
-  // A canary rollout waits for ever for a server that does not support it, has left or has another identity.
+  // A canary rollout waits for ever for a server that does not support it, has left, lies or has another identity.
   [
     (verb) => "canary" in verb,
     (verb) =>
       (verb.kind === "config" && verb.old === true) ||
       (verb.kind === "disable" && verb.features.includes("canary")) ||
       verb.kind === "leave" ||
+      verb.kind === "betray" ||
       ("machine" in verb && verb.machine !== null),
   ],
 ];
