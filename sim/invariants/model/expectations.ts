@@ -9,10 +9,11 @@ const SETUP_VERBS: readonly Verb["kind"][] = ["disable", "secure"];
 
 /**
  * Returns the time of the first line that is neither workload, initial setup nor `isTolerated`, or Infinity. Shrunk
- * constants count as a fault from the start, because they make the kernel waste work.
+ * constants count as a fault from the start, because they make the kernel waste work. So does an empty script,
+ * because an experiment then sets up the links and uploads itself.
  */
 export function firstFaultAt({ cluster, lines }: Script, isTolerated?: (action: Verb) => boolean): number {
-  if (cluster.constants !== undefined) return 0;
+  if (cluster.constants !== undefined || lines.length === 0) return 0;
   const faults = lines.filter(({ at, verb }) => {
     const action = actionOfVerb(verb);
     const isSetup = at === 0 && verb === action && SETUP_VERBS.includes(action.kind);
