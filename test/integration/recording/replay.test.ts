@@ -20,7 +20,7 @@ import { comparableStateDigest } from "../../../sim/runner/replay/recorded-serve
 import { runScript } from "../../../sim/runner/run.ts";
 import type { ProtocolUnderTest } from "../../../sim/runner/protocols/protocol-interface.ts";
 
-const SEEDS = [1, 4, 6];
+const SEEDS = [1, 2, 4];
 const EVENTS_PER_SNAPSHOT = 90; // Number of events between snapshots.
 
 const crypto = createCrypto(await createFastCrypto());
