@@ -105,6 +105,7 @@ const LOWER_BOUNDS: Readonly<Record<string, Readonly<Record<string, number>>>> =
   "periodic-surveys": { FIRST_SURVEY_DELAY_MS: 200, PAUSE_MS_MAX: 4_000 },
   persistence: { LOAD_RETRY_MS: 500 },
   "poll-confirmation": { POLL_BACKOFF_MS_MAX: 4_000, POLLS_IN_FLIGHT_MAX: 2 },
+  "poll-schedule": { POLLS_PER_ROUND_MAX: 1 },
   "prepare-stage": { SOURCE_INDEX_BYTES_MIN: 1, FILES_PER_CHECKPOINT: 2, BLOCKS_PER_CHECKPOINT: 2 },
   proposer: { RETRY_DELAY_MS: 10, STRAGGLER_WAIT_MS: 5, POLL_AFTER_MS: 50 },
   queue: { CONCURRENT_HOOKS_MAX: 2 },
@@ -134,7 +135,6 @@ const LOWER_BOUNDS: Readonly<Record<string, Readonly<Record<string, number>>>> =
     RUN_GAP_SLOTS_MAX: 1,
     BATCH_SIZE_CACHE_MS: 1,
   },
-  "server-progress": { POLLS_PER_ROUND_MAX: 1 },
   "shifted-block-search": {
     FILES_MAX: 1,
     FILE_BLOCKS_MAX: 4,
