@@ -21,7 +21,7 @@ const { simWithInput } = setUpSimulator();
  * fails in a short run, and includes further seeds in case the scenario generator changes.
  */
 const BY_SEEDS: Readonly<Record<string, readonly [oracle: RegExp, seeds: string]>> = {
-  files_not_synced: [/mixed_tree/, "208..267"],
+  files_not_synced: [/mixed_tree/, "209..268"],
   moved_bytes_not_owed: [/too_fast/, "243..302"],
   reported_early: [/acked_lost|false_success/, "4..23"],
 };
