@@ -3,7 +3,12 @@
  * event goes to the handlers of one name. The first `Violation` ends the run, so the order of the checkers determines
  * which violation a seed reports.
  */
+import type { ConnId } from "../../kernel/core/model/ids.ts";
+import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
+import type { Effect } from "../../kernel/boundary/effect.ts";
+import type { Event } from "../../kernel/boundary/event.ts";
 import type { TraceFields } from "../../kernel/boundary/log-events.ts";
+import { type DecodedFrame, readFrame } from "./black-box/network/frame-decoder.ts";
 
 /** Returns a function that calls the named handler of every checker that has one, in order and without `this`. */
 export function combineHandlers<Handlers, Name extends keyof Handlers>(
@@ -28,4 +33,52 @@ export type LoggedTraceEvent = {
 export function parseTraceEvent(mark: string, fields: TraceFields): LoggedTraceEvent {
   const fieldOf = (name: string): string => String(fields[name] ?? "");
   return { mark, fields, path: fieldOf("path"), image: fieldOf("image"), reason: fieldOf("reason") };
+}
+
+export const DOWNLOAD_END_EVENTS: readonly string[] = [
+  "download_done",
+  "download_aborted",
+  "download_superseded",
+];
+
+export type ConnectionFrame = DecodedFrame & { readonly conn: ConnId; readonly size: number };
+
+/** A step of a server or client, decoded once for all checkers. Malformed frames are omitted. */
+export type DecodedStep = {
+  readonly event: Event;
+  readonly effects: readonly Effect[];
+  readonly received: ConnectionFrame | null;
+  readonly sent: readonly ConnectionFrame[];
+  /** The disk request that the event completes. */
+  readonly finished: { readonly request: DiskRequest; readonly result: DiskResult } | null;
+};
+
+/** Returns a function that must be called for every step, because it matches disk results with their requests. */
+export function createStepDecoder(): (host: string, event: Event, effects: readonly Effect[]) => DecodedStep {
+  const requests = new Map<string, DiskRequest>();
+  function decode({
+    conn,
+    bytes,
+  }: {
+    readonly conn: ConnId;
+    readonly bytes: Uint8Array;
+  }): ConnectionFrame | null {
+    const frame = readFrame(bytes);
+    return frame && Object.assign(frame, { conn, size: bytes.length });
+  }
+  return (host, event, effects) => {
+    let finished: DecodedStep["finished"] = null;
+    if (event.kind === "disk_done") {
+      const request = requests.get(`${host} ${event.op}`);
+      if (request !== undefined) finished = { request, result: event.result };
+      requests.delete(`${host} ${event.op}`);
+    }
+    const sent: ConnectionFrame[] = [];
+    for (const effect of effects) {
+      if (effect.kind === "disk") requests.set(`${host} ${effect.op}`, effect.request);
+      const frame = effect.kind === "send_frame" ? decode(effect) : null;
+      if (frame !== null) sent.push(frame);
+    }
+    return { event, effects, received: event.kind === "frame" ? decode(event) : null, sent, finished };
+  };
 }

@@ -7,7 +7,7 @@
  */
 import { DEFAULT_LIMITS } from "../../kernel/boundary/config.ts";
 import { keyedPrng, shuffle } from "../../kernel/core/base/prng.ts";
-import { readStatusPage } from "../invariants/white-box/checker.ts";
+import { readStatusPage, problemsAt } from "../invariants/white-box/checker.ts";
 import { ABANDON_MICROS, allowancesOf, HOOK_DRAIN_MICROS } from "./checks/convergence-deadlines.ts";
 import { addNode } from "./cluster/create-server.ts";
 import { createCluster } from "./cluster/cluster.ts";
@@ -21,14 +21,6 @@ import {
   checkLevelMismatchReported,
   checkPeerViews,
 } from "../invariants/black-box/membership/peer-status-pages.ts";
-import {
-  type ConvergenceResult,
-  type ConvergenceExemption,
-  type CheckedServer,
-  transferMicros,
-  Violation,
-  type ViolationCode,
-} from "../invariants/black-box/oracle.ts";
 import { ProtocolApiError } from "./protocols/custom-invariants.ts";
 import { checkFinalScrub } from "./checks/final-scrub.ts";
 import type { RunOptions } from "./run-options.ts";
@@ -47,6 +39,14 @@ import { MILLISECOND, SECOND } from "../world/hosts/timeline.ts";
 import { type TrafficTotals, measureTraffic } from "../experiments/performance/traffic.ts";
 import type { World } from "../world/hosts/world.ts";
 import { type SimulatedCluster, coreServers, isCore } from "./cluster/cluster-state.ts";
+import { type CheckedServer, directoriesInUse } from "../invariants/black-box/storage/published-trees.ts";
+import {
+  type ConvergenceExemption,
+  type ConvergenceResult,
+  transferMicros,
+} from "../invariants/black-box/replication/convergence.ts";
+import { Violation, type ViolationCode } from "../invariants/black-box/violation.ts";
+import { isRejectedByCheckHook } from "../invariants/black-box/releases/hook-execution.ts";
 
 export type RunOutcome = {
   readonly digest: string;
@@ -114,6 +114,8 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
   const allowances = allowancesOf(cluster);
   const { isReconfigured, hasMixedHooks, unresponsivePeers, hookBackoff } = allowances;
   const round = gossipIntervalMs * MILLISECOND;
+  const coreNames = (): readonly string[] => coreServers(cluster).map(({ host }) => host);
+  const coreHosts = (): readonly Host[] => hostsOf(coreNames());
   options.built?.(world);
 
   function evaluateConvergence(abandoned = false): ConvergenceResult {
@@ -181,7 +183,6 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       }
     }
     healCluster(cluster);
-    const coreNames = (): readonly string[] => coreServers(cluster).map(({ host }) => host);
     cluster.changes.awaitEnd(cluster, coreNames());
     healAt = world.timeline.now();
     const rounds = allowances.gossipTime();
@@ -201,7 +202,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       // Extend the convergence deadline if a download that blocked its path has just been aborted, because the next
       // version only starts to spread now. Such a download either had no source, or was rejected by the other servers'
       // check hooks.
-      const isRefused = script.cluster.hooks !== undefined && oracle.isFetchingRefused(coreServers(cluster));
+      const isRefused = script.cluster.hooks !== undefined && isFetchingRefused();
       const hasGone = (wasOffered && !isOffered) || (wasRefused && !isRefused);
       if (hasGone) deadline = Math.max(deadline, now + rounds + transfer);
       wasOffered = isOffered;
@@ -241,20 +242,20 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       const checkedAt =
         hookBackoff() === 0 ? 0 : world.timeline.now() + hookBackoff() + HOOK_DRAIN_MICROS + rounds;
       world.runUntil(Math.max(world.timeline.now(), quietAt, checkedAt));
-      if (oracle.isFetchingRefused(checkedServers)) world.runUntil(world.timeline.now() + ABANDON_MICROS);
+      if (isFetchingRefused()) world.runUntil(world.timeline.now() + ABANDON_MICROS);
       const before = pathsAwaited();
-      oracle.beginQuiescence(checkedServers, world.timeline.now());
+      oracle.quiescence.begin(checkedServers, world.timeline.now());
       world.runUntil(world.timeline.now() + QUIESCENCE_MICROS);
       // Wait for running disk requests, because they create temporary files. Even an idle server saves the current time
       // to disk once a minute.
       const until = world.timeline.now() + QUIESCENCE_MICROS;
-      while (world.timeline.now() < until && isWriting(checkedServers))
+      while (world.timeline.now() < until && coreHosts().some((host) => host.requests().size > 0))
         world.runUntil(world.timeline.now() + POLL_MICROS);
       const awaited = new Set([...before, ...pathsAwaited()]).size;
       const paths = new Set([...clients.values()].map(({ upload }) => upload.path)).size;
       const time = world.timeline.now();
       const fanout = gossipFanout;
-      oracle.endQuiescence({
+      oracle.quiescence.end({
         checkedServers,
         time,
         round,
@@ -264,14 +265,17 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
         paths,
         unresponsivePeers,
       });
-      checkProblemLogs(checkedServers);
+      checkProblemLogs();
       checkVersionHistories(cluster, checkedServers);
       checkPeerViews(cluster, checkedServers);
-      cluster.whiteBox.settle(hostsOf(checkedServers.map(({ host }) => host)), "checkQuiescent");
-      if (allowances.hasStableMembership()) oracle.checkClientsExited(waitingClients());
-      if (allowances.isFaultFree()) oracle.checkFaultFreeEnd(checkedServers.map(({ host }) => host));
+      cluster.whiteBox.settle(coreHosts(), "checkQuiescent");
+      if (allowances.hasStableMembership()) oracle.uploadResults.checkExited(waitingClients());
+      if (allowances.isFaultFree()) {
+        oracle.faultFree.checkAtEnd(coreNames());
+        oracle.uploadResults.checkFaultFreeEnd(coreNames());
+      }
     }
-    for (const server of checkedServers) oracle.check(server);
+    for (const server of checkedServers) oracle.trees.review(server, false);
     const unfinishedHook = oracle.hooks.findUnfinished(checkedServers);
     if (unfinishedHook !== null) throw new Violation("hook_forgotten", unfinishedHook);
     let end = evaluateConvergence();
@@ -295,7 +299,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
     if (protocol.speaks && cluster.hostile.size === 0 && !isReconfigured && script.cluster.core === undefined)
       checkLevelMismatchReported(cluster, coreServers(cluster));
     if (end.exemptions.length === 0 && cluster.hostile.size === 0 && script.cluster.core === undefined)
-      cluster.whiteBox.settle(hostsOf(checkedServers.map(({ host }) => host)), "checkConverged");
+      cluster.whiteBox.settle(coreHosts(), "checkConverged");
     // Detecting damage needs no peer, so only a server's own reconfiguration exempts it.
     const unchanged = coreServers(cluster).filter(({ isChanged }) => !isReconfigured || !isChanged);
     if (protocol.speaks && end.exemptions.length === 0 && cluster.hostile.size === 0)
@@ -307,14 +311,12 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
   }
 
   /** Checks that each problem that has left the status page is logged as resolved within a grace period. */
-  function checkProblemLogs(checkedServers: readonly CheckedServer[]): void {
+  function checkProblemLogs(): void {
     const unresolved = (): readonly string[] =>
-      hostsOf(checkedServers.map(({ host }) => host)).flatMap((host) => {
-        const page = readStatusPage(host, "/status/") as {
-          readonly problems: readonly { about: string }[];
-        } | null;
-        const listed = page?.problems.map(({ about }) => about);
-        return listed === undefined ? [] : oracle.unresolvedProblems(host.name, listed);
+      coreHosts().flatMap((host) => {
+        return readStatusPage(host, "/status/") === null
+          ? []
+          : oracle.problems.unresolved(host.name, problemsAt(host));
       });
     const before = unresolved();
     if (before.length === 0) return;
@@ -330,7 +332,8 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
    */
   function runAutoClean(checkedServers: readonly CheckedServer[]): boolean {
     const cleaned = checkedServers.filter(({ clean }) => clean !== null);
-    const wait = oracle.timeUntilExpiry(cleaned);
+    const { autoClean, admission } = oracle;
+    const wait = Math.max(0, ...cleaned.map((server) => autoClean.timeUntilExpiry(server)));
     if (cleaned.length === 0) return true;
     if (wait > EXPIRY_WAIT_MAX_MICROS) return false;
     // A damaged image is downloaded again, and cannot be removed until that download completes or is aborted.
@@ -339,10 +342,34 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
     );
     // Auto-clean cannot remove an image while a download to the same path is running. If all peers have removed that
     // download's image, wait for it to be aborted.
-    if (oracle.isCleaningHeld(cleaned))
-      world.runUntil(world.timeline.now() + ABANDON_MICROS + AUTO_CLEAN_MICROS);
-    oracle.checkAutoCleanDone(cleaned);
+    const isHeld = (server: CheckedServer): boolean =>
+      admission.downloadingAt(server.host, autoClean.overdue(server, world.timeline.now()) ?? "") !== null;
+    if (cleaned.some(isHeld)) world.runUntil(world.timeline.now() + ABANDON_MICROS + AUTO_CLEAN_MICROS);
+    for (const server of cleaned) {
+      const path = autoClean.overdue(server, world.timeline.now());
+      if (path !== null && !autoClean.isSuspended(server, world.timeline.now()))
+        throw new Violation(
+          "kept_too_long",
+          `${server.host} still has ${path}, although no retention rule keeps it`,
+        );
+    }
     return true;
+  }
+
+  /**
+   * Returns true if a server is downloading a version that its check hook rejects. If all peers have rejected it, the
+   * download ends only by timeout.
+   */
+  function isFetchingRefused(): boolean {
+    const { ledger, admission } = oracle;
+    const isRefused = (server: CheckedServer, path: string): boolean => {
+      const content = ledger.contentOf(path, admission.downloadingAt(server.host, path) ?? "");
+      return content !== null && isRejectedByCheckHook(server, content);
+    };
+    const directories = coreServers(cluster).flatMap((server) => directoriesInUse(server, ledger));
+    return directories.some((server) =>
+      ledger.pathsBelow(server.key).some((path) => isRefused(server, path)),
+    );
   }
 
   function scheduleLine(line: Line): void {
@@ -383,12 +410,8 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
     return Array.from(named, (name) => world.host(name)).filter((host) => host !== undefined);
   }
 
-  function isWriting(checkedServers: readonly CheckedServer[]): boolean {
-    return hostsOf(checkedServers.map(({ host }) => host)).some((host) => host.requests().size > 0);
-  }
-
   function efficiencies(): readonly number[] {
-    const servers = hostsOf(coreServers(cluster).map(({ host }) => host));
+    const servers = coreHosts();
     return [...clients.values()].flatMap(({ id, name }) => {
       const client = world.host(name);
       const reached = client === undefined ? null : cluster.deliveries.efficiency(id, client, servers);

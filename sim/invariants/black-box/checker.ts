@@ -4,11 +4,9 @@
  * A checker implements the handlers that it needs, may throw `Violation` from any of them, and is registered once in
  * `oracle.ts`. Handlers are dispatched by name. All times are virtual microseconds.
  */
-import type { Effect } from "../../../kernel/boundary/effect.ts";
-import type { Event } from "../../../kernel/boundary/event.ts";
 import type { FsCall } from "../../../kernel/storage/io/syscall-types.ts";
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
-import type { LoggedTraceEvent } from "../dispatch.ts";
+import type { LoggedTraceEvent, DecodedStep } from "../dispatch.ts";
 import type { CheckedServer } from "./storage/published-trees.ts";
 
 export type CheckerHandlers = {
@@ -50,11 +48,9 @@ export type CheckerHandlers = {
 /** A checker that implements the named handlers. */
 export type Checker<Name extends keyof CheckerHandlers> = Pick<CheckerHandlers, Name>;
 
-export type ObservedStep = {
+export type ObservedStep = DecodedStep & {
   readonly host: string;
   readonly server: CheckedServer | undefined;
-  readonly event: Event;
-  readonly effects: readonly Effect[];
   readonly time: number;
   /** True if messages may have been corrupted, or may come from a Byzantine server. */
   readonly mayBeCorrupt: boolean;

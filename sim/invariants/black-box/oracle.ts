@@ -5,50 +5,39 @@
  * listed in `violation.ts`. To add a checker, append it to `checkers` below; `checker.ts` defines the events that it
  * can handle.
  */
-import type { Limits } from "../../../kernel/boundary/config.ts";
-import type { Effect } from "../../../kernel/boundary/effect.ts";
+import type { Limits, ServerSettings } from "../../../kernel/boundary/config.ts";
 import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
-import type { Event } from "../../../kernel/boundary/event.ts";
-import { CHECK_CHANGED, CHECK_REFUSED } from "../../../kernel/core/model/hook-report.ts";
-import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
-import type { FsCall, RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { CHECK_CHANGED } from "../../../kernel/core/model/hook-report.ts";
+import type { FsCall } from "../../../kernel/storage/io/syscall-types.ts";
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
-import type { Content } from "../../world/disk/content/generated-trees.ts";
-import { combineHandlers, parseTraceEvent } from "../dispatch.ts";
-import { createImageAgeTracker } from "./retention/image-ages.ts";
+import { combineHandlers, parseTraceEvent, type DecodedStep } from "../dispatch.ts";
 import { createLegacyPeerChecker, checkAccusation } from "./reporting/false-accusations.ts";
 import { createAnnouncementChecker } from "./network/block-announcements.ts";
-import { createCanaryOrderChecker } from "./releases/canary-order.ts";
+import { createCanaryOrderChecker, type CanaryOrderChecker } from "./releases/canary-order.ts";
 import { createFileWriteChecker } from "./storage/file-writes.ts";
-import { createFaultFreeChecker } from "./replication/fault-free-runs.ts";
-import { createUploadResultChecker } from "./clients/upload-results.ts";
+import { createFaultFreeChecker, type FaultFreeChecker } from "./replication/fault-free-runs.ts";
+import { createUploadResultChecker, type UploadResultChecker } from "./clients/upload-results.ts";
 import {
   type ConvergenceContext,
   type ConvergenceResult,
   checkConvergence,
+  FUTURE_SIGNATURE_MAX_MS,
 } from "./replication/convergence.ts";
-import { createDamageDetectionChecker } from "./storage/damage-detection.ts";
+import { createDamageDetectionChecker, type DamageDetectionChecker } from "./storage/damage-detection.ts";
 import { createDatabaseChecker } from "./storage/database-durability.ts";
 import { createRejectedVersionChecker } from "./releases/rejected-versions.ts";
 import { createVersionHistoryChecker, type VersionHistoryChecker } from "./retention/version-history.ts";
-import { createHookChecker, type HookChecker, isRejectedByCheckHook } from "./releases/hook-execution.ts";
-import type { CheckerHandlers, Checker, ObservedTraceEvent, ObservedStep } from "./checker.ts";
-import {
-  createUploadLedger,
-  pathDepthOf,
-  type UploadObservation,
-  type LedgerUpload,
-  locationKey,
-} from "./upload-ledger.ts";
+import { createHookChecker, type HookChecker } from "./releases/hook-execution.ts";
+import type { CheckerHandlers, Checker, ObservedTraceEvent } from "./checker.ts";
+import { createUploadLedger, type UploadObservation, type UploadLedger } from "./upload-ledger.ts";
 import { createNewestFirstChecker } from "./replication/newest-first.ts";
-import { type StatusPageReader, findStatusError } from "./reporting/status-accuracy.ts";
-import { createBandwidthChecker, type BandwidthLimits } from "./network/bandwidth-limits.ts";
-import { createDownloadSlotChecker, type DownloadSlotLimits } from "./replication/download-slots.ts";
-import { createProblemLogChecker } from "./reporting/problem-logging.ts";
+import { createBandwidthChecker } from "./network/bandwidth-limits.ts";
+import { createDownloadSlotChecker } from "./replication/download-slots.ts";
+import { createProblemLogChecker, type ProblemLogChecker } from "./reporting/problem-logging.ts";
 import { createListingRequestChecker } from "./network/listing-requests.ts";
 import { createReadResultChecker, type ReadResultChecker } from "./clients/read-results.ts";
-import { createQuiescenceChecker, type QuiescenceReport } from "./replication/quiescence.ts";
-import { createAutoCleanChecker } from "./retention/auto-clean.ts";
+import { createQuiescenceChecker, type QuiescenceChecker } from "./replication/quiescence.ts";
+import { createAutoCleanChecker, type AutoCleanChecker } from "./retention/auto-clean.ts";
 import { createSpareTreeChecker } from "./storage/spare-trees.ts";
 import { createFailureDetectionChecker } from "./membership/failure-detection.ts";
 import { createMessageChecker } from "./network/message-limits.ts";
@@ -57,29 +46,17 @@ import {
   directoriesInUse,
   type CheckedServer,
   serverDirectoryAt,
+  type PublishedTreeChecker,
 } from "./storage/published-trees.ts";
-import { createAdmissionChecker } from "./replication/admission.ts";
+import { createAdmissionChecker, type AdmissionChecker } from "./replication/admission.ts";
 import { createMachineIdChecker } from "./membership/peer-views.ts";
-import { Violation } from "./violation.ts";
-
-export {
-  type ConvergenceResult,
-  type ConvergenceExemption,
-  roundsToConverge,
-  transferMicros,
-} from "./replication/convergence.ts";
-export type { UploadObservation, LedgerUpload } from "./upload-ledger.ts";
-export type { CheckedServer } from "./storage/published-trees.ts";
-export { Violation, type ViolationCode } from "./violation.ts";
+import { locationKey } from "../tables.ts";
+import type { Crypto } from "../../world/determinism/cached-crypto.ts";
 
 export type OracleOptions = {
-  readonly db: RootName;
   /** True if the servers run Ciruela's kernel, so their messages, trace events and databases can be checked too. */
   readonly runsKernel: boolean;
-  /** Returns the 32-byte hash of a block, in hex. */
-  readonly digest: (bytes: Uint8Array) => string;
-  /** Interns a byte array, so that equal contents are the same object. The result must not be modified. */
-  readonly shared: (bytes: Uint8Array) => Uint8Array;
+  readonly crypto: Crypto;
   /** Returns the current time in virtual microseconds. */
   readonly time: () => number;
   /** Returns true if a server is Byzantine. The checkers ignore its reports and the data that it serves. */
@@ -90,66 +67,35 @@ export type OracleOptions = {
   readonly runsSeveralClients: (host: string) => boolean;
   /** True if the script has no server or network faults, although clients may exit early. */
   readonly isFaultFree: boolean;
-  readonly downloadSlots: DownloadSlotLimits;
-  /** Returns the bandwidth limits of a server. */
-  readonly ratesOf: (host: string) => BandwidthLimits | undefined;
+  readonly settingsOf: (host: string) => ServerSettings | undefined;
   /** The kernel limits, which are the same on all servers. */
   readonly limits: Limits;
-  /** Returns the number of replaced versions that a server retains per path. The default is none. */
-  readonly versionsOf?: (host: string) => number;
 };
 
 /**
- * The time of a trace event (virtual microseconds), and the latest signature timestamp that the server then accepts
- * (Unix milliseconds).
- */
-export type TraceEventTime = { readonly time: number; readonly latest: number };
-
-/**
- * The interface through which the runner drives the checkers. Methods throw `Violation` if an invariant is violated.
+ * The interface through which the runner reports the events of a run, and the checkers whose checks it starts itself.
+ * Methods throw `Violation` if an invariant is violated.
  */
 export type Oracle = Checker<"onStart" | "onClockStep" | "onDiskFault" | "onFsCall"> & {
-  expectUpload(upload: LedgerUpload): void;
-  /** Registers the canary plan of an upload: the servers of each step, in order. */
-  expectCanary(upload: number, steps: readonly (readonly string[])[], isFirst: boolean): void;
-  /**
-   * Returns true if some server leaves a path empty because the first version ever uploaded to it failed its canary
-   * plan.
-   */
-  hasAbandonedFirstRelease(): boolean;
+  readonly ledger: UploadLedger;
+  readonly trees: PublishedTreeChecker;
+  readonly admission: AdmissionChecker;
+  readonly autoClean: AutoCleanChecker;
+  readonly canaries: CanaryOrderChecker;
+  readonly clientReads: ReadResultChecker;
+  readonly uploadResults: UploadResultChecker;
+  readonly damage: DamageDetectionChecker;
+  readonly faultFree: FaultFreeChecker;
+  readonly histories: VersionHistoryChecker;
+  readonly hooks: HookChecker;
+  readonly problems: ProblemLogChecker;
+  readonly quiescence: QuiescenceChecker;
+  readonly shared: Crypto["shared"];
   observe(observation: UploadObservation): void;
-  /** Returns true if any server has accepted the upload. */
-  wasAccepted(upload: number): boolean;
-  /**
-   * Fails if a server accepted an upload signed later than `latest` (Unix milliseconds), the limit that its clock
-   * allows.
-   */
-  checkNotFromFuture(upload: number, host: string, latest: number): void;
   /** Relaxes the checks from now on, because messages may be corrupted or may come from a Byzantine server. */
   allowCorruptMessages(): void;
-  /** Returns the microseconds until every image on these servers is too old for auto-clean to keep it for its age. */
-  timeUntilExpiry(servers: readonly CheckedServer[]): number;
-  /** Returns true if the removal of an expired image is delayed by a download to the same path. */
-  isCleaningHeld(servers: readonly CheckedServer[]): boolean;
-  /**
-   * Returns true if a server is downloading a version that its check hook rejects. If all peers have rejected it, the
-   * download ends only by timeout.
-   */
-  isFetchingRefused(servers: readonly CheckedServer[]): boolean;
-  /** Checks that auto-clean has removed every image that no retention rule protects. */
-  checkAutoCleanDone(servers: readonly CheckedServer[]): void;
-  onStep(host: string, server: CheckedServer | undefined, event: Event, effects: readonly Effect[]): void;
-  onTraceEvent(server: CheckedServer, mark: string, fields: TraceFields, moment: TraceEventTime): void;
-  /** Checks a progress or result report that a client prints for its upload. */
-  reported(
-    upload: number,
-    report: UploaderReport,
-    serverOf: (host: string) => CheckedServer | undefined,
-    /** For the upload to succeed, at least `count` of these hosts must hold the image. */
-    wanted: { readonly hosts: readonly string[]; readonly count: number },
-  ): void;
-  /** Checks the exit status of a client. `ok` is true if the status indicates success. */
-  ended(upload: number, ok: boolean): void;
+  onStep(host: string, server: CheckedServer | undefined, step: DecodedStep): void;
+  onTraceEvent(server: CheckedServer, mark: string, fields: TraceFields): void;
   /** Records the addresses in a server's peer file. */
   onPeerListChange(host: string, addresses: readonly string[]): void;
   /**
@@ -160,65 +106,17 @@ export type Oracle = Checker<"onStart" | "onClockStep" | "onDiskFault" | "onFsCa
   indexDamaged(server: CheckedServer): void;
   /** Records that a server's disk was replaced. `from` names the server that it was cloned from, if any. */
   replaced(server: CheckedServer, from: string | null): void;
-  /** Records that another program created a directory at an image path. The server must never delete it. */
-  recordForeignDirectory(server: CheckedServer, path: string): void;
   /** Records that a fault destroyed a server's images and pending uploads, either all of them or those at `path`. */
   onDataLoss(server: CheckedServer, path?: string): void;
-  check(server: CheckedServer): void;
-  readonly uploads: ReadonlyMap<number, LedgerUpload>;
-  readonly shared: OracleOptions["shared"];
-  readonly clientReads: ReadResultChecker;
-  readonly hooks: HookChecker;
-  readonly histories: VersionHistoryChecker;
   /** Checks a server after a power cut, which may revert a path, but never to before the last confirmed version. */
   crashed(server: CheckedServer): void;
   convergence(context: ConvergenceContext): ConvergenceResult;
-  /**
-   * Describes the first damaged image that its server should have detected. `isRegular` means that scrubs run every few
-   * seconds.
-   */
-  findUndetectedDamage(servers: readonly CheckedServer[], isRegular: boolean): string | null;
-  /**
-   * Returns the number of disk requests that one scrub pass needs on the busiest server, at `blocks` blocks per
-   * request.
-   */
-  scrubRequestsOf(servers: readonly CheckedServer[], blocks: number): number;
-  /** Starts checking that the converged cluster is idle. The servers must stay idle until `endQuiescence` is called. */
-  beginQuiescence(servers: readonly CheckedServer[], time: number): void;
-  endQuiescence(end: QuiescenceReport): void;
-  /**
-   * Describes the first error on a server's status pages, or returns null if they are correct.
-   *
-   * @param keys  the keys of the server's directories
-   * @param isStable  true if no disk operation is adding, renaming or removing entries
-   */
-  findStatusPageError(
-    server: CheckedServer,
-    keys: readonly string[],
-    isStable: boolean,
-    page: StatusPageReader,
-  ): string | null;
-  /**
-   * Returns true if another server has an image in the same directory at a depth that this server's `num-levels` does
-   * not allow.
-   */
-  hasImagesOfOtherLevels(server: CheckedServer, others: readonly CheckedServer[]): boolean;
-  /** Returns the problems that a server no longer shows on its status page, but has not yet logged as resolved. */
-  unresolvedProblems(host: string, page: readonly string[]): readonly string[];
-  /**
-   * Fails if the client of a winning version is still running well after convergence. `waiting` lists the uploads of
-   * running clients.
-   */
-  checkClientsExited(waiting: readonly number[]): void;
-  /** Runs the stricter checks at the end of a fault-free run. `servers` lists every server. */
-  checkFaultFreeEnd(servers: readonly string[]): void;
 };
 
 export function createOracle(options: OracleOptions): Oracle {
-  const { db, runsKernel, digest, shared: intern, time: clock, isHostile } = options;
+  const { runsKernel, crypto, time: clock, isHostile, settingsOf, limits } = options;
   const ledger = createUploadLedger(runsKernel);
-  const ages = createImageAgeTracker(ledger);
-  const retention = createAutoCleanChecker(ledger, ages, db);
+  const retention = createAutoCleanChecker(ledger);
   const trees = createPublishedTreeChecker({
     ledger,
     isHostile,
@@ -226,56 +124,34 @@ export function createOracle(options: OracleOptions): Oracle {
     vanished(server, path, ids) {
       if (!retention.isRemoval(server, path, ids)) return false;
       releasePath(server.host, path);
-      ages.invalidate(server.host, path);
       return true;
     },
   });
   const clientReads = createReadResultChecker(ledger, trees);
   const hooks = createHookChecker(ledger, trees, (host) => hostsWithDiskFaults.has(host));
+  const isDamaged = (host: string): boolean => trees.isDamaged(host) || isHostile(host);
   const histories = createVersionHistoryChecker(
     ledger,
     trees,
-    (host) => hostsWithDiskFaults.has(host) || trees.isDamaged(host) || isHostile(host),
+    (host) => hostsWithDiskFaults.has(host) || isDamaged(host),
   );
-  const database = createDatabaseChecker(ledger, trees, db);
-  const clients = createUploadResultChecker(ledger, trees, (...args) => retention.hasRemoved(...args));
-  const isDamaged = (host: string): boolean => trees.isDamaged(host) || isHostile(host);
-  const replacedBy = (host: string, path: string): Content | null => {
-    const { ids } = trees.shownAt(host, path);
-    const present = ledger.uploadsAt(path).find(({ id }) => ids.includes(id));
-    return trees.hasLost(host, path) ? (present?.content ?? null) : null;
-  };
-  const traffic = createMessageChecker({
-    ledger,
-    digest,
-    shared: intern,
-    isDamaged,
-    replacedBy,
-    runsSeveralClients: options.runsSeveralClients,
-    retryMs: options.limits.retryMs,
-  });
+  const database = createDatabaseChecker(ledger, trees);
+  const traffic = createMessageChecker({ ...options, ledger, trees, isDamaged, retryMs: limits.retryMs });
   const admission = createAdmissionChecker(
     ledger,
     trees,
-    (path, version) => retention.wasRemoved(path, version),
-    (...args) => traffic.lastOfferedAt(...args),
-    (...args) => database.recordedAt(...args),
+    retention.wasRemoved,
+    traffic.lastOfferedAt,
+    database.recordedAt,
     (...args) => (options.isFaultFree ? traffic.lastOfferedAnywhere(...args) : null),
   );
   const listingRequests = createListingRequestChecker();
-  const spares = createSpareTreeChecker(ledger, trees, options.limits.spareEntriesMin);
-  const quiescence = createQuiescenceChecker({
-    spares,
-    ledger,
-    traffic,
-    listingRequests,
-    trees,
-    db,
-    versionsOf: options.versionsOf ?? (() => 0),
-  });
-  const damage = createDamageDetectionChecker(ledger, trees, options.limits);
+  const spares = createSpareTreeChecker(ledger, trees, limits.spareEntriesMin);
+  const versionsOf = (host: string): number => settingsOf(host)?.everywhere.keepVersions ?? 0;
+  const quiescence = createQuiescenceChecker(ledger, trees, traffic, listingRequests, spares, versionsOf);
+  const damage = createDamageDetectionChecker(ledger, trees, limits);
   const faultFree = createFaultFreeChecker(ledger, listingRequests);
-  const fileWrites = createFileWriteChecker(ledger, trees, intern);
+  const fileWrites = createFileWriteChecker(ledger, trees, crypto.shared);
   const problems = createProblemLogChecker();
   const silence = createFailureDetectionChecker();
   const canaries = createCanaryOrderChecker(ledger, trees);
@@ -298,38 +174,28 @@ export function createOracle(options: OracleOptions): Oracle {
 
   /** All checkers, in the order in which they receive events. */
   const checkers: readonly Partial<CheckerHandlers>[] = [
-    {
-      onStart,
-      onAnyTraceEvent,
-      onFsCall,
-      onDiskFault: (host) => ages.invalidate(host),
-      onDataLoss: (...args) => ages.invalidate(...args),
-    },
+    { onStart, onFsCall },
     quiescence,
     problems,
     createRejectedVersionChecker(),
     createLegacyPeerChecker(ledger, options.hasLegacyPeer),
-    createDownloadSlotChecker(options.downloadSlots),
+    createDownloadSlotChecker(limits.downloadsPerBaseMax, limits.requestMs),
     traffic,
     listingRequests,
-    createBandwidthChecker(options.ratesOf),
+    createBandwidthChecker(settingsOf),
     createAnnouncementChecker(),
     createMachineIdChecker(),
     damage,
     { ...silence, onIdleDatagram: silence.onStep },
     faultFree,
     createNewestFirstChecker(ledger, trees),
-    { onTraceEvent: beforeAdmission, onStep: configured },
+    { onTraceEvent: beforeAdmission },
     retention,
-    { onTreeChange: ({ host }, path, ids, _, time) => clientReads.shows(host, path, ids, time) },
+    clientReads,
     hooks,
     histories,
     admission,
-    {
-      onTraceEvent: afterAdmission,
-      onClockStep: (host, step) => trees.clockSet(host, step),
-      onDiskFault: (host) => void hostsWithDiskFaults.add(host),
-    },
+    { onClockStep: trees.clockSet, onDiskFault: (host) => void hostsWithDiskFaults.add(host) },
     canaries,
     spares,
     fileWrites,
@@ -347,24 +213,22 @@ export function createOracle(options: OracleOptions): Oracle {
   function onStart(host: string, _: number, server?: CheckedServer): void {
     partlyRecovered.delete(host);
     if (server?.levels === 0) partlyRecovered.add(host);
-    ages.invalidate(host);
-  }
-
-  function configured({ host, event }: ObservedStep): void {
-    if (event.kind === "config_changed") retention.configured(host, event.directories);
-  }
-
-  function onAnyTraceEvent({ host, mark }: ObservedTraceEvent): void {
-    if (mark === "recovered") retention.recovered(host);
-    if (mark === "looks_again") hooks.recordRescan(host);
-    if (mark === "directory_added") ages.invalidate(host); // the server rescans the directory, as it does at startup
   }
 
   /**
    * Handles a trace event before the admission checker does, so `admission.downloadingAt` still returns the state
    * before the event.
    */
-  function beforeAdmission({ host, server, mark, fields, path, image, time }: ObservedTraceEvent): void {
+  function beforeAdmission({
+    host,
+    server,
+    mark,
+    fields,
+    path,
+    image,
+    reason,
+    time,
+  }: ObservedTraceEvent): void {
     checkAccusation(host, mark, fields, {
       hasCorruption: mayBeCorrupt || hasCorruptedFile || traffic.hasSentReplaced(path),
       hasDiskFault: hostsWithDiskFaults.has(host) || server.isChanged || trees.hasLost(host, path),
@@ -373,7 +237,7 @@ export function createOracle(options: OracleOptions): Oracle {
     if (mark === "recovered" && !partlyRecovered.has(host))
       database.recovered(server, (at, pendingImage) => admission.downloadingAt(host, at) === pendingImage);
     if (path === "" || image === "") return;
-    if (mark === "canary_failed") histories.recordCanaryFailure(host, path, image);
+    if (reason === CHECK_CHANGED) changedVersions.add(locationKey(host, path, image));
     if (mark === "upload_accepted" || mark === "download_started") {
       if (trees.shownAt(host, path).ids.length === 0 && admission.downloadingAt(host, path) === null)
         retention.checkAccepted(server, path, image, time);
@@ -381,17 +245,6 @@ export function createOracle(options: OracleOptions): Oracle {
       retention.removed(server, path, image, time);
       releasePath(host, path);
     }
-  }
-
-  function afterAdmission({ host, server, mark, path, image, reason, time }: ObservedTraceEvent): void {
-    if (path === "" || image === "") return;
-    if (mark === "download_done") {
-      database.committed(server, path, image);
-      ages.committed(host, path, image, time);
-    }
-    if (mark === "download_aborted" && reason === CHECK_REFUSED) hooks.recordRejected(host, path, image);
-    if (reason === CHECK_CHANGED) changedVersions.add(`${locationKey(host, path)} ${image}`);
-    if (mark === "download_aborted") database.recordAborted(host, path, image);
   }
 
   function onFsCall(server: CheckedServer, call: FsCall, request: DiskRequest["kind"]): void {
@@ -422,30 +275,26 @@ export function createOracle(options: OracleOptions): Oracle {
   }
 
   return {
-    uploads: ledger.uploads,
-    shared: intern,
+    ledger,
+    trees,
+    admission,
+    autoClean: retention,
+    canaries,
     clientReads,
-    hooks,
+    uploadResults: createUploadResultChecker(ledger, trees, retention),
+    damage,
+    faultFree,
     histories,
-    expectUpload: (upload) => ledger.expect(upload),
-    expectCanary: (upload, steps, isFirst) => canaries.expect(upload, steps, isFirst),
-    hasAbandonedFirstRelease: () => canaries.hasAnyAbandoned(),
+    hooks,
+    problems,
+    quiescence,
+    shared: crypto.shared,
     observe(observation) {
       ledger.note(observation);
       if (observation.kind !== "accepted") return;
       const upload = ledger.uploads.get(observation.upload);
       if (upload !== undefined && upload.key !== "stranger")
         database.recordAccepted(observation.host, upload.path, upload.id);
-    },
-    wasAccepted: (id) => ledger.accepted.has(id),
-    checkNotFromFuture(id, host, latest) {
-      const timestamp = ledger.signed.get(id)?.timestamp ?? 0;
-      if (timestamp <= latest) return;
-      const ahead = Math.round((timestamp - latest) / 1000);
-      throw new Violation(
-        "future_taken",
-        `${host} accepted #${id}, whose timestamp is ${ahead} s beyond the limit`,
-      );
     },
     allowCorruptMessages() {
       mayBeCorrupt = true;
@@ -454,66 +303,38 @@ export function createOracle(options: OracleOptions): Oracle {
     onClockStep: all("onClockStep"),
     onDiskFault: all("onDiskFault"),
     onFsCall: all("onFsCall"),
-    timeUntilExpiry: (servers) => Math.max(0, ...servers.map((server) => retention.timeUntilExpiry(server))),
-    isCleaningHeld(servers) {
-      return servers.some((server) => {
-        const path = server.clean === null ? null : retention.overdue(server, clock());
-        return path !== null && admission.downloadingAt(server.host, path) !== null;
-      });
-    },
-    isFetchingRefused: (servers) =>
-      servers
-        .flatMap((server) => directoriesInUse(server, ledger))
-        .some((server) =>
-          ledger.pathsBelow(server.key).some((path) => {
-            const image = admission.downloadingAt(server.host, path);
-            return (
-              image !== null &&
-              ledger.uploadsOf(path, image).some(({ content }) => isRejectedByCheckHook(server, content))
-            );
-          }),
-        ),
-    checkAutoCleanDone(servers) {
-      const time = clock();
-      for (const server of servers) {
-        if (server.clean === null || retention.isSuspended(server, time)) continue;
-        const path = retention.overdue(server, time);
-        if (path !== null)
-          throw new Violation(
-            "kept_too_long",
-            `${server.host} still has ${path}, although no retention rule keeps it`,
-          );
-      }
-    },
-    onStep(host, server, event, effects) {
-      if (!runsKernel) return;
+    onStep(host, server, { event, effects, received, sent, finished }) {
       // Take a fast path for datagrams without effects, which make up most events in an idle cluster.
       const dispatch =
         event.kind === "datagram" && effects.length === 0 ? dispatchIdleDatagram : dispatchStep;
-      dispatch({ host, server, event, effects, time: clock(), mayBeCorrupt, isHostile: isHostile(host) });
-    },
-    onTraceEvent(server, mark, fields, { time, latest }) {
-      if (!runsKernel) return;
-      const { host } = server;
-      const { path, image, reason } = parseTraceEvent(mark, fields);
-      const traceEvent = {
+      dispatch({
         host,
-        server: serverDirectoryAt(server, path),
-        mark,
-        fields,
-        path,
-        image,
-        reason,
-        time,
-        latest,
+        server,
+        event,
+        effects,
+        received,
+        sent,
+        finished,
+        time: clock(),
+        mayBeCorrupt,
+        isHostile: isHostile(host),
+      });
+    },
+    onTraceEvent(own, mark, fields) {
+      if (!runsKernel) return;
+      const logged = parseTraceEvent(mark, fields);
+      const [{ host, wall }, server] = [own, serverDirectoryAt(own, logged.path)];
+      const event = {
+        ...logged,
+        host,
+        server,
+        time: clock(),
+        latest: wall() + FUTURE_SIGNATURE_MAX_MS,
         mayBeCorrupt,
       };
-      dispatchAnyTraceEvent(traceEvent);
-      if (!isHostile(host)) dispatchHonestTraceEvent(traceEvent);
+      dispatchAnyTraceEvent(event);
+      if (!isHostile(host)) dispatchHonestTraceEvent(event);
     },
-    reported: (upload, report, serverOf, wanted) =>
-      clients.reported(upload, report, (host) => (isHostile(host) ? undefined : serverOf(host)), wanted),
-    ended: (upload, ok) => clients.ended(upload, ok),
     onPeerListChange: (host, addresses) => all("onPeerListChange")(host, addresses, clock()),
     damaged(server, file, isEdit) {
       hasCorruptedFile = true;
@@ -525,7 +346,6 @@ export function createOracle(options: OracleOptions): Oracle {
       hasCorruptedFile = true;
       trees.indexDamaged(server);
     },
-    recordForeignDirectory: (server, path) => trees.recordForeignDirectory(server, path),
     onDataLoss,
     replaced(server, from) {
       damage.recordFault(server.host, clock());
@@ -534,7 +354,6 @@ export function createOracle(options: OracleOptions): Oracle {
       retention.diskReplaced(server);
       if (from !== null) all("onDiskClone")(from, server.host);
     },
-    check: (server) => trees.review(server, false),
     crashed(server) {
       afterPowerCut = true;
       trees.review(server, true);
@@ -547,70 +366,10 @@ export function createOracle(options: OracleOptions): Oracle {
       // Re-signing an image leaves the files unchanged, so it does not trigger a check of the trees. Check any server
       // with outdated results now.
       for (const server of context.servers) if (!trees.isCurrent(server.host)) trees.review(server, false);
-      return checkConvergence(ledger, trees, retention, database, {
-        ...context,
-        servers: context.servers.flatMap((server) => directoriesInUse(server, ledger)),
-        keepsOut: (host, path, image) =>
-          changedVersions.has(`${locationKey(host, path)} ${image}`) ||
-          canaries.hasAbandoned(host, path, image),
-      });
-    },
-    findUndetectedDamage(servers, isRegular) {
-      for (const server of servers) {
-        const path = damage.findUndetected(server, isRegular);
-        if (path !== null) return `${server.host} finished a scrub without detecting the damage in ${path}`;
-      }
-      return null;
-    },
-    scrubRequestsOf: (servers, blocks) =>
-      Math.max(0, ...servers.map((server) => damage.scrubRequestsOf(server, blocks))),
-    beginQuiescence: (servers, time) => quiescence.begin(servers, time),
-    endQuiescence: (end) => quiescence.end(end),
-    findStatusPageError(server, keys, isStable, page) {
-      const { host } = server;
-      const paths = directoriesInUse(server, ledger).flatMap(({ key }) => ledger.pathsBelow(key));
-      const imagesAt = (path: string): readonly string[] =>
-        trees.shownAt(host, path).ids.flatMap((id) => ledger.signed.get(id)?.image ?? []);
-      const downloading = paths.flatMap((path) => {
-        const image = admission.downloadingAt(host, path);
-        return image === null ? [] : [[path, image] as const];
-      });
-      const served = new Map(
-        paths.filter((path) => !trees.hasLost(host, path)).map((path) => [path, imagesAt(path)]),
-      );
-      return findStatusError(
-        {
-          host,
-          keys: server.isChanged ? null : keys,
-          isStable: isStable && !server.isChanged,
-          served,
-          fetched: new Map(downloading),
-        },
-        page,
-      );
-    },
-    hasImagesOfOtherLevels: (server, others) =>
-      ledger
-        .pathsBelow(server.key)
-        .filter((path) => pathDepthOf(path) !== server.levels)
-        .some((path) =>
-          others.some(
-            (each) => each.levels === pathDepthOf(path) && trees.shownAt(each.host, path).ids.length > 0,
-          ),
-        ),
-    unresolvedProblems: (host, page) => problems.unresolved(host, page),
-    checkClientsExited(waiting) {
-      const forgotten = waiting.find((id) => ledger.isWinner(id));
-      if (forgotten === undefined) return;
-      const path = ledger.uploads.get(forgotten)?.path ?? "";
-      throw new Violation(
-        "client_forgotten",
-        `every server has #${forgotten} at ${path}, but its client is still waiting`,
-      );
-    },
-    checkFaultFreeEnd(servers) {
-      faultFree.checkAtEnd(servers);
-      clients.checkFaultFreeEnd(servers);
+      const servers = context.servers.flatMap((server) => directoriesInUse(server, ledger));
+      const keepsOut = (host: string, path: string, image: string): boolean =>
+        changedVersions.has(locationKey(host, path, image)) || canaries.hasAbandoned(host, path, image);
+      return checkConvergence(ledger, trees, retention, database, keepsOut, { ...context, servers });
     },
   };
 }

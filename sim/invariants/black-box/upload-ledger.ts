@@ -7,6 +7,7 @@
  */
 import type { Content } from "../../world/disk/content/generated-trees.ts";
 import type { SigningKey } from "../../scenarios/script/operator-verbs.ts";
+import { getOrCreate, locationKey } from "../tables.ts";
 
 /** An upload in the script. `id` is its position among the script's uploads. */
 export type LedgerUpload = {
@@ -58,6 +59,7 @@ export type UploadLedger = {
    * upload.
    */
   hasReportedBefore(host: string, upload: number): boolean;
+  hasAccepted(host: string, upload: number): boolean;
   /** Discards a server's receipts for a path, because the confirmed image is gone. */
   releaseReports(host: string, path: string): void;
   /**
@@ -69,6 +71,15 @@ export type UploadLedger = {
   uploadsAt(path: string): readonly LedgerUpload[];
   /** Returns the uploads of this image to this path, regardless of their signing key. */
   uploadsOf(path: string, image: string): readonly LedgerUpload[];
+  /** Returns the uploaded content of an image, or null if no client uploaded it to this path. */
+  contentOf(path: string, image: string): Content | null;
+  /** Returns the content of the first of these uploads. */
+  firstContentOf(ids: readonly number[]): Content | null;
+  /** Returns the images of those uploads that have been signed. */
+  imagesOf(ids: readonly number[]): readonly string[];
+  /** Returns the signatures of an image at a path, or only their timestamps. */
+  signaturesOf(path: string, image: string): readonly LedgerVersion[];
+  timestampsOf(path: string, image: string): readonly number[];
   /** Returns true if the upload was accepted, and no newer version was accepted at its path. */
   isWinner(upload: number): boolean;
   /**
@@ -76,6 +87,8 @@ export type UploadLedger = {
    * count.
    */
   versionOf(ids: readonly number[]): LedgerVersion | null;
+  /** Like `versionOf`, but counts every signed upload. */
+  newestOf(ids: readonly number[]): LedgerVersion | null;
 };
 
 const NO_UPLOADS: ReadonlySet<number> = new Set();
@@ -108,7 +121,7 @@ export function createUploadLedger(reportsAcceptance = true): UploadLedger {
    */
   function isExplained({ id, path }: LedgerUpload): boolean {
     const image = signed.get(id)?.image;
-    return (byPath.get(path) ?? []).some(
+    return uploadsAt(path).some(
       (each) => each.id !== id && signed.get(each.id)?.image === image && accepted.has(each.id),
     );
   }
@@ -119,18 +132,22 @@ export function createUploadLedger(reportsAcceptance = true): UploadLedger {
    * confirmed is a different one.
    */
   function isStaleReceipt(upload: LedgerUpload, host: string): boolean {
-    if (!hasReportedBefore(upload, host)) return false;
+    if (!hasReportedBefore(host, upload.id)) return false;
     const last = [...(everReported.get(locationKey(host, upload.path)) ?? [])].at(-1) ?? upload.id;
-    return accepted.get(upload.id)?.has(host) !== true || images.get(last) !== images.get(upload.id);
+    return !hasAccepted(host, upload.id) || images.get(last) !== images.get(upload.id);
   }
 
-  /** Returns true if the server has confirmed this upload's image for another upload to the same path. */
-  function hasReportedBefore({ id, path }: LedgerUpload, host: string): boolean {
-    const image = images.get(id);
-    return [...(everReported.get(locationKey(host, path)) ?? [])].some(
-      (each) => each !== id && images.get(each) === image,
-    );
+  function hasReportedBefore(host: string, id: number): boolean {
+    const earlier = everReported.get(locationKey(host, uploads.get(id)?.path ?? "")) ?? [];
+    return [...earlier].some((each) => each !== id && images.get(each) === images.get(id));
   }
+
+  const hasAccepted = (host: string, id: number): boolean => accepted.get(id)?.has(host) === true;
+  const uploadsAt = (path: string): readonly LedgerUpload[] => byPath.get(path) ?? [];
+  const uploadsOf = (path: string, image: string): readonly LedgerUpload[] =>
+    uploadsAt(path).filter(({ id }) => images.get(id) === image);
+  const signaturesOf = (path: string, image: string): readonly LedgerVersion[] =>
+    uploadsOf(path, image).flatMap(({ id }) => signed.get(id) ?? []);
 
   function accept(id: number, host: string): void {
     accepted.set(id, (accepted.get(id) ?? new Set()).add(host));
@@ -142,14 +159,9 @@ export function createUploadLedger(reportsAcceptance = true): UploadLedger {
     accepted,
     expect(upload) {
       uploads.set(upload.id, upload);
-      const atPath = byPath.get(upload.path);
-      if (atPath !== undefined) {
-        atPath.push(upload);
-        return;
-      }
-      byPath.set(upload.path, [upload]);
-      const key = directoryKeyOf(upload.path);
-      byKey.set(key, [...(byKey.get(key) ?? []), upload.path]);
+      if (!byPath.has(upload.path))
+        getOrCreate(byKey, directoryKeyOf(upload.path), () => []).push(upload.path);
+      getOrCreate(byPath, upload.path, () => []).push(upload);
     },
     note(observation) {
       const upload = uploads.get(observation.upload);
@@ -181,10 +193,8 @@ export function createUploadLedger(reportsAcceptance = true): UploadLedger {
       }
     },
     reportedAt: (host, path) => reported.get(locationKey(host, path)) ?? NO_UPLOADS,
-    hasReportedBefore(host, id) {
-      const upload = uploads.get(id);
-      return upload !== undefined && hasReportedBefore(upload, host);
-    },
+    hasReportedBefore,
+    hasAccepted,
     releaseReports(host, path) {
       const location = locationKey(host, path);
       for (const id of reported.get(location) ?? []) released.add(`${location} ${images.get(id)}`);
@@ -194,33 +204,35 @@ export function createUploadLedger(reportsAcceptance = true): UploadLedger {
       for (const [id, hosts] of accepted) if (hosts.delete(host) && hosts.size === 0) accepted.delete(id);
     },
     pathsBelow: (key) => byKey.get(key) ?? [],
-    uploadsAt: (path) => byPath.get(path) ?? [],
-    uploadsOf: (path, image) => (byPath.get(path) ?? []).filter(({ id }) => images.get(id) === image),
+    uploadsAt,
+    uploadsOf,
+    signaturesOf,
+    timestampsOf: (path, image) => signaturesOf(path, image).map(({ timestamp }) => timestamp),
+    contentOf: (path, image) => uploadsOf(path, image)[0]?.content ?? null,
+    firstContentOf: ([id = -1]) => uploads.get(id)?.content ?? null,
+    imagesOf: (ids) => ids.flatMap((id) => signed.get(id)?.image ?? []),
     isWinner(id) {
       const path = uploads.get(id)?.path ?? "";
-      const ids = (byPath.get(path) ?? []).map((upload) => upload.id).filter((each) => accepted.has(each));
+      const ids = uploadsAt(path)
+        .map((upload) => upload.id)
+        .filter((each) => accepted.has(each));
       return ids.includes(id) && isSameLedgerVersion(signed.get(id) ?? null, versionOf(ids));
     },
     versionOf,
+    newestOf,
   };
 
   function versionOf(ids: readonly number[]): LedgerVersion | null {
-    let newest: LedgerVersion | null = null;
     // Another upload may have the same content, so do not attribute a server's tree to an upload that no server has
     // accepted.
-    const anyAccepted = reportsAcceptance && ids.some((id) => accepted.has(id));
-    for (const id of ids) {
-      if (anyAccepted && !accepted.has(id)) continue;
-      const each = signed.get(id);
-      if (each !== undefined && (newest === null || isOlderVersion(newest, each))) newest = each;
-    }
-    return newest;
+    const known = reportsAcceptance ? ids.filter((id) => accepted.has(id)) : [];
+    return newestOf(known.length > 0 ? known : ids);
   }
-}
 
-/** Returns the map key for a path on a server. */
-export function locationKey(host: string, path: string): string {
-  return `${host} ${path}`;
+  function newestOf(ids: readonly number[]): LedgerVersion | null {
+    const versions = ids.flatMap((id) => signed.get(id) ?? []);
+    return versions.length === 0 ? null : versions.reduce((a, b) => (isOlderVersion(a, b) ? b : a));
+  }
 }
 
 /** Returns the number of components in a virtual path, not counting the first (the directory key). */
@@ -231,6 +243,11 @@ export function pathDepthOf(path: string): number {
 /** Returns the directory key, which is the first component of a virtual path. */
 export function directoryKeyOf(path: string): string {
   return path.split("/")[1] ?? "";
+}
+
+/** Returns the virtual path of the base directory that contains an image. */
+export function baseOf(path: string): string {
+  return path.slice(0, path.lastIndexOf("/"));
 }
 
 /** Orders versions by timestamp, then by image ID. Hex strings sort in the same order as their bytes. */

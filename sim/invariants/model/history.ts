@@ -11,7 +11,7 @@ import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { HistoryPage } from "../../../kernel/server/monitoring/status/status.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
-import { directoryKeyOf, locationKey } from "../black-box/upload-ledger.ts";
+import { directoryKeyOf, baseOf } from "../black-box/upload-ledger.ts";
 import { Violation } from "../black-box/violation.ts";
 import {
   afterHookFails,
@@ -21,6 +21,7 @@ import {
   readStatusPage,
   type WhiteBoxChecker,
 } from "../white-box/checker.ts";
+import { locationKey, deleteHost } from "../tables.ts";
 
 type Histories = ReadonlyMap<string, HistoryPage["versions"]>;
 
@@ -38,7 +39,7 @@ export function overfullBasesOf(cluster: InspectedCluster, host: Host): readonly
   if (clean === null || cluster.clients.size <= clean.max) return [];
   const bases = new Map<string, HistoryPage["versions"]>();
   for (const [path, rows] of historiesOf(cluster, host)) {
-    const base = path.slice(0, path.lastIndexOf("/"));
+    const base = baseOf(path);
     if (directoryKeyOf(path) === key) bases.set(base, [...(bases.get(base) ?? []), ...rows]);
   }
   return [...bases].flatMap(([base, rows]) =>
@@ -88,10 +89,7 @@ export function createHistoryChecker(cluster: InspectedCluster, has: HasFault): 
   }
 
   return {
-    onStart({ name }) {
-      for (const table of [runningHooks, failedImages])
-        for (const key of table.keys()) if (key.startsWith(`${name} `)) table.delete(key);
-    },
+    onStart: ({ name }) => deleteHost(name, runningHooks, failedImages),
     onExit(host) {
       if (host.station.state === "closed") return; // recovery has not finished
       historiesAtExit.delete(host.name);
@@ -106,7 +104,7 @@ export function createHistoryChecker(cluster: InspectedCluster, has: HasFault): 
       if (mark === "recovered") checkRestart(host);
       if (mark === "download_done") checkReplacedVersion(host, path);
     },
-    onStep({ name }, event, effects) {
+    onStep({ name }, { event, effects }) {
       const ended = event.kind === "hook_done" ? runningHooks.get(`${name} ${event.op}`) : undefined;
       if (event.kind === "hook_done" && ended !== undefined && event.end.kind !== "ok")
         failedImages.set(ended.location, ended.image);

@@ -119,7 +119,7 @@ export function createObligationChecker(cluster: InspectedCluster, has: HasFault
       const last = downloads?.get(path);
       if (mark === "download_aborted" && last?.image === image) last.isAborted = true;
     },
-    onStep({ name }, event, effects) {
+    onStep({ name }, { event, effects }) {
       const observed = processes.get(name);
       if (observed === undefined) return;
       if (event.kind === "disk_done" || event.kind === "disk_moves") observed.diskProgress += 1;

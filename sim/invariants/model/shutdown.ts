@@ -27,7 +27,7 @@ export function createShutdownChecker(_: unknown, has: HasFault): WhiteBoxChecke
         wasPreviousClean,
       });
     },
-    onStep({ name }, event, effects) {
+    onStep({ name }, { event, effects }) {
       const own = processes.get(name);
       if (own === undefined) return;
       if (event.kind === "disk_done") {

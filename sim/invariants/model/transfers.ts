@@ -42,7 +42,7 @@ export function createTransferChecker(cluster: InspectedCluster, has: HasFault):
   /** By host: the bytes of files that it has hashed. */
   const hashed = new Map<string, number>();
 
-  const contentOf = (upload: number): Content => oracle.uploads.get(upload)?.content ?? new Map();
+  const contentOf = (upload: number): Content => oracle.ledger.uploads.get(upload)?.content ?? new Map();
   const isLarge = (content: Content): boolean =>
     contentBytes(content) + PAGE_BYTES * content.size >= limits.verifiedCacheBytesMin;
   const isInRange = between(EDITED_CONTENTS.from, EDITED_CONTENTS.from + EDITED_CONTENTS.count - 1);

@@ -7,7 +7,7 @@ import { UPLOADER_DEFAULTS } from "../../../kernel/client/upload/uploader.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 import { type Content, contentBytes, hasOnlyUtf8Names } from "../../world/disk/content/generated-trees.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
-import { cborFieldOf, readFrame } from "../black-box/network/frame-decoder.ts";
+import { cborFieldOf } from "../black-box/network/frame-decoder.ts";
 import {
   contentAt,
   FALSE_MESSAGE_CAUSES,
@@ -119,7 +119,7 @@ export function createUploadReportChecker(cluster: InspectedCluster, has: HasFau
         (Math.min(countOf("waiting"), 30) * countOf("waiting")) / 2 <=
         (world.timeline.now() - record.startedAt) / 900_000;
     if (report.type !== "scanned" || client.known !== null) return undefined;
-    const content = oracle.uploads.get(client.id)?.content ?? new Map<string, never>();
+    const content = oracle.ledger.uploads.get(client.id)?.content ?? new Map<string, never>();
     const count = (kind: string): number =>
       [...content.values()].filter((entry) => entry.kind === kind).length;
     const counts = { files: count("file"), links: count("link"), directories: count("directory") + 1 };
@@ -131,13 +131,12 @@ export function createUploadReportChecker(cluster: InspectedCluster, has: HasFau
   return {
     onStart: ({ name }) =>
       void records.set(name, { startedAt: world.timeline.now(), reports: [], blockBytes: 0, sentBytes: 0 }),
-    onClientStep({ name }, _, effects) {
+    onClientStep({ name }, { sent }) {
       const record = records.get(name);
       if (record === undefined || world.timeline.now() >= calmUntil) return;
-      for (const effect of effects) {
-        const frame = effect.kind === "send_frame" ? readFrame(effect.bytes) : null;
-        const data = cborFieldOf(frame?.body ?? null, "data");
-        if (frame === null || frame.type === "GetSums" || !(data instanceof Uint8Array)) continue;
+      for (const frame of sent) {
+        const data = cborFieldOf(frame.body, "data");
+        if (frame.type === "GetSums" || !(data instanceof Uint8Array)) continue;
         record.sentBytes += data.length;
         if (/^Get(Blocks?|Anchors|PieceSums|Pieces)$/.test(frame.type))
           record.blockBytes += Number(cborFieldOf(frame.body, "length") ?? data.length);

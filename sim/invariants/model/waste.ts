@@ -2,14 +2,12 @@
  * The reference model of wasted work. The kernel recovers from most errors by retrying or by taking a slower path, so
  * a bug often costs only time. Before the first fault nothing may fail or be repeated, and a process never leaks a file.
  */
-import type { Effect } from "../../../kernel/boundary/effect.ts";
-import type { Event } from "../../../kernel/boundary/event.ts";
 import { byteString } from "../../../kernel/core/base/text.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
-import { readFrame } from "../black-box/network/frame-decoder.ts";
 import { Violation } from "../black-box/violation.ts";
 import type { InspectedCluster, WhiteBoxChecker } from "../white-box/checker.ts";
 import { firstFaultAt } from "./expectations.ts";
+import type { DecodedStep } from "../dispatch.ts";
 
 /** The disk errors and error responses that need no fault: a cache miss, a future signature, load, or a replaced version. */
 const EXPECTED_ERRORS =
@@ -39,7 +37,7 @@ export function createWasteChecker({ script, world, nodes }: InspectedCluster): 
     lastSentAt.set(id, now);
   }
 
-  function onStep(host: Host, event: Event, effects: readonly Effect[]): void {
+  function onStep(host: Host, { event, effects, sent }: DecodedStep): void {
     // A server keeps its database lock open.
     if (
       event.kind === "disk_done" &&
@@ -66,13 +64,14 @@ export function createWasteChecker({ script, world, nodes }: InspectedCluster): 
         /^(prepare|ready|commit)/.test(effect.request.kind)
       )
         checkOnce(host, effect.request.kind, effect.request.stage);
-      if (effect.kind !== "send_frame" || effect.bytes.length > SHORT_FRAME_BYTES) continue;
-      const frame = readFrame(effect.bytes);
-      const error = frame?.type === "Error" && typeof frame.body === "string" ? frame.body : null;
+    }
+    for (const { kind, type, conn, body, size } of sent) {
+      if (size > SHORT_FRAME_BYTES) continue;
+      const error = type === "Error" && typeof body === "string" ? body : null;
       mayRetry ||= error !== null;
       if (error !== null && !EXPECTED_ERRORS.test(error)) symptoms.push(`the error "${error}"`);
-      if (frame !== null && frame.kind !== "response" && !(readsRandomly && !nodes.has(host.name)))
-        checkOnce(host, frame.type, [effect.conn, frame.body]);
+      if (kind !== "response" && !(readsRandomly && !nodes.has(host.name)))
+        checkOnce(host, type, [conn, body]);
     }
     if (symptoms.length > 0)
       throw new Violation("falsely_blamed", `${host.name} encounters ${symptoms[0]} without any fault`);

@@ -7,8 +7,8 @@
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { bytesOfIndex } from "../../../kernel/core/index/cache.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
-import { Violation } from "../black-box/oracle.ts";
 import type { WhiteBoxChecker } from "./checker.ts";
+import { Violation } from "../black-box/violation.ts";
 
 type ValueOf<Table> = Table extends ReadonlyMap<unknown, infer Value> ? Value : never;
 type PendingOperation = ValueOf<NodeState["runtime"]["operations"]["waiting"]>;

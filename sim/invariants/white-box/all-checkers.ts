@@ -1,10 +1,8 @@
 /** Creates the white-box checkers of a run and dispatches events to them. To add a checker, append it to `CHECKER_FACTORIES`. */
-import type { Effect } from "../../../kernel/boundary/effect.ts";
-import type { Event } from "../../../kernel/boundary/event.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
-import { combineHandlers, parseTraceEvent } from "../dispatch.ts";
+import { combineHandlers, parseTraceEvent, type DecodedStep } from "../dispatch.ts";
 import { createConfirmationChecker } from "./confirmations.ts";
 import { createAccountingChecker } from "./accounting.ts";
 import { createProblemCauseChecker } from "./problem-causes.ts";
@@ -92,12 +90,13 @@ export function createWhiteBoxCheckers(cluster: InspectedCluster, runsKernel: bo
   const dispatchPoll = combineHandlers(checkers, "onPoll");
   const dispatchExit = combineHandlers(checkers, "onExit");
 
-  function onStep(host: Host, event: Event, effects: readonly Effect[]): void {
-    if (!nodes.has(host.name)) return dispatchClientStep(host, event, effects);
+  function onStep(host: Host, step: DecodedStep): void {
+    const { event, effects } = step;
+    if (!nodes.has(host.name)) return dispatchClientStep(host, step);
     if (!isChecked(host) || (event.kind === "datagram" && effects.length === 0)) return;
     for (const effect of effects)
       if (effect.kind === "trace") dispatchTraceEvent(host, parseTraceEvent(effect.mark, effect.fields));
-    dispatchStep(host, event, effects);
+    dispatchStep(host, step);
     const now = world.timeline.now();
     if (event.kind !== "wake" || now - (polledAt.get(host.name) ?? 0) < 0.9 * SECOND) return;
     polledAt.set(host.name, now);
@@ -122,11 +121,7 @@ export function createWhiteBoxCheckers(cluster: InspectedCluster, runsKernel: bo
     },
     settle(hosts, check) {
       const until = world.timeline.now() + SETTLE_LIMIT_MICROS;
-      for (
-        let violation = findViolation(hosts, check);
-        violation !== undefined;
-        violation = findViolation(hosts, check)
-      ) {
+      for (let violation; (violation = findViolation(hosts, check)) !== undefined; ) {
         if (world.timeline.now() >= until) throw violation;
         world.runUntil(world.timeline.now() + SETTLE_STEP_MICROS);
       }

@@ -7,7 +7,6 @@ import { committedImageAt } from "../../runner/checks/collect-version-history.ts
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
-import { Violation } from "../black-box/oracle.ts";
 import type { LedgerVersion } from "../black-box/upload-ledger.ts";
 import {
   DISK_FAULT_CAUSES,
@@ -19,6 +18,7 @@ import {
   versionsAt,
   type WhiteBoxChecker,
 } from "./checker.ts";
+import { Violation } from "../black-box/violation.ts";
 
 /** After a minute, a server that has data may stop waiting for peers that it cannot reach. */
 const TIMEOUT_MICROS = 59 * SECOND;

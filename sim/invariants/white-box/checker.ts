@@ -6,21 +6,22 @@
  * happen, and that each reported failure has a cause.
  */
 import type { VPath } from "../../../kernel/core/model/ids.ts";
-import type { Effect } from "../../../kernel/boundary/effect.ts";
-import type { Event } from "../../../kernel/boundary/event.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import type { FsCall } from "../../../kernel/storage/io/syscall-types.ts";
 import { utf8Decode } from "../../../kernel/core/base/text.ts";
 import type { Content } from "../../world/disk/content/generated-trees.ts";
-import type { LoggedTraceEvent } from "../dispatch.ts";
+import type { LoggedTraceEvent, DecodedStep } from "../dispatch.ts";
 import type { LedgerVersion } from "../black-box/upload-ledger.ts";
-import type { Oracle, CheckedServer, Violation } from "../black-box/oracle.ts";
+import type { Oracle } from "../black-box/oracle.ts";
 import type { ClientSpec, NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import { actionOfVerb, type Script, type Verb } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { World } from "../../world/hosts/world.ts";
+import type { CheckedServer } from "../black-box/storage/published-trees.ts";
+import { Violation } from "../black-box/violation.ts";
+import { contentNumberOf } from "../black-box/releases/hook-execution.ts";
 
 /**
  * A white-box checker implements the handlers that it needs, and throws `Violation` from them. Byzantine servers are
@@ -32,9 +33,9 @@ export type WhiteBoxChecker = Partial<{
   /** Called just before a server process exits. */
   onExit(host: Host): void;
   /** Called after a server has handled an event and returned its effects. */
-  onStep(host: Host, event: Event, effects: readonly Effect[]): void;
+  onStep(host: Host, step: DecodedStep): void;
   /** Like `onStep`, for a client of any kind. */
-  onClientStep(host: Host, event: Event, effects: readonly Effect[]): void;
+  onClientStep(host: Host, step: DecodedStep): void;
   /** Called after each file-system call of a server or client. */
   onFsCall(host: Host, call: FsCall, request: DiskRequest["kind"]): void;
   /** Called for each trace event that a server logs, before `onStep` is called for the same step. */
@@ -138,7 +139,7 @@ export function versionsAt(host: Host | undefined, path: string): ReturnType<typ
 }
 
 /** Returns the subjects of the problems on a server's status page. */
-export function problemsAt(host: Host): readonly string[] {
+export function problemsAt(host: Host | undefined): readonly string[] {
   const page = readStatusPage(host, "/status/") as {
     readonly problems?: readonly { about: string }[];
   } | null;
@@ -157,18 +158,17 @@ export function signersOf(
 }
 
 export function contentAt({ oracle }: InspectedCluster, path: string, image: string | null): Content {
-  return (image === null ? null : oracle.clientReads.contentOf(path, image)) ?? new Map();
+  return (image === null ? null : oracle.ledger.contentOf(path, image)) ?? new Map();
 }
 
 /** Returns true if the script makes the `after` hook always fail for this image. */
 export function afterHookFails(cluster: InspectedCluster, path: string, image: string | null): boolean {
-  const entry = contentAt(cluster, path, image).get("number");
-  const number = entry?.kind === "file" ? Number(utf8Decode(entry.bytes)) : NaN;
+  const number = contentNumberOf(contentAt(cluster, path, image));
   return cluster.script.cluster.hooks?.after?.includes(number) === true;
 }
 
 /** Reads and parses a server's status endpoint. Returns null if the server does not serve it. */
-export function readStatusPage(host: Host, path: string): unknown {
-  const body = host.station.handler.page(path);
+export function readStatusPage(host: Host | undefined, path: string): unknown {
+  const body = host?.station.handler.page(path) ?? null;
   return body === null ? null : JSON.parse(utf8Decode(body) ?? "null");
 }

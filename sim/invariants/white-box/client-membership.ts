@@ -5,7 +5,6 @@
 import { keyOf, type VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
-import { Violation } from "../black-box/oracle.ts";
 import type { ClientSpec, NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import {
@@ -15,6 +14,8 @@ import {
   type InspectedCluster,
   type WhiteBoxChecker,
 } from "./checker.ts";
+import { Violation } from "../black-box/violation.ts";
+import { getOrCreate } from "../tables.ts";
 
 /**
  * Time allowed to notice a departure: two surveys of a small cluster, with their timeouts and the pause between them.
@@ -111,14 +112,14 @@ export function createMembershipChecker(cluster: InspectedCluster, has: HasFault
       const directory = `/${keyOf(path as VPath)}` as VPath;
       const configured = [...gossip.view.peers.values()].filter(({ configs }) => configs.has(directory));
       const peers = new Set<string>(configured.map(({ address }) => address));
-      const byClient = named.get(host.name) ?? new Map<string, Set<string>>();
+      const byClient = getOrCreate(named, host.name, () => new Map());
       const client = fields["client"].replace(/:\d+$/, "");
       // Keep only the peers named in every acceptance, because the server may have sent several and the client received
       // only one.
       const earlier = byClient.get(client) ?? peers;
-      named.set(host.name, byClient.set(client, new Set([...peers].filter((each) => earlier.has(each)))));
+      byClient.set(client, new Set([...peers].filter((each) => earlier.has(each))));
     },
-    onStep(host, event) {
+    onStep(host, { event }) {
       if (event.kind !== "peers_resolved") return;
       for (const peers of named.get(host.name)?.values() ?? [])
         for (const address of peers)

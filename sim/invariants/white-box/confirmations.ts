@@ -4,10 +4,9 @@
  */
 import { parseJsonPage, stringFieldOf } from "../../../kernel/boundary/status/status-page-parser.ts";
 import { CONFIRMATION_ROUTE } from "../../../kernel/boundary/status/relay.ts";
-import { byteString, toHex } from "../../../kernel/core/base/text.ts";
-import { type DecodedFrame, cborFieldOf, readFrame } from "../black-box/network/frame-decoder.ts";
+import { byteString } from "../../../kernel/core/base/text.ts";
+import { cborFieldOf, ownReceiptIn } from "../black-box/network/frame-decoder.ts";
 import { decompressedBodyOf } from "../black-box/network/message-limits.ts";
-import { Violation } from "../black-box/oracle.ts";
 import { treeAt } from "../black-box/storage/published-trees.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import {
@@ -17,6 +16,9 @@ import {
   type InspectedCluster,
   type WhiteBoxChecker,
 } from "./checker.ts";
+import { Violation } from "../black-box/violation.ts";
+import type { ConnectionFrame } from "../dispatch.ts";
+import { locationKey } from "../tables.ts";
 
 /** State tracked for one server process. */
 type ProcessState = {
@@ -29,11 +31,6 @@ type ProcessState = {
   readonly indexRequests: Map<string, string>;
 };
 
-/**
- * Size limit for the frames worth decoding. Receipts and requests without checksums are smaller, and block responses
- * are larger.
- */
-const FRAME_BYTES_MAX = 4_096;
 /** Offset of the image ID from the end of an index, which ends with the ID and a newline. */
 const IMAGE_ID_OFFSET = -65;
 
@@ -68,23 +65,17 @@ export function createConfirmationChecker(
       throw new Violation("received_early", `${name} ${verb} ${path} before its after hook finished`);
   }
 
-  function checkSentFrame(
-    host: Host,
-    { indexRequests }: ProcessState,
-    conn: number,
-    { kind, type, id, body }: DecodedFrame,
-  ): void {
-    if (type === "ReceivedImage" && cborFieldOf(body, "forwarded") !== true) {
-      const [path, image] = [cborFieldOf(body, "path"), cborFieldOf(body, "id")];
-      if (typeof path === "string" && image instanceof Uint8Array) {
-        checkConfirmation(host, "reports", path, toHex(image));
-        receipts.add(`${host.name} ${path} ${toHex(image)}`);
-      }
+  function checkSentFrame(host: Host, { indexRequests }: ProcessState, frame: ConnectionFrame): void {
+    const { conn, kind, id, body } = frame;
+    const receipt = ownReceiptIn(frame);
+    if (receipt !== null) {
+      checkConfirmation(host, "reports", ...receipt);
+      receipts.add(locationKey(host.name, ...receipt));
     }
     const path = kind === "response" ? indexRequests.get(`${conn} ${id}`) : undefined;
     if (path === undefined) return;
     indexRequests.delete(`${conn} ${id}`);
-    const data = cborFieldOf(decompressedBodyOf(host.name, { kind, type, id, body }), "data");
+    const data = cborFieldOf(decompressedBodyOf(host.name, frame), "data");
     if (!(data instanceof Uint8Array) || cborFieldOf(body, "owing") === true) return;
     const image = byteString(data.subarray(IMAGE_ID_OFFSET, -1));
     checkConfirmation(host, "confirms", path, image);
@@ -114,19 +105,13 @@ export function createConfirmationChecker(
     onTraceEvent({ name }, { mark, path }) {
       if (mark === "download_done") states.get(name)?.emptyPaths.delete(path);
     },
-    onStep(host, event, effects) {
+    onStep(host, { received, sent }) {
       const state = states.get(host.name);
       if (state === undefined) return;
-      const request = event.kind === "frame" && isShort(event.bytes) ? readFrame(event.bytes) : null;
-      const path = request?.type === "GetIndexAt" ? cborFieldOf(request.body, "path") : null;
-      if (event.kind === "frame" && request?.kind === "request" && typeof path === "string")
-        state.indexRequests.set(`${event.conn} ${request.id}`, path);
-      for (const effect of effects) {
-        if (effect.kind !== "send_frame" || (state.indexRequests.size === 0 && !isShort(effect.bytes)))
-          continue;
-        const frame = readFrame(effect.bytes);
-        if (frame !== null) checkSentFrame(host, state, effect.conn, frame);
-      }
+      const path = received?.type === "GetIndexAt" ? cborFieldOf(received.body, "path") : null;
+      if (received?.kind === "request" && typeof path === "string")
+        state.indexRequests.set(`${received.conn} ${received.id}`, path);
+      for (const frame of sent) checkSentFrame(host, state, frame);
     },
     onPoll({ name }, state) {
       for (const path of states.get(name)?.emptyPaths ?? []) {
@@ -150,8 +135,4 @@ export function createConfirmationChecker(
         throw new Violation("false_success", `${name} reports a confirmation that ${server} never sent`);
     },
   };
-}
-
-function isShort(frame: Uint8Array): boolean {
-  return frame.length <= FRAME_BYTES_MAX;
 }

@@ -7,7 +7,6 @@
  */
 import { type Content, contentBytes } from "../../world/disk/content/generated-trees.ts";
 import { IMAGES_ROOT } from "../../world/network/addresses.ts";
-import { Violation } from "../black-box/oracle.ts";
 import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import {
@@ -17,8 +16,10 @@ import {
   type InspectedCluster,
   type WhiteBoxChecker,
 } from "./checker.ts";
+import { Violation } from "../black-box/violation.ts";
+import { DOWNLOAD_END_EVENTS } from "../dispatch.ts";
 
-const RESERVE_BYTES = 256 * 2 ** 20;
+export const RESERVE_BYTES = 256 * 2 ** 20;
 const PAGE_BYTES = 4_096;
 
 type TrackedDownload = {
@@ -118,7 +119,7 @@ export function createDiskReserveChecker(cluster: InspectedCluster, has: HasFaul
         downloads: new Map(),
       });
     },
-    onStep({ name }, event) {
+    onStep({ name }, { event }) {
       const disk = disks.get(name);
       if (event.kind !== "space" || disk === undefined) return;
       const freeByVolume = event.places.map(({ root, freeBytes }) =>
@@ -160,7 +161,7 @@ export function createDiskReserveChecker(cluster: InspectedCluster, has: HasFaul
       }
       if (reason === "no_space") checkNoSpaceReport(name, disk, path, image);
       const download = disk.downloads.get(path);
-      if (download === undefined || !/^download_(done|aborted|superseded)$/.test(mark)) return;
+      if (download === undefined || !DOWNLOAD_END_EVENTS.includes(mark)) return;
       disk.downloads.delete(path);
       if (mark !== "download_done") return;
       const files = filesOf(host, `${path.split("/").slice(2).join("/")}/`);

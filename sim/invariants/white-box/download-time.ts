@@ -5,11 +5,11 @@
  * which is loose enough to hide minutes of delay.
  */
 import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
-import { Violation } from "../black-box/oracle.ts";
 import { contentBytes } from "../../world/disk/content/generated-trees.ts";
 import { actionOfVerb, type Verb } from "../../scenarios/script/script.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import { contentAt, usesOnlyVerbs, type InspectedCluster, type WhiteBoxChecker } from "./checker.ts";
+import { Violation } from "../black-box/violation.ts";
 
 /**
  * Time allowed per fault: the reconnect delay for `reset`, a request timeout as well for `halve`, and the supervisor

@@ -2,12 +2,10 @@
  * Checks that a voter keeps its word: a grant is on disk before it is sent, it survives a power cut, and each grant of a
  * path has a later timestamp than those before it.
  */
-import type { Effect } from "../../../kernel/boundary/effect.ts";
-import type { Event } from "../../../kernel/boundary/event.ts";
-import { toHex } from "../../../kernel/core/base/text.ts";
+import type { DiskRequest, DiskResult } from "../../../kernel/storage/disk-requests.ts";
 import type { VoteRecord } from "../../../kernel/core/model/votes.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
-import { cborFieldOf, type DecodedCbor, readFrame } from "../black-box/network/frame-decoder.ts";
+import { cborFieldOf, type DecodedCbor, hexFieldOf } from "../black-box/network/frame-decoder.ts";
 import { Violation } from "../black-box/violation.ts";
 import {
   DISK_DAMAGE_CAUSES,
@@ -16,6 +14,7 @@ import {
   type InspectedCluster,
   type WhiteBoxChecker,
 } from "./checker.ts";
+import type { ConnectionFrame } from "../dispatch.ts";
 
 type Reservation = { readonly path: string; readonly timestamp: number; readonly image: string };
 
@@ -29,30 +28,27 @@ type VoterHistory = {
   readonly known: Set<string>;
   /** The grants on its disk. They include those of its own rounds, which send no frame. */
   readonly saved: Set<string>;
-  /** Unanswered reservation requests by connection and request ID, and unfinished disk requests by operation. */
+  /** Unanswered reservation requests, by connection and request ID. */
   readonly requests: Map<string, Reservation>;
-  readonly saves: Map<number, readonly VoteRecord[]>;
-  readonly loads: Map<number, string>;
 };
 
 export function createDurableVoteChecker(_: InspectedCluster, has: HasFault): WhiteBoxChecker {
   if (has("*", ...FALSE_MESSAGE_CAUSES)) return {};
   const voters = new Map<string, VoterHistory>();
 
-  function onEvent(host: string, voter: VoterHistory, event: Event): void {
-    if (event.kind === "frame") {
-      const frame = readFrame(event.bytes);
-      const reservation =
-        frame?.kind === "request" && frame.type === "Vote" ? reservationIn(frame.body) : null;
-      if (frame?.kind !== "request" || reservation === null) return;
-      voter.requests.set(`${event.conn} ${frame.id}`, reservation);
-      if (voter.saved.has(keyOf(reservation))) voter.known.add(keyOf(reservation));
-    }
-    if (event.kind !== "disk_done" || !event.result.ok) return;
-    for (const record of voter.saves.get(event.op) ?? []) noteStored(voter, record);
-    voter.saves.delete(event.op);
-    const [key, { value }] = [voter.loads.get(event.op), event.result];
-    if (key === undefined || value.kind !== "votes") return;
+  function onRequest(voter: VoterHistory, { conn, id, body }: ConnectionFrame): void {
+    const reservation = reservationIn(body);
+    if (reservation === null) return;
+    voter.requests.set(`${conn} ${id}`, reservation);
+    if (voter.saved.has(keyOf(reservation))) voter.known.add(keyOf(reservation));
+  }
+
+  function onDiskDone(host: string, voter: VoterHistory, request: DiskRequest, result: DiskResult): void {
+    if (!result.ok) return;
+    if (request.kind === "save_votes") for (const record of request.records) noteStored(voter, record);
+    const { value } = result;
+    if (request.kind !== "load_votes" || value.kind !== "votes") return;
+    const { key } = request;
     const isSameDatabase = (voter.tokens.get(key) ?? value.state.token) === value.state.token;
     if (!isSameDatabase && !has(host, ...DISK_DAMAGE_CAUSES) && voter.granted.size > 0)
       throw new Violation("vote_forgotten", `${host} lost its seat, although its database is intact`);
@@ -70,16 +66,9 @@ export function createDurableVoteChecker(_: InspectedCluster, has: HasFault): Wh
         );
   }
 
-  function onEffect(host: string, voter: VoterHistory, effect: Effect): void {
-    if (effect.kind === "disk" && effect.request.kind === "save_votes")
-      voter.saves.set(effect.op, effect.request.records);
-    if (effect.kind === "disk" && effect.request.kind === "load_votes")
-      voter.loads.set(effect.op, effect.request.key);
-    if (effect.kind !== "send_frame" || voter.requests.size === 0) return;
-    const frame = readFrame(effect.bytes);
-    if (frame?.kind !== "response") return;
-    const reservation = voter.requests.get(`${effect.conn} ${frame.id}`);
-    voter.requests.delete(`${effect.conn} ${frame.id}`);
+  function onResponse(host: string, voter: VoterHistory, frame: ConnectionFrame): void {
+    const reservation = voter.requests.get(`${frame.conn} ${frame.id}`);
+    voter.requests.delete(`${frame.conn} ${frame.id}`);
     if (reservation === undefined || cborFieldOf(cborFieldOf(frame.body, "result"), "verdict") !== "granted")
       return;
     const { path, timestamp } = reservation;
@@ -98,16 +87,7 @@ export function createDurableVoteChecker(_: InspectedCluster, has: HasFault): Wh
   return {
     onStart({ name }) {
       const { tokens = new Map(), granted = new Map(), known = new Set<string>() } = voters.get(name) ?? {};
-      voters.set(name, {
-        tokens,
-        granted,
-        known,
-        stored: new Map(),
-        saved: new Set(),
-        requests: new Map(),
-        saves: new Map(),
-        loads: new Map(),
-      });
+      voters.set(name, { tokens, granted, known, stored: new Map(), saved: new Set(), requests: new Map() });
     },
     onTraceEvent(host, { mark }) {
       const state: Partial<NodeState> | null = mark === "voter_active" ? host.inspect() : null;
@@ -115,11 +95,12 @@ export function createDurableVoteChecker(_: InspectedCluster, has: HasFault): Wh
         for (const { path, grants } of records.values())
           for (const { version } of grants) voters.get(host.name)?.known.add(keyOf({ path, ...version }));
     },
-    onStep({ name }, event, effects) {
+    onStep({ name }, { received, finished, sent }) {
       const voter = voters.get(name);
       if (voter === undefined) return;
-      onEvent(name, voter, event);
-      for (const effect of effects) onEffect(name, voter, effect);
+      if (received?.kind === "request" && received.type === "Vote") onRequest(voter, received);
+      if (finished !== null) onDiskDone(name, voter, finished.request, finished.result);
+      for (const frame of sent) if (frame.kind === "response") onResponse(name, voter, frame);
     },
   };
 }
@@ -135,12 +116,9 @@ function keyOf({ path, timestamp, image }: Reservation): string {
 
 function reservationIn(request: DecodedCbor): Reservation | null {
   const version = cborFieldOf(cborFieldOf(cborFieldOf(request, "operation"), "grant"), "version");
-  const [path, timestamp, image] = [
-    cborFieldOf(request, "path"),
-    cborFieldOf(version, "timestamp"),
-    cborFieldOf(version, "image"),
-  ];
-  if (typeof path !== "string" || typeof timestamp !== "number" || !(image instanceof Uint8Array))
-    return null;
-  return { path, timestamp, image: toHex(image) };
+  const [path, timestamp] = [cborFieldOf(request, "path"), cborFieldOf(version, "timestamp")];
+  const image = hexFieldOf(version, "image");
+  return typeof path === "string" && typeof timestamp === "number" && image !== null
+    ? { path, timestamp, image }
+    : null;
 }

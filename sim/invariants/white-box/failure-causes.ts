@@ -7,7 +7,6 @@ import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
-import { Violation } from "../black-box/oracle.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { Verb } from "../../scenarios/script/script.ts";
@@ -25,6 +24,8 @@ import {
   type InspectedCluster,
   type WhiteBoxChecker,
 } from "./checker.ts";
+import { Violation } from "../black-box/violation.ts";
+import { getOrCreate } from "../tables.ts";
 
 /**
  * Rejection reasons that a later receipt does not cancel: the server has a newer version, or does not accept this
@@ -178,7 +179,7 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
 
   return {
     // A server may abort an upload in the step that accepts it. The reason for that abort is checked separately.
-    onStep(host, _, effects) {
+    onStep(host, { effects }) {
       const accepted = new Map<string, string>();
       for (const effect of effects) {
         if (effect.kind !== "trace") continue;
@@ -241,15 +242,17 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
     },
     onClientReport(client, report) {
       if (!hasUniqueIdentities) return;
-      const none = {
-        rejections: new Map(),
-        fatal: new Set<string>(),
-        received: new Set<string>(),
-        accepted: new Set<string>(),
-        isDirect: false,
-      };
-      const results: ClientResults = resultsByClient.get(client.name) ?? none;
-      resultsByClient.set(client.name, results);
+      const results = getOrCreate(
+        resultsByClient,
+        client.name,
+        (): ClientResults => ({
+          rejections: new Map(),
+          fatal: new Set(),
+          received: new Set(),
+          accepted: new Set(),
+          isDirect: false,
+        }),
+      );
       if (report.type === "finished") return checkResult(client, results, report);
       const server = serverOf(report);
       if (server === undefined) return;

@@ -7,7 +7,6 @@
 import type { HookRun } from "../../../kernel/boundary/effect.ts";
 import { utf8Decode } from "../../../kernel/core/base/text.ts";
 import { type Content, changedEntries } from "../../world/disk/content/generated-trees.ts";
-import { Violation } from "../black-box/oracle.ts";
 import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import {
@@ -19,6 +18,8 @@ import {
   type InspectedCluster,
   type WhiteBoxChecker,
 } from "./checker.ts";
+import { Violation } from "../black-box/violation.ts";
+import { deleteHost } from "../tables.ts";
 
 const FAILURE_EVENTS = ["hook_failed", "download_aborted", "upload_refused"];
 const CHANGE_KINDS = ["added", "removed", "changed"];
@@ -121,10 +122,7 @@ export function createReleaseChecker(cluster: InspectedCluster, has: HasFault): 
   }
 
   return {
-    onStart({ name }) {
-      for (const key of replaced.keys()) if (key.startsWith(`${name} `)) replaced.delete(key);
-      for (const key of startedHooks) if (key.startsWith(`${name} `)) startedHooks.delete(key);
-    },
+    onStart: ({ name }) => deleteHost(name, replaced, startedHooks),
     onTraceEvent(host, { mark, fields, path, image }) {
       const location = `${host.name} ${path}`;
       if (FAILURE_EVENTS.includes(mark)) failed.add(`${location} ${image}`);
@@ -138,7 +136,7 @@ export function createReleaseChecker(cluster: InspectedCluster, has: HasFault): 
       const server = [...nodes.values()].find(({ machine }) => machine === fields["machine"])?.name ?? "";
       blamed.push({ server, path, image });
     },
-    onStep(host, event, effects) {
+    onStep(host, { event, effects }) {
       const ended = event.kind === "hook_done" ? running.get(`${host.name} ${event.op}`) : undefined;
       if (event.kind === "hook_done" && ended?.event === "after" && event.end.kind === "ok")
         passed.add(`${host.name} ${ended.place.path} ${ended.image}`);

@@ -4,7 +4,6 @@
  */
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { hasNonUtf8Name } from "../../world/disk/content/generated-trees.ts";
-import { Violation } from "../black-box/oracle.ts";
 import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import { actionOfVerb } from "../../scenarios/script/script.ts";
@@ -22,6 +21,8 @@ import {
   type InspectedCluster,
   type WhiteBoxChecker,
 } from "./checker.ts";
+import { Violation } from "../black-box/violation.ts";
+import { RESERVE_BYTES } from "./disk-reserve.ts";
 
 /** State tracked for one server process. */
 type ProcessState = {
@@ -54,7 +55,6 @@ type ProblemRule = {
 
 /** Two clock errors, one well above and one well below the one-minute threshold at which a server reports a problem. */
 const [LARGE_SKEW_MS, SMALL_SKEW_MS] = [70_000, 50_000];
-const RESERVE_BYTES = 256 * 2 ** 20;
 /** Verbs that leave all servers reachable and their disks responsive. */
 const BENIGN_VERBS = [
   "upload",

@@ -4,13 +4,9 @@
  *
  * The black-box checkers cannot tell which rules applied to an upload, so they allow both.
  */
-import type { Effect } from "../../../kernel/boundary/effect.ts";
-import type { Event } from "../../../kernel/boundary/event.ts";
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import { SITE_KEY } from "../../world/network/addresses.ts";
-import { readFrame } from "../black-box/network/frame-decoder.ts";
 import { directoryKeyOf, pathDepthOf } from "../black-box/upload-ledger.ts";
-import { Violation } from "../black-box/oracle.ts";
 import type { ClientSpec, NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import {
@@ -20,6 +16,8 @@ import {
   type InspectedCluster,
   type WhiteBoxChecker,
 } from "./checker.ts";
+import { Violation } from "../black-box/violation.ts";
+import type { DecodedStep } from "../dispatch.ts";
 
 /** The configuration and wall clock of every server at the time that a client started. */
 type ConfigsAtClientStart = ReadonlyMap<string, { readonly spec: NodeSpec; readonly wall: number }>;
@@ -118,29 +116,21 @@ export function createReconfigurationChecker(cluster: InspectedCluster, has: Has
   }
 
   /** Checks that a server responds to users' read requests only with errors while no user may read the directory. */
-  function checkReadsDenied(
-    { name }: Host,
-    { users, readRequests }: ReceivedConfig,
-    event: Event,
-    effects: readonly Effect[],
-  ): void {
-    const request = event.kind === "frame" && users.has(event.conn) ? readFrame(event.bytes) : null;
-    if (event.kind === "frame" && request?.kind === "request" && request.type.startsWith("Get"))
-      readRequests.add(`${event.conn} ${request.id}`);
-    for (const effect of effects) {
-      const response =
-        effect.kind === "send_frame" && users.has(effect.conn) ? readFrame(effect.bytes) : null;
-      if (effect.kind !== "send_frame" || response?.kind !== "response") continue;
-      if (readRequests.delete(`${effect.conn} ${response.id}`) && response.type !== "Error")
+  function checkReadsDenied(name: string, { users, readRequests }: ReceivedConfig, step: DecodedStep): void {
+    const { received } = step;
+    if (received?.kind === "request" && received.type.startsWith("Get") && users.has(received.conn))
+      readRequests.add(`${received.conn} ${received.id}`);
+    for (const { kind, type, conn, id } of step.sent)
+      if (kind === "response" && readRequests.delete(`${conn} ${id}`) && type !== "Error")
         throw new Violation(
           "read_by_stranger",
-          `${name} sent a ${response.type} response to a user without read access`,
+          `${name} sent a ${type} response to a user without read access`,
         );
-    }
   }
 
   return {
-    onStep(host, event, effects) {
+    onStep(host, step) {
+      const { event, effects } = step;
       const own = receivedConfigs.get(host.name);
       if (own === undefined) return;
       if (event.kind === "conn_open" && event.proof?.by === "user") own.users.add(event.conn);
@@ -153,7 +143,7 @@ export function createReconfigurationChecker(cluster: InspectedCluster, has: Has
       if (host.station.state !== "up") return;
       for (const effect of effects) if (effect.kind === "disk") checkRequestRoot(host, effect.request);
       const isClosed = nodes.get(host.name)?.security?.mode === "closed";
-      if (own.isLocked && own.root !== undefined && isClosed) checkReadsDenied(host, own, event, effects);
+      if (own.isLocked && own.root !== undefined && isClosed) checkReadsDenied(host.name, own, step);
     },
     onStart({ name }) {
       const { directories = [], settings } = nodes.get(name) ?? {};

@@ -12,7 +12,6 @@ import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import { byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
 import { isOlderVersion, type LedgerVersion } from "../black-box/upload-ledger.ts";
-import { Violation } from "../black-box/oracle.ts";
 import { serverDirectoryAt } from "../black-box/storage/published-trees.ts";
 import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
@@ -24,9 +23,11 @@ import {
   type InspectedCluster,
   type WhiteBoxChecker,
 } from "./checker.ts";
+import { Violation } from "../black-box/violation.ts";
+import { DOWNLOAD_END_EVENTS } from "../dispatch.ts";
 
 /**
- * A retained version. Its `record` is `pendingRequests` while it may or may not be on disk, and `dropped` while it is being
+ * A retained version. Its `record` is `asked` while it may or may not be on disk, and `dropped` while it is being
  * deleted.
  */
 type TrackedVersion = LedgerVersion & {
@@ -38,8 +39,6 @@ type TrackedVersion = LedgerVersion & {
 type ServerRetention = {
   /** The retained versions, by stage name. */
   readonly retained: Map<string, TrackedVersion>;
-  /** This process's pending disk requests that change the retained versions. */
-  readonly pendingRequests: Map<number, DiskRequest>;
   /** By stage name: the time at which this process committed an image, replacing the previous tree. */
   readonly replaced: Map<string, { readonly path: string; readonly at: number }>;
   /** The number of versions to retain per path, and (in `before`) its value before the last reload. */
@@ -112,13 +111,13 @@ export function createRetentionChecker(cluster: InspectedCluster, has: HasFault)
       );
   }
 
-  function onDiskDone(server: ServerRetention, request: DiskRequest, isDone: boolean): void {
+  function onDiskDone(server: ServerRetention, request: DiskRequest): void {
     const { kind } = request;
-    if (kind === "commit" && isDone)
+    if (kind === "commit")
       server.replaced.set(request.stage, { path: request.place.path, at: world.timeline.now() });
-    if (kind === "forget_version" && isDone) server.retained.delete(request.stage);
+    if (kind === "forget_version") server.retained.delete(request.stage);
     const retained = kind === "keep_version" ? server.retained.get(request.stage) : undefined;
-    if (isDone && retained?.record === "asked") retained.record = "written";
+    if (retained?.record === "asked") retained.record = "written";
   }
 
   /** Returns the first retained version that was recorded but is missing from the disk. */
@@ -143,42 +142,28 @@ export function createRetentionChecker(cluster: InspectedCluster, has: HasFault)
       const limit = nodes.get(name)?.settings?.everywhere.keepVersions ?? 0;
       const before = { limit, until: 0 };
       if (nodes.has(name) && !has(name, "swap", "remove", "lose"))
-        servers.set(name, {
-          retained,
-          pendingRequests: new Map(),
-          replaced: new Map(),
-          limit,
-          before,
-          ended: [],
-        });
+        servers.set(name, { retained, replaced: new Map(), limit, before, ended: [] });
     },
     onTraceEvent({ name }, { mark, image }) {
       const server = servers.get(name);
       if (server === undefined) return;
       if (mark === "recovered" || mark === "directory_added") server.ended = null;
-      else if (/^download_(done|aborted|superseded)$/.test(mark)) server.ended?.push(image);
+      else if (DOWNLOAD_END_EVENTS.includes(mark)) server.ended?.push(image);
     },
-    onStep(host, event, effects) {
+    onStep(host, { event, effects, finished }) {
       const server = servers.get(host.name);
       if (server === undefined) return;
       if (event.kind === "config_changed" && event.settings !== undefined) {
         server.before = { limit: server.limit, until: world.timeline.now() + LOWERED_LIMIT_GRACE_MICROS };
         server.limit = event.settings.everywhere.keepVersions;
       }
-      const request = event.kind === "disk_done" ? server.pendingRequests.get(event.op) : undefined;
-      if (event.kind === "disk_done" && request !== undefined) {
-        server.pendingRequests.delete(event.op);
-        onDiskDone(server, request, event.result.ok);
-      }
+      if (finished?.result.ok === true) onDiskDone(server, finished.request);
       const dropped: TrackedVersion[] = [];
       for (const effect of effects) {
         if (effect.kind !== "disk") continue;
-        const { op, request: next } = effect;
+        const { request: next } = effect;
         if (next.kind === "drop_index") checkIndexDeletion(host, server, next.image);
         if (next.kind === "delete_old") checkTreeDeletion(host, server, next.stage);
-        if (next.kind !== "commit" && next.kind !== "keep_version" && next.kind !== "forget_version")
-          continue;
-        server.pendingRequests.set(op, next);
         const version = next.kind === "keep_version" ? versionOf(next.state) : null;
         if (next.kind === "keep_version" && version !== null)
           server.retained.set(next.stage, {

@@ -3,11 +3,13 @@ import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { historiesOf } from "../../invariants/model/history.ts";
 import { catalogImagesAt, problemsAt } from "../../invariants/white-box/checker.ts";
 import type { RetainedVersionRow } from "../../invariants/black-box/retention/version-history.ts";
-import { type Oracle, type CheckedServer, Violation } from "../../invariants/black-box/oracle.ts";
+import type { Oracle } from "../../invariants/black-box/oracle.ts";
 import { actionOfVerb, type Script } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { World } from "../../world/hosts/world.ts";
 import type { ClientSpec, NodeSpec } from "../protocols/protocol-interface.ts";
+import type { CheckedServer } from "../../invariants/black-box/storage/published-trees.ts";
+import { Violation } from "../../invariants/black-box/violation.ts";
 
 type Cluster = {
   readonly script: Script;

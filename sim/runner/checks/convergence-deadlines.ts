@@ -4,12 +4,12 @@
  */
 import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import { hasNonUtf8Name } from "../../world/disk/content/generated-trees.ts";
-import { roundsToConverge } from "../../invariants/black-box/oracle.ts";
 import { actionOfVerb, type Line, type Verb } from "../../scenarios/script/script.ts";
 import { hasForgottenTrees } from "../../invariants/white-box/problem-causes.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import { hasConflictingUploads } from "../faults/heal.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
+import { roundsToConverge } from "../../invariants/black-box/replication/convergence.ts";
 
 const ASSUMED_BITS_PER_SECOND = 10_000_000; // bits per second assumed for a link without a bandwidth limit
 const UNLISTED_POLL_MICROS = 10 * SECOND; // polling interval of a server that no peer lists, and that therefore gets no gossip
@@ -183,7 +183,7 @@ export function allowancesOf(cluster: SimulatedCluster) {
     // A server permanently rejects a version whose files were modified during its check hook.
     const isEdited = has("edit");
     if (isEdited && script.cluster.hooks?.check != null) return true;
-    if (cluster.oracle.hooks.wasMisled() || cluster.oracle.hasAbandonedFirstRelease()) return true;
+    if (cluster.oracle.hooks.wasMisled() || cluster.oracle.canaries.hasAnyAbandoned()) return true;
     // If a disk error prevents a server from storing a new signature of an existing image, its listing differs from its
     // peers' for the maximum backoff.
     if (isSignedAgain() && script.lines.some(isBlockingDiskFault)) return true;

@@ -4,9 +4,11 @@
 import type { Health } from "../../../kernel/server/monitoring/status/status.ts";
 import { readStatusPage } from "../../invariants/white-box/checker.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
-import { Violation } from "../../invariants/black-box/oracle.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
+import { Violation } from "../../invariants/black-box/violation.ts";
+import { directoriesInUse } from "../../invariants/black-box/storage/published-trees.ts";
+import { findStatusError } from "../../invariants/black-box/reporting/status-accuracy.ts";
 
 /** Disk requests that change the set of images. */
 const IMAGE_CHANGING_REQUESTS = ["recover", "adopt", "put_promise", "commit", "remove", "abort"];
@@ -51,7 +53,18 @@ function findPageError(
   const hasFailed = (faults.get(host.name) ?? []).some(({ left, count }) => left < count);
   const isStable = !hasFailed && !IMAGE_CHANGING_REQUESTS.some((kind) => host.requests().has(kind as never));
   const keys = [...(spec.beside ?? []), ...spec.directories].map(({ key }) => key);
-  return oracle.findStatusPageError(server, keys, isStable, (path) => readStatusPage(host, path));
+  const { ledger, trees, admission } = oracle;
+  const [served, fetched] = [new Map<string, readonly string[]>(), new Map<string, string>()];
+  for (const path of directoriesInUse(server, ledger).flatMap(({ key }) => ledger.pathsBelow(key))) {
+    if (!trees.hasLost(host.name, path))
+      served.set(path, ledger.imagesOf(trees.shownAt(host.name, path).ids));
+    const image = admission.downloadingAt(host.name, path);
+    if (image !== null) fetched.set(path, image);
+  }
+  const settled = server.isChanged ? { keys: null, isStable: false } : { keys, isStable };
+  return findStatusError({ host: host.name, served, fetched, ...settled }, (path) =>
+    readStatusPage(host, path),
+  );
 }
 
 /** Checks that the readiness probe succeeds exactly while the server accepts connections and is not stopping. */

@@ -57,7 +57,7 @@ export function createChangingClients(): ChangingClients {
     };
     return {
       contentOf(image) {
-        const content = oracle.clientReads.contentOf(change.verb.path, image);
+        const content = oracle.ledger.contentOf(change.verb.path, image);
         if (content !== null) return content;
         throw new Violation("wrong_reading", `${change.name} uses an image that nobody has uploaded`);
       },
@@ -83,8 +83,9 @@ export function createChangingClients(): ChangingClients {
     const uploads = changes.flatMap((change) => change.uploads);
     return [...clients.values()].flatMap(({ id, name, signer, upload }) => {
       const version = signedBy(name);
-      const content = version === null ? null : oracle.clientReads.contentOf(path, version.image);
-      if (upload.path !== path || version === null || content === null || !oracle.wasAccepted(id)) return [];
+      const content = version === null ? null : oracle.ledger.contentOf(path, version.image);
+      if (upload.path !== path || version === null || content === null || !oracle.ledger.accepted.has(id))
+        return [];
       const own = uploads.find(({ signatures }) => signatures.some((each) => each.id === id));
       const signedAt = own?.signatures.find((each) => each.id === id)?.signedAt ?? 0;
       const isGuarded = own !== undefined && (own.isGuarded || script.cluster.isStrict === true);
@@ -179,7 +180,7 @@ export function createChangingClients(): ChangingClients {
           signatures: acceptedSignaturesAt(cluster, path),
           results: servers.flatMap((host) => {
             const image = committedImageAt(cluster, host, path);
-            const content = image === null ? null : cluster.oracle.clientReads.contentOf(path, image);
+            const content = image === null ? null : cluster.oracle.ledger.contentOf(path, image);
             return content === null ? [] : [{ host, content }];
           }),
         });

@@ -5,13 +5,13 @@
 import { hasOnlyClientFaults } from "../checks/fault-free-scripts.ts";
 import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
 import { isOlderVersion } from "../../invariants/black-box/upload-ledger.ts";
-import { Violation } from "../../invariants/black-box/oracle.ts";
 import { actionOfVerb, type Script } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import { committedImageAt } from "../checks/collect-version-history.ts";
 import type { ClientSpec } from "../protocols/protocol-interface.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
+import { Violation } from "../../invariants/black-box/violation.ts";
 
 /**
  * A client waits 3 s for other servers to report, and then 2 s for a survey that explains why they are missing the

@@ -11,7 +11,6 @@ import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { NetworkFault } from "../../world/network/network.ts";
-import { Violation } from "../../invariants/black-box/oracle.ts";
 import { hasRetainedVersion } from "../../invariants/black-box/retention/retained-versions.ts";
 import { IMAGE_CONTENT_ERRORS } from "../../invariants/black-box/clients/read-results.ts";
 import { checkReportedMtimes } from "../../invariants/black-box/clients/reported-mtimes.ts";
@@ -25,6 +24,7 @@ import { checkStatusEndpoints } from "../../invariants/black-box/reporting/statu
 import { createBlockRequestChecker, containsBlock, type BlockRequestChecker } from "./block-requests.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import type { SimulatedCluster, ReadingClients } from "../cluster/cluster-state.ts";
+import { Violation } from "../../invariants/black-box/violation.ts";
 
 const TARGET_ROOT = "/home/target" as RootName;
 /** Time allowed after the deadline for the client to delete its partial copy. */
@@ -157,7 +157,7 @@ export function createReadingClients(): ReadingClients {
     for (const name of new Set(from)) {
       const server = world.host(name);
       if (server?.station.state === "up")
-        checkStatusEndpoints(server, oracle.clientReads.basesOf(name), oracle, isDamaged);
+        checkStatusEndpoints(server, oracle.clientReads.basesOf(name), oracle.ledger, isDamaged);
     }
   }
 
@@ -267,7 +267,7 @@ export function createReadingClients(): ReadingClients {
     client.blocks = createBlockRequestChecker({
       client: name,
       index,
-      content: oracle.clientReads.contentOf(verb.path, index.image),
+      content: oracle.ledger.contentOf(verb.path, index.image),
       servers: verb.key === "stranger" ? [] : verb.from,
       canSupply(server, want, wantedAt) {
         const checkedServer = checkedServers.get(server);
@@ -285,8 +285,7 @@ export function createReadingClients(): ReadingClients {
         );
         const limit = cluster.nodes.get(server)?.settings?.everywhere.keepVersions ?? 0;
         return (
-          supportsBlockNumbers &&
-          hasRetainedVersion(checkedServer, DB_ROOT, verb.path, { image: index.image, limit })
+          supportsBlockNumbers && hasRetainedVersion(checkedServer, verb.path, { image: index.image, limit })
         );
       },
       wasInBackoff(server, wantedAt) {

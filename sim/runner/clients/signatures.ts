@@ -59,11 +59,10 @@ export function renewSignatureEntry(
   cluster.clients.set(earlier.name, earlier).set(client.name, renewed);
   expectSignature(cluster, renewed, content);
   if (canary === undefined) return earlier;
-  const before =
-    canary.before === null ? null : cluster.oracle.clientReads.contentOf(upload.path, canary.before);
-  cluster.oracle.expectCanary(id, upload.canary ?? [], before === null);
+  const before = canary.before === null ? null : cluster.oracle.ledger.contentOf(upload.path, canary.before);
+  cluster.oracle.canaries.expect(id, upload.canary ?? [], before === null);
   if (before !== null)
-    cluster.oracle.expectUpload({
+    cluster.oracle.ledger.expect({
       id: retreat,
       path: upload.path,
       content: before,
@@ -77,5 +76,5 @@ export function renewSignatureEntry(
 function expectSignature({ oracle, deliveries }: SimulatedCluster, spec: ClientSpec, content: Content): void {
   const { id, upload, oldImage } = spec;
   deliveries.expect(id, contentBlocks(content));
-  oracle.expectUpload({ id, path: upload.path, content, key: upload.key, mode: upload.mode, old: oldImage });
+  oracle.ledger.expect({ id, path: upload.path, content, key: upload.key, mode: upload.mode, old: oldImage });
 }

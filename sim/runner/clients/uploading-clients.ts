@@ -72,9 +72,9 @@ function canaryPlanOf(
   const present =
     candidates.map((name) => committedImageAt(cluster, name, path)).find((image) => image !== null) ?? null;
   const before = originalUploaderOf(cluster, present);
-  oracle.expectCanary(id, steps, before === undefined);
+  oracle.canaries.expect(id, steps, before === undefined);
   if (before !== undefined)
-    oracle.expectUpload({
+    oracle.ledger.expect({
       id: rollbackId,
       path,
       content: contentOfUpload(before.upload),
@@ -170,7 +170,7 @@ export function startUpload(
   cluster.deliveries.expect(id, contentBlocks(content));
   const { path, key, mode } = verb;
   const oldImage = verb.old === null ? null : (cluster.signedBy(verb.old)?.image ?? NO_IMAGE);
-  oracle.expectUpload({ id, path, content, key, mode, old: oldImage });
+  oracle.ledger.expect({ id, path, content, key, mode, old: oldImage });
   const stopped = verb.stops === undefined ? null : cluster.signedBy(verb.stops);
   const part = protocol.speaks && rollback === null ? partOfUpload(cluster, verb, content) : null;
   const canary = verb.canary === undefined ? {} : { canary: canaryPlanOf(cluster, verb, verb.canary, id) };

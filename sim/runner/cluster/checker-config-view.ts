@@ -4,8 +4,8 @@
  */
 import { originalRootName } from "../../world/disk/calls/file-system-calls.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
-import type { CheckedServer } from "../../invariants/black-box/oracle.ts";
 import type { NodeSpec } from "../protocols/protocol-interface.ts";
+import type { CheckedServer } from "../../invariants/black-box/storage/published-trees.ts";
 
 /**
  * Describes a server's configuration for the checkers. `before` is the previous description, or undefined for a new

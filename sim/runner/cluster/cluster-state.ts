@@ -7,7 +7,7 @@ import { keyedPrng, nextUint32 } from "../../../kernel/core/base/prng.ts";
 import type { DiskImage } from "../../world/disk/disk.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { NameResolution, SecureVerb, SigningKey } from "../../scenarios/script/operator-verbs.ts";
-import type { Oracle, CheckedServer } from "../../invariants/black-box/oracle.ts";
+import type { Oracle } from "../../invariants/black-box/oracle.ts";
 import type { LedgerVersion } from "../../invariants/black-box/upload-ledger.ts";
 import type { CustomInvariantChecker } from "../protocols/custom-invariants.ts";
 import type { ChangeVerb, Script, ReadVerb } from "../../scenarios/script/script.ts";
@@ -26,6 +26,7 @@ import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import type { FsCall, FsCode } from "../../../kernel/storage/io/syscall-types.ts";
 import type { NetworkFault } from "../../world/network/network.ts";
+import type { CheckedServer } from "../../invariants/black-box/storage/published-trees.ts";
 
 /** The host names in a peer file, and the addresses that they resolve to. */
 export type PeerNames = {

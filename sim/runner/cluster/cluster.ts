@@ -6,12 +6,10 @@ import { OPEN_SECURITY } from "../../../kernel/boundary/security-mode.ts";
 import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
-import { DB_ROOT } from "../../world/network/addresses.ts";
 import { createCrypto } from "../../world/determinism/cached-crypto.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { SigningKey } from "../../scenarios/script/operator-verbs.ts";
-import { createOracle, type CheckedServer } from "../../invariants/black-box/oracle.ts";
-import { FUTURE_SIGNATURE_MAX_MS } from "../../invariants/black-box/replication/convergence.ts";
+import { createOracle } from "../../invariants/black-box/oracle.ts";
 import type { LedgerVersion } from "../../invariants/black-box/upload-ledger.ts";
 import {
   createClusterAuthChecker,
@@ -35,6 +33,8 @@ import { createWorld } from "../../world/hosts/world.ts";
 import { createLogObserver } from "./log-observer.ts";
 import { type SimulatedCluster, secretOf } from "./cluster-state.ts";
 import { createChangingClients } from "../clients/changing-clients.ts";
+import type { CheckedServer } from "../../invariants/black-box/storage/published-trees.ts";
+import { createStepDecoder } from "../../invariants/dispatch.ts";
 
 const RESTART_DELAY_MICROS = 2 * SECOND; // delay before the supervisor restarts a server that has exited
 
@@ -45,12 +45,9 @@ export function createCluster(
 ): SimulatedCluster {
   const crypto = options.crypto ?? createCrypto();
   const hostile = new Set<string>();
-  const limits = { ...DEFAULT_LIMITS, ...script.cluster.limits };
   const oracle = createOracle({
-    db: DB_ROOT,
     runsKernel: protocol.speaks,
-    digest: (bytes) => crypto.digest(bytes),
-    shared: (bytes) => crypto.shared(bytes),
+    crypto,
     time: () => world.timeline.now(),
     isHostile: (host) => hostile.has(host),
     hasLegacyPeer(host) {
@@ -61,10 +58,8 @@ export function createCluster(
     },
     runsSeveralClients: (host) => cluster.changes.names().includes(host),
     isFaultFree: hasOnlyClientFaults(script),
-    ratesOf: (host) => nodes.get(host)?.settings,
-    versionsOf: (host) => nodes.get(host)?.settings?.everywhere.keepVersions ?? 0,
-    limits,
-    downloadSlots: { perBaseMax: limits.downloadsPerBaseMax, idleMs: limits.requestMs },
+    settingsOf: (host) => nodes.get(host)?.settings,
+    limits: { ...DEFAULT_LIMITS, ...script.cluster.limits },
   });
   const publicKeys = new Map<SigningKey, PublicKey>();
   const clusterAuth = createClusterAuthChecker({
@@ -88,6 +83,7 @@ export function createCluster(
   };
   const clients = new Map<string, ClientSpec>();
   const checkedServers = new Map<string, CheckedServer>();
+  const decodeStep = createStepDecoder();
   const logObserver = createLogObserver(protocol, nodes);
   const customChecker =
     protocol.own === undefined ? null : createCustomInvariantChecker(protocol.own, () => world, nodes);
@@ -113,8 +109,11 @@ export function createCluster(
       },
       stepped(host, rawEvent, rawEffects) {
         const { event, effects } = unwrapEncrypted(host, { event: rawEvent, effects: rawEffects });
-        oracle.onStep(host.name, checkedServers.get(host.name), event, effects);
-        whiteBox.onStep(host, event, effects);
+        if (protocol.speaks) {
+          const step = decodeStep(host.name, event, effects);
+          oracle.onStep(host.name, checkedServers.get(host.name), step);
+          whiteBox.onStep(host, step);
+        }
         if (nodes.has(host.name)) customChecker?.stepped();
         if (event.kind !== "datagram" || effects.length > 0) readers.stepped(cluster, host, event, effects);
       },
@@ -151,16 +150,12 @@ export function createCluster(
         triggers.changed(host.name);
         if (protocol.speaks) checkSupersededClientsExit(cluster, host, mark, fields);
         const checkedServer = checkedServers.get(host.name);
-        const eventTime = {
-          time: world.timeline.now(),
-          latest: host.clock.now().wall + FUTURE_SIGNATURE_MAX_MS,
-        };
-        if (checkedServer !== undefined) oracle.onTraceEvent(checkedServer, mark, fields, eventTime);
+        if (checkedServer !== undefined) oracle.onTraceEvent(checkedServer, mark, fields);
         if (mark === "download_superseded" || mark === "download_aborted")
           for (const [client, { image }] of logObserver.signed)
             if (image === fields["image"]) cluster.abandonedClients.add(client);
         const client = mark === "upload_ended" ? clients.get(host.name) : undefined;
-        if (client !== undefined) oracle.ended(client.id, fields["ok"] === true);
+        if (client !== undefined) oracle.uploadResults.ended(client.id, fields["ok"] === true);
         if (client !== undefined && fields["ok"] !== true) checkFailedRollback(cluster, client);
         cluster.changes.onTraceEvent(host.name, mark);
         logObserver.logged(cluster, host, { kind: "mark", mark, fields });

@@ -5,8 +5,7 @@
 import { SOURCE_EMPTY } from "../../../kernel/client/upload/uploader.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { FUTURE_SIGNATURE_MAX_MS } from "../../invariants/black-box/replication/convergence.ts";
-import type { LedgerVersion } from "../../invariants/black-box/upload-ledger.ts";
-import { type UploadObservation, Violation } from "../../invariants/black-box/oracle.ts";
+import type { LedgerVersion, UploadObservation } from "../../invariants/black-box/upload-ledger.ts";
 import { actionOfVerb, type Script, type Verb } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type {
@@ -19,6 +18,7 @@ import type {
 import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
 import { addSignatureEntry, renewSignatureEntry } from "../clients/signatures.ts";
 import type { SimulatedCluster } from "./cluster-state.ts";
+import { Violation } from "../../invariants/black-box/violation.ts";
 
 export type LogObserver = {
   /** The version that each client has signed, by client name. */
@@ -103,7 +103,7 @@ export function createLogObserver(
   function prepareToSignAgain(cluster: SimulatedCluster, { name }: Host, fields: TraceFields): boolean {
     const [client, before] = [cluster.clients.get(name), signed.get(name)];
     const version = { image: String(fields["image"]), timestamp: Number(fields["timestamp"]) };
-    const content = cluster.oracle.clientReads.contentOf(client?.upload.path ?? "", version.image);
+    const content = cluster.oracle.ledger.contentOf(client?.upload.path ?? "", version.image);
     if (client === undefined || before === undefined || content === null)
       throw new Violation("unauthorised", `${name} signed an image that nobody has uploaded`);
     if (version.image === before.image) {
@@ -212,11 +212,10 @@ export function createLogObserver(
     if (observation.kind === "accepted" && hasTimestampTie(observation.upload, observation.host))
       coverage.countRareEvent("equal_timestamps_met");
     if (observation.kind === "accepted" && observation.fresh === true && isClockUnchanged) {
-      oracle.checkNotFromFuture(
-        observation.upload,
-        host.name,
-        host.clock.now().wall + FUTURE_SIGNATURE_MAX_MS,
-      );
+      const { timestamp = 0 } = oracle.ledger.signed.get(observation.upload) ?? {};
+      const excessMs = timestamp - host.clock.now().wall - FUTURE_SIGNATURE_MAX_MS;
+      const detail = `accepted #${observation.upload}, whose timestamp is ${Math.round(excessMs / 1000)} s beyond the limit`;
+      if (excessMs > 0) throw new Violation("future_taken", `${host.name} ${detail}`);
     }
     const server =
       observation.kind === "acknowledged" && clients.has(host.name)
@@ -245,10 +244,10 @@ export function createLogObserver(
       if (report.type === "error" && isHealthy && !(isEmptyReplace(client) && report.code === SOURCE_EMPTY))
         throw new Violation("source_blamed", `${host.name} reports ${report.code} of ${report.detail}`);
       if (client !== undefined)
-        oracle.reported(
+        oracle.uploadResults.reported(
           client.id,
           report,
-          (name) => checkedServers.get(name),
+          (name) => (cluster.hostile.has(name) ? undefined : checkedServers.get(name)),
           requiredConfirmations(script, client),
         );
     },

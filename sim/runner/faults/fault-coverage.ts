@@ -9,6 +9,7 @@ import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import type { OpId } from "../../../kernel/core/model/ids.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { type ServerActivity, type Phase, phasesOf } from "../../scenarios/script/server-phases.ts";
+import { DOWNLOAD_END_EVENTS } from "../../invariants/dispatch.ts";
 
 export type CoverageCounts = Readonly<Record<string, number>>;
 
@@ -60,7 +61,6 @@ export type RareEvent = (typeof RARE_EVENTS)[number];
 
 /** Script verbs that are counted like faults, although they inject none. */
 const NON_FAULT_VERBS = ["upload", "rate", "join"];
-const DOWNLOAD_END_EVENTS = ["download_done", "download_aborted", "download_superseded"];
 /**
  * The rare event for a power cut after each final step of a commit: the atomic switch, its sync, and the rename of the
  * upload record.

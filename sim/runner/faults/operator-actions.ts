@@ -221,6 +221,6 @@ function putForeignDirectory(cluster: SimulatedCluster, host: Host, path: string
   createForeignDirectory(host.disk, IMAGES_ROOT, inside, host.name, path);
   installDiskErrorHook(cluster, host);
   cluster.coverage.hit("put", host);
-  cluster.oracle.recordForeignDirectory(server, path);
+  cluster.oracle.trees.recordForeignDirectory(server, path);
   return true;
 }

@@ -27,7 +27,6 @@ import { utf8Encode } from "../../../kernel/core/base/text.ts";
 import * as uploader from "../../../kernel/client/upload/uploader.ts";
 import type { Process, Start } from "../../world/hosts/host-types.ts";
 import { keepListEvents } from "../../scenarios/script/keep-lists.ts";
-import type { UploadObservation } from "../../invariants/black-box/oracle.ts";
 import { readerProcess } from "../clients/reader-process.ts";
 import { makeRecordable } from "../replay/recorded-server.ts";
 import { UNORDERED_FIELDS } from "../../../kernel/server/state/comparison-fields.ts";
@@ -42,6 +41,7 @@ import type {
 } from "./protocol-interface.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { OPEN_SECURITY } from "../../../kernel/boundary/security-mode.ts";
+import type { UploadObservation } from "../../invariants/black-box/upload-ledger.ts";
 
 /** The kernel with its default limits, as the protocol under test (the "cast"). */
 export const kernelCast: ProtocolUnderTest = kernelProtocolWith({});

@@ -18,12 +18,12 @@ import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import type { Process, Start } from "../../world/hosts/host-types.ts";
 import type { CustomInvariants } from "./custom-invariants.ts";
 import type { PartialUpload } from "../../world/disk/content/partial-upload.ts";
-import type { UploadObservation } from "../../invariants/black-box/oracle.ts";
 import type { AutoCleanRules } from "../../scenarios/script/retention-rules.ts";
 import type { LimitOverrides } from "../../scenarios/generators/features/limit-overrides.ts";
 import type { HookRules } from "../../scenarios/script/hook-rules.ts";
 import type { SigningKey } from "../../scenarios/script/operator-verbs.ts";
 import type { ReadVerb, UploadVerb } from "../../scenarios/script/script.ts";
+import type { UploadObservation } from "../../invariants/black-box/upload-ledger.ts";
 
 /** The configuration of a server, as the script describes it. */
 export type NodeSpec = {

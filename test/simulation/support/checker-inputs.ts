@@ -1,6 +1,7 @@
 /** Builds inputs for unit tests of individual oracle checkers. By default they come from a fault-free server n1. */
 import type { ObservedTraceEvent, ObservedStep } from "../../../sim/invariants/black-box/checker.ts";
 import type { CheckedServer } from "../../../sim/invariants/black-box/storage/published-trees.ts";
+import { createStepDecoder } from "../../../sim/invariants/dispatch.ts";
 
 const DEFAULTS = { host: "n1", server: { host: "n1" } as CheckedServer, time: 0, mayBeCorrupt: false };
 
@@ -9,5 +10,6 @@ export function makeTraceInput(mark: string, overrides: Partial<ObservedTraceEve
 }
 
 export function makeStepInput(overrides: Partial<ObservedStep>): ObservedStep {
-  return { ...DEFAULTS, event: { kind: "wake" }, effects: [], isHostile: false, ...overrides };
+  const { event = { kind: "wake" }, effects = [] } = overrides;
+  return { ...DEFAULTS, ...createStepDecoder()("n1", event, effects), isHostile: false, ...overrides };
 }

@@ -5,24 +5,23 @@
 import type { ReadResult, ReadErrorCode } from "../../../../kernel/client/read/reader.ts";
 import type { Address } from "../../../../kernel/core/model/ids.ts";
 import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
-import { byteStringOfText } from "../../../../kernel/core/base/text.ts";
+import { byteStringOfText, equalBytes } from "../../../../kernel/core/base/text.ts";
 import { entryOf } from "../../../../kernel/core/index/accessors.ts";
 import type { Content } from "../../../world/disk/content/generated-trees.ts";
 import type { Subtree } from "../../../world/disk/state/subtree-cache.ts";
-import { equalBytesFast } from "../../../world/determinism/byte-interning.ts";
 import type { ReadVerb } from "../../../scenarios/script/script.ts";
 import { SECOND } from "../../../world/hosts/timeline.ts";
-import { type UploadLedger, locationKey, formatUploadIds, type LedgerUpload } from "../upload-ledger.ts";
+import { type UploadLedger, formatUploadIds, type LedgerUpload, baseOf } from "../upload-ledger.ts";
 import {
   describeTreeDifference,
   type CheckedServer,
   type PublishedTreeChecker,
 } from "../storage/published-trees.ts";
 import { Violation } from "../violation.ts";
+import { locationKey } from "../../tables.ts";
+import type { Checker } from "../checker.ts";
 
-export type ReadResultChecker = {
-  /** Records that a host's tree at a path now has the content of the uploads with these IDs. */
-  shows(host: string, path: string, ids: readonly number[], time: number): void;
+export type ReadResultChecker = Checker<"onTreeChange"> & {
   /**
    * Returns true if the server has an intact image at the path, and has had an image there since shortly before
    * `since`.
@@ -33,8 +32,6 @@ export type ReadResultChecker = {
    * matches.
    */
   has(server: CheckedServer, path: string, since: number, isWanted: (content: Content) => boolean): boolean;
-  /** Returns the uploaded content of an image, or null if no client uploaded it. */
-  contentOf(path: string, image: string): Content | null;
   /**
    * Checks that a client that queried the server first signed later than the current version. `counts` selects the
    * timestamps that it must respect.
@@ -47,8 +44,6 @@ export type ReadResultChecker = {
     time: number,
     counts: (time: number) => boolean,
   ): void;
-  /** Returns true if a client has uploaded this image to the path, or has started to. */
-  isKnown(path: string, image: string): boolean;
   /** Returns the virtual paths of the base directories in which a server has images. */
   basesOf(host: string): readonly string[];
   /** Checks the result of a read that succeeded, or that failed because the image has no such file. */
@@ -126,7 +121,7 @@ export function createReadResultChecker(
   }
 
   return {
-    shows(host, path, ids, time) {
+    onTreeChange({ host }, path, ids, _, time) {
       const location = locationKey(host, path);
       for (const id of served.get(location) ?? []) lastServedAt.set(nameOf(path, id), time);
       served.set(location, ids);
@@ -152,7 +147,6 @@ export function createReadResultChecker(
         return content !== undefined && isWanted(content);
       });
     },
-    contentOf: (path, image) => ledger.uploadsOf(path, image)[0]?.content ?? null,
     signed(client, server, path, timestamp, time, counts) {
       if (
         !this.isIntact(server, path, time - QUERY_LEAD_MICROS) ||
@@ -166,11 +160,10 @@ export function createReadResultChecker(
           `${client} signed ${path} with a timestamp older than the version on ${server.host}`,
         );
     },
-    isKnown: (path, image) => ledger.uploadsOf(path, image).length > 0,
     basesOf(host) {
       const paths = [...ledger.uploads.values()].map(({ path }) => path);
       const present = paths.filter((path) => (served.get(locationKey(host, path)) ?? []).length > 0);
-      return [...new Set(present.map((path) => path.slice(0, path.lastIndexOf("/"))))];
+      return [...new Set(present.map(baseOf))];
     },
     surveyed({ client, verb, since, steady, behindRelay, hostOf }, machines) {
       const { path } = verb;
@@ -262,8 +255,7 @@ function findReadError(
   const own = content.get(byteStringOfText(wanted.file));
   if (own?.kind !== "file" || file === null) return `${wanted.file} is not a file of that image`;
   if (file.executable !== own.executable) return `${wanted.file} has the wrong mode`;
-  const isSame = file.bytes.length === own.bytes.length && equalBytesFast(file.bytes, own.bytes);
-  return isSame ? null : `${wanted.file} has the wrong content`;
+  return equalBytes(file.bytes, own.bytes) ? null : `${wanted.file} has the wrong content`;
 }
 
 /** Returns the error code expected when reading `file` from this content, or null if the read should succeed. */

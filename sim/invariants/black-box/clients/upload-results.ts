@@ -1,8 +1,9 @@
 /** Checks that the result and exit status of each uploading client match the versions that the servers really hold. */
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
-import { isOlderVersion, type UploadLedger, formatUploadIds, type LedgerVersion } from "../upload-ledger.ts";
+import { isOlderVersion, type UploadLedger, formatUploadIds } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
 import { Violation } from "../violation.ts";
+import type { AutoCleanChecker } from "../retention/auto-clean.ts";
 
 export type UploadResultChecker = {
   /** Checks a client's upload report. `serverOf` returns undefined for a server whose receipts cannot be trusted. */
@@ -20,12 +21,14 @@ export type UploadResultChecker = {
    * from every server.
    */
   checkFaultFreeEnd(servers: readonly string[]): void;
+  /** Fails if one of these uploads, whose clients are still running well after convergence, is a winning version. */
+  checkExited(waiting: readonly number[]): void;
 };
 
 export function createUploadResultChecker(
   ledger: UploadLedger,
   trees: PublishedTreeChecker,
-  hasRemoved: (host: string, path: string, version: LedgerVersion) => boolean,
+  { hasRemoved }: AutoCleanChecker,
 ): UploadResultChecker {
   const results = new Map<number, { readonly ok: boolean; readonly servers: readonly string[] }>();
 
@@ -74,6 +77,12 @@ export function createUploadResultChecker(
         "wrong_status",
         `the exit status for #${id} wrongly indicates ${ok ? "success" : "failure"}`,
       );
+    },
+    checkExited(waiting) {
+      const id = waiting.find((each) => ledger.isWinner(each));
+      if (id === undefined) return;
+      const detail = `every server has #${id} at ${ledger.uploads.get(id)?.path}, but its client is still waiting`;
+      throw new Violation("client_forgotten", detail);
     },
     checkFaultFreeEnd(servers) {
       for (const id of ledger.uploads.keys()) {

@@ -5,11 +5,10 @@
  * Peers are identified by the machine ID in their packets, because one machine may send from several addresses.
  */
 import { SECOND } from "../../../world/hosts/timeline.ts";
-import { cborFieldOf, readCborItem } from "../network/frame-decoder.ts";
-import type { Checker } from "../checker.ts";
+import { cborFieldOf, readCborItem, machineIdOf } from "../network/frame-decoder.ts";
 import { Violation } from "../violation.ts";
-
-export type FailureDetectionChecker = Checker<"onStart" | "onPeerListChange" | "onStep" | "onTraceEvent">;
+import { getOrCreate } from "../../tables.ts";
+import type { Checker } from "../checker.ts";
 
 type PeerObservations = {
   /**
@@ -51,24 +50,17 @@ const NETWORK_SUBJECT = "network";
  */
 const UDP_ONLY_TEXT = "reachable over UDP";
 
-/**
- * Extracts the sender's machine ID from a gossip packet. The ID directly follows the name of the packet's first field.
- */
-function machineIn(packet: Uint8Array): string {
-  return packet.subarray(13, 29).join(" ");
-}
-
 function answersChallenge(bytes: Uint8Array): boolean {
   return cborFieldOf(readCborItem(bytes), "answers") !== null;
 }
 
-export function createFailureDetectionChecker(): FailureDetectionChecker {
+export function createFailureDetectionChecker(): Checker<
+  "onStart" | "onPeerListChange" | "onStep" | "onTraceEvent"
+> {
   const servers = new Map<string, PeerObservations>();
 
   function stateOf(host: string): PeerObservations {
-    const found = servers.get(host);
-    if (found !== undefined) return found;
-    const created: PeerObservations = {
+    return getOrCreate(servers, host, () => ({
       since: new Map(),
       machineAt: new Map(),
       lastSeenAt: new Map(),
@@ -78,9 +70,7 @@ export function createFailureDetectionChecker(): FailureDetectionChecker {
       reported: new Set(),
       ownMachine: null,
       lastStep: 0,
-    };
-    servers.set(host, created);
-    return created;
+    }));
   }
 
   function lastSeenAt(state: PeerObservations, address: string, times = state.lastSeenAt): number {
@@ -102,14 +92,11 @@ export function createFailureDetectionChecker(): FailureDetectionChecker {
       for (const address of addresses) if (!since.has(address)) since.set(address, time);
     },
     onStep({ host, event, effects, time, mayBeCorrupt, isHostile }) {
-      const isUntrusted = mayBeCorrupt || isHostile;
       const state = stateOf(host);
-      for (const effect of effects) {
-        if (effect.kind !== "send_datagram") continue;
-        state.ownMachine ??= machineIn(effect.bytes);
-      }
+      for (const effect of effects)
+        if (effect.kind === "send_datagram") state.ownMachine ??= machineIdOf(effect.bytes);
       if (event.kind === "datagram") {
-        const machine = machineIn(event.bytes);
+        const machine = machineIdOf(event.bytes);
         // The packet is from the server itself or from its clone.
         if (machine === state.ownMachine) state.exempt.add(event.from);
         const before = state.machineAt.get(event.from);
@@ -127,7 +114,7 @@ export function createFailureDetectionChecker(): FailureDetectionChecker {
       if (time - state.lastStep > PAUSE_MICROS)
         for (const address of state.since.keys()) state.since.set(address, time);
       state.lastStep = time;
-      if (isUntrusted || state.reported.has(NETWORK_SUBJECT)) return;
+      if (mayBeCorrupt || isHostile || state.reported.has(NETWORK_SUBJECT)) return;
       for (const [address, since] of state.since) {
         if (time - since < REPORT_LIMIT_MICROS || state.reported.has(address) || state.exempt.has(address))
           continue;

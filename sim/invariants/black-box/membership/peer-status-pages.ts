@@ -2,11 +2,14 @@
  * Compares each server's `/peers/` status page with the real cluster membership, and checks that a `num-levels`
  * mismatch is reported.
  */
-import { utf8Decode } from "../../../../kernel/core/base/text.ts";
-import { type CheckedServer, Violation } from "../oracle.ts";
-import { type KnownPeer, type LiveServer, findPeerViewError } from "./peer-views.ts";
+import { type LiveServer, findPeerViewError } from "./peer-views.ts";
 import { SECOND } from "../../../world/hosts/timeline.ts";
 import type { SimulatedCluster } from "../../../runner/cluster/cluster-state.ts";
+import type { CheckedServer } from "../storage/published-trees.ts";
+import { Violation, type ViolationCode } from "../violation.ts";
+import type { World } from "../../../world/hosts/world.ts";
+import { pathDepthOf } from "../upload-ledger.ts";
+import { problemsAt, readStatusPage } from "../../white-box/checker.ts";
 
 /**
  * Grace period for learning new machine IDs. A server queries an address at most every ten seconds, and two IDs may
@@ -15,11 +18,15 @@ import type { SimulatedCluster } from "../../../runner/cluster/cluster-state.ts"
 const MACHINE_ID_GRACE_MICROS = 30 * SECOND;
 
 export function checkPeerViews(cluster: SimulatedCluster, servers: readonly CheckedServer[]): void {
-  const { world } = cluster;
-  if (findWrongView(cluster, servers) === null) return;
-  world.runUntil(world.timeline.now() + MACHINE_ID_GRACE_MICROS);
-  const wrong = findWrongView(cluster, servers);
-  if (wrong !== null) throw new Violation("wrong_view", wrong);
+  checkWithin(cluster.world, MACHINE_ID_GRACE_MICROS, "wrong_view", () => findWrongView(cluster, servers));
+}
+
+/** If `find` describes an error, runs the world for a grace period, and fails if it still does. */
+function checkWithin(world: World, micros: number, code: ViolationCode, find: () => string | null): void {
+  if (find() === null) return;
+  world.runUntil(world.timeline.now() + micros);
+  const error = find();
+  if (error !== null) throw new Violation(code, error);
 }
 
 function findWrongView(
@@ -32,16 +39,15 @@ function findWrongView(
     return [{ ...node, host, peers: node.peers.map(({ address }) => address) }];
   });
   for (const member of members) {
-    const page = world.host(member.host)?.station.handler.page("/peers/") ?? null;
-    const wrong = page === null ? null : findPeerViewError(member, parsePeersPage(page), members);
+    const page = readStatusPage(world.host(member.host), "/peers/") as Record<
+      string,
+      { addr: string }
+    > | null;
+    const known = Object.entries(page ?? {}).map(([machine, { addr }]) => ({ machine, address: addr }));
+    const wrong = page === null ? null : findPeerViewError(member, known, members);
     if (wrong !== null) return wrong;
   }
   return null;
-}
-
-function parsePeersPage(page: Uint8Array): readonly KnownPeer[] {
-  const peers = JSON.parse(utf8Decode(page) ?? "{}") as Record<string, { readonly addr: string }>;
-  return Object.entries(peers).map(([machine, { addr }]) => ({ machine, address: addr }));
 }
 
 /**
@@ -57,28 +63,22 @@ export function checkLevelMismatchReported(
   cluster: SimulatedCluster,
   servers: readonly CheckedServer[],
 ): void {
-  const { world, oracle } = cluster;
-  const findUnreported = (): CheckedServer | undefined =>
-    servers.find(
-      (server) =>
-        server.levels > 0 &&
-        oracle.hasImagesOfOtherLevels(server, servers) &&
-        !problemsAt(cluster, server.host).includes(`num-levels of ${server.key}`),
+  const {
+    world,
+    oracle: { ledger, trees },
+  } = cluster;
+  const isHeld = (path: string): boolean =>
+    servers.some(
+      ({ host, levels }) => levels === pathDepthOf(path) && trees.shownAt(host, path).ids.length > 0,
     );
-  if (findUnreported() === undefined) return;
-  world.runUntil(world.timeline.now() + MISMATCH_GRACE_MICROS);
-  const server = findUnreported();
-  if (server !== undefined)
-    throw new Violation(
-      "problem_untold",
-      `${server.host} receives no images because its num-levels differs, but reports no problem`,
-    );
-}
-
-function problemsAt({ world }: SimulatedCluster, host: string): readonly string[] {
-  const page = world.host(host)?.station.handler.page("/status/") ?? null;
-  const { problems = [] } = JSON.parse((page === null ? null : utf8Decode(page)) ?? "{}") as {
-    readonly problems?: readonly { readonly about: string }[];
-  };
-  return problems.map(({ about }) => about);
+  function isUnreported({ host, key, levels }: CheckedServer): boolean {
+    const isMismatched = ledger.pathsBelow(key).some((path) => pathDepthOf(path) !== levels && isHeld(path));
+    return levels > 0 && isMismatched && !problemsAt(world.host(host)).includes(`num-levels of ${key}`);
+  }
+  checkWithin(world, MISMATCH_GRACE_MICROS, "problem_untold", () => {
+    const host = servers.find(isUnreported)?.host;
+    return host === undefined
+      ? null
+      : `${host} receives no images because its num-levels differs, but reports no problem`;
+  });
 }

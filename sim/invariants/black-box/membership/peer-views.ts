@@ -4,9 +4,10 @@
  *
  * A change of machine ID must be logged only once, unless a packet with the former ID arrives again.
  */
-import { toHex } from "../../../../kernel/core/base/text.ts";
 import type { Checker, ObservedStep } from "../checker.ts";
 import { Violation } from "../violation.ts";
+import { getOrCreate } from "../../tables.ts";
+import { machineIdOf } from "../network/frame-decoder.ts";
 
 /** A live server, with the addresses in its peer file. */
 export type LiveServer = {
@@ -47,39 +48,28 @@ export function findPeerViewError(
   return missing === undefined ? null : `${own.host} does not know ${missing.host}`;
 }
 
-export type MachineIdChecker = Checker<"onStart" | "onStep" | "onIdleDatagram" | "onTraceEvent">;
-
-/** Byte range of the machine ID in a packet. It directly follows the name of the first field. */
-const MACHINE_ID_START = 13;
-const MACHINE_ID_END = 29;
-
 /**
  * Checks that a server logs a peer's change of machine ID only once, unless a late datagram with the old ID arrives
  * afterwards.
  */
-export function createMachineIdChecker(): MachineIdChecker {
+export function createMachineIdChecker(): Checker<"onStart" | "onStep" | "onIdleDatagram" | "onTraceEvent"> {
   /**
    * The machine ID changes that each server has logged, keyed by server and old ID. Only those since the old ID was
    * last seen are kept.
    */
   const loggedChanges = new Map<string, Map<string, Set<string>>>();
   function onStep({ host, event }: ObservedStep): void {
-    if (event.kind === "datagram")
-      loggedChanges.get(host)?.delete(toHex(event.bytes.subarray(MACHINE_ID_START, MACHINE_ID_END)));
+    if (event.kind === "datagram") loggedChanges.get(host)?.delete(machineIdOf(event.bytes));
   }
 
   return {
-    onStart(host) {
-      loggedChanges.delete(host);
-    },
+    onStart: (host) => void loggedChanges.delete(host),
     onStep,
     onIdleDatagram: onStep,
     onTraceEvent({ host, mark, fields: { address, before, machine }, mayBeCorrupt }) {
       if (mark !== "peer_id_changed" || mayBeCorrupt) return;
-      const changes = loggedChanges.get(host) ?? new Map<string, Set<string>>();
-      loggedChanges.set(host, changes);
-      const former = changes.get(String(before)) ?? new Set<string>();
-      changes.set(String(before), former);
+      const changes = getOrCreate(loggedChanges, host, () => new Map());
+      const former = getOrCreate(changes, String(before), () => new Set());
       const change = `${String(address)} ${String(machine)}`;
       if (former.has(change))
         throw new Violation(

@@ -2,16 +2,13 @@
  * Checks bandwidth limits: within any second, a server transfers no more block and index data than its limit, plus a
  * burst allowance and one message.
  */
+import type { ServerSettings } from "../../../../kernel/boundary/config.ts";
 import { SECOND } from "../../../world/hosts/timeline.ts";
 import { DELTA_MESSAGE_TYPES } from "./delta-responses.ts";
-import { type DecodedFrame, cborFieldOf, readFrame } from "./frame-decoder.ts";
+import { type DecodedFrame, cborFieldOf } from "./frame-decoder.ts";
 import type { Checker } from "../checker.ts";
 import { Violation } from "../violation.ts";
-
-/** Bandwidth limits in bytes per second. Null means unlimited. */
-export type BandwidthLimits = { readonly uploadRate: number | null; readonly downloadRate: number | null };
-
-export type BandwidthChecker = Checker<"onStart" | "onStep">;
+import { getOrCreate } from "../../tables.ts";
 
 type Transfer = { readonly time: number; readonly bytes: number };
 type HostTransfers = {
@@ -37,15 +34,9 @@ const BULK_MESSAGE_TYPES: readonly string[] = [
 ];
 
 export function createBandwidthChecker(
-  ratesOf: (host: string) => BandwidthLimits | undefined,
-): BandwidthChecker {
+  settingsOf: (host: string) => ServerSettings | undefined,
+): Checker<"onStart" | "onStep"> {
   const all = new Map<string, HostTransfers>();
-
-  function transfersOf(host: string): HostTransfers {
-    const transfers = all.get(host) ?? { sent: [], received: [], requestTimes: new Map() };
-    all.set(host, transfers);
-    return transfers;
-  }
 
   function checkRate(
     host: string,
@@ -67,28 +58,24 @@ export function createBandwidthChecker(
 
   return {
     onStart: (host) => void all.delete(host),
-    onStep({ host, event, effects, time, isHostile }) {
-      const rates = isHostile ? undefined : ratesOf(host);
-      if (rates === undefined || (rates.uploadRate === null && rates.downloadRate === null)) return;
-      const { uploadRate, downloadRate } = rates;
-      const { sent, received, requestTimes } = transfersOf(host);
-      if (event.kind === "frame" && downloadRate !== null) {
-        const frame = readFrame(event.bytes);
-        const since = frame?.kind === "response" ? requestTimes.get(`${event.conn} ${frame.id}`) : undefined;
-        if (
-          frame !== null &&
-          since !== undefined &&
-          time - since < LATE_RESPONSE_MICROS &&
-          (frame.type.startsWith("GetBlock") || DELTA_MESSAGE_TYPES.includes(frame.type))
-        )
+    onStep({ host, received: frame, sent: frames, time, isHostile }) {
+      const { uploadRate = null, downloadRate = null } = settingsOf(host) ?? {};
+      if (isHostile || (uploadRate === null && downloadRate === null)) return;
+      const { sent, received, requestTimes } = getOrCreate(all, host, () => ({
+        sent: [],
+        received: [],
+        requestTimes: new Map(),
+      }));
+      if (frame?.kind === "response" && downloadRate !== null) {
+        const isLate =
+          time - (requestTimes.get(`${frame.conn} ${frame.id}`) ?? -Infinity) >= LATE_RESPONSE_MICROS;
+        if (!isLate && (frame.type.startsWith("GetBlock") || DELTA_MESSAGE_TYPES.includes(frame.type)))
           checkRate(host, "receives", received, downloadRate, { time, bytes: bytesIn(frame) });
       }
-      for (const effect of effects) {
-        const frame = effect.kind === "send_frame" ? readFrame(effect.bytes) : null;
-        if (effect.kind !== "send_frame" || frame === null) continue;
-        if (frame.kind === "request") requestTimes.set(`${effect.conn} ${frame.id}`, time);
-        if (frame.kind === "response" && uploadRate !== null && BULK_MESSAGE_TYPES.includes(frame.type))
-          checkRate(host, "sends", sent, uploadRate, { time, bytes: bytesIn(frame) });
+      for (const each of frames) {
+        if (each.kind === "request") requestTimes.set(`${each.conn} ${each.id}`, time);
+        if (each.kind === "response" && uploadRate !== null && BULK_MESSAGE_TYPES.includes(each.type))
+          checkRate(host, "sends", sent, uploadRate, { time, bytes: bytesIn(each) });
       }
     },
   };

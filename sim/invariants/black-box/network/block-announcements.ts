@@ -3,12 +3,11 @@
  * stored block again.
  */
 import type { DiskRequest, DiskResult } from "../../../../kernel/storage/disk-requests.ts";
-import { toHex } from "../../../../kernel/core/base/text.ts";
-import { cborFieldOf, type DecodedCbor, readFrame } from "./frame-decoder.ts";
+import { cborFieldOf, blockNumbersOf, hexFieldOf } from "./frame-decoder.ts";
 import type { Checker } from "../checker.ts";
 import { Violation } from "../violation.ts";
-
-export type AnnouncementChecker = Checker<"onStart" | "onStep">;
+import type { ConnectionFrame } from "../../dispatch.ts";
+import { getOrCreate } from "../../tables.ts";
 
 /**
  * Progress of one download: the number of stored blocks, and the blocks announced to each subscriber, by connection.
@@ -20,7 +19,6 @@ type StageProgress = {
   readonly written: Set<string>;
 };
 type HostDownloads = {
-  readonly requests: Map<number, DiskRequest>;
   /** Downloads by stage name. `newest` holds the latest download for each path and image. */
   readonly stages: Map<string, StageProgress>;
   readonly newest: Map<string, StageProgress>;
@@ -28,33 +26,25 @@ type HostDownloads = {
   readonly subscriptions: Map<string, string>;
 };
 
-export function createAnnouncementChecker(): AnnouncementChecker {
+export function createAnnouncementChecker(): Checker<"onStart" | "onStep"> {
   const hosts = new Map<string, HostDownloads>();
-
-  function downloadsOf(host: string): HostDownloads {
-    const found = hosts.get(host);
-    if (found !== undefined) return found;
-    const created = { requests: new Map(), stages: new Map(), newest: new Map(), subscriptions: new Map() };
-    hosts.set(host, created);
-    return created;
-  }
 
   return {
     onStart: (host) => void hosts.delete(host),
-    onStep({ host, event, effects, mayBeCorrupt, isHostile }) {
-      const isUntrusted = mayBeCorrupt || isHostile;
-      const downloads = downloadsOf(host);
-      if (event.kind === "disk_done") {
-        const request = downloads.requests.get(event.op);
-        downloads.requests.delete(event.op);
-        if (request !== undefined) onDiskDone(host, downloads, request, event.result);
+    onStep({ host, received, sent, finished, mayBeCorrupt, isHostile }) {
+      const downloads = getOrCreate(hosts, host, () => ({
+        stages: new Map(),
+        newest: new Map(),
+        subscriptions: new Map(),
+      }));
+      if (finished !== null) onDiskDone(host, downloads, finished.request, finished.result);
+      if (received?.type === "Follow") {
+        const [path, image] = [cborFieldOf(received.body, "path"), hexFieldOf(received.body, "id")];
+        if (typeof path === "string" && image !== null)
+          downloads.subscriptions.set(subscriptionOf(received), `${path} ${image}`);
       }
-      if (event.kind === "frame") recordSubscription(downloads, event.conn, event.bytes);
-      for (const effect of effects) {
-        if (effect.kind === "disk") downloads.requests.set(effect.op, effect.request);
-        if (effect.kind === "send_frame" && !isUntrusted)
-          checkAnnouncement(host, downloads, effect.conn, effect.bytes);
-      }
+      if (mayBeCorrupt || isHostile) return;
+      for (const frame of sent) if (frame.type === "Have") checkAnnouncement(host, downloads, frame);
     },
   };
 }
@@ -95,31 +85,24 @@ function writtenPositions(request: DiskRequest): readonly string[] {
   return request.files.map((file, at) => `${file} at ${request.offsets[at]}`);
 }
 
-function recordSubscription({ subscriptions }: HostDownloads, conn: number, bytes: Uint8Array): void {
-  const frame = bytes.length < FOLLOW_BYTES_MAX ? readFrame(bytes) : null;
-  if (frame?.type !== "Follow") return;
-  const [number, path, image] = ["number", "path", "id"].map((name) => cborFieldOf(frame.body, name));
-  if (typeof path === "string" && image instanceof Uint8Array)
-    subscriptions.set(`${conn} ${Number(number)}`, `${path} ${toHex(image)}`);
-}
-
-const FOLLOW_BYTES_MAX = 4_096;
 const IMAGE_ID_OFFSET = -64; // a key ends with the image ID, which has 64 hex digits
+
+function subscriptionOf({ conn, body }: ConnectionFrame): string {
+  return `${conn} ${Number(cborFieldOf(body, "number"))}`;
+}
 
 function checkAnnouncement(
   host: string,
   { subscriptions, newest }: HostDownloads,
-  conn: number,
-  bytes: Uint8Array,
+  frame: ConnectionFrame,
 ): void {
-  const frame = bytes.length < FOLLOW_BYTES_MAX ? readFrame(bytes) : null;
-  if (frame?.type !== "Have") return;
-  const name = subscriptions.get(`${conn} ${Number(cborFieldOf(frame.body, "number"))}`);
-  const blocks = decodeBlockNumbers(cborFieldOf(frame.body, "blocks"));
-  const stage = name === undefined ? undefined : newest.get(name);
+  const [name, blocks] = [subscriptions.get(subscriptionOf(frame)), blockNumbersOf(frame.body)];
   if (name === undefined || blocks.length === 0) return;
-  const announced = stage?.announced.get(conn) ?? new Set<number>();
-  stage?.announced.set(conn, announced);
+  const announced = getOrCreate(
+    newest.get(name)?.announced ?? new Map<number, Set<number>>(),
+    frame.conn,
+    () => new Set(),
+  );
   for (const block of blocks) announced.add(block);
   // Block announcements are per image, not per path, so count the image's stored blocks at all paths.
   let count = 0;
@@ -130,12 +113,6 @@ function checkAnnouncement(
       "told_too_much",
       `${host} announced ${announced.size} blocks of ${name}, but has stored ${count}`,
     );
-}
-
-function decodeBlockNumbers(blocks: DecodedCbor): readonly number[] {
-  if (!(blocks instanceof Uint8Array)) return [];
-  const view = new DataView(blocks.buffer, blocks.byteOffset, blocks.length);
-  return Array.from({ length: blocks.length / 4 }, (_, at) => view.getUint32(4 * at));
 }
 
 function countSetBits(bytes: Uint8Array): number {

@@ -4,13 +4,12 @@
  * Within one step, a server must not request the same bytes for two positions in an image, or twice on one connection.
  * It may request one position from several peers, to find out whether any of them has a missing block.
  */
-import { toHex } from "../../../../kernel/core/base/text.ts";
-import { expectedBlocksOf } from "./expected-blocks.ts";
-import { type DecodedFrame, cborFieldOf, type DecodedCbor } from "./frame-decoder.ts";
+import { expectedBlocksOf, requestedImageOf } from "./expected-blocks.ts";
+import { cborFieldOf, type DecodedCbor, blockNumbersOf, hexFieldOf } from "./frame-decoder.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
 import { Violation } from "../violation.ts";
-
-export type SentFrame = { readonly conn: number; readonly frame: DecodedFrame };
+import type { ConnectionFrame } from "../../dispatch.ts";
+import { getOrCreate } from "../../tables.ts";
 
 /** A requested block: `content` identifies its bytes, and `position` is its position in the image. */
 type RequestedBlock = { readonly content: string | Uint8Array; readonly position: string | number };
@@ -22,50 +21,40 @@ type BlockRequests = { readonly position: RequestedBlock["position"]; readonly c
  */
 export function checkDuplicateBlockRequests(
   host: string,
-  frames: readonly SentFrame[],
+  frames: readonly ConnectionFrame[],
   ledger: UploadLedger,
   intern: (bytes: Uint8Array) => Uint8Array,
 ): void {
   const requested = new Map<string, Map<RequestedBlock["content"], BlockRequests>>();
-  for (const { conn, frame } of frames) {
-    const { kind, type, body } = frame;
+  for (const { conn, kind, type, body } of frames) {
     if (kind !== "request") continue;
     const [path, blocks] =
       type === "GetBlock" ? parseGetBlock(body) : type === "GetBlocks" ? parseGetBlocks(body) : ["", []];
-    const before = requested.get(path) ?? new Map<RequestedBlock["content"], BlockRequests>();
-    requested.set(path, before);
+    const before = getOrCreate(requested, path, () => new Map());
     for (const { content, position } of blocks) {
-      const requests = before.get(content) ?? { position, conns: new Set() };
+      const requests = getOrCreate(before, content, () => ({ position, conns: new Set<number>() }));
       if (requests.position !== position || requests.conns.has(conn))
         throw new Violation("sent_twice", `${host} requested the same block of ${path} twice`);
       requests.conns.add(conn);
-      before.set(content, requests);
     }
   }
 
   function parseGetBlocks(body: DecodedCbor): readonly [string, readonly RequestedBlock[]] {
-    const [image, path, numbers] = ["image", "path", "blocks"].map((name) => cborFieldOf(body, name));
-    if (!(image instanceof Uint8Array) || !(numbers instanceof Uint8Array) || typeof path !== "string")
-      return ["", []];
-    const [upload] = ledger.uploadsOf(path, toHex(image));
-    if (upload === undefined) return ["", []];
-    const all = expectedBlocksOf(upload.content);
-    const view = new DataView(numbers.buffer, numbers.byteOffset, numbers.length);
-    const positions = Array.from({ length: numbers.length / 4 }, (_, at) => view.getUint32(4 * at));
-    const blocks = positions.flatMap((position) => {
+    const { path, image, content = null } = requestedImageOf(ledger, body) ?? {};
+    const all = content === null ? [] : expectedBlocksOf(content);
+    const blocks = blockNumbersOf(body).flatMap((position) => {
       const block = all[position];
       return block === undefined ? [] : [{ content: intern(block), position }];
     });
-    return [`${path} ${toHex(image)}`, blocks];
+    return [`${path} ${image}`, blocks];
   }
 }
 
 function parseGetBlock(body: DecodedCbor): readonly [string, readonly RequestedBlock[]] {
-  const hint = cborFieldOf(body, "hint");
-  const hash = cborFieldOf(body, "hash");
-  if (!Array.isArray(hint) || !(hash instanceof Uint8Array)) return ["", []];
+  const [hint, hash] = [cborFieldOf(body, "hint"), hexFieldOf(body, "hash")];
+  if (!Array.isArray(hint) || hash === null) return ["", []];
   const [path, ...position] = hint as readonly DecodedCbor[];
   return typeof path === "string"
-    ? [path, [{ content: toHex(hash), position: JSON.stringify(position) }]]
+    ? [path, [{ content: hash, position: JSON.stringify(position) }]]
     : ["", []];
 }

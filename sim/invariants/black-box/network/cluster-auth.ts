@@ -4,16 +4,12 @@
  *
  * This module also unwraps encrypted datagrams, so that the other checkers see them as plaintext.
  */
+import { assert } from "../../../../kernel/core/base/assert.ts";
 import type { KeyRing } from "../../../../kernel/boundary/config.ts";
 import type { Effect } from "../../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../../kernel/boundary/event.ts";
 import type { Address, ConnId } from "../../../../kernel/core/model/ids.ts";
-import {
-  OPEN_SECURITY,
-  type AuthProof,
-  type DatagramSeal,
-  type Security,
-} from "../../../../kernel/boundary/security-mode.ts";
+import type { AuthProof, DatagramSeal, Security } from "../../../../kernel/boundary/security-mode.ts";
 import { originOfSeal } from "../../../world/network/fake-crypto.ts";
 import { Violation } from "../violation.ts";
 
@@ -25,10 +21,7 @@ export type EventAndEffects = { readonly event: Event; readonly effects: readonl
 export type ClusterAuthChecker = {
   /** Records that a server has started. `time` is in virtual microseconds. */
   started(host: string, security: Security, time: number): void;
-  /**
-   * Checks a step, and returns its plaintext equivalent. A datagram that the server rejected becomes
-   * `datagram_unopened`.
-   */
+  /** Checks a step, and returns its plaintext equivalent. A rejected datagram becomes `datagram_unopened`. */
   stepped(host: string, step: EventAndEffects, refusals: RejectionCount): EventAndEffects;
 };
 
@@ -63,24 +56,6 @@ export type ClusterAuthOptions = {
 export function createClusterAuthChecker({ isAt, isHostile }: ClusterAuthOptions): ClusterAuthChecker {
   const servers = new Map<string, ServerAuthState>();
 
-  function stateOf(host: string): ServerAuthState {
-    const found = servers.get(host);
-    if (found !== undefined) return found;
-    const created: ServerAuthState = {
-      startedAt: 0,
-      security: OPEN_SECURITY,
-      refused: 0,
-      trusted: new Set(),
-      listed: new Set(),
-      authenticated: new Set(),
-      hasQueriedPeer: false,
-      hasSeenOtherMode: false,
-      proofs: new Map(),
-    };
-    servers.set(host, created);
-    return created;
-  }
-
   function checkEncryptedDatagram(
     host: string,
     state: ServerAuthState,
@@ -114,12 +89,11 @@ export function createClusterAuthChecker({ isAt, isHostile }: ClusterAuthOptions
   function unwrapDatagram(
     host: string,
     state: ServerAuthState,
-    { mode }: Security,
     event: Extract<Event, { kind: "datagram" }>,
   ): Event {
     const { from, seal, bytes } = event;
     if (seal === undefined) {
-      if (mode === "closed" || state.authenticated.has(from))
+      if (state.security.mode === "closed" || state.authenticated.has(from))
         throw new Violation("deceived", `${host} trusted an unencrypted datagram from ${from}`);
       return event;
     }
@@ -131,11 +105,21 @@ export function createClusterAuthChecker({ isAt, isHostile }: ClusterAuthOptions
 
   return {
     started(host, security, time) {
-      servers.delete(host);
-      Object.assign(stateOf(host), { startedAt: time, security });
+      servers.set(host, {
+        startedAt: time,
+        security,
+        refused: 0,
+        trusted: new Set(),
+        listed: new Set(),
+        authenticated: new Set(),
+        hasQueriedPeer: false,
+        hasSeenOtherMode: false,
+        proofs: new Map(),
+      });
     },
     stepped(host, { event, effects }, { count, isRunning }) {
-      const state = stateOf(host);
+      const state = servers.get(host);
+      assert(state !== undefined, "a server starts before its first step");
       // Take the security mode from the `security_changed` event, because a paused server applies a change only after
       // the events queued before it.
       if (event.kind === "security_changed") state.security = event.security;
@@ -150,19 +134,14 @@ export function createClusterAuthChecker({ isAt, isHostile }: ClusterAuthOptions
       if (security.mode === "open") return { event, effects };
       checkConnectionKeys(host, state, { event, effects });
       checkModeHandling(host, state, { event, effects });
-      const rejected: Event = {
-        kind: "datagram_unopened",
-        from: "from" in event ? event.from : ("" as never),
-      };
-      const isDatagram = event.kind === "datagram";
-      return {
-        event: !isDatagram
-          ? event
-          : hasRefused || isHostile(host)
-            ? rejected
-            : unwrapDatagram(host, state, security, event),
-        effects: effects.flatMap((effect) => unwrapEffect(host, state, security, effect)),
-      };
+      let plain = event;
+      if (event.kind === "datagram") {
+        const isRejected = hasRefused || isHostile(host);
+        plain = isRejected
+          ? { kind: "datagram_unopened", from: event.from }
+          : unwrapDatagram(host, state, event);
+      }
+      return { event: plain, effects: effects.flatMap((effect) => unwrapEffect(host, state, effect)) };
     },
   };
 }
@@ -220,17 +199,12 @@ function authorisedKeysIn({ master, named, ending }: KeyRing): readonly string[]
   return [...master, ...[...named.values()].flat(), ...dated];
 }
 
-function unwrapEffect(
-  host: string,
-  state: ServerAuthState,
-  { mode }: Security,
-  effect: Effect,
-): readonly Effect[] {
+function unwrapEffect(host: string, state: ServerAuthState, effect: Effect): readonly Effect[] {
   if (effect.kind !== "send_datagram" && effect.kind !== "dial" && effect.kind !== "http_get")
     return [effect];
   const to = effect.kind === "send_datagram" ? effect.to : effect.address;
   const isEncrypted = effect.kind === "send_datagram" ? effect.sealed === true : effect.tls === true;
-  if (!isEncrypted && (mode === "closed" || state.authenticated.has(to)))
+  if (!isEncrypted && (state.security.mode === "closed" || state.authenticated.has(to)))
     throw new Violation("spoke_plainly", `${host} attempted an unencrypted ${effect.kind} to ${to}`);
   if (effect.kind !== "send_datagram" || !isEncrypted) return [effect];
   const packet = packetInEnvelope(effect.bytes);

@@ -4,18 +4,28 @@
  */
 import type { Content } from "../../../world/disk/content/generated-trees.ts";
 import { equalBytesFast } from "../../../world/determinism/byte-interning.ts";
+import { type DecodedCbor, cborFieldOf, hexFieldOf } from "./frame-decoder.ts";
+import type { UploadLedger } from "../upload-ledger.ts";
+import { getOrCreate } from "../../tables.ts";
 
-const BLOCK_BYTES = 32_768;
+export const BLOCK_BYTES = 32_768;
 const NO_BYTES = new Uint8Array(0);
 const blockCache = new WeakMap<Content, readonly Uint8Array[]>();
 
 /** Returns the blocks in index order: a directory's files sorted by name, then each subdirectory recursively. */
 export function expectedBlocksOf(content: Content): readonly Uint8Array[] {
-  const found = blockCache.get(content);
-  if (found !== undefined) return found;
-  const blocks = blocksReadFromTree(content, content);
-  blockCache.set(content, blocks);
-  return blocks;
+  return getOrCreate(blockCache, content, () => blocksReadFromTree(content, content));
+}
+
+/** Returns the image that a request for blocks or deltas names. Its `content` is null if no client uploaded it. */
+export function requestedImageOf(
+  ledger: UploadLedger,
+  body: DecodedCbor,
+): { readonly path: string; readonly image: string; readonly content: Content | null } | null {
+  const [path, image] = [cborFieldOf(body, "path"), hexFieldOf(body, "image")];
+  return typeof path === "string" && image !== null
+    ? { path, image, content: ledger.contentOf(path, image) }
+    : null;
 }
 
 /** Returns the bytes that a server would read as the blocks of `content` if the tree on disk were `present` instead. */

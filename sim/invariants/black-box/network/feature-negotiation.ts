@@ -3,8 +3,11 @@
  * offered its feature.
  */
 import { DELTA_MESSAGE_TYPES } from "./delta-responses.ts";
-import { cborFieldOf, type DecodedFrame } from "./frame-decoder.ts";
+import { type DecodedFrame, blockNumbersOf } from "./frame-decoder.ts";
 import { Violation } from "../violation.ts";
+import type { UploadLedger } from "../upload-ledger.ts";
+import { expectedBlocksOf, requestedImageOf } from "./expected-blocks.ts";
+import { sumBy } from "../../../runner/checking/counters.ts";
 
 const LEGACY_MESSAGE_TYPES: ReadonlySet<string> = new Set([
   "AppendDir",
@@ -33,83 +36,41 @@ const FEATURE_BY_MESSAGE_TYPE: ReadonlyMap<string, string> = new Map([
   ["Compression", "compression"],
 ]);
 
-/** Parses the feature names from the header that a peer sent when the connection opened. */
-export function parseOfferedFeatures(header: string | undefined): readonly string[] {
-  return header === undefined ? [] : header.split(/[\s,]+/);
-}
+/** Maximum size of a block request. The second value applies if the peer offers `compression` or `long-answers`. */
+const [BLOCKS_MAX, COMPRESSED_BLOCKS_MAX] = [64, 256];
+const [BLOCKS_BYTES_MAX, LONG_RESPONSE_BYTES_MAX] = [256 * 1024, 1024 * 1024];
 
-/**
- * Maximum bytes of block data in one response. The second constant applies instead if the peer supports the
- * `long-answers` feature.
- */
-const BLOCKS_BYTES_MAX = 256 * 1024;
-const LONG_RESPONSE_BYTES_MAX = 1024 * 1024;
-
-/** Fails if a block request exceeds the peer's size limit, because the peer would truncate its response. */
-export function checkBlockRequestSize(host: string, bytes: number, peerFeatures: readonly string[]): void {
-  if (bytes > LONG_RESPONSE_BYTES_MAX)
-    throw new Violation("too_many", `${host} requested ${bytes} bytes of blocks at once`);
-  if (bytes > BLOCKS_BYTES_MAX && !peerFeatures.includes("long-answers"))
-    throw new Violation(
-      "not_offered",
-      `${host} requested ${bytes} bytes at once, but the peer did not offer long-answers`,
-    );
-}
-
-/** Fails if a block request names more blocks than the peer can decode. */
-export function checkBlockRequestCount(
+/** Fails if a frame needs a feature that the peer did not offer, or requests more than the peer can decode or return. */
+export function checkFeatures(
   host: string,
-  { body }: DecodedFrame,
-  peerFeatures: readonly string[],
+  { kind, type, body }: DecodedFrame,
+  offered: readonly string[],
+  ledger: UploadLedger,
 ): void {
-  const numbers = cborFieldOf(body, "blocks");
-  const count = numbers instanceof Uint8Array ? numbers.length / 4 : 0;
-  if (count > 256) throw new Violation("too_many", `${host} requested ${count} blocks at once`);
-  if (count > 64 && !peerFeatures.includes("compression"))
-    throw new Violation(
-      "not_offered",
-      `${host} requested ${count} blocks at once, but the peer did not offer compression`,
-    );
-}
-
-/**
- * Fails if an index request or response uses a field of the `index-differences` feature that the peer did not offer.
- */
-export function checkIndexFields(
-  host: string,
-  { type, body }: DecodedFrame,
-  peerFeatures: readonly string[],
-): void {
-  if (!type.startsWith("GetIndex") || peerFeatures.includes("index-differences")) return;
-  const field = ["sums", "id_only", "difference"].find((name) => body instanceof Map && body.has(name));
-  if (field !== undefined)
-    throw new Violation(
-      "not_offered",
-      `${host} sent ${type} with ${field}, but the peer did not offer index-differences`,
-    );
-}
-
-/** Fails if a response uses a field of the `compression` feature that the peer did not offer. */
-export function checkCompressionFields(
-  host: string,
-  { type, body }: DecodedFrame,
-  peerFeatures: readonly string[],
-): void {
-  if (peerFeatures.includes("compression")) return;
-  const field = ["length", "held"].find((name) => body instanceof Map && body.has(name));
-  if (field !== undefined)
-    throw new Violation(
-      "not_offered",
-      `${host} sent ${type} with ${field}, but the peer did not offer compression`,
-    );
-}
-
-/** Fails if a message type needs a feature that is not in `peerFeatures`, the features that the peer offered. */
-export function checkMessageFeature(host: string, type: string, peerFeatures: readonly string[]): void {
-  if (LEGACY_MESSAGE_TYPES.has(type)) return;
-  const feature = FEATURE_BY_MESSAGE_TYPE.get(type);
-  if (feature !== undefined && peerFeatures.includes(feature)) return;
-  const reason =
-    feature === undefined ? "which belongs to no feature" : `but the peer did not offer ${feature}`;
-  throw new Violation("not_offered", `${host} sent ${type}, ${reason}`);
+  function requireFeature(feature: string, action: string): void {
+    if (!offered.includes(feature))
+      throw new Violation("not_offered", `${host} ${action}, but the peer did not offer ${feature}`);
+  }
+  function checkFields(feature: string, ...fields: readonly string[]): void {
+    for (const field of fields)
+      if (body instanceof Map && body.has(field)) requireFeature(feature, `sent ${type} with ${field}`);
+  }
+  // A response repeats the type of its request, and a Byzantine server may request a feature that it has not offered.
+  if (kind === "response") checkFields("compression", "length", "held");
+  else if (!LEGACY_MESSAGE_TYPES.has(type)) {
+    const feature = FEATURE_BY_MESSAGE_TYPE.get(type);
+    if (feature === undefined)
+      throw new Violation("not_offered", `${host} sent ${type}, which belongs to no feature`);
+    requireFeature(feature, `sent ${type}`);
+  }
+  if (type.startsWith("GetIndex")) checkFields("index-differences", "sums", "id_only", "difference");
+  if (kind !== "request" || type !== "GetBlocks") return;
+  const [numbers, content] = [blockNumbersOf(body), requestedImageOf(ledger, body)?.content];
+  const blocks = content == null ? [] : expectedBlocksOf(content);
+  const bytes = sumBy(numbers, (number) => blocks[number]?.length ?? 0);
+  const action = `requested ${numbers.length} blocks with ${bytes} bytes at once`;
+  if (numbers.length > COMPRESSED_BLOCKS_MAX || bytes > LONG_RESPONSE_BYTES_MAX)
+    throw new Violation("too_many", `${host} ${action}`);
+  if (numbers.length > BLOCKS_MAX) requireFeature("compression", action);
+  if (bytes > BLOCKS_BYTES_MAX) requireFeature("long-answers", action);
 }

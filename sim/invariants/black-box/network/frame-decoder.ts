@@ -3,7 +3,7 @@
  *
  * It supports only definite lengths, which is all that Ciruela sends. Decoded byte strings are views of the input.
  */
-import { utf8Decode } from "../../../../kernel/core/base/text.ts";
+import { utf8Decode, toHex } from "../../../../kernel/core/base/text.ts";
 
 /** A decoded CBOR value. Byte strings are `Uint8Array`, maps are `Map`, and both null and undefined are null. */
 export type DecodedCbor =
@@ -41,6 +41,32 @@ export function cborFieldOf(value: DecodedCbor, name: string): DecodedCbor {
   return value instanceof Map ? ((value as ReadonlyMap<DecodedCbor, DecodedCbor>).get(name) ?? null) : null;
 }
 
+/** Returns a field that holds an ID or a hash, in hex, or null if it is absent. */
+export function hexFieldOf(value: DecodedCbor, name: string): string | null {
+  const bytes = cborFieldOf(value, name);
+  return bytes instanceof Uint8Array ? toHex(bytes) : null;
+}
+
+/** Returns the sender's machine ID in a gossip packet. It directly follows the name of the packet's first field. */
+export function machineIdOf(packet: Uint8Array): string {
+  return toHex(packet.subarray(13, 29));
+}
+
+/** Returns the block numbers in a message's `blocks` field. */
+export function blockNumbersOf(body: DecodedCbor): readonly number[] {
+  const bytes = cborFieldOf(body, "blocks");
+  if (!(bytes instanceof Uint8Array)) return [];
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  return Array.from({ length: bytes.length / 4 }, (_, at) => view.getUint32(4 * at));
+}
+
+/** Returns the path and the image of a receipt that its sender does not merely forward, or null for any other frame. */
+export function ownReceiptIn({ type, body }: DecodedFrame): readonly [path: string, image: string] | null {
+  if (type !== "ReceivedImage" || cborFieldOf(body, "forwarded") === true) return null;
+  const [path, image] = [cborFieldOf(body, "path"), hexFieldOf(body, "id")];
+  return typeof path === "string" && image !== null ? [path, image] : null;
+}
+
 /** Decodes a CBOR value. Returns null unless the bytes hold exactly one item. */
 export function readCborItem(bytes: Uint8Array): DecodedCbor {
   let at = 0;
@@ -48,21 +74,10 @@ export function readCborItem(bytes: Uint8Array): DecodedCbor {
 
   function readLength(info: number): number {
     if (info < 24) return info;
-    const width = 2 ** (info - 24);
-    const from = at;
-    at += width;
-    switch (width) {
-      case 1:
-        return view.getUint8(from);
-      case 2:
-        return view.getUint16(from);
-      case 4:
-        return view.getUint32(from);
-      case 8:
-        return view.getUint32(from) * 2 ** 32 + view.getUint32(from + 4);
-      default:
-        throw new RangeError("no definite length");
-    }
+    if (info > 27) throw new RangeError("no definite length");
+    let value = 0;
+    for (let left = 2 ** (info - 24); left > 0; left--) value = value * 256 + view.getUint8(at++);
+    return value;
   }
 
   function take(count: number): Uint8Array {

@@ -6,8 +6,7 @@
  * request.
  */
 import type { Effect } from "../../../../kernel/boundary/effect.ts";
-import { toHex } from "../../../../kernel/core/base/text.ts";
-import { cborFieldOf, type DecodedCbor, readCborItem } from "./frame-decoder.ts";
+import { cborFieldOf, type DecodedCbor, readCborItem, hexFieldOf } from "./frame-decoder.ts";
 import type { Checker } from "../checker.ts";
 
 export type ListingRequestChecker = Checker<"onStart" | "onStep"> & {
@@ -79,6 +78,5 @@ function digestIn(bytes: Uint8Array, base: string): string | null {
   const [type, body] = Array.isArray(message) ? (message as readonly DecodedCbor[]) : [];
   if (body === undefined) return null;
   const isOfBase = type === "Reconcile" && cborFieldOf(body, "path") === base;
-  const digest = isOfBase ? cborFieldOf(body, "hash") : cborFieldOf(cborFieldOf(body, "base_dirs"), base);
-  return digest instanceof Uint8Array ? toHex(digest) : null;
+  return isOfBase ? hexFieldOf(body, "hash") : hexFieldOf(cborFieldOf(body, "base_dirs"), base);
 }

@@ -5,26 +5,34 @@
  * uploaded file.
  */
 import { DELTA_MESSAGE_TYPES, matchesDeltaResponse } from "./delta-responses.ts";
-import type { Event } from "../../../../kernel/boundary/event.ts";
 import { byteStringOfText, toHex } from "../../../../kernel/core/base/text.ts";
 import type { Content } from "../../../world/disk/content/generated-trees.ts";
 import { equalBytesFast } from "../../../world/determinism/byte-interning.ts";
 import { SECOND } from "../../../world/hosts/timeline.ts";
 import { fakeDecompress } from "../../../world/network/fake-compression.ts";
-import { matchesBlocks, expectedBlocksOf, blocksReadFromTree } from "./expected-blocks.ts";
 import {
-  checkBlockRequestCount,
-  checkBlockRequestSize,
-  checkCompressionFields,
-  checkIndexFields,
-  checkMessageFeature,
-  parseOfferedFeatures,
-} from "./feature-negotiation.ts";
-import { type DecodedFrame, cborFieldOf, type DecodedCbor, readFrame } from "./frame-decoder.ts";
-import type { Checker } from "../checker.ts";
+  matchesBlocks,
+  expectedBlocksOf,
+  blocksReadFromTree,
+  BLOCK_BYTES,
+  requestedImageOf,
+} from "./expected-blocks.ts";
+import {
+  type DecodedFrame,
+  cborFieldOf,
+  type DecodedCbor,
+  blockNumbersOf,
+  hexFieldOf,
+} from "./frame-decoder.ts";
+import type { Checker, ObservedStep } from "../checker.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
-import { checkDuplicateBlockRequests, type SentFrame } from "./block-deduplication.ts";
+import { checkDuplicateBlockRequests } from "./block-deduplication.ts";
 import { Violation } from "../violation.ts";
+import type { ConnectionFrame } from "../../dispatch.ts";
+import type { Crypto } from "../../../world/determinism/cached-crypto.ts";
+import type { PublishedTreeChecker } from "../storage/published-trees.ts";
+import { checkFeatures } from "./feature-negotiation.ts";
+import { getOrCreate } from "../../tables.ts";
 
 export type MessageChecker = Checker<"onPeerListChange" | "onStart" | "onStep"> & {
   /**
@@ -47,17 +55,10 @@ export type MessageChecker = Checker<"onPeerListChange" | "onStart" | "onStep"> 
 
 export type MessageCheckerOptions = {
   readonly ledger: UploadLedger;
-  /** Returns the 32-byte hash of a block, in hex. */
-  readonly digest: (bytes: Uint8Array) => string;
-  /** Interns a byte array, so that equal contents are the same object. */
-  readonly shared: (bytes: Uint8Array) => Uint8Array;
+  readonly trees: PublishedTreeChecker;
+  readonly crypto: Crypto;
   /** Returns true if a fault has corrupted the server's files, so it may read arbitrary bytes. */
   readonly isDamaged: (host: string) => boolean;
-  /**
-   * Returns the content that a fault has substituted for the server's image at a path, or null if there was no such
-   * fault.
-   */
-  readonly replacedBy: (host: string, path: string) => Content | null;
   /** Returns true if the host runs several client state machines, each with its own backoffs. */
   readonly runsSeveralClients: (host: string) => boolean;
   /** Minimum time before a server dials an address again after a failure. */
@@ -90,7 +91,6 @@ type HostTraffic = {
   readonly contacted: Set<string>;
 };
 
-const BLOCK_BYTES = 32_768;
 /** Copies of the kernel's limits: requests in flight per connection, dials per second, and bytes per datagram. */
 const REQUESTS_IN_FLIGHT_MAX = 256;
 const DIALS_MAX = 100;
@@ -121,10 +121,9 @@ export function decompressedBodyOf(host: string, { type, body }: DecodedFrame): 
 
 export function createMessageChecker({
   ledger,
-  digest,
-  shared: intern,
+  trees,
+  crypto,
   isDamaged,
-  replacedBy,
   runsSeveralClients,
   retryMs,
 }: MessageCheckerOptions): MessageChecker {
@@ -133,9 +132,7 @@ export function createMessageChecker({
   const replacements = new Set<string>();
 
   function trafficOf(host: string): HostTraffic {
-    const found = trafficByHost.get(host);
-    if (found !== undefined) return found;
-    const created: HostTraffic = {
+    return getOrCreate(trafficByHost, host, () => ({
       connections: new Map(),
       failedAt: new Map(),
       isVoting: false,
@@ -143,49 +140,33 @@ export function createMessageChecker({
       dials: [],
       datagrams: 0,
       contacted: new Set(),
-    };
-    trafficByHost.set(host, created);
-    return created;
+    }));
   }
 
-  function recordEvent(traffic: HostTraffic, event: Event, time: number, mayBeCorrupt: boolean): void {
-    switch (event.kind) {
-      case "conn_open": {
-        const connection = traffic.connections.get(event.conn) ?? newConnection(null, true);
-        traffic.connections.set(event.conn, connection);
-        connection.open = true;
-        connection.features = parseOfferedFeatures(event.offer);
-        return;
-      }
-      case "conn_closed": {
-        const connection = traffic.connections.get(event.conn);
-        if (connection?.address !== null && connection?.address !== undefined && !connection.open)
-          traffic.failedAt.set(connection.address, time);
-        onConnectionClosed(traffic, event.conn, time);
-        return;
-      }
-      case "frame": {
-        const frame = readFrame(event.bytes);
-        const connection = traffic.connections.get(event.conn);
-        if (frame === null || connection === undefined) return;
-        if (frame.kind === "response") connection.outgoing.delete(frame.id);
-        if (frame.type === "PublishImage") {
-          const image = cborFieldOf(frame.body, "id");
-          if (image instanceof Uint8Array) connection.images.add(toHex(image));
-        }
-        if (frame.kind !== "request") return;
-        const { type, body } = frame;
-        // A corrupted frame may not be a real request, so do not require a response.
-        const since = mayBeCorrupt ? Infinity : time;
-        connection.incoming.set(frame.id, [
-          ...(connection.incoming.get(frame.id) ?? []),
-          { type, body, since },
-        ]);
-        return;
-      }
-      default:
-        return;
+  /** Returns the content that a fault has substituted for the server's image at a path, if any. */
+  function replacedBy(host: string, path: string): Content | null {
+    return trees.hasLost(host, path) ? ledger.firstContentOf(trees.shownAt(host, path).ids) : null;
+  }
+
+  function recordEvent(traffic: HostTraffic, { event, received, time, mayBeCorrupt }: ObservedStep): void {
+    if (event.kind === "conn_open") {
+      const connection = getOrCreate(traffic.connections, event.conn, () => newConnection(null));
+      connection.open = true;
+      connection.features = event.offer?.split(/[\s,]+/) ?? [];
     }
+    const connection = "conn" in event ? traffic.connections.get(event.conn) : undefined;
+    if (connection === undefined) return;
+    if (event.kind === "conn_closed") {
+      if (connection.address !== null && !connection.open) traffic.failedAt.set(connection.address, time);
+      onConnectionClosed(traffic, event.conn, time);
+    }
+    if (received === null) return;
+    const { kind, type, id, body } = received;
+    if (kind === "response") connection.outgoing.delete(id);
+    if (type === "PublishImage") connection.images.add(hexFieldOf(body, "id") ?? "");
+    // A corrupted frame may not be a real request, so do not require a response.
+    const since = mayBeCorrupt ? Infinity : time;
+    if (kind === "request") getOrCreate(connection.incoming, id, () => []).push({ type, body, since });
   }
 
   function onConnectionClosed(traffic: HostTraffic, conn: number, time: number): void {
@@ -210,31 +191,17 @@ export function createMessageChecker({
     // The kernel counts dials in fixed one-second windows, so a sliding window may contain twice the limit.
     if (traffic.dials.length > 2 * DIALS_MAX)
       throw new Violation("too_many", `${host} dialled ${traffic.dials.length} times in one second`);
-    traffic.connections.set(conn, newConnection(address, false));
+    traffic.connections.set(conn, newConnection(address));
   }
 
-  function checkSentFrame(
-    host: string,
-    traffic: HostTraffic,
-    conn: number,
-    frame: DecodedFrame,
-    time: number,
-    mayBeCorrupt: boolean,
-  ): void {
-    const connection = traffic.connections.get(conn);
+  function checkSentFrame({ host, time, mayBeCorrupt }: ObservedStep, frame: ConnectionFrame): void {
+    const connection = trafficOf(host).connections.get(frame.conn);
     if (connection === undefined) return;
-    // Skip responses, which repeat the type of their request. A Byzantine server may request a feature that it has not
-    // offered.
-    if (frame.kind !== "response") checkMessageFeature(host, frame.type, connection.features);
-    checkIndexFields(host, frame, connection.features);
+    checkFeatures(host, frame, connection.features, ledger);
     if (frame.kind === "request") {
       const { address } = connection;
       if (frame.type !== "Vote" && address !== null && peerLists.get(host)?.has(address) === false)
         throw new Violation("wrong_address", `${host} sent ${frame.type} to the unlisted address ${address}`);
-      if (frame.type === "GetBlocks") {
-        checkBlockRequestCount(host, frame, connection.features);
-        checkBlockRequestSize(host, requestedBytes(frame.body), connection.features);
-      }
       connection.outgoing.set(frame.id, time);
       if (connection.outgoing.size <= REQUESTS_IN_FLIGHT_MAX) return;
       for (const [id, at] of connection.outgoing)
@@ -247,7 +214,6 @@ export function createMessageChecker({
       return;
     }
     if (frame.kind !== "response") return;
-    checkCompressionFields(host, frame, connection.features);
     const waiting = connection.incoming.get(frame.id);
     const request = waiting?.shift();
     if (waiting?.length === 0) connection.incoming.delete(frame.id);
@@ -263,13 +229,13 @@ export function createMessageChecker({
     const body = decompressedBodyOf(host, frame);
     if (isDamaged(host)) return;
     if (frame.type === "GetBlock") checkBlock(host, request.body, body);
-    if (frame.type === "GetBlocks") checkBlocks(host, request.body, body);
-    if (DELTA_MESSAGE_TYPES.includes(frame.type)) checkDelta(host, frame.type, request.body, body);
+    if (frame.type === "GetBlocks" || DELTA_MESSAGE_TYPES.includes(frame.type))
+      checkBlocks(host, request, body);
   }
 
   /** Compares two blocks, first by interned identity, because the same block may be served a thousand times. */
   function isSame(a: Uint8Array, b: Uint8Array): boolean {
-    return a.length === b.length && (intern(a) === intern(b) || equalBytesFast(a, b));
+    return a.length === b.length && (crypto.shared(a) === crypto.shared(b) || equalBytesFast(a, b));
   }
 
   /**
@@ -289,14 +255,9 @@ export function createMessageChecker({
       if (entry?.kind !== "file") return null;
       return entry.bytes.subarray(Number(offset), Number(offset) + BLOCK_BYTES);
     };
-    const blocks: Uint8Array[] = [];
-    for (const { content } of ledger.uploadsAt(path)) {
-      const block = blockIn(content);
-      if (block === null) continue;
-      if (!blocks.some((each) => isSame(each, block))) blocks.push(block);
-    }
+    const blocks = ledger.uploadsAt(path).flatMap(({ content }) => blockIn(content) ?? []);
     const known = blocks.some((each) => isSame(each, data));
-    if (known && (blocks.length === 1 || digest(data) === toHex(hash))) return;
+    if (known && (blocks.every((each) => isSame(each, data)) || crypto.digest(data) === toHex(hash))) return;
     const present = blockIn(replacedBy(host, path));
     if (present !== null && isSame(present.subarray(0, data.length), data))
       return void replacements.add(path);
@@ -306,53 +267,25 @@ export function createMessageChecker({
     throw new Violation("wrong_answer", `${host} served ${what}, for ${file} of ${path}`);
   }
 
-  /** Checks that a `GetBlocks` response contains the requested block numbers of the requested image. */
-  function checkBlocks(host: string, request: DecodedCbor, response: DecodedCbor): void {
-    const [image, path, numbers] = ["image", "path", "blocks"].map((name) => cborFieldOf(request, name));
-    const [given, data] = ["given", "data"].map((name) => cborFieldOf(response, name));
-    if (!(image instanceof Uint8Array) || !(numbers instanceof Uint8Array) || typeof path !== "string")
-      return;
-    const [upload] = ledger.uploadsOf(path, toHex(image));
-    const list = decodeBlockNumbers(numbers);
-    if (upload !== undefined && given instanceof Uint8Array && data instanceof Uint8Array) {
-      const { content } = upload;
-      if (matchesBlocks(expectedBlocksOf(content), list, given, data)) return;
+  /** Checks that a response to a request by block numbers or ranges matches the requested image. */
+  function checkBlocks(host: string, { type, body }: IncomingRequest, response: DecodedCbor): void {
+    const { path, content = null } = requestedImageOf(ledger, body) ?? {};
+    if (path === undefined) return;
+    const [given, data] = [cborFieldOf(response, "given"), cborFieldOf(response, "data")];
+    if (content !== null && data instanceof Uint8Array) {
+      const matches = (blocks: readonly Uint8Array[]): boolean =>
+        type === "GetBlocks"
+          ? given instanceof Uint8Array && matchesBlocks(blocks, blockNumbersOf(body), given, data)
+          : matchesDeltaResponse(blocks, type, body, data);
+      if (matches(expectedBlocksOf(content))) return;
       const present = replacedBy(host, path);
-      if (present !== null && matchesBlocks(blocksReadFromTree(present, content), list, given, data))
-        return void replacements.add(path);
-    }
-    throw new Violation(
-      "wrong_answer",
-      `${host} served blocks of ${path} other than the requested ${list.join()}`,
-    );
-  }
-
-  function checkDelta(host: string, type: string, request: DecodedCbor, response: DecodedCbor): void {
-    const [image, path] = ["image", "path"].map((name) => cborFieldOf(request, name));
-    const data = cborFieldOf(response, "data");
-    if (!(image instanceof Uint8Array) || typeof path !== "string") return;
-    const [upload] = ledger.uploadsOf(path, toHex(image));
-    if (upload !== undefined && data instanceof Uint8Array) {
-      const { content } = upload;
-      if (matchesDeltaResponse(expectedBlocksOf(content), type, request, data)) return;
-      const present = replacedBy(host, path);
-      if (present !== null && matchesDeltaResponse(blocksReadFromTree(present, content), type, request, data))
+      if (present !== null && matches(blocksReadFromTree(present, content)))
         return void replacements.add(path);
     }
     throw new Violation(
       "wrong_answer",
       `${host} sent a ${type} response that does not match the blocks of ${path}`,
     );
-  }
-
-  /** Returns the total size of the requested blocks, or 0 if no client uploaded the image. */
-  function requestedBytes(request: DecodedCbor): number {
-    const [image, path, numbers] = ["image", "path", "blocks"].map((name) => cborFieldOf(request, name));
-    if (!(image instanceof Uint8Array) || !(numbers instanceof Uint8Array) || typeof path !== "string")
-      return 0;
-    const [upload] = ledger.uploadsOf(path, toHex(image));
-    const blocks = upload === undefined ? [] : expectedBlocksOf(upload.content);
-    return decodeBlockNumbers(numbers).reduce((sum, number) => sum + (blocks[number]?.length ?? 0), 0);
   }
 
   function lastOfferedAt(host: string, image: string, time: number): number {
@@ -364,9 +297,7 @@ export function createMessageChecker({
 
   return {
     onPeerListChange(host, addresses) {
-      const list = peerLists.get(host) ?? new Set();
-      for (const address of addresses) list.add(address);
-      peerLists.set(host, list);
+      for (const address of addresses) getOrCreate(peerLists, host, () => new Set()).add(address);
     },
     onStart(host) {
       const traffic = trafficByHost.get(host);
@@ -375,53 +306,30 @@ export function createMessageChecker({
       traffic.failedAt.clear();
       traffic.dials = [];
     },
-    onStep({ host, event, effects, time, mayBeCorrupt }) {
-      const traffic = trafficOf(host);
-      recordEvent(traffic, event, time, mayBeCorrupt);
-      const list = effects.length === 0 ? undefined : peerLists.get(host);
-      const frames: SentFrame[] = [];
+    onStep(step) {
+      const { host, effects, sent, time } = step;
+      const [traffic, list] = [trafficOf(host), peerLists.get(host)];
+      recordEvent(traffic, step);
+      for (const frame of sent) checkSentFrame(step, frame);
       for (const effect of effects) {
-        switch (effect.kind) {
-          case "disk":
-            traffic.isVoting ||= effect.request.kind === "load_votes";
-            break;
-          case "dial":
-            checkDial(host, traffic, effect.conn, effect.address, time);
-            break;
-          case "close":
-            onConnectionClosed(traffic, effect.conn, time);
-            break;
-          case "send_frame": {
-            const frame = readFrame(effect.bytes);
-            if (frame === null) break;
-            checkSentFrame(host, traffic, effect.conn, frame, time, mayBeCorrupt);
-            frames.push({ conn: effect.conn, frame });
-            break;
-          }
-          case "send_datagram":
-            traffic.datagrams += 1;
-            if (list?.has(effect.to) === false)
-              throw new Violation(
-                "wrong_address",
-                `${host} sent a datagram to the unlisted address ${effect.to}`,
-              );
-            // A datagram may exceed the size limit only to send the list of base directories to a peer that did not
-            // respond to its digest. It is therefore never the first datagram to that peer.
-            if (effect.bytes.length > PACKET_BYTES_MAX && !traffic.contacted.has(effect.to))
-              throw new Violation(
-                "too_many",
-                `${host} sent an oversized datagram of ${effect.bytes.length} bytes`,
-              );
-            traffic.contacted.add(effect.to);
-            break;
-          default:
-            break;
-        }
+        if (effect.kind === "disk") traffic.isVoting ||= effect.request.kind === "load_votes";
+        if (effect.kind === "dial") checkDial(host, traffic, effect.conn, effect.address, time);
+        if (effect.kind === "close") onConnectionClosed(traffic, effect.conn, time);
+        if (effect.kind !== "send_datagram") continue;
+        const { to, bytes } = effect;
+        traffic.datagrams += 1;
+        if (list?.has(to) === false)
+          throw new Violation("wrong_address", `${host} sent a datagram to the unlisted address ${to}`);
+        // A datagram may exceed the size limit only to send the list of base directories to a peer that did not
+        // respond to its digest. It is therefore never the first datagram to that peer.
+        if (bytes.length > PACKET_BYTES_MAX && !traffic.contacted.has(to))
+          throw new Violation("too_many", `${host} sent an oversized datagram of ${bytes.length} bytes`);
+        traffic.contacted.add(to);
       }
       // Only servers must avoid requesting identical blocks twice. A reading client requests every block of the image,
       // including duplicates.
-      if (frames.length > 0 && list !== undefined && !isDamaged(host))
-        checkDuplicateBlockRequests(host, frames, ledger, intern);
+      if (sent.length > 0 && list !== undefined && !isDamaged(host))
+        checkDuplicateBlockRequests(host, sent, ledger, crypto.shared);
     },
     hasSentReplaced: (path) => replacements.has(path),
     datagrams: (host) => trafficByHost.get(host)?.datagrams ?? 0,
@@ -439,11 +347,6 @@ export function createMessageChecker({
   };
 }
 
-function decodeBlockNumbers(bytes: Uint8Array): readonly number[] {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-  return Array.from({ length: bytes.length / 4 }, (_, at) => view.getUint32(4 * at));
-}
-
-function newConnection(address: string | null, open: boolean): ConnectionRecord {
-  return { address, open, features: [], incoming: new Map(), outgoing: new Map(), images: new Set() };
+function newConnection(address: string | null): ConnectionRecord {
+  return { address, open: false, features: [], incoming: new Map(), outgoing: new Map(), images: new Set() };
 }

@@ -25,9 +25,9 @@ export function createCanaryOrderChecker(
   const abandoned = new Set<string>();
 
   function has(host: string, path: string, image: string): boolean {
-    const { ids } = trees.shownAt(host, path);
     return (
-      committed.has(`${host} ${path} ${image}`) || ids.some((id) => ledger.signed.get(id)?.image === image)
+      committed.has(`${host} ${path} ${image}`) ||
+      ledger.imagesOf(trees.shownAt(host, path).ids).includes(image)
     );
   }
 

@@ -6,20 +6,14 @@
  *
  *   due --hook exits--> ended --result is durable, or a client gets a receipt--> over
  */
+import { byteString } from "../../../../kernel/core/base/text.ts";
 import type { HookRun } from "../../../../kernel/boundary/effect.ts";
-import type { HookOutcome } from "../../../../kernel/core/model/hook-report.ts";
+import { type HookOutcome, CHECK_REFUSED } from "../../../../kernel/core/model/hook-report.ts";
 import { nameOf } from "../../../../kernel/core/model/ids.ts";
 import { stageName } from "../../../../kernel/storage/io/on-disk-names.ts";
 import type { DiskRequest } from "../../../../kernel/storage/disk-requests.ts";
 import type { Content } from "../../../world/disk/content/generated-trees.ts";
-import type { Checker } from "../checker.ts";
-import {
-  isOlderVersion,
-  type UploadLedger,
-  pathDepthOf,
-  locationKey,
-  formatUploadIds,
-} from "../upload-ledger.ts";
+import { isOlderVersion, type UploadLedger, pathDepthOf, formatUploadIds } from "../upload-ledger.ts";
 import {
   relativeDiskPath,
   directoriesInUse,
@@ -27,16 +21,14 @@ import {
   type PublishedTreeChecker,
 } from "../storage/published-trees.ts";
 import { Violation } from "../violation.ts";
+import { locationKey, deleteHost, getOrCreate } from "../../tables.ts";
+import type { CheckerHandlers } from "../checker.ts";
 
-export type HookChecker = Checker<"onTreeChange" | "onTraceEvent" | "onStart" | "onStep" | "onDataLoss"> & {
+export type HookChecker = Partial<CheckerHandlers> & {
   /** Checks that a hook may start now. Returns the contents of the files in the directory that the hook is given. */
   onHookStart(server: CheckedServer, run: HookRun): ReadonlyMap<string, Uint8Array>;
   /** Records that a hook has exited or timed out. */
   onHookExit(server: CheckedServer, run: HookRun, end: HookOutcome): void;
-  /**
-   * Records that a server cannot see all of its disk. It may download the missing images again and rerun their hooks.
-   */
-  recordRescan(host: string): void;
   /**
    * Records that the hooks of a running server were reconfigured. Uploads that it has already accepted may use the old
    * or the new hooks.
@@ -46,8 +38,6 @@ export type HookChecker = Checker<"onTreeChange" | "onTraceEvent" | "onStart" | 
   isDue(host: string, path: string, image: string): boolean;
   /** Checks that the `after` hook has finished when a client gets the receipt for its upload. */
   checkReceipt(server: CheckedServer, upload: number): void;
-  /** Records that the check hook rejected a version. The server must remember this across restarts. */
-  recordRejected(host: string, path: string, image: string): void;
   /** Returns true if a damaged file made a check hook accept a version that it rejects on other servers. */
   wasMisled(): boolean;
   /** Returns the paths at which the check hook has rejected a version that is newer than the current one. */
@@ -56,7 +46,6 @@ export type HookChecker = Checker<"onTreeChange" | "onTraceEvent" | "onStart" | 
   findUnfinished(servers: readonly CheckedServer[]): string | null;
 };
 
-type HookStateWrite = Extract<DiskRequest, { kind: "put_mark" }>;
 /** The current image at a path and the state of its `after` hook, which is `unknown` if a fault makes it uncertain. */
 type CurrentHookState = { readonly image: string; readonly after: "due" | "ended" | "over" | "unknown" };
 
@@ -86,11 +75,9 @@ export function createHookChecker(
   /** Versions that passed the check hook on a damaged disk, where the hook may have read corrupted files. */
   const passedOnDamagedDisk = new Set<string>();
   let wasMisled = false;
-  /** Unfinished disk writes that record the state of a hook, keyed by server and disk operation ID. */
-  const pendingWrites = new Map<string, Map<number, HookStateWrite>>();
 
   function imageOf(ids: readonly number[]): string | null {
-    return ids.map((id) => ledger.signed.get(id)?.image).find((image) => image !== undefined) ?? null;
+    return ledger.imagesOf(ids)[0] ?? null;
   }
 
   function wasAcceptedBeforeReload(host: string, path: string, image: string): boolean {
@@ -149,14 +136,16 @@ export function createHookChecker(
   function checkServedVersion({ host }: CheckedServer, { place: { path }, image }: HookRun): void {
     const { ids, isCorrupted } = trees.shownAt(host, path);
     if (isCorrupted || trees.hasLost(host, path) || imageOf(ids) === image) return;
-    const [served, own] = [ids, ledger.uploadsOf(path, image).map(({ id }) => id)].map((each) =>
-      ledger.versionOf(each),
-    );
-    if (served != null && own != null && !isOlderVersion(served, own)) return;
+    const served = ledger.versionOf(ids);
+    const own = ledger.versionOf(ledger.uploadsOf(path, image).map(({ id }) => id));
+    if (served !== null && own !== null && !isOlderVersion(served, own)) return;
     throw new Violation("hook_blind", `the after hook of ${host} saw ${formatUploadIds(ids)} at ${path}`);
   }
 
-  function onHookStateWritten(host: string, { place: { path }, mark }: HookStateWrite): void {
+  function onHookStateWritten(
+    host: string,
+    { place: { path }, mark }: Extract<DiskRequest, { kind: "put_mark" }>,
+  ): void {
     const location = locationKey(host, path);
     const now = present.get(location);
     if (now === undefined || mark.owed.some(({ image }) => image === now.image)) return;
@@ -182,10 +171,9 @@ export function createHookChecker(
       ended.add(`${location} ${image}`);
       if (end.kind !== "ok") failed.add(`${location} ${image}`);
       signaturesAtFailure.delete(location);
-      if (end.kind !== "ok" && now?.image === image)
-        signaturesAtFailure.set(location, countSignatures(place.path, image));
-      if (now?.image === image)
-        present.set(location, { image, after: now.after === "over" ? "over" : "ended" });
+      if (now?.image !== image) return;
+      if (end.kind !== "ok") signaturesAtFailure.set(location, countSignatures(place.path, image));
+      present.set(location, { image, after: now.after === "over" ? "over" : "ended" });
     },
     onTreeChange(server, path, ids, afterPowerCut) {
       const { host, hooks } = server;
@@ -217,9 +205,12 @@ export function createHookChecker(
       const now = present.get(locationKey(host, path));
       return now?.image === image && now.after === "due" && !signaturesAtFailure.has(locationKey(host, path));
     },
-    // Re-signing an image whose `after` hook failed makes the server run that hook again.
-    onTraceEvent({ host, server, mark, fields, path, image }) {
+    onTraceEvent({ host, server, mark, fields, path, image, reason }) {
       const location = locationKey(host, path);
+      // The server must remember a rejected version across restarts.
+      if (mark === "download_aborted" && reason === CHECK_REFUSED && !hasDiskFault(host))
+        refused.set(location, { image, signings: countSignatures(path, image) });
+      // Re-signing an image whose `after` hook failed makes the server run that hook again.
       if (mark !== "upload_accepted" || present.get(location)?.image !== image || server.isChanged) return;
       const times = ledger.uploadsOf(path, image).map(({ id }) => ledger.signed.get(id)?.timestamp ?? 0);
       const isNewerSignature = times
@@ -229,20 +220,20 @@ export function createHookChecker(
         present.set(location, { image, after: "due" });
     },
     onStart(host) {
-      pendingWrites.delete(host);
       for (const [location, now] of present)
         if (location.startsWith(`${host} `) && signaturesAtFailure.delete(location) && now.after === "due")
           present.set(location, { ...now, after: "unknown" });
     },
-    recordRescan(host) {
+    // A server that could not see all of its disk may download the missing images again and rerun their hooks.
+    onAnyTraceEvent({ host, mark }) {
+      if (mark !== "looks_again") return;
       for (const [place, now] of present)
         if (now.after === "over" && place.startsWith(`${host} `))
           present.set(place, { ...now, after: "unknown" });
     },
     recordReconfigured(server) {
       const { host } = server;
-      const ids = acceptedBeforeReload.get(host) ?? new Set();
-      acceptedBeforeReload.set(host, ids);
+      const ids = getOrCreate(acceptedBeforeReload, host, () => new Set());
       for (const [id, hosts] of ledger.accepted) if (hosts.has(host)) ids.add(id);
       for (const path of directoriesInUse(server, ledger).flatMap(({ key }) => ledger.pathsBelow(key))) {
         const location = locationKey(host, path);
@@ -254,16 +245,9 @@ export function createHookChecker(
           present.set(location, { image, after: "unknown" });
       }
     },
-    onStep({ host, event, effects }) {
-      const own = pendingWrites.get(host) ?? new Map<number, HookStateWrite>();
-      pendingWrites.set(host, own);
-      if (event.kind === "disk_done") {
-        const write = own.get(event.op);
-        own.delete(event.op);
-        if (write !== undefined && event.result.ok) onHookStateWritten(host, write);
-      }
-      for (const effect of effects)
-        if (effect.kind === "disk" && effect.request.kind === "put_mark") own.set(effect.op, effect.request);
+    onStep({ host, finished }) {
+      if (finished?.request.kind === "put_mark" && finished.result.ok)
+        onHookStateWritten(host, finished.request);
     },
     checkReceipt({ host, hooks }, upload) {
       const path = ledger.uploads.get(upload)?.path ?? "";
@@ -284,15 +268,9 @@ export function createHookChecker(
       if (ended.has(`${location} ${image}`) || wasAcceptedBeforeReload(host, path, image)) return;
       throw new Violation("received_early", `${host} confirmed #${upload} before its after hook finished`);
     },
-    recordRejected(host, path, image) {
-      if (hasDiskFault(host)) return;
-      refused.set(locationKey(host, path), { image, signings: countSignatures(path, image) });
-    },
     onDataLoss(host, path) {
-      const isGone = (location: string): boolean =>
-        path === undefined ? location.startsWith(`${host} `) : location === locationKey(host, path);
-      for (const states of [present, refused])
-        for (const location of states.keys()) if (isGone(location)) states.delete(location);
+      if (path === undefined) deleteHost(host, present, refused);
+      else for (const states of [present, refused]) states.delete(locationKey(host, path));
     },
     rejectedPaths(server) {
       const { host, key } = server;
@@ -300,14 +278,14 @@ export function createHookChecker(
         const { image, signings } = refused.get(locationKey(host, path)) ?? { image: "", signings: 0 };
         const uploads = ledger.uploadsOf(path, image);
         // A rejected version is not listed, so a signature that only other servers have accepted never arrives here.
-        const own = uploads.filter(({ id }) => ledger.accepted.get(id)?.has(host) === true);
+        const own = uploads.filter(({ id }) => ledger.hasAccepted(host, id));
         const version = ledger.versionOf((own.length > 0 ? own : uploads).map(({ id }) => id));
         // The served image may have been re-signed since its commit. Servers do not log a new signature, so consider
         // all uploads of the image.
         const served = imageOf(trees.shownAt(host, path).ids) ?? "";
-        const present = ledger.uploadsOf(path, served).map(({ id }) => ledger.signed.get(id));
         const isNewer =
-          version !== null && !present.some((each) => each !== undefined && isOlderVersion(version, each));
+          version !== null &&
+          !ledger.signaturesOf(path, served).some((each) => isOlderVersion(version, each));
         return isNewer && signings === uploads.length && !trees.hasLost(host, path) && !hasDiskFault(host);
       });
     },
@@ -326,7 +304,11 @@ export function createHookChecker(
  * `number`.
  */
 export function isRejectedByCheckHook({ hooks }: CheckedServer, content: Content): boolean {
+  return hooks?.check?.includes(contentNumberOf(content)) === true;
+}
+
+/** Returns the number in a generated tree's file `number`, or NaN if it has none. */
+export function contentNumberOf(content: Content): number {
   const entry = content.get("number");
-  if (entry?.kind !== "file" || hooks?.check == null) return false;
-  return hooks.check.includes(Number(String.fromCharCode(...entry.bytes)));
+  return entry?.kind === "file" ? Number(byteString(entry.bytes)) : NaN;
 }

@@ -4,28 +4,22 @@
  */
 import { CHECK_REFUSED } from "../../../../kernel/core/model/hook-report.ts";
 import type { Checker } from "../checker.ts";
-import { locationKey } from "../upload-ledger.ts";
 import { Violation } from "../violation.ts";
+import { locationKey, deleteHost } from "../../tables.ts";
 
-export type RejectedVersionChecker = Checker<"onTraceEvent" | "onDataLoss">;
-
-export function createRejectedVersionChecker(): RejectedVersionChecker {
+export function createRejectedVersionChecker(): Checker<"onTraceEvent" | "onDataLoss"> {
   /**
    * Signature timestamps (Unix milliseconds) of the downloading and of the rejected versions, by host, path and image.
    */
   const downloading = new Map<string, number>();
   const rejected = new Map<string, number>();
 
-  function forget(host: string): void {
-    for (const version of rejected.keys()) if (version.startsWith(`${host} `)) rejected.delete(version);
-  }
-
   return {
-    onTraceEvent({ host, mark, fields }) {
-      if (mark === "config_changed") return forget(host); // the check hook may have been changed or removed
-      const version = `${locationKey(host, String(fields["path"]))} ${String(fields["image"])}`;
+    onTraceEvent({ host, mark, fields, path, image, reason }) {
+      if (mark === "config_changed") return deleteHost(host, rejected); // the check hook may have been changed or removed
+      const version = locationKey(host, path, image);
       if (mark === "download_started") downloading.set(version, Number(fields["timestamp"]));
-      const isPermanent = [CHECK_REFUSED, "canary_failed"].includes(String(fields["reason"]));
+      const isPermanent = [CHECK_REFUSED, "canary_failed"].includes(reason);
       if (mark === "download_aborted" && isPermanent) rejected.set(version, downloading.get(version) ?? 0);
       const before = rejected.get(version);
       if (mark === "download_done" && before !== undefined && Number(fields["timestamp"]) <= before)
@@ -34,6 +28,6 @@ export function createRejectedVersionChecker(): RejectedVersionChecker {
           `${version} was rejected, but is served again under the same signature`,
         );
     },
-    onDataLoss: forget,
+    onDataLoss: (host) => deleteHost(host, rejected),
   };
 }

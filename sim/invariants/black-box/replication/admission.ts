@@ -10,13 +10,14 @@ import {
   isOlderVersion,
   type UploadLedger,
   pathDepthOf,
-  locationKey,
   formatUploadIds,
   type LedgerVersion,
   type LedgerUpload,
 } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
 import { Violation } from "../violation.ts";
+import { locationKey, deleteHost } from "../../tables.ts";
+import { DOWNLOAD_END_EVENTS } from "../../dispatch.ts";
 
 export type AdmissionChecker = Checker<"onStart" | "onTraceEvent"> & {
   /** Records that the image at a path was removed, together with any download to that path. */
@@ -70,7 +71,7 @@ export function createAdmissionChecker(
   const downloads = new Map<string, ObservedDownload>();
 
   function servedImages(host: string, path: string): readonly string[] {
-    return trees.shownAt(host, path).ids.flatMap((id) => ledger.signed.get(id)?.image ?? []);
+    return ledger.imagesOf(trees.shownAt(host, path).ids);
   }
 
   /**
@@ -81,22 +82,12 @@ export function createAdmissionChecker(
     const download = downloads.get(locationKey(host, path));
     if (download !== undefined && download.endedAt === null) return [download.image];
     const served = servedImages(host, path);
-    const before = download?.endedAt ?? null;
-    const past =
-      download !== undefined && before !== null && time - before < STORING_MAX_MICROS ? [download.image] : [];
-    return [...new Set([...served, ...past])];
+    const isRecent = download !== undefined && time - (download.endedAt ?? time) < STORING_MAX_MICROS;
+    return [...new Set(isRecent ? [...served, download.image] : served)];
   }
 
   const acceptedVersions = new Set<string>();
   const unguardedVersions = new Set<string>();
-
-  function versionKeyOf({
-    path,
-    image,
-    fields,
-  }: Pick<AdmissionDecision, "path" | "image" | "fields">): string {
-    return `${path} ${image} ${fields["timestamp"]}`;
-  }
 
   function isAborted({ host }: CheckedServer, path: string): boolean {
     const download = downloads.get(locationKey(host, path));
@@ -204,12 +195,8 @@ export function createAdmissionChecker(
     // A pending upload is lost if no server or client has its complete image.
     const isLost = (head: string): boolean => {
       const since = lostSince(head, time);
-      if (
-        since === null ||
-        time - since < SOURCE_LOST_MICROS ||
-        servedImages(server.host, path).includes(head)
-      )
-        return false;
+      if (since === null || time - since < SOURCE_LOST_MICROS) return false;
+      if (servedImages(server.host, path).includes(head)) return false;
       return ledger.uploadsOf(path, head).every(({ id }) => !trees.wasEverComplete(id));
     };
     if (String(decision.fields["detail"]).includes("voters") && offers.some((each) => hasRival(each, reason)))
@@ -217,10 +204,9 @@ export function createAdmissionChecker(
     const isJustified = (): boolean => {
       switch (reason) {
         case "older_than_present":
-          return heads.some((head) => {
-            const existing = versions(ledger.uploadsOf(path, head));
-            return versions(offers).some((offer) => existing.some((each) => isOlderVersion(offer, each)));
-          });
+          return heads
+            .flatMap((head) => ledger.signaturesOf(path, head))
+            .some((each) => versions(offers).some((offer) => isOlderVersion(offer, each)));
         case "already_exists":
         case "already_uploading_different_version":
           if (reason === "already_exists" && trees.isFormerParent(server, path)) return true;
@@ -255,10 +241,7 @@ export function createAdmissionChecker(
   }
 
   return {
-    onStart(host) {
-      for (const location of downloads.keys())
-        if (location.startsWith(`${host} `)) downloads.delete(location);
-    },
+    onStart: (host) => deleteHost(host, downloads),
     vanished: (host, path) => void downloads.delete(locationKey(host, path)),
     onTraceEvent(traceEvent) {
       const { host, server, mark, path, image, time } = traceEvent;
@@ -270,36 +253,27 @@ export function createAdmissionChecker(
         // After one disk was restored from a backup, the images may be newer or older than the database.
         heads: [...headsOf(host, path, time), ...(trees.hasLost(host, path) ? recordedAt(server, path) : [])],
       });
-      switch (mark) {
-        case "upload_accepted":
-          checkAccepted(decision());
-          return void acceptedVersions.add(versionKeyOf(traceEvent));
-        case "change_unguarded":
-          return void unguardedVersions.add(versionKeyOf(traceEvent));
-        case "upload_refused":
-          return checkRejected(decision());
-        case "download_started": {
-          const started = decision();
-          if (!server.append && !server.isChanged && isOlder(started)) fail("older_taken", started);
-          downloads.set(location, { image, startedAt: time, endedAt: null, isSuperseded: false });
-          return;
-        }
-        case "download_done":
-        case "download_aborted":
-        case "download_superseded": {
-          const download = downloads.get(location);
-          const isSuperseded = mark === "download_superseded";
-          if (download?.image === image)
-            downloads.set(location, { ...download, endedAt: time, isSuperseded });
-          return;
-        }
-        default:
-          return;
+      if (mark === "upload_accepted") {
+        checkAccepted(decision());
+        acceptedVersions.add(versionKeyOf(traceEvent));
       }
+      if (mark === "change_unguarded") unguardedVersions.add(versionKeyOf(traceEvent));
+      if (mark === "upload_refused") checkRejected(decision());
+      if (mark === "download_started") {
+        if (!server.append && !server.isChanged && isOlder(decision())) fail("older_taken", decision());
+        downloads.set(location, { image, startedAt: time, endedAt: null, isSuperseded: false });
+      }
+      const download = downloads.get(location);
+      if (DOWNLOAD_END_EVENTS.includes(mark) && download?.image === image)
+        downloads.set(location, { ...download, endedAt: time, isSuperseded: mark === "download_superseded" });
     },
     downloadingAt(host, path) {
       const download = downloads.get(locationKey(host, path));
       return download === undefined || download.endedAt !== null ? null : download.image;
     },
   };
+}
+
+function versionKeyOf({ path, image, fields }: ObservedTraceEvent): string {
+  return `${path} ${image} ${fields["timestamp"]}`;
 }

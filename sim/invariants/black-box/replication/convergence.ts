@@ -48,7 +48,7 @@ export type ConvergenceContext = {
   /** Returns true if the client of an upload has exited, and so can no longer supply its blocks. */
   readonly hasClientExited: (upload: number) => boolean;
   /** Returns true if the server rejected the upload, so its client no longer offers the image to that server. */
-  readonly hasRefused?: (host: string, upload: number) => boolean;
+  readonly hasRefused: (host: string, upload: number) => boolean;
   /**
    * True once servers have had time to abort the downloads of unobtainable versions. The next-newest version must then
    * be everywhere.
@@ -57,31 +57,22 @@ export type ConvergenceContext = {
   /** True if some server is Byzantine or permanently broken, so a version that only it held may be unobtainable. */
   readonly hasExcludedServers: boolean;
   /** True if the cluster includes a 0.6.12 server, so images with non-UTF-8 file names are not replicated. */
-  readonly textOnly?: boolean;
-  /**
-   * Returns true if the server excludes an image: its files changed during the check hook, or its canary release failed
-   * as a first version.
-   */
-  readonly keepsOut?: (host: string, path: string, image: string) => boolean;
+  readonly textOnly: boolean;
   /** Current time in virtual microseconds. */
   readonly time: number;
 };
 
+/**
+ * @param keepsOut returns true if the server excludes an image: its files changed during the check hook, or its canary
+ *   release failed as a first version
+ */
 export function checkConvergence(
   ledger: UploadLedger,
   trees: PublishedTreeChecker,
   retention: AutoCleanChecker,
   database: Pick<DatabaseChecker, "floorAt" | "isPromised">,
-  {
-    servers,
-    hasClientExited,
-    hasRefused = () => false,
-    abandoned,
-    hasExcludedServers,
-    time,
-    textOnly = false,
-    keepsOut,
-  }: ConvergenceContext,
+  keepsOut: (host: string, path: string, image: string) => boolean,
+  { servers, hasClientExited, hasRefused, abandoned, hasExcludedServers, time, textOnly }: ConvergenceContext,
 ): ConvergenceResult {
   const exemptions: ConvergenceExemption[] = [];
   let missing: string | null = null;
@@ -96,11 +87,13 @@ export function checkConvergence(
     else {
       // Servers with a check hook must hold the newest version that the hook accepts, and other servers the newest
       // version overall.
-      const [checked, others] = [true, false].map((has) =>
-        servers.filter(({ hooks }) => (hooks !== null && hooks.check !== null) === has),
+      const hasCheck = ({ hooks }: CheckedServer): boolean => hooks?.check != null;
+      checkPath(path, wanted, servers.filter(hasCheck));
+      checkPath(
+        path,
+        uploads,
+        servers.filter((server) => !hasCheck(server)),
       );
-      checkPath(path, wanted, checked ?? []);
-      checkPath(path, uploads, others ?? []);
     }
   }
   return { missing, exemptions, isOffered };
@@ -132,8 +125,7 @@ export function checkConvergence(
       (!trees.isSafe(id) || hasExcludedServers || abandoned) &&
       !isHeld(id);
     // The cluster must converge on an upload only if one of the checked servers has accepted it.
-    const isKnown = (id: number): boolean =>
-      servers.some(({ host }) => ledger.accepted.get(id)?.has(host) === true);
+    const isKnown = (id: number): boolean => servers.some(({ host }) => ledger.hasAccepted(host, id));
     // A server whose images were restored from a backup does not offer a version that it had already replaced with a
     // newer one.
     const isSuperseded = (id: number): boolean => {
@@ -171,7 +163,7 @@ export function checkConvergence(
         // In append-only mode, an image never replaces anything, not even a directory that another program created.
         !((server.append || server.isChanged) && trees.isBlocked(server, path)) &&
         !isAmongOtherLevels(server, path) &&
-        keepsOut?.(server.host, path, winner?.image ?? "") !== true &&
+        !keepsOut(server.host, path, winner?.image ?? "") &&
         (winner?.timestamp ?? 0) <= server.wall() + FUTURE_SIGNATURE_MAX_MS, // a server rejects signatures from the future
     );
     const below = new Set<string>();
@@ -253,9 +245,7 @@ export const FUTURE_SIGNATURE_MAX_MS = 300_000;
  * fault.
  */
 export function roundsToConverge(nodes: number, baseDirectories: number): number {
-  let log2 = 0;
-  while (2 ** log2 < nodes) log2 += 1;
-  return 6 + 2 * log2 + Math.ceil(baseDirectories / 10);
+  return 6 + 2 * Math.ceil(Math.log2(nodes)) + Math.ceil(baseDirectories / 10);
 }
 
 /** Returns the microseconds needed to send `bytes` to `nodes` servers in sequence over the slowest link. */

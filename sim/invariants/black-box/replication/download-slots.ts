@@ -6,17 +6,10 @@
 import { MILLISECOND } from "../../../world/hosts/timeline.ts";
 import type { Checker } from "../checker.ts";
 import { Violation } from "../violation.ts";
+import { DOWNLOAD_END_EVENTS } from "../../dispatch.ts";
+import { baseOf } from "../upload-ledger.ts";
+import { getOrCreate } from "../../tables.ts";
 
-export type DownloadSlotLimits = {
-  /** Maximum number of concurrent downloads per base directory. */
-  readonly perBaseMax: number;
-  /** A download releases its slot after this many milliseconds without receiving a block. */
-  readonly idleMs: number;
-};
-
-export type DownloadSlotChecker = Checker<"onStart" | "onTraceEvent">;
-
-const DOWNLOAD_END_EVENTS = ["download_done", "download_aborted", "download_superseded"];
 /**
  * The checker uses only this fraction of the timeout after which an idle download releases its slot, because a server's
  * clock may run fast.
@@ -25,7 +18,11 @@ const IDLE_FRACTION = 0.9;
 /** Time that a slow disk needs to write an upload record, in virtual microseconds. */
 const RECORD_WRITE_MICROS = 2_000 * MILLISECOND;
 
-export function createDownloadSlotChecker({ perBaseMax, idleMs }: DownloadSlotLimits): DownloadSlotChecker {
+/** A download releases its slot after `idleMs` without receiving a block. */
+export function createDownloadSlotChecker(
+  perBaseMax: number,
+  idleMs: number,
+): Checker<"onStart" | "onTraceEvent"> {
   /** When each download from peers took its download slot, keyed by server and path. */
   const slots = new Map<string, Map<string, number>>();
   const learntFromPeers = new Set<string>();
@@ -36,15 +33,10 @@ export function createDownloadSlotChecker({ perBaseMax, idleMs }: DownloadSlotLi
   const superseded = new Map<string, number | null>();
   /** By host and path: the time at which the last client upload completed. */
   const endedAt = new Map<string, number>();
-  const slotsOf = (host: string): Map<string, number> => {
-    const known = slots.get(host) ?? new Map<string, number>();
-    slots.set(host, known);
-    return known;
-  };
   return {
     onStart: (host) => void slots.delete(host),
     onTraceEvent({ host, mark, path, time }) {
-      const paths = slotsOf(host);
+      const paths = getOrCreate(slots, host, () => new Map());
       const location = `${host} ${path}`;
       const before = paths.get(path);
       if (mark === "download_superseded") superseded.set(location, before ?? null);
@@ -60,13 +52,11 @@ export function createDownloadSlotChecker({ perBaseMax, idleMs }: DownloadSlotLi
       superseded.delete(location);
       if (!learntFromPeers.delete(location) || slotTime === null) return;
       paths.set(path, slotTime ?? time);
-      const base = path.slice(0, path.lastIndexOf("/") + 1);
+      const base = baseOf(path);
       const since = time - idleMs * IDLE_FRACTION * MILLISECOND;
-      const concurrent = [...paths].filter(
-        ([each, at]) => each.startsWith(base) && !each.slice(base.length).includes("/") && at > since,
-      );
+      const concurrent = [...paths].filter(([each, at]) => baseOf(each) === base && at > since);
       if (concurrent.length > perBaseMax)
-        throw new Violation("too_many", `${host} downloads ${concurrent.length} images of ${base} at once`);
+        throw new Violation("too_many", `${host} downloads ${concurrent.length} images of ${base}/ at once`);
     },
   };
 }

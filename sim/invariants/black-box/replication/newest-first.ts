@@ -2,14 +2,12 @@
  * Checks that a server that is catching up fetches the newest image first: among the new paths in one listing, it
  * verifies the most recently signed version before the others.
  */
-import { utf8Encode } from "../../../../kernel/core/base/text.ts";
-import { cborFieldOf, type DecodedCbor, readFrame, readCborItem } from "../network/frame-decoder.ts";
+import { cborFieldOf, type DecodedCbor, readCborItem } from "../network/frame-decoder.ts";
 import type { Checker } from "../checker.ts";
-import { type UploadLedger, locationKey } from "../upload-ledger.ts";
+import type { UploadLedger } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
 import { Violation } from "../violation.ts";
-
-export type NewestFirstChecker = Checker<"onStart" | "onTraceEvent" | "onStep">;
+import { locationKey, getOrCreate } from "../../tables.ts";
 
 /** A version that a server first learnt of from a listing. `listing` is the sequence number of that listing. */
 type ListedVersion = {
@@ -21,14 +19,11 @@ type ListedVersion = {
 
 /** Slightly less than the five minutes by which a signature may be ahead of a server's clock. */
 const FUTURE_MARGIN_MS = 290_000;
-const LISTING_RESPONSE_PREFIX = framePrefix(2, "GetBaseDir");
-const INDEX_REQUEST_PREFIX = framePrefix(1, "GetIndex");
-const UPLOAD_REQUEST_PREFIXES = [framePrefix(1, "ReplaceDir"), framePrefix(1, "AppendDir")];
 
 export function createNewestFirstChecker(
   ledger: UploadLedger,
   trees: Pick<PublishedTreeChecker, "shownAt">,
-): NewestFirstChecker {
+): Checker<"onStart" | "onTraceEvent" | "onStep"> {
   /**
    * By server: the new versions in the listings that it has received since startup. `exemptPaths` holds paths that it learnt
    * of in other ways.
@@ -40,8 +35,7 @@ export function createNewestFirstChecker(
   function onListing({ host, key, wall }: CheckedServer, dirs: DecodedCbor): void {
     if (!(dirs instanceof Map)) return;
     listings += 1;
-    const listed = listedVersions.get(host) ?? new Map<string, ListedVersion>();
-    listedVersions.set(host, listed);
+    const listed = getOrCreate(listedVersions, host, () => new Map());
     for (const [name, state] of dirs as ReadonlyMap<DecodedCbor, DecodedCbor>) {
       const signatures = cborFieldOf(state, "signatures");
       if (typeof name !== "string" || !Array.isArray(signatures)) continue;
@@ -94,22 +88,23 @@ export function createNewestFirstChecker(
   }
 
   return {
-    onStart(host) {
-      listedVersions.delete(host);
-    },
+    onStart: (host) => void listedVersions.delete(host),
     onTraceEvent({ host, mark, path }) {
       if (mark === "upload_accepted" || mark === "download_started") exemptPath(host, path);
     },
-    onStep({ host, server, event, effects, mayBeCorrupt, isHostile }) {
+    onStep({ host, server, received, sent, effects, mayBeCorrupt, isHostile }) {
       // Skip servers with auto-clean, where the decision to download an image depends on the other images.
       if (server?.clean !== null || mayBeCorrupt || isHostile) return;
-      if (event.kind === "frame") {
-        const { bytes } = event;
-        if (UPLOAD_REQUEST_PREFIXES.some((start) => beginsWith(bytes, start))) {
-          const path = cborFieldOf(readFrame(bytes)?.body ?? null, "path");
-          if (typeof path === "string") exemptPaths.add(locationKey(host, path));
-        } else if (beginsWith(bytes, LISTING_RESPONSE_PREFIX))
-          onListing(server, cborFieldOf(readFrame(bytes)?.body ?? null, "dirs"));
+      if (received?.kind === "request" && ["ReplaceDir", "AppendDir"].includes(received.type)) {
+        const path = cborFieldOf(received.body, "path");
+        if (typeof path === "string") exemptPaths.add(locationKey(host, path));
+      }
+      if (received?.kind === "response" && received.type === "GetBaseDir")
+        onListing(server, cborFieldOf(received.body, "dirs"));
+      // An index request shows that the server learnt of the image from a peer's announcement, not from a listing.
+      for (const { kind, type, body } of sent) {
+        const path = kind === "request" && type === "GetIndex" ? cborFieldOf(body, "hint") : null;
+        if (typeof path === "string") exemptPath(host, path);
       }
       for (const effect of effects) {
         // Once a download starts, stop checking its path: an older version verified in the same step is superseded and
@@ -118,22 +113,7 @@ export function createNewestFirstChecker(
           exemptPath(host, String(effect.fields["path"]));
         if (effect.kind === "verify")
           for (const { payload } of effect.checks) checkVerificationOrder(host, payload);
-        // An index request shows that the server learnt of the image from a peer's announcement rather than from a
-        // listing.
-        if (effect.kind === "send_frame" && beginsWith(effect.bytes, INDEX_REQUEST_PREFIX)) {
-          const path = cborFieldOf(readFrame(effect.bytes)?.body ?? null, "hint");
-          if (typeof path === "string") exemptPath(host, path);
-        }
       }
     },
   };
-}
-
-/** Returns the CBOR prefix of a frame: a four-element array header, the message kind and the type name. */
-function framePrefix(kind: number, name: string): Uint8Array {
-  return Uint8Array.of(0x84, kind, 0x60 + name.length, ...utf8Encode(name));
-}
-
-function beginsWith(bytes: Uint8Array, start: Uint8Array): boolean {
-  return start.every((byte, at) => bytes[at] === byte);
 }

@@ -2,17 +2,18 @@
  * Checks that a converged cluster is quiescent: servers request nothing from each other, send only routine gossip, and
  * leave no temporary files.
  */
-import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
 import { containsForeignMarker } from "../../../world/disk/content/foreign-files.ts";
 import { SECOND } from "../../../world/hosts/timeline.ts";
 import type { Checker } from "../checker.ts";
-import { type UploadLedger, locationKey } from "../upload-ledger.ts";
+import { type UploadLedger, baseOf } from "../upload-ledger.ts";
 import type { ListingRequestChecker } from "../network/listing-requests.ts";
 import type { SpareTreeChecker } from "../storage/spare-trees.ts";
 import type { MessageChecker } from "../network/message-limits.ts";
 import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
 import { checkRetainedTrees } from "../retention/retained-versions.ts";
 import { Violation } from "../violation.ts";
+import { locationKey, deleteHost } from "../../tables.ts";
+import { DB_ROOT } from "../../../world/network/addresses.ts";
 
 export type QuiescenceChecker = Checker<"onStart" | "onStep" | "onAnyTraceEvent" | "onDiskFault"> & {
   /** Starts the period during which the servers must be idle. */
@@ -57,32 +58,21 @@ const RESPONSE_LIMIT_MICROS = 12 * SECOND;
 const REPAIR_LIMIT_MICROS = 30 * SECOND;
 const PROPAGATION_LIMIT_MICROS = 15 * SECOND; // a lost request is retried after ten seconds
 
-export type QuiescenceOptions = {
-  readonly ledger: UploadLedger;
-  readonly traffic: MessageChecker;
-  readonly listingRequests: ListingRequestChecker;
-  readonly trees: Pick<PublishedTreeChecker, "hasLost" | "isDamaged" | "isReadable" | "shownAt">;
-  readonly spares: Pick<SpareTreeChecker, "staying">;
-  readonly db: RootName;
-  /** Returns the number of replaced versions that a server retains per path. */
-  readonly versionsOf: (host: string) => number;
-};
-
 /** A server deletes nothing from a directory of which its database knows nothing, so leftovers stay until the next start. */
-function hasTreesWithoutRecords({ disk, root, key }: CheckedServer, db: RootName): boolean {
+function hasTreesWithoutRecords({ disk, root, key }: CheckedServer): boolean {
   const hasLeftover = [...disk.tree(root).keys()].some((name) => /(?:^|\/)\.tmp\./.test(name));
-  return hasLeftover && !disk.tree(db).has(`signatures/${key}`);
+  return hasLeftover && !disk.tree(DB_ROOT).has(`signatures/${key}`);
 }
 
-export function createQuiescenceChecker({
-  ledger,
-  traffic,
-  listingRequests,
-  trees,
-  spares,
-  db,
-  versionsOf,
-}: QuiescenceOptions): QuiescenceChecker {
+/** `versionsOf` returns the number of replaced versions that a server retains per path. */
+export function createQuiescenceChecker(
+  ledger: UploadLedger,
+  trees: PublishedTreeChecker,
+  traffic: MessageChecker,
+  listingRequests: ListingRequestChecker,
+  spares: SpareTreeChecker,
+  versionsOf: (host: string) => number,
+): QuiescenceChecker {
   const mayHaveLeftovers = new Set<string>();
   /**
    * Servers on which a disk call has ever failed. A tree that a failed commit left without a state file is preserved as
@@ -95,11 +85,8 @@ export function createQuiescenceChecker({
   let probes = 0;
   /** Number of damaged images that each server has detected. Each of them justifies one more download. */
   const damaged = new Map<string, number>();
-  /** Damaged images that were detected but not yet downloaded again, with the time of detection, by host and path. */
-  const detectedDamage = new Map<
-    string,
-    { readonly host: string; readonly path: string; readonly time: number }
-  >();
+  /** When each damaged image that has not been downloaded again was detected, by host and path. */
+  const detectedDamage = new Map<string, number>();
   const sentBefore = new Map<string, number>();
   let startTime = 0;
 
@@ -108,18 +95,9 @@ export function createQuiescenceChecker({
     if (mayHaveLeftovers.has(host)) return;
     // An image whose state file was lost looks like a directory that another program created.
     const hasLost = ledger.pathsBelow(key).some((path) => trees.hasLost(host, path));
-    const { isDamaged } = trees;
-    const presentAt = (each: string, path: string): readonly string[] =>
-      trees.shownAt(each, path).ids.flatMap((id) => ledger.signed.get(id)?.image ?? []);
-    const retained = checkRetainedTrees(server, {
-      ledger,
-      db,
-      limit: versionsOf(host),
-      presentAt,
-      isDamaged,
-    });
+    const retained = checkRetainedTrees(server, ledger, trees, versionsOf(host));
     const spareTrees = spares.staying(server, retained);
-    for (const each of [root, db]) {
+    for (const each of [root, DB_ROOT]) {
       const tree = disk.tree(each);
       for (const name of tree.keys()) {
         const own = name.split("/").at(-1) ?? "";
@@ -139,7 +117,7 @@ export function createQuiescenceChecker({
    */
   function checkDigestsAgree(checkedServers: readonly CheckedServer[], now: number): void {
     const paths = checkedServers.flatMap(({ key }) => ledger.pathsBelow(key));
-    for (const base of new Set(paths.map((path) => path.slice(0, path.lastIndexOf("/"))))) {
+    for (const base of new Set(paths.map(baseOf))) {
       const hostsByDigest = new Map<string, string>();
       let since = 0;
       for (const { host } of checkedServers) {
@@ -156,7 +134,8 @@ export function createQuiescenceChecker({
 
   /** Checks that a server has repaired each damaged image that it detected, if a peer has an intact copy. */
   function checkRepairs(checkedServers: readonly CheckedServer[], now: number): void {
-    for (const { host, path, time } of detectedDamage.values()) {
+    for (const [location, time] of detectedDamage) {
+      const [host = "", path = ""] = location.split(" ");
       const { ids, isCorrupted } = trees.shownAt(host, path);
       if (
         !isCorrupted ||
@@ -180,10 +159,9 @@ export function createQuiescenceChecker({
   return {
     onStart(host, _, server) {
       mayHaveLeftovers.delete(host);
-      if (server !== undefined && hasTreesWithoutRecords(server, db)) mayHaveLeftovers.add(host);
+      if (server !== undefined && hasTreesWithoutRecords(server)) mayHaveLeftovers.add(host);
       // A restart cancels any repair in progress, and the server must detect the damage again.
-      for (const [location, found] of detectedDamage)
-        if (found.host === host) detectedDamage.delete(location);
+      deleteHost(host, detectedDamage);
     },
     onStep({ effects }) {
       for (const effect of effects) if (effect.kind === "http_get" && effect.path === "/livez") probes += 1;
@@ -193,7 +171,7 @@ export function createQuiescenceChecker({
       if (mark === "image_damaged") {
         damaged.set(host, (damaged.get(host) ?? 0) + 1);
         const location = locationKey(host, path);
-        if (!detectedDamage.has(location)) detectedDamage.set(location, { host, path, time });
+        if (!detectedDamage.has(location)) detectedDamage.set(location, time);
       }
       // A finished download repairs the damage detected so far at this path. Any later damage must be detected again.
       if (mark === "download_done") detectedDamage.delete(locationKey(host, path));

@@ -10,6 +10,7 @@ import { hasOnlyUtf8Names } from "../../../world/disk/content/generated-trees.ts
 import type { Checker } from "../checker.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
 import { Violation } from "../violation.ts";
+import { locationKey } from "../../tables.ts";
 
 const CORRUPTION_EVENTS = ["block_refused", "index_refused"];
 
@@ -26,24 +27,15 @@ export function createLegacyPeerChecker(
 ): Checker<"onTraceEvent"> {
   const uploadedDirectly = new Set<string>();
   return {
-    onTraceEvent({ host, server: { isLegacy }, mark, fields }) {
-      const path = `${host} ${String(fields["path"])}`;
+    onTraceEvent({ host, server: { isLegacy }, mark, fields, path, image }) {
+      const location = locationKey(host, path);
       // Even if the server rejects the upload, it has already requested the index from the client.
-      if (mark === "upload_accepted" || mark === "upload_refused") uploadedDirectly.add(path);
-      if (mark === "download_done" && hasLegacyPeer(host)) {
-        const uploads = ledger.uploadsOf(String(fields["path"]), String(fields["image"]));
-        if (uploads.some(({ content }) => !hasOnlyUtf8Names(content)))
-          throw new Violation(
-            "old_server_ended",
-            `${host} accepted ${String(fields["path"])} although a peer runs 0.6.12`,
-          );
-      }
-      if (
-        isLegacy &&
-        mark === "download_resting" &&
-        fields["code"] === "index_not_text" &&
-        !uploadedDirectly.has(path)
-      )
+      if (mark === "upload_accepted" || mark === "upload_refused") uploadedDirectly.add(location);
+      const content = mark === "download_done" && hasLegacyPeer(host) ? ledger.contentOf(path, image) : null;
+      if (content !== null && !hasOnlyUtf8Names(content))
+        throw new Violation("old_server_ended", `${host} accepted ${path} although a peer runs 0.6.12`);
+      const isCrash = isLegacy && mark === "download_resting" && fields["code"] === "index_not_text";
+      if (isCrash && !uploadedDirectly.has(location))
         throw new Violation(
           "old_server_ended",
           `${host} runs 0.6.12, but received ${String(fields["detail"])}`,

@@ -5,7 +5,8 @@
 import type { NodeState } from "../../../../kernel/server/dispatch/step.ts";
 import { utf8Decode } from "../../../../kernel/core/base/text.ts";
 import type { Host } from "../../../world/hosts/host-types.ts";
-import { type Oracle, Violation } from "../oracle.ts";
+import { Violation } from "../violation.ts";
+import type { UploadLedger } from "../upload-ledger.ts";
 
 type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json };
 type ListedImage = readonly [path: string, image: string];
@@ -29,7 +30,7 @@ const IMAGE_EXTRACTORS: Readonly<Record<string, (page: Json) => readonly ListedI
 export function checkStatusEndpoints(
   host: Host,
   bases: readonly string[],
-  { clientReads }: Oracle,
+  ledger: UploadLedger,
   isDamaged: boolean,
 ): void {
   const read = (path: string): Json => {
@@ -38,7 +39,7 @@ export function checkStatusEndpoints(
     return JSON.parse(utf8Decode(body) ?? "") as Json;
   };
   const check = (page: string, listed: readonly ListedImage[]): void => {
-    const wrong = listed.find(([path, image]) => !clientReads.isKnown(path, image));
+    const wrong = listed.find(([path, image]) => ledger.contentOf(path, image) === null);
     if (wrong !== undefined)
       throw new Violation(
         "wrong_page",

@@ -10,22 +10,19 @@
  * checker accepts the server's decision.
  */
 import type { DirectoryConfig } from "../../../../kernel/boundary/config.ts";
-import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
 import { byteString, byteStringOfText, fromHex } from "../../../../kernel/core/base/text.ts";
-import { SITE_KEY } from "../../../world/network/addresses.ts";
+import { SITE_KEY, DB_ROOT } from "../../../world/network/addresses.ts";
 import { SECOND } from "../../../world/hosts/timeline.ts";
-import type { ImageAgeTracker } from "./image-ages.ts";
 import {
   isOlderVersion,
   directoryKeyOf,
   type UploadLedger,
   pathDepthOf,
-  locationKey,
   formatUploadIds,
   isSameLedgerVersion,
   type LedgerVersion,
+  baseOf,
 } from "../upload-ledger.ts";
-import type { Checker } from "../checker.ts";
 import { relativeDiskPath, type CheckedServer } from "../storage/published-trees.ts";
 import {
   isKeepListEmpty,
@@ -36,19 +33,13 @@ import {
   type KeepListSnapshot,
 } from "./keep-list.ts";
 import { Violation } from "../violation.ts";
+import { locationKey, copyHost, deleteHost, getOrCreate } from "../../tables.ts";
+import type { CheckerHandlers } from "../checker.ts";
+import { createImageAgeTracker } from "./image-ages.ts";
 
-export type AutoCleanChecker = Checker<
-  "onStart" | "onDiskFault" | "onClockStep" | "onStep" | "onTreeChange" | "onDataLoss" | "onDiskClone"
-> & {
+export type AutoCleanChecker = Partial<CheckerHandlers> & {
   /** Records that a disk was replaced, so the images and the database may be from different times. */
   diskReplaced(server: CheckedServer): void;
-  /** Records that a server has finished recovering its state from disk. */
-  recovered(host: string): void;
-  /**
-   * Records a configuration change. If it adds or removes the keep list, images named by earlier keep lists are no
-   * longer protected.
-   */
-  configured(host: string, directories: readonly DirectoryConfig[]): void;
   /** Returns true if the image that has disappeared from a path was legitimately removed by auto-clean. */
   isRemoval(server: CheckedServer, path: string, ids: readonly number[]): boolean;
   /**
@@ -117,11 +108,8 @@ const SUSPENSION_MICROS = 590 * SECOND;
 const UNNOTICED_STEP_MICROS = 21 * SECOND;
 const MONTH_MS = 30 * 86_400_000;
 
-export function createAutoCleanChecker(
-  ledger: UploadLedger,
-  ages: ImageAgeTracker,
-  db: RootName,
-): AutoCleanChecker {
+export function createAutoCleanChecker(ledger: UploadLedger): AutoCleanChecker {
+  const ages = createImageAgeTracker(ledger);
   const states = new Map<string, ProcessRetentionState>();
   const steps = new Map<string, ClockStep[]>();
   /** By server: every change to the served versions, in order. */
@@ -138,7 +126,7 @@ export function createAutoCleanChecker(
   const restoredWithoutState = new Map<string, ReadonlySet<string>>();
 
   function hasState({ disk }: CheckedServer, path: string): boolean {
-    return disk.tree(db).has(`signatures${byteStringOfText(path)}.state`);
+    return disk.tree(DB_ROOT).has(`signatures${byteStringOfText(path)}.state`);
   }
 
   /**
@@ -158,11 +146,6 @@ export function createAutoCleanChecker(
     return served;
   }
 
-  /** Returns the timestamps of all signatures of an image at a path. */
-  function signatureTimes(path: string, image: string): readonly number[] {
-    return ledger.uploadsOf(path, image).flatMap(({ id }) => ledger.signed.get(id)?.timestamp ?? []);
-  }
-
   /**
    * Returns the latest time from which a server may count an image's age. This is the first signature if the server
    * certainly knows it.
@@ -170,12 +153,8 @@ export function createAutoCleanChecker(
   function latestAgeOrigin(host: string, path: string, image: string, time: number): number {
     return (
       ages.firstSignedAt(host, path, image, time - ONE_PASS_MICROS) ??
-      Math.max(...signatureTimes(path, image))
+      Math.max(...ledger.timestampsOf(path, image))
     );
-  }
-
-  function imagesOf(ids: readonly number[]): readonly string[] {
-    return [...new Set(ids.flatMap((id) => ledger.signed.get(id)?.image ?? []))];
   }
 
   function siblingsOf(
@@ -183,9 +162,9 @@ export function createAutoCleanChecker(
     path: string,
     time: number,
   ): readonly (readonly [string, readonly number[]])[] {
-    const base = parentOf(path);
+    const base = baseOf(path);
     return [...servedAt(host, time)].filter(
-      ([other, ids]) => other !== path && ids.length > 0 && parentOf(other) === base,
+      ([other, ids]) => other !== path && ids.length > 0 && baseOf(other) === base,
     );
   }
 
@@ -223,12 +202,12 @@ export function createAutoCleanChecker(
     if (rules === null) return true;
     const hasList = rules.list;
     if (hasList && isOnKeepList(server.host, path, time)) return true;
-    const oldest = Math.min(...signatureTimes(path, image));
+    const oldest = Math.min(...ledger.timestampsOf(path, image));
     let newer = 0;
     let before = 0;
     for (const [other, ids] of siblingsOf(server.host, path, time)) {
       const latest = Math.max(
-        ...imagesOf(ids).map((each) => latestAgeOrigin(server.host, other, each, time)),
+        ...ledger.imagesOf(ids).map((each) => latestAgeOrigin(server.host, other, each, time)),
       );
       const isNewer = latest > oldest || (latest === oldest && other < path);
       if (isNewer) newer += 1;
@@ -252,13 +231,13 @@ export function createAutoCleanChecker(
     const { host, clean } = server;
     if (clean === null || isUnmanaged(server, path)) return false;
     if (clean.list && mayRetainByKeepList(listsOf(host), path, time)) return false;
-    const latest = Math.max(...imagesOf(ids).map((image) => latestAgeOrigin(host, path, image, time)));
+    const latest = Math.max(...ledger.imagesOf(ids).map((image) => latestAgeOrigin(host, path, image, time)));
     if (latest > wall - clean.recent / 1000 - 1_000) return false;
     let newer = 0;
     for (const [other, served] of siblingsOf(host, path, time)) {
       if (isUnmanaged(server, other)) continue;
-      const images = imagesOf(served);
-      if (Math.min(...images.flatMap((each) => signatureTimes(other, each))) > latest) newer += 1;
+      const images = ledger.imagesOf(served);
+      if (Math.min(...images.flatMap((each) => ledger.timestampsOf(other, each))) > latest) newer += 1;
     }
     return newer >= clean.min;
   }
@@ -341,7 +320,7 @@ export function createAutoCleanChecker(
     if (mustRetain(server, path, image, time, wall)) return fail("the retention rules keep it");
     const steady = (steps.get(host) ?? []).every((step) => time - step.time > TWO_PASSES_MICROS);
     const before = servedAt(host, time - ONE_PASS_MICROS).get(path) ?? [];
-    if (!imagesOf(before).includes(image)) return fail("it was absent in the previous retention pass");
+    if (!ledger.imagesOf(before).includes(image)) return fail("it was absent in the previous retention pass");
     if (clean.list && isOnKeepList(host, path, time - ONE_PASS_MICROS))
       return fail("the keep list included it in the previous retention pass");
     if (steady && mustRetain(server, path, image, time - ONE_PASS_MICROS, wall - ONE_PASS_MICROS / 1000))
@@ -349,25 +328,37 @@ export function createAutoCleanChecker(
   }
 
   function hasTombstone({ disk }: CheckedServer, path: string, image: string): boolean {
-    const file = disk.tree(db).get(`signatures${byteStringOfText(path)}.floor`);
+    const file = disk.tree(DB_ROOT).get(`signatures${byteStringOfText(path)}.floor`);
     return file?.kind === "file" && byteString(file.bytes).includes(byteString(fromHex(image)));
   }
 
   function recordRemoval(host: string, path: string, version: LedgerVersion): void {
     const location = locationKey(host, path);
-    for (const [map, key] of [
-      [tombstones, location],
-      [everRemoved, path],
-    ] as const) {
-      const before = map.get(key);
-      if (before === undefined || isOlderVersion(before, version)) map.set(key, version);
-    }
+    if (!covers(tombstones.get(location), version)) tombstones.set(location, version);
+    if (!covers(everRemoved.get(path), version)) everRemoved.set(path, version);
   }
 
   function recordServed(host: string, path: string, ids: readonly number[], time: number): void {
-    const changes = history.get(host) ?? [];
-    history.set(host, changes);
-    changes.push({ time, path, ids });
+    getOrCreate(history, host, () => []).push({ time, path, ids });
+  }
+
+  /** If a configuration change adds or removes the keep list, images named by earlier lists are no longer protected. */
+  function onConfigChanged(host: string, directories: readonly DirectoryConfig[]): void {
+    const state = states.get(host);
+    const own = directories.find(({ key }) => key === SITE_KEY);
+    const hasList = own?.keepListFile !== null;
+    const layout = own === undefined ? null : `${own.root} ${own.numLevels}`;
+    if (state !== undefined && state.layout !== layout) {
+      // If a reload removes or moves the configured directory, its earlier keep lists stop protecting images, as they
+      // do after a restart.
+      state.layout = layout;
+      state.hadNames ||= state.lists.some((list) => !isKeepListEmpty(list));
+      state.lists.length = 0;
+    }
+    if (state === undefined || own === undefined || state.hasList === hasList) return;
+    state.hasList = hasList;
+    state.lists.length = 0;
+    state.hadNames = false;
   }
 
   function covers(floor: LedgerVersion | undefined, version: LedgerVersion): boolean {
@@ -375,14 +366,15 @@ export function createAutoCleanChecker(
   }
 
   return {
-    onStart(_, time, server) {
+    onStart(name, time, server) {
+      ages.invalidate(name);
       if (server === undefined) return;
-      const ranUntil = lastRunOf(server, db);
+      const ranUntil = lastRunOf(server);
       const start = { isStarting: true, isUnsure: false, stepsBefore: 0, behind: 0 };
       states.set(server.host, {
         since: time,
         lists: [],
-        hadNames: hadNamesBefore(server, db),
+        hadNames: hadNamesBefore(server),
         hasList: server.clean?.list === true,
         layout: server.levels === 0 ? null : `${server.root} ${server.levels}`,
         ranUntil,
@@ -407,18 +399,24 @@ export function createAutoCleanChecker(
         server.disk.subtree(server.root, relativeDiskPath(server, path)) !== null && !hasState(server, path);
       restoredWithoutState.set(server.host, new Set(ledger.pathsBelow(server.key).filter(isStateless)));
     },
-    recovered(host) {
+    onAnyTraceEvent({ host, mark }) {
       const state = states.get(host);
-      if (state !== undefined) state.isStarting = false;
+      if (mark === "recovered" && state !== undefined) state.isStarting = false;
+      if (mark === "directory_added") ages.invalidate(host); // the server rescans the directory, as it does at startup
+    },
+    onTraceEvent({ host, mark, path, image, time }) {
+      if (mark === "download_done") ages.committed(host, path, image, time);
     },
     onDiskFault(host) {
+      ages.invalidate(host);
       const state = states.get(host);
       if (state?.isStarting === true) state.isUnsure = true;
     },
     onClockStep(host, ms, time) {
       steps.set(host, [...(steps.get(host) ?? []), { time, ms }]);
     },
-    onStep({ server, event, effects, time }) {
+    onStep({ host, server, event, effects, time }) {
+      if (event.kind === "config_changed") onConfigChanged(host, event.directories);
       if (server === undefined || server.clean === null) return;
       const state = states.get(server.host);
       if (event.kind === "disk_done" && event.result.ok && event.result.value.kind === "recovered")
@@ -434,33 +432,17 @@ export function createAutoCleanChecker(
         requestedRemovals.set(locationKey(server.host, location.path), floor);
       }
     },
-    configured(host, directories) {
-      const state = states.get(host);
-      const own = directories.find(({ key }) => key === SITE_KEY);
-      const hasList = own?.keepListFile !== null;
-      const layout = own === undefined ? null : `${own.root} ${own.numLevels}`;
-      if (state !== undefined && state.layout !== layout) {
-        // If a reload removes or moves the configured directory, its earlier keep lists stop protecting images, as they
-        // do after a restart.
-        state.layout = layout;
-        state.hadNames ||= state.lists.some((list) => !isKeepListEmpty(list));
-        state.lists.length = 0;
-      }
-      if (state === undefined || own === undefined || state.hasList === hasList) return;
-      state.hasList = hasList;
-      state.lists.length = 0;
-      state.hadNames = false;
-    },
     onTreeChange({ host }, path, ids, _, time) {
       deletedExternally.delete(locationKey(host, path));
       recordServed(host, path, ids, time);
     },
     isRemoval(server, path, ids) {
       const version = requestedRemovals.get(locationKey(server.host, path));
-      if (version === undefined || !imagesOf(ids).includes(version.image)) return false;
+      if (version === undefined || !ledger.imagesOf(ids).includes(version.image)) return false;
       if (!hasTombstone(server, path, version.image))
         throw new Violation("came_back", `${server.host} removed ${path} without first writing a tombstone`);
       recordRemoval(server.host, path, version);
+      ages.invalidate(server.host, path);
       return true;
     },
     removed({ host }, path, image, time) {
@@ -470,7 +452,7 @@ export function createAutoCleanChecker(
     },
     checkAccepted({ host }, path, image, time) {
       const floor = tombstones.get(locationKey(host, path));
-      const offers = ledger.uploadsOf(path, image).flatMap(({ id }) => ledger.signed.get(id) ?? []);
+      const offers = ledger.signaturesOf(path, image);
       if (floor === undefined || offers.length === 0) return;
       const isListed = mayRetainByKeepList(listsOf(host), path, time);
       const isOld = (offer: LedgerVersion): boolean =>
@@ -485,7 +467,7 @@ export function createAutoCleanChecker(
     hasRemoved: (host, path, version) => covers(tombstones.get(locationKey(host, path)), version),
     wantsBack: (host, path, version, time) =>
       isSameLedgerVersion(tombstones.get(locationKey(host, path)) ?? null, version) &&
-      signatureTimes(path, version.image).length === 1 &&
+      ledger.timestampsOf(path, version.image).length === 1 &&
       mustRetainByKeepList(listsOf(host).slice(-1), path, time, () => false),
     wasRemoved: (path, version) => covers(everRemoved.get(path), version),
     isUnwanted: (server, path, image, time) => !mustRetain(server, path, image, time, server.wall()),
@@ -522,26 +504,24 @@ export function createAutoCleanChecker(
       return wasStepped || (clean?.list === true && isBlockedByKeepList());
     },
     onDataLoss(host, path) {
+      ages.invalidate(host, path);
       if (path !== undefined) {
         deletedExternally.add(locationKey(host, path)); // the image still counts until the server notices the deletion
         return;
       }
       history.delete(host);
-      for (const map of [requestedRemovals, tombstones])
-        for (const location of map.keys()) if (location.startsWith(`${host} `)) map.delete(location);
+      deleteHost(host, requestedRemovals, tombstones);
     },
     onDiskClone(from, to) {
       // A server that starts with the cloned disk completes any removal that was in progress on it.
-      for (const map of [requestedRemovals, tombstones])
-        for (const [location, version] of map)
-          if (location.startsWith(`${from} `)) map.set(`${to}${location.slice(from.length)}`, version);
+      for (const map of [requestedRemovals, tombstones]) copyHost(from, to, map);
     },
   };
 }
 
 /** Reads when the server last ran from the database file `time`, a CBOR map whose `time` field is an 8-byte integer. */
-function lastRunOf({ disk }: CheckedServer, db: RootName): number | null {
-  const file = disk.tree(db).get("time");
+function lastRunOf({ disk }: CheckedServer): number | null {
+  const file = disk.tree(DB_ROOT).get("time");
   const at = file?.kind === "file" ? byteString(file.bytes).indexOf("dtime\x1b") : -1;
   if (file?.kind !== "file" || at < 0) return null;
   const { buffer, byteOffset } = file.bytes;
@@ -549,11 +529,7 @@ function lastRunOf({ disk }: CheckedServer, db: RootName): number | null {
 }
 
 /** Returns true if the database file `time` records a directory whose keep list has had entries. */
-function hadNamesBefore({ disk }: CheckedServer, db: RootName): boolean {
-  const file = disk.tree(db).get("time");
+function hadNamesBefore({ disk }: CheckedServer): boolean {
+  const file = disk.tree(DB_ROOT).get("time");
   return file?.kind === "file" && byteString(file.bytes).includes("flisted");
-}
-
-function parentOf(path: string): string {
-  return path.slice(0, path.lastIndexOf("/"));
 }

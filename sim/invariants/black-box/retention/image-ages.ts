@@ -4,7 +4,8 @@
  * The age is certain only if the server committed the image while it had a single signature, and has had no restart or
  * disk fault since.
  */
-import { type UploadLedger, locationKey } from "../upload-ledger.ts";
+import type { UploadLedger } from "../upload-ledger.ts";
+import { locationKey, deleteHost } from "../../tables.ts";
 
 export type ImageAgeTracker = {
   /**
@@ -26,21 +27,15 @@ type FirstSignature = { readonly image: string; readonly timestamp: number; read
 export function createImageAgeTracker(ledger: UploadLedger): ImageAgeTracker {
   const firstSignatures = new Map<string, FirstSignature>();
 
-  function signatureTimes(path: string, image: string): readonly number[] {
-    return ledger.uploadsOf(path, image).flatMap(({ id }) => ledger.signed.get(id)?.timestamp ?? []);
-  }
-
   return {
     invalidate(host, path) {
       if (path !== undefined) firstSignatures.delete(locationKey(host, path));
-      else
-        for (const location of firstSignatures.keys())
-          if (location.startsWith(`${host} `)) firstSignatures.delete(location);
+      else deleteHost(host, firstSignatures);
     },
     committed(host, path, image, time) {
       const location = locationKey(host, path);
       if (firstSignatures.get(location)?.image === image) return; // a repaired image keeps its age
-      const [timestamp, other] = signatureTimes(path, image);
+      const [timestamp, other] = ledger.timestampsOf(path, image);
       if (timestamp === undefined || other !== undefined) firstSignatures.delete(location);
       else firstSignatures.set(location, { image, timestamp, time });
     },
@@ -49,7 +44,9 @@ export function createImageAgeTracker(ledger: UploadLedger): ImageAgeTracker {
       if (first === undefined || first.image !== image || first.time > time) return null;
       // The image's age is unknown (null) if it also has a signature with an older timestamp, because this server may
       // or may not have received that one.
-      return signatureTimes(path, image).every((each) => each >= first.timestamp) ? first.timestamp : null;
+      return ledger.timestampsOf(path, image).every((each) => each >= first.timestamp)
+        ? first.timestamp
+        : null;
     },
   };
 }

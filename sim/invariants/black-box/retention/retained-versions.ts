@@ -5,35 +5,24 @@
 import { versionOf } from "../../../../kernel/reconciliation/version.ts";
 import { decodeUploadRecord } from "../../../../kernel/storage/database/state-files.ts";
 import { retainedRecordFile, stageName } from "../../../../kernel/storage/io/on-disk-names.ts";
-import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import { byteString, byteStringOfText } from "../../../../kernel/core/base/text.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
-import { describeTreeDifference, type CheckedServer } from "../storage/published-trees.ts";
+import {
+  describeTreeDifference,
+  type CheckedServer,
+  type PublishedTreeChecker,
+} from "../storage/published-trees.ts";
 import { Violation } from "../violation.ts";
-
-export type RetainedVersionOptions = {
-  readonly ledger: UploadLedger;
-  readonly db: RootName;
-  /** Maximum number of replaced versions to retain per path. */
-  readonly limit: number;
-  /** Returns the images that match the version currently served at a path. */
-  readonly presentAt: (host: string, path: string) => readonly string[];
-  /**
-   * Returns true if a fault has corrupted files on the host. A server verifies a retained tree only when it restores
-   * it.
-   */
-  readonly isDamaged: (host: string) => boolean;
-};
+import { DB_ROOT } from "../../../world/network/addresses.ts";
 
 /** Returns true if the server's database records the image as a retained version of the path. */
 export function hasRetainedVersion(
   { disk, key }: CheckedServer,
-  db: RootName,
   path: string,
   { image, limit }: { readonly image: string; readonly limit: number },
 ): boolean {
-  const retained = [...disk.tree(db)].flatMap(([file, entry]) => {
+  const retained = [...disk.tree(DB_ROOT)].flatMap(([file, entry]) => {
     if (!file.startsWith(`history/${key}/`) || entry.kind !== "file") return [];
     const record = decodeUploadRecord(entry.bytes);
     const name = `/${retainedRecordFile(path as VPath, record?.stage ?? "")}`;
@@ -47,12 +36,14 @@ export function hasRetainedVersion(
 /** Checks the retained versions and returns the names of their trees. Any other hidden tree is a leftover. */
 export function checkRetainedTrees(
   { host, disk, key, root }: CheckedServer,
-  { ledger, db, limit, presentAt, isDamaged }: RetainedVersionOptions,
+  ledger: UploadLedger,
+  trees: PublishedTreeChecker,
+  limit: number,
 ): ReadonlySet<string> {
   const names = new Set<string>();
   const images = new Map<string, string[]>();
   const rolledBack = new Set<string>();
-  for (const [file, entry] of disk.tree(db)) {
+  for (const [file, entry] of disk.tree(DB_ROOT)) {
     if (!file.startsWith(`history/${key}/`) || entry.kind !== "file") continue;
     const record = decodeUploadRecord(entry.bytes);
     const stage = record?.stage ?? "";
@@ -67,12 +58,13 @@ export function checkRetainedTrees(
     const directory = byteStringOfText(path.slice(key.length + 2, path.lastIndexOf("/") + 1));
     const subtree = disk.subtree(root, `${directory}${tree}`);
     const [upload] = ledger.uploadsOf(path, image);
+    // A server verifies a retained tree only when it restores it, so a fault may have corrupted the tree.
     const why =
       subtree === null
         ? "its tree is missing"
         : upload === undefined
           ? "it was never uploaded"
-          : describeTreeDifference(subtree, upload.content, () => isDamaged(host));
+          : describeTreeDifference(subtree, upload.content, () => trees.isDamaged(host));
     if (why !== null)
       throw new Violation("version_lost", `${host} retains ${image.slice(0, 8)} of ${path}, but ${why}`);
     names.add(tree);
@@ -86,7 +78,7 @@ export function checkRetainedTrees(
         "version_lost",
         `${host} retains ${all.length} versions of ${path}, but the limit is ${limit}`,
       );
-    if (presentAt(host, path).some((image) => all.includes(image)))
+    if (ledger.imagesOf(trees.shownAt(host, path).ids).some((image) => all.includes(image)))
       throw new Violation("version_lost", `${host} retains the current version of ${path} as an old one`);
     if (new Set(all).size < all.length)
       throw new Violation("version_lost", `${host} retains a version of ${path} twice`);

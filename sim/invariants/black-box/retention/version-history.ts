@@ -3,9 +3,10 @@
  * flagged.
  */
 import type { Checker } from "../checker.ts";
-import { type UploadLedger, locationKey } from "../upload-ledger.ts";
+import type { UploadLedger } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
 import { Violation } from "../violation.ts";
+import { locationKey, deleteHost } from "../../tables.ts";
 
 /** A retained version, as listed on a server's status pages. */
 export type RetainedVersionRow = {
@@ -14,9 +15,7 @@ export type RetainedVersionRow = {
   readonly isRolledBack: boolean;
 };
 
-export type VersionHistoryChecker = Checker<"onTreeChange" | "onDataLoss"> & {
-  /** Records that a server learnt of a failed canary release. The next version at that path counts as a rollback. */
-  recordCanaryFailure(host: string, path: string, image: string): void;
+export type VersionHistoryChecker = Checker<"onTreeChange" | "onTraceEvent" | "onDataLoss"> & {
   /** Records that a process has exited while a disk operation may have been changing its retained versions. */
   recordInterruption(host: string): void;
   /** Checks the retained versions of a quiescent server. */
@@ -39,7 +38,7 @@ export function createVersionHistoryChecker(
   hasDiskFault: (host: string) => boolean,
 ): VersionHistoryChecker {
   const currentVersions = new Map<string, CurrentVersion>();
-  /** Failed canary releases, keyed by host, path and image. */
+  /** Failed canary releases, keyed by host, path and image. The next version at such a path counts as a rollback. */
   const failed = new Set<string>();
 
   /** Returns the newest signature timestamp (Unix milliseconds) under which the server accepted an image. */
@@ -51,7 +50,7 @@ export function createVersionHistoryChecker(
   return {
     onTreeChange({ host }, path, ids, afterPowerCut) {
       const location = locationKey(host, path);
-      const image = ids.flatMap((id) => ledger.signed.get(id)?.image ?? [])[0];
+      const [image] = ledger.imagesOf(ids);
       const now = currentVersions.get(location);
       if (now?.image === image) return;
       if (image === undefined) currentVersions.delete(location);
@@ -60,9 +59,7 @@ export function createVersionHistoryChecker(
         const isNext = signedAt(host, path, image) === signedAt(host, path, now.image) + 1;
         // A rollback is signed 1 ms after the version that it replaces. That gap does not reliably identify a rollback
         // if the image was not the previous version, or was re-signed since.
-        const last = Math.max(
-          ...ledger.uploadsOf(path, image).map(({ id }) => ledger.signed.get(id)?.timestamp ?? 0),
-        );
+        const last = Math.max(...ledger.timestampsOf(path, image));
         const isUnclear = isNext && (now.before?.image !== image || last > signedAt(host, path, image));
         currentVersions.set(location, {
           image,
@@ -70,7 +67,9 @@ export function createVersionHistoryChecker(
         });
       }
     },
-    recordCanaryFailure: (host, path, image) => void failed.add(`${locationKey(host, path)} ${image}`),
+    onTraceEvent({ host, mark, path, image }) {
+      if (mark === "canary_failed") failed.add(locationKey(host, path, image));
+    },
     recordInterruption(host) {
       // The most recently replaced version may not be recorded on disk yet.
       for (const [location, { image }] of currentVersions)
@@ -98,9 +97,6 @@ export function createVersionHistoryChecker(
           );
       }
     },
-    onDataLoss(host) {
-      for (const location of currentVersions.keys())
-        if (location.startsWith(`${host} `)) currentVersions.delete(location);
-    },
+    onDataLoss: (host) => deleteHost(host, currentVersions),
   };
 }

@@ -4,16 +4,16 @@
  * version must be verified at once.
  */
 import { DEFAULT_LIMITS, type Limits } from "../../../../kernel/boundary/config.ts";
-import { byteString, fromHex } from "../../../../kernel/core/base/text.ts";
 import { MILLISECOND } from "../../../world/hosts/timeline.ts";
-import { DB_ROOT } from "../../../world/network/addresses.ts";
 import { hasRetainedVersion } from "../retention/retained-versions.ts";
 import { expectedBlocksOf } from "../network/expected-blocks.ts";
-import { cborFieldOf, readFrame } from "../network/frame-decoder.ts";
 import type { Checker } from "../checker.ts";
-import { type UploadLedger, locationKey } from "../upload-ledger.ts";
+import type { UploadLedger } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "./published-trees.ts";
 import { Violation } from "../violation.ts";
+import { locationKey, deleteHost } from "../../tables.ts";
+import { DOWNLOAD_END_EVENTS } from "../../dispatch.ts";
+import { ownReceiptIn } from "../network/frame-decoder.ts";
 
 export type DamageDetectionChecker = Checker<"onStart" | "onTraceEvent" | "onStep"> & {
   /** Records that a fault has modified a server's files or replaced its disk. An edit also changes the file's times. */
@@ -28,13 +28,7 @@ export type DamageDetectionChecker = Checker<"onStart" | "onTraceEvent" | "onSte
 };
 
 /** Trace events that show activity at a path. A scrub pass skips an image while its path is busy. */
-const ACTIVITY_EVENTS: readonly string[] = [
-  "upload_accepted",
-  "download_started",
-  "download_done",
-  "download_aborted",
-  "download_superseded",
-];
+const ACTIVITY_EVENTS: readonly string[] = ["upload_accepted", "download_started", ...DOWNLOAD_END_EVENTS];
 
 /** After these trace events, the disk may hold a version that the current process did not commit. */
 const INTERRUPTION_EVENTS: readonly string[] = ["download_aborted", "directory_added", "disk_failed"];
@@ -49,12 +43,7 @@ const PAGE_BYTES = 4_096;
 export function createDamageDetectionChecker(
   ledger: UploadLedger,
   trees: Pick<PublishedTreeChecker, "shownAt">,
-  {
-    readAtOnceBlocks: atOnceBlocks,
-    scrubAfterMs,
-    spareEntriesMin,
-    verifiedCacheBytesMin,
-  }: Limits = DEFAULT_LIMITS,
+  { readAtOnceBlocks, scrubAfterMs, spareEntriesMin, verifiedCacheBytesMin }: Limits = DEFAULT_LIMITS,
 ): DamageDetectionChecker {
   /** By server: the time of the last file corruption, and the time at which the server detected an unclean shutdown. */
   const changedAt = new Map<string, number>();
@@ -91,18 +80,13 @@ export function createDamageDetectionChecker(
     return (committedAt.get(location) ?? Infinity) < changed && changed < (firstPassAt.get(host) ?? 0);
   }
 
-  function blocksAt(path: string, ids: readonly number[]): number {
-    const upload = ledger.uploadsAt(path).find(({ id }) => ids.includes(id));
-    return upload === undefined ? 0 : expectedBlocksOf(upload.content).length;
-  }
-
   /**
    * Returns true if all images together are so small that a server verifies each one immediately when it is uploaded
    * again, in any order.
    */
   function fitsImmediateCheck(): boolean {
     const all = [...ledger.uploads.values()].map(({ content }) => expectedBlocksOf(content).length);
-    return all.reduce((sum, blocks) => sum + blocks, 0) <= atOnceBlocks;
+    return all.reduce((sum, blocks) => sum + blocks, 0) <= readAtOnceBlocks;
   }
 
   /**
@@ -111,12 +95,7 @@ export function createDamageDetectionChecker(
    */
   function mayInherit(host: string, path: string, ids: readonly number[]): boolean {
     if (detected.has(locationKey(host, path))) return false;
-    const entries = [
-      ...(ledger
-        .uploadsAt(path)
-        .find(({ id }) => ids.includes(id))
-        ?.content.values() ?? []),
-    ];
+    const entries = [...(ledger.firstContentOf(ids)?.values() ?? [])];
     const bytes = entries.reduce(
       (sum, each) => sum + PAGE_BYTES + (each.kind === "file" ? each.bytes.length : 0),
       PAGE_BYTES,
@@ -132,19 +111,15 @@ export function createDamageDetectionChecker(
     if (!isCorrupted || since === undefined || since <= (changedAt.get(host) ?? 0) || !fitsImmediateCheck())
       return;
     if (isCommit && mayInherit(host, path, ids)) return;
-    const isServed = ids.some((id) => {
-      const signed = ledger.signed.get(id);
-      return signed !== undefined && byteString(fromHex(signed.image)) === image;
-    });
-    if (isServed) throw new Violation("damage_unfound", `${host} confirmed ${path}, but its copy is damaged`);
+    if (ledger.imagesOf(ids).includes(image))
+      throw new Violation("damage_unfound", `${host} confirmed ${path}, but its copy is damaged`);
   }
 
   return {
     onStart(host, time) {
       firstPassAt.set(host, time + 0.9 * scrubAfterMs * MILLISECOND);
       uncleanStartAt.delete(host);
-      for (const map of [detected, acceptedAt, committedAt, restoredAt])
-        for (const location of map.keys()) if (location.startsWith(`${host} `)) map.delete(location);
+      deleteHost(host, detected, acceptedAt, committedAt, restoredAt);
     },
     recordFault(host, time, isEdit = false) {
       changedAt.set(host, time);
@@ -158,25 +133,21 @@ export function createDamageDetectionChecker(
       if (mark === "download_done" && !committedAt.has(location)) committedAt.set(location, time);
       if (mark === "download_started") restoredAt.delete(location);
       const mayBeDamaged = mark === "download_done" && changedAt.has(host);
-      if (mayBeDamaged && hasRetainedVersion(server, DB_ROOT, path, { image, limit: Infinity }))
+      if (mayBeDamaged && hasRetainedVersion(server, path, { image, limit: Infinity }))
         restoredAt.set(location, time);
       if (INTERRUPTION_EVENTS.includes(mark)) firstPassAt.delete(host);
       if (mark === "upload_accepted" && !acceptedAt.has(location)) acceptedAt.set(location, time);
       if (ACTIVITY_EVENTS.includes(mark)) busyAt.set(location, time);
     },
-    onStep({ host, event, effects, isHostile }) {
+    onStep({ host, event, effects, sent, isHostile }) {
       const result = event.kind === "disk_done" && event.result.ok ? event.result.value : null;
       // After an unclean shutdown, the first scrub pass starts immediately.
       if (result?.kind === "recovered" && !result.wasClean) firstPassAt.delete(host);
       if (isHostile) return;
-      for (const effect of effects) {
-        const frame =
-          effect.kind === "send_frame" && isReceipt(effect.bytes) ? readFrame(effect.bytes) : null;
-        if (frame?.type !== "ReceivedImage" || cborFieldOf(frame.body, "forwarded") === true) continue;
-        const [path, image] = [cborFieldOf(frame.body, "path"), cborFieldOf(frame.body, "id")];
+      for (const receipt of sent.map(ownReceiptIn)) {
+        if (receipt === null) continue;
         const isCommit = effects.some((each) => each.kind === "trace" && each.mark === "download_done");
-        if (typeof path === "string" && image instanceof Uint8Array)
-          checkReceipt(host, path, byteString(image), isCommit);
+        checkReceipt(host, ...receipt, isCommit);
       }
     },
     findUndetected(server, isRegular) {
@@ -194,16 +165,9 @@ export function createDamageDetectionChecker(
     },
     scrubRequestsOf({ host, key }, blocks) {
       return ledger.pathsBelow(key).reduce((sum, path) => {
-        const { ids } = trees.shownAt(host, path);
-        return ids.length === 0 ? sum : sum + 1 + Math.ceil(blocksAt(path, ids) / blocks);
+        const content = ledger.firstContentOf(trees.shownAt(host, path).ids);
+        return content === null ? sum : sum + 1 + Math.ceil(expectedBlocksOf(content).length / blocks);
       }, 0);
     },
   };
-}
-
-/**
- * Cheap filter for receipts: matches a three-element CBOR notification whose type name is as long as `ReceivedImage`.
- */
-function isReceipt(bytes: Uint8Array): boolean {
-  return bytes[0] === 0x83 && bytes[1] === 0 && bytes[2] === 0x60 + "ReceivedImage".length;
 }

@@ -6,39 +6,33 @@
  * - The floor of a path never drops below a committed version.
  */
 import { versionOf } from "../../../../kernel/reconciliation/version.ts";
-import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
 import { byteString, byteStringOfText, equalBytes, fromHex } from "../../../../kernel/core/base/text.ts";
 import type { TreeEntry } from "../../../world/disk/disk.ts";
 import { decodeUploadRecord } from "../../../../kernel/storage/database/state-files.ts";
-import type { Checker } from "../checker.ts";
+import type { Checker, ObservedTraceEvent } from "../checker.ts";
 import {
   isOlderVersion,
   type UploadLedger,
   pathDepthOf,
-  locationKey,
   formatUploadIds,
   type LedgerVersion,
 } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "./published-trees.ts";
 import { Violation } from "../violation.ts";
+import { locationKey, copyHost, deleteHost, getOrCreate } from "../../tables.ts";
+import { DB_ROOT } from "../../../world/network/addresses.ts";
 
-export type DatabaseChecker = Checker<"onFsCall" | "onDataLoss" | "onDiskClone"> & {
+export type DatabaseChecker = Checker<"onFsCall" | "onTraceEvent" | "onDataLoss" | "onDiskClone"> & {
   /**
    * Records that a server accepted an upload. The upload record must now be durable, because the client relies on it.
    */
   recordAccepted(host: string, path: string, upload: number): void;
-  /** Records that a server aborted a download and notified the waiting clients, so its upload record may disappear. */
-  recordAborted(host: string, path: string, image: string): void;
   /** Checks that an index being deleted is no longer needed. `isDownloading` returns true for downloads in progress. */
   checkIndexDeletion(
     server: CheckedServer,
     image: string,
     isDownloading: (path: string, image: string) => boolean,
   ): void;
-  /**
-   * Records that a server logged a commit. From now on, the path's floor file must record this version or a newer one.
-   */
-  committed(server: CheckedServer, path: string, image: string): void;
   /** Returns the newest version that the floor file of a path records. */
   floorAt(server: CheckedServer, path: string): LedgerVersion | null;
   /** Returns the images that the state file, upload record and floor file of a path refer to. */
@@ -54,11 +48,7 @@ export type DatabaseChecker = Checker<"onFsCall" | "onDataLoss" | "onDiskClone">
 type DatabaseFiles = ReadonlyMap<string, TreeEntry>;
 const LOCK_FILE_NAME = "lock"; // the lock file is empty, and is created without a rename
 
-export function createDatabaseChecker(
-  ledger: UploadLedger,
-  trees: PublishedTreeChecker,
-  db: RootName,
-): DatabaseChecker {
+export function createDatabaseChecker(ledger: UploadLedger, trees: PublishedTreeChecker): DatabaseChecker {
   /** Content of each file at the time it was renamed into place, by server and inode. */
   const publishedBytes = new Map<string, Uint8Array>();
   /**
@@ -142,7 +132,7 @@ export function createDatabaseChecker(
   }
 
   function floorAt({ disk }: CheckedServer, path: string): LedgerVersion | null {
-    return ledger.versionOf(uploadsNamedIn(disk.tree(db), path, ".floor"));
+    return ledger.versionOf(uploadsNamedIn(disk.tree(DB_ROOT), path, ".floor"));
   }
 
   function checkFloor(server: CheckedServer, path: string): void {
@@ -153,46 +143,62 @@ export function createDatabaseChecker(
     throw new Violation("floor_lost", `${server.host} lowered the floor of ${path} from ${was} to ${is}`);
   }
 
+  /** After a commit, the path's floor file must record this version or a newer one. */
+  function onCommitted({ host, path, image }: ObservedTraceEvent): void {
+    // The image may have been signed several times and committed under any of those signatures, so assume the oldest.
+    const [least] = ledger.signaturesOf(path, image).toSorted((a, b) => a.timestamp - b.timestamp);
+    const before = floors.get(locationKey(host, path));
+    if (least !== undefined && (before === undefined || isOlderVersion(before, least)))
+      floors.set(locationKey(host, path), least);
+  }
+
+  /** After a server has aborted a download and notified the waiting clients, its upload record may disappear. */
+  function onAborted({ host, path, image }: ObservedTraceEvent): void {
+    const pending = pendingUploads.get(locationKey(host, path)) ?? new Set();
+    const aborted = ledger.versionOf([...pending].filter((id) => ledger.signed.get(id)?.image === image));
+    // Release the older uploads too: the aborted upload had superseded them, and their clients were notified then.
+    for (const id of pending) {
+      const each = ledger.signed.get(id);
+      if (aborted !== null && each !== undefined && !isOlderVersion(aborted, each)) pending.delete(id);
+    }
+  }
+
   return {
     floorAt,
+    onTraceEvent(event) {
+      if (event.mark === "download_done") onCommitted(event);
+      if (event.mark === "download_aborted") onAborted(event);
+    },
     recordedAt({ disk }, path) {
-      const files = disk.tree(db);
-      return [".state", ".new.state", ".floor"]
-        .flatMap((suffix) => uploadsNamedIn(files, path, suffix))
-        .flatMap((id) => ledger.signed.get(id)?.image ?? []);
+      const files = disk.tree(DB_ROOT);
+      return ledger.imagesOf(
+        [".state", ".new.state", ".floor"].flatMap((suffix) => uploadsNamedIn(files, path, suffix)),
+      );
     },
     isPromised({ disk }, path) {
-      const files = disk.tree(db);
+      const files = disk.tree(DB_ROOT);
       return [".state", ".new.state"].some((suffix) => uploadsNamedIn(files, path, suffix).length > 0);
-    },
-    committed({ host }, path, image) {
-      // The image may have been signed several times and committed under any of those signatures, so assume the oldest.
-      const versions = ledger.uploadsOf(path, image).flatMap(({ id }) => ledger.signed.get(id) ?? []);
-      const location = locationKey(host, path);
-      for (const each of versions.slice(0, 1)) {
-        const least = versions.reduce((a, b) => (isOlderVersion(a, b) ? a : b), each);
-        const before = floors.get(location);
-        if (before === undefined || isOlderVersion(before, least)) floors.set(location, least);
-      }
     },
     onFsCall({ host, disk }, call) {
       if (call.call === "write" || call.call === "truncate") {
-        if (disk.rootOf(call.handle) !== db) return;
+        if (disk.rootOf(call.handle) !== DB_ROOT) return;
         const inode = disk.inodeOf(call.handle);
         if (temporaryFiles.has(`${host} ${inode}`)) return;
-        for (const { name, entry } of filesOf(disk.tree(db))) {
+        for (const { name, entry } of filesOf(disk.tree(DB_ROOT))) {
           if (entry.inode !== inode) continue;
           throw new Violation("torn_file", `${host} overwrote the database file ${name} in place`);
         }
       }
-      if (call.call === "create_file" && !isPermanentName(call.name) && disk.rootOf(call.dir) === db) {
+      if (call.call === "create_file" && !isPermanentName(call.name) && disk.rootOf(call.dir) === DB_ROOT) {
         const created = disk.entryAt(call.dir, call.name);
         if (created?.kind === "file") temporaryFiles.add(`${host} ${created.inode}`);
       }
-      if (call.call !== "rename" || disk.rootOf(call.toDir) !== db) return;
+      if (call.call !== "rename" || disk.rootOf(call.toDir) !== DB_ROOT) return;
       const moved = disk.entryAt(call.toDir, call.to);
       const isSingleFile = scannedHosts.has(host) && call.mode !== "exchange" && moved?.kind === "file";
-      for (const { entry } of isSingleFile ? filesOf(new Map([[call.to, moved]])) : filesOf(disk.tree(db))) {
+      for (const { entry } of isSingleFile
+        ? filesOf(new Map([[call.to, moved]]))
+        : filesOf(disk.tree(DB_ROOT))) {
         const file = `${host} ${entry.inode}`;
         temporaryFiles.delete(file);
         if (!publishedBytes.has(file)) publishedBytes.set(file, entry.bytes);
@@ -200,22 +206,10 @@ export function createDatabaseChecker(
       scannedHosts.add(host);
     },
     recordAccepted(host, path, upload) {
-      const location = locationKey(host, path);
-      pendingUploads.set(location, (pendingUploads.get(location) ?? new Set()).add(upload));
-    },
-    recordAborted(host, path, image) {
-      const pendingIds = pendingUploads.get(locationKey(host, path));
-      const aborted = ledger.versionOf(
-        [...(pendingIds ?? [])].filter((id) => ledger.signed.get(id)?.image === image),
-      );
-      // Release the older uploads too: the aborted upload had superseded them, and their clients were notified then.
-      for (const id of pendingIds ?? []) {
-        const each = ledger.signed.get(id);
-        if (aborted !== null && each !== undefined && !isOlderVersion(aborted, each)) pendingIds?.delete(id);
-      }
+      getOrCreate(pendingUploads, locationKey(host, path), () => new Set()).add(upload);
     },
     checkIndexDeletion(server, image, isDownloading) {
-      const files = server.disk.tree(db);
+      const files = server.disk.tree(DB_ROOT);
       for (const path of ledger.pathsBelow(server.key)) {
         const { ids, isCorrupted } = trees.shownAt(server.host, path);
         // A corrupted tree may match any upload to its path, so ignore it.
@@ -228,8 +222,7 @@ export function createDatabaseChecker(
           (id) => !isRollbackTarget(files, path, id),
         );
         const needed = isGone ? [] : named.length > 0 ? named : served;
-        const isNeeded = needed.some((id) => ledger.signed.get(id)?.image === image);
-        if (!isNeeded && !isDownloading(path, image)) continue;
+        if (!ledger.imagesOf(needed).includes(image) && !isDownloading(path, image)) continue;
         throw new Violation(
           "index_lost",
           `${server.host} deleted the index ${image.slice(0, 8)}, which ${path} still needs`,
@@ -237,27 +230,19 @@ export function createDatabaseChecker(
       }
     },
     onDataLoss(host, path) {
-      for (const location of pendingUploads.keys()) {
-        if (path === undefined ? location.startsWith(`${host} `) : location === locationKey(host, path))
-          pendingUploads.delete(location);
-      }
-      if (path !== undefined) return;
-      for (const location of floors.keys()) if (location.startsWith(`${host} `)) floors.delete(location);
-      for (const file of publishedBytes.keys()) if (file.startsWith(`${host} `)) publishedBytes.delete(file);
+      if (path !== undefined) return void pendingUploads.delete(locationKey(host, path));
+      deleteHost(host, pendingUploads, floors, publishedBytes);
       scannedHosts.delete(host);
     },
-    onDiskClone(from, to) {
-      for (const [location, floor] of floors)
-        if (location.startsWith(`${from} `)) floors.set(`${to}${location.slice(from.length)}`, floor);
-    },
+    onDiskClone: (from, to) => copyHost(from, to, floors),
     crashed(server) {
-      const files = server.disk.tree(db);
+      const files = server.disk.tree(DB_ROOT);
       for (const path of ledger.pathsBelow(server.key)) checkFloor(server, path);
       if (trees.isReadable(server.host)) checkNoTornFiles(server, files);
       checkPendingUploads(server, files);
     },
     recovered(server, isDownloading) {
-      const files = server.disk.tree(db);
+      const files = server.disk.tree(DB_ROOT);
       for (const path of ledger.pathsBelow(server.key)) {
         if (pathDepthOf(path) !== server.levels) continue; // the path does not match the current `num-levels`
         const [wanted, present] = [versionIn(files, path, ".new.state"), versionIn(files, path, ".state")];

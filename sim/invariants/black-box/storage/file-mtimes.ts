@@ -4,8 +4,8 @@
  */
 import type { Subtree } from "../../../world/disk/state/subtree-cache.ts";
 import { equalFileBytes, type FileBytes } from "../../../world/disk/state/file-bytes.ts";
-import { locationKey } from "../upload-ledger.ts";
 import { Violation } from "../violation.ts";
+import { locationKey, getOrCreate } from "../../tables.ts";
 
 const AHEAD_SECONDS_MAX = 60;
 /** If the clock was stepped back by more than this, increasing mtimes may legitimately be ahead of the clock. */
@@ -13,11 +13,7 @@ const AHEAD_STEP_MS_MAX = 5_000;
 /** If the clock was stepped back by more than this, new files get the current time regardless of earlier mtimes. */
 const STEP_MS_MAX = 500_000;
 
-type HostClock = {
-  readonly host: string;
-  /** Returns the server's wall clock, in Unix milliseconds. */
-  readonly wall: () => number;
-};
+type HostClock = { readonly host: string; readonly wall: () => number };
 
 export type MtimeChecker = {
   /** Checks the mtimes in the tree at a path after a change. If `reset` is true, earlier versions are disregarded. */
@@ -60,8 +56,7 @@ export function createMtimeChecker(): MtimeChecker {
     review(server, path, subtree, reset) {
       const name = locationKey(server.host, path);
       if (reset) histories.delete(name);
-      const history = histories.get(name) ?? { subtree: null, files: new Map<string, FileHistory>() };
-      histories.set(name, history);
+      const history = getOrCreate(histories, name, () => ({ subtree: null, files: new Map() }));
       if (history.subtree === subtree) return;
       history.subtree = subtree;
       for (const [file, entry] of subtree?.entries ?? []) {

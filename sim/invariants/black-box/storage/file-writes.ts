@@ -66,17 +66,14 @@ export function createFileWriteChecker(
       const outside = server.disk.volumeWrite();
       if (outside !== null)
         throw new Violation("outside_modified", `${server.host} modified a mounted volume: ${outside}`);
-      switch (call.call) {
-        case "write":
-          checkImmutability(trees, server, call, damagedHosts.has(server.host));
-          return checkWrittenBytes(server, call);
-        case "truncate":
-        case "set_mode":
-        case "set_times":
-          return checkImmutability(trees, server, call, damagedHosts.has(server.host));
-        default:
-          return;
-      }
+      if (
+        call.call === "write" ||
+        call.call === "truncate" ||
+        call.call === "set_mode" ||
+        call.call === "set_times"
+      )
+        checkImmutability(trees, server, call, damagedHosts.has(server.host));
+      if (call.call === "write") checkWrittenBytes(server, call);
     },
   };
 }

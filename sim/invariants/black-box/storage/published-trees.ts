@@ -24,11 +24,11 @@ import {
   isOlderVersion,
   directoryKeyOf,
   type UploadLedger,
-  locationKey,
   formatUploadIds,
   type LedgerVersion,
 } from "../upload-ledger.ts";
 import { Violation } from "../violation.ts";
+import { locationKey, deleteHost, getOrCreate } from "../../tables.ts";
 
 /** The checkers' view of one configured directory (`key`) on one server: its disk, configuration and clock. */
 export type CheckedServer = {
@@ -228,7 +228,7 @@ export function createPublishedTreeChecker({
    * changes.
    */
   function matchUploads(server: CheckedServer, path: string): ServedUploads {
-    const subtree = server.disk.subtree(server.root, relativeDiskPath(server, path));
+    const subtree = treeAt(server, path);
     if (subtree === null || isForeignTree(server, path, subtree)) return NOTHING_SERVED;
     const location = locationKey(server.host, path);
     const facts = ledger.uploadsAt(path).length + damagedFiles.size;
@@ -338,11 +338,7 @@ export function createPublishedTreeChecker({
    */
   function servedVersion({ host }: CheckedServer, { ids }: ServedUploads): LedgerVersion | null {
     if (!isHostile(host)) return ledger.versionOf(ids);
-    const versions = ids.flatMap((id) => ledger.signed.get(id) ?? []);
-    return versions.reduce<LedgerVersion | null>(
-      (a, b) => (a === null || isOlderVersion(a, b) ? b : a),
-      null,
-    );
+    return ledger.newestOf(ids);
   }
 
   function checkReported(server: CheckedServer, path: string, now: ServedUploads): void {
@@ -396,30 +392,23 @@ export function createPublishedTreeChecker({
    */
   function recordInodes(server: CheckedServer, path: string, { ids }: ServedUploads): void {
     const location = locationKey(server.host, path);
-    const subtree = server.disk.subtree(server.root, relativeDiskPath(server, path));
+    const subtree = treeAt(server, path);
     if (subtree === null || scannedTrees.get(location) === subtree) return;
     if (ids.length === 0 && !isForeignTree(server, path, subtree)) return;
     scannedTrees.set(location, subtree);
-    const known = inodes.get(server.host) ?? new Set<number>();
-    inodes.set(server.host, known);
+    const known = getOrCreate(inodes, server.host, () => new Set());
     for (const entry of subtree.entries.values()) if (entry.kind === "file") known.add(entry.inode);
-  }
-
-  /**
-   * Forgets which files were published, because a power cut may undo a rename and turn a published tree back into a
-   * stage.
-   */
-  function forgetInodes(server: CheckedServer): void {
-    inodes.delete(server.host);
-    for (const location of scannedTrees.keys())
-      if (location.startsWith(`${server.host} `)) scannedTrees.delete(location);
   }
 
   function review(server: CheckedServer, afterPowerCut: boolean): void {
     reviewed.set(server.host, ledger.uploads.size);
     checkStray(server);
     checkForeign(server);
-    if (afterPowerCut) forgetInodes(server);
+    // A power cut may undo a rename and turn a published tree back into a stage, so forget which files were published.
+    if (afterPowerCut) {
+      inodes.delete(server.host);
+      deleteHost(server.host, scannedTrees);
+    }
     for (const each of directoriesInUse(server, ledger)) reviewPaths(each, afterPowerCut);
   }
 
@@ -435,7 +424,7 @@ export function createPublishedTreeChecker({
     const replacement = ledger.versionOf(now.ids);
     if (replacement === null) return;
     for (const id of before.ids) {
-      if (now.ids.includes(id) || ledger.accepted.get(id)?.has(host) === true) continue;
+      if (now.ids.includes(id) || ledger.hasAccepted(host, id)) continue;
       const version = ledger.signed.get(id);
       if (version === undefined || isOlderVersion(replacement, version)) everServed.delete(id);
     }
@@ -445,8 +434,7 @@ export function createPublishedTreeChecker({
     for (const path of ledger.pathsBelow(server.key)) {
       const now = matchUploads(server, path);
       recordInodes(server, path, now);
-      const image =
-        now.ids.length > 0 ? server.disk.subtree(server.root, relativeDiskPath(server, path)) : null;
+      const image = now.ids.length > 0 ? treeAt(server, path) : null;
       times.review(server, path, image, afterPowerCut);
       const before = shownAt(server.host, path);
       if (!afterPowerCut) checkTransition(server, path, before, now);
@@ -474,7 +462,7 @@ export function createPublishedTreeChecker({
     wasPublished: (host, inode) => inodes.get(host)?.has(inode) === true,
     isPublished: (server, inode) =>
       ledger.pathsBelow(server.key).some((path) => {
-        const subtree = server.disk.subtree(server.root, relativeDiskPath(server, path));
+        const subtree = treeAt(server, path);
         // If the path has too few components, it names a parent directory of images, and the stages inside it are not
         // published.
         const isImage = shownAt(server.host, path).ids.length > 0;
@@ -485,13 +473,11 @@ export function createPublishedTreeChecker({
       }),
     recordForeignDirectory: ({ host }, path) => addForeign(host, [{ host, path }]),
     isBlocked(server, path) {
-      const subtree = server.disk.subtree(server.root, relativeDiskPath(server, path));
+      const subtree = treeAt(server, path);
       return subtree !== null && isForeignTree(server, path, subtree);
     },
     isFormerParent(server, path) {
-      const subtree = server.isChanged
-        ? server.disk.subtree(server.root, relativeDiskPath(server, path))
-        : null;
+      const subtree = server.isChanged ? treeAt(server, path) : null;
       return subtree !== null && isParentOfImages(server, path, subtree);
     },
     hasLost: (host, path) => losses.has(locationKey(host, path)),
@@ -543,7 +529,7 @@ export function createPublishedTreeChecker({
       // If a restored backup has a foreign directory where an image used to be, the server mistakes it for its own
       // damaged image.
       const hadImage = (at: string): boolean =>
-        ledger.uploadsAt(at).some(({ id }) => ledger.accepted.get(id)?.has(host) === true);
+        ledger.uploadsAt(at).some(({ id }) => ledger.hasAccepted(host, id));
       const remaining = (everForeign.get(host) ?? [])
         .filter((each) => hasForeignDirectory(disk, root, each.host, each.path))
         .map((each) => ({ ...each, mayBeDeleted: hadImage(each.path) }));

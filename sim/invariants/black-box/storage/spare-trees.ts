@@ -10,9 +10,15 @@ import type { Content, ContentEntry } from "../../../world/disk/content/generate
 import { STRAY_FILE_NAME } from "../../../world/disk/content/foreign-files.ts";
 import type { Subtree } from "../../../world/disk/state/subtree-cache.ts";
 import type { Checker } from "../checker.ts";
-import { type UploadLedger, locationKey } from "../upload-ledger.ts";
-import { relativeDiskPath, type CheckedServer, type PublishedTreeChecker } from "./published-trees.ts";
+import type { UploadLedger } from "../upload-ledger.ts";
+import {
+  relativeDiskPath,
+  type CheckedServer,
+  type PublishedTreeChecker,
+  treeAt,
+} from "./published-trees.ts";
 import { Violation } from "../violation.ts";
+import { locationKey, deleteHost, getOrCreate } from "../../tables.ts";
 
 export type SpareTreeChecker = Checker<"onTreeChange" | "onDataLoss"> & {
   /** Returns the on-disk paths of the hidden trees that may remain as spare trees. Retained versions are excluded. */
@@ -32,33 +38,27 @@ export function createSpareTreeChecker(
   entriesMin: number,
 ): SpareTreeChecker {
   const histories = new Map<string, DirectoryHistory>();
-  const contentOf = (path: string, ids: readonly number[]): Content | undefined =>
-    ledger.uploadsAt(path).find(({ id }) => ids.includes(id))?.content;
 
   return {
     onTreeChange(server, path, ids, afterPowerCut) {
       const location = locationKey(server.host, path);
       if (afterPowerCut) histories.delete(location);
-      const content = contentOf(path, ids);
-      const subtree = server.disk.subtree(server.root, relativeDiskPath(server, path));
-      if (content === undefined || subtree === null) return;
+      const content = ledger.firstContentOf(ids);
+      const subtree = treeAt(server, path);
+      if (content === null || subtree === null) return;
       // A tree with a damaged file may match two different versions, so skip it.
-      if (ids.some((id) => !isEqualBelow(contentOf(path, [id]) ?? content, content, ""))) return;
-      const history: DirectoryHistory = histories.get(location) ?? new Map();
-      histories.set(location, history);
+      if (ids.some((id) => !isEqualBelow(ledger.firstContentOf([id]) ?? content, content, ""))) return;
+      const history = getOrCreate(histories, location, () => new Map());
       checkDirectoryReuse(location, history, subtree, content);
     },
-    onDataLoss(host) {
-      for (const location of histories.keys())
-        if (location.startsWith(`${host} `)) histories.delete(location);
-    },
+    onDataLoss: (host) => deleteHost(host, histories),
     staying(server, retained) {
       const found = new Set<string>();
       for (const path of server.append ? [] : ledger.pathsBelow(server.key)) {
-        const content = contentOf(path, trees.shownAt(server.host, path).ids);
+        const content = ledger.firstContentOf(trees.shownAt(server.host, path).ids);
         // Skip an image with too few entries for a spare tree; the root counts as one. If a fault has deleted the
         // image, the server may not know yet and may keep its spare tree.
-        if (content !== undefined && content.size + 1 < entriesMin) continue;
+        if (content !== null && content.size + 1 < entriesMin) continue;
         if (ledger.uploadsAt(path).every((each) => each.content.size + 1 < entriesMin)) continue;
         const spare = spareOf(server, relativeDiskPath(server, path), retained);
         if (spare !== null) found.add(spare);

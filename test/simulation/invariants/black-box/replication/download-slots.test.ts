@@ -10,7 +10,7 @@ const HALF_SECOND = 500_000;
  * its image name.
  */
 function feedEvents(...events: readonly (readonly [mark: string, name: string])[]): () => void {
-  const checker = createDownloadSlotChecker({ perBaseMax: 2, idleMs: 60_000 });
+  const checker = createDownloadSlotChecker(2, 60_000);
   return () => {
     for (const [at, [event, name]] of events.entries())
       checker.onTraceEvent(makeTraceInput(event, { path: `/site/${name}`, time: at * HALF_SECOND }));
