@@ -56,6 +56,7 @@ export function sendChallenge(
 
 function newNonce(entry: PeerListEntry, now: MonoMs, prng: Prng): string {
   entry.nonceSentAt = now;
+  entry.previousNonce = entry.nonce;
   entry.nonce = [nextUint32(prng), nextUint32(prng)]
     .map((word) => word.toString(16).padStart(8, "0"))
     .join("");
@@ -116,7 +117,8 @@ export function recordUnlistedNonce({ unlistedNonces }: PeerTable, nonce: string
 
 /**
  * Registers `from` as an alias of the listed address whose nonce it echoed. Returns that entry, or null if no nonce
- * matches.
+ * matches. The previous nonce counts too, because two servers that challenge each other at the same time always echo
+ * that one.
  */
 export function confirmAlias(
   view: PeerTable,
@@ -124,9 +126,10 @@ export function confirmAlias(
   from: Address,
 ): PeerListEntry | null {
   for (const entry of view.listed.values()) {
-    if (entry.nonce === null || !answers.includes(entry.nonce)) continue;
+    if (!answers.some((nonce) => nonce === entry.nonce || nonce === entry.previousNonce)) continue;
+    handleEchoedNonces(entry, answers);
     entry.nonce = null;
-    entry.awaitsNonceEcho = false;
+    entry.previousNonce = null;
     const existingAliases = [...view.aliases]
       .filter(([, each]) => each === entry)
       .map(([address]) => address);

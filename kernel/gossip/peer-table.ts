@@ -70,6 +70,8 @@ export type PeerListEntry = {
    */
   nonce: string | null;
   nonceSentAt: MonoMs | null;
+  /** The nonce that `nonce` replaced. Its echo may have crossed our latest challenge on the network. */
+  previousNonce: string | null;
   /** State of the TCP probes that diagnose why this address is not responding. Null while it is healthy. */
   probes: ProbeState | null;
   /**
@@ -253,6 +255,7 @@ function newPeerListEntry(address: Address, name: string): PeerListEntry {
     lastSeenAt: null,
     nonce: null,
     nonceSentAt: null,
+    previousNonce: null,
     probes: null,
     greeted: false,
     awaitsNonceEcho: false,
