@@ -48,14 +48,17 @@ function* removeFrom(
 ): StorageRoutine<void> {
   yield* recheckRemoval(states, path, floor);
   const before = yield* readFloor(states, nameOf(path));
+  // The tree is renamed only after its tombstone is written, by this attempt or an earlier one.
+  let mayBeHidden = before.removed?.image === floor.image && before.removed.timestamp === floor.timestamp;
   try {
     yield* writeTombstone(states, nameOf(path), { ...floor, removing: true });
+    mayBeHidden = true;
     yield* finishRemoval(base, states, nameOf(path), floor, stage);
   } catch (failure) {
     if (!(failure instanceof FsFailure)) throw failure;
     // The removal failed partway, so check whether the tree is still under its visible name. If this stat fails too,
     // the image may be gone, so the removal is retried.
-    if ((yield* orElse(null, statName(base, imageName(nameOf(path))))) !== null) {
+    if (!mayBeHidden || (yield* orElse(null, statName(base, imageName(nameOf(path))))) !== null) {
       // The image is still in place, so undo the tombstone, because a keep list may name the image before the next
       // removal attempt. If this write fails too, the next startup completes the removal.
       yield* orElse(undefined, putFloor(states, nameOf(path), floorToRestore(before, floor)));
