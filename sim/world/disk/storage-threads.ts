@@ -99,6 +99,8 @@ export function createSimStorage(options: StorageOptions): SimStorage {
   let dead = false;
   let paused = false;
   let slowness = 1;
+  /** No result overtakes a commit's, because the real port holds a request's locks until it delivers the result. */
+  let commitResultAt = 0;
   const waiting: (() => void)[] = [];
 
   const wakeDelays = draws.source("thread", host);
@@ -218,7 +220,10 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     jobs.delete(job.op);
     kinds = null;
     options.changed();
-    turns.at(timeline.now() + 1 + randomBelow(resultDelays.next(), RESULT_DELAY_MICROS_MAX), () => {
+    const delay = 1 + randomBelow(resultDelays.next(), RESULT_DELAY_MICROS_MAX);
+    const due = Math.max(timeline.now() + delay, commitResultAt + 1);
+    if (job.kind === "commit") commitResultAt = due;
+    turns.at(due, () => {
       if (!dead) job.done(result);
     });
     start();
