@@ -75,6 +75,7 @@ export function createIdlePageChecker(cluster: InspectedCluster, has: HasFault):
     return {
       "/status/": {
         ...own,
+        after_pending: [],
         datagrams_refused: { unlisted: 0, undecodable: 0 },
         peers: {
           ...counts,

@@ -141,9 +141,10 @@ function summaryPage(node: NodeState): Json {
 /**
  * Lists the committed versions whose `after` hook is running or queued. Their receipts are delayed until it finishes.
  */
-function afterPending({ hooks }: NodeState): Json {
+function afterPending({ hooks, catalog }: NodeState): Json {
   return [...hooks.persisted]
     .flatMap(([path, { owed: pendingHooks }]) => pendingHooks.map(({ image }) => ({ path, image })))
+    .filter(({ path, image }) => getEntry(catalog, path).committed?.image === image)
     .toSorted((a, b) => compareVPath(a.path, b.path))
     .slice(0, AFTER_PENDING_MAX);
 }

@@ -44,7 +44,10 @@ function finishAfterHook(node: NodeState, job: HookJob<"after">, outcome: HookOu
     if (!succeeded) logEvent(node, "hook_failed", { hook: "after", path, image, how, output });
   }
   const { owed, refused } = node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
-  const hookState = { owed: owed.filter((each) => !isSameOrResigned(job, each)), refused, failed };
+  // Also forget the skipped hooks of replaced versions, which will never run.
+  const { committed } = getEntry(node.catalog, path);
+  const remaining = owed.filter((each) => !isSameOrResigned(job, each) && isSameOrResigned(committed, each));
+  const hookState = { owed: remaining, refused, failed };
   const directory = directoryAt(node.config, path);
   assert(directory !== undefined, "the hooks of a removed directory were discarded");
   cacheHookState(node, path, hookState);
