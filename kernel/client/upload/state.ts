@@ -251,7 +251,7 @@ export type TimestampQuery = {
 export type ConfirmPoll = {
   open: boolean;
   until: MonoMs;
-  /** True if the server's receipt had already arrived when we sent the last confirmation request. */
+  /** True if the server's latest receipt had already arrived when we sent the last confirmation request. */
   reported: boolean;
   /** The number of confirmation requests sent to the server. The count is reset when the server's receipt arrives. */
   tries: number;
@@ -262,7 +262,7 @@ export type RelayedPoll = {
   isInFlight: boolean;
   nextAt: MonoMs;
   attempts: number;
-  /** True if the server's receipt had already arrived when we sent the last confirmation request. */
+  /** True if the server's latest receipt had already arrived when we sent the last confirmation request. */
   hadReceipt: boolean;
   /** True if the server is too old to have the `/confirmation/` page. */
   isOlderServer: boolean;

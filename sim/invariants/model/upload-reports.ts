@@ -53,8 +53,7 @@ export function createUploadReportChecker(cluster: InspectedCluster, has: HasFau
     const { movedBytesMin, dialsPerSecond } = script.cluster.limits ?? {};
     const since = (records.get(name)?.startedAt ?? 0) - SECOND;
     const isAlone = [...records].every(([other, { startedAt }]) => other === name || startedAt < since);
-    const mayPause =
-      mayDelay(script, upload) || (movedBytesMin ?? dialsPerSecond ?? upload.back) !== undefined;
+    const mayPause = mayDelay(script, upload) || (movedBytesMin ?? dialsPerSecond) !== undefined;
     const isPlain =
       isAlone && !mayPause && upload.old === null && upload.skew === 0 && hasOnlyUtf8Names(content);
     return isPlain ? 400 + 4 * content.size + contentBytes(content) / 4_000 : Infinity;

@@ -37,7 +37,7 @@ export function createWasteChecker({ script, world, nodes }: InspectedCluster): 
     lastSentAt.set(id, now);
   }
 
-  function onStep(host: Host, { event, effects, sent }: DecodedStep): void {
+  function onStep(host: Host, { event, effects, received, sent }: DecodedStep): void {
     // A server keeps its database lock open.
     if (
       event.kind === "disk_done" &&
@@ -46,6 +46,10 @@ export function createWasteChecker({ script, world, nodes }: InspectedCluster): 
     )
       throw new Violation("books_differ", `${host.name} has open files, although no disk request is running`);
     if (world.timeline.now() >= calmUntil) return;
+    // Each receipt gives a client a reason to request a confirmation again.
+    if (received?.type === "ReceivedImage")
+      for (const id of lastSentAt.keys())
+        if (id.startsWith(`${host.name} GetIndexAt `)) lastSentAt.delete(id);
     const symptoms: string[] = [];
     if (event.kind === "disk_done" && !event.result.ok && !EXPECTED_ERRORS.test(event.result.code))
       symptoms.push(`the disk error ${event.result.code}`);

@@ -353,6 +353,9 @@ export function handleUploadNotification(
     if (!message.forwarded) {
       transfer.doneAt.add(address);
       transfer.rejected.delete(address); // the server was busy or aborted, but has since fetched the image from a peer
+      // A server that was still verifying the image at the last poll sends another receipt when it can confirm.
+      const poll = transfer.confirmPolls.get(address);
+      if (poll !== undefined) poll.reported = false;
     }
     if (message.hooks?.after === "failed") transfer.hookFailed.add(machine);
     if (transfer.receipts.has(machine)) {
