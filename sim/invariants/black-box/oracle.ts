@@ -153,7 +153,7 @@ export function createOracle(options: OracleOptions): Oracle {
   const faultFree = createFaultFreeChecker(ledger, listingRequests);
   const fileWrites = createFileWriteChecker(ledger, trees, crypto.shared);
   const problems = createProblemLogChecker();
-  const silence = createFailureDetectionChecker();
+  const silence = createFailureDetectionChecker(limits.silentAfterMs);
   const canaries = createCanaryOrderChecker(ledger, trees);
   let mayBeCorrupt = false;
   /** True while the trees are being checked after a power cut. */

@@ -54,10 +54,11 @@ function answersChallenge(bytes: Uint8Array): boolean {
   return cborFieldOf(readCborItem(bytes), "answers") !== null;
 }
 
-export function createFailureDetectionChecker(): Checker<
-  "onStart" | "onPeerListChange" | "onStep" | "onTraceEvent"
-> {
+export function createFailureDetectionChecker(
+  silentAfterMs: number,
+): Checker<"onStart" | "onPeerListChange" | "onStep" | "onTraceEvent"> {
   const servers = new Map<string, PeerObservations>();
+  const notSilentMicros = RECENTLY_SEEN_MICROS * Math.min(1, silentAfterMs / 60_000);
 
   function stateOf(host: string): PeerObservations {
     return getOrCreate(servers, host, () => ({
@@ -159,7 +160,7 @@ export function createFailureDetectionChecker(): Checker<
         );
       if (
         !what.includes(UDP_ONLY_TEXT) &&
-        time - lastSeenAt(state, address, state.acceptedAt) < RECENTLY_SEEN_MICROS
+        time - lastSeenAt(state, address, state.acceptedAt) < notSilentMicros
       )
         throw new Violation(
           "silence_untold",

@@ -32,6 +32,7 @@ import {
   mustRetainByKeepList,
   type KeepListSnapshot,
 } from "./keep-list.ts";
+import { cborFieldOf, hexFieldOf, readCborItem } from "../network/frame-decoder.ts";
 import { Violation } from "../violation.ts";
 import { locationKey, copyHost, deleteHost, getOrCreate } from "../../tables.ts";
 import type { CheckerHandlers } from "../checker.ts";
@@ -327,6 +328,13 @@ export function createAutoCleanChecker(ledger: UploadLedger): AutoCleanChecker {
       return fail("the rules kept it in the previous retention pass");
   }
 
+  /** Returns true if a failed removal has left its tombstone, which makes the removal final. */
+  function isRemovalDecided({ disk }: CheckedServer, path: string, image: string): boolean {
+    const file = disk.tree(DB_ROOT).get(`signatures${byteStringOfText(path)}.floor`);
+    const floor = file?.kind === "file" ? readCborItem(file.bytes) : null;
+    return cborFieldOf(floor, "removing") === true && hexFieldOf(floor, "image") === image;
+  }
+
   function hasTombstone({ disk }: CheckedServer, path: string, image: string): boolean {
     const file = disk.tree(DB_ROOT).get(`signatures${byteStringOfText(path)}.floor`);
     return file?.kind === "file" && byteString(file.bytes).includes(byteString(fromHex(image)));
@@ -428,7 +436,8 @@ export function createAutoCleanChecker(ledger: UploadLedger): AutoCleanChecker {
         const { place: location, floor } = effect.request;
         // If the disk failed after the rename, the server retries a removal that has already taken effect.
         const isGone = covers(tombstones.get(locationKey(server.host, location.path)), floor);
-        if (!isGone) checkRemoval(server, location.path, floor.image, time);
+        if (!isGone && !isRemovalDecided(server, location.path, floor.image))
+          checkRemoval(server, location.path, floor.image, time);
         requestedRemovals.set(locationKey(server.host, location.path), floor);
       }
     },

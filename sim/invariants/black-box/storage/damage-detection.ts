@@ -56,8 +56,8 @@ export function createDamageDetectionChecker(
    */
   const detected = new Set<string>();
   const busyAt = new Map<string, number>();
-  /** For each host and path, when the server accepted the earliest upload for which it has not yet sent a receipt. */
-  const acceptedAt = new Map<string, number>();
+  /** By host and path, and then by image: when the server accepted the earliest upload that has no receipt yet. */
+  const acceptedAt = new Map<string, Map<string, number>>();
 
   /**
    * By server: the earliest possible start of its first scrub pass, allowing for a fast clock. By host and path: the
@@ -105,8 +105,8 @@ export function createDamageDetectionChecker(
 
   function checkReceipt(host: string, path: string, image: string, isCommit: boolean): void {
     const location = locationKey(host, path);
-    const since = acceptedAt.get(location);
-    acceptedAt.delete(location);
+    const since = acceptedAt.get(location)?.get(image);
+    acceptedAt.get(location)?.delete(image);
     const { ids, isCorrupted } = trees.shownAt(host, path);
     if (!isCorrupted || since === undefined || since <= (changedAt.get(host) ?? 0) || !fitsImmediateCheck())
       return;
@@ -136,7 +136,8 @@ export function createDamageDetectionChecker(
       if (mayBeDamaged && hasRetainedVersion(server, path, { image, limit: Infinity }))
         restoredAt.set(location, time);
       if (INTERRUPTION_EVENTS.includes(mark)) firstPassAt.delete(host);
-      if (mark === "upload_accepted" && !acceptedAt.has(location)) acceptedAt.set(location, time);
+      if (mark === "upload_accepted" && acceptedAt.get(location)?.has(image) !== true)
+        acceptedAt.set(location, new Map(acceptedAt.get(location)).set(image, time));
       if (ACTIVITY_EVENTS.includes(mark)) busyAt.set(location, time);
     },
     onStep({ host, event, effects, sent, isHostile }) {

@@ -66,8 +66,9 @@ test("the damage checker allows a scrub to miss corruption if it started before 
 test("a server must not send a receipt for a re-uploaded image until its corrupted copy is repaired", () => {
   const damage = damaged();
   // Allowed: this receipt belongs to a download that finished before the corruption.
+  damage.onTraceEvent(makeTraceInput("upload_accepted", { path: PATH, image: "ef".repeat(32), time: 15 }));
   damage.onStep(makeStepInput({ effects: receipt() }));
-  damage.onTraceEvent(makeTraceInput("upload_accepted", { path: PATH, time: 20 }));
+  damage.onTraceEvent(makeTraceInput("upload_accepted", { path: PATH, image: IMAGE, time: 20 }));
   expect(() => damage.onStep(makeStepInput({ effects: receipt() }))).toThrow(
     "n1 confirmed /site/current, but its copy is damaged",
   );
