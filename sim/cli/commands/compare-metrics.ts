@@ -1,8 +1,6 @@
 /** The metrics that `compare` takes from each run, and their export as CSV or JSON lines with one row per seed. */
-import { writeFile } from "node:fs/promises";
 import type { RunReport } from "../../runner/checking/check-script.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
-import { SimUsageError } from "../command-spec.ts";
 
 export type ComparisonMetric = {
   readonly name: string;
@@ -64,11 +62,4 @@ export function formatMetricsRows(rows: readonly MetricsRow[], file: string): st
   if (!file.endsWith(".csv")) return rows.map((row) => `${JSON.stringify(row)}\n`).join("");
   const lines = rows.map((row) => Object.values(row).join(","));
   return [Object.keys(rows[0] ?? {}).join(","), ...lines].map((line) => `${line}\n`).join("");
-}
-
-/** Writes the rows to `file`. Throws `SimUsageError` if the file cannot be written. */
-export async function writeMetricsRows(file: string, rows: readonly MetricsRow[]): Promise<void> {
-  await writeFile(file, formatMetricsRows(rows, file)).catch((error: unknown) => {
-    throw new SimUsageError(`${file} cannot be written: ${String(error)}`);
-  });
 }

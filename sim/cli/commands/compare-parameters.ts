@@ -17,12 +17,13 @@ import {
   type ComparisonMetric,
   comparisonMetrics,
   toMetricsRows,
-  writeMetricsRows,
+  formatMetricsRows,
 } from "./compare-metrics.ts";
 import { asList, asSeeds, asText, asInteger, JOBS_OPTION, type SeedRange } from "../options.ts";
 import { formatAlignedTable } from "../output/table.ts";
 import { generateTasks, createWorkload } from "../workers/workload.ts";
 import { NODES_MAX } from "../../scenarios/script/action-verbs.ts";
+import { writeUserFile } from "../user-files.ts";
 
 const LIMIT_MAX = 2 ** 40;
 
@@ -56,7 +57,8 @@ checkout) or cast=FILE (another protocol).`,
     const reports = [await runVariant(variants[0], seeds, jobs), await runVariant(b, seeds, jobs)] as const;
     const measures = comparisonMetrics(marks ?? []);
     printLine(describeComparison(variants, reports, seeds, measures));
-    if (rows !== null) await writeMetricsRows(rows, toMetricsRows(reports, seeds.from, measures));
+    if (rows !== null)
+      await writeUserFile(rows, formatMetricsRows(toMetricsRows(reports, seeds.from, measures), rows));
     return reports.flat().every(({ defect }) => defect === null) ? EXIT.ok : EXIT.violation;
   },
 });

@@ -12,6 +12,7 @@ import { type SweepResult, sweepScenario } from "../../experiments/crash-points/
 import { defineCommand, EXIT, flag, optional, printLine } from "../command-spec.ts";
 import { asOneOf, JOBS_OPTION } from "../options.ts";
 import { forEachInParallel } from "../workers/parallel.ts";
+import { sumBy } from "../../runner/checking/counters.ts";
 
 const MAIN_ENTRY = fileURLToPath(new URL("../../main.ts", import.meta.url));
 const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
@@ -79,8 +80,7 @@ function formatResult({ story, how, points, covered, subsets, states, again, wro
 }
 
 function formatSummary(results: readonly SweepResult[]): string {
-  const sum = (of: (each: SweepResult) => number): number =>
-    results.reduce((total, each) => total + of(each), 0);
+  const sum = (of: (each: SweepResult) => number): number => sumBy(results, of);
   const points = sum((each) => each.points + each.again.points);
   const subsets = sum((each) => each.subsets + each.again.subsets);
   const states = sum((each) => each.states + each.again.states);

@@ -16,15 +16,9 @@ export type MutantSearchResult = {
   readonly lines: number | null;
 };
 
-export function formatMutantResult({
-  seed,
-  tried,
-  kept: regressionScript,
-  oracle,
-  lines,
-}: MutantSearchResult): string {
+export function formatMutantResult({ seed, tried, kept, oracle, lines }: MutantSearchResult): string {
   if (seed !== null) return `seed ${seed}, ${oracle}${lines === null ? "" : `, ${lines} lines`}`;
-  return `not found in ${tried} seeds${regressionScript === null ? "" : `, but found by the script ${regressionScript} (${oracle})`}`;
+  return `not found in ${tried} seeds${kept === null ? "" : `, but found by the script ${kept} (${oracle})`}`;
 }
 
 export function summariseMutantSearch(

@@ -55,78 +55,47 @@ export async function findMutantsBySeeds(
   );
   await withWarmWorkers([...simulatorMutants.map((bug) => [bug]), ...groups], async () => {
     const jobs = simulatorMutants.length === 1 ? options.jobs : 1;
-    await forEachInParallel(simulatorMutants, options.jobs, (bug) =>
-      searchSingleMutant(bug, { ...options, jobs }),
-    );
-    for (const group of groups) await searchMutantGroup(group, options);
+    await forEachInParallel(simulatorMutants, options.jobs, (bug) => searchFor([bug], { ...options, jobs }));
+    for (const group of groups) await searchFor(group, options);
   });
-}
-
-async function searchSingleMutant(bug: Mutant, options: MutantSearchOptions): Promise<void> {
-  const linesOf = async (seed: number): Promise<number> => {
-    const report = await runTask(
-      { mutant: [bug] },
-      { of: { seed }, shrinkRunsMax: SHRINK_RUNS_MAX },
-      { quiet: true },
-    );
-    return countScriptLines(smallestScriptOf(report));
-  };
-  const { left, tried } = await runSeedPass([bug], options.seeds ?? SINGLE_MUTANT_SEEDS, options, {
-    linesOf,
-  });
-  if (left.length > 0) options.ended(bug, { seed: null, tried, kept: null, oracle: null, lines: null });
 }
 
 /**
- * Searches for a group of mutants with seeds, then with the regression scripts, which catch mutants that reintroduce a
- * fixed bug.
+ * Searches for the mutants in one pass over the seeds, and reduces the script of a single "simulator" mutant. The
+ * survivors of other origins then run with the regression scripts, which catch mutants that reintroduce a fixed bug.
  */
-async function searchMutantGroup(group: readonly Mutant[], options: MutantSearchOptions): Promise<void> {
-  const seeds = options.seeds ?? MUTANT_GROUP_SEEDS;
-  const progress = startProgress(seeds, process.stderr);
-  const reached = (seed: number): void => progress.count(seed - options.first);
-  const { left, tried } = await runSeedPass(group, seeds, options, { reached }).finally(() => progress.end());
-  if (left.length > 0)
-    process.stderr.write(`${left.length} bugs not found by seeds; trying the regression scripts\n`);
-  const scripts = await regressionScriptTexts();
-  const nameOf = (at: number): string => basename(scripts[at]?.[0] ?? "", ".sim");
-  const search = createSearch(options, (at) => ({ of: { script: scripts[at]?.[1] ?? "" } }));
-  const notFound = { seed: null, tried, kept: null, oracle: null, lines: null };
-  const last = await findByGroupTesting(left, { from: 0, to: scripts.length - 1 }, search, {
-    found: (bug, at, oracle) => options.ended(bug, { ...notFound, kept: nameOf(at), oracle }),
-    failsAnyway: (at, oracle) => options.failsAnyway(nameOf(at), oracle),
-  });
-  for (const bug of last.left) options.ended(bug, notFound);
-}
-
-/** Runs the seeds once with these mutants. Returns the mutants that no seed detected, and the number of seeds tried. */
-async function runSeedPass(
-  bugs: readonly Mutant[],
-  seeds: number,
-  options: MutantSearchOptions,
-  {
-    linesOf,
-    reached,
-  }: { readonly linesOf?: (seed: number) => Promise<number>; readonly reached?: (seed: number) => void },
-): Promise<{ readonly left: readonly Mutant[]; readonly tried: number }> {
+async function searchFor(bugs: readonly Mutant[], options: MutantSearchOptions): Promise<void> {
   const { first } = options;
-  const search = createSearch(
-    options,
-    (seed, activeMutants) => {
-      const twice =
-        seed - first < DETERMINISM_CHECK_SEEDS && (seed - first) % DETERMINISM_CHECK_INTERVAL === 0;
-      return canReach(seed, activeMutants) ? { of: { seed }, twice } : null;
-    },
-    reached,
-  );
-  const { left, last } = await findByGroupTesting(bugs, { from: first, to: first + seeds - 1 }, search, {
+  const isSingle = bugs[0]?.origin === "simulator";
+  const seeds = options.seeds ?? (isSingle ? SINGLE_MUTANT_SEEDS : MUTANT_GROUP_SEEDS);
+  const progress = isSingle ? null : startProgress(seeds, process.stderr);
+  const bySeeds = createSearch(options, (seed, active) => {
+    const at = seed - first;
+    progress?.count(at);
+    const twice = at < DETERMINISM_CHECK_SEEDS && at % DETERMINISM_CHECK_INTERVAL === 0;
+    return canReach(seed, active) ? { of: { seed }, twice } : null;
+  });
+  const { left, last } = await findByGroupTesting(bugs, { from: first, to: first + seeds - 1 }, bySeeds, {
     async found(bug, seed, oracle) {
-      const lines = (await linesOf?.(seed)) ?? null;
+      const task = { of: { seed }, shrinkRunsMax: SHRINK_RUNS_MAX };
+      const shrunk = isSingle ? await runTask({ mutant: [bug] }, task, { quiet: true }) : null;
+      const lines = shrunk && countScriptLines(smallestScriptOf(shrunk));
       options.ended(bug, { seed, tried: seed - first + 1, kept: null, oracle, lines });
     },
     failsAnyway: (seed, oracle) => options.failsAnyway(`seed ${seed}`, oracle),
+  }).finally(() => progress?.end());
+
+  const scripts = isSingle || left.length === 0 ? [] : await regressionScriptTexts();
+  if (scripts.length > 0)
+    process.stderr.write(`${left.length} bugs not found by seeds; trying the regression scripts\n`);
+  const nameOf = (at: number): string => basename(scripts[at]?.[0] ?? "", ".sim");
+  const byScripts = createSearch(options, (at) => ({ of: { script: scripts[at]?.[1] ?? "" } }));
+  const notFound = { seed: null, tried: last - first + 1, kept: null, oracle: null, lines: null };
+  const survivors = await findByGroupTesting(left, { from: 0, to: scripts.length - 1 }, byScripts, {
+    found: (bug, at, oracle) => options.ended(bug, { ...notFound, kept: nameOf(at), oracle }),
+    failsAnyway: (at, oracle) => options.failsAnyway(nameOf(at), oracle),
   });
-  return { left, tried: last - first + 1 };
+  for (const bug of survivors.left) options.ended(bug, notFound);
 }
 
 function canReach(seed: number, bugs: readonly Mutant[]): boolean {
@@ -142,7 +111,6 @@ function canReach(seed: number, bugs: readonly Mutant[]): boolean {
 function createSearch(
   { minutes, jobs }: MutantSearchOptions,
   taskAt: (at: number, bugs: readonly Mutant[]) => SimTask | null,
-  reached?: (at: number) => void,
 ): SeedSearch<Mutant> {
   let seconds = 0;
   return async (bugs, from, to) => {
@@ -152,7 +120,6 @@ function createSearch(
     function* tasks(): Iterable<SimTask> {
       while (tried < to && hasTime()) {
         const task = taskAt((tried += 1), bugs);
-        reached?.(tried);
         if (task === null) continue;
         indices.push(tried);
         // A run that skips hashing its trace must be repeated with hashing if it fails. A range of just one run is

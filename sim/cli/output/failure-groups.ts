@@ -4,6 +4,7 @@
  * One invariant can fail for several causes, so a group lists each of its runs with that run's own message.
  */
 import type { SeedResult } from "./seed-result.ts";
+import { getOrCreate } from "../../invariants/tables.ts";
 
 export type FailureGroup = {
   /** The code of the violated invariant, or `nondeterminism`. */
@@ -20,10 +21,7 @@ export function groupFailures(results: readonly SeedResult[]): readonly FailureG
   const runsByCode = new Map<string, SeedResult[]>();
   for (const result of results) {
     if (result.trouble === null) continue;
-    const code = result.code ?? UNKNOWN_CODE;
-    const runs = runsByCode.get(code) ?? [];
-    runs.push(result);
-    runsByCode.set(code, runs);
+    getOrCreate(runsByCode, result.code ?? UNKNOWN_CODE, () => []).push(result);
   }
   return [...runsByCode]
     .map(([code, runs]) => ({ code, runs: runs.toSorted((a, b) => a.steps - b.steps) }))

@@ -3,13 +3,13 @@
  * or network.
  */
 import { createHash } from "node:crypto";
-import { readFile, writeFile } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import { gzipSync } from "node:zlib";
 import type { ReportPayload } from "../../reports/recording/report-payload.ts";
 import type { RunRecording } from "../../reports/recording/run-recording.ts";
-import { SimUsageError } from "../command-spec.ts";
 import { type Mutant, readMutant } from "../mutation/mutant-file.ts";
 import { bundleToText } from "../workers/bundle.ts";
+import { writeUserFile } from "../user-files.ts";
 
 export type HtmlReportInput = {
   readonly name: string;
@@ -32,13 +32,7 @@ const BROWSER_BUILD_OPTIONS = { format: "iife", platform: "browser", minify: tru
 /** Writes the HTML report to `file`. Throws `SimUsageError` if the file cannot be written. */
 export async function writeHtmlReport(file: string, page: HtmlReportInput): Promise<void> {
   const text = await buildHtmlReport(page);
-  try {
-    await writeFile(file, text);
-  } catch (error) {
-    throw new SimUsageError(
-      `${file} cannot be written: ${error instanceof Error ? error.message : String(error)}`,
-    );
-  }
+  await writeUserFile(file, text);
   process.stderr.write(
     `wrote ${file} (${Math.ceil(Buffer.byteLength(text) / 1000)} kB); open it in a browser\n`,
   );

@@ -2,10 +2,10 @@
  * Reads, writes and merges result files. A file has one JSON object per run and line, so that shards can be merged line
  * by line. If kernel coverage was collected, it is on the last line.
  */
-import { readFile, writeFile } from "node:fs/promises";
 import { SimUsageError } from "../command-spec.ts";
 import type { FunctionLocation, KernelCoverage } from "../coverage/kernel-coverage.ts";
 import type { SeedResult } from "./seed-result.ts";
+import { readUserFile, writeUserFile } from "../user-files.ts";
 
 export type ResultFile = {
   readonly results: readonly SeedResult[];
@@ -17,7 +17,7 @@ type CoverageLine = { readonly kernel: Pick<KernelCoverage, "entered" | "neverEn
 export async function writeResultFile(file: string, { results, reach }: ResultFile): Promise<void> {
   const lines: (SeedResult | CoverageLine)[] = [...results];
   if (reach !== null) lines.push({ kernel: { entered: reach.entered, neverEntered: reach.neverEntered } });
-  await writeFile(file, lines.map((line) => `${JSON.stringify(line)}\n`).join(""));
+  await writeUserFile(file, lines.map((line) => `${JSON.stringify(line)}\n`).join(""));
 }
 
 /** Reads and concatenates the results of several files, and merges their kernel coverage. */
@@ -25,10 +25,7 @@ export async function readResultFiles(files: readonly string[]): Promise<ResultF
   const results: SeedResult[] = [];
   const coverages: CoverageLine["kernel"][] = [];
   for (const file of files) {
-    const text = await readFile(file, "utf8").catch((error: unknown) => {
-      throw new SimUsageError(`${file} cannot be read: ${String(error)}`);
-    });
-    for (const line of text.split("\n")) {
+    for (const line of (await readUserFile(file)).split("\n")) {
       if (line === "") continue;
       const found = JSON.parse(line) as SeedResult | CoverageLine;
       if ("kernel" in found) coverages.push(found.kernel);

@@ -1,5 +1,4 @@
 /** Turns a command's target (seeds, a script, or a script with other seeds) into an indexed list of runs. */
-import { readFile } from "node:fs/promises";
 import { text as textOf } from "node:stream/consumers";
 import { parseScript } from "../../scenarios/script/parse-script.ts";
 import { printScript } from "../../scenarios/script/script.ts";
@@ -7,6 +6,7 @@ import { SimUsageError } from "../command-spec.ts";
 import { type ScriptFile, type SeedRange, type Shard, type RunTarget, SINGLE_SHARD } from "../options.ts";
 import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
 import type { SimTask } from "./worker.ts";
+import { readUserFile } from "../user-files.ts";
 
 export type RunInput = SimTask["of"];
 
@@ -78,21 +78,10 @@ async function scriptWorkload(target: ScriptFile, shard: Shard): Promise<SimWork
  * kernel.
  */
 export async function readScript({ file, hasCast }: ScriptFile): Promise<string> {
-  const script = await readText(file);
+  const script = await (file === "-" ? textOf(process.stdin) : readUserFile(file));
   const marker = /^\/\/ cast: (.+)/m.exec(script) ?? /^\/\/ fails: own_\w+/m.exec(script);
   if (marker === null || hasCast === true) return script;
   throw new SimUsageError(
     `${file} is a script for another protocol (\`${marker[0]}\`): pass --cast ${marker[1] ?? "FILE"} to run, replay, shrink or why`,
   );
-}
-
-async function readText(file: string): Promise<string> {
-  if (file === "-") return await textOf(process.stdin);
-  try {
-    return await readFile(file, "utf8");
-  } catch (error) {
-    throw new SimUsageError(
-      `${file} cannot be read: ${error instanceof Error ? error.message : String(error)}`,
-    );
-  }
 }

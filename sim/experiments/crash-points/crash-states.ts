@@ -47,12 +47,7 @@ export function* enumerateCrashStates(
       return step.chosen;
     };
     yield disk.imageAfterCrash(choose, crashModel, chooseFileState);
-    for (
-      let last = choices.at(-1);
-      last !== undefined && last.chosen + 1 >= last.bound;
-      last = choices.at(-1)
-    )
-      choices.pop();
+    choices.length = choices.findLastIndex(({ chosen, bound }) => chosen + 1 < bound) + 1;
     const last = choices.at(-1);
     if (last === undefined) return;
     last.chosen += 1;

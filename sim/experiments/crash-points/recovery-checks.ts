@@ -9,7 +9,6 @@ import type {
   PreviousRunState,
 } from "../../../kernel/storage/disk-requests.ts";
 import { byteString, equalBytes } from "../../../kernel/core/base/text.ts";
-import type { Content } from "../../world/disk/content/generated-trees.ts";
 import type { SimDisk } from "../../world/disk/disk.ts";
 import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
 import { type SweepExpectations, dumpStateFiles } from "./scenarios.ts";
@@ -27,6 +26,7 @@ import {
   uploadRequests,
   expectDiskValue,
 } from "./fixtures.ts";
+import { describeTreeDifference } from "../../invariants/black-box/storage/published-trees.ts";
 
 /**
  * The results that were acknowledged before the power cut, by the request itself or by a recovery that found them on
@@ -170,14 +170,11 @@ export function completePendingUpload(disk: SimDisk, target: FoundImage | undefi
 export function runRecovery(disk: SimDisk, tag: string): PreviousRunState & DirectoryInventory {
   const [recover, adopt] = recoveryRequests(tag);
   const last = expectDiskValue("recovered", performDiskRequest(disk, recover));
-  const {
-    found,
-    kept: retainedTrees,
-    problems,
-    unread,
-    complete,
-  } = expectDiskValue("adopted", performDiskRequest(disk, adopt));
-  return { ...last, found, kept: retainedTrees, problems: [...last.problems, ...problems], unread, complete };
+  const { found, kept, problems, unread, complete } = expectDiskValue(
+    "adopted",
+    performDiskRequest(disk, adopt),
+  );
+  return { ...last, found, kept, problems: [...last.problems, ...problems], unread, complete };
 }
 
 /**
@@ -233,18 +230,7 @@ export function hasImageAt(disk: SimDisk, path: string, fixture: FixtureImage | 
 }
 
 function matchesImage(subtree: Subtree, { content }: FixtureImage): boolean {
-  if (subtree.kind !== "directory" || subtree.entries.size !== content.size) return false;
-  return [...subtree.entries].every(([name, entry]) => matchesEntry(entry, content.get(name)));
-}
-
-type DiskEntry = ReturnType<SimDisk["tree"]> extends ReadonlyMap<string, infer T> ? T : never;
-
-function matchesEntry(entry: DiskEntry, wanted: ReturnType<Content["get"]>): boolean {
-  if (entry.kind === "directory") return wanted?.kind === "directory";
-  if (entry.kind === "link") return wanted?.kind === "link" && wanted.target === entry.target;
-  if (entry.kind !== "file" || wanted?.kind !== "file") return false;
-  const executable = (entry.mode & 0o111) !== 0;
-  return executable === wanted.executable && equalBytes(entry.bytes, wanted.bytes);
+  return describeTreeDifference(subtree, content, () => false) === null;
 }
 
 function findLeftover(

@@ -25,6 +25,7 @@ import {
   recoveryRequests,
   expectDiskValue,
 } from "./fixtures.ts";
+import { handleModifiedBy } from "../../world/disk/state/mounts.ts";
 
 export type SweepResult = {
   readonly story: string;
@@ -64,21 +65,6 @@ export type SweepOptions = {
 
 export type FileSystemMutant = (disk: FileSystem) => FileSystem;
 
-const MODIFYING_CALLS: ReadonlySet<FsCall["call"]> = new Set([
-  "create_file",
-  "write",
-  "truncate",
-  "set_mode",
-  "set_times",
-  "sync",
-  "sync_file_system",
-  "make_directory",
-  "link",
-  "make_link",
-  "rename",
-  "unlink",
-  "remove_directory",
-]);
 const VIOLATIONS_MAX = 5;
 /**
  * If disk states are chosen at random, only one in this many is also tested with a second power cut during recovery.
@@ -100,8 +86,8 @@ const COMPLETING_REQUESTS: ReadonlySet<DiskRequest["kind"]> = new Set([
 
 class StopSweep extends Error {}
 
-export function isModifyingCall({ call }: FsCall): boolean {
-  return MODIFYING_CALLS.has(call);
+export function isModifyingCall(call: FsCall): boolean {
+  return handleModifiedBy(call) !== null || call.call === "sync" || call.call === "sync_file_system";
 }
 
 export function sweepScenario(
@@ -118,6 +104,9 @@ export function sweepScenario(
   let acknowledged: AcknowledgedResults = { promised: expected.promised, done: false, started: false };
   let where = "the beginning";
   let changed = 0;
+
+  const crashStatesOf = (of: SimDisk, seed: string): Iterable<DiskImage> =>
+    enumerateCrashStates(of, crashModel, seed, sampleCount);
 
   function fail(violation: string | null): void {
     if (violation === null) return;
@@ -147,12 +136,7 @@ export function sweepScenario(
     const fs = withCrashPoints(crashedDisk, (_, after) => {
       again.points += 1;
       if (!after) return; // the previous call already covered this state
-      for (const each of enumerateCrashStates(
-        crashedDisk,
-        crashModel,
-        `again ${again.points}`,
-        sampleCount,
-      )) {
+      for (const each of crashStatesOf(crashedDisk, `again ${again.points}`)) {
         again.subsets += 1;
         const key = crashStateKey(each, acknowledged);
         if (seen.has(key) || seenDuringRecovery.has(key)) continue;
@@ -166,12 +150,7 @@ export function sweepScenario(
   }
 
   function checkCrashStates(): void {
-    for (const image of enumerateCrashStates(
-      disk,
-      crashModel,
-      `${scenario.name} ${crashModel} ${count.points}`,
-      sampleCount,
-    )) {
+    for (const image of crashStatesOf(disk, `${scenario.name} ${crashModel} ${count.points}`)) {
       count.subsets += 1;
       checkState(image, crashStateKey(image, acknowledged));
     }
@@ -202,10 +181,9 @@ export function sweepScenario(
       next = requestSequence.next(result);
     }
   } catch (failure) {
-    if (failure instanceof StopSweep)
-      return { story: scenario.name, how: crashModel, ...count, again, wrong: violations };
-    if (fault === undefined || !(failure instanceof Error)) throw failure;
-    violations.push(`${where}: the story ends: ${failure.message}`);
+    const isStopped = failure instanceof StopSweep;
+    if (!(failure instanceof Error) || (fault === undefined && !isStopped)) throw failure;
+    if (!isStopped) violations.push(`${where}: the story ends: ${failure.message}`);
   }
   return { story: scenario.name, how: crashModel, ...count, again, wrong: violations };
 }

@@ -18,14 +18,9 @@ export function createHistogram(values: readonly number[]): Histogram {
     count: sorted.length,
     quantile: (share) => sorted[Math.max(0, Math.ceil(share * sorted.length) - 1)] ?? null,
     max: sorted.at(-1) ?? null,
-    between(bounds) {
-      const counts = Array.from({ length: bounds.length + 1 }, () => 0);
-      for (const value of sorted) {
-        const found = bounds.findIndex((bound) => value <= bound);
-        const at = found === -1 ? bounds.length : found;
-        counts[at] = (counts[at] ?? 0) + 1;
-      }
-      return counts;
-    },
+    between: (bounds) =>
+      [...bounds, Infinity].map(
+        (max, at) => sorted.filter((value) => value > (bounds[at - 1] ?? -Infinity) && value <= max).length,
+      ),
   };
 }

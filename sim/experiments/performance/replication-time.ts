@@ -3,12 +3,12 @@
  * compares that with the theoretical minimum.
  */
 import { assert } from "../../../kernel/core/base/assert.ts";
-import { keyedPrng, nextUint32 } from "../../../kernel/core/base/prng.ts";
+import { keyedPrng } from "../../../kernel/core/base/prng.ts";
 import { byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { addNode } from "../../runner/cluster/create-server.ts";
 import { createCluster } from "../../runner/cluster/cluster.ts";
 import { startUpload } from "../../runner/clients/uploading-clients.ts";
-import type { Content, ContentEntry } from "../../world/disk/content/generated-trees.ts";
+import { type Content, type ContentEntry, randomBytes } from "../../world/disk/content/generated-trees.ts";
 import type { Crypto } from "../../world/determinism/cached-crypto.ts";
 import { FILE_CHUNK_BYTES } from "../../world/disk/state/file-bytes.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
@@ -216,10 +216,7 @@ export function generateSwarmImage(bytes: number): Content {
   const content = new Map<string, ContentEntry>();
   for (let from = 0; from < bytes; from += FILE_BYTES) {
     const name = byteStringOfText(`file${String(from / FILE_BYTES).padStart(6, "0")}`);
-    const stream = keyedPrng("image", name);
-    const words = new Uint32Array(Math.ceil(Math.min(FILE_BYTES, bytes - from) / 4));
-    for (let at = 0; at < words.length; at++) words[at] = nextUint32(stream);
-    const file = new Uint8Array(words.buffer, 0, Math.min(FILE_BYTES, bytes - from));
+    const file = randomBytes(keyedPrng("image", name), Math.min(FILE_BYTES, bytes - from));
     content.set(name, { kind: "file", bytes: file, executable: false });
   }
   return content;

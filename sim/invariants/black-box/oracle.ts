@@ -94,6 +94,7 @@ export type Oracle = Checker<"onStart" | "onClockStep" | "onDiskFault" | "onFsCa
   observe(observation: UploadObservation): void;
   /** Relaxes the checks from now on, because messages may be corrupted or may come from a Byzantine server. */
   allowCorruptMessages(): void;
+  mayBeCorrupt(): boolean;
   onStep(host: string, server: CheckedServer | undefined, step: DecodedStep): void;
   onTraceEvent(server: CheckedServer, mark: string, fields: TraceFields): void;
   /** Records the addresses in a server's peer file. */
@@ -296,9 +297,8 @@ export function createOracle(options: OracleOptions): Oracle {
       if (upload !== undefined && upload.key !== "stranger")
         database.recordAccepted(observation.host, upload.path, upload.id);
     },
-    allowCorruptMessages() {
-      mayBeCorrupt = true;
-    },
+    allowCorruptMessages: () => void (mayBeCorrupt = true),
+    mayBeCorrupt: () => mayBeCorrupt,
     onStart: all("onStart"),
     onClockStep: all("onClockStep"),
     onDiskFault: all("onDiskFault"),

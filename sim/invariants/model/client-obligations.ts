@@ -1,7 +1,11 @@
 /** The reference model's deadlines for uploading clients. They count the running time of each server that polls them. */
-import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
-import { type HasFault, type InspectedCluster, usesOnlyVerbs } from "../white-box/checker.ts";
+import {
+  type HasFault,
+  type InspectedCluster,
+  usesOnlyVerbs,
+  committedImageAt,
+} from "../white-box/checker.ts";
 import { firstFaultAt, mayDelay } from "./expectations.ts";
 import type { Obligation } from "./obligation-types.ts";
 
@@ -27,9 +31,7 @@ export function clientObligationsOf(cluster: InspectedCluster, has: HasFault): r
   function areConnected(a: string, b: string): boolean {
     const [one, other] = [world.host(a)?.station, world.host(b)?.station];
     if (one === undefined || other === undefined) return false;
-    return (["large", "datagrams"] as const).every(
-      (kind) => world.network.reaches(one, other, kind) && world.network.reaches(other, one, kind),
-    );
+    return world.network.connects(one, other, "large") && world.network.connects(one, other, "datagrams");
   }
 
   function deadline(

@@ -37,7 +37,7 @@ export function stallObligationsOf(cluster: InspectedCluster): readonly Obligati
   const stillMs = stillMsOf(cluster);
   const { network } = cluster.world;
   const exchangesGossip = ({ station: a }: Host, { station: b }: Host): boolean =>
-    b.state === "up" && network.reaches(a, b, "datagrams") && network.reaches(b, a, "datagrams");
+    b.state === "up" && network.connects(a, b, "datagrams");
 
   function isUnreported(host: Host, path: string): boolean {
     const own = versionsAt(host, path);

@@ -5,7 +5,6 @@
 import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import type { FsCall } from "../../../kernel/storage/io/syscall-types.ts";
 import { sumBy } from "../../runner/checking/counters.ts";
-import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 import { EDITED_CONTENTS } from "../../world/disk/content/edited-trees.ts";
 import { changedEntries, type Content, contentBytes } from "../../world/disk/content/generated-trees.ts";
@@ -20,6 +19,7 @@ import {
   type InspectedCluster,
   signersOf,
   type WhiteBoxChecker,
+  committedImageAt,
 } from "../white-box/checker.ts";
 import { between, expectMatch, firstFaultAt } from "./expectations.ts";
 

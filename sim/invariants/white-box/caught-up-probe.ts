@@ -3,7 +3,6 @@
  * when it started, and it must succeed once the cluster is idle.
  */
 import type { Health } from "../../../kernel/server/monitoring/status/status.ts";
-import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
@@ -17,6 +16,7 @@ import {
   signersOf,
   versionsAt,
   type WhiteBoxChecker,
+  committedImageAt,
 } from "./checker.ts";
 import { Violation } from "../black-box/violation.ts";
 

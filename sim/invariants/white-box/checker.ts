@@ -16,7 +16,7 @@ import type { LoggedTraceEvent, DecodedStep } from "../dispatch.ts";
 import type { LedgerVersion } from "../black-box/upload-ledger.ts";
 import type { Oracle } from "../black-box/oracle.ts";
 import type { ClientSpec, NodeSpec } from "../../runner/protocols/protocol-interface.ts";
-import { actionOfVerb, type Script, type Verb } from "../../scenarios/script/script.ts";
+import { actionOfVerb, type Script, type Verb, actionsOf } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { World } from "../../world/hosts/world.ts";
 import type { CheckedServer } from "../black-box/storage/published-trees.ts";
@@ -95,9 +95,9 @@ export const DISK_FAULT_CAUSES: readonly FaultCause[] = [...DISK_DAMAGE_CAUSES, 
 /** Faults after which a server may receive messages that no honest server sent. */
 export const FALSE_MESSAGE_CAUSES: readonly FaultCause[] = ["betray", "flip"];
 
-export function indexFaultCauses({ lines }: Script): HasFault {
+export function indexFaultCauses(script: Script): HasFault {
   const hosts = new Map<FaultCause, Set<string>>();
-  for (const action of lines.map(({ verb }) => actionOfVerb(verb))) {
+  for (const action of actionsOf(script)) {
     const host = "host" in action ? action.host : "*";
     for (const cause of [action.kind, ...specialCausesOf(action)])
       hosts.set(cause, (hosts.get(cause) ?? new Set()).add(host));
@@ -124,18 +124,33 @@ export function usesOnlyVerbs({ lines }: Script, kinds: readonly Verb["kind"][])
 }
 
 /** Returns a path's committed image with its timestamp, and its pending image. A custom protocol has neither. */
-export function catalogImagesAt(
-  state: Partial<NodeState> | null,
+export function versionsAt(
+  host: Host | undefined,
   path: string,
 ): Record<"committed" | "promised", string | null> & { readonly timestamp: number } {
+  const state: Partial<NodeState> | null = host?.inspect() ?? null;
   const at = path.lastIndexOf("/");
   const entry = state?.catalog?.bases.get(path.slice(0, at) as VPath)?.entries.get(path.slice(at + 1));
   const { image: committed = null, timestamp = -Infinity } = entry?.committed ?? {};
   return { committed, promised: entry?.pending?.image ?? null, timestamp };
 }
 
-export function versionsAt(host: Host | undefined, path: string): ReturnType<typeof catalogImagesAt> {
-  return catalogImagesAt(host?.inspect() ?? null, path);
+/** Returns the committed image at a path, or null if there is none. */
+export function committedImageAt(
+  { world }: Pick<InspectedCluster, "world">,
+  host: string,
+  path: string,
+): string | null {
+  return versionsAt(world.host(host), path).committed;
+}
+
+/** Returns true if the image is a server's current or retained version of the path. */
+export function holdsImage(host: Host | undefined, path: string, image: string): boolean {
+  const state: Partial<NodeState> | null = host?.inspect() ?? null;
+  const retained = state?.history?.retained.get(path as VPath) ?? [];
+  return (
+    versionsAt(host, path).committed === image || retained.some(({ version }) => version.image === image)
+  );
 }
 
 /** Returns the subjects of the problems on a server's status page. */

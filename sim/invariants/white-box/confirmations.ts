@@ -10,11 +10,11 @@ import { decompressedBodyOf } from "../black-box/network/message-limits.ts";
 import { treeAt } from "../black-box/storage/published-trees.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import {
-  catalogImagesAt,
   type HasFault,
   FALSE_MESSAGE_CAUSES,
   type InspectedCluster,
   type WhiteBoxChecker,
+  versionsAt,
 } from "./checker.ts";
 import { Violation } from "../black-box/violation.ts";
 import type { ConnectionFrame } from "../dispatch.ts";
@@ -113,9 +113,10 @@ export function createConfirmationChecker(
         state.indexRequests.set(`${received.conn} ${received.id}`, path);
       for (const frame of sent) checkSentFrame(host, state, frame);
     },
-    onPoll({ name }, state) {
+    onPoll(host) {
+      const { name } = host;
       for (const path of states.get(name)?.emptyPaths ?? []) {
-        const { committed, promised } = catalogImagesAt(state, path);
+        const { committed, promised } = versionsAt(host, path);
         if (committed !== null && promised === null && isEmptyPath(name, path))
           throw new Violation(
             "wrong_page",

@@ -7,7 +7,6 @@
  */
 import { type Content, contentBytes } from "../../world/disk/content/generated-trees.ts";
 import { IMAGES_ROOT } from "../../world/network/addresses.ts";
-import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import {
   contentAt,
@@ -15,6 +14,7 @@ import {
   DISK_FAULT_CAUSES,
   type InspectedCluster,
   type WhiteBoxChecker,
+  committedImageAt,
 } from "./checker.ts";
 import { Violation } from "../black-box/violation.ts";
 import { DOWNLOAD_END_EVENTS } from "../dispatch.ts";

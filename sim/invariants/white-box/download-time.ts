@@ -6,7 +6,7 @@
  */
 import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import { contentBytes } from "../../world/disk/content/generated-trees.ts";
-import { actionOfVerb, type Verb } from "../../scenarios/script/script.ts";
+import { type Verb, actionsOf } from "../../scenarios/script/script.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import { contentAt, usesOnlyVerbs, type InspectedCluster, type WhiteBoxChecker } from "./checker.ts";
 import { Violation } from "../black-box/violation.ts";
@@ -31,7 +31,7 @@ const OVERHEAD_FACTOR = 1.3;
 export function createDownloadTimeChecker(cluster: InspectedCluster): WhiteBoxChecker {
   const { script, world, nodes } = cluster;
   const { hooks, clean, limits = {}, uploadRate = Infinity, downloadRate = Infinity } = script.cluster;
-  const actions = script.lines.map(({ verb }) => actionOfVerb(verb));
+  const actions = actionsOf(script);
   const uploads = actions.filter((action) => action.kind === "upload");
   const isApplicable =
     usesOnlyVerbs(script, ["upload", "rate", "run", "look", "disable", "reset", "halve", "restart", "cut"]) &&

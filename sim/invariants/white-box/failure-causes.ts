@@ -4,17 +4,13 @@
  */
 import { UPLOADER_DEFAULTS } from "../../../kernel/client/upload/uploader.ts";
 import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
-import type { VPath } from "../../../kernel/core/model/ids.ts";
-import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
-import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { Verb } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import {
   type FaultCause,
-  catalogImagesAt,
   afterHookFails,
   type HasFault,
   usesOnlyVerbs,
@@ -23,6 +19,9 @@ import {
   FALSE_MESSAGE_CAUSES,
   type InspectedCluster,
   type WhiteBoxChecker,
+  committedImageAt,
+  holdsImage,
+  versionsAt,
 } from "./checker.ts";
 import { Violation } from "../black-box/violation.ts";
 import { getOrCreate } from "../tables.ts";
@@ -73,7 +72,7 @@ type ClientResults = {
 };
 
 function hasOrIsDownloading(host: Host, path: string, image: string): boolean {
-  const { committed, promised: pending } = catalogImagesAt(host.inspect(), path);
+  const { committed, promised: pending } = versionsAt(host, path);
   return committed === image || pending === image;
 }
 
@@ -118,14 +117,7 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
    */
   function isShortage(path: string, image: string, reason: string, ms: number): boolean {
     if (!NO_SOURCE_REASONS.includes(reason) || ms < SHORTAGE_ABORT_MS * TIMEOUT_FRACTION) return false;
-    const holders = [...nodes.keys()].filter((server) => {
-      const state: Partial<NodeState> | null = world.host(server)?.inspect() ?? null;
-      const retained = state?.history?.retained.get(path as VPath) ?? [];
-      return (
-        catalogImagesAt(state, path).committed === image ||
-        retained.some(({ version }) => version.image === image)
-      );
-    });
+    const holders = [...nodes.keys()].filter((server) => holdsImage(world.host(server), path, image));
     return (
       partialUploaders(path, image).length > 0 &&
       holders.every((server) => has(server, ...DISK_FAULT_CAUSES, "config", "reload", "disable"))

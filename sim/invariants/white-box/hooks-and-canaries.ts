@@ -7,7 +7,6 @@
 import type { HookRun } from "../../../kernel/boundary/effect.ts";
 import { utf8Decode } from "../../../kernel/core/base/text.ts";
 import { type Content, changedEntries } from "../../world/disk/content/generated-trees.ts";
-import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import {
   contentAt,
@@ -17,6 +16,7 @@ import {
   signersOf,
   type InspectedCluster,
   type WhiteBoxChecker,
+  committedImageAt,
 } from "./checker.ts";
 import { Violation } from "../black-box/violation.ts";
 import { deleteHost } from "../tables.ts";

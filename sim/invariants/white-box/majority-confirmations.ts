@@ -2,9 +2,8 @@
  * Checks `--confirm majority`: a client skips only servers that a fault has affected, and names each of them. The
  * black-box checker of client results verifies the size of the majority.
  */
-import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import { hasOnlyOutages, OUTAGE_VERBS } from "../model/client-obligations.ts";
-import type { HasFault, InspectedCluster, WhiteBoxChecker } from "./checker.ts";
+import { type HasFault, type InspectedCluster, type WhiteBoxChecker, committedImageAt } from "./checker.ts";
 import { Violation } from "../black-box/violation.ts";
 
 export function createMajorityChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {

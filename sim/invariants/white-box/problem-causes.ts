@@ -4,9 +4,8 @@
  */
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { hasNonUtf8Name } from "../../world/disk/content/generated-trees.ts";
-import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
-import { actionOfVerb } from "../../scenarios/script/script.ts";
+import { actionOfVerb, actionsOf } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import {
@@ -20,6 +19,7 @@ import {
   signersOf,
   type InspectedCluster,
   type WhiteBoxChecker,
+  committedImageAt,
 } from "./checker.ts";
 import { Violation } from "../black-box/violation.ts";
 import { RESERVE_BYTES } from "./disk-reserve.ts";
@@ -96,10 +96,9 @@ function problemRulesOf(cluster: InspectedCluster, has: HasFault): Readonly<Reco
   const { script, nodes, clients, signedBy } = cluster;
   const isBenign = usesOnlyVerbs(script, [...BENIGN_VERBS, "join", "secure"]);
   const hasDisruptiveFaults = (): boolean => !usesOnlyVerbs(script, BENIGN_VERBS);
-  const hasNonUtf8Names = script.lines.some(({ verb }) => {
-    const action = actionOfVerb(verb);
-    return action.kind === "upload" && hasNonUtf8Name(action.content);
-  });
+  const hasNonUtf8Names = actionsOf(script).some(
+    (verb) => verb.kind === "upload" && hasNonUtf8Name(verb.content),
+  );
   const causedBy =
     (...causes: readonly FaultCause[]) =>
     (host: string): boolean =>

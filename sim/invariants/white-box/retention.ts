@@ -13,7 +13,6 @@ import { byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
 import { isOlderVersion, type LedgerVersion } from "../black-box/upload-ledger.ts";
 import { serverDirectoryAt } from "../black-box/storage/published-trees.ts";
-import { committedImageAt } from "../../runner/checks/collect-version-history.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import {
@@ -22,6 +21,7 @@ import {
   signersOf,
   type InspectedCluster,
   type WhiteBoxChecker,
+  committedImageAt,
 } from "./checker.ts";
 import { Violation } from "../black-box/violation.ts";
 import { DOWNLOAD_END_EVENTS } from "../dispatch.ts";

@@ -1,33 +1,12 @@
 /** Reads the current, retained and rejected versions from servers, and passes them to the history and hook checkers. */
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { historiesOf } from "../../invariants/model/history.ts";
-import { catalogImagesAt, problemsAt } from "../../invariants/white-box/checker.ts";
-import type { RetainedVersionRow } from "../../invariants/black-box/retention/version-history.ts";
-import type { Oracle } from "../../invariants/black-box/oracle.ts";
-import { actionOfVerb, type Script } from "../../scenarios/script/script.ts";
+import { problemsAt } from "../../invariants/white-box/checker.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
-import type { World } from "../../world/hosts/world.ts";
-import type { ClientSpec, NodeSpec } from "../protocols/protocol-interface.ts";
 import type { CheckedServer } from "../../invariants/black-box/storage/published-trees.ts";
 import { Violation } from "../../invariants/black-box/violation.ts";
-
-type Cluster = {
-  readonly script: Script;
-  readonly world: World;
-  readonly oracle: Oracle;
-  readonly nodes: ReadonlyMap<string, NodeSpec>;
-  readonly clients: ReadonlyMap<string, ClientSpec>;
-  readonly checkedServers: ReadonlyMap<string, CheckedServer>;
-};
-
-/** Returns the committed image at a path, or null if there is none. */
-export function committedImageAt(
-  { world }: Pick<Cluster, "world">,
-  host: string,
-  path: string,
-): string | null {
-  return catalogImagesAt(world.host(host)?.inspect() ?? null, path).committed;
-}
+import type { SimulatedCluster } from "../cluster/cluster-state.ts";
+import { hasAction } from "../../scenarios/script/script.ts";
 
 /** Returns true if a complete download on this host is waiting for its check hook or for canary servers. */
 export function hasHeldDownload(host: Host): boolean {
@@ -36,7 +15,7 @@ export function hasHeldDownload(host: Host): boolean {
 }
 
 /** Records a process exit that may have interrupted a change to the retained versions. */
-export function recordHistoryAtExit(cluster: Cluster, host: Host): void {
+export function recordHistoryAtExit(cluster: SimulatedCluster, host: Host): void {
   // Skip a process that has not finished recovery, because it does not know its history yet.
   if (!cluster.nodes.has(host.name) || host.station.state === "closed") return;
   const isClear = host.requests().size === 0 && cluster.checkedServers.get(host.name)?.isChanged === false;
@@ -46,20 +25,19 @@ export function recordHistoryAtExit(cluster: Cluster, host: Host): void {
 /**
  * Checks the retained versions of quiescent servers, and that each version rejected by a hook is reported as a problem.
  */
-export function checkVersionHistories(cluster: Cluster, checkedServers: readonly CheckedServer[]): void {
+export function checkVersionHistories(
+  cluster: SimulatedCluster,
+  checkedServers: readonly CheckedServer[],
+): void {
   const { oracle, script, world } = cluster;
   // A server that runs out of disk space deletes retained versions.
-  const limitsDiskSpace = script.lines.some(({ verb }) => actionOfVerb(verb).kind === "space");
+  const limitsDiskSpace = hasAction(script, "space");
   for (const server of checkedServers) {
     const host = world.host(server.host);
     if (host === undefined || host.state() !== "running") continue;
-    if (
-      !limitsDiskSpace &&
-      !server.isChanged &&
-      server.clean === null &&
-      retainsVersions(cluster, server.host)
-    )
-      oracle.histories.checkQuiescent(server, retainedVersionsOf(cluster, host));
+    const retains = (cluster.nodes.get(host.name)?.settings?.everywhere.keepVersions ?? 0) > 0;
+    if (retains && !limitsDiskSpace && !server.isChanged && server.clean === null)
+      oracle.histories.checkQuiescent(server, historiesOf(cluster, host));
     const isReported = (path: string): boolean => problemsAt(host).includes(`hooks of ${path}`);
     const unreported = oracle.hooks.rejectedPaths(server).find((path) => !isReported(path));
     if (unreported !== undefined)
@@ -68,16 +46,4 @@ export function checkVersionHistories(cluster: Cluster, checkedServers: readonly
         `${server.host} rejected a version of ${unreported}, but reports no problem`,
       );
   }
-}
-
-function retainsVersions({ nodes }: Cluster, host: string): boolean {
-  return (nodes.get(host)?.settings?.everywhere.keepVersions ?? 0) > 0;
-}
-
-function retainedVersionsOf(cluster: Cluster, host: Host): readonly RetainedVersionRow[] {
-  return [...historiesOf(cluster, host)].flatMap(([path, rows]) =>
-    rows.flatMap(({ image, state, taken_back }) =>
-      state === "kept" ? [{ path, image, isRolledBack: taken_back }] : [],
-    ),
-  );
 }

@@ -4,12 +4,13 @@
  */
 import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import { hasNonUtf8Name } from "../../world/disk/content/generated-trees.ts";
-import { actionOfVerb, type Line, type Verb } from "../../scenarios/script/script.ts";
+import { actionOfVerb, type Line, type Verb, actionsOf } from "../../scenarios/script/script.ts";
 import { hasForgottenTrees } from "../../invariants/white-box/problem-causes.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import { hasConflictingUploads } from "../faults/heal.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 import { roundsToConverge } from "../../invariants/black-box/replication/convergence.ts";
+import { type FaultCause, indexFaultCauses } from "../../invariants/white-box/checker.ts";
 
 const ASSUMED_BITS_PER_SECOND = 10_000_000; // bits per second assumed for a link without a bandwidth limit
 const UNLISTED_POLL_MICROS = 10 * SECOND; // polling interval of a server that no peer lists, and that therefore gets no gossip
@@ -31,9 +32,9 @@ const RESCAN_MIN_MICROS = 9 * SECOND; // minimum delay before a server rescans a
 export function allowancesOf(cluster: SimulatedCluster) {
   const { script, world, nodes, clients } = cluster;
   const { gossipIntervalMs, requestMs } = { ...DEFAULT_LIMITS, ...script.cluster.limits };
-  const actions = script.lines.map(({ verb }) => actionOfVerb(verb));
-  const has = (...kinds: readonly Verb["kind"][]): boolean =>
-    actions.some(({ kind }) => kinds.includes(kind));
+  const actions = actionsOf(script);
+  const hasCause = indexFaultCauses(script);
+  const has = (...causes: readonly FaultCause[]): boolean => hasCause("*", ...causes);
   /** True if the script changes a server's configuration or keys, so it may accept different images than its peers. */
   const isReconfigured = has("reload", "keys");
   /**
@@ -52,7 +53,8 @@ export function allowancesOf(cluster: SimulatedCluster) {
 
   /** Returns the extra convergence time needed for the timeouts and backoffs that outlast the script's faults. */
   function faultRecoveryTime(): number {
-    const listed = everyoneIsListed() ? 0 : UNLISTED_POLL_MICROS;
+    const isEveryoneListed = [...nodes.keys()].every((name) => cluster.left.has(name) || isListed(name));
+    const listed = isEveryoneListed ? 0 : UNLISTED_POLL_MICROS;
     const flips = actions.some((verb) => verb.kind === "link" && (verb.flip?.hits ?? 0) > 0);
     const byzantineDelay = cluster.hostile.size === 0 && !flips ? 0 : BYZANTINE_RETRY_MICROS; // a corrupted block looks like a Byzantine source
     // Half-open or stalled connections and corrupted frames leave requests without a response until they time out.
@@ -68,16 +70,13 @@ export function allowancesOf(cluster: SimulatedCluster) {
     const refused = actions.some(isRefused) ? RETRY_BACKOFF_MICROS : 0;
     // In append-only mode, an incomplete image without a source blocks its path until the download is aborted.
     const isAppendOnly = actions.some((action) => "append" in action && action.append === true);
-    const losesImages = actions.some(destroysImages);
+    const losesImages = has("remove", "swap"); // peers may wait for blocks that no longer exist
     const abandonDelay =
       isAppendOnly ||
       (script.cluster.append && (losesImages || cluster.hasDataLoss || cluster.hostile.size > 0))
         ? ABANDON_MICROS
         : 0;
-    const steps = actions.reduce(
-      (most, verb) => Math.max(most, verb.kind === "upload" ? (verb.canary?.length ?? 0) : 0),
-      0,
-    );
+    const steps = Math.max(0, ...actions.map((verb) => (verb.kind === "upload" && verb.canary?.length) || 0));
     return (
       listed +
       steps * gossipTime() +
@@ -120,10 +119,8 @@ export function allowancesOf(cluster: SimulatedCluster) {
     const first = script.lines.find(isBlockingDiskFault);
     if (first === undefined) return 0;
     const uploadKeys = [...clients.values()].map(({ upload }) => `${upload.path} ${upload.content}`);
-    const isSignedAgain = new Set(uploadKeys).size < uploadKeys.length;
-    return isSignedAgain
-      ? RETRY_BACKOFF_MICROS
-      : Math.min(RETRY_BACKOFF_MICROS, world.timeline.now() - first.at);
+    if (new Set(uploadKeys).size < uploadKeys.length) return RETRY_BACKOFF_MICROS;
+    return Math.min(RETRY_BACKOFF_MICROS, world.timeline.now() - first.at);
   }
 
   function isBlockingDiskFault({ verb }: Line): boolean {
@@ -136,11 +133,7 @@ export function allowancesOf(cluster: SimulatedCluster) {
    * unidentifiable.
    */
   function hasStableMembership(): boolean {
-    return !isReconfigured && !has("leave", "peers", "names", "config") && !actions.some(isClone);
-  }
-
-  function isClone(verb: Verb): boolean {
-    return (verb.kind === "join" || verb.kind === "start") && verb.machine !== null;
+    return !isReconfigured && !has("leave", "peers", "names", "config", "clone");
   }
 
   /** Returns true if the script has no faults, so the stricter fault-free checks apply. */
@@ -164,15 +157,6 @@ export function allowancesOf(cluster: SimulatedCluster) {
   }
 
   /**
-   * Returns true if the action deletes images or replaces a disk, so peers may wait for blocks that no longer exist.
-   */
-  function destroysImages(verb: Verb): boolean {
-    return (
-      verb.kind === "remove" || (verb.kind === "crash" && !["weak", "ordered", "kept"].includes(verb.disk))
-    );
-  }
-
-  /**
    * Returns true if the cluster may never become quiescent. Append-only conflicts and differing configurations keep the
    * digests different, and very late packets or congested links keep delivering stale gossip.
    */
@@ -181,8 +165,7 @@ export function allowancesOf(cluster: SimulatedCluster) {
       return true;
     if (isReconfigured || has("config")) return true;
     // A server permanently rejects a version whose files were modified during its check hook.
-    const isEdited = has("edit");
-    if (isEdited && script.cluster.hooks?.check != null) return true;
+    if (has("edit") && script.cluster.hooks?.check != null) return true;
     if (cluster.oracle.hooks.wasMisled() || cluster.oracle.canaries.hasAnyAbandoned()) return true;
     // If a disk error prevents a server from storing a new signature of an existing image, its listing differs from its
     // peers' for the maximum backoff.
@@ -225,14 +208,7 @@ export function allowancesOf(cluster: SimulatedCluster) {
 
   /** Returns the maximum delay of a duplicated packet. */
   function duplicateDelayMax(): number {
-    return script.lines.reduce(
-      (late, { verb }) => Math.max(late, (verb.kind === "link" && verb.late) || 0),
-      0,
-    );
-  }
-
-  function everyoneIsListed(): boolean {
-    return [...nodes.keys()].every((name) => cluster.left.has(name) || isListed(name));
+    return Math.max(0, ...script.lines.map(({ verb }) => (verb.kind === "link" && verb.late) || 0));
   }
 
   function isListed(host: string): boolean {

@@ -17,11 +17,11 @@ import type { ChangeVerb, UploadVerb } from "../../scenarios/script/script.ts";
 import { contentBytes } from "../../world/disk/content/generated-trees.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
-import { committedImageAt } from "../checks/collect-version-history.ts";
 import type { ClientSpec } from "../protocols/protocol-interface.ts";
 import { type ChangeObserver, changeProcess } from "./change-process.ts";
 import { addSignatureEntry } from "./signatures.ts";
 import type { ChangingClients, SimulatedCluster } from "../cluster/cluster-state.ts";
+import { committedImageAt } from "../../invariants/white-box/checker.ts";
 
 /** One run of the uploader. It may sign several times. */
 type ChangeUpload = {

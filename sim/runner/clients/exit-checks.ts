@@ -5,13 +5,14 @@
 import { hasOnlyClientFaults } from "../checks/fault-free-scripts.ts";
 import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
 import { isOlderVersion } from "../../invariants/black-box/upload-ledger.ts";
-import { actionOfVerb, type Script } from "../../scenarios/script/script.ts";
+import { type Script, actionsOf } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
-import { committedImageAt } from "../checks/collect-version-history.ts";
 import type { ClientSpec } from "../protocols/protocol-interface.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 import { Violation } from "../../invariants/black-box/violation.ts";
+import { committedImageAt } from "../../invariants/white-box/checker.ts";
+import { DOWNLOAD_END_EVENTS } from "../../invariants/dispatch.ts";
 
 /**
  * A client waits 3 s for other servers to report, and then 2 s for a survey that explains why they are missing the
@@ -32,7 +33,7 @@ export function checkSupersededClientsExit(
   const { clients, world, hostile, script, disturbedAt } = cluster;
   const downloadKey = (image: unknown): string => `${server.name} ${String(fields["path"])} ${String(image)}`;
   if (mark === "download_started") cluster.givenUp.delete(downloadKey(fields["image"]));
-  if (!["download_done", "download_superseded", "download_aborted"].includes(mark)) return;
+  if (!DOWNLOAD_END_EVENTS.includes(mark)) return;
   if (mark === "download_aborted" && fields["reason"] !== "canary_failed")
     return void cluster.givenUp.add(downloadKey(fields["image"]));
   if (hostile.size > 0) return;
@@ -87,15 +88,15 @@ export function checkFailedRollback(
   if (known === null || oldImage === null || client === undefined || disturbedAt.has(name)) return;
   if (!isLast || hostile.size > 0 || rejections.length === 0) return;
   if (rejections.some(([, reason]) => reason !== "replace_doesnt_match_index")) return;
-  const [missed] = [...nodes.keys()]
-    .flatMap((each) => world.host(each) ?? [])
-    .filter(
-      ({ name: server, station: endpoint }) =>
-        endpoint.state === "up" &&
+  const missed = world
+    .hosts()
+    .find(
+      ({ name: server, station }) =>
+        nodes.has(server) &&
+        station.state === "up" &&
         committedImageAt(cluster, server, upload.path) === oldImage &&
-        !refused.has(`${name} ${endpoint.address}`) &&
-        world.network.reaches(client.station, endpoint, "large") &&
-        world.network.reaches(endpoint, client.station, "large"),
+        !refused.has(`${name} ${station.address}`) &&
+        world.network.connects(client.station, station, "large"),
     );
   if (missed !== undefined)
     throw new Violation(
@@ -123,10 +124,7 @@ function isSuperseded(
 }
 
 /** Returns the longest round-trip delay that the script configures. */
-function longestDelay({ lines }: Script): number {
-  return lines.reduce((longest, { verb }) => {
-    const action = actionOfVerb(verb);
-    if (action.kind !== "link") return longest;
-    return Math.max(longest, 2 * ((action.delay?.max ?? 0) + (action.long ?? 0)));
-  }, 0);
+function longestDelay(script: Script): number {
+  const links = actionsOf(script).filter((action) => action.kind === "link");
+  return 2 * Math.max(0, ...links.map(({ delay, long = 0 }) => (delay?.max ?? 0) + long));
 }

@@ -16,7 +16,7 @@ import { IMAGE_CONTENT_ERRORS } from "../../invariants/black-box/clients/read-re
 import { checkReportedMtimes } from "../../invariants/black-box/clients/reported-mtimes.ts";
 import { relativeDiskPath, treeAt } from "../../invariants/black-box/storage/published-trees.ts";
 import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
-import { actionOfVerb, type ReadVerb } from "../../scenarios/script/script.ts";
+import { type ReadVerb, actionsOf } from "../../scenarios/script/script.ts";
 import { serversBehindRelay } from "./relayed-servers.ts";
 import { COPY_DIRECTORY } from "./reader-process.ts";
 import type { ReaderSpec, ReaderNotification } from "../protocols/protocol-interface.ts";
@@ -116,11 +116,7 @@ export function createReadingClients(): ReadingClients {
     const server = world.host(name)?.station;
     if (server === undefined || hostile.has(name) || impairedServers.has(name)) return false;
     if (isClosedTo(cluster, client, name)) return false;
-    return (
-      server.state === "up" &&
-      world.network.reaches(endpoint, server, "large") &&
-      world.network.reaches(server, endpoint, "large")
-    );
+    return server.state === "up" && world.network.connects(endpoint, server, "large");
   }
 
   /** Returns true if the server is in closed mode and does not trust the client's only key. */
@@ -256,10 +252,9 @@ export function createReadingClients(): ReadingClients {
     const sender = origin.address === null ? undefined : world.network.endpointAt(origin.address)?.name;
     const tree = sender === undefined ? undefined : client.trees.get(sender);
     const isSame = tree !== undefined && sender !== undefined && treeOf(cluster, sender, verb) === tree;
-    const wasClockStepped = cluster.script.lines.some((line) => {
-      const action = actionOfVerb(line.verb);
-      return action.kind === "clock" && action.host === sender;
-    });
+    const wasClockStepped = actionsOf(cluster.script).some(
+      (verb) => verb.kind === "clock" && verb.host === sender,
+    );
     if (times !== null && isSame && tree !== null && !isDamaged)
       checkReportedMtimes(name, sender, index, times, tree, wasClockStepped, (file) =>
         isCovered(cluster, sender, verb, file),

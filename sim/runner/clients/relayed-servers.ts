@@ -4,14 +4,14 @@
  */
 import { isJsonObject, parseJsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { NetworkEndpoint } from "../../world/network/network.ts";
-import { actionOfVerb, type ReadVerb } from "../../scenarios/script/script.ts";
+import { type ReadVerb, type Verb, hasAction } from "../../scenarios/script/script.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 
 /** Minimum deadline for a relayed survey: one direct timeout, then a few relayed round trips. */
 const SURVEY_MIN_MICROS = 10 * SECOND;
 /** These verbs slow links beyond the relay's timeout, or change the addresses and keys that servers use. */
-const UNPREDICTABLE_VERBS: readonly string[] = [
+const UNPREDICTABLE_VERBS: readonly Verb["kind"][] = [
   "link",
   "rate",
   "flap",
@@ -41,21 +41,21 @@ export function serversBehindRelay(
   )
     return [];
   const servers = [...checkedServers.keys()].flatMap((name) => world.host(name)?.station ?? []);
-  const areConnected = (a: NetworkEndpoint, b: NetworkEndpoint, traffic: "connections" | "large"): boolean =>
-    world.network.reaches(a, b, traffic) && world.network.reaches(b, a, traffic);
-  const [relay, second] = servers.filter((each) => areConnected(client, each, "connections"));
+  const [relay, second] = servers.filter((each) => world.network.connects(client, each, "connections"));
   if (relay === undefined || second !== undefined || !verb.from.includes(relay.name)) return [];
-  if (script.lines.some((line) => UNPREDICTABLE_VERBS.includes(actionOfVerb(line.verb).kind))) return [];
+  if (hasAction(script, ...UNPREDICTABLE_VERBS)) return [];
   const isUsable = ({ name, state }: NetworkEndpoint): boolean =>
     state === "up" && checkedServers.get(name)?.isLegacy === false;
-  if (!isUsable(relay) || !areConnected(client, relay, "large")) return [];
+  if (!isUsable(relay) || !world.network.connects(client, relay, "large")) return [];
   const securityOf = ({ name }: NetworkEndpoint): string => JSON.stringify(nodes.get(name)?.security ?? null);
   const peers = Object.values(parseJsonPage(relay.handler.page("/peers/")) ?? {});
   return servers
     .filter(({ address }) => peers.some((peer) => isJsonObject(peer) && peer["addr"] === address))
     .filter(
       (each) =>
-        isUsable(each) && areConnected(relay, each, "large") && securityOf(each) === securityOf(relay),
+        isUsable(each) &&
+        world.network.connects(relay, each, "large") &&
+        securityOf(each) === securityOf(relay),
     )
     .map(({ name }) => name);
 }

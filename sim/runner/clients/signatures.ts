@@ -13,9 +13,10 @@ import type { LedgerVersion } from "../../invariants/black-box/upload-ledger.ts"
 import { type Content, contentBlocks } from "../../world/disk/content/generated-trees.ts";
 import type { ClientSpec } from "../protocols/protocol-interface.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
+import type { UploadVerb } from "../../scenarios/script/script.ts";
 
 /** Offset added to an upload's ID to form the ID of its pre-signed rollback. */
-export const ROLLBACK_ID_OFFSET = 100_000;
+const ROLLBACK_ID_OFFSET = 100_000;
 const PLACEHOLDER_IMAGE = "f".repeat(64) as ImageId;
 
 /** Returns the version of the path that a signing request names first, or null if it concerns only other paths. */
@@ -60,17 +61,21 @@ export function renewSignatureEntry(
   expectSignature(cluster, renewed, content);
   if (canary === undefined) return earlier;
   const before = canary.before === null ? null : cluster.oracle.ledger.contentOf(upload.path, canary.before);
-  cluster.oracle.canaries.expect(id, upload.canary ?? [], before === null);
-  if (before !== null)
-    cluster.oracle.ledger.expect({
-      id: retreat,
-      path: upload.path,
-      content: before,
-      key: upload.key,
-      mode: "replace",
-      old: null,
-    });
+  expectCanary(cluster, id, upload, before);
   return earlier;
+}
+
+/** Registers a canary plan, and its rollback to `before` as an extra upload. Returns the ID of that upload. */
+export function expectCanary(
+  { oracle }: SimulatedCluster,
+  upload: number,
+  verb: UploadVerb,
+  before: Content | null,
+): number {
+  const [id, { path, key, canary = [] }] = [ROLLBACK_ID_OFFSET + upload, verb];
+  oracle.canaries.expect(upload, canary, before === null);
+  if (before !== null) oracle.ledger.expect({ id, path, content: before, key, mode: "replace", old: null });
+  return id;
 }
 
 function expectSignature({ oracle, deliveries }: SimulatedCluster, spec: ClientSpec, content: Content): void {

@@ -4,14 +4,11 @@
  */
 import { keyedPrng } from "../../../kernel/core/base/prng.ts";
 import { featuresWithout } from "../../../kernel/core/features/feature.ts";
-import type { Address, VPath } from "../../../kernel/core/model/ids.ts";
-import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
+import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
-import { ROLLBACK_ID_OFFSET } from "./signatures.ts";
 import { injectCacheFault } from "./cache-faults.ts";
 import { startSwitchingSource } from "./changing-source.ts";
-import { committedImageAt } from "../checks/collect-version-history.ts";
 import { installDiskErrorHook } from "../faults/disk-errors.ts";
 import {
   updateTreeInPlace,
@@ -28,6 +25,8 @@ import type { ProtocolUnderTest, ClientSpec } from "../protocols/protocol-interf
 import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { type SimulatedCluster, secretOf } from "../cluster/cluster-state.ts";
+import { committedImageAt, holdsImage } from "../../invariants/white-box/checker.ts";
+import { expectCanary } from "./signatures.ts";
 
 const SOURCE_ROOT = "/home/source" as RootName;
 type RollbackTarget = { readonly upload: UploadVerb; readonly image: string };
@@ -57,33 +56,26 @@ function originalUploaderOf(
   );
 }
 
-/**
- * Builds a canary plan. The rollback to the current image is registered as an extra upload, which only servers perform.
- */
+/** Builds a canary plan, with a rollback to the current image that only servers perform. */
 function canaryPlanOf(
   cluster: SimulatedCluster,
-  { path, key, to }: UploadVerb,
+  verb: UploadVerb,
   steps: readonly (readonly string[])[],
   id: number,
 ): NonNullable<ClientSpec["canary"]> {
-  const { oracle } = cluster;
-  const rollbackId = ROLLBACK_ID_OFFSET + id;
+  const { path, to } = verb;
   const candidates = [...to, ...cluster.nodes.keys()];
   const present =
     candidates.map((name) => committedImageAt(cluster, name, path)).find((image) => image !== null) ?? null;
   const before = originalUploaderOf(cluster, present);
-  oracle.canaries.expect(id, steps, before === undefined);
-  if (before !== undefined)
-    oracle.ledger.expect({
-      id: rollbackId,
-      path,
-      content: contentOfUpload(before.upload),
-      key,
-      mode: "replace",
-      old: null,
-    });
+  const retreat = expectCanary(
+    cluster,
+    id,
+    verb,
+    before === undefined ? null : contentOfUpload(before.upload),
+  );
   const machines = steps.map((hosts) => hosts.map((name) => cluster.nodes.get(name)?.machine ?? ""));
-  return { steps: machines, before: before === undefined ? null : present, retreat: rollbackId };
+  return { steps: machines, before: before === undefined ? null : present, retreat };
 }
 
 /**
@@ -95,14 +87,7 @@ function rollbackTargetOf(cluster: SimulatedCluster, { path, back, to }: UploadV
   const image = cluster.signedBy(back)?.image;
   const upload = originalUploaderOf(cluster, image)?.upload;
   if (upload === undefined || image === undefined) return null;
-  const isListed = to.some((host) => {
-    const state: Partial<NodeState> | null = cluster.world.host(host)?.inspect() ?? null;
-    const retained = state?.history?.retained.get(path as VPath) ?? [];
-    return (
-      retained.some(({ version }) => version.image === image) ||
-      committedImageAt(cluster, host, path) === image
-    );
-  });
+  const isListed = to.some((host) => holdsImage(cluster.world.host(host), path, image));
   return isListed ? { upload, image } : null;
 }
 

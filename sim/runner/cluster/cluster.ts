@@ -4,11 +4,9 @@
  */
 import { OPEN_SECURITY } from "../../../kernel/boundary/security-mode.ts";
 import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
-import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { createCrypto } from "../../world/determinism/cached-crypto.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
-import type { SigningKey } from "../../scenarios/script/operator-verbs.ts";
 import { createOracle } from "../../invariants/black-box/oracle.ts";
 import type { LedgerVersion } from "../../invariants/black-box/upload-ledger.ts";
 import {
@@ -21,7 +19,7 @@ import { checkFailedRollback, checkSupersededClientsExit } from "../clients/exit
 import { createCustomInvariantChecker } from "../protocols/custom-invariants.ts";
 import { createReadingClients } from "../clients/reading-clients.ts";
 import type { RunOptions } from "../run-options.ts";
-import { actionOfVerb, type Script } from "../../scenarios/script/script.ts";
+import { type Script, hasAction } from "../../scenarios/script/script.ts";
 import { initialSecureActions } from "./security-config.ts";
 import type { ProtocolUnderTest, ClientSpec, NodeSpec } from "../protocols/protocol-interface.ts";
 import { createDeliveryTracker } from "../../experiments/performance/traffic.ts";
@@ -35,6 +33,7 @@ import { type SimulatedCluster, secretOf } from "./cluster-state.ts";
 import { createChangingClients } from "../clients/changing-clients.ts";
 import type { CheckedServer } from "../../invariants/black-box/storage/published-trees.ts";
 import { createStepDecoder } from "../../invariants/dispatch.ts";
+import { sumBy } from "../checking/counters.ts";
 
 const RESTART_DELAY_MICROS = 2 * SECOND; // delay before the supervisor restarts a server that has exited
 
@@ -54,14 +53,13 @@ export function createCluster(
       const now = nodes.get(host)?.peers ?? [];
       const isLegacy = ({ name }: { readonly name: string }): boolean => nodes.get(name)?.isOld === true;
       const isAlways = [now, cluster.peerFiles.get(host) ?? now].every((peers) => peers.some(isLegacy));
-      return isAlways && !script.lines.some(({ verb }) => actionOfVerb(verb).kind === "peers");
+      return isAlways && !hasAction(script, "peers");
     },
     runsSeveralClients: (host) => cluster.changes.names().includes(host),
     isFaultFree: hasOnlyClientFaults(script),
     settingsOf: (host) => nodes.get(host)?.settings,
     limits: { ...DEFAULT_LIMITS, ...script.cluster.limits },
   });
-  const publicKeys = new Map<SigningKey, PublicKey>();
   const clusterAuth = createClusterAuthChecker({
     isAt(host, address) {
       const hostAtAddress = world.network.endpointAt(address)?.name ?? "";
@@ -70,7 +68,10 @@ export function createCluster(
     isHostile: (host) => hostile.has(host),
   });
   const nodes = new Map<string, NodeSpec>();
-  const baseCoverage = createFaultCoverage((host) => nodes.has(host));
+  const baseCoverage = createFaultCoverage(
+    (host) => nodes.has(host),
+    () => world.network.counts.delivered,
+  );
   const readers = createReadingClients();
   const coverage: FaultCoverage = {
     ...baseCoverage,
@@ -78,7 +79,6 @@ export function createCluster(
       baseCoverage.hit(kind, host);
       readers.disturbed(kind, host);
       if (host !== null) cluster.disturbedAt.set(host.name, world.timeline.now());
-      if (host !== null && clients.has(host.name)) logObserver.disturbed(host.name);
     },
   };
   const clients = new Map<string, ClientSpec>();
@@ -176,7 +176,6 @@ export function createCluster(
       },
     },
   });
-  coverage.measure(() => world.network.counts.delivered);
   const triggers = createTriggers(world.timeline, (name) => {
     const host = world.host(name);
     if (host === undefined) return new Set();
@@ -191,7 +190,6 @@ export function createCluster(
     const { kind, from, to } = fault;
     readers.onNetworkFault(fault);
     if (kind === "flip") {
-      logObserver.recordCorruptMessage();
       oracle.allowCorruptMessages();
       for (const { name } of [from, to]) if (clients.has(name)) cluster.damaged.add(name);
     }
@@ -208,7 +206,7 @@ export function createCluster(
     if (cluster.securityChanges.length === 0 || !nodes.has(host.name)) return step;
     const state = host.inspect() as NodeState | null;
     if (!protocol.speaks || state === null) return step;
-    const count = Object.values(state.auth.refused).reduce((sum, each) => sum + each, 0);
+    const count = sumBy(Object.values(state.auth.refused), Number);
     const refusals = { count, isRunning: state.runtime.phase === "running" };
     return clusterAuth.stepped(host.name, step, refusals);
   }
@@ -247,11 +245,7 @@ export function createCluster(
     ),
     securityChanges: initialSecureActions(script),
     commonKeys: new Map(),
-    publicKeyOf(key) {
-      const known = publicKeys.get(key) ?? crypto.publicKeyOf(secretOf(script, key));
-      publicKeys.set(key, known);
-      return known;
-    },
+    publicKeyOf: (key) => crypto.publicKeyOf(secretOf(script, key)),
 
     recordSignature: (entry, version) => logObserver.recordSignature(cluster, entry, version),
     hasDataLoss: false,

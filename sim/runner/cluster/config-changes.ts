@@ -27,15 +27,20 @@ export function updateCheckedServer({ checkedServers, world }: SimulatedCluster,
 /** A host name that does not resolve. */
 export const UNRESOLVABLE_NAME = "n9999";
 
+/** Records a server's new peers, and saves its original peer file so that it can be restored when the faults end. */
+export function recordPeers(cluster: SimulatedCluster, spec: NodeSpec, peers: NodeSpec["peers"]): void {
+  const addresses = peers.map(({ address }) => address);
+  if (!cluster.peerFiles.has(spec.name)) cluster.peerFiles.set(spec.name, spec.peers);
+  cluster.nodes.set(spec.name, { ...spec, peers });
+  cluster.oracle.onPeerListChange(spec.name, addresses);
+}
+
 /** Replaces the peer file of a server. */
 export function setPeers(cluster: SimulatedCluster, name: string, listed: NodeSpec["peers"]): boolean {
   const peers = listed.filter((peer) => peer.name !== UNRESOLVABLE_NAME);
   const spec = cluster.nodes.get(name);
   if (spec === undefined) return false;
-  if (!cluster.peerFiles.has(name)) cluster.peerFiles.set(name, spec.peers);
-  cluster.nodes.set(name, { ...spec, peers });
-  const addresses = peers.map(({ address }) => address);
-  cluster.oracle.onPeerListChange(name, addresses);
+  recordPeers(cluster, spec, peers);
   const errors =
     peers.length < listed.length ? [{ name: UNRESOLVABLE_NAME, what: "the name leads to no address" }] : [];
   cluster.world.host(name)?.feed({ kind: "peers_resolved", peers, troubles: errors });

@@ -118,9 +118,7 @@ export function zoneOf(zones: number | undefined, name: string): string | null {
 
 /** Returns the script's `config` line for a server, if there is one. */
 function configOf({ lines }: Script, name: string): ConfigVerb | undefined {
-  return lines.map(({ verb }) => verb).find((verb) => verb.kind === "config" && verb.host === name) as
-    | ConfigVerb
-    | undefined;
+  return lines.flatMap(({ verb }) => (verb.kind === "config" && verb.host === name ? verb : []))[0];
 }
 
 export function peerFileOf(name: string, peers: readonly string[]): NodeSpec["peers"] {

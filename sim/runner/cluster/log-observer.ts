@@ -6,7 +6,7 @@ import { SOURCE_EMPTY } from "../../../kernel/client/upload/uploader.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { FUTURE_SIGNATURE_MAX_MS } from "../../invariants/black-box/replication/convergence.ts";
 import type { LedgerVersion, UploadObservation } from "../../invariants/black-box/upload-ledger.ts";
-import { actionOfVerb, type Script, type Verb } from "../../scenarios/script/script.ts";
+import { type Script, type Verb, actionsOf } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type {
   ProtocolUnderTest,
@@ -29,10 +29,6 @@ export type LogObserver = {
   recordSignature(cluster: SimulatedCluster, entry: ClientSpec, version: LedgerVersion): void;
   /** Handles a report from a client to its user. */
   reported(cluster: SimulatedCluster, host: Host, report: UploaderReport): void;
-  /** Records that a fault has hit this client. */
-  disturbed(client: string): void;
-  /** Records that some message was corrupted in transit. */
-  recordCorruptMessage(): void;
 };
 
 /**
@@ -67,16 +63,14 @@ export function createLogObserver(
   protocol: ProtocolUnderTest,
   nodes: ReadonlyMap<string, NodeSpec>,
 ): LogObserver {
-  const faultyClients = new Set<string>();
   const signed = new Map<string, LedgerVersion>();
   const uploadsBySignature = new Map<string, number[]>();
   const signedAt = new Map<number, number>();
   const versions = new Map<number, { readonly at: string; readonly image: string }>();
   /** The signature timestamps so far, by path and signing key. */
   const timestampsByKey = new Map<string, readonly number[]>();
-  let isFlipped = false;
   /** The image that each server most recently accepted for a path and signature timestamp, keyed by all three. */
-  const acceptedImages = new Map<string, Map<string, string>>();
+  const acceptedImages = new Map<string, string>();
 
   const lookup: RunLookup = {
     uploadsOf: (path, image, timestamp) => uploadsBySignature.get(`${path} ${image} ${timestamp}`) ?? [],
@@ -128,11 +122,9 @@ export function createLogObserver(
   /** Returns true if the server has already accepted a different image with the same path and timestamp. */
   function hasTimestampTie(upload: number, host: string): boolean {
     const mine = versions.get(upload);
-    const accepted = acceptedImages.get(host) ?? new Map<string, string>();
-    acceptedImages.set(host, accepted);
     if (mine === undefined) return false;
-    const before = accepted.get(mine.at);
-    accepted.set(mine.at, mine.image);
+    const before = acceptedImages.get(`${host} ${mine.at}`);
+    acceptedImages.set(`${host} ${mine.at}`, mine.image);
     return before !== undefined && before !== mine.image;
   }
 
@@ -141,12 +133,12 @@ export function createLogObserver(
    * never changes.
    */
   function requiredConfirmations(
-    { lines }: Script,
+    script: Script,
     { upload: { confirm = 0 } }: ClientSpec,
   ): { readonly hosts: readonly string[]; readonly count: number } {
     const hosts = [...nodes.keys()];
     if (typeof confirm === "number") return { hosts, count: confirm };
-    const hasStableMembership = !lines.some(({ verb }) => changesMembership(actionOfVerb(verb), confirm));
+    const hasStableMembership = !actionsOf(script).some((action) => changesMembership(action, confirm));
     const count = confirm === "all" ? hosts.length : Math.floor(hosts.length / 2) + 1;
     return { hosts, count: hasStableMembership ? count : 1 };
   }
@@ -157,50 +149,33 @@ export function createLogObserver(
     wall: number,
   ): void {
     const { clients, deliveries, oracle, checkedServers, coverage, world } = cluster;
-    signedAt.set(observation.upload, world.timeline.now());
-    deliveries.signed(observation.upload, world.timeline.now());
-    const spec = [...clients.values()].find(
-      (each) => each.id === observation.upload || each.canary?.retreat === observation.upload,
-    );
-    if (spec?.id === observation.upload) signed.set(spec.name, observation);
+    const [{ upload, image, timestamp }, now] = [observation, world.timeline.now()];
+    signedAt.set(upload, now);
+    deliveries.signed(upload, now);
+    const spec = [...clients.values()].find((each) => each.id === upload || each.canary?.retreat === upload);
+    const path = spec?.upload.path ?? "";
+    if (spec?.id === upload) signed.set(spec.name, observation);
     if (protocol.speaks && isEmptyReplace(spec))
       throw new Violation("empty_signed", `${spec?.name} signed an image without files`);
     // A client may sign with a future timestamp only to supersede an earlier signature by its own key, because it
     // trusts no other key.
-    const own = `${spec?.upload.path} ${spec?.upload.key}`;
+    const own = `${path} ${spec?.upload.key}`;
     const before = timestampsByKey.get(own) ?? [];
-    timestampsByKey.set(own, [...before, observation.timestamp]);
-    const isAfterOwn = before.some(
-      (time) => observation.timestamp > time && observation.timestamp <= time + SUPERSEDE_GAP_MS,
-    );
-    if (observation.timestamp > wall + FUTURE_SIGNATURE_MAX_MS + SUPERSEDE_GAP_MS && !isAfterOwn)
-      throw new Violation(
-        "signed_ahead",
-        `${spec?.name} signed ${observation.timestamp - wall} ms ahead of its clock`,
-      );
+    timestampsByKey.set(own, [...before, timestamp]);
+    const isAfterOwn = before.some((time) => timestamp > time && timestamp <= time + SUPERSEDE_GAP_MS);
+    if (timestamp > wall + FUTURE_SIGNATURE_MAX_MS + SUPERSEDE_GAP_MS && !isAfterOwn)
+      throw new Violation("signed_ahead", `${spec?.name} signed ${timestamp - wall} ms ahead of its clock`);
     const counts = (time: number): boolean =>
-      time <= observation.timestamp + FUTURE_SIGNATURE_MAX_MS - SUPERSEDE_GAP_MS || before.includes(time);
+      time <= timestamp + FUTURE_SIGNATURE_MAX_MS - SUPERSEDE_GAP_MS || before.includes(time);
     // Until the first fault, every server responds to the client's query for the current version.
     if (spec?.upload.looks === true && coverage.trafficBeforeFault() === null)
       for (const to of spec.upload.to) {
         const server = checkedServers.get(to);
-        const { path } = spec.upload;
-        if (server !== undefined)
-          oracle.clientReads.signed(
-            spec.name,
-            server,
-            path,
-            observation.timestamp,
-            world.timeline.now(),
-            counts,
-          );
+        if (server !== undefined) oracle.clientReads.signed(spec.name, server, path, timestamp, now, counts);
       }
-    const name = `${spec?.upload.path} ${observation.image} ${observation.timestamp}`;
-    versions.set(observation.upload, {
-      at: `${spec?.upload.path} ${observation.timestamp}`,
-      image: observation.image,
-    });
-    uploadsBySignature.set(name, [...(uploadsBySignature.get(name) ?? []), observation.upload]);
+    const name = `${path} ${image} ${timestamp}`;
+    versions.set(upload, { at: `${path} ${timestamp}`, image });
+    uploadsBySignature.set(name, [...(uploadsBySignature.get(name) ?? []), upload]);
   }
 
   function observe(cluster: SimulatedCluster, observation: UploadObservation, host: Host): void {
@@ -221,8 +196,7 @@ export function createLogObserver(
       observation.kind === "acknowledged" && clients.has(host.name)
         ? checkedServers.get(observation.host)
         : undefined;
-    if (server !== undefined && !isFlipped && hostile.size === 0)
-      oracle.hooks.checkReceipt(server, observation.upload);
+    if (server !== undefined && !oracle.mayBeCorrupt()) oracle.hooks.checkReceipt(server, observation.upload);
     if (observation.kind === "acknowledged")
       deliveries.reported(observation.upload, observation.host, world.timeline.now());
     // Acceptances and receipts from a Byzantine server guarantee nothing.
@@ -240,7 +214,7 @@ export function createLogObserver(
       const client = clients.get(host.name);
       if (report.type === "rejected") refused.set(`${host.name} ${report.host}`, report.reason);
       if (report.type === "rejected" && damaged.has(host.name)) spuriouslyRejected.add(host.name);
-      const isHealthy = !faultyClients.has(host.name) && !damaged.has(host.name);
+      const isHealthy = !cluster.disturbedAt.has(host.name) && !damaged.has(host.name);
       if (report.type === "error" && isHealthy && !(isEmptyReplace(client) && report.code === SOURCE_EMPTY))
         throw new Violation("source_blamed", `${host.name} reports ${report.code} of ${report.detail}`);
       if (client !== undefined)
@@ -251,8 +225,6 @@ export function createLogObserver(
           requiredConfirmations(script, client),
         );
     },
-    disturbed: (client) => void faultyClients.add(client),
-    recordCorruptMessage: () => void (isFlipped = true),
   };
 }
 

@@ -11,6 +11,7 @@
  *
  * With `blocks` and `index`, half of the compressed responses carry an invalid stream instead.
  */
+import { concatChunks } from "../../../kernel/storage/io/batch-syscalls.ts";
 import { randomBelow, type Prng } from "../../../kernel/core/base/prng.ts";
 import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
 import { cborFieldOf, readFrame } from "../../invariants/black-box/network/frame-decoder.ts";
@@ -20,6 +21,7 @@ import type { Host, TrafficInterceptor } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import type { World } from "../../world/hosts/world.ts";
 import type { ByzantineBehaviour } from "../../scenarios/script/action-verbs.ts";
+import { withFlippedBit } from "../../world/network/network.ts";
 
 const SLOW_DELAY_MICROS = 9 * SECOND;
 /** Offset of the machine ID in a packet, after the CBOR map header, the key `machine_id` and the byte string header. */
@@ -40,12 +42,9 @@ export function makeByzantine(
   const draw = (about: string) => draws.next("lie", host.name, about);
 
   function flipBit(bytes: Uint8Array, about: string): Uint8Array {
-    const copy = bytes.slice();
-    const stream = draw(about);
-    const half = copy.length >> 1;
-    const at = half + randomBelow(stream, Math.max(1, copy.length - half));
-    copy[at] = (copy[at] ?? 0) ^ (1 << randomBelow(stream, 8));
-    return copy;
+    const [stream, half] = [draw(about), bytes.length >> 1];
+    const at = half + randomBelow(stream, Math.max(1, bytes.length - half));
+    return withFlippedBit(bytes, 8 * at + randomBelow(stream, 8));
   }
 
   /** Corrupts a response that contains blocks or an index. Other frames are returned unchanged. */
@@ -185,15 +184,10 @@ function withData(frame: Uint8Array, data: Uint8Array, other: Uint8Array): Uint8
   }
   const heads = [1, 2, 3, 5].filter((bytes) => lengthAt(frame, start - bytes, bytes) === data.length);
   const head = start - (heads.at(-1) ?? 1);
-  const copy = new Uint8Array(head + LENGTH_BYTES_MAX + other.length);
-  copy.set(frame.subarray(0, head));
-  copy[head] = 0x5a; // CBOR header of a byte string with a 4-byte length
-  new DataView(copy.buffer).setUint32(head + 1, other.length);
-  copy.set(other, head + LENGTH_BYTES_MAX);
-  return copy;
+  const header = Uint8Array.of(0x5a, 0, 0, 0, 0); // CBOR header of a byte string with a 4-byte length
+  new DataView(header.buffer).setUint32(1, other.length);
+  return concatChunks([frame.subarray(0, head), header, other]);
 }
-
-const LENGTH_BYTES_MAX = 5;
 
 /**
  * Decodes the length from a CBOR byte string header of the given size. Returns -1 if there is no such header at `at`.
@@ -217,13 +211,13 @@ function withOwnMachineId(another: Uint8Array, own: Uint8Array): Uint8Array {
 /** Re-encodes the packet's `machine_id` key as an indefinite-length CBOR string. */
 function withIndefiniteKey(packet: Uint8Array): Uint8Array {
   const end = MACHINE_ID_OFFSET - 1; // end offset of the `machine_id` key
-  const copy = new Uint8Array(packet.length + 2);
-  copy.set(packet.subarray(0, 1));
-  copy[1] = 0x7f;
-  copy.set(packet.subarray(1, end), 2);
-  copy[end + 1] = 0xff;
-  copy.set(packet.subarray(end), end + 2);
-  return copy;
+  return Uint8Array.of(
+    ...packet.subarray(0, 1),
+    0x7f,
+    ...packet.subarray(1, end),
+    0xff,
+    ...packet.subarray(end),
+  );
 }
 
 /** Returns true if the Byzantine server sends outdated gossip to this address, as it does to half of all addresses. */
@@ -253,13 +247,9 @@ function corruptIndex(text: Uint8Array, stream: Prng): Uint8Array {
       return text.subarray(0, randomBelow(stream, text.length));
     case 2:
       return new Uint8Array(0);
-    default: {
+    default:
       // Corrupt the index by duplicating all the entries that precede its footer.
-      const twice = new Uint8Array(text.length + Math.max(0, lines));
-      twice.set(text.subarray(0, Math.max(0, lines)));
-      twice.set(text, Math.max(0, lines));
-      return twice;
-    }
+      return concatChunks([text.subarray(0, Math.max(0, lines)), text]);
   }
 }
 

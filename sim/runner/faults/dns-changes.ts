@@ -19,6 +19,7 @@ import type { Host } from "../../world/hosts/host-types.ts";
 import type { NameResolution } from "../../scenarios/script/operator-verbs.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import type { SimulatedCluster, PeerNames } from "../cluster/cluster-state.ts";
+import { recordPeers } from "../cluster/config-changes.ts";
 
 const RESOLVE_INTERVAL_MICROS = 2 * SECOND;
 const RESOLVE_LATENCY_MICROS = 10 * MILLISECOND;
@@ -68,22 +69,13 @@ function tick(cluster: SimulatedCluster, host: Host, names: PeerNames): void {
   world.timeline.after(RESOLVE_INTERVAL_MICROS, () => tick(cluster, host, names));
 }
 
-/**
- * Sends the resolved peers to the server. The original peer file is saved, so that it can be restored when the faults
- * end.
- */
 function notifyResolvedPeers(cluster: SimulatedCluster, host: Host, { list, model }: PeerNames): void {
   const spec = cluster.nodes.get(host.name);
   const isResolving = [...list.resolutions.values()].some(({ isResolving }) => isResolving);
   const update = cluster.healed || isResolving ? null : takePeerListUpdate(list, host.clock.now().mono);
   if (spec === undefined || update === null) return;
   model.check(host.name, update.peers, host.clock.now().mono);
-  if (!cluster.peerFiles.has(host.name)) cluster.peerFiles.set(host.name, spec.peers);
-  cluster.nodes.set(host.name, { ...spec, peers: update.peers });
-  cluster.oracle.onPeerListChange(
-    host.name,
-    update.peers.map(({ address }) => address),
-  );
+  recordPeers(cluster, spec, update.peers);
   host.feed({ kind: "peers_resolved", ...update });
 }
 

@@ -10,6 +10,7 @@ import type { OpId } from "../../../kernel/core/model/ids.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { type ServerActivity, type Phase, phasesOf } from "../../scenarios/script/server-phases.ts";
 import { DOWNLOAD_END_EVENTS } from "../../invariants/dispatch.ts";
+import { getOrCreate } from "../../invariants/tables.ts";
 
 export type CoverageCounts = Readonly<Record<string, number>>;
 
@@ -25,8 +26,6 @@ export type FaultCoverage = {
   onTraceEvent(host: string, mark: string, path: string): void;
   /** Tracks the progress of a server's commits and removals through their file-system calls. */
   performed(host: string, call: FsCall, request: DiskRequest["kind"], op: OpId): void;
-  /** Registers the function that returns how much traffic the run has had so far. */
-  measure(traffic: () => number): void;
   /** Returns the amount of traffic before the first fault, or null if there has been no fault. */
   trafficBeforeFault(): number | null;
   faults(): CoverageCounts;
@@ -76,7 +75,11 @@ const COMMIT_STEPS: readonly RareEvent[] = [
  */
 const REMOVAL_STEPS: readonly RareEvent[] = ["cut_between_RM2_RM3", "cut_between_RM3_RM4"];
 
-export function createFaultCoverage(isServer: (host: string) => boolean): FaultCoverage {
+/** `traffic` returns how much traffic the run has had so far. */
+export function createFaultCoverage(
+  isServer: (host: string) => boolean,
+  traffic: () => number,
+): FaultCoverage {
   const faults: Record<string, number> = {};
   const cells = new Map<string, Map<Phase, number>>();
   const rareEvents: Record<string, number> = {};
@@ -89,7 +92,6 @@ export function createFaultCoverage(isServer: (host: string) => boolean): FaultC
   /** Caches each host's phases, because consecutive faults usually find it in the same state. */
   const phaseCache = new Map<Host, ServerActivity & { readonly phases: ReadonlySet<Phase> }>();
 
-  let traffic = (): number => 0;
   let trafficBeforeFault: number | null = null;
 
   function countRareEvent(rareEvent: RareEvent): void {
@@ -136,17 +138,13 @@ export function createFaultCoverage(isServer: (host: string) => boolean): FaultC
   return {
     countRareEvent,
     phasesAt,
-    measure(next) {
-      traffic = next;
-    },
     trafficBeforeFault: () => trafficBeforeFault,
     hit(kind, host) {
       if (trafficBeforeFault === null && !NON_FAULT_VERBS.includes(kind)) trafficBeforeFault = traffic();
       faults[kind] = (faults[kind] ?? 0) + 1;
       if (host === null || !isServer(host.name)) return;
       const phases = phasesAt(host);
-      let countsByPhase = cells.get(kind);
-      if (countsByPhase === undefined) cells.set(kind, (countsByPhase = new Map<Phase, number>()));
+      const countsByPhase = getOrCreate(cells, kind, () => new Map());
       for (const phase of phases) countsByPhase.set(phase, (countsByPhase.get(phase) ?? 0) + 1);
       if (kind === "crash_weak" || kind === "crash_ordered") powerCut(host, phases);
     },
@@ -159,15 +157,13 @@ export function createFaultCoverage(isServer: (host: string) => boolean): FaultC
     },
     performed(host, call, request, op) {
       if (request === "remove") {
-        const running = removals.get(host) ?? new Map<OpId, number>();
-        removals.set(host, running);
+        const running = getOrCreate(removals, host, () => new Map());
         if (call.call === "rename" && !running.has(op)) running.set(op, 1);
         else if (call.call === "rename" && running.get(op) === 1) running.set(op, 2);
         else if (call.call === "unlink") running.set(op, 3);
       }
       if (request !== "commit") return;
-      const running = commits.get(host) ?? new Map<OpId, number>();
-      commits.set(host, running);
+      const running = getOrCreate(commits, host, () => new Map());
       const done = running.get(op) ?? 0;
       if (call.call === "rename") {
         if (call.to.endsWith(".state")) running.set(op, 3);

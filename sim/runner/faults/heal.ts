@@ -10,8 +10,8 @@ import { FAULT_FREE_LINK, type NetworkEndpoint, TRAFFIC_KINDS } from "../../worl
 import { healSecurity } from "./security-changes.ts";
 import { restoreFreeSpace } from "./operator-actions.ts";
 import { unmountVolumes } from "./volume-mounts.ts";
-import { actionOfVerb } from "../../scenarios/script/script.ts";
 import { type SimulatedCluster, isCore } from "../cluster/cluster-state.ts";
+import { hasAction } from "../../scenarios/script/script.ts";
 
 const CLOCK_ERROR_MS_MAX = 150_000; // the operator corrects a clock that is further off than this
 
@@ -71,12 +71,8 @@ function healLinks({ world, script }: SimulatedCluster, shouldHeal: (name: strin
 function healPeerFiles(cluster: SimulatedCluster, shouldHeal: (name: string) => boolean): void {
   const { nodes, left, script } = cluster;
   for (const [name, peers] of cluster.peerFiles) {
-    if (!shouldHeal(name)) continue;
-    setPeers(
-      cluster,
-      name,
-      peers.filter((peer) => !left.has(peer.name)),
-    );
+    const remaining = peers.filter((peer) => !left.has(peer.name));
+    if (shouldHeal(name)) setPeers(cluster, name, remaining);
   }
   // Make every server list all the others if the current peer files could prevent convergence. A server cannot get an
   // image if all its peers are Byzantine, have lost their copies, keep a conflicting image or have left. Likewise, no
@@ -85,20 +81,12 @@ function healPeerFiles(cluster: SimulatedCluster, shouldHeal: (name: string) => 
   const hasIsolatedServer = members.some(
     (name) => !nodes.get(name)?.peers.some((peer) => members.includes(peer.name)),
   );
-  const differing =
-    script.lines.some(({ verb }) => ["config", "reload", "keys"].includes(actionOfVerb(verb).kind)) ||
-    script.cluster.core !== undefined;
-  const hasForeign = script.lines.some(({ verb }) => actionOfVerb(verb).kind === "put");
-  const conflicts = script.cluster.append && (hasConflictingUploads(cluster) || hasForeign);
-  if (
-    cluster.hostile.size > 0 ||
-    cluster.hasDataLoss ||
-    differing ||
-    conflicts ||
-    (hasIsolatedServer && members.length > 1)
-  ) {
-    for (const name of members) if (shouldHeal(name)) setPeers(cluster, name, peerFileOf(name, members));
-  }
+  const differing = hasAction(script, "config", "reload", "keys") || script.cluster.core !== undefined;
+  const conflicts = script.cluster.append && (hasConflictingUploads(cluster) || hasAction(script, "put"));
+  const mayLackSource =
+    cluster.hostile.size > 0 || cluster.hasDataLoss || (hasIsolatedServer && members.length > 1);
+  if (!mayLackSource && !differing && !conflicts) return;
+  for (const name of members) if (shouldHeal(name)) setPeers(cluster, name, peerFileOf(name, members));
 }
 
 /** Returns true if two uploads target the same path. */

@@ -149,3 +149,12 @@ export function printVerb(verb: Verb): string {
 export function printRoundedTime(micros: number): string {
   return printTime(Math.round(micros / 1000) * 1000);
 }
+
+/** Returns the action of every line, whether it runs at a fixed time or in a phase. */
+export function actionsOf({ lines }: Pick<Script, "lines">): readonly ReturnType<typeof actionOfVerb>[] {
+  return lines.map(({ verb }) => actionOfVerb(verb));
+}
+
+export function hasAction(script: Pick<Script, "lines">, ...kinds: readonly Verb["kind"][]): boolean {
+  return actionsOf(script).some(({ kind }) => kinds.includes(kind));
+}

@@ -10,6 +10,7 @@
  *
  * Callers must never modify an array after passing it in.
  */
+import { equalBytes } from "../../../kernel/core/base/text.ts";
 import type { HashName } from "../../../kernel/core/index/packed.ts";
 
 type InternedBytes = {
@@ -141,38 +142,16 @@ function sampleHash(bytes: Uint8Array): number {
   return hash;
 }
 
-/** A faster `equalBytes` that compares 16 bytes at a time, at any alignment. */
+/** Like `equalBytes`, but compares long arrays natively where it can. */
 export function equalBytesFast(a: Uint8Array, b: Uint8Array): boolean {
   if (a === b) return true;
-  if (a.length !== b.length) return false;
   if (compare !== undefined && a.length >= NATIVE_COMPARE_BYTES_MIN) return compare(a, b) === 0;
-  const whole = a.length < WORDS_BYTES_MIN ? 0 : a.length & ~15;
-  if (whole > 0 && !equalViews(viewOf(a), viewOf(b), whole)) return false;
-  for (let at = whole; at < a.length; at++) if (a[at] !== b[at]) return false;
-  return true;
+  return equalBytes(a, b);
 }
 
-const WORDS_BYTES_MIN = 64;
 /** Node.js has a native `Buffer.compare`, which is faster. Browsers do not. */
 const { Buffer: NodeBuffer } = globalThis as {
   Buffer?: { readonly compare: (this: void, a: Uint8Array, b: Uint8Array) => number };
 };
 const compare = NodeBuffer?.compare;
 const NATIVE_COMPARE_BYTES_MIN = 256;
-
-function viewOf({ buffer, byteOffset, length }: Uint8Array): DataView {
-  return new DataView(buffer, byteOffset, length);
-}
-
-function equalViews(a: DataView, b: DataView, length: number): boolean {
-  for (let at = 0; at < length; at += 16) {
-    const first = (word(a, at) ^ word(b, at)) | (word(a, at + 4) ^ word(b, at + 4));
-    const second = (word(a, at + 8) ^ word(b, at + 8)) | (word(a, at + 12) ^ word(b, at + 12));
-    if ((first | second) !== 0) return false;
-  }
-  return true;
-}
-
-function word(view: DataView, at: number): number {
-  return view.getInt32(at, true); // Little-endian reads need no byte swap on most CPUs.
-}

@@ -3,6 +3,7 @@
  *
  * Two runs with equal digests behaved identically. The most recent steps are retained for failure reports.
  */
+import { assert } from "../../../kernel/core/base/assert.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import { createRollingHash } from "./rolling-hash.ts";
@@ -73,8 +74,12 @@ export type Trace = {
 
 const RECENT_STEPS_MAX = 200;
 
-export function createTrace(timeline: Timeline, reader: TraceListener = {}): Trace {
-  const hash = createRollingHash();
+/**
+ * @param isHashed false for a trace that only counts events and notifies no listener, for runs that are never compared.
+ *   With a thousand servers, hashing each block on its way to each server takes a sixth of the run time.
+ */
+export function createTrace(timeline: Timeline, listener: TraceListener = {}, isHashed = true): Trace {
+  const [hash, reader] = [createRollingHash(), isHashed ? listener : {}];
   let steps = 0;
   let ids = 0;
   let recent: TraceStep[] = [];
@@ -86,6 +91,7 @@ export function createTrace(timeline: Timeline, reader: TraceListener = {}): Tra
       const time = timeline.now();
       const moment: TraceStep = { step: steps, time, host, event, effects, cause: timeline.cause(), id: ids };
       timeline.setCause(ids);
+      if (!isHashed) return (recent[0] = moment);
       hash.number(time);
       hash.text(host);
       hash.plain(canonicalEvent(event));
@@ -110,7 +116,10 @@ export function createTrace(timeline: Timeline, reader: TraceListener = {}): Tra
     },
     nameFile: (path) => reader.file?.(ids, path),
     absorb: (value) => hash.plain(value),
-    digest: () => hash.digest(),
+    digest() {
+      assert(isHashed, "a counting trace has no digest");
+      return hash.digest();
+    },
     steps: () => steps,
     recent: () => recent.slice(-RECENT_STEPS_MAX),
   };

@@ -10,8 +10,7 @@
  */
 import type { FileName, FileSystem, Handle, RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { createCrypto, type Crypto } from "../determinism/cached-crypto.ts";
-import type { StampQuality } from "./calls/batch-calls.ts";
-import { createDiskCalls, type FaultHook, type FileNameRule } from "./calls/file-system-calls.ts";
+import { createDiskCalls, type DiskCalls } from "./calls/file-system-calls.ts";
 import { type CrashModel, type DiskImage, imageAfterPowerCut } from "./crash/power-loss.ts";
 import { NO_WRITEBACK_ERRORS } from "./state/writeback-errors.ts";
 import { type EntryDurability, listEntryDurability } from "./crash/durability.ts";
@@ -37,113 +36,113 @@ export type { FaultHook, FileNameRule } from "./calls/file-system-calls.ts";
 export type { CrashModel, DiskImage } from "./crash/power-loss.ts";
 export type { RandomBelow, TreeEntry } from "./state/inodes.ts";
 
-export type SimDisk = FileSystem & {
-  /** Returns the root directory through which a handle was opened. */
-  rootOf(handle: Handle): RootName | null;
-  /** Returns the inode number of an open file. */
-  inodeOf(handle: Handle): number | null;
-  /** Returns the hard link count of an open file, or 0 if the handle is not a regular file. */
-  linksOf(handle: Handle): number;
-  /** Returns true if the last write stored the same bytes that the file already had. */
-  hasRewritten(): boolean;
-  /** Returns all currently visible entries below a root directory, keyed by path (`a/b`). */
-  tree(root: RootName): ReadonlyMap<string, TreeEntry>;
-  /** Returns the entry with this name in an open directory, or null if there is none. */
-  entryAt(dir: Handle, name: FileName): TreeEntry | null;
-  /** Lists all entries below a root directory, and whether each would survive a power cut. */
-  listDurability(root: RootName): readonly EntryDurability[];
-  roots(): readonly RootName[];
-  /**
-   * Returns the subtree at a path, or null if the path is missing. The same object is returned until the subtree
-   * changes.
-   */
-  subtree(root: RootName, path: string): Subtree | null;
-  /** Lists a directory (`""` for the root) in byte order. Returns an empty list if the path is not a directory. */
-  names(root: RootName, path: string): readonly FileName[];
-  /** Durably creates a root directory, as the operator would. Renames and hard links cannot cross devices. */
-  makeRoot(root: RootName, device?: number): void;
-  /**
-   * Cuts the power, which loses some unsynced changes and closes all handles. `how` overrides the disk's crash model.
-   */
-  crash(below: RandomBelow, how?: CrashModel): void;
-  /**
-   * Returns the image that a power cut would leave, without modifying the disk. `settle` decides the fate of each
-   * file's unsynced data.
-   */
-  imageAfterCrash(
-    below: RandomBelow,
-    how: CrashModel,
-    settle: (node: FileNode, below: RandomBelow) => FileNode,
-  ): DiskImage;
-  /** Returns the number of unsynced directory operations plus the number of files with unsynced changes. */
-  unsynced(): number;
-  /** Advances the change time of every file below a root directory. */
-  touchFiles(root: RootName): void;
-  /** Simulates a killed process: closes all handles and releases all locks, but loses no data. */
-  kill(): void;
-  setFaultHook(hook: FaultHook | null): void;
-  setStampQuality(quality: StampQuality): void;
-  /** Sets how file names are compared below a root directory. By default, names are compared byte by byte. */
-  setNames(root: RootName, rule: FileNameRule): void;
-  /**
-   * Simulates a transient write-back failure: unsynced data stays readable, but never reaches the disk. If `isErrorConsumed` is
-   * true, another process then syncs the disk and consumes the error.
-   */
-  loseWrites(isErrorConsumed: boolean): void;
-  /**
-   * Evicts clean pages and per-file errors from the page cache, so that readers see the data that is really on the
-   * disk.
-   */
-  dropCaches(): void;
-  /** Returns a copy of all visible data, like a backup. */
-  snapshot(): DiskImage;
-  /** Replaces the disk's contents with `image`, or empties the disk if it is null. Closes all handles. */
-  restore(image: DiskImage | null): void;
-  /** Like `restore`, but also advances the disk's clock past every timestamp in the image. */
-  continue(image: DiskImage): void;
-  /**
-   * Flips one bit, on disk and in the page cache, in the `nth` file whose path starts with `only`. Returns the path, or
-   * null if no file matches.
-   */
-  damage(root: RootName, nth: number, below: RandomBelow, how: "rot" | "edit", only?: string): string | null;
-  /** Durably deletes a path, as another process would. Returns false if the path does not exist. */
-  deleteTree(root: RootName, path: string): boolean;
-  /** Mounts a new volume at a path (see `state/mounts.ts`). Returns false if there is no file or directory at the path. */
-  mount(root: RootName, path: string, options: MountOptions): boolean;
-  /** Unmounts all volumes. Returns false if none was mounted. */
-  unmountAll(): boolean;
-  /** Returns the mount points below a root directory, as paths like `/a/b`. */
-  mountPoints(root: RootName): readonly string[];
-  /** Describes the first call that tried to modify a mounted volume, or returns null. */
-  volumeWrite(): string | null;
-  /** Returns the number of file-system calls performed so far. */
-  callCount(): number;
-  openHandles(): number;
-};
+export type SimDisk = FileSystem &
+  Omit<DiskCalls, "perform" | "handles" | "closeAllHandles"> & {
+    /** Returns the root directory through which a handle was opened. */
+    rootOf(handle: Handle): RootName | null;
+    /** Returns the inode number of an open file. */
+    inodeOf(handle: Handle): number | null;
+    /** Returns the hard link count of an open file, or 0 if the handle is not a regular file. */
+    linksOf(handle: Handle): number;
+    /** Returns all currently visible entries below a root directory, keyed by path (`a/b`). */
+    tree(root: RootName): ReadonlyMap<string, TreeEntry>;
+    /** Returns the entry with this name in an open directory, or null if there is none. */
+    entryAt(dir: Handle, name: FileName): TreeEntry | null;
+    /** Lists all entries below a root directory, and whether each would survive a power cut. */
+    listDurability(root: RootName): readonly EntryDurability[];
+    roots(): readonly RootName[];
+    /**
+     * Returns the subtree at a path, or null if the path is missing. The same object is returned until the subtree
+     * changes.
+     */
+    subtree(root: RootName, path: string): Subtree | null;
+    /** Lists a directory (`""` for the root) in byte order. Returns an empty list if the path is not a directory. */
+    names(root: RootName, path: string): readonly FileName[];
+    /** Durably creates a root directory, as the operator would. Renames and hard links cannot cross devices. */
+    makeRoot(root: RootName, device?: number): void;
+    /**
+     * Cuts the power, which loses some unsynced changes and closes all handles. `how` overrides the disk's crash model.
+     */
+    crash(below: RandomBelow, how?: CrashModel): void;
+    /**
+     * Returns the image that a power cut would leave, without modifying the disk. `settle` decides the fate of each
+     * file's unsynced data.
+     */
+    imageAfterCrash(
+      below: RandomBelow,
+      how: CrashModel,
+      settle: (node: FileNode, below: RandomBelow) => FileNode,
+    ): DiskImage;
+    /** Returns the number of unsynced directory operations plus the number of files with unsynced changes. */
+    unsynced(): number;
+    /** Advances the change time of every file below a root directory. */
+    touchFiles(root: RootName): void;
+    /** Simulates a killed process: closes all handles and releases all locks, but loses no data. */
+    kill(): void;
+    /**
+     * Evicts clean pages and per-file errors from the page cache, so that readers see the data that is really on the
+     * disk.
+     */
+    dropCaches(): void;
+    /** Returns a copy of all visible data, like a backup. */
+    snapshot(): DiskImage;
+    /** Replaces the disk's contents with `image`, or empties the disk if it is null. Closes all handles. */
+    restore(image: DiskImage | null): void;
+    /** Like `restore`, but also advances the disk's clock past every timestamp in the image. */
+    continue(image: DiskImage): void;
+    /**
+     * Flips one bit, on disk and in the page cache, in the `nth` file whose path starts with `only`. Returns the path, or
+     * null if no file matches.
+     */
+    damage(
+      root: RootName,
+      nth: number,
+      below: RandomBelow,
+      how: "rot" | "edit",
+      only?: string,
+    ): string | null;
+    /** Durably deletes a path, as another process would. Returns false if the path does not exist. */
+    deleteTree(root: RootName, path: string): boolean;
+    /** Mounts a new volume at a path (see `state/mounts.ts`). Returns false if there is no file or directory at the path. */
+    mount(root: RootName, path: string, options: MountOptions): boolean;
+    /** Unmounts all volumes. Returns false if none was mounted. */
+    unmountAll(): boolean;
+    /** Returns the mount points below a root directory, as paths like `/a/b`. */
+    mountPoints(root: RootName): readonly string[];
+    openHandles(): number;
+  };
 
 export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()): SimDisk {
   const roots = new Map<RootName, DirectoryNode>();
   const log = createDiskLog();
   const mounts = createMountTable(log);
-  const calls = createDiskCalls(roots, log, crypto, mounts);
+  const { handles, closeAllHandles, ...calls } = createDiskCalls(roots, log, crypto, mounts);
   const subtreeCache = createSubtreeCache();
 
+  const imageAfterCrash: SimDisk["imageAfterCrash"] = (below, how, settle) =>
+    imageAfterPowerCut({ roots, operations: log.operations(), how, below, settle });
+
+  /** Returns the inode at a path, or the root directory itself if the path is empty. */
+  function lookUp(root: RootName, path = ""): Inode | null {
+    const top = roots.get(root) ?? null;
+    return top === null || path === "" ? top : nodeAt(top, path);
+  }
+
+  function filesIn(root: RootName): ReturnType<typeof filesBelow> {
+    const top = roots.get(root);
+    return top === undefined ? [] : filesBelow(top);
+  }
+
   function crash(below: RandomBelow, how = model): void {
-    calls.closeAllHandles();
+    closeAllHandles();
     mounts.clear();
-    const survivingImage = imageAfterPowerCut({
-      roots,
-      operations: log.operations(),
-      how,
-      below,
-      settle: fileAfterPowerCut,
-    });
+    const survivingImage = imageAfterCrash(below, how, fileAfterPowerCut);
     log.clear(0);
     for (const [root, dir] of survivingImage) roots.set(root, dir);
   }
 
   function restore(image: DiskImage | null): Inode[] {
-    calls.closeAllHandles();
+    closeAllHandles();
     mounts.clear();
     const nodes: Inode[] = [];
     for (const [root, dir] of roots) {
@@ -157,28 +156,21 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
   }
 
   return {
-    perform: calls.perform,
-    setFaultHook: calls.setFaultHook,
-    setStampQuality: calls.setStampQuality,
-    setNames: calls.setNames,
-    loseWrites: calls.loseWrites,
+    ...calls,
     dropCaches() {
       for (const dir of roots.values())
         for (const { file } of filesBelow(dir))
           if (file.log.length === 0)
             Object.assign(file, { bytes: file.durable, errors: NO_WRITEBACK_ERRORS });
     },
-    callCount: calls.callCount,
-    rootOf: (handle) => calls.handles.get(handle)?.under ?? null,
-    inodeOf: (handle) => calls.handles.get(handle)?.node.id ?? null,
+    rootOf: (handle) => handles.get(handle)?.under ?? null,
+    inodeOf: (handle) => handles.get(handle)?.node.id ?? null,
     linksOf(handle) {
-      const node = calls.handles.get(handle)?.node;
+      const node = handles.get(handle)?.node;
       return node?.kind === "file" ? node.links : 0;
     },
-    hasRewritten: calls.hasRewritten,
     crash,
-    imageAfterCrash: (below, how, settle) =>
-      imageAfterPowerCut({ roots, operations: log.operations(), how, below, settle }),
+    imageAfterCrash,
     unsynced() {
       const files = new Set<Inode>();
       for (const dir of roots.values())
@@ -187,7 +179,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
             files.add(node);
       return log.operations().filter(({ synced }) => !synced).length + files.size;
     },
-    kill: calls.closeAllHandles,
+    kill: closeAllHandles,
     tree(root) {
       const dir = roots.get(root);
       return new Map(
@@ -195,7 +187,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
       );
     },
     entryAt(dir, name) {
-      const node = calls.handles.get(dir)?.node;
+      const node = handles.get(dir)?.node;
       const found = node?.kind === "directory" ? node.entries.get(name) : undefined;
       return found === undefined ? null : entryOf(found);
     },
@@ -209,8 +201,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
       return dir === undefined ? null : subtreeCache.at(dir, path);
     },
     names(root, path) {
-      const dir = roots.get(root);
-      const node = dir === undefined || path === "" ? dir : nodeAt(dir, path);
+      const node = lookUp(root, path);
       return node?.kind === "directory" ? sortedNames(node) : [];
     },
     makeRoot(root, device = 1) {
@@ -219,8 +210,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
     snapshot: () => new Map([...roots].map(([root, dir]) => [root, copyTree(dir)])),
     restore: (image) => void restore(image),
     touchFiles(root) {
-      const dir = roots.get(root);
-      for (const { file } of dir === undefined ? [] : filesBelow(dir)) log.touch(file, false);
+      for (const { file } of filesIn(root)) log.touch(file, false);
     },
     continue(image) {
       const latest = restore(image).reduce(
@@ -230,11 +220,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
       log.clear(0, latest);
     },
     damage(root, nth, below, how, only = "") {
-      const dir = roots.get(root);
-      const files =
-        dir === undefined
-          ? []
-          : filesBelow(dir).filter(({ path, file }) => path.startsWith(only) && file.bytes.size > 0);
+      const files = filesIn(root).filter(({ path, file }) => path.startsWith(only) && file.bytes.size > 0);
       const found = files[nth % Math.max(1, files.length)];
       if (found === undefined) return null;
       const { file } = found;
@@ -247,18 +233,15 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
     deleteTree(root, path) {
       const parts = path.split("/") as FileName[];
       const name = parts.pop() as FileName;
-      let dir: Inode | undefined = roots.get(root);
-      for (const part of parts) dir = dir?.kind === "directory" ? dir.entries.get(part) : undefined;
-      const node = dir?.kind === "directory" ? dir.entries.get(name) : undefined;
-      if (dir?.kind !== "directory" || node === undefined) return false;
+      const [dir, node] = [lookUp(root, parts.join("/")), lookUp(root, path)];
+      if (dir?.kind !== "directory" || node === null || node === dir) return false;
       log.applyEdits([{ dir, name, from: node, to: null }]);
       log.syncNames(dir);
       return true;
     },
     mount(root, path, options) {
       const slash = path.lastIndexOf("/");
-      const top = roots.get(root);
-      const dir = top === undefined || slash < 0 ? top : nodeAt(top, path.slice(0, slash));
+      const dir = lookUp(root, path.slice(0, Math.max(0, slash)));
       return dir?.kind === "directory" && mounts.add(dir, path.slice(slash + 1) as FileName, options);
     },
     unmountAll: () => mounts.clear(),
@@ -266,7 +249,6 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
       const top = roots.get(root);
       return top === undefined || mounts.isEmpty() ? [] : mounts.below(top);
     },
-    volumeWrite: calls.volumeWrite,
-    openHandles: () => Array.from(calls.handles.values()).filter((each) => !each.root).length,
+    openHandles: () => Array.from(handles.values()).filter((each) => !each.root).length,
   };
 }

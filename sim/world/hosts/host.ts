@@ -31,6 +31,7 @@ import { shuffleUnorderedCollections, type InspectableState } from "../determini
 import { createSimStorage, type SimStorage } from "../disk/storage-threads.ts";
 import { formatTraceStep, type Trace } from "../determinism/trace.ts";
 import { codecMicros, fakeCompress, fakeDecompress } from "../network/fake-compression.ts";
+import { handleModifiedBy } from "../disk/state/mounts.ts";
 
 export type HostEnvironment = {
   readonly network: Network;
@@ -64,22 +65,6 @@ const VERIFY_MICROS = 150; // cost of one Ed25519 verification
 const UNDECRYPTABLE_REPORT_MICROS = 1_000_000;
 const SIGN_MICROS = 60; // cost of one signature
 const AGENT_MICROS_MAX = 5_000; // maximum round trip to an SSH agent
-
-/** The calls that block while the file system is frozen. */
-const WRITE_CALLS: readonly FsCall["call"][] = [
-  "create_file",
-  "open_for_write",
-  "write",
-  "truncate",
-  "set_mode",
-  "set_times",
-  "make_directory",
-  "link",
-  "make_link",
-  "rename",
-  "unlink",
-  "remove_directory",
-];
 
 const NO_UNORDERED_FIELDS: InspectableState["bags"] = new Set();
 
@@ -389,9 +374,11 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
     };
   }
 
-  function stallOf({ call }: FsCall): number {
+  function stallOf(request: FsCall): number {
+    const { call } = request;
     const remaining = frozen.until - timeline.now();
-    if (remaining > 0 && WRITE_CALLS.includes(call)) {
+    // A frozen file system blocks every write.
+    if (remaining > 0 && (call === "open_for_write" || handleModifiedBy(request) !== null)) {
       frozen.met();
       return remaining;
     }

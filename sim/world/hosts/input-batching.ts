@@ -45,13 +45,9 @@ export function createInputBatcher(timeline: Timeline, tickMicros: number): Inpu
     handledAt,
     at(time, run) {
       const due = handledAt(time);
-      const each = { run, cause: timeline.cause() };
-      const batch = batches.get(due);
-      if (batch !== undefined) {
-        batch.push(each);
-        return;
-      }
-      batches.set(due, [each]);
+      const batch = batches.get(due) ?? [];
+      if (batch.push({ run, cause: timeline.cause() }) > 1) return;
+      batches.set(due, batch);
       timeline.at(due, () => runBatch(due));
     },
     proceed: (time) => timeline.proceed(time, tickMicros),

@@ -69,10 +69,7 @@ class CountingTable implements StreamTable {
     const count = (words[at + 4] as number) + 1;
     if (count === 1) {
       const { a, b, c, d } = derivePrng(this.#begin, `${this.#identity}\n${last}`);
-      words[at] = a;
-      words[at + 1] = b;
-      words[at + 2] = c;
-      words[at + 3] = d;
+      words.set([a, b, c, d], at);
     }
     words[at + 4] = count;
     const key = {

@@ -49,8 +49,7 @@ export function createTimeline(): Timeline {
   let scheduledCountSeen = 0;
 
   function step(until: number): boolean {
-    if (heap.nextTime() > until) return false;
-    if (!heap.pop()) return false;
+    if (heap.nextTime() > until || !heap.pop()) return false;
     limit = until;
     now = heap.time();
     count += 1;

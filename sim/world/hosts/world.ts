@@ -4,7 +4,6 @@
  */
 import { assert } from "../../../kernel/core/base/assert.ts";
 import { createCrypto, type Crypto } from "../determinism/cached-crypto.ts";
-import { createCountingTrace } from "../determinism/counting-trace.ts";
 import { createRandomStreams, type RandomStreams } from "./random-streams.ts";
 import type { Host, HostSpec, HostObserver } from "./host-types.ts";
 import { createHost } from "./host.ts";
@@ -64,7 +63,7 @@ export function createWorld({
   const draws = createRandomStreams(seed);
   const network = createNetwork(timeline, draws, turn);
   const links = createConnectionTable(network, crypto);
-  const trace = counted ? createCountingTrace(timeline) : createTrace(timeline, reader);
+  const trace = createTrace(timeline, reader, !counted);
   const hosts = new Map<string, Host>();
   return {
     timeline,

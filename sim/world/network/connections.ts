@@ -22,6 +22,7 @@ import {
   SAFE_PACKET_BYTES,
   type NetworkEndpoint,
   withFlippedBit,
+  matchesHost,
 } from "./network.ts";
 import { type HandshakeProofs, simulateHandshake } from "./fake-crypto.ts";
 import type { PackedMessage } from "../determinism/byte-interning.ts";
@@ -110,7 +111,8 @@ export function createConnectionTable(
     else byConn.set(conn, { link, end });
   }
 
-  function dial(endpoint: NetworkEndpoint, conn: ConnId, address: Address, tls: boolean): void {
+  function dial(endpoint: NetworkEndpoint, conn: ConnId, address: Address, tls = false): void {
+    assert(endOf(endpoint, conn) === undefined, "a connection ID is never reused");
     const target = network.endpointAt(address);
     const dialler = newEnd(endpoint, conn);
     if (target === undefined) {
@@ -214,15 +216,12 @@ export function createConnectionTable(
     // Report network faults only if a process exists that could receive the frame.
     const hasReceiver =
       to.state !== "ended" && (to.endpoint.state === "up" || to.endpoint.state === "paused");
-    const reportFault = (kind: NetworkFault["kind"]): void => {
-      if (hasReceiver) network.reportFault({ kind, what: "frame", from: endpoint, to: to.endpoint, bytes });
-    };
-    if (isRetransmitted) reportFault("retransmit");
-    if (slow) reportFault("tail");
+    if (hasReceiver && isRetransmitted) reportFault("retransmit", link, to, bytes);
+    if (hasReceiver && slow) reportFault("tail", link, to, bytes);
     let sent = bytes;
     if (bytes.length > 0 && chance(stream, rule.flip.hits, rule.flip.outOf)) {
       sent = withFlippedBit(bytes, randomBelow(stream, bytes.length * 8));
-      reportFault("flip");
+      if (hasReceiver) reportFault("flip", link, to, bytes);
     }
     scheduleArrival(link, to, pack(sent), arrival);
     if (!to.endpoint.listens && arrival > firstByteAt + PROGRESS_INTERVAL_MICROS)
@@ -263,31 +262,28 @@ export function createConnectionTable(
 
   function arrive(link: SimConnection, to: ConnectionEnd, packed: PackedMessage): void {
     if (to.state === "ended") return;
+    const from = otherEnd(link, to).endpoint;
     if (
       packed.length > SAFE_PACKET_BYTES &&
       !to.isMtuBlocked &&
-      !network.reaches(otherEnd(link, to).endpoint, to.endpoint, "large")
+      !network.reaches(from, to.endpoint, "large")
     ) {
       to.isMtuBlocked = true;
-      network.reportFault({
-        kind: "mtu",
-        what: "frame",
-        from: otherEnd(link, to).endpoint,
-        to: to.endpoint,
-        bytes: unpack(packed),
-      });
+      reportFault("mtu", link, to, unpack(packed));
       if (to.state === "open") startIdleTimeout(link, to);
     }
     if (to.state === "dialling" || to.held.length > 0 || !canDeliver(link, to)) {
       const bytes = unpack(packed);
-      const from = otherEnd(link, to).endpoint;
-      if (to.state === "open")
-        network.reportFault({ kind: "held", what: "frame", from, to: to.endpoint, bytes });
+      if (to.state === "open") reportFault("held", link, to, bytes);
       to.held.push(bytes);
       return;
     }
-    const { up } = otherEnd(link, to).endpoint;
-    const receivedAt = queueReceive(to.endpoint.down, up, timeline.now(), packed.length + FRAME_HEADER_BYTES);
+    const receivedAt = queueReceive(
+      to.endpoint.down,
+      from.up,
+      timeline.now(),
+      packed.length + FRAME_HEADER_BYTES,
+    );
     // A process that is slow to read still receives every frame in order.
     to.readAt = Math.max(to.readAt, receivedAt, to.endpoint.stalledUntil);
     if (to.unread === 0 && to.readAt === timeline.now())
@@ -297,6 +293,15 @@ export function createConnectionTable(
       to.unread -= 1;
       if (to.state === "open") to.endpoint.handler.frame(to.conn, unpack(packed));
     });
+  }
+
+  function reportFault(
+    kind: NetworkFault["kind"],
+    link: SimConnection,
+    to: ConnectionEnd,
+    bytes: Uint8Array,
+  ): void {
+    network.reportFault({ kind, what: "frame", from: otherEnd(link, to).endpoint, to: to.endpoint, bytes });
   }
 
   function canDeliver(link: SimConnection, to: ConnectionEnd): boolean {
@@ -350,14 +355,7 @@ export function createConnectionTable(
     const check = (): void => {
       if (each.state !== "open" || each.silentSince !== since) return;
       if (each.endpoint.state === "paused") return timeline.after(PING_INTERVAL_MICROS, check); // A paused process does not time out.
-      const { endpoint: from } = otherEnd(link, each);
-      network.reportFault({
-        kind: "silent",
-        what: "frame",
-        from,
-        to: each.endpoint,
-        bytes: new Uint8Array(0),
-      });
+      reportFault("silent", link, each, new Uint8Array(0));
       end(link, each, "silent");
     };
     timeline.after(IDLE_TIMEOUT_MICROS + randomBelow(stream, PING_INTERVAL_MICROS), check);
@@ -386,7 +384,8 @@ export function createConnectionTable(
   ): number {
     const found = [...links].flatMap((link) =>
       [link.dialler, link.acceptor]
-        .filter((each) => isAt(each, a) && isAt(otherEnd(link, each), b) && each.state === "open")
+        .filter((each) => each.state === "open" && matchesHost(a, each.endpoint.name))
+        .filter((each) => matchesHost(b, otherEnd(link, each).endpoint.name))
         .map((each) => ({ link, each })),
     );
     for (const { link, each } of found) use(link, each);
@@ -394,10 +393,7 @@ export function createConnectionTable(
   }
 
   return {
-    dial(endpoint, conn, address, tls = false) {
-      assert(endOf(endpoint, conn) === undefined, "a connection ID is never reused");
-      dial(endpoint, conn, address, tls);
-    },
+    dial,
     send,
     close(endpoint, conn) {
       const found = endOf(endpoint, conn);
@@ -423,8 +419,7 @@ export function createConnectionTable(
         end(link, each, "broken");
       }),
     areConnected: (a, b) =>
-      network.reaches(a, b, "large") &&
-      network.reaches(b, a, "large") &&
+      network.connects(a, b, "large") &&
       [...(linksAt.get(a) ?? [])].some(
         ({ dialler, acceptor }) =>
           [dialler.endpoint, acceptor.endpoint].includes(b) &&
@@ -437,10 +432,6 @@ export function createConnectionTable(
 
 function otherEnd(link: SimConnection, end: ConnectionEnd): ConnectionEnd {
   return link.dialler === end ? link.acceptor : link.dialler;
-}
-
-function isAt({ endpoint }: ConnectionEnd, pattern: string): boolean {
-  return pattern === "*" || pattern === endpoint.name;
 }
 
 function newEnd(endpoint: NetworkEndpoint, conn: ConnId): ConnectionEnd {

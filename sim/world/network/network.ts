@@ -233,6 +233,8 @@ export type Network = {
   heal(pairs: HostPairs): number;
   /** Returns true if traffic of this kind can pass from `a` to `b`. The default kind is `connections`. */
   reaches(a: NetworkEndpoint, b: NetworkEndpoint, traffic?: TrafficKind): boolean;
+  /** Like `reaches`, in both directions. */
+  connects(a: NetworkEndpoint, b: NetworkEndpoint, traffic?: TrafficKind): boolean;
   /**
    * Sets latency or fault rates for traffic from one host to another, overriding the same fields of earlier rules. `*`
    * matches any host.
@@ -310,7 +312,7 @@ export function createNetwork(timeline: Timeline, draws: RandomStreams, pollMicr
   function findRule(from: string, to: string): LinkRule {
     let found = FAULT_FREE_LINK;
     for (const each of rules) {
-      if (matches(each.from, from) && matches(each.to, to)) found = { ...found, ...each.rule };
+      if (matchesHost(each.from, from) && matchesHost(each.to, to)) found = { ...found, ...each.rule };
     }
     return found;
   }
@@ -560,6 +562,7 @@ export function createNetwork(timeline: Timeline, draws: RandomStreams, pollMicr
       return healed;
     },
     reaches,
+    connects: (a, b, traffic) => reaches(a, b, traffic) && reaches(b, a, traffic),
     addRule(from, to, rule) {
       rules.push({ from, to, rule });
       defaultRule = findRule("*", "*");
@@ -589,6 +592,6 @@ export function withFlippedBit(bytes: Uint8Array, bit: number): Uint8Array {
   return copy;
 }
 
-function matches(pattern: string, name: string): boolean {
+export function matchesHost(pattern: string, name: string): boolean {
   return pattern === "*" || pattern === name;
 }

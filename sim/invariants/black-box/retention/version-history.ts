@@ -2,24 +2,18 @@
  * Checks the retained versions that a server reports: the previous version is listed, and rolled-back versions are
  * flagged.
  */
+import type { HistoryPage } from "../../../../kernel/server/releases/history/history-endpoint.ts";
 import type { Checker } from "../checker.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
 import { Violation } from "../violation.ts";
 import { locationKey, deleteHost } from "../../tables.ts";
 
-/** A retained version, as listed on a server's status pages. */
-export type RetainedVersionRow = {
-  readonly path: string;
-  readonly image: string;
-  readonly isRolledBack: boolean;
-};
-
 export type VersionHistoryChecker = Checker<"onTreeChange" | "onTraceEvent" | "onDataLoss"> & {
   /** Records that a process has exited while a disk operation may have been changing its retained versions. */
   recordInterruption(host: string): void;
   /** Checks the retained versions of a quiescent server. */
-  checkQuiescent(site: CheckedServer, retained: readonly RetainedVersionRow[]): void;
+  checkQuiescent(site: CheckedServer, histories: ReadonlyMap<string, HistoryPage["versions"]>): void;
 };
 
 type CurrentVersion = {
@@ -75,12 +69,14 @@ export function createVersionHistoryChecker(
       for (const [location, { image }] of currentVersions)
         if (location.startsWith(`${host} `)) currentVersions.set(location, { image, before: null });
     },
-    checkQuiescent({ host }, retained) {
+    checkQuiescent({ host }, histories) {
       if (hasDiskFault(host)) return;
       for (const [location, { before }] of currentVersions) {
         const path = location.slice(host.length + 1);
         if (location !== locationKey(host, path) || before === null || trees.hasLost(host, path)) continue;
-        const row = retained.find((each) => each.path === path && each.image === before.image);
+        const row = histories
+          .get(path)
+          ?.find(({ image, state }) => state === "kept" && image === before.image);
         const name = `${before.image.slice(0, 8)} of ${path}`;
         const hasFailedCanary = failed.has(`${location} ${before.image}`);
         // A rolled-back version may be deleted early to make space for other versions.
@@ -88,12 +84,12 @@ export function createVersionHistoryChecker(
           throw new Violation("wrong_history", `${host} did not retain the previous version, ${name}`);
         if (
           row !== undefined &&
-          row.isRolledBack !== before.isRolledBack &&
-          !(row.isRolledBack && hasFailedCanary)
+          row.taken_back !== before.isRolledBack &&
+          !(row.taken_back && hasFailedCanary)
         )
           throw new Violation(
             "wrong_history",
-            `${host} reports that ${name} was ${row.isRolledBack ? "" : "not "}rolled back`,
+            `${host} reports that ${name} was ${row.taken_back ? "" : "not "}rolled back`,
           );
       }
     },

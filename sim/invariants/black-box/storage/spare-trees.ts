@@ -5,8 +5,7 @@
  * at most one spare tree, which holds only hard links. `file-mtimes.ts` detects files that wrongly reappear from an older
  * tree, by their old mtime.
  */
-import { equalBytes } from "../../../../kernel/core/base/text.ts";
-import type { Content, ContentEntry } from "../../../world/disk/content/generated-trees.ts";
+import { type Content, isSameEntry } from "../../../world/disk/content/generated-trees.ts";
 import { STRAY_FILE_NAME } from "../../../world/disk/content/foreign-files.ts";
 import type { Subtree } from "../../../world/disk/state/subtree-cache.ts";
 import type { Checker } from "../checker.ts";
@@ -89,14 +88,7 @@ function checkDirectoryReuse(
 
 function isEqualBelow(one: Content, other: Content, prefix: string): boolean {
   const names = new Set([...one.keys(), ...other.keys()].filter((name) => name.startsWith(prefix)));
-  return [...names].every((name) => isEqual(one.get(name), other.get(name)));
-}
-
-function isEqual(a: ContentEntry | undefined, b: ContentEntry | undefined): boolean {
-  if (a?.kind === "file" && b?.kind === "file")
-    return a.executable === b.executable && equalBytes(a.bytes, b.bytes);
-  if (a?.kind === "link" && b?.kind === "link") return a.target === b.target;
-  return a?.kind === b?.kind;
+  return [...names].every((name) => isSameEntry(one.get(name), other.get(name)));
 }
 
 /** Finds the spare tree of a path: the first hidden tree in which every file also has a hard link elsewhere. */

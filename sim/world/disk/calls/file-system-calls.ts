@@ -87,10 +87,11 @@ export type DiskCalls = {
   readonly closeAllHandles: () => void;
   readonly setFaultHook: (hook: FaultHook | null) => void;
   readonly setStampQuality: (quality: StampQuality) => void;
+  /** Sets how file names are compared below a root directory. By default, names are compared byte by byte. */
   readonly setNames: (root: RootName, rule: FileNameRule) => void;
   /**
-   * Fails the write-back of all unsynced data. If `isErrorConsumed` is true, another process then syncs the disk and consumes
-   * the error.
+   * Simulates a transient write-back failure: unsynced data stays readable, but never reaches the disk. If
+   * `isErrorConsumed` is true, another process then syncs the disk and consumes the error.
    */
   readonly loseWrites: (isErrorConsumed: boolean) => void;
   /** Returns true if the last write stored the same bytes that the file already had. */
@@ -246,18 +247,14 @@ export function createDiskCalls(
         rootHandles.set(key, handle);
         return handle;
       }
-      case "open_directory": {
-        const { node, origin } = resolve(call);
-        return node.kind === "directory" ? open(node, false, origin) : fail("not_a_directory");
-      }
-      case "open_file": {
-        const { node, origin } = resolve(call);
-        return node.kind === "link" ? fail("is_a_link") : open(node, false, origin);
-      }
+      case "open_directory":
+      case "open_file":
       case "open_for_write": {
         const { node, origin } = resolve(call);
+        if (call.call === "open_directory" && node.kind !== "directory") return fail("not_a_directory");
         if (node.kind === "link") return fail("is_a_link");
-        return node.kind === "file" ? open(node, true, origin) : fail("is_a_directory");
+        const isWritable = call.call === "open_for_write";
+        return isWritable && node.kind !== "file" ? fail("is_a_directory") : open(node, isWritable, origin);
       }
       case "create_file": {
         const dir = directoryForNewEntry(call.dir, call.name);

@@ -4,6 +4,7 @@
  * Every tree derives from the same base files. Its content number determines the edits, which files have a new name
  * (like bundles with a hash in their name), and which are entirely new. Half of the files are compressible.
  */
+import { concatChunks } from "../../../../kernel/storage/io/batch-syscalls.ts";
 import { keyedPrng, nextUint32, type Prng, randomBelow } from "../../../../kernel/core/base/prng.ts";
 
 /** The range of content numbers of these trees. */
@@ -39,20 +40,12 @@ function fill(stream: Prng, size: number, isText: boolean): Uint8Array {
 /** Replaces short ranges with new bytes of a different length, which covers insertions and deletions. */
 function withEdits(base: Uint8Array, stream: Prng): Uint8Array {
   const count = Math.ceil(base.length / BYTES_PER_EDIT);
-  const edited = new Uint8Array(base.length + count * EDIT_BYTES_MAX);
-  let length = 0;
+  const pieces: Uint8Array[] = [];
   for (let edit = 0; edit < count; edit++) {
     const part = base.subarray(edit * BYTES_PER_EDIT, (edit + 1) * BYTES_PER_EDIT);
     const at = randomBelow(stream, part.length);
     const inserted = fill(stream, randomBelow(stream, EDIT_BYTES_MAX), false);
-    for (const piece of [
-      part.subarray(0, at),
-      inserted,
-      part.subarray(at + randomBelow(stream, EDIT_BYTES_MAX)),
-    ]) {
-      edited.set(piece, length);
-      length += piece.length;
-    }
+    pieces.push(part.subarray(0, at), inserted, part.subarray(at + randomBelow(stream, EDIT_BYTES_MAX)));
   }
-  return edited.slice(0, length);
+  return concatChunks(pieces);
 }

@@ -4,13 +4,13 @@
  * A tree is a pure function of its content number, file count and maximum file size. Each file is the common variant in
  * about half of the trees, so that a replacement finds files to hard-link.
  */
+import { concatChunks } from "../../../../kernel/storage/io/batch-syscalls.ts";
 import { randomBelow, chance, keyedPrng, nextUint32, type Prng } from "../../../../kernel/core/base/prng.ts";
-import {
-  type FileName,
-  FsFailure,
-  type Handle,
-  type RootName,
-  type StorageRoutine,
+import type {
+  FileName,
+  Handle,
+  RootName,
+  StorageRoutine,
 } from "../../../../kernel/storage/io/syscall-types.ts";
 import * as calls from "../../../../kernel/storage/io/syscalls.ts";
 import { SCAN_CACHE_SUFFIX } from "../../../../kernel/storage/source/digest-cache.ts";
@@ -63,6 +63,10 @@ export function hasNonUtf8Name(number: number): boolean {
   return number % CONTENT_VARIANTS.step >= NON_UTF8_CONTENT_MIN;
 }
 
+function fileOf(bytes: Uint8Array, executable = false): ContentEntry {
+  return { kind: "file", bytes, executable };
+}
+
 export function contentOf(number: number, files: number, bytesMax: number): Content {
   const [variant, version] = [Math.floor(number / CONTENT_VARIANTS.step), number % CONTENT_VARIANTS.step];
   const fixed = fixedTreeOf(version, files, bytesMax, number);
@@ -75,18 +79,14 @@ function fixedTreeOf(number: number, files: number, bytesMax: number, label: num
     return renamedTree(number, files, bytesMax);
   if (number >= EDITED_CONTENTS.from && number < EDITED_CONTENTS.from + EDITED_CONTENTS.count)
     return new Map(
-      Array.from(editedFilesOf(number, files, bytesMax), ([name, bytes]) => [
-        name,
-        { kind: "file", bytes, executable: false },
-      ]),
+      Array.from(editedFilesOf(number, files, bytesMax), ([name, bytes]) => [name, fileOf(bytes)]),
     );
   const bits = number - SMALL_CHANGE_CONTENTS.from;
   if (bits >= 0 && bits < 2 ** SMALL_CHANGE_CONTENTS.bits) return treeWithChanges(bits, files, bytesMax);
   const content = new Map<string, ContentEntry>();
   const prng = keyedPrng("tree", String(number));
   if (chance(prng, 1, 3)) content.set("empty", { kind: "directory" });
-  if (chance(prng, 1, 6))
-    content.set(LONG_NAME, { kind: "file", bytes: randomBytes(prng, 100), executable: false });
+  if (chance(prng, 1, 6)) content.set(LONG_NAME, fileOf(randomBytes(prng, 100)));
   if (chance(prng, 1, 3)) content.set("link", { kind: "link", target: "sub0/missing" as ByteString });
   for (let file = 0; file < files; file++) {
     const version = chance(keyedPrng("version", String(number), String(file)), 1, 2)
@@ -102,22 +102,15 @@ function fixedTreeOf(number: number, files: number, bytesMax: number, label: num
     });
   }
   if (number >= COLLIDING_CONTENT_MIN) {
-    for (const name of ["Alike", "ALIKE"])
-      content.set(name, { kind: "file", bytes: randomBytes(prng, 3), executable: false });
+    for (const name of ["Alike", "ALIKE"]) content.set(name, fileOf(randomBytes(prng, 3)));
   }
   if (chance(keyedPrng("far", String(number)), 1, 8))
     content.set("far", { kind: "link", target: `${"../".repeat(30)}far` as ByteString });
   if (chance(keyedPrng("alike", String(number)), 1, 8))
-    for (const name of COLLIDING_NAMES)
-      content.set(byteStringOfText(name), { kind: "file", bytes: randomBytes(prng, 10), executable: false });
-  if (number >= NON_UTF8_CONTENT_MIN)
-    content.set("not\xfftext", { kind: "file", bytes: randomBytes(prng, 100), executable: false });
+    for (const name of COLLIDING_NAMES) content.set(byteStringOfText(name), fileOf(randomBytes(prng, 10)));
+  if (number >= NON_UTF8_CONTENT_MIN) content.set("not\xfftext", fileOf(randomBytes(prng, 100)));
   // Add a file with the content number, so that trees differ even if all their other files are equal.
-  content.set("number", {
-    kind: "file",
-    bytes: bytesOf(byteStringOfText(String(label))),
-    executable: false,
-  });
+  content.set("number", fileOf(bytesOf(byteStringOfText(String(label)))));
   return content;
 }
 
@@ -126,7 +119,7 @@ function renamedTree(number: number, files: number, bytesMax: number): Content {
   for (let file = 0; file < files; file++) {
     const stream = keyedPrng("renamed", String(file));
     const bytes = randomBytes(stream, 1 + randomBelow(stream, bytesMax + 1));
-    content.set(`named${number}/file${file}`, { kind: "file", bytes, executable: false });
+    content.set(`named${number}/file${file}`, fileOf(bytes));
   }
   return content;
 }
@@ -141,11 +134,7 @@ function treeWithChanges(bits: number, files: number, bytesMax: number): Content
   }
   function putFile(path: string, isModified = false, executable = false): void {
     const stream = keyedPrng("small change", path, String(isModified));
-    put(path, {
-      kind: "file",
-      bytes: randomBytes(stream, 8 + randomBelow(stream, bytesMax + 1)),
-      executable,
-    });
+    put(path, fileOf(randomBytes(stream, 8 + randomBelow(stream, bytesMax + 1)), executable));
   }
   putFile("top", has(0));
   putFile("a/changed", has(1));
@@ -157,8 +146,7 @@ function treeWithChanges(bits: number, files: number, bytesMax: number): Content
   putFile(has(7) ? "c/either/file" : "c/either");
   for (const path of ["same", "a/same", "a/deep/same", "b/same", "still/same", "still/inner/same"])
     putFile(path);
-  for (const path of ["b/empty", "still/empty"])
-    put(path, { kind: "file", bytes: new Uint8Array(0), executable: false });
+  for (const path of ["b/empty", "still/empty"]) put(path, fileOf(new Uint8Array(0)));
   put("still/link", { kind: "link", target: "same" as ByteString });
   put("still/nothing", { kind: "directory" });
   for (let file = 0; file < files; file++) putFile(byteStringOfText(fileNameOf(file)));
@@ -191,11 +179,7 @@ function bytesOfFile(number: number, version: string, file: number, bytesMax: nu
       : keyedPrng("file", version, String(file), String(bytesMax));
   const bytes = randomBytes(stream, randomSize(stream, bytesMax));
   if (kind !== 1 || bytesMax < 2 * BLOCK_BYTES) return bytes;
-  const front = randomBytes(keyedPrng("front", String(number), String(file)), BLOCK_BYTES);
-  const longer = new Uint8Array(front.length + bytes.length);
-  longer.set(front);
-  longer.set(bytes, front.length);
-  return longer;
+  return concatChunks([randomBytes(keyedPrng("front", String(number), String(file)), BLOCK_BYTES), bytes]);
 }
 
 /**
@@ -207,11 +191,7 @@ function withInsertion(number: number, file: number, bytesMax: number): Uint8Arr
   const stream = keyedPrng("insertion", String(number), String(file));
   const inserted = randomBytes(stream, 1 + randomBelow(stream, Math.ceil(bytesMax / 8)));
   const at = randomBelow(stream, bytesMax + 1);
-  const longer = new Uint8Array(bytes.length + inserted.length);
-  longer.set(bytes.subarray(0, at));
-  longer.set(inserted, at);
-  longer.set(bytes.subarray(at), at + inserted.length);
-  return longer;
+  return concatChunks([bytes.subarray(0, at), inserted, bytes.subarray(at)]);
 }
 
 /** Returns true if every name in the tree is valid UTF-8. */
@@ -243,32 +223,38 @@ export function contentBlocks(content: Content): number {
 export function writeGeneratedTree(disk: SimDisk, root: RootName, content: Content): void {
   runRoutine(disk, createEntries(root, content));
   const privateFile = content.get(PRIVATE_FILE);
-  if (privateFile?.kind === "file") runRoutine(disk, makePrivate(root, privateFile.executable));
+  if (privateFile?.kind !== "file") return;
+  modifyFile(disk, root, PRIVATE_FILE, (file) => calls.setMode(file, privateFile.executable ? 0o700 : 0o600));
+}
+
+function modifyFile(
+  disk: SimDisk,
+  root: RootName,
+  path: string,
+  modify: (file: Handle) => StorageRoutine<void>,
+): void {
+  const parts = path.split("/") as FileName[];
+  const name = parts.pop() as FileName;
+  const top = runRoutine(disk, calls.root(root));
+  runRoutine(
+    disk,
+    calls.usingPath(top, parts, (dir) => calls.using(calls.openForWrite(dir, name), modify)),
+  );
 }
 
 /** Path of a file that is made unreadable to other users, so that the client warns about its permissions. */
 const PRIVATE_FILE = byteStringOfText(fileNameOf(5));
 
-function* makePrivate(root: RootName, executable: boolean): StorageRoutine<void> {
-  const parts = PRIVATE_FILE.split("/") as FileName[];
-  const name = parts.pop() as FileName;
-  yield* calls.usingPath(yield* calls.root(root), parts, (dir) =>
-    calls.using(calls.openForWrite(dir, name), (file) => calls.setMode(file, executable ? 0o700 : 0o600)),
-  );
-}
-
 /** Fills the client's cache directory with scan caches, as if many other directories had been uploaded. */
 export function writeStaleScanCaches(disk: SimDisk, directory: RootName): void {
-  runRoutine(disk, createScanCaches(directory));
-}
-
-function* createScanCaches(directory: RootName): StorageRoutine<void> {
-  const dir = yield* calls.root(directory);
+  const dir = runRoutine(disk, calls.root(directory));
   for (let nth = 0; nth < STALE_SCAN_CACHES; nth++)
-    yield* calls.using(calls.createFile(dir, `other${nth}${SCAN_CACHE_SUFFIX}` as FileName), (file) =>
-      calls.write(file, 0, Uint8Array.of(nth)),
+    runRoutine(
+      disk,
+      plantEntry(dir, `other${nth}${SCAN_CACHE_SUFFIX}` as FileName, fileOf(Uint8Array.of(nth))),
     );
 }
+
 const STALE_SCAN_CACHES = 40; // more than the client retains
 
 function* createEntries(root: RootName, content: Content): StorageRoutine<void> {
@@ -286,10 +272,14 @@ export function updateTreeInPlace(disk: SimDisk, root: RootName, before: Content
   const remaining = new Map(content);
   for (const [path, entry] of before) {
     const next = content.get(path);
-    if (next !== undefined && isSame(entry, next)) remaining.delete(path);
+    if (next !== undefined && isSameEntry(entry, next)) remaining.delete(path);
     else if (next?.kind === "file" && entry.kind === "file") {
       remaining.delete(path);
-      runRoutine(disk, rewrite(root, path, next));
+      modifyFile(disk, root, path, function* (file) {
+        yield* calls.truncate(file, 0);
+        yield* calls.write(file, 0, next.bytes);
+        yield* calls.setMode(file, next.executable ? 0o755 : 0o644);
+      });
     } else disk.deleteTree(root, path);
   }
   runRoutine(disk, createEntries(root, remaining));
@@ -297,53 +287,25 @@ export function updateTreeInPlace(disk: SimDisk, root: RootName, before: Content
 
 /** Returns the entries of `content` that are missing or different in `before`. */
 export function changedEntries(content: Content, before: Content): Content {
-  return new Map([...content].filter(([path, entry]) => !isSame(entry, before.get(path))));
+  return new Map([...content].filter(([path, entry]) => !isSameEntry(entry, before.get(path))));
 }
 
-function isSame(a: ContentEntry, b: ContentEntry | undefined): boolean {
-  if (b === undefined) return false;
+export function isSameEntry(a: ContentEntry | undefined, b: ContentEntry | undefined): boolean {
+  if (a === undefined || b === undefined) return a === b;
   if (a.kind === "file" && b.kind === "file")
     return a.executable === b.executable && equalBytes(a.bytes, b.bytes);
   if (a.kind === "link" && b.kind === "link") return a.target === b.target;
   return a.kind === b.kind;
 }
 
-function* rewrite(
-  root: RootName,
-  path: string,
-  entry: Extract<ContentEntry, { kind: "file" }>,
-): StorageRoutine<void> {
-  const parts = path.split("/") as FileName[];
-  const name = parts.pop() as FileName;
-  yield* calls.usingPath(yield* calls.root(root), parts, (dir) =>
-    calls.using(calls.openForWrite(dir, name), function* (file) {
-      yield* calls.truncate(file, 0);
-      yield* calls.write(file, 0, entry.bytes);
-      yield* calls.setMode(file, entry.executable ? 0o755 : 0o644);
-    }),
-  );
-}
-
 /** Creates one file, directory or symbolic link of a generated tree in `dir`. */
 export function* plantEntry(dir: Handle, name: FileName, entry: ContentEntry): StorageRoutine<void> {
-  switch (entry.kind) {
-    case "directory":
-      return yield* calls.makeDirectory(dir, name);
-    case "link":
-      return yield* calls.makeLink(dir, name, entry.target);
-    case "file":
-      return yield* calls.using(calls.createFile(dir, name), (file) => fill(file, entry));
-    default:
-      throw new FsFailure("unsupported", "write", "an entry of another kind");
-  }
-}
-
-function* fill(
-  file: Handle,
-  { bytes, executable }: Extract<ContentEntry, { kind: "file" }>,
-): StorageRoutine<void> {
-  yield* calls.write(file, 0, bytes);
-  if (executable) yield* calls.setMode(file, 0o755);
+  if (entry.kind === "directory") return yield* calls.makeDirectory(dir, name);
+  if (entry.kind === "link") return yield* calls.makeLink(dir, name, entry.target);
+  yield* calls.using(calls.createFile(dir, name), function* (file) {
+    yield* calls.write(file, 0, entry.bytes);
+    if (entry.executable) yield* calls.setMode(file, 0o755);
+  });
 }
 
 /**
@@ -356,7 +318,7 @@ function randomSize(stream: Prng, bytesMax: number): number {
   return edge <= bytesMax && chance(stream, 1, 3) ? edge : randomBelow(stream, bytesMax + 1);
 }
 
-function randomBytes(stream: Prng, size: number): Uint8Array {
+export function randomBytes(stream: Prng, size: number): Uint8Array {
   const words = new Uint32Array(Math.ceil(size / 4));
   for (let at = 0; at < words.length; at++) words[at] = nextUint32(stream);
   return new Uint8Array(words.buffer).slice(0, size);

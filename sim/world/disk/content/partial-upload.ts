@@ -4,14 +4,15 @@
  *
  * The result consists of an index without hashes, and data files that contain only the new blocks.
  */
+import { concatChunks } from "../../../../kernel/storage/io/batch-syscalls.ts";
 import {
   addDirectory,
   addFile,
   addLink,
   build,
   createBuilder,
+  type IndexBody,
 } from "../../../../kernel/core/index/builder.ts";
-import type { IndexBody } from "../../../../kernel/core/index/builder.ts";
 import { BLOCK_BYTES } from "../../../../kernel/core/index/packed.ts";
 import type { PreparedTree, SourceBlockRange } from "../../../../kernel/client/upload/uploader.ts";
 import { byteString, type ByteString } from "../../../../kernel/core/base/text.ts";
@@ -51,7 +52,8 @@ export function buildPartialUpload(content: Content, before: Content): PartialUp
         ranges.push({ block: first + at, count: 1, file: `/${file}` as ByteString, offset });
         chunks.push(bytes);
       }
-      if (chunks.length > 1) files.set(file, { kind: "file", bytes: joined(chunks), executable: false });
+      if (chunks.length > 1)
+        files.set(file, { kind: "file", bytes: concatChunks(chunks), executable: false });
     }
   }
   return { tree: build(builder), blocks, runs: ranges, files };
@@ -86,14 +88,4 @@ function blocksOf(entry: ContentEntry): readonly Uint8Array[] {
   return Array.from({ length: Math.ceil(bytes.length / BLOCK_BYTES) }, (_, at) =>
     bytes.subarray(at * BLOCK_BYTES, (at + 1) * BLOCK_BYTES),
   );
-}
-
-function joined(parts: readonly Uint8Array[]): Uint8Array {
-  const bytes = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
-  let end = 0;
-  for (const part of parts) {
-    bytes.set(part, end);
-    end += part.length;
-  }
-  return bytes;
 }
