@@ -168,9 +168,10 @@ const IDLE_RULES: AccountingRules = {
   "download state": ({ downloads: { early, pushedIndexes, subscriptions }, stalls }) =>
     areEmpty(early, pushedIndexes, subscriptions.incoming, stalls.diskProgress),
   "listing state": ({ antiEntropy: { lagNotifiedAt }, catalog }) => areEmpty(lagNotifiedAt, catalog.dirty),
+  // The records of a failed write stay unsaved until the next response depends on them.
   "unfinished votes": ({ votes }) =>
-    all(votes.directories.values(), ({ consultations, inbox, rounds, unsaved }) =>
-      areEmpty(consultations, inbox, rounds, unsaved.paths, unsaved.responses),
+    all(votes.directories.values(), ({ consultations, inbox, rounds, unsaved, diskError }) =>
+      areEmpty(consultations, inbox, rounds, diskError === null ? unsaved.paths : [], unsaved.responses),
     ),
   "directory scans": ({ directories }) => areEmpty(directories.scans),
   "pending hooks": ({ hooks }) => hooks.queue.length + hooks.running.size === 0,

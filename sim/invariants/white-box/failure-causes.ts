@@ -118,8 +118,9 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
   function isShortage(path: string, image: string, reason: string, ms: number): boolean {
     if (!NO_SOURCE_REASONS.includes(reason) || ms < SHORTAGE_ABORT_MS * TIMEOUT_FRACTION) return false;
     const holders = [...nodes.keys()].filter((server) => holdsImage(world.host(server), path, image));
+    const isChange = signersOf(cluster, path, image).some((each) => each.isChange === true);
     return (
-      partialUploaders(path, image).length > 0 &&
+      (isChange || partialUploaders(path, image).length > 0) &&
       holders.every((server) => has(server, ...DISK_FAULT_CAUSES, "config", "reload", "disable"))
     );
   }

@@ -117,6 +117,7 @@ export function createChangingClients(): ChangingClients {
         oldImage: null,
         known: null,
         part: null,
+        isChange: true,
         features: featuresWithout(cluster.disabled.get(verb.client) ?? []),
       };
       const observer = observerOf(cluster, change, client);

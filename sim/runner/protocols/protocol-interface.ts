@@ -106,6 +106,8 @@ export type ClientSpec = {
    * whole image.
    */
   readonly part: PartialUpload | null;
+  /** True for the client of a `change` line, which has only the files that it adds. */
+  readonly isChange?: boolean;
   /**
    * True if the client first uploads to a dummy path that no server accepts, so that the real upload falls into the
    * client's second batch of uploads.
