@@ -20,11 +20,18 @@ type ModuleWrapper = (
   directory: string,
 ) => void;
 
+/**
+ * Node modules that nearly every process uses. We load them before we set any V8 flag, because V8 then rejects the
+ * compiled code that is built into Node, and compiles each module from its source.
+ */
+const PRELOADED_MODULES = ["crypto", "http", "os", "perf_hooks", "tls", "tty"];
 /** Node modules that the bundles import but rarely use. We load them lazily, because each takes milliseconds. */
-const LAZY_MODULES = /^(node:)?(child_process|crypto|https|tls|dgram|dns\/promises|readline\/promises)$/;
+const LAZY_MODULES = /^(node:)?(child_process|https|dgram|dns\/promises|readline\/promises)$/;
 
 /** Entry point of a process: sets the V8 flags, then loads the bundle. */
 export function start(file: string): unknown {
+  const require = createRequire(file);
+  for (const name of PRELOADED_MODULES) require(`node:${name}`);
   tuneV8();
   return load(file);
 }
