@@ -33,7 +33,7 @@ test.each(files)("regression script %s violates no invariant", (name) => {
   const text = readFileSync(new URL(name, SCRIPTS_DIRECTORY), "utf8");
   // Opt-in, because `scenarios/kernel-properties.test.ts` already compares two runs of generated scenarios.
   const twice = directiveValues(text, "runs").includes("twice");
-  const finding = checkScript(scriptOf(text), kernelCast, { crypto, twice, shrinkRunsMax: 0 });
+  const finding = checkScript(scriptOf(text), kernelCast, { crypto, twice, hashed: false, shrinkRunsMax: 0 });
   expect(finding.defect).toBeNull();
   expect(finding.convergedAfter).not.toBeNull();
   expect(finding.excused).toBe(Number(directiveValues(text, "excused")[0] ?? 0));

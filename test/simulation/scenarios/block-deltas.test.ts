@@ -4,9 +4,10 @@ import { kernelCast } from "../../../sim/runner/protocols/kernel-protocol.ts";
 import { runScript } from "../../../sim/runner/run.ts";
 import { parseScript } from "../../../sim/scenarios/script/parse-script.ts";
 import { createCrypto } from "../../../sim/world/determinism/cached-crypto.ts";
+import { createFastCrypto } from "../../../sim/cli/workers/fast-crypto.ts";
 
 const TREE = "files=6 bytes=150000";
-const crypto = createCrypto();
+const crypto = createCrypto(await createFastCrypto());
 
 /** Uploads one tree from `c1`, and runs `update`. Returns the bytes that `c2` sent, and the trace events by name. */
 function runUpdate(cluster: string, update: string, first = `#540 ${TREE}`, seed = 1) {

@@ -38,6 +38,7 @@ test.each(["kept", "weak"])(
         let linked = 0;
         const { failure } = runScript(parsed.script, kernelCast, {
           crypto,
+          counted: true,
           marked(_, mark, fields) {
             if (mark === "download_done" && Number(fields["linked_bytes"]) > 0) linked += 1;
           },

@@ -52,6 +52,7 @@ test("servers with a minute of clock skew retain the same images, including ever
   const eventCounts = new Map<string, number>();
   const outcome = runScript(parsed.script, kernelCast, {
     crypto,
+    counted: true,
     marked: (_, mark) => void eventCounts.set(mark, (eventCounts.get(mark) ?? 0) + 1),
   });
   expect(outcome.failure).toBeNull();

@@ -25,6 +25,7 @@ function runOf(...lines: readonly string[]): {
   const marks: string[] = [];
   const outcome = runScript(parsed.script, FAST_SCRUB, {
     crypto,
+    counted: true,
     marked: (host, mark) => void marks.push(`${host} ${mark}`),
   });
   expect(outcome.failure).toBeNull();

@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import { kernelCast } from "../../../sim/runner/protocols/kernel-protocol.ts";
 import { createCrypto } from "../../../sim/world/determinism/cached-crypto.ts";
+import { createFastCrypto } from "../../../sim/cli/workers/fast-crypto.ts";
 import { parseScript } from "../../../sim/scenarios/script/parse-script.ts";
 import { runScript } from "../../../sim/runner/run.ts";
 
@@ -13,12 +14,13 @@ at 2500ms upload c2 /site/small #6 files=3 bytes=60000 to n1
 
 test("a small image uploaded during a large upload reaches all servers before the large one reaches any", {
   timeout: 120_000,
-}, () => {
+}, async () => {
   const parsed = parseScript(SCRIPT);
   if (!parsed.ok) throw new Error(parsed.what);
   const done: string[] = [];
   const outcome = runScript(parsed.script, kernelCast, {
-    crypto: createCrypto(),
+    crypto: createCrypto(await createFastCrypto()),
+    counted: true,
     marked(_, mark, fields) {
       if (mark === "download_done") done.push(String(fields["path"]));
     },

@@ -27,6 +27,7 @@ function runOf(fault: string): {
   let now = (): number => 0; // Returns the simulated time in seconds.
   const outcome = runScript(parsed.script, kernelCast, {
     crypto,
+    counted: true,
     built: ({ timeline }) => void (now = () => timeline.now() / 1e6),
     marked(host, mark, { about }) {
       if (mark === "problem" && now() < 50) reported.add(`${host} ${String(about).replace(/ \S+$/, "")}`);
