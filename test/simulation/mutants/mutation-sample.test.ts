@@ -64,7 +64,8 @@ test("only a run with one active mutant kills it, and a shared run does not coun
     const has = (id: number): boolean => task.active.includes(id);
     const fails = seed === 10 || (seed === 9 && has(0) && !has(1)) || (has(2) && has(3));
     const hits = { 0: has(1) ? 0 : 1, 1: 1, 2: 1, 3: 1, 4: 0, ...(seed === 10 ? { 6: 1 } : {}) };
-    return { failure: fails ? "went_back" : null, steps: seed, seconds: 0, hits, atLoad: [] };
+    const features = seed === 8 ? ["common", "rare"] : ["common"];
+    return { failure: fails ? "went_back" : null, steps: seed, seconds: 0, hits, features, atLoad: [] };
   };
   const options = { seeds: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10], runsMax: 9, jobs: 3, run };
   const baselines = await runBaselines(options);
@@ -74,7 +75,7 @@ test("only a run with one active mutant kills it, and a shared run does not coun
   expect(verdicts.map(({ reaching }) => reaching)).toEqual([9, 9, 9, 9, 9, 0, 0]);
   expect(tasks.some(({ active }) => active.length === 4)).toBe(true);
   const limited = await judgeBySeeds(7, baselines, { ...options, runsMax: 4 });
-  expect([...limited[1]!.tried]).toEqual([1, 2, 3, 4]); // the shortest runs
+  expect([...limited[1]!.tried]).toEqual([8, 1, 2, 3]); // the most features, then the shortest runs
 });
 
 test("a journal returns saved results after an interrupted write, but not after its inputs have changed", async () => {

@@ -20,6 +20,8 @@ export type SeedOutcome = {
   readonly steps: number;
   readonly seconds: number;
   readonly hits: Hits;
+  /** The kinds of faults, settings and log events in the run. Seeds that share few of them test different behaviour. */
+  readonly features: readonly string[];
   /** The mutants that act while the kernel loads, for example in a function that builds a constant table. */
   readonly atLoad: readonly number[];
 };
@@ -57,7 +59,7 @@ export async function startSeedRunner({ instrumented }: Sample): Promise<SeedRun
       if (error.status === EXIT.unfinished) return await run(task);
       const failure = FAILURES_BY_EXIT[error.status];
       if (failure === undefined || (task.active.length === 0 && failure !== "hang")) throw error;
-      return { failure, steps: 0, seconds: 0, hits: {}, atLoad: [] };
+      return { failure, steps: 0, seconds: 0, hits: {}, features: [], atLoad: [] };
     }
   }
   return { run, end: () => pools.forEach((pool) => pool.end()) };

@@ -37,6 +37,7 @@ type Trial = { readonly baseline: Baseline; readonly ids: readonly number[] };
 
 const SOLO_RUNS = 2;
 const TRIALS_PER_ROUND = 8;
+const NOVELTY_MIN = 0.01; // A seed without new features is still worth a run.
 const BASELINE_CPU_SECONDS_MAX = 300;
 /** A run hangs if it takes this many times as long as its baseline, plus an allowance for a cold worker. */
 const HANG_FACTOR = 10;
@@ -115,32 +116,48 @@ export async function judgeBySeeds(
   return verdicts;
 }
 
-/** Greedily picks the seeds in which the most undecided mutants act most often, relative to the length of the run. */
+/**
+ * Greedily picks the seeds with the most features that the undecided mutants have not been tried with, relative to the
+ * length of the run. A mutant often acts in every seed, but does harm only in a rare situation.
+ */
 function planTrials(
   baselines: readonly Baseline[],
   verdicts: ReadonlyMap<number, SeedVerdict>,
   runsMax: number,
   count: number,
 ): readonly Trial[] {
-  const budgets = new Map([...verdicts].map(([id, verdict]) => [id, runsLeft(verdict, runsMax)]));
+  const undecided = [...verdicts].flatMap(([id, verdict]) => {
+    const left = runsLeft(verdict, runsMax);
+    const tried = left === 0 ? [] : baselines.filter(({ seed }) => verdict.tried.has(seed));
+    return left === 0 ? [] : [{ id, left, verdict, seen: tried.reduce(countFeatures, new Map()) }];
+  });
   const trials: Trial[] = [];
   while (trials.length < count) {
-    const undecided = [...budgets].flatMap(([id, left]) => (left > 0 ? [id] : []));
-    let [best, bestValue] = [null as Trial | null, 0];
+    let [best, bestMutants, bestValue] = [null as Baseline | null, undecided, 0];
     for (const baseline of baselines) {
       if (trials.some((trial) => trial.baseline === baseline)) continue;
-      const ids = undecided.filter(
-        (id) => actsIn(baseline, id) && !verdicts.get(id)?.tried.has(baseline.seed),
+      const mutants = undecided.filter(
+        ({ id, left, verdict }) => left > 0 && actsIn(baseline, id) && !verdict.tried.has(baseline.seed),
       );
-      const weight = ids.reduce((sum, id) => sum + Math.log2(2 + Math.log2(baseline.hits[id] ?? 1)), 0);
-      const value = weight / Math.sqrt(1_000 + baseline.steps);
-      if (value > bestValue) [best, bestValue] = [{ baseline, ids }, value];
+      let novelty = mutants.length * NOVELTY_MIN;
+      for (const { seen } of mutants)
+        for (const feature of baseline.features) novelty += 1 / (1 + (seen.get(feature) ?? 0)) ** 2;
+      const value = novelty / Math.sqrt(1_000 + baseline.steps);
+      if (value > bestValue) [best, bestMutants, bestValue] = [baseline, mutants, value];
     }
     if (best === null) break;
-    trials.push(best);
-    for (const id of best.ids) budgets.set(id, (budgets.get(id) ?? 0) - 1);
+    trials.push({ baseline: best, ids: bestMutants.map(({ id }) => id) });
+    for (const mutant of bestMutants) {
+      mutant.left -= 1;
+      countFeatures(mutant.seen, best);
+    }
   }
   return trials;
+}
+
+function countFeatures(counts: Map<string, number>, { features }: Baseline): Map<string, number> {
+  for (const feature of features) counts.set(feature, (counts.get(feature) ?? 0) + 1);
+  return counts;
 }
 
 function runsLeft({ killedBy, acting, tried }: SeedVerdict, runsMax: number): number {

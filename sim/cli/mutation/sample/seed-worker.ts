@@ -1,5 +1,6 @@
 /** The worker process of `mutate`: runs one seed at a time, with a given set of sampled mutants active. */
 import { Worker } from "node:worker_threads";
+import { firstFaultAt } from "../../../invariants/model/expectations.ts";
 import { castOf } from "../../../runner/protocols/active-protocol.ts";
 import { runScript } from "../../../runner/run.ts";
 import { scriptOfSeed } from "../../../scenarios/fast-check/seed-range.ts";
@@ -46,10 +47,28 @@ async function runSeed({ seed, active, cpuSecondsMax }: SeedTask): Promise<SeedO
   for (const memo of memos) memo.clear();
   activate(active);
   const outcome = { failure: "crash" as string | null, steps: 0 };
+  const features = new Set<string>();
   const before = process.cpuUsage();
   try {
-    const options = { crypto: createCrypto(primitives), counted: true };
-    const { failure, steps } = runScript(await scriptOfSeed(seed), castOf({}), options);
+    const script = await scriptOfSeed(seed);
+    const calmUntil = firstFaultAt(script);
+    let now = (): number => 0;
+    const { failure, steps, faults } = runScript(script, castOf({}), {
+      crypto: createCrypto(primitives),
+      counted: true,
+      built: ({ timeline }) => void (now = () => timeline.now()),
+      marked(_, mark, { reason, code, about }) {
+        const kind = `${mark} ${String(reason ?? code ?? about ?? "").split(" ")[0]}`;
+        // Stricter invariants apply before the first fault.
+        features.add(now() < calmUntil ? `calm ${kind}` : kind);
+      },
+    });
+    const { limits, constants: _, ...settings } = script.cluster;
+    for (const name of Object.keys({ ...faults, ...limits, ...settings })) features.add(name);
+    for (const { at, verb } of script.lines) {
+      const options = at < calmUntil ? Object.keys(verb) : [];
+      for (const option of ["", ...options]) features.add(`${verb.kind} ${option}`);
+    }
     Object.assign(outcome, { failure: failure?.code ?? null, steps });
   } catch {
     // The simulator calls kernel functions too, so a mutant can make it throw outside of any simulated host.
@@ -59,5 +78,5 @@ async function runSeed({ seed, active, cpuSecondsMax }: SeedTask): Promise<SeedO
     .map(Number)
     .filter((id) => loadHits[id] !== 0);
   const hits = { ...loadHits, ...takeHits(), ...Object.fromEntries(atLoad.map((id) => [id, 1])) };
-  return { ...outcome, seconds: (user + system) / 1e6, hits, atLoad };
+  return { ...outcome, seconds: (user + system) / 1e6, hits, features: [...features], atLoad };
 }
