@@ -4,10 +4,15 @@
  *
  * A leaked slot or flow-control credit shows up here immediately, whereas a user would notice it only after weeks.
  */
+import {
+  type SlotKind,
+  slotStateOf,
+  wantedSlots,
+} from "../../../kernel/block-scheduling/blocks/block-states.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { bytesOfIndex } from "../../../kernel/core/index/cache.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
-import type { WhiteBoxChecker } from "./checker.ts";
+import { runningStateOf, type WhiteBoxChecker } from "./checker.ts";
 import { Violation } from "../black-box/violation.ts";
 
 type ValueOf<Table> = Table extends ReadonlyMap<unknown, infer Value> ? Value : never;
@@ -100,7 +105,8 @@ const STEP_RULES: AccountingRules = {
     all(entries, ({ path, pending, work }) => {
       const isRestored = waiting.some((each) => each.kind === "restore" && each.path === path);
       if (pending !== null && !running.has(path) && !isRestored) return false;
-      return work === "none" || (work === "removing" ? retention.running : running).has(path);
+      if (work === "none") return !running.has(path);
+      return (work === "removing" ? retention.running : running).has(path);
     }),
   "download slots": ({ antiEntropy, downloads, admission, config: { limits } }) =>
     antiEntropy.backlog.length === 0 ||
@@ -121,6 +127,18 @@ const STEP_RULES: AccountingRules = {
       return (
         sum(sources.values(), ({ inflight }) => inflight) === 0 &&
         (isWriting || (slots?.inFlightBytes ?? 0) === 0)
+      );
+    }),
+  "block slots": ({ fetches }) =>
+    all(fetches, ({ slots }) => {
+      if (slots === null) return true;
+      const countOf = (kind: SlotKind, weightOf: (slot: number) => number): number =>
+        sum(slots.kind.keys(), (slot) => (slotStateOf(slots, slot) === kind ? weightOf(slot) : 0));
+      const costOf = (slot: number): number => slots.cost[slot] ?? 0;
+      return (
+        sum(slots.open, Number) === slots.count - countOf("stored", () => 1) &&
+        [...wantedSlots(slots)].length === countOf("wanted", () => 1) &&
+        slots.inFlightBytes === countOf("requested", costOf) + countOf("writing", costOf)
       );
     }),
   followers: ({ connections: { conns }, downloads: { subscriptions }, fetches }) =>
@@ -186,12 +204,27 @@ const IDLE_RULES: AccountingRules = {
     all(view.activePeers, ({ inProgress }) => inProgress.size === 0),
 };
 
+/** Most downloads begin and end between two polls, so the rules are checked by steps instead of by time. */
+const STEPS_PER_CHECK = 11;
+
 export function createAccountingChecker(): WhiteBoxChecker {
+  let steps = 0;
+  /** By server and connection: the ID of the last request that was sent. */
+  const lastRequests = new Map<string, number>();
   return {
-    onPoll({ name }, state) {
-      const brokenRule = findBrokenRule(STEP_RULES, state);
-      if (brokenRule !== undefined)
-        throw new Violation("books_differ", `${name} has inconsistent accounting of its ${brokenRule}`);
+    onStep(host, { sent }) {
+      for (const { kind, conn, id } of sent)
+        if (kind === "request") lastRequests.set(`${host.name} ${conn}`, id);
+      const state = (steps += 1) % STEPS_PER_CHECK === 0 ? runningStateOf(host) : null;
+      if (state === null) return;
+      const areSent = all(
+        state.connections.conns,
+        ([conn, { open, calls }]) =>
+          !open || all(calls.keys(), (id) => id <= (lastRequests.get(`${host.name} ${conn}`) ?? -1)),
+      );
+      const rule = areSent ? findBrokenRule(STEP_RULES, state) : "sent requests";
+      if (rule !== undefined)
+        throw new Violation("books_differ", `${host.name} has inconsistent accounting of its ${rule}`);
     },
     checkQuiescent({ name }, state) {
       const brokenRule = findBrokenRule(IDLE_RULES, state);

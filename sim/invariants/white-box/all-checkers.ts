@@ -1,5 +1,4 @@
 /** Creates the white-box checkers of a run and dispatches events to them. To add a checker, append it to `CHECKER_FACTORIES`. */
-import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import { combineHandlers, parseTraceEvent, type DecodedStep } from "../dispatch.ts";
@@ -24,7 +23,13 @@ import { createStallCauseChecker } from "../model/stalls.ts";
 import { createTransferChecker } from "../model/transfers.ts";
 import { createUploadReportChecker } from "../model/upload-reports.ts";
 import { createWasteChecker } from "../model/waste.ts";
-import { indexFaultCauses, type HasFault, type InspectedCluster, type WhiteBoxChecker } from "./checker.ts";
+import {
+  indexFaultCauses,
+  runningStateOf,
+  type HasFault,
+  type InspectedCluster,
+  type WhiteBoxChecker,
+} from "./checker.ts";
 
 const CHECKER_FACTORIES: readonly ((cluster: InspectedCluster, has: HasFault) => WhiteBoxChecker)[] = [
   createConfirmationChecker,
@@ -100,13 +105,13 @@ export function createWhiteBoxCheckers(cluster: InspectedCluster, runsKernel: bo
     const now = world.timeline.now();
     if (event.kind !== "wake" || now - (polledAt.get(host.name) ?? 0) < 0.9 * SECOND) return;
     polledAt.set(host.name, now);
-    const state = stateOf(host);
+    const state = runningStateOf(host);
     if (state !== null) dispatchPoll(host, state);
   }
 
   function findViolation(hosts: readonly Host[], check: FinalCheck): Error | undefined {
     return hosts.filter(isChecked).flatMap((host) => {
-      const state = stateOf(host);
+      const state = runningStateOf(host);
       return state === null ? [] : checkers.flatMap((checker) => checker[check]?.(host, state) ?? []);
     })[0];
   }
@@ -127,10 +132,4 @@ export function createWhiteBoxCheckers(cluster: InspectedCluster, runsKernel: bo
       }
     },
   };
-}
-
-/** Returns the server's state, or null unless it has finished recovery and is not stopping. */
-function stateOf(host: Host): NodeState | null {
-  const state: Partial<NodeState> | null = host.inspect();
-  return state?.runtime?.phase === "running" ? (state as NodeState) : null;
 }

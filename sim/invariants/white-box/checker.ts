@@ -187,3 +187,9 @@ export function readStatusPage(host: Host | undefined, path: string): unknown {
   const body = host?.station.handler.page(path) ?? null;
   return body === null ? null : JSON.parse(utf8Decode(body) ?? "null");
 }
+
+/** Returns the server's state, or null unless it has finished recovery and is not stopping. */
+export function runningStateOf(host: Host): NodeState | null {
+  const state: Partial<NodeState> | null = host.inspect();
+  return state?.runtime?.phase === "running" ? (state as NodeState) : null;
+}
