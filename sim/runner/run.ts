@@ -31,6 +31,7 @@ import {
   printVerb,
   type Script,
   type Verb,
+  serverNames,
 } from "../scenarios/script/script.ts";
 import { withConstants } from "../scenarios/script/kernel-constants.ts";
 import type { ProtocolUnderTest } from "./protocols/protocol-interface.ts";
@@ -158,7 +159,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
   }
 
   function run(): RunResult {
-    const names = Array.from({ length: script.cluster.nodes }, (_, at) => `n${at + 1}`);
+    const names = serverNames(script.cluster.nodes);
     const order =
       options.shuffle === undefined ? names : shuffle(keyedPrng("order", String(options.shuffle)), names);
     for (const name of order) addNode(cluster, protocol, name, order);

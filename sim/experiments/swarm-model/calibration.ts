@@ -26,6 +26,7 @@ import type {
   PartAssignment,
 } from "./initial-conditions.ts";
 import { extrapolateStartup } from "./extrapolation.ts";
+import { getOrCreate } from "../../invariants/tables.ts";
 
 export type ModelCalibration = SwarmStartup & {
   /** Latency samples of the servers' disks, by kind of request. */
@@ -185,11 +186,10 @@ function measureDisks(
         const request = event.kind === "disk_done" ? pendingRequests.get(event.op) : undefined;
         if (event.kind !== "disk_done" || request === undefined) return;
         pendingRequests.delete(event.op);
-        const kindSamples = samples.get(request.kind) ?? [];
+        const kindSamples = getOrCreate(samples, request.kind, () => []);
         const latency = now() - request.at;
         if (kindSamples.length < SAMPLES_MAX) kindSamples.push(latency);
         if (request.kind === "commit") commits.set(address, latency);
-        samples.set(request.kind, kindSamples);
       },
       effects(effects) {
         for (const effect of effects)

@@ -5,9 +5,9 @@
  * It simulates a thousand servers in the time that the full kernel needs for a hundred. Start-up times and disk
  * latencies are calibrated with the full kernel.
  */
+import type { DiskValue } from "../../../kernel/storage/disk-requests.ts";
 import type { PendingUpload } from "../../../kernel/reconciliation/catalog.ts";
 import { DEFAULT_LIMITS, directoryConfig } from "../../../kernel/boundary/config.ts";
-import type { DiskResult } from "../../../kernel/storage/disk-requests.ts";
 import {
   handleDataResponse,
   handleDownloadDiskResult,
@@ -66,6 +66,8 @@ export type BlockTransferResult = {
   readonly events: number;
 };
 
+type DiskOutput = Extract<DownloadOutput, { kind: "disk" }>;
+
 type ModelBlockRequest = {
   readonly from: ModelServer;
   readonly blocks: readonly number[];
@@ -83,7 +85,6 @@ type ModelServer = {
   readonly view: DownloadContext;
   readonly credit: FlowControl<ModelBlockRequest>;
   readonly followers: Set<ModelServer>;
-  isReady: boolean;
   /** Time of the commit in microseconds after the signature, or null until the server has the image. */
   doneAt: number | null;
   announceAt: number;
@@ -124,7 +125,6 @@ export function simulateBlockTransfer(
       view,
       credit: createFlowControl(),
       followers: new Set(),
-      isReady: false,
       doneAt: null,
       announceAt: Infinity,
     };
@@ -162,17 +162,7 @@ export function simulateBlockTransfer(
   }
 
   function startServer(server: ModelServer): void {
-    const { download, view } = server;
-    server.isReady = true;
-    perform(
-      server,
-      handleDownloadDiskResult(
-        download,
-        { kind: "load" },
-        { ok: true, value: { kind: "index", index } },
-        view,
-      ),
-    );
+    completeDiskRequest(server, { kind: "load" }, { kind: "index", index });
     tickServer(server);
   }
 
@@ -202,18 +192,15 @@ export function simulateBlockTransfer(
    * Completes a disk request after a sampled latency. Preparing the stage is instant, because the start-up time
    * includes it.
    */
-  function handleDiskRequest(
-    server: ModelServer,
-    { purpose, request }: Extract<DownloadOutput, { kind: "disk" }>,
-  ): void {
-    const complete = (result: DiskResult): void =>
-      perform(server, handleDownloadDiskResult(server.download, purpose, result, server.view));
-    if (purpose.kind === "prepare") complete({ ok: true, value: emptyStage(index) });
-    else {
-      const known = purpose.kind === "commit" ? commits.get(server.start.address) : undefined;
-      const took = known ?? sampleLatency(disk, request.kind, prng);
-      afterDisk(server, took, () => complete({ ok: true, value: { kind: "done" } }));
-    }
+  function handleDiskRequest(server: ModelServer, { purpose, request }: DiskOutput): void {
+    if (purpose.kind === "prepare") return completeDiskRequest(server, purpose, emptyStage(index));
+    const known = purpose.kind === "commit" ? commits.get(server.start.address) : undefined;
+    const latency = known ?? sampleLatency(disk, request.kind, prng);
+    afterDisk(server, latency, () => completeDiskRequest(server, purpose, { kind: "done" }));
+  }
+
+  function completeDiskRequest(server: ModelServer, purpose: DiskOutput["purpose"], value: DiskValue): void {
+    perform(server, handleDownloadDiskResult(server.download, purpose, { ok: true, value }, server.view));
   }
 
   function sendBlockRequest(
@@ -267,12 +254,8 @@ export function simulateBlockTransfer(
       const departedAt = deliver(server.up, from, length, delay, () => onResponse(bytes));
       timeline.at(departedAt, () => {
         markFrameSent(server.credit, conn, server.view.now);
-        for (
-          let more = resumeNextParked(server.credit);
-          more !== null;
-          more = resumeNextParked(server.credit)
-        )
-          serveBlocks(server, more);
+        let parked: ModelBlockRequest | null;
+        while ((parked = resumeNextParked(server.credit)) !== null) serveBlocks(server, parked);
       });
     });
   }
@@ -397,17 +380,10 @@ function candidatesOf(part: UploadShare | null, { neighbours }: Download): reado
     announces: false,
     part,
   };
-  const peers = Array.from(
-    neighbours.all,
-    ([holder, { hasWholeImage }]): SourceCandidate => ({
-      holder,
-      client: false,
-      mask: hasWholeImage ? MASK_WHOLE : MASK_INDEX,
-      connected: true,
-      announces: true,
-      part: null,
-    }),
-  );
+  const peers = Array.from(neighbours.all, ([holder, { hasWholeImage }]): SourceCandidate => {
+    const mask = hasWholeImage ? MASK_WHOLE : MASK_INDEX;
+    return { holder, client: false, mask, connected: true, announces: true, part: null };
+  });
   return part === null ? peers : [client, ...peers];
 }
 

@@ -3,6 +3,7 @@ import type { RunRecording } from "../recording/run-recording.ts";
 import { formatSimTime } from "../trace/format.ts";
 import { setChildren, h } from "../../../adapters/daemon/dashboard/browser/components/dom.ts";
 import type { ReportState, ReportStore } from "./store.ts";
+import { note } from "./elements.ts";
 
 type TraceItem = { readonly entry: number; readonly line: HTMLElement; readonly button: HTMLElement };
 
@@ -10,7 +11,7 @@ export function createCausePanel(store: ReportStore): HTMLElement {
   const list = h("ol", { class: "story" });
   const hint =
     "Only the causes of the failure are shown. A diamond is a script line or a fault, and a cross is a message that a fault affected.";
-  const element = h("div", { class: "panel" }, h("p", { class: "quiet" }, hint), list);
+  const element = h("div", { class: "panel" }, note(hint), list);
   let items: readonly TraceItem[] = [];
   let renderedRecording: RunRecording | null = null;
   let current: TraceItem | null = null;

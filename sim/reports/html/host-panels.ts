@@ -15,8 +15,11 @@ import { formatByteCount } from "../trace/format.ts";
 import type { Durability } from "../../world/disk/crash/durability.ts";
 import { setChildren, h } from "../../../adapters/daemon/dashboard/browser/components/dom.ts";
 import { hasRecordedState, type ReportState, type ReportStore } from "./store.ts";
+import { note } from "./elements.ts";
 
 const ROWS_MAX = 400;
+const RECOMPUTING_NOTICE =
+  "This run is too long to embed its state. The browser is recomputing it and will show it when done.";
 const DURABILITY_LABELS: Readonly<Record<Durability, string>> = {
   durable: "durable",
   bytes_volatile: "bytes volatile",
@@ -50,28 +53,20 @@ export function createStatePanel(store: ReportStore): HTMLElement {
     if (state.tab !== "state") return;
     const pair = snapshotsToCompare(state, state.recording.states);
     title.textContent = changesHeading(state);
-    if (pair === null) return setChildren(changed, renderRecomputingNotice());
+    if (pair === null) return setChildren(changed, note(RECOMPUTING_NOTICE));
     const differences = diffSnapshots(pair.before, pair.now);
+    const changes = differences.slice(0, ROWS_MAX).map(renderDifference);
     setChildren(
       changed,
-      differences.length === 0 ? h("p", { class: "quiet" }, "Nothing.") : renderChangeTable(differences),
+      changes.length === 0 ? note("Nothing.") : h("table", { class: "changed" }, ...changes),
     );
     const filterText = filter.value.toLowerCase();
     const rows = Array.from(pair.now, ([key, value]) => ({ key, value }))
       .filter(({ key, value }) => `${key} ${value}`.toLowerCase().includes(filterText))
       .toSorted(compareByKey);
     const more = rows.length - ROWS_MAX;
-    setChildren(
-      all,
-      h(
-        "table",
-        {},
-        ...rows
-          .slice(0, ROWS_MAX)
-          .map(({ key, value }) => h("tr", {}, h("th", { scope: "row" }, key), h("td", {}, value))),
-      ),
-      more > 0 ? h("p", { class: "quiet" }, `and ${more} more; use the filter to see them`) : null,
-    );
+    const table = h("table", {}, ...rows.slice(0, ROWS_MAX).map(({ key, value }) => renderRow(key, value)));
+    setChildren(all, table, more > 0 ? note(`and ${more} more; use the filter to see them`) : null);
   }
 }
 
@@ -90,11 +85,7 @@ export function createDiskPanel(store: ReportStore): HTMLElement {
     "div",
     { class: "panel" },
     hostPicker(store, "disk-host"),
-    h(
-      "p",
-      { class: "quiet" },
-      "Durable data survives a power cut. Anything else may be kept, torn, lost or restored.",
-    ),
+    note("Durable data survives a power cut. Anything else may be kept, torn, lost or restored."),
     legend,
     title,
     tree,
@@ -104,12 +95,10 @@ export function createDiskPanel(store: ReportStore): HTMLElement {
     if (state.tab !== "disk") return;
     const pair = snapshotsToCompare(state, state.recording.disks);
     title.textContent = `Disk of ${state.host}. ${changesHeading(state)}`;
-    if (pair === null) return setChildren(tree, renderRecomputingNotice());
+    if (pair === null) return setChildren(tree, note(RECOMPUTING_NOTICE));
     const lines = buildDiskTree(pair.before, pair.now);
-    const [unsyncedDeletions, visible] = [
-      lines.filter(isUnsyncedDeletion),
-      lines.filter((line) => !isUnsyncedDeletion(line)),
-    ];
+    const unsyncedDeletions = lines.filter(isUnsyncedDeletion);
+    const visible = lines.filter((line) => !isUnsyncedDeletion(line));
     setChildren(
       tree,
       ...(visible.length === 0 ? [h("li", {}, "Nothing.")] : visible.slice(0, ROWS_MAX).map(renderTreeLine)),
@@ -152,31 +141,16 @@ function changesHeading({ before, host }: ReportState): string {
   return `Changes on ${host} since the previously selected event, ${before + 1}`;
 }
 
-function renderRecomputingNotice(): HTMLElement {
-  return h(
-    "p",
-    { class: "quiet" },
-    "This run is too long to embed its state. The browser is recomputing it and will show it when done.",
-  );
+function renderRow(key: string, ...cell: readonly (Node | string | null)[]): HTMLElement {
+  return h("tr", {}, h("th", { scope: "row" }, key), h("td", {}, ...cell));
 }
 
-function renderChangeTable(differences: readonly SnapshotDifference[]): HTMLElement {
-  const rows = differences
-    .slice(0, ROWS_MAX)
-    .map(({ key, before, after }) =>
-      h(
-        "tr",
-        {},
-        h("th", { scope: "row" }, key),
-        h(
-          "td",
-          {},
-          before === null ? null : h("del", {}, before),
-          after === null ? null : h("ins", {}, after),
-        ),
-      ),
-    );
-  return h("table", { class: "changed" }, ...rows);
+function renderDifference({ key, before, after }: SnapshotDifference): HTMLElement {
+  return renderRow(
+    key,
+    before === null ? null : h("del", {}, before),
+    after === null ? null : h("ins", {}, after),
+  );
 }
 
 function hostPicker(store: ReportStore, id: string): HTMLElement {

@@ -32,51 +32,30 @@ async function readEmbeddedText(id: string): Promise<string> {
 
 function createTabs(store: ReportStore, panels: Readonly<Record<ReportTab, HTMLElement>>): HTMLElement {
   const tabs = REPORT_TABS.filter((tab) => tab !== "blocks" || store.get().recording.isOwn !== true);
-  const buttons = tabs.map((tab) =>
-    h(
-      "button",
-      {
-        type: "button",
-        role: "tab",
-        id: `tab-${tab}`,
-        "aria-controls": `panel-${tab}`,
-        onclick: () => store.set({ tab }),
-      },
-      TAB_TITLES[tab],
-    ),
-  );
-  const bodies = tabs.map((tab) =>
-    h(
-      "div",
-      { role: "tabpanel", id: `panel-${tab}`, "aria-labelledby": `tab-${tab}`, tabindex: 0 },
-      panels[tab],
-    ),
-  );
-  const list = h(
-    "div",
-    {
-      class: "tabs",
-      role: "tablist",
-      "aria-label": "Views",
-      onkeydown: (event) => onArrowKey(event as KeyboardEvent),
-    },
-    ...buttons,
-  );
-  store.onChange(({ tab }) => {
-    for (const [at, each] of tabs.entries()) {
-      buttons[at]?.setAttribute("aria-selected", String(each === tab));
-      if (buttons[at] !== undefined) buttons[at].tabIndex = each === tab ? 0 : -1;
-      if (bodies[at] !== undefined) bodies[at].hidden = each !== tab;
-    }
-  });
-  return h("section", { class: "card views" }, list, ...bodies);
+  const list = h("div", { class: "tabs", role: "tablist", "aria-label": "Views", onkeydown });
+  const element = h("section", { class: "card views" }, list);
+  for (const tab of tabs) {
+    const [id, panelId] = [`tab-${tab}`, `panel-${tab}`];
+    const attributes = { type: "button", role: "tab", id, "aria-controls": panelId };
+    const button = h("button", { ...attributes, onclick: () => store.set({ tab }) }, TAB_TITLES[tab]);
+    const body = h("div", { role: "tabpanel", id: panelId, "aria-labelledby": id, tabindex: 0 }, panels[tab]);
+    list.append(button);
+    element.append(body);
+    store.onChange((state) => {
+      button.setAttribute("aria-selected", String(state.tab === tab));
+      button.tabIndex = state.tab === tab ? 0 : -1;
+      body.hidden = state.tab !== tab;
+    });
+  }
+  return element;
 
-  function onArrowKey({ key }: KeyboardEvent): void {
+  function onkeydown(event: Event): void {
+    const { key } = event as KeyboardEvent;
     const step = key === "ArrowRight" ? 1 : key === "ArrowLeft" ? -1 : 0;
     if (step === 0) return;
     const at = (tabs.indexOf(store.get().tab) + step + tabs.length) % tabs.length;
     store.set({ tab: tabs[at] ?? "cause" });
-    buttons[at]?.focus();
+    list.querySelectorAll("button")[at]?.focus();
   }
 }
 

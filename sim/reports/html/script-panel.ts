@@ -2,14 +2,13 @@
  * The Script tab of the HTML report: an editor that reruns the script in the browser, and the digests that show whether
  * the browser and Node.js computed the same run.
  */
-import type { BrowserRunMessage } from "../recording/report-payload.ts";
-import { createReportButton } from "./timeline.ts";
+import type { BrowserRunMessage, RunInBrowser } from "../recording/report-payload.ts";
 import { setChildren, h } from "../../../adapters/daemon/dashboard/browser/components/dom.ts";
-import type { EmbeddedSimulator } from "./simulator-client.ts";
 import { hasRecordedState, type ReportState, type ReportStore } from "./store.ts";
 import type { HostSelection } from "../recording/recorder.ts";
+import { button } from "./elements.ts";
 
-export function createScriptPanel(store: ReportStore, runner: EmbeddedSimulator): HTMLElement {
+export function createScriptPanel(store: ReportStore, run: RunInBrowser): HTMLElement {
   const { embedded } = store.get();
   if (embedded.recording.script === "")
     return h(
@@ -20,12 +19,12 @@ export function createScriptPanel(store: ReportStore, runner: EmbeddedSimulator)
   const text = h("textarea", { id: "script", spellcheck: "false", rows: 14, autocapitalize: "off" });
   text.value = embedded.recording.script;
   const status = h("p", { id: "status", role: "status" });
-  const runButton = createReportButton("Run in the browser", () => start(text.value, statesFor(store.get())));
-  const restoreButton = createReportButton("Restore the original script", () => {
+  const runButton = button(() => start(text.value, statesFor(store.get())), "Run in the browser");
+  const restoreButton = button(() => {
     text.value = embedded.recording.script;
     store.show(embedded.recording, false);
     verify();
-  });
+  }, "Restore the original script");
   const digests = h("dl", { class: "digests" });
   const element = h(
     "div",
@@ -55,7 +54,7 @@ export function createScriptPanel(store: ReportStore, runner: EmbeddedSimulator)
 
   function start(script: string, states: HostSelection): void {
     store.set({ running: { kind: "running", steps: 0 } });
-    runner.run({ script, states }, onMessage);
+    run({ script, states }, onMessage);
   }
 
   /** Selects the hosts whose state to record. For a long run, that is only the selected host. */
@@ -73,11 +72,10 @@ export function createScriptPanel(store: ReportStore, runner: EmbeddedSimulator)
 
   function onMessage(message: BrowserRunMessage): void {
     switch (message.kind) {
-      case "progress": {
-        const { running } = store.get();
-        if (running.kind === "running") store.set({ running: { ...running, steps: message.steps } });
+      case "progress":
+        if (store.get().running.kind === "running")
+          store.set({ running: { kind: "running", steps: message.steps } });
         return;
-      }
       case "done":
         return store.show(message.recording, true);
       case "refused":
@@ -93,7 +91,9 @@ export function createScriptPanel(store: ReportStore, runner: EmbeddedSimulator)
     const { running, recording, ranHere } = state;
     runButton.disabled = running.kind === "running";
     status.className = running.kind === "error" ? "error" : "quiet";
-    status.textContent = statusText(state);
+    if (running.kind === "idle")
+      status.textContent = ranHere ? "Computed in this browser." : "Computed on Node.";
+    else status.textContent = running.kind === "error" ? running.what : `Running: ${running.steps} events`;
     const isOriginalScript = recording.script === embedded.recording.script;
     const browserDigest = ranHere ? recording.digest : "not run yet";
     setChildren(
@@ -106,25 +106,11 @@ export function createScriptPanel(store: ReportStore, runner: EmbeddedSimulator)
       h("dd", { id: "digest-equal" }, describeDigestMatch(state)),
     );
   }
-
-  function statusText({ running, ranHere }: ReportState): string {
-    switch (running.kind) {
-      case "running":
-        return `Running: ${running.steps} events`;
-      case "error":
-        return running.what;
-      default:
-        return ranHere ? "Computed in this browser." : "Computed on Node.";
-    }
-  }
 }
 
 /** Describes whether the browser reproduced the run, by comparing its trace hash with the one that Node.js computed. */
-function describeDigestMatch({
-  recording,
-  ranHere,
-  embedded: { recording: original, digest, mutant },
-}: ReportState): string {
+function describeDigestMatch({ recording, ranHere, embedded }: ReportState): string {
+  const { recording: original, digest, mutant } = embedded;
   if (!ranHere) return "not run yet";
   if (recording.script === original.script)
     return recording.digest === digest ? "yes, identical" : "NO: the runs differ";

@@ -13,10 +13,10 @@ import {
   TIME_WIDTH,
 } from "../trace/diagram-layout.ts";
 import type { RunRecording } from "../recording/run-recording.ts";
-import { DETAIL_LEVELS, type DetailLevel, type DiagramRow } from "../trace/diagram-rows.ts";
+import { DETAIL_LEVELS, type DetailLevel, type DiagramRow, chooseLanes } from "../trace/diagram-rows.ts";
 import { formatSimTime } from "../trace/format.ts";
 import { setChildren, h, s } from "../../../adapters/daemon/dashboard/browser/components/dom.ts";
-import { visibleLanes, type ReportState, type ReportStore } from "./store.ts";
+import type { ReportState, ReportStore } from "./store.ts";
 
 const HEADER_HEIGHT = 30;
 const NAME_CHARS_MAX = 12;
@@ -84,7 +84,7 @@ export function createSequenceDiagram(store: ReportStore): HTMLElement {
       option.disabled = option.value === "story" && recording.failure === null;
     const width = diagramWidth();
     const all = store.rows();
-    lanes = visibleLanes(state, all, lanesThatFit(width));
+    lanes = chooseLanes(recording, all, lanesThatFit(width), state.wanted);
     const key = lanes.join(" ");
     if (rowCache?.rows !== all || rowCache.lanes !== key) {
       rowCache = { rows: all, lanes: key };
@@ -108,13 +108,8 @@ export function createSequenceDiagram(store: ReportStore): HTMLElement {
 
   /** Returns the index of the first diagram row of a recorded event, or of the preceding row if the event has none. */
   function rowIndexOf(entry: number): number {
-    let [low, high] = [0, rows.length];
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if ((rows[middle]?.entry ?? 0) < entry) low = middle + 1;
-      else high = middle;
-    }
-    return rows[low]?.entry === entry ? low : Math.max(0, low - 1);
+    const last = rows.findLastIndex((row) => row.entry < entry);
+    return rows[last + 1]?.entry === entry ? last + 1 : Math.max(0, last);
   }
 
   function scrollToRow(row: number): void {
@@ -166,29 +161,15 @@ export function createSequenceDiagram(store: ReportStore): HTMLElement {
     const kind = `row row-${row.kind}${damaged ? " damaged" : ""}${current ? " current" : ""}${failing ? " failing" : ""}`;
     const group = s("g", { class: kind, "data-entry": row.entry, onclick: () => store.choose(row.entry) });
     group.append(s("rect", { class: "band", x: 0, y: top, width, height: ROW_HEIGHT }));
-    if (rows[each.at - 1]?.time !== row.time || current) {
-      group.append(
-        s(
-          "text",
-          { class: "time", x: TIME_WIDTH - 10, y: top + 21, "text-anchor": "end" },
-          formatSimTime(row.time),
-        ),
-      );
-    }
+    const timeLabel = { class: "time", x: TIME_WIDTH - 10, y: top + 21, "text-anchor": "end" };
+    if (rows[each.at - 1]?.time !== row.time || current)
+      group.append(s("text", timeLabel, formatSimTime(row.time)));
     if (arrow !== null) group.append(...drawArrow(arrow, row.kind === "lost"));
     if (dot !== null)
       group.append(s("circle", { class: "dot", cx: dot.x, cy: dot.y, r: row.kind === "mark" ? 4.5 : 3 }));
-    const { x, y, width: labelWidth, height } = label;
-    group.append(
-      s("rect", {
-        class: "label-back",
-        x: x - 2,
-        y: y - 1,
-        width: labelWidth + 4,
-        height: height + 2,
-        rx: 3,
-      }),
-    );
+    const { x, y } = label;
+    const back = { x: x - 2, y: y - 1, width: label.width + 4, height: label.height + 2, rx: 3 };
+    group.append(s("rect", { class: "label-back", ...back }));
     group.append(s("text", { class: "label", x, y: y + 12 }, label.text));
     group.append(s("title", {}, row.text));
     return group;

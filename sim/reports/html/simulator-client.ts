@@ -1,22 +1,14 @@
 /** Starts the simulator that is embedded in the HTML report, and sends it scripts to run, one at a time. */
-import type { BrowserRunRequest, BrowserRunMessage } from "../recording/report-payload.ts";
-
-export type EmbeddedSimulator = {
-  run(request: BrowserRunRequest, onMessage: (heard: BrowserRunMessage) => void): void;
-};
-type RunFunction = (request: BrowserRunRequest, onMessage: (heard: BrowserRunMessage) => void) => void;
+import type { BrowserRunMessage, RunInBrowser } from "../recording/report-payload.ts";
 
 /** Starts the simulator inside the HTML report. `source` is its bundled JavaScript. */
-export function createEmbeddedSimulator(source: string): EmbeddedSimulator {
+export function createEmbeddedSimulator(source: string): RunInBrowser {
   const url = URL.createObjectURL(new Blob([source], { type: "text/javascript" }));
   let worker: Worker | null = null;
   let queue: Promise<void> = Promise.resolve();
 
-  function runInWorker(
-    request: BrowserRunRequest,
-    onMessage: (heard: BrowserRunMessage) => void,
-  ): Promise<void> {
-    return new Promise((done, fail) => {
+  const runInWorker: RunInBrowser<Promise<void>> = (request, onMessage) =>
+    new Promise((done, fail) => {
       const running = (worker ??= new Worker(url));
       const listeners = new AbortController();
       const { signal } = listeners;
@@ -33,13 +25,9 @@ export function createEmbeddedSimulator(source: string): EmbeddedSimulator {
       );
       running.postMessage(request, []);
     });
-  }
 
-  async function runOnMainThread(
-    request: BrowserRunRequest,
-    onMessage: (heard: BrowserRunMessage) => void,
-  ): Promise<void> {
-    const globals = globalThis as { ciruelaRun?: RunFunction };
+  const runOnMainThread: RunInBrowser<Promise<void>> = async (request, onMessage) => {
+    const globals = globalThis as { ciruelaRun?: RunInBrowser };
     if (globals.ciruelaRun === undefined) {
       await new Promise((done, fail) => {
         const script = document.createElement("script");
@@ -50,12 +38,9 @@ export function createEmbeddedSimulator(source: string): EmbeddedSimulator {
       });
     }
     globals.ciruelaRun?.(request, onMessage);
-  }
+  };
 
-  async function runWithFallback(
-    request: BrowserRunRequest,
-    onMessage: (heard: BrowserRunMessage) => void,
-  ): Promise<void> {
+  const runWithFallback: RunInBrowser<Promise<void>> = async (request, onMessage) => {
     try {
       await runInWorker(request, onMessage);
     } catch {
@@ -66,11 +51,9 @@ export function createEmbeddedSimulator(source: string): EmbeddedSimulator {
         onMessage({ kind: "failed", error: error instanceof Error ? error.message : String(error) });
       }
     }
-  }
+  };
 
-  return {
-    run(request, onMessage) {
-      queue = queue.then(() => runWithFallback(request, onMessage));
-    },
+  return (request, onMessage) => {
+    queue = queue.then(() => runWithFallback(request, onMessage));
   };
 }

@@ -2,7 +2,6 @@
 import type { ReportPayload } from "../recording/report-payload.ts";
 import type { RunRecording } from "../recording/run-recording.ts";
 import {
-  chooseLanes,
   type DetailLevel,
   defaultDetailLevel,
   type DiagramRow,
@@ -58,11 +57,8 @@ export function createReportStore(embedded: ReportPayload): ReportStore {
     recording,
     ranHere: false,
     running: { kind: "idle" },
-    chosen: initialEntry(recording),
-    before: Math.max(0, initialEntry(recording) - 1),
-    level: defaultDetailLevel(recording),
+    ...initialSelection(recording),
     wanted: [],
-    host: hostOf(recording, initialEntry(recording)),
     tab: recording.failure === null ? "state" : "cause",
   };
   let isRendered = true;
@@ -93,27 +89,13 @@ export function createReportStore(embedded: ReportPayload): ReportStore {
     },
     show(next, ranHere) {
       const last = state.recording;
-      const same = next.digest === last.digest && next.script === last.script;
+      const done = { ranHere, running: { kind: "idle" } } as const;
+      if (next.digest !== last.digest || next.script !== last.script)
+        return set({ ...done, recording: next, ...initialSelection(next) });
       // A long run's state is recomputed one host at a time, so merge the new hosts with those that we already have.
-      const mergedStates = {
-        states: { ...last.states, ...next.states },
-        disks: { ...last.disks, ...next.disks },
-        whole: last.whole || next.whole,
-      };
-      const chosen = same ? state.chosen : initialEntry(next);
-      set({
-        recording: same ? { ...last, ...mergedStates } : next,
-        ranHere,
-        running: { kind: "idle" },
-        ...(same
-          ? {}
-          : {
-              chosen,
-              before: Math.max(0, chosen - 1),
-              level: defaultDetailLevel(next),
-              host: hostOf(next, chosen),
-            }),
-      });
+      const states = { ...last.states, ...next.states };
+      const disks = { ...last.disks, ...next.disks };
+      set({ ...done, recording: { ...last, states, disks, whole: last.whole || next.whole } });
     },
     onChange(draw) {
       listeners.push(draw);
@@ -133,18 +115,15 @@ export function hasRecordedState({ whole, states }: RunRecording, host: string):
 }
 
 /** Returns the entry that is selected initially: the failing event, or the last entry if the run passed. */
-function initialEntry({ failing, entries }: RunRecording): number {
+export function initialEntry({ failing, entries }: RunRecording): number {
   return failing ?? entries.length - 1;
 }
 
-function hostOf({ entries, hosts, failure }: RunRecording, at: number): string {
-  return entries[at]?.host ?? failure?.host ?? hosts[0] ?? "";
-}
-
-export function visibleLanes(
-  { recording, wanted }: ReportState,
-  rows: readonly DiagramRow[],
-  maxLanes: number,
-): readonly string[] {
-  return chooseLanes(recording, rows, maxLanes, wanted);
+function initialSelection(
+  recording: RunRecording,
+): Pick<ReportState, "chosen" | "before" | "level" | "host"> {
+  const { entries, hosts, failure } = recording;
+  const chosen = initialEntry(recording);
+  const host = entries[chosen]?.host ?? failure?.host ?? hosts[0] ?? "";
+  return { chosen, before: Math.max(0, chosen - 1), level: defaultDetailLevel(recording), host };
 }

@@ -7,6 +7,7 @@ import { formatSimTime, describeRecordingEntry } from "../trace/format.ts";
 import type { RecordingEntry } from "../recording/run-recording.ts";
 import { setChildren, h } from "../../../adapters/daemon/dashboard/browser/components/dom.ts";
 import type { ReportState, ReportStore } from "./store.ts";
+import { note } from "./elements.ts";
 
 const LISTED_ITEMS_MAX = 8; // effects or trace events listed per event
 
@@ -39,20 +40,10 @@ export function createReportHeader(store: ReportStore): HTMLElement {
     const appliedMutant = embedded.mutant;
     mutant.hidden = appliedMutant === null;
     if (appliedMutant === null) return;
-    const [file, before, after] = [
-      appliedMutant.file,
-      appliedMutant.before.trim(),
-      appliedMutant.after.trim() || "nothing",
-    ];
     const title = h("summary", {}, "This run has a planted bug. ", h("code", {}, appliedMutant.name));
-    setChildren(
-      mutant,
-      title,
-      `In ${file}, the code `,
-      h("code", {}, before),
-      " was replaced with ",
-      h("code", {}, after),
-    );
+    const before = h("code", {}, appliedMutant.before.trim());
+    const after = h("code", {}, appliedMutant.after.trim() || "nothing");
+    setChildren(mutant, title, `In ${appliedMutant.file}, the code `, before, " was replaced with ", after);
   });
   return element;
 }
@@ -105,14 +96,10 @@ export function createEventPanel(store: ReportStore): HTMLElement {
       h("p", {}, describeRecordingEntry(entry)),
       sent === undefined
         ? null
-        : h(
-            "p",
-            { class: "quiet" },
-            `Sent at ${formatSimTime(sent.time)}, when ${describeRecordingEntry(sent)}`,
-          ),
+        : note(`Sent at ${formatSimTime(sent.time)}, when ${describeRecordingEntry(sent)}`),
       "marks" in entry ? renderList("Trace marks", entry.marks) : null,
       "effects" in entry ? renderList("Then", entry.effects) : null,
-      chosen === recording.failing ? h("p", { class: "failing-note" }, "This is the failing event.") : null,
+      chosen === recording.failing ? h("p", { class: "error" }, "This is the failing event.") : null,
     );
   });
   return element;

@@ -6,7 +6,8 @@ import { type FaultLane, computeFaultLanes } from "../trace/fault-lanes.ts";
 import type { RecordingEntry, RunRecording } from "../recording/run-recording.ts";
 import { formatSimTime } from "../trace/format.ts";
 import { setChildren, h, s } from "../../../adapters/daemon/dashboard/browser/components/dom.ts";
-import type { ReportState, ReportStore } from "./store.ts";
+import { type ReportState, type ReportStore, initialEntry } from "./store.ts";
+import { button } from "./elements.ts";
 
 const LANE_HEIGHT = 22;
 const BAR_HEIGHT = 14;
@@ -26,12 +27,9 @@ export function createTimelinePanel(store: ReportStore): HTMLElement {
     "aria-label": "Position in the sequence of events",
     oninput: () => store.choose(Number(slider.value)),
   });
-  const earlierButton = createReportButton("Earlier", () => store.choose(store.get().chosen - 1));
-  const laterButton = createReportButton("Later", () => store.choose(store.get().chosen + 1));
-  const failure = createReportButton("Go to the failure", () => {
-    const { recording } = store.get();
-    store.choose(recording.failing ?? recording.entries.length - 1);
-  });
+  const earlierButton = button(() => store.choose(store.get().chosen - 1), "Earlier");
+  const laterButton = button(() => store.choose(store.get().chosen + 1), "Later");
+  const failure = button(() => store.choose(initialEntry(store.get().recording)), "Go to the failure");
   const bar = h("div", { class: "bar" }, earlierButton, slider, laterButton, failure);
   const laneContainer = h("div", { class: "scroll-x" }, drawing);
   const element = h("section", { class: "card timeline", "aria-label": "Timeline" }, laneContainer, bar);
@@ -96,20 +94,9 @@ function drawLane(
     const end = Math.max(xOfEntry(to, last, width), x + BAR_WIDTH_MIN);
     if (end <= coveredUntil) continue; // skip spans hidden under the previous bar
     coveredUntil = end;
-    const shape = s(
-      "rect",
-      {
-        class: `bar-${lane.name.split(" ")[0]}`,
-        x,
-        y: top + (LANE_HEIGHT - BAR_HEIGHT) / 2,
-        width: end - x,
-        height: BAR_HEIGHT,
-        rx: 3,
-        onclick: () => store.choose(from),
-      },
-      s("title", {}, text),
-    );
-    bars.push(shape);
+    const box = { x, y: top + (LANE_HEIGHT - BAR_HEIGHT) / 2, width: end - x, height: BAR_HEIGHT, rx: 3 };
+    const attributes = { ...box, class: `bar-${lane.name.split(" ")[0]}`, onclick: () => store.choose(from) };
+    bars.push(s("rect", attributes, s("title", {}, text)));
   }
   const middle = top + LANE_HEIGHT / 2;
   return [
@@ -141,8 +128,4 @@ function xOfEntry(entry: number, last: number, width: number): number {
 
 export function describeEventPosition({ entries }: RunRecording, at: number): string {
   return `${at + 1} of ${entries.length}, ${formatSimTime(entries[at]?.time ?? 0)}`;
-}
-
-export function createReportButton(text: string, onclick: () => void): HTMLButtonElement {
-  return h("button", { type: "button", onclick }, text);
 }

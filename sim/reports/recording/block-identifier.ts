@@ -4,14 +4,17 @@
  */
 import { contentOf } from "../../world/disk/content/generated-trees.ts";
 import type { Script } from "../../scenarios/script/script.ts";
+import { getOrCreate } from "../../invariants/tables.ts";
 
 export type BlockName = { readonly image: string; readonly block: string };
+type Piece = { readonly name: BlockName | null; readonly length: number };
+
 export type BlockIdentifier = {
   /**
    * Splits consecutive blocks and identifies each one. From the first unrecognised byte, the remainder is one piece
    * with a null name.
    */
-  of(bytes: Uint8Array): readonly { readonly name: BlockName | null; readonly length: number }[];
+  of(bytes: Uint8Array): readonly Piece[];
 };
 
 const BLOCK_BYTES = 32_768;
@@ -27,24 +30,20 @@ export function createBlockIdentifier({ lines }: Pick<Script, "lines">): BlockId
       if (entry.kind !== "file") continue;
       for (let at = 0; at < entry.bytes.length; at += BLOCK_BYTES) {
         const key = fingerprint(entry.bytes.subarray(at, at + BLOCK_BYTES));
-        const entryForKey = names.get(key) ?? {
-          images: new Set<string>(),
-          block: `${path} ${at / BLOCK_BYTES}`,
-        };
-        entryForKey.images.add(`${verb.path} #${verb.content}`);
-        names.set(key, entryForKey);
+        const block = `${path} ${at / BLOCK_BYTES}`;
+        getOrCreate(names, key, () => ({ images: new Set<string>(), block })).images.add(
+          `${verb.path} #${verb.content}`,
+        );
         lengths.add(Math.min(BLOCK_BYTES, entry.bytes.length - at));
       }
     }
   }
   return {
     of(bytes) {
-      const blocks: { readonly name: BlockName | null; readonly length: number }[] = [];
+      const blocks: Piece[] = [];
       for (let at = 0; at < bytes.length; ) {
-        const block = longestPrefixBlock(bytes.subarray(at, at + BLOCK_BYTES)) ?? {
-          name: null,
-          length: bytes.length - at,
-        };
+        const known = longestPrefixBlock(bytes.subarray(at, at + BLOCK_BYTES));
+        const block = known ?? { name: null, length: bytes.length - at };
         blocks.push(block);
         at += block.length;
       }
@@ -53,11 +52,9 @@ export function createBlockIdentifier({ lines }: Pick<Script, "lines">): BlockId
   };
 
   /** Returns the longest known block that is a prefix of `bytes`, or null. */
-  function longestPrefixBlock(
-    bytes: Uint8Array,
-  ): { readonly name: BlockName; readonly length: number } | null {
+  function longestPrefixBlock(bytes: Uint8Array): Piece | null {
     let hash = FNV_OFFSET;
-    let longest: { readonly name: BlockName; readonly length: number } | null = null;
+    let longest: Piece | null = null;
     for (let at = 0; at < bytes.length; at++) {
       hash = fnvStep(hash, bytes[at] as number);
       const found = lengths.has(at + 1) ? names.get(fingerprintKey(at + 1, hash)) : undefined;
@@ -73,9 +70,7 @@ export function createBlockIdentifier({ lines }: Pick<Script, "lines">): BlockId
  * script.
  */
 function fingerprint(bytes: Uint8Array): string {
-  let hash = FNV_OFFSET;
-  for (const byte of bytes) hash = fnvStep(hash, byte);
-  return fingerprintKey(bytes.length, hash);
+  return fingerprintKey(bytes.length, bytes.reduce(fnvStep, FNV_OFFSET));
 }
 
 function fnvStep(hash: number, byte: number): number {

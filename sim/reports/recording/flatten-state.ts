@@ -21,34 +21,26 @@ export function flattenState(state: object): ReadonlyMap<string, string> {
   return out;
 
   function add(path: string, value: unknown, depth: number): void {
-    const leaf = formatLeaf(value);
-    if (leaf !== null) {
-      out.set(path, leaf);
-      return;
-    }
-    const container = value as object;
+    const text = formatLeaf(value) ?? addContainer(path, value as object, depth);
+    if (text !== null) out.set(path, text);
+  }
+
+  /** Returns a summary of the container, or adds its children and returns null. */
+  function addContainer(path: string, container: object, depth: number): string | null {
     const firstPath = firstPaths.get(container);
-    if (firstPath !== undefined) {
-      out.set(path, `same as ${firstPath}`);
-      return;
-    }
+    if (firstPath !== undefined) return `same as ${firstPath}`;
     firstPaths.set(container, path);
     const size = sizeOf(container);
-    if (size !== null && size > COLLECTION_ITEMS_MAX) {
-      out.set(path, `${size} items`);
-      return;
-    }
+    if (size !== null && size > COLLECTION_ITEMS_MAX) return `${size} items`;
     const children = childrenOf(container);
     const leaves =
       size !== null && !(container instanceof Map) ? children.map(([, each]) => formatLeaf(each)) : [null];
-    if (children.length === 0) out.set(path, "none");
-    else if (depth >= DEPTH_MAX) out.set(path, `${children.length} items`);
-    else if (leaves.every((each) => each !== null)) out.set(path, leaves.join(", "));
-    else {
-      for (const [name, each] of children) {
-        if (!HIDDEN_FIELDS.has(name)) add(path === "" ? name : `${path}.${name}`, each, depth + 1);
-      }
-    }
+    if (children.length === 0) return "none";
+    if (depth >= DEPTH_MAX) return `${children.length} items`;
+    if (leaves.every((each) => each !== null)) return leaves.join(", ");
+    for (const [name, each] of children)
+      if (!HIDDEN_FIELDS.has(name)) add(path === "" ? name : `${path}.${name}`, each, depth + 1);
+    return null;
   }
 }
 

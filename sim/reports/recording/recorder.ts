@@ -116,7 +116,7 @@ export function createRunRecorder(
 ) {
   const entries: RecordingEntry[] = [];
   const blocks: BlockArrival[] = [];
-  const hosts: string[] = [];
+  const hosts = new Set<string>();
   /**
    * Maps the ID of an event or fault to its entry index. `faultEntryIndices` maps it to the first network fault on a message
    * that it sent.
@@ -143,25 +143,13 @@ export function createRunRecorder(
     return byIp.get(ipOf(address)) ?? null;
   }
 
-  function registerHost(host: string | null): void {
-    if (host !== null && !seen.has(host)) {
-      seen.add(host);
-      hosts.push(host);
-    }
-  }
-  const seen = new Set<string>();
-
   function snapshotHost(host: ReturnType<RecordedHosts["hosts"]>[number]): void {
     processes.set(host.name, host.state());
     if (selectedHosts !== "all" && !selectedHosts.includes(host.name)) return;
     const entryIndex = entries.length - 1;
     const state = host.inspect();
-    const process = new Map([["process", host.state()]]);
-    states.set(
-      host.name,
-      entryIndex,
-      state === null ? process : new Map([...process, ...flattenState(state)]),
-    );
+    const flattened = state === null ? [] : flattenState(state);
+    states.set(host.name, entryIndex, new Map([["process", host.state()], ...flattened]));
     const count = host.disk.callCount();
     if (calls.get(host.name) === count) return;
     calls.set(host.name, count);
@@ -244,14 +232,16 @@ export function createRunRecorder(
 
   return {
     /** Registers a host, so that it appears in the recording even if it has no events. */
-    meet: registerHost,
+    meet(host: string | null): void {
+      if (host !== null) hosts.add(host);
+    },
     built(built: RecordedHosts): void {
       world = built;
     },
     moment(tracedEvent: TraceStep): void {
       const { host, time, id, effects, event } = tracedEvent;
       now = time;
-      registerHost(host);
+      hosts.add(host);
       entryIndices.set(id, entries.length);
       const message = describeMessage(tracedEvent);
       const what = message ?? { kind: "local" as const, word: describeLocalEvent(tracedEvent) };
@@ -270,7 +260,7 @@ export function createRunRecorder(
     note({ id, time, text, host: named }: TraceNote): void {
       now = time;
       const host = named === "*" ? null : named; // `*` means that the line applies to every host
-      registerHost(host);
+      if (host !== null) hosts.add(host);
       entryIndices.set(id, entries.length);
       entries.push({ kind: "fault", time, host, text });
       snapshotChangedHosts(host);
@@ -316,12 +306,14 @@ export function createRunRecorder(
     lastContentOf: (host: string | null): number =>
       entries.findLastIndex((entry) => entry.kind !== "end" && (host === null || entry.host === host)),
     found: (): RecordedData => ({
-      hosts,
+      hosts: [...hosts],
       entries,
       blocks,
       // Add an empty state history for every selected host, so that a host that did nothing still counts as recorded.
       states: {
-        ...Object.fromEntries((selectedHosts === "all" ? hosts : selectedHosts).map((host) => [host, []])),
+        ...Object.fromEntries(
+          (selectedHosts === "all" ? [...hosts] : selectedHosts).map((host) => [host, []]),
+        ),
         ...states.all(),
       },
       disks: disks.all(),

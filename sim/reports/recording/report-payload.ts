@@ -9,12 +9,7 @@ export type ReportPayload = {
   /** The hash of the run's trace, as Node.js computed it in a separate run of this script. */
   readonly digest: string;
   /** The mutant that is applied to the report's kernel, or null if the kernel is unmodified. */
-  readonly mutant: {
-    readonly name: string;
-    readonly file: string;
-    readonly before: string;
-    readonly after: string;
-  } | null;
+  readonly mutant: Readonly<Record<"name" | "file" | "before" | "after", string>> | null;
 };
 
 /** A request from the report to its embedded simulator to run a script. */
@@ -26,3 +21,8 @@ export type BrowserRunMessage =
   | { readonly kind: "refused"; readonly line: number; readonly what: string }
   /** The simulator itself threw an error. */
   | { readonly kind: "failed"; readonly error: string };
+
+export type RunInBrowser<Result = void> = (
+  request: BrowserRunRequest,
+  onMessage: (message: BrowserRunMessage) => void,
+) => Result;

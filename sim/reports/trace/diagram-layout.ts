@@ -21,13 +21,7 @@ export type RowLayout = {
   /** Index of the row in the diagram. */
   readonly at: number;
   readonly top: number;
-  readonly label: {
-    readonly text: string;
-    readonly x: number;
-    readonly y: number;
-    readonly width: number;
-    readonly height: number;
-  };
+  readonly label: { readonly text: string } & Readonly<Record<"x" | "y" | "width" | "height", number>>;
   /**
    * The pixel coordinates of a message's arrow. If one of its hosts is not shown in the diagram, the arrow is a short
    * stub.
@@ -85,12 +79,8 @@ function layOutRow(
   if (kind === "mark" || kind === "local") {
     const x = hostX ?? TIME_WIDTH;
     const y = top + MARK_TOP;
-    return {
-      ...common,
-      label: labelBesideLane(row.text, x, y - LABEL_HEIGHT / 2, width),
-      arrow: null,
-      dot: { x, y },
-    };
+    const label = labelBesideLane(row.text, x, y - LABEL_HEIGHT / 2, width);
+    return { ...common, label, arrow: null, dot: { x, y } };
   }
   const [from, to] = kind === "lost" ? [hostX, peerX] : [peerX, hostX];
   const anchorX = from ?? to ?? TIME_WIDTH;

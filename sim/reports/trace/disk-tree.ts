@@ -19,11 +19,12 @@ export function buildDiskTree(before: HostSnapshot, now: HostSnapshot): readonly
   return paths.map((path) => {
     const [old, current] = [before.get(path), now.get(path)];
     const [durability = "", kind = "", bytes] = (current ?? old ?? "").split(" ");
-    const parent = parentOf(path, paths);
+    const ancestors = paths.filter((each) => path.startsWith(`${each}/`));
+    const parent = ancestors.at(-1);
     return {
       path,
-      depth: paths.filter((each) => path.startsWith(`${each}/`)).length,
-      name: parent === null ? path : path.slice(parent.length + 1),
+      depth: ancestors.length,
+      name: parent === undefined ? path : path.slice(parent.length + 1),
       kind,
       bytes: bytes === undefined ? null : Number(bytes),
       durability: durability as Durability,
@@ -32,17 +33,8 @@ export function buildDiskTree(before: HostSnapshot, now: HostSnapshot): readonly
   });
 }
 
-function parentOf(path: string, paths: readonly string[]): string | null {
-  const ancestors = paths.filter((each) => path.startsWith(`${each}/`));
-  return ancestors.length === 0 ? null : ancestors.reduce((a, b) => (a.length > b.length ? a : b));
-}
-
 /** Compares paths component by component, so that `a/x` sorts before `a.y`. */
 function comparePaths(a: string, b: string): number {
-  const [left, right] = [a.split("/"), b.split("/")];
-  for (let at = 0; at < Math.min(left.length, right.length); at++) {
-    const [mine = "", theirs = ""] = [left[at], right[at]];
-    if (mine !== theirs) return mine < theirs ? -1 : 1;
-  }
-  return left.length - right.length;
+  const [left, right] = [a.replaceAll("/", "\0"), b.replaceAll("/", "\0")];
+  return left < right ? -1 : left > right ? 1 : 0;
 }

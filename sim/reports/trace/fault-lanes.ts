@@ -3,6 +3,7 @@
  * recording.
  */
 import type { RecordingEntry } from "../recording/run-recording.ts";
+import { getOrCreate } from "../../invariants/tables.ts";
 
 export type FaultSpan = {
   /** Indices of the recording entries at which the fault begins and ends. They are equal for an instantaneous fault. */
@@ -14,64 +15,30 @@ export type FaultLane = { readonly name: string; readonly spans: readonly FaultS
 
 type OpenSpan = { readonly lane: string; readonly from: number; readonly text: string };
 
-/** Display order of the timeline's lanes, one per kind of fault. Lanes that are not listed come last. */
-const LANE_ORDER = [
-  "uploads",
-  "readers",
-  "partitions",
-  "down",
-  "paused",
-  "links",
-  "clocks",
-  "disks",
-  "members",
-  "lies",
-  "lost messages",
-];
+/** The timeline's lanes in display order, each with its script verbs. Any other verb has its own lane after these. */
+const VERBS_BY_LANE: Readonly<Record<string, readonly string[]>> = {
+  uploads: ["upload"],
+  readers: ["read"],
+  partitions: ["cut", "flap", "split"],
+  down: ["crash"],
+  paused: ["pause"],
+  links: ["link", "rate", "reset", "halve", "stall"],
+  clocks: ["clock"],
+  disks: ["slow", "fail", "hang", "rot", "edit", "litter", "mount", "unmount", "remove", "save"],
+  members: ["config", "join", "leave", "peers"],
+  lies: ["betray"],
+  "lost messages": [],
+};
+const LANE_ORDER = Object.keys(VERBS_BY_LANE);
 
-/**
- * Maps each script verb that starts a lasting fault to its lane in the timeline. `heal all` ends all of these faults
- * except `betray`.
- */
-const LASTING_FAULT_LANES: Readonly<Record<string, string>> = {
-  link: "links",
-  flap: "partitions",
-  split: "partitions",
-  rate: "links",
-  slow: "disks",
-  betray: "lies",
-};
-const INSTANT_FAULT_LANES: Readonly<Record<string, string>> = {
-  upload: "uploads",
-  read: "readers",
-  reset: "links",
-  halve: "links",
-  stall: "links",
-  clock: "clocks",
-  fail: "disks",
-  hang: "disks",
-  rot: "disks",
-  edit: "disks",
-  litter: "disks",
-  mount: "disks",
-  unmount: "disks",
-  remove: "disks",
-  save: "disks",
-  config: "members",
-  join: "members",
-  leave: "members",
-  peers: "members",
-};
+/** The verbs that start a lasting fault. `heal all` ends all of these faults except `betray`. */
+const LASTING_VERBS = ["link", "flap", "split", "rate", "slow", "betray"];
 
 export function computeFaultLanes(entries: readonly RecordingEntry[]): readonly FaultLane[] {
   const lanes = new Map<string, FaultSpan[]>();
   const open = new Map<string, OpenSpan>();
   const last = Math.max(0, entries.length - 1);
-  const add = (lane: string, span: FaultSpan): void => {
-    const spans = lanes.get(lane) ?? [];
-    lanes.set(lane, spans);
-    spans.push(span);
-  };
+  const add = (lane: string, span: FaultSpan): void => void getOrCreate(lanes, lane, () => []).push(span);
   const begin = (key: string, lane: string, from: number, text: string): void => {
     if (!open.has(key)) open.set(key, { lane, from, text });
   };
@@ -93,15 +60,16 @@ export function computeFaultLanes(entries: readonly RecordingEntry[]): readonly 
     const { text } = entry;
     const [verb = "", first = "", second = ""] = text.split(" ");
     const pair = first.includes(">") ? first : `${first} ${second}`;
-    if (verb === "cut") begin(`cut ${pair}`, "partitions", at, text);
+    const lane = LANE_ORDER.find((name) => VERBS_BY_LANE[name]?.includes(verb)) ?? verb;
+    if (verb === "cut") begin(`cut ${pair}`, lane, at, text);
     else if (verb === "heal") {
       endAll(at, (key) => (first === "" || first === "all" ? isEndedByHealAll(key) : key === `cut ${pair}`));
-    } else if (verb === "crash") begin(`down ${first}`, "down", at, text);
+    } else if (verb === "crash") begin(`down ${first}`, lane, at, text);
     else if (verb === "start") end(`down ${first}`, at);
-    else if (verb === "pause") begin(`paused ${first}`, "paused", at, text);
+    else if (verb === "pause") begin(`paused ${first}`, lane, at, text);
     else if (verb === "resume") end(`paused ${first}`, at);
-    else if (LASTING_FAULT_LANES[verb] !== undefined) begin(text, LASTING_FAULT_LANES[verb], at, text);
-    else add(INSTANT_FAULT_LANES[verb] ?? verb, { from: at, to: at, text });
+    else if (LASTING_VERBS.includes(verb)) begin(text, lane, at, text);
+    else add(lane, { from: at, to: at, text });
   }
   endAll(last, () => true);
   const rank = (name: string): number =>

@@ -7,6 +7,7 @@
  *   mishap  a network fault that hit a message: kind, what, from, to, bytes, and the id of the event that sent it
  *   end     the failure or null, and the digest
  */
+import { toHex } from "../../../kernel/core/base/text.ts";
 import type { Crypto } from "../../world/determinism/cached-crypto.ts";
 import { runScript } from "../../runner/run.ts";
 import type { Script } from "../../scenarios/script/script.ts";
@@ -35,8 +36,7 @@ export function traceAsJsonLines(
 
 /** A JSON replacer that encodes bytes as hex, and maps and sets as arrays. */
 function jsonReplacer(_key: string, value: unknown): unknown {
-  if (value instanceof Uint8Array)
-    return Array.from(value, (byte) => byte.toString(16).padStart(2, "0")).join("");
+  if (value instanceof Uint8Array) return toHex(value);
   if (value instanceof Map || value instanceof Set) return [...(value as Iterable<unknown>)];
   if (ArrayBuffer.isView(value)) return Array.from(value as unknown as Iterable<number>);
   return typeof value === "bigint" ? String(value) : value;

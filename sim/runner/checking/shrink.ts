@@ -2,7 +2,6 @@
  * Shrinks a failing script to a smaller one that fails in the same way. It removes lines, first in large chunks and
  * then individually, then removes servers, then simplifies each line. It repeats these steps until none succeeds.
  */
-import { CHANGE_DEFAULTS } from "../../scenarios/script/change-verb.ts";
 import {
   printScript,
   type ScriptAction,
@@ -12,7 +11,7 @@ import {
 } from "../../scenarios/script/script.ts";
 import { parseScript } from "../../scenarios/script/parse-script.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
-import { DEFAULT_DEADLINE_MICROS } from "../../scenarios/script/action-verbs.ts";
+import { DEFAULT_DEADLINE_MICROS, CHANGE_DEFAULTS } from "../../scenarios/script/action-verbs.ts";
 
 const REMOVABLE_SETTINGS = ["turn", "zones", "beside", "versions", "uploadRate", "downloadRate"] as const;
 

@@ -16,35 +16,25 @@ export function isMeaningfulCluster({ hooks }: ClusterSettings): boolean {
 /** Adapts a line to the script that it is appended to. Returns null if the line must be discarded. */
 export function fitToFaultModel({ at, verb }: Line, script: Script, scene: Scene): Line | null {
   const action = fitAction(actionOfVerb(verb), script, scene);
-  if (action === null || hasConflict([...scene.earlier, action])) return null;
+  if (action === null || hasBlockedCanary([...scene.earlier, action])) return null;
   if (verb.kind !== "when") return { at: action.kind === "config" ? 0 : at, verb: action };
   // A trigger fires at an unknown time, so later lines could not know which servers exist.
   if (action.kind === "join" || action.kind === "leave") return null;
   return { at, verb: { ...verb, deed: action as typeof verb.deed } };
 }
 
-type VerbTest = (verb: Verb) => boolean;
-
-/** Pairs of actions that must not occur in one script. */
-const CONFLICTS: readonly (readonly [VerbTest, VerbTest])[] = [
-  // A canary rollout waits for ever for a server that does not support it, has left, lies or has another identity.
-  [
-    (verb) => "canary" in verb,
-    (verb) =>
-      (verb.kind === "config" && verb.old === true) ||
-      (verb.kind === "disable" && verb.features.includes("canary")) ||
-      verb.kind === "leave" ||
-      verb.kind === "betray" ||
-      ("machine" in verb && verb.machine !== null),
-  ],
-];
-
-function hasConflict(actions: readonly Verb[]): boolean {
-  return CONFLICTS.some((pair) => pair.every((test) => actions.some(test))) || hasBlockedCanary(actions);
-}
-
-/** A canary rollout also waits for ever for a server to which a rival has appended another version. */
+/**
+ * A canary rollout waits for ever for a server that does not support it, has left, lies or has another identity, or to
+ * which a rival has appended another version.
+ */
 function hasBlockedCanary(actions: readonly Verb[]): boolean {
+  const blocksCanary = (verb: Verb): boolean =>
+    (verb.kind === "config" && verb.old === true) ||
+    (verb.kind === "disable" && verb.features.includes("canary")) ||
+    verb.kind === "leave" ||
+    verb.kind === "betray" ||
+    ("machine" in verb && verb.machine !== null);
+  if (actions.some((verb) => "canary" in verb) && actions.some(blocksCanary)) return true;
   const appends = actions.filter((verb) => verb.kind === "upload").filter(({ mode }) => mode === "append");
   return appends.some(
     (ours) =>

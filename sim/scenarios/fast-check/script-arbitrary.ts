@@ -10,7 +10,7 @@ import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { parseVerbText } from "../generators/generator-context.ts";
 import { withContentVariant } from "../generators/variations.ts";
 import { FIRST_UPLOAD_MICROS } from "../generators/workload/uploads.ts";
-import { actionOfVerb, type Line, printScript, type Script, VERBS } from "../script/script.ts";
+import { actionOfVerb, type Line, printScript, type Script, VERBS, serverNames } from "../script/script.ts";
 import { ScriptSyntaxError, WordCursor } from "../script/word-parsers.ts";
 import { fitToFaultModel, isMeaningfulCluster } from "./fault-model.ts";
 import {
@@ -65,7 +65,7 @@ export function arbitraryScript(bounds: ScriptBounds = DEFAULT_BOUNDS): fc.Arbit
       seed: fc.noShrink(fc.nat()),
     })
     .map(({ seed, nodes, variant, options, required, lines }) => {
-      const servers = Array.from({ length: nodes }, (_, at) => `n${at + 1}`);
+      const servers = serverNames(nodes);
       const words = new WordCursor(`${nodes}${options({ servers, paths: [], earlier: [] })}`);
       const cluster = unlessInvalid(() => CLUSTER_GRAMMAR.parse(words));
       const templates = [...required, ...lines].toSorted((a, b) => a.at - b.at);
@@ -87,7 +87,7 @@ function withLine(script: Script, { at, template }: TimedTemplate): Script {
 }
 
 function sceneAfter({ cluster: { nodes, levels }, lines }: Script): Scene {
-  const servers = new Set(Array.from({ length: nodes }, (_, at) => `n${at + 1}`));
+  const servers = new Set(serverNames(nodes));
   for (const { verb } of lines) {
     if (verb.kind === "join") servers.add(verb.host);
     if (verb.kind === "leave") servers.delete(verb.host);

@@ -8,7 +8,7 @@
 import { withCanary } from "./features/canary-rollouts.ts";
 import { randomBelow, chance, keyedPrng, type Prng } from "../../../kernel/core/base/prng.ts";
 import type { CrashModel } from "../../world/disk/disk.ts";
-import { actionOfVerb, type Line, type Script } from "../script/script.ts";
+import { actionOfVerb, type Line, type Script, serverNames } from "../script/script.ts";
 import { randomLimitOverrides } from "./features/limit-overrides.ts";
 import { addRetryFaults } from "./faults/retry-inducing-faults.ts";
 import { addTargetedFault, TARGETED_FAULTS_MAX } from "./faults/targeted-faults.ts";
@@ -98,14 +98,15 @@ function generateGeneralScript(seed: number, nodeCount: number | null): Script {
   const levels = chance(shape, 1, 4) ? 2 : 1;
   const append = chance(shape, 1, 5);
   const disk: CrashModel = chance(shape, 1, 3) ? "ordered" : "weak";
-  const servers = Array.from({ length: nodes }, (_, at) => `n${at + 1}`);
+  const servers = serverNames(nodes);
   const lines: Line[] = [];
   const add = linesAdder(lines);
   const rules = chance(draw("clean"), 1, AUTO_CLEAN_ONE_IN)
     ? randomAutoCleanRules(randomHelpersOf(draw("clean", "rules")))
     : null;
   const hasAutoClean = rules !== null;
-  addUploads({ draw, servers, levels, append, skewed: isOn("skew"), hasAutoClean, uniformTime, add });
+  const setup = { draw, servers, levels, append, hasAutoClean, isFaultFree, add };
+  addUploads({ ...setup, skewed: isOn("skew"), uniformTime });
   const uploads = lines.flatMap(({ at, verb }) => (verb.kind === "upload" ? [{ at, verb }] : []));
   const paths = uploads.map(({ verb }) => verb.path);
   const uploadTimes = lines.map(({ at }) => at);
@@ -117,17 +118,11 @@ function generateGeneralScript(seed: number, nodeCount: number | null): Script {
     chance(stream, 1, 2) ? randomTimeNear(stream, uploadTimes) : uniformTime(stream);
   const victim = pickOne(draw("victim"), servers);
   const scenario: ScenarioContext = {
-    draw,
-    servers,
+    ...setup,
     victim,
     uploads,
     paths,
     uploadTimes,
-    levels,
-    append,
-    hasAutoClean,
-    isFaultFree,
-    add,
     randomTime,
     randomDuration,
   };

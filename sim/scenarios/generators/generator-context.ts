@@ -57,7 +57,7 @@ export type TemplateRandom = {
   /** Returns the prefix `at TIME` of a script line, with a small random delay added to `ms`. */
   readonly at: (ms: number) => string;
   readonly below: (bound: number) => number;
-  readonly pick: (...words: readonly string[]) => string;
+  readonly pick: <T = string>(...items: readonly T[]) => T;
 };
 
 /** Generates one kind of fault in one of every `oneIn` runs, on a random `host` and at a random time `at`. */

@@ -8,7 +8,7 @@ import { chance, keyedPrng, type Prng, randomBelow } from "../../../kernel/core/
 import { byHookEvent } from "../../../kernel/core/model/hook-events.ts";
 import { STAMP_QUALITIES } from "../../world/disk/calls/batch-calls.ts";
 import { CONTENT_VARIANTS } from "../../world/disk/content/generated-trees.ts";
-import { actionOfVerb, type Script, type UploadVerb } from "../script/script.ts";
+import { actionOfVerb, type Script, type UploadVerb, serverNames } from "../script/script.ts";
 import { CONSTANT_BOUNDS } from "../script/kernel-constants.ts";
 import { COMMON_FAULTS } from "./faults/common-faults.ts";
 import { randomLimitOverrides } from "./features/limit-overrides.ts";
@@ -98,7 +98,7 @@ export function withVariedServers(script: Script): Script {
   );
   const lines = [...script.lines];
   const add = linesAdder(lines);
-  const servers = Array.from({ length: script.cluster.nodes }, (_, at) => `n${at + 1}`);
+  const servers = serverNames(script.cluster.nodes);
   const actions = lines.map(({ verb }) => actionOfVerb(verb));
   // A client refuses a canary rollout or a guarded change unless the servers support it.
   const needsFeatures = actions.some((action) => "canary" in action || action.kind === "change");

@@ -16,7 +16,6 @@ import {
   defaultedOption,
   positional,
 } from "./line-grammar.ts";
-import { CHANGE_OPTIONS } from "./change-verb.ts";
 import { KEEP_LIST_FORMATS } from "./keep-lists.ts";
 import {
   hostArg,
@@ -53,6 +52,7 @@ import { choice, field, optional, sequence, terminal } from "./syntax.ts";
 export const DEFAULT_FILE_BYTES_MAX = 20_000;
 export const DEFAULT_DEADLINE_MICROS = 30 * SECOND;
 export const NODES_MAX = 10_000;
+export const CHANGE_DEFAULTS = { bytes: 40, deadline: 120 * SECOND } as const;
 
 /** The ways in which a Byzantine server can misbehave. `faults/byzantine-server.ts` implements them. */
 export const BYZANTINE_BEHAVIOURS = [
@@ -316,7 +316,16 @@ export const ACTIONS = {
     client,
     path,
     positional("content", CONTENT, "a content number like #7"),
-    ...CHANGE_OPTIONS,
+    defaultedOption("bytes", integerWord(1, 1e8), CHANGE_DEFAULTS.bytes, "size of the added file"),
+    defaultedOption("redo", integerWord(0, 100), 0, "how often the change is reapplied after a conflict"),
+    flagOption(
+      "exclusive as isExclusive",
+      "like `--old-image`: only the version that the client read first may be changed",
+    ),
+    flagOption("mount as isMount", "change the version through a mount, and merge after a conflict"),
+    defaultedOption("think", TIME, 0, "the time between reading and uploading"),
+    defaultedOption("skew", SIGNED_TIME, 0, "how far the client's clock is ahead"),
+    defaultedOption("deadline", TIME, CHANGE_DEFAULTS.deadline),
     serversAfter("to", "upload"),
   ),
   read: defineGrammar(

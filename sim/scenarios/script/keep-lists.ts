@@ -71,13 +71,8 @@ type KeepListConfig = {
 };
 
 /** Returns the `keep_list` events that deliver a server's keep lists to its kernel. */
-export function keepListEvents({
-  clean,
-  keepList,
-  directories,
-  levels,
-  isServing,
-}: KeepListConfig): readonly Event[] {
+export function keepListEvents(config: KeepListConfig): readonly Event[] {
+  const { clean, keepList, directories, levels, isServing } = config;
   if (!isServing || clean?.list !== true) return [];
   return directories.map(({ key, root }) => ({
     kind: "keep_list",

@@ -34,6 +34,7 @@ type MergedFields<Elements> = Elements extends readonly [infer First, ...infer R
 type KeyOf<Spec extends string> = Spec extends `${string} as ${infer Key}` ? Key : Spec;
 type OptionField<Spec extends string, T> = Record<KeyOf<Spec>, T>;
 type UntypedFields = Readonly<Record<string, unknown>>;
+const REQUIRED = Symbol("no default value");
 
 /** Combines elements into the grammar of one verb. `about` is its help text. */
 export function defineGrammar<const Elements extends readonly GrammarElement<object>[]>(
@@ -102,8 +103,7 @@ export function requiredOption<const Spec extends string, T>(
   wordType: WordType<T>,
   about?: string,
 ): GrammarElement<OptionField<Spec, T>> {
-  const whenOmitted = (name: string): never => failSyntax(`${name}= is missing`);
-  const element = option<OptionField<Spec, T>, T>(spec, wordType, about, whenOmitted, "always");
+  const element = option<OptionField<Spec, T>, T>(spec, wordType, about, REQUIRED, "always");
   return { ...element, usage: element.usage.slice(1, -1) };
 }
 
@@ -113,13 +113,7 @@ export function optionalOption<const Spec extends string, T>(
   wordType: WordType<T>,
   about?: string,
 ): GrammarElement<Partial<OptionField<Spec, T>>> {
-  return option(
-    spec,
-    wordType,
-    about,
-    () => undefined,
-    (value) => value !== undefined,
-  );
+  return option(spec, wordType, about, undefined, "unless default");
 }
 
 /** Defines an option with a default value. The option is printed only if its value differs from the default. */
@@ -129,13 +123,7 @@ export function defaultedOption<const Spec extends string, T, const Default exte
   value: Default,
   about?: string,
 ): GrammarElement<OptionField<Spec, T | Extract<Default, null>>> {
-  return option(
-    spec,
-    wordType,
-    about,
-    () => value,
-    (actual) => (Array.isArray(value) ? String(actual) !== String(value) : actual !== value),
-  );
+  return option(spec, wordType, about, value, "unless default");
 }
 
 /** Defines an option with a default value. The option is always printed. */
@@ -145,7 +133,7 @@ export function printedOption<const Spec extends string, T>(
   value: NoInfer<T>,
   about?: string,
 ): GrammarElement<OptionField<Spec, T>> {
-  return option(spec, wordType, about, () => value, "always");
+  return option(spec, wordType, about, value, "always");
 }
 
 /** Defines a flag whose field is either true or absent. `on` is the word that sets it. */
@@ -160,37 +148,33 @@ export function flagOption<const Spec extends string>(
     parse: (text: string) => YES_NO.parse(text) === (on === "yes") || undefined,
     print: () => on,
   };
-  return option(
-    spec,
-    wordType,
-    about,
-    () => undefined,
-    (value) => value === true,
-  );
+  return option(spec, wordType, about, undefined, "unless default");
 }
 
 function option<Fields, T>(
   spec: string,
   wordType: WordType<T>,
   about: string | undefined,
-  whenOmitted: (name: string) => unknown,
-  isPrinted: ((value: unknown) => boolean) | "always",
+  fallback: unknown,
+  printed: "always" | "unless default",
 ): GrammarElement<Fields> {
   const [name = "", key = name] = spec.split(" as ");
   const words = [`${name}=`, field(name, wordType.syntax)];
   return {
     usage: `[${name}=${wordType.usage}]`,
-    syntax: isPrinted === "always" ? sequence(...words) : optional(...words),
+    syntax: printed === "always" ? sequence(...words) : optional(...words),
     about,
     names: [name],
     parse(words) {
       const text = words.option(name);
-      const value = text === undefined ? whenOmitted(name) : wordType.parse(text);
+      if (text === undefined && fallback === REQUIRED) failSyntax(`${name}= is missing`);
+      const value = text === undefined ? fallback : wordType.parse(text);
       return (value === undefined ? {} : { [key]: value }) as Fields;
     },
     print(fields) {
       const value = (fields as UntypedFields)[key];
-      return isPrinted === "always" || isPrinted(value) ? [`${name}=${wordType.print(value as T)}`] : [];
+      const isDefault = Array.isArray(fallback) ? String(value) === String(fallback) : value === fallback;
+      return printed === "always" || !isDefault ? [`${name}=${wordType.print(value as T)}`] : [];
     },
   };
 }

@@ -158,3 +158,8 @@ export function actionsOf({ lines }: Pick<Script, "lines">): readonly ReturnType
 export function hasAction(script: Pick<Script, "lines">, ...kinds: readonly Verb["kind"][]): boolean {
   return actionsOf(script).some(({ kind }) => kinds.includes(kind));
 }
+
+/** Returns the names of the servers that a cluster starts with. */
+export function serverNames(count: number): string[] {
+  return Array.from({ length: count }, (_, at) => `n${at + 1}`);
+}

@@ -78,14 +78,8 @@ export function phaseOfRequest(kind: DiskRequestKind): Phase | null {
   return PHASE_BY_REQUEST.get(kind) ?? null;
 }
 
-export function phasesOf({
-  down,
-  starting,
-  requests,
-  connecting,
-  reconciling,
-  fetching,
-}: ServerActivity): ReadonlySet<Phase> {
+export function phasesOf(activity: ServerActivity): ReadonlySet<Phase> {
+  const { down, starting, requests } = activity;
   if (down) return new Set(["down"]);
   if (starting) return new Set(["recovering"]); // A starting server is in no other phase.
   const phases = new Set<Phase>();
@@ -93,9 +87,8 @@ export function phasesOf({
     const phase = phaseOfRequest(kind);
     if (phase !== null) phases.add(phase);
   }
-  if (connecting) phases.add("connecting");
-  if (reconciling) phases.add("reconciling");
-  if (fetching) phases.add("fetching");
+  for (const phase of ["connecting", "reconciling", "fetching"] as const)
+    if (activity[phase]) phases.add(phase);
   if (phases.size === 0 && requests.size === 0) phases.add("idle");
   return phases;
 }

@@ -46,7 +46,7 @@ export type MessageChecker = Checker<"onPeerListChange" | "onStart" | "onStep"> 
    * Returns the last time (virtual microseconds) at which a client offering the image was connected to the server, or
    * -Infinity if never.
    */
-  lastOfferedAt(host: string, image: string, time: number): number;
+  readonly lastOfferedAt: (host: string, image: string, time: number) => number;
   /** Returns the last time at which a client offering the image was connected to any server. */
   lastOfferedAnywhere(image: string, time: number): number;
   /** Returns the type and arrival time of the oldest request that a server has not responded to. */

@@ -51,11 +51,11 @@ export type AutoCleanChecker = Partial<CheckerHandlers> & {
   /** Records that a server has logged the removal of an image. */
   removed(server: CheckedServer, path: string, image: string, time: number): void;
   /** Returns true if the server has removed this version, or a newer one, from the path. */
-  hasRemoved(host: string, path: string, version: LedgerVersion): boolean;
+  readonly hasRemoved: (host: string, path: string, version: LedgerVersion) => boolean;
   /** Returns true if the server has removed exactly this version, and its keep list now names the path. */
   wantsBack(host: string, path: string, version: LedgerVersion, time: number): boolean;
   /** Returns true if any server has removed this version, or a newer one, from the path. */
-  wasRemoved(path: string, version: LedgerVersion): boolean;
+  readonly wasRemoved: (path: string, version: LedgerVersion) => boolean;
   /** Returns true if the server may skip this image, because auto-clean would remove it. */
   isUnwanted(server: CheckedServer, path: string, image: string, time: number): boolean;
   /** Returns the path of an image that auto-clean should have removed by now, or null. */

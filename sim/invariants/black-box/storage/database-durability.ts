@@ -36,7 +36,7 @@ export type DatabaseChecker = Checker<"onFsCall" | "onTraceEvent" | "onDataLoss"
   /** Returns the newest version that the floor file of a path records. */
   floorAt(server: CheckedServer, path: string): LedgerVersion | null;
   /** Returns the images that the state file, upload record and floor file of a path refer to. */
-  recordedAt(server: CheckedServer, path: string): readonly string[];
+  readonly recordedAt: (server: CheckedServer, path: string) => readonly string[];
   /** Returns true if the path has a committed or pending image, even if its client has not been notified. */
   isPromised(server: CheckedServer, path: string): boolean;
   /** Checks the database after a power cut, before the server restarts. */
@@ -230,9 +230,10 @@ export function createDatabaseChecker(ledger: UploadLedger, trees: PublishedTree
       }
     },
     onDataLoss(host, path) {
-      if (path !== undefined) return void pendingUploads.delete(locationKey(host, path));
-      deleteHost(host, pendingUploads, floors, publishedBytes);
-      scannedHosts.delete(host);
+      if (path === undefined) {
+        deleteHost(host, pendingUploads, floors, publishedBytes);
+        scannedHosts.delete(host);
+      } else pendingUploads.delete(locationKey(host, path));
     },
     onDiskClone: (from, to) => copyHost(from, to, floors),
     crashed(server) {

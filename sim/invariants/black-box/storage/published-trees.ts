@@ -126,7 +126,7 @@ export type PublishedTreeChecker = {
   /** Records that a fault destroyed a server's images and pending uploads, either all of them or those at `path`. */
   forget(server: CheckedServer, path?: string): void;
   /** Records that a server's wall clock was stepped by `step` milliseconds. */
-  clockSet(host: string, step: number): void;
+  readonly clockSet: (host: string, step: number) => void;
 };
 
 export type PublishedTreeOptions = {

@@ -5,14 +5,14 @@
  * servers crash and restart so quickly that their peers do not notice.
  */
 import { keyedPrng } from "../../../../kernel/core/base/prng.ts";
-import type { Line, Script } from "../../script/script.ts";
+import { type Line, type Script, serverNames } from "../../script/script.ts";
 import { randomHelpersOf, linesAdder } from "../generator-context.ts";
 
 const ROUNDS_MAX = 4;
 
 export function generateGenericFaults({ seed, cluster }: Script): readonly Line[] {
   const { below, chance, pick, shuffled, ms } = randomHelpersOf(keyedPrng(seed, "unrest"));
-  const servers = Array.from({ length: cluster.nodes }, (_, at) => `n${at + 1}`);
+  const servers = serverNames(cluster.nodes);
   const lines: Line[] = [];
   const add = linesAdder(lines);
   for (let round = below(ROUNDS_MAX + 1); round > 0; round--) {

@@ -27,11 +27,8 @@ export function addRetryFaults(scenario: ScenarioContext): void {
     )
       continue;
     const generator = generatorFor(scenario, "again", kind, "1");
-    const [host, at, { at: uploadAt, verb }] = [
-      generator.pick(scenario.servers),
-      generator.randomTime(),
-      generator.pick(scenario.uploads),
-    ];
+    const [host, at] = [generator.pick(scenario.servers), generator.randomTime()];
+    const { at: uploadAt, verb } = generator.pick(scenario.uploads);
     const { confirm: _, looks: __, ...rest } = verb;
     const baseUpload: UploadVerb = { ...rest, old: null, skew: 0, frozen: false, key: "known", to: [host] };
     const upload: RetryContext["upload"] = (nth, more) => ({

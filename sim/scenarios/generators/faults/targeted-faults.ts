@@ -32,12 +32,9 @@ type FaultTarget = {
  */
 const UNTARGETED_KINDS = ["off", "dup_old", "join", "rejoin", "clone", "machine", "secure", "deceive"];
 const AUTO_CLEAN_CELL = / (removing|collecting)$|^keep /;
-const TARGET_CELLS = FAULT_PHASE_CELLS.filter(
-  (cell) => !UNTARGETED_KINDS.includes(kindOf(cell)) && !AUTO_CLEAN_CELL.test(cell),
-);
-const AUTO_CLEAN_TARGET_CELLS = FAULT_PHASE_CELLS.filter(
-  (cell) => !UNTARGETED_KINDS.includes(kindOf(cell)) && AUTO_CLEAN_CELL.test(cell),
-);
+const ALL_TARGET_CELLS = FAULT_PHASE_CELLS.filter((cell) => !UNTARGETED_KINDS.includes(kindOf(cell)));
+const TARGET_CELLS = ALL_TARGET_CELLS.filter((cell) => !AUTO_CLEAN_CELL.test(cell));
+const AUTO_CLEAN_TARGET_CELLS = ALL_TARGET_CELLS.filter((cell) => AUTO_CLEAN_CELL.test(cell));
 export const TARGETED_FAULTS_MAX = 4;
 /** The golden ratio in 32-bit fixed point. Its multiples are evenly distributed, even if only every nth seed is run. */
 const GOLDEN_RATIO = 0x9e3779b1;

@@ -3,7 +3,7 @@
  */
 import { chance as drawn } from "../../../../kernel/core/base/prng.ts";
 import type { HookRules } from "../../script/hook-rules.ts";
-import { actionOfVerb, type Line } from "../../script/script.ts";
+import { type Line, actionsOf } from "../../script/script.ts";
 import { type GeneratorContext, generatorFor, type ScenarioContext } from "../generator-context.ts";
 
 export const HOOKS_ONE_IN = 4; // One in this many runs has hooks.
@@ -16,14 +16,10 @@ export function addHooks(scenario: ScenarioContext, lines: readonly Line[]): Hoo
   const hasCheck = which !== 1;
   const hasAfter = which !== 0;
   if (isFaultFree) return { check: hasCheck ? [] : null, after: hasAfter ? [] : null, timeout: null };
-  const contents = [
-    ...new Set(
-      lines.flatMap(({ verb }) => {
-        const action = actionOfVerb(verb);
-        return action.kind === "upload" ? [action.content] : [];
-      }),
-    ),
-  ].toSorted((a, b) => a - b);
+  const uploaded = actionsOf({ lines }).flatMap((action) =>
+    action.kind === "upload" ? [action.content] : [],
+  );
+  const contents = [...new Set(uploaded)].toSorted((a, b) => a - b);
   const randomContents = (name: string, outOf: number): readonly number[] =>
     contents.filter((content) => drawn(draw("hooks", name, String(content)), 1, outOf));
   const generator = generatorFor(scenario, "hooks", "mixed");

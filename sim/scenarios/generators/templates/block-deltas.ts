@@ -36,7 +36,7 @@ export function blockDeltasTemplate(random: TemplateRandom): string {
   const first = EDITED_CONTENTS.from + below(EDITED_CONTENTS.count - UPDATE_TIMES_MS.length);
   const updates = UPDATE_TIMES_MS.flatMap((time, nth) => [
     `${at(time)} upload c${nth + 2} ${pick("/site/a", "/site/a", "/site/b")} #${first + nth + 1} ${size} to ${pick("n1", "n1", "n1 n2 n3")}`,
-    DELTA_FAULTS[below(DELTA_FAULTS.length)]?.(random, time) ?? "",
+    pick(...DELTA_FAULTS)(random, time),
   ]);
   const lines = [
     `cluster ${pick("3", "4")}${limits.join("")}`,

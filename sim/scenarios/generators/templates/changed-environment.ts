@@ -64,9 +64,7 @@ const ENVIRONMENT_CHANGES: readonly (readonly [EnvironmentChange, string])[] = [
 
 export function changedEnvironmentTemplate(random: TemplateRandom): string {
   const { at, below, pick } = random;
-  const [change, rules] = ENVIRONMENT_CHANGES[
-    below(ENVIRONMENT_CHANGES.length)
-  ] as (typeof ENVIRONMENT_CHANGES)[number];
+  const [change, rules] = pick(...ENVIRONMENT_CHANGES);
   const hasAutoClean = rules.startsWith("clean");
   const lines = [...change(random), ...(hasAutoClean || below(4) > 0 ? [] : failingDisk(random))];
   const upload = (nth: number, name: string): string =>

@@ -6,6 +6,7 @@
  * triggered by the first upload or commit in it.
  */
 import type { TemplateRandom } from "../generator-context.ts";
+import { serverNames } from "../../script/script.ts";
 
 type WaveContext = TemplateRandom & {
   readonly time: number;
@@ -143,10 +144,7 @@ const MEMBERSHIP_FAULTS: readonly WaveFault[] = [
 
 export function concurrentChangesTemplate(random: TemplateRandom): string {
   const { at, below, pick } = random;
-  const servers = Array.from(
-    { length: Number(pick("1", "3", "3", "3", "3", "3", "4", "4", "5", "5", "6", "7")) },
-    (_, nth) => `n${nth + 1}`,
-  );
+  const servers = serverNames(pick(1, 3, 3, 3, 3, 3, 4, 4, 5, 5, 6, 7));
   const waves = 2 + below(3);
   const membershipWave = servers.length > 1 && below(3) === 0 ? 1 + below(waves - 1) : -1;
   // In some runs the last server stays down, and the changes must finish without it.
@@ -184,12 +182,12 @@ export function concurrentChangesTemplate(random: TemplateRandom): string {
       );
     }
     const faults = servers.length === 1 ? SINGLE_SERVER_FAULTS : CLUSTER_FAULTS;
-    const chosen = Array.from({ length: below(3) }, () => faults[below(faults.length)]);
-    if (wave === membershipWave) chosen.push(MEMBERSHIP_FAULTS[below(MEMBERSHIP_FAULTS.length)]);
+    const chosen = Array.from({ length: below(3) }, () => pick(...faults));
+    if (wave === membershipWave) chosen.push(pick(...MEMBERSHIP_FAULTS));
     for (const fault of chosen) {
       const order = core.map((name) => ({ name, rank: below(1_000) })).toSorted((a, b) => a.rank - b.rank);
       const context = { ...random, time, end: time + 800 + below(4_000), servers: core, clients };
-      lines.push(...(fault?.({ ...context, order: order.map(({ name }) => name) }) ?? []));
+      lines.push(...fault({ ...context, order: order.map(({ name }) => name) }));
     }
   }
   return lines.join("\n");

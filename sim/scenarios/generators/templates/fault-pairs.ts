@@ -176,7 +176,7 @@ export function faultPairsTemplate(random: TemplateRandom): string {
   for (const [index, server] of SERVERS.entries()) {
     const [nth, other] = [index + 1, pick(...SERVERS.filter((each) => each !== server))];
     const [path, begin] = [`/site/p${nth}`, FIRST_MS + index * INTERVAL_MS];
-    const [first, second, timing, isRejected] = FAULT_PAIRS[below(FAULT_PAIRS.length)] as FaultPair;
+    const [first, second, timing, isRejected] = pick(...FAULT_PAIRS);
     const number = 30 * index + below(30);
     // To make the new image a superset of the old one, reuse the content number with more files. A version that the
     // check hook must reject needs a new number, because the hook identifies it by that.
@@ -191,7 +191,7 @@ export function faultPairsTemplate(random: TemplateRandom): string {
     );
     for (const [at, prefix] of timing(context).entries()) {
       const faults = (at === 0 ? first : second)(context);
-      const [fault, end] = [faults[below(faults.length)] ?? ""].flat();
+      const [fault, end] = [pick(...faults)].flat();
       lines.push(`${prefix} ${fault}`, ...(end === undefined ? [] : [`at ${begin + FAULT_END_MS}ms ${end}`]));
     }
   }

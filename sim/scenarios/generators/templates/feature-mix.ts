@@ -271,14 +271,9 @@ export function featureMixTemplate(random: TemplateRandom): string {
   const lines = [...paths, "/site/a"].map(
     (path, nth) => `${at(1_000 + 250 * nth)} ${stepContextFor(path).next()} to n1`,
   );
-  const chosenSteps = Array.from(
-    { length: STEPS },
-    () => (features[below(features.length)] as FeatureSpec).steps,
-  );
+  const chosenSteps = Array.from({ length: STEPS }, () => pick(...features).steps);
   for (const steps of [...chosenSteps, FINAL_STEPS]) {
-    const text = [(steps[below(steps.length)] ?? upload)(stepContextFor(pick("/site/a", ...paths)))]
-      .flat()
-      .join("\n");
+    const text = [pick(...steps)(stepContextFor(pick("/site/a", ...paths)))].flat().join("\n");
     lines.push(text.replaceAll(/^(?!at )/gm, `at ${time}ms `));
     // Space the steps further apart with auto-clean, because removals start only after about 20 seconds.
     time += enabled.has("removal") ? 2_000 + below(4_000) : 1 + below(Number(pick("100", "1500", "5000")));

@@ -89,7 +89,7 @@ export function incrementalUpdatesTemplate(random: TemplateRandom): string {
   const canary = (): string => (servers > 1 && below(6) === 0 ? ` canary=${pick("n1", "n2")}` : "");
   const uploads = contents.map((_, nth) => `${at(timeOf(nth + 1))} ${upload(nth + 1, nth + 1, canary())}`);
   const faults = [3 + below(2), 5 + below(count - 4)].map((nth) =>
-    UPDATE_FAULTS[below(UPDATE_FAULTS.length)]?.({ ...random, time: timeOf(nth), nth, apartMs, upload }),
+    pick(...UPDATE_FAULTS)({ ...random, time: timeOf(nth), nth, apartMs, upload }),
   );
   const rejected = SMALL_CHANGE_CONTENTS.from + (contents[3] ?? 0);
   const settings = [

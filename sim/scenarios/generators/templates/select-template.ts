@@ -6,7 +6,7 @@ import { assert } from "../../../../kernel/core/base/assert.ts";
 import { randomBelow, chance, keyedPrng } from "../../../../kernel/core/base/prng.ts";
 import { parseScript } from "../../script/parse-script.ts";
 import type { Script } from "../../script/script.ts";
-import type { TemplateRandom } from "../generator-context.ts";
+import { type TemplateRandom, pickOne } from "../generator-context.ts";
 import { blockDeltasTemplate } from "./block-deltas.ts";
 import { canaryReleaseTemplate } from "./canary-release.ts";
 import * as singleFeature from "./single-feature.ts";
@@ -85,7 +85,7 @@ export function templateScriptOf(seed: number): Script | null {
   const text = template({
     at: (ms) => `at ${ms + randomBelow(stream, 50)}ms`,
     below: (bound) => randomBelow(stream, bound),
-    pick: (...words) => words[randomBelow(stream, words.length)] ?? "",
+    pick: (...items) => pickOne(stream, items),
   });
   const parsed = parseScript(
     `seed ${seed}\n${text}${isLossless ? "" : "\nat 1s link *>* loss=3/100 dup=5/100 late=500ms"}`,

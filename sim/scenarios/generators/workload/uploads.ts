@@ -4,7 +4,6 @@
  * Many runs have a few uploads at random times. The others use a pattern that makes uploads interact: a burst at one
  * path, many images in one base directory, or a chain of conditional replaces.
  */
-import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import { randomBelow, chance, type Prng, sample } from "../../../../kernel/core/base/prng.ts";
 import { pickOne, type ScenarioContext } from "../generator-context.ts";
 import { COLLIDING_CONTENT_MIN, TEXT_CONTENTS } from "../../../world/disk/content/generated-trees.ts";
@@ -54,7 +53,11 @@ export function addUploads(options: UploadOptions): void {
   let at = FIRST_UPLOAD_MICROS;
   for (let nth = 1; nth <= count; nth++) {
     const uploadStream = draw("upload", String(nth));
-    if (nth > 1) at = nextUploadTime(pattern, at, uploadStream, options);
+    if (nth > 1)
+      at =
+        pattern === "few"
+          ? options.uniformTime(uploadStream)
+          : at + UPLOAD_GAPS_MS[pattern](uploadStream) * MILLISECOND;
     const random = generateUpload(pattern, nth, count, uploadStream, options);
     const isText = chance(draw("text"), 1, TEXT_ONE_IN);
     const generated = isText ? { ...random, content: TEXT_CONTENTS.from + random.content } : random;
@@ -70,28 +73,13 @@ export function addUploads(options: UploadOptions): void {
   }
 }
 
-/** Returns the time of the next upload. In the `burst` and `many` patterns, it often overlaps the previous upload. */
-function nextUploadTime(
-  pattern: UploadPattern,
-  before: number,
-  stream: Prng,
-  { uniformTime }: UploadOptions,
-): number {
-  switch (pattern) {
-    case "few":
-      return uniformTime(stream);
-    case "burst":
-      return before + randomBelow(stream, chance(stream, 1, 2) ? 60 : 2_500) * MILLISECOND;
-    case "many":
-      return before + randomBelow(stream, 300) * MILLISECOND;
-    case "chain":
-      return before + (300 + randomBelow(stream, 4_000)) * MILLISECOND;
-    case "clean":
-      return before + randomBelow(stream, chance(stream, 1, 4) ? 9_000 : 1_500) * MILLISECOND;
-    default:
-      return unreachable(pattern);
-  }
-}
+/** For each pattern but `few`, the milliseconds between two uploads. In a burst or among many, they often overlap. */
+const UPLOAD_GAPS_MS: Readonly<Record<Exclude<UploadPattern, "few">, (stream: Prng) => number>> = {
+  burst: (stream) => randomBelow(stream, chance(stream, 1, 2) ? 60 : 2_500),
+  many: (stream) => randomBelow(stream, 300),
+  chain: (stream) => 300 + randomBelow(stream, 4_000),
+  clean: (stream) => randomBelow(stream, chance(stream, 1, 4) ? 9_000 : 1_500),
+};
 
 function generateUpload(
   pattern: UploadPattern,

@@ -302,7 +302,7 @@ export function isSameEntry(a: ContentEntry | undefined, b: ContentEntry | undef
 export function* plantEntry(dir: Handle, name: FileName, entry: ContentEntry): StorageRoutine<void> {
   if (entry.kind === "directory") return yield* calls.makeDirectory(dir, name);
   if (entry.kind === "link") return yield* calls.makeLink(dir, name, entry.target);
-  yield* calls.using(calls.createFile(dir, name), function* (file) {
+  return yield* calls.using(calls.createFile(dir, name), function* (file) {
     yield* calls.write(file, 0, entry.bytes);
     if (entry.executable) yield* calls.setMode(file, 0o755);
   });
