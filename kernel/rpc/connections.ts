@@ -78,6 +78,9 @@ type Conn<Tag> = {
   readonly waiting: (Uint8Array | Message)[];
   readonly calls: Map<RequestId, OutstandingRequest<Tag>>;
   nextRequest: RequestId;
+  /** For `request-timeout.ts`: the current backoff, and whether a request has timed out since the last response. */
+  timeoutFactor: number;
+  hasTimedOut: boolean;
   /** Number of incoming requests that we have not responded to yet. */
   incomingRequests: number;
   /** Number of malformed frames received. A few are tolerated, but many indicate an attack. */
@@ -297,6 +300,7 @@ export function expireRpcRequests<Tag>(table: ConnectionTable<Tag>, now: MonoMs)
   for (const conn of table.conns.values()) {
     for (const [request, call] of conn.calls) {
       if (now < call.until) continue;
+      conn.hasTimedOut = true;
       conn.calls.delete(request);
       table.calls -= 1;
       tags.push(call.tag);
@@ -378,6 +382,8 @@ function newConn<Tag>(address: Address, side: ConnSide, open: boolean, openedAt:
     waiting: [],
     calls: new Map(),
     nextRequest: 1,
+    timeoutFactor: 1,
+    hasTimedOut: false,
     incomingRequests: 0,
     malformedFrames: 0,
     compression: {

@@ -57,6 +57,7 @@ import {
 } from "../../../core/model/ids.ts";
 import { isUploader } from "../../state/replication/receipts.ts";
 import { sendRpcRequest, connectionTo, isAtRequestLimit, mayDial } from "../../../rpc/connections.ts";
+import { blockTimeoutMsOf } from "../../../rpc/request-timeout.ts";
 import { reserveTransfer, finishTransfer } from "../../../rpc/rate-limiter.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import {
@@ -452,7 +453,8 @@ function sendSourceRequest(
   const conn =
     connOf(node, purpose.holder) ??
     connectionTo(node.connections, purpose.holder as Address, node.now.mono, node.effects);
-  const timeoutMs = purpose.kind === "index" ? node.config.limits.indexFetchMs : node.config.limits.requestMs;
+  const timeoutMs =
+    purpose.kind === "index" ? node.config.limits.indexFetchMs : blockTimeoutMsOf(node.connections, conn);
   const deadline = (node.now.mono + timeoutMs) as MonoMs;
   if (
     conn !== null &&
