@@ -24,6 +24,7 @@ import {
   versionsAt,
 } from "./checker.ts";
 import { Violation } from "../black-box/violation.ts";
+import { hasOnlyOutages, OUTAGE_VERBS } from "../model/client-obligations.ts";
 import { getOrCreate } from "../tables.ts";
 
 /**
@@ -69,6 +70,8 @@ type ClientResults = {
   readonly accepted: Set<string>;
   /** True if some receipt came directly from its server instead of being forwarded. */
   isDirect: boolean;
+  /** True if a conditional upload has proceeded without a majority of the voters. */
+  hasSkippedVote?: true;
 };
 
 function hasOrIsDownloading(host: Host, path: string, image: string): boolean {
@@ -146,10 +149,19 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
     const rejectingServer = [...results.fatal].find((server) => !results.received.has(server));
     if (ok && rejectingServer !== undefined && upload.confirm === undefined)
       throw violation(`success, but ${rejectingServer} rejected its image`);
+    // A conditional upload does not wait for a server that is down, but must name it.
+    const isSkipped = (server: string): boolean =>
+      (report.outcome?.kind === "made" || results.hasSkippedVote === true) &&
+      (has(server, ...OUTAGE_VERBS) || !hasOnlyOutages(cluster, has)) &&
+      report.missing?.find(({ machine }) => machine === nodes.get(server)?.machine)?.cause === "unreachable";
     // Exempt servers that have left the cluster, because a client stops waiting for them. `client-membership.ts` checks that
     // case.
     const unconfirmed = [...results.accepted].find(
-      (server) => !results.received.has(server) && !results.rejections.has(server) && !has(server, "leave"),
+      (server) =>
+        !results.received.has(server) &&
+        !results.rejections.has(server) &&
+        !has(server, "leave") &&
+        !isSkipped(server),
     );
     // A conditional upload that the voters have decided stops waiting once a later change supersedes it.
     const isBuiltOn = report.outcome?.kind === "made" && report.outcome.replacedBy !== null;
@@ -247,6 +259,7 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
         }),
       );
       if (report.type === "finished") return checkResult(client, results, report);
+      if (report.type === "unguarded" && report.reason === "no_majority") results.hasSkippedVote = true;
       const server = serverOf(report);
       if (server === undefined) return;
       if (report.type === "rejected" || report.type === "aborted") {
