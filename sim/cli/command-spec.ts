@@ -65,15 +65,11 @@ export function requiredOption<Value>(
   read: OptionParser<Value>,
   about: string,
 ): SimOption<Value> {
-  const throwMissing = (option: string): never => {
-    throw new SimUsageError(`${option} ${placeholder} is required: ${about}`);
+  const readRequired: SimOption<Value>["read"] = (option, text) => {
+    if (text === undefined) throw new SimUsageError(`${option} ${placeholder} is required: ${about}`);
+    return read(option, text);
   };
-  return {
-    placeholder,
-    about,
-    isRequired: true,
-    read: (option, text) => read(option, text ?? throwMissing(option)),
-  };
+  return { placeholder, about, isRequired: true, read: readRequired };
 }
 
 type OptionTable = Readonly<Record<`--${string}`, SimOption<unknown>>>;
@@ -173,18 +169,10 @@ function formatUsage(
     ...(all.length === 0 ? [] : ["[OPTIONS]"]),
   ];
   const width = Math.max(...all.map(({ written }) => written.length));
-  return [
-    `Usage: ${synopsis.join(" ")}`,
-    about,
-    ...helpSection(
-      "Examples",
-      examples.map((example) => `${invocation} ${example}`),
-    ),
-    ...helpSection(
-      "Options",
-      all.map((each) => `${each.written.padEnd(width)}  ${each.about}`),
-    ),
-  ].join("\n\n");
+  const calls = examples.map((example) => `${invocation} ${example}`);
+  const rows = all.map((each) => `${each.written.padEnd(width)}  ${each.about}`);
+  const sections = [...helpSection("Examples", calls), ...helpSection("Options", rows)];
+  return [`Usage: ${synopsis.join(" ")}`, about, ...sections].join("\n\n");
 }
 
 /** Formats a titled, indented block of help text. Returns an empty list if there are no lines. */

@@ -56,13 +56,7 @@ export type DecodedStep = {
 /** Returns a function that must be called for every step, because it matches disk results with their requests. */
 export function createStepDecoder(): (host: string, event: Event, effects: readonly Effect[]) => DecodedStep {
   const requests = new Map<string, DiskRequest>();
-  function decode({
-    conn,
-    bytes,
-  }: {
-    readonly conn: ConnId;
-    readonly bytes: Uint8Array;
-  }): ConnectionFrame | null {
+  function decode(conn: ConnId, bytes: Uint8Array): ConnectionFrame | null {
     const frame = readFrame(bytes);
     return frame && Object.assign(frame, { conn, size: bytes.length });
   }
@@ -76,9 +70,15 @@ export function createStepDecoder(): (host: string, event: Event, effects: reado
     const sent: ConnectionFrame[] = [];
     for (const effect of effects) {
       if (effect.kind === "disk") requests.set(`${host} ${effect.op}`, effect.request);
-      const frame = effect.kind === "send_frame" ? decode(effect) : null;
+      const frame = effect.kind === "send_frame" ? decode(effect.conn, effect.bytes) : null;
       if (frame !== null) sent.push(frame);
     }
-    return { event, effects, received: event.kind === "frame" ? decode(event) : null, sent, finished };
+    return {
+      event,
+      effects,
+      received: event.kind === "frame" ? decode(event.conn, event.bytes) : null,
+      sent,
+      finished,
+    };
   };
 }

@@ -5,7 +5,6 @@
  *
  * The checkers observe every step, and the first violation ends the run.
  */
-import { DEFAULT_LIMITS } from "../../kernel/boundary/config.ts";
 import { keyedPrng, shuffle } from "../../kernel/core/base/prng.ts";
 import { readStatusPage, problemsAt } from "../invariants/white-box/checker.ts";
 import { ABANDON_MICROS, allowancesOf, HOOK_DRAIN_MICROS } from "./checks/convergence-deadlines.ts";
@@ -110,8 +109,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
   const cluster = createCluster(script, protocol, options);
   const { world, oracle, coverage, triggers, nodes, clients } = cluster;
   const ineffectiveLines: string[] = [];
-  const limits = { ...DEFAULT_LIMITS, ...script.cluster.limits };
-  const { gossipIntervalMs, gossipFanout, requestMs } = limits;
+  const { gossipIntervalMs, gossipFanout, requestMs } = cluster.limits;
   const allowances = allowancesOf(cluster);
   const { isReconfigured, hasMixedHooks, unresponsivePeers, hookBackoff } = allowances;
   const round = gossipIntervalMs * MILLISECOND;
@@ -162,7 +160,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
     const names = serverNames(script.cluster.nodes);
     const order =
       options.shuffle === undefined ? names : shuffle(keyedPrng("order", String(options.shuffle)), names);
-    for (const name of order) addNode(cluster, protocol, name, order);
+    for (const name of order) addNode(cluster, name, order);
     // Undo the shuffle by sorting the servers by name, so that later actions on all servers run in a fixed order.
     sortByName(nodes, names);
     sortByName(cluster.checkedServers, names);
@@ -212,15 +210,12 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       // and its index occupies memory that other downloads need until it has been idle for a while.
       const displacesOthers = isOffered && script.cluster.clean !== undefined;
       const holdsIndexMemory = isOffered && script.cluster.limits?.downloadIndexBytesMax !== undefined;
-      const end =
-        deadline +
-        (displacesOthers || isRefused ? ABANDON_MICROS : holdsIndexMemory ? 2 * requestMs * MILLISECOND : 0);
+      const indexMicros = holdsIndexMemory ? 2 * requestMs * MILLISECOND : 0;
+      const end = deadline + (displacesOthers || isRefused ? ABANDON_MICROS : indexMicros);
       if (now >= end && missing !== null) throw new Violation("not_converged", missing);
-      if (
-        now >= end ||
-        (missing === null && !isUploading() && oracle.hooks.findUnfinished(coreServers(cluster)) === null)
-      )
-        break;
+      // The upload of a running client may yet be accepted, and must then spread too.
+      const isSettled = missing === null && pathsAwaited().size === 0;
+      if (now >= end || (isSettled && oracle.hooks.findUnfinished(coreServers(cluster)) === null)) break;
       now = Math.min(now + poll, end);
       world.runUntil(now);
     }
@@ -254,18 +249,8 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
         world.runUntil(world.timeline.now() + POLL_MICROS);
       const awaited = new Set([...before, ...pathsAwaited()]).size;
       const paths = new Set([...clients.values()].map(({ upload }) => upload.path)).size;
-      const time = world.timeline.now();
-      const fanout = gossipFanout;
-      oracle.quiescence.end({
-        checkedServers,
-        time,
-        round,
-        fanout,
-        servers: nodes.size,
-        awaited,
-        paths,
-        unresponsivePeers,
-      });
+      const traffic = { round, fanout: gossipFanout, servers: nodes.size, awaited, paths, unresponsivePeers };
+      oracle.quiescence.end({ ...traffic, checkedServers, time: world.timeline.now() });
       checkProblemLogs();
       checkVersionHistories(cluster, checkedServers);
       checkPeerViews(cluster, checkedServers);
@@ -295,16 +280,15 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
       const late = evaluateConvergence();
       if (late.missing === null) end = late; // a version that arrived late no longer needs an exemption
     }
-    if (end.exemptions.length === 0 && cluster.hostile.size === 0)
-      cluster.changes.check(cluster, coreNames());
+    const isComplete = end.exemptions.length === 0 && cluster.hostile.size === 0;
+    if (isComplete) cluster.changes.check(cluster, coreNames());
     if (protocol.speaks && cluster.hostile.size === 0 && !isReconfigured && script.cluster.core === undefined)
       checkLevelMismatchReported(cluster, coreServers(cluster));
-    if (end.exemptions.length === 0 && cluster.hostile.size === 0 && script.cluster.core === undefined)
+    if (isComplete && script.cluster.core === undefined)
       cluster.whiteBox.settle(coreHosts(), "checkConverged");
     // Detecting damage needs no peer, so only a server's own reconfiguration exempts it.
     const unchanged = coreServers(cluster).filter(({ isChanged }) => !isReconfigured || !isChanged);
-    if (protocol.speaks && end.exemptions.length === 0 && cluster.hostile.size === 0)
-      checkFinalScrub(cluster, unchanged, limits);
+    if (protocol.speaks && isComplete) checkFinalScrub(cluster, unchanged);
     return {
       convergedAfter: convergedSince === null ? null : convergedSince - healAt,
       excused: end.exemptions,
@@ -314,11 +298,9 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
   /** Checks that each problem that has left the status page is logged as resolved within a grace period. */
   function checkProblemLogs(): void {
     const unresolved = (): readonly string[] =>
-      coreHosts().flatMap((host) => {
-        return readStatusPage(host, "/status/") === null
-          ? []
-          : oracle.problems.unresolved(host.name, problemsAt(host));
-      });
+      coreHosts()
+        .filter((host) => readStatusPage(host, "/status/") !== null)
+        .flatMap((host) => oracle.problems.unresolved(host.name, problemsAt(host)));
     const before = unresolved();
     if (before.length === 0) return;
     world.runUntil(world.timeline.now() + RESOLUTION_GRACE_MICROS);
@@ -377,7 +359,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
     const action = actionOfVerb(line.verb);
     const execute = (): void => {
       world.trace.note(printVerb(action), hostOf(action));
-      if (!performAction(cluster, protocol, action)) ineffectiveLines.push(printLine(line));
+      if (!performAction(cluster, action)) ineffectiveLines.push(printLine(line));
     };
     if (line.verb.kind === "when") triggers.arm(line.verb, printLine(line), execute);
     else execute();
@@ -394,11 +376,6 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
         .filter(({ upload }) => script.cluster.clean === undefined || upload.skew >= 0)
         .map(({ id }) => id)
     );
-  }
-
-  /** Returns true if a client is still running. Its upload may yet be accepted, and must then spread too. */
-  function isUploading(): boolean {
-    return pathsAwaited().size > 0;
   }
 
   /** Returns the paths that running clients are uploading to or awaiting receipts for. */

@@ -76,16 +76,20 @@ export type ComparisonVariant = {
 export function parseVariant(option: string, text: string): ComparisonVariant {
   const limits: Record<string, number> = {};
   let nodes: number | null = null;
-  const code: Record<StringParameter, string | null> = { mutant: null, kernel: null, cast: null };
+  const code: Record<"mutant" | "kernel" | "cast", string | null> = {
+    mutant: null,
+    kernel: null,
+    cast: null,
+  };
   for (const part of text === "" ? [] : text.split(",")) {
     const [name = "", value = "", extra] = part.split("=");
     if (value === "" || extra !== undefined) throw new SimUsageError(`${option} ${part} is not NAME=VALUE`);
     if (name === "nodes") nodes = asInteger(1, NODES_MAX)(`${option} nodes`, value);
-    else if (isStringParameter(name)) code[name] = value;
+    else if (Object.hasOwn(code, name)) code[name as keyof typeof code] = value;
     else if (Object.hasOwn(DEFAULT_LIMITS, name))
       limits[name] = asInteger(0, LIMIT_MAX)(`${option} ${name}`, value);
     else {
-      const known = ["nodes", ...STRING_PARAMETERS, ...Object.keys(DEFAULT_LIMITS)].join(", ");
+      const known = ["nodes", ...Object.keys(code), ...Object.keys(DEFAULT_LIMITS)].join(", ");
       throw new SimUsageError(`${option} ${name} is not one of ${known}`);
     }
   }
@@ -94,13 +98,6 @@ export function parseVariant(option: string, text: string): ComparisonVariant {
       `${option}: limits, mutant= and kernel= apply only to Ciruela's protocol, not to ${code.cast}`,
     );
   return { text: text === "" ? "defaults" : text, limits, nodes, ...code };
-}
-
-const STRING_PARAMETERS = ["mutant", "kernel", "cast"] as const;
-type StringParameter = (typeof STRING_PARAMETERS)[number];
-
-function isStringParameter(name: string): name is StringParameter {
-  return (STRING_PARAMETERS as readonly string[]).includes(name);
 }
 
 async function runVariant(

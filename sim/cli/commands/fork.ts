@@ -100,18 +100,13 @@ export function describeFork(
 ): string {
   const prefixDigests = new Set(reports.map(({ past }) => past ?? "of a run that failed already"));
   const failing = reports.filter(({ defect }) => defect !== null).length;
-  const kinds = [...new Set(reports.map((report) => failureCodeOf(report) ?? ""))].filter(
-    (code) => code !== "",
-  );
-  const failureSections = kinds.flatMap((code) => {
-    const indices = reports.flatMap((report, nth) => (failureCodeOf(report) === code ? [nth] : []));
-    const [first = 0] = indices;
-    const [report, future] = [reports[first], futures[first]];
-    if (report === undefined || future === undefined) return [];
-    const names = indices.map((nth) => futures[nth]?.name ?? "").join(", ");
-    const { defect } = report;
+  const codes = reports.map(failureCodeOf);
+  const failureSections = reports.flatMap(({ defect, script }, nth) => {
+    const code = codes[nth] ?? null;
+    if (code === null || codes.indexOf(code) < nth) return [];
+    const names = futures.flatMap(({ name }, each) => (codes[each] === code ? [name] : []));
     const detail = defect?.kind === "violation" ? defect.failure.detail : code;
-    return [`\n${code}: ${indices.length}: ${names}`, `${future.name}: ${detail}`, report.script.trimEnd()];
+    return [`\n${code}: ${names.length}: ${names.join(", ")}`, `${names[0]}: ${detail}`, script.trimEnd()];
   });
   return [
     `${reports.length} futures from ${printTime(at)}; the shared prefix has the digest ${[...prefixDigests].join(" and ")}`,

@@ -92,11 +92,6 @@ function corruptionError(at: number): SimUsageError {
   return new SimUsageError(`the recording is damaged at byte ${at}: get a new copy`);
 }
 
-function checkoutVersion(): string {
-  const { version } = JSON.parse(readFileSync(PACKAGE_JSON, "utf8")) as { readonly version: string };
-  return version;
-}
-
 /**
  * Saves a recording as a regression test, which `npm test` then replays. Returns true if the current code still fails
  * on it.
@@ -110,8 +105,6 @@ export async function saveRegressionRecording(
 ): Promise<boolean> {
   const bytes = readFileSync(file);
   const recorded = parseRecording(bytes);
-  if (typeof recorded.header["incomplete"] === "string")
-    throw new SimUsageError(`the recording cannot be replayed: ${recorded.header["incomplete"]}`);
   const { replayed } = await replayInBundle(recorded, mutant, false);
   if (!replayed.endedInStep)
     throw new SimUsageError("the server did not crash in its kernel, so there is nothing to keep");
@@ -127,21 +120,15 @@ export async function replayRecordingFile({ file, mutant, html }: ReplayOptions)
   printLine(
     `${file}: recorded by a server of version ${String(header["version"])} at ${String(header["written"])}`,
   );
-  const currentVersion = checkoutVersion();
+  const { version: currentVersion } = JSON.parse(readFileSync(PACKAGE_JSON, "utf8")) as { version: string };
   if (header["version"] !== currentVersion)
     printLine(`This checkout is version ${currentVersion}, so a difference in behaviour may be intended.`);
   if (isTruncated) printLine("The file is truncated: its last events are missing.");
-  if (typeof header["incomplete"] === "string")
-    throw new SimUsageError(`the recording cannot be replayed: ${header["incomplete"]}`);
   const replayResult = await replayInBundle(recorded, mutant, html !== null);
   for (const line of formatReplayResult(replayResult)) printLine(line);
-  if (html !== null && replayResult.recording !== null)
-    await writeHtmlReport(html, {
-      name: basename(file),
-      recording: replayResult.recording,
-      digest: "",
-      mutant,
-    });
+  const { recording } = replayResult;
+  if (html !== null && recording !== null)
+    await writeHtmlReport(html, { name: basename(file), recording, digest: "", mutant });
   const { failed, divergentSteps } = replayResult.replayed;
   if (failed !== null) return EXIT.violation;
   return divergentSteps.length > 0 ? EXIT.nondeterminism : EXIT.ok;
@@ -149,10 +136,12 @@ export async function replayRecordingFile({ file, mutant, html }: ReplayOptions)
 
 /** Replays the recording on the current kernel, with the given mutant applied if there is one. */
 async function replayInBundle(
-  { parts }: RecordingFile,
+  { header, parts }: RecordingFile,
   mutant: string | null,
   buildReport: boolean,
 ): Promise<RecordingAnalysis> {
+  if (typeof header["incomplete"] === "string")
+    throw new SimUsageError(`the recording cannot be replayed: ${header["incomplete"]}`);
   const { program, remove } = await createBundle(REPLAY_ENTRY, mutant === null ? null : readMutant(mutant));
   const inflatedParts: RecordingChunks = function* () {
     for (const part of parts) yield inflateRawSync(part, { maxOutputLength: PART_BYTES_MAX });

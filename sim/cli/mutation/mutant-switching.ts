@@ -10,6 +10,7 @@
  */
 import { fileURLToPath } from "node:url";
 import { type SourceChange, mutate, readProjectSource } from "./mutant-file.ts";
+import { getOrCreate } from "../../invariants/tables.ts";
 
 export type MutantSwitches = {
   /** The source files that `rewrite` changes. */
@@ -61,8 +62,11 @@ export function createMutantSwitches(groups: readonly (readonly SourceChange[])[
     for (const bug of group) {
       const name = functionNames.get(keyOf([bug])) ?? null;
       if (name === null) continue;
-      const site = sites.get(`${bug.file} ${name}`) ?? { file: bug.file, name, versions: [[]] };
-      sites.set(`${bug.file} ${name}`, site);
+      const site = getOrCreate(sites, `${bug.file} ${name}`, () => ({
+        file: bug.file,
+        name,
+        versions: [[]],
+      }));
       const earlier = mutantsAtSite(group.slice(0, group.indexOf(bug)), site).slice(
         0,
         COMBINED_MUTANTS_MAX - 1,
@@ -84,10 +88,8 @@ export function createMutantSwitches(groups: readonly (readonly SourceChange[])[
     settingOf(bugs) {
       const versions = all.map((site) => {
         const wanted = keyOf(mutantsAtSite(bugs, site));
-        return Math.max(
-          0,
-          site.versions.findIndex((version) => keyOf(version) === wanted),
-        );
+        const at = site.versions.findIndex((version) => keyOf(version) === wanted);
+        return Math.max(0, at);
       });
       const switched = all.flatMap((site, at) => (versions[at] === 0 ? [] : mutantsAtSite(bugs, site)));
       return { versions, fixed: bugs.filter((bug) => !switched.includes(bug)) };

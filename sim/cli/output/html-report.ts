@@ -7,7 +7,7 @@ import { readFile } from "node:fs/promises";
 import { gzipSync } from "node:zlib";
 import type { ReportPayload } from "../../reports/recording/report-payload.ts";
 import type { RunRecording } from "../../reports/recording/run-recording.ts";
-import { type Mutant, readMutant } from "../mutation/mutant-file.ts";
+import { readMutant } from "../mutation/mutant-file.ts";
 import { bundleToText } from "../workers/bundle.ts";
 import { writeUserFile } from "../user-files.ts";
 
@@ -42,20 +42,16 @@ export async function writeHtmlReport(file: string, page: HtmlReportInput): Prom
  * Builds the HTML report. If it would be too large, omits the host states and disk contents, which the browser can
  * recompute.
  */
-async function buildHtmlReport({
-  name,
-  recording,
-  digest,
-  mutant,
-  cast = null,
-}: HtmlReportInput): Promise<string> {
-  const bug = mutant === null ? null : toEmbeddedMutant(readMutant(mutant));
+async function buildHtmlReport(input: HtmlReportInput): Promise<string> {
+  const { name, recording, digest, cast = null } = input;
+  const bug = input.mutant === null ? null : readMutant(input.mutant);
+  const mutant = bug && { name: bug.name, file: bug.file, before: bug.before, after: bug.after };
   const [simulator, script, style] = await Promise.all([
     bundleToText(SIMULATOR_ENTRY, bug, BROWSER_BUILD_OPTIONS, { cast }),
     bundleToText(REPORT_ENTRY, null, BROWSER_BUILD_OPTIONS),
     readFile(STYLESHEET, "utf8"),
   ]);
-  const embedded: ReportPayload = { recording, name, digest, mutant: bug };
+  const embedded: ReportPayload = { recording, name, digest, mutant };
   const fullHtml = renderDocument(embedded, { simulator, script, style });
   if (fullHtml.length < REPORT_BYTES_MAX) return fullHtml;
   const withoutStates = { ...embedded, recording: { ...recording, states: {}, disks: {}, whole: false } };
@@ -64,10 +60,6 @@ async function buildHtmlReport({
   throw new Error(
     `the report for ${recording.steps} events would be ${smaller.length} bytes: shrink the script first`,
   );
-}
-
-function toEmbeddedMutant({ name, file, before, after }: Mutant): ReportPayload["mutant"] {
-  return { name, file, before, after };
 }
 
 type ReportAssets = { readonly simulator: string; readonly script: string; readonly style: string };

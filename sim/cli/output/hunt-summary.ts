@@ -91,11 +91,7 @@ export function describeHunt(
 ): string {
   const listedMax = seconds === null ? Infinity : LISTED_GAPS_MAX;
   const kernel = coverage === null ? null : describeKernelCoverage(coverage);
-  const [marks, faults, cells] = [
-    totalCounts(results, "marks"),
-    totalCounts(results, "faults"),
-    totalCounts(results, "cells"),
-  ];
+  const [marks = {}, faults = {}, cells = {}] = COVERAGE_KINDS.map((kind) => totalCounts(results, kind));
   const faultsLine = `faults injected: ${sumBy(Object.values(faults), Number)}: ${formatCounts(faults)}`;
   const own = results[0]?.own;
   // The required trace events, phases and faults are specific to Ciruela, so skip the coverage check for a custom

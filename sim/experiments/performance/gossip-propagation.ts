@@ -75,7 +75,7 @@ export function measurePropagation(
   );
   const { world } = cluster;
   world.network.addRule("*", "*", { loss: { hits: lossPercent, outOf: 100 } });
-  for (const name of names) addNode(cluster, protocol, name, names).start();
+  for (const name of names) addNode(cluster, name, names).start();
   world.runUntil(WARM_UP_MICROS);
 
   const stream = keyedPrng(seed, "spread");
@@ -95,7 +95,7 @@ export function measurePropagation(
     world.runUntil(world.timeline.now() + randomBelow(stream, GOSSIP_ROUND_MICROS));
     const to = `n${1 + randomBelow(stream, servers)}`;
     const upload = `upload c${nth} ${path} #${nth} files=1 bytes=${FILE_BYTES_MAX} to ${to}`;
-    startUpload(cluster, protocol, parseVerbText(upload) as UploadVerb);
+    startUpload(cluster, parseVerbText(upload) as UploadVerb);
     const end = world.timeline.now() + TIMEOUT_MICROS;
     while (has.size < servers && world.timeline.now() < end)
       world.runUntil(world.timeline.now() + POLL_INTERVAL_MICROS);

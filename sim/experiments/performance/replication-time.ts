@@ -140,7 +140,7 @@ export function startSwarm(
   world.network.addRule("*", "*", SERVER_DELAY);
   world.network.addRule("c1", "*", CLIENT_DELAY);
   world.network.addRule("*", "c1", CLIENT_DELAY);
-  for (const name of names) addNode(cluster, protocol, name, names).start();
+  for (const name of names) addNode(cluster, name, names).start();
   world.runUntil(UPLOAD_AT_MICROS);
   const processors = world.hosts().flatMap((host) => {
     if (prices === undefined) return [];
@@ -151,7 +151,7 @@ export function startSwarm(
 
   const size = `files=${Math.ceil(bytes / FILE_BYTES)} bytes=${FILE_BYTES}`;
   const upload = `upload c1 /site/image #1 ${size} to ${names.slice(0, ENTRY_POINTS).join(" ")}`;
-  startUpload(cluster, protocol, parseVerbText(upload) as UploadVerb, generateSwarmImage(bytes));
+  startUpload(cluster, parseVerbText(upload) as UploadVerb, generateSwarmImage(bytes));
   // Delay the client's scan, so that name resolution and connection setup finish before it signs.
   world.host("c1")?.hang("digest_names", SCAN_DELAY_MICROS, () => {});
   const rates = new Map(names.map((name, at) => [name, linkRateAt(options, at)]));

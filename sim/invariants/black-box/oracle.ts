@@ -220,16 +220,8 @@ export function createOracle(options: OracleOptions): Oracle {
    * Handles a trace event before the admission checker does, so `admission.downloadingAt` still returns the state
    * before the event.
    */
-  function beforeAdmission({
-    host,
-    server,
-    mark,
-    fields,
-    path,
-    image,
-    reason,
-    time,
-  }: ObservedTraceEvent): void {
+  function beforeAdmission(event: ObservedTraceEvent): void {
+    const { host, server, mark, fields, path, image, reason, time } = event;
     checkAccusation(host, mark, fields, {
       hasCorruption: mayBeCorrupt || hasCorruptedFile || traffic.hasSentReplaced(path),
       hasDiskFault: hostsWithDiskFaults.has(host) || server.isChanged || trees.hasLost(host, path),
@@ -324,14 +316,8 @@ export function createOracle(options: OracleOptions): Oracle {
       if (!runsKernel) return;
       const logged = parseTraceEvent(mark, fields);
       const [{ host, wall }, server] = [own, serverDirectoryAt(own, logged.path)];
-      const event = {
-        ...logged,
-        host,
-        server,
-        time: clock(),
-        latest: wall() + FUTURE_SIGNATURE_MAX_MS,
-        mayBeCorrupt,
-      };
+      const latest = wall() + FUTURE_SIGNATURE_MAX_MS;
+      const event = { ...logged, host, server, time: clock(), latest, mayBeCorrupt };
       dispatchAnyTraceEvent(event);
       if (!isHostile(host)) dispatchHonestTraceEvent(event);
     },

@@ -6,8 +6,7 @@ import {
   usesOnlyVerbs,
   committedImageAt,
 } from "../white-box/checker.ts";
-import { firstFaultAt, mayDelay } from "./expectations.ts";
-import type { Obligation } from "./obligation-types.ts";
+import { firstFaultAt, mayDelay, type Obligation } from "./expectations.ts";
 
 /** Allows for a survey that began before an outage, the pause after it, and a second survey or a relayed poll. */
 const CONFIRM_MS = 24_000;

@@ -20,8 +20,8 @@ import {
 } from "../white-box/checker.ts";
 import { clientObligationsOf } from "./client-obligations.ts";
 import { overfullBasesOf } from "./history.ts";
-import type { Obligation, Observations } from "./obligation-types.ts";
 import { stallObligationsOf } from "./stalls.ts";
+import type { Obligation, Observations } from "./expectations.ts";
 
 const FROZEN_DISK_MS = 60_000;
 const DOWNLOAD_WRITE_REQUESTS: readonly string[] = [
@@ -33,10 +33,7 @@ const DOWNLOAD_WRITE_REQUESTS: readonly string[] = [
 
 function obligationsOf(cluster: InspectedCluster, has: HasFault): readonly Obligation[] {
   const { script, world, nodes } = cluster;
-  const { stillMs, retryMsMax, requestMs, gossipIntervalMs } = {
-    ...DEFAULT_LIMITS,
-    ...script.cluster.limits,
-  };
+  const { stillMs, retryMsMax, requestMs, gossipIntervalMs } = cluster.limits;
   const { append, clean, core, hooks } = script.cluster;
   const mayIgnoreVersions =
     has("*", "config", "reload", "keys", "clock", "clone", "speak", "secure", ...FALSE_MESSAGE_CAUSES) ||
@@ -102,8 +99,7 @@ function obligationsOf(cluster: InspectedCluster, has: HasFault): readonly Oblig
 
 export function createObligationChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {
   const { timeline } = cluster.world;
-  const { gossipIntervalMs } = { ...DEFAULT_LIMITS, ...cluster.script.cluster.limits };
-  const roundMs = Math.max(gossipIntervalMs, DEFAULT_LIMITS.gossipIntervalMs);
+  const roundMs = Math.max(cluster.limits.gossipIntervalMs, DEFAULT_LIMITS.gossipIntervalMs);
   const obligations = obligationsOf(cluster, has);
   const processes = new Map<string, Observations>();
 

@@ -10,7 +10,7 @@ import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { Violation } from "../black-box/violation.ts";
 import { type InspectedCluster, problemsAt, versionsAt, type WhiteBoxChecker } from "../white-box/checker.ts";
-import type { Obligation } from "./obligation-types.ts";
+import type { Obligation } from "./expectations.ts";
 
 const SUPPORTED_VERBS = ["cut", "heal", "freeze", "link", "restart", "run", "look"];
 /** Time to learn of the version, suspect a connection, and probe it three times. */

@@ -33,8 +33,7 @@ const HASHING_REQUESTS: readonly string[] = ["prepare_stage", "commit", "digest_
 
 export function createTransferChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {
   if (has("*", ...FALSE_MESSAGE_CAUSES)) return {};
-  const { script, world, clients, oracle } = cluster;
-  const limits = { ...DEFAULT_LIMITS, ...script.cluster.limits };
+  const { script, limits, world, clients, oracle } = cluster;
   const networkOnlyUntil = firstFaultAt(script, ({ kind }) => kind === "link" || kind === "rate");
   /** By server and path. */
   const downloads = new Map<string, DownloadRecord>();

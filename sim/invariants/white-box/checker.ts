@@ -5,6 +5,7 @@
  * Black-box checkers verify that nothing forbidden happens. White-box checkers also verify that required actions do
  * happen, and that each reported failure has a cause.
  */
+import type { Limits } from "../../../kernel/boundary/config.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
@@ -56,12 +57,15 @@ export type WhiteBoxChecker = Partial<{
 /** The parts of the cluster that white-box checkers can inspect. */
 export type InspectedCluster = {
   readonly script: Script;
+  /** The kernel limits, which are the same on all servers. */
+  readonly limits: Limits;
   readonly world: World;
   readonly oracle: Oracle;
   readonly nodes: ReadonlyMap<string, NodeSpec>;
   readonly checkedServers: ReadonlyMap<string, CheckedServer>;
   readonly clients: ReadonlyMap<string, ClientSpec>;
   readonly hostile: ReadonlySet<string>;
+  /** Returns the version that a client has signed, or null if it has not signed yet. */
   readonly signedBy: (client: string) => LedgerVersion | null;
   /** Returns true once the faults have ended. */
   readonly isHealed: () => boolean;
@@ -155,9 +159,7 @@ export function holdsImage(host: Host | undefined, path: string, image: string):
 
 /** Returns the subjects of the problems on a server's status page. */
 export function problemsAt(host: Host | undefined): readonly string[] {
-  const page = readStatusPage(host, "/status/") as {
-    readonly problems?: readonly { about: string }[];
-  } | null;
+  const page = readStatusPage(host, "/status/") as { problems?: readonly { about: string }[] } | null;
   return page?.problems?.map(({ about }) => about) ?? [];
 }
 

@@ -3,11 +3,9 @@
  * for a real reason. A client's result must match the reports that it received.
  */
 import { UPLOADER_DEFAULTS } from "../../../kernel/client/upload/uploader.ts";
-import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 import type { Verb } from "../../scenarios/script/script.ts";
-import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import {
   type FaultCause,
@@ -74,15 +72,10 @@ type ClientResults = {
   hasSkippedVote?: true;
 };
 
-function hasOrIsDownloading(host: Host, path: string, image: string): boolean {
-  const { committed, promised: pending } = versionsAt(host, path);
-  return committed === image || pending === image;
-}
-
 export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {
   if (has("*", ...FALSE_MESSAGE_CAUSES)) return {};
   const { script, world, nodes } = cluster;
-  const { abandonMs, indexFetchMs } = { ...DEFAULT_LIMITS, ...script.cluster.limits };
+  const { abandonMs, indexFetchMs } = cluster.limits;
   const startedAt = new Map<string, number>();
   const resultsByClient = new Map<string, ClientResults>();
   /** True if each server has exactly one address and a unique machine ID. */
@@ -95,7 +88,7 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
     nodes.size <= 3;
   const lastRestartAt = Math.max(
     0,
-    ...script.lines.filter(({ verb }) => verb.kind === "restart").map(({ at }) => at),
+    ...script.lines.map(({ at, verb }) => (verb.kind === "restart" ? at : 0)),
   );
 
   /** Returns true if the script justifies aborting a download for this reason, `ms` milliseconds after it started. */
@@ -192,12 +185,11 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
         if (effect.mark === "upload_accepted") accepted.set(path, image);
         if (effect.mark === "download_aborted" && accepted.get(path) === image) accepted.delete(path);
       }
-      for (const [path, image] of accepted)
-        if (!hasOrIsDownloading(host, path, image))
-          throw new Violation(
-            "promise_lost",
-            `${host.name} accepted an image for ${path}, but neither has it nor is downloading it`,
-          );
+      for (const [path, image] of accepted) {
+        const { committed, promised } = versionsAt(host, path);
+        const detail = `${host.name} accepted an image for ${path}, but neither has it nor is downloading it`;
+        if (committed !== image && promised !== image) throw new Violation("promise_lost", detail);
+      }
     },
     onTraceEvent({ name }, { mark, path, image, reason }) {
       const [location, now] = [`${name} ${path}`, world.timeline.now()];

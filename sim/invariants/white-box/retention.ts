@@ -5,14 +5,12 @@
  * tree stays intact for a grace period, for applications that are still reading it.
  */
 import { versionOf } from "../../../kernel/reconciliation/version.ts";
-import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
-import { nameOf, type VPath } from "../../../kernel/core/model/ids.ts";
-import { retainedRecordFile, stageName } from "../../../kernel/storage/io/on-disk-names.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { retainedRecordFile } from "../../../kernel/storage/io/on-disk-names.ts";
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
-import { byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
 import { isOlderVersion, type LedgerVersion } from "../black-box/upload-ledger.ts";
-import { serverDirectoryAt } from "../black-box/storage/published-trees.ts";
+import { serverDirectoryAt, hiddenTreePath } from "../black-box/storage/published-trees.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import {
@@ -58,9 +56,8 @@ const OLD_TREES_MAX = 8;
 export function createRetentionChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {
   const { script, world, nodes, checkedServers } = cluster;
   const servers = new Map<string, ServerRetention>();
-  const graceMs = script.cluster.limits?.oldTreeGraceMs ?? DEFAULT_LIMITS.oldTreeGraceMs;
   // The server's clock may run fast, and it counts whole milliseconds, so a timer can fire up to one millisecond early.
-  const grace = 0.95 * (graceMs - 1) * MILLISECOND;
+  const grace = 0.95 * (cluster.limits.oldTreeGraceMs - 1) * MILLISECOND;
   const mayAutoClean = script.cluster.clean !== undefined || has("*", "config");
 
   /** Returns true if this server is a canary for the image and has just committed it. */
@@ -126,12 +123,9 @@ export function createRetentionChecker(cluster: InspectedCluster, has: HasFault)
     if (checkedServer === undefined) return undefined;
     return [...(servers.get(name)?.retained ?? [])].find(([stage, { path, record, isRolledBack }]) => {
       if (record !== "written" || isRolledBack) return false;
-      const { key, root } = serverDirectoryAt(checkedServer, path);
-      const directory = byteStringOfText(path.slice(key.length + 2, path.lastIndexOf("/") + 1));
-      const tree = disk.subtree(root, `${directory}${stageName(nameOf(path), stage)}`);
-      return (
-        tree === null || !disk.names(DB_ROOT, `history/${key}`).includes(retainedRecordFile(path, stage))
-      );
+      const own = serverDirectoryAt(checkedServer, path);
+      const hasRecord = disk.names(DB_ROOT, `history/${own.key}`).includes(retainedRecordFile(path, stage));
+      return !hasRecord || disk.subtree(own.root, hiddenTreePath(own, path, stage)) === null;
     })?.[1];
   }
 

@@ -18,6 +18,7 @@ import { INVARIANTS } from "../../invariants/black-box/violation.ts";
 import { createCausalTracer, type CausalTracer } from "../trace/causal-trace.ts";
 import type { TraceStep, TraceNote } from "../../world/determinism/trace.ts";
 import { blockDataIn, messageLabelOf } from "./message-labels.ts";
+import { ipOf } from "../../world/network/addresses.ts";
 
 /** The hosts being recorded: a simulated cluster, or one real server and the peers that it has communicated with. */
 export type RecordedHosts = {
@@ -351,10 +352,6 @@ const NON_DROPPING_FAULTS: ReadonlySet<MessageFaultKind> = new Set([
 
 function messageKey(cause: number, from: string, to: string, what: string, bytes: number): string {
   return `${cause} ${from} ${to} ${what} ${bytes}`;
-}
-
-function ipOf(address: string): string {
-  return address.slice(0, address.lastIndexOf(":"));
 }
 
 function describeTraceEffect(effect: Effect): readonly string[] {

@@ -12,7 +12,7 @@ import type { ProtocolUnderTest } from "../protocols/protocol-interface.ts";
 import type { CoverageCounts } from "../faults/fault-coverage.ts";
 import { printScript, type Script } from "../../scenarios/script/script.ts";
 import { shrinkScript } from "./shrink.ts";
-import { formatTraceStep, type TraceListener } from "../../world/determinism/trace.ts";
+import { formatTraceStep, type TraceListener, type TraceStep } from "../../world/determinism/trace.ts";
 import type { RunRecording } from "../../reports/recording/run-recording.ts";
 
 export type RunReport = Omit<RunOutcome, "excused" | "failure" | "servers" | "sights" | "world"> & {
@@ -92,15 +92,18 @@ export function checkScript(script: Script, cast: ProtocolUnderTest, options: Ch
   const counted = !hashed && !twice;
   const marks: Record<string, number> = {};
   const states = createStateChecksum();
-  const meter = createTrafficMeter();
+  const sent = { datagrams: 0, bytes: 0 };
+  const countSent = ({ effects }: TraceStep): void => {
+    for (const effect of effects) {
+      if (effect.kind === "send_datagram") sent.datagrams += 1;
+      if (effect.kind === "send_datagram" || effect.kind === "send_frame") sent.bytes += effect.bytes.length;
+    }
+  };
   let past: string | null = null;
   const outcome = runScript(script, cast, {
     crypto,
     counted,
-    reader: {
-      ...(twice ? states.reader : {}),
-      ...(options.sent === true ? meter.reader : {}),
-    },
+    reader: { ...(twice ? states.reader : {}), ...(options.sent === true ? { moment: countSent } : {}) },
     built(world) {
       if (options.past !== undefined) world.timeline.at(options.past, () => (past = world.digest()));
     },
@@ -120,7 +123,7 @@ export function checkScript(script: Script, cast: ProtocolUnderTest, options: Ch
     marks: cast.speaks ? { ...marks, ...sights } : marks,
     ...customProtocolChecksOf(cast),
     script: printScript(script),
-    ...(options.sent === true ? { sent: meter.sent() } : {}),
+    ...(options.sent === true ? { sent } : {}),
     ...(past === null ? {} : { past }),
     defect:
       (twice ? checkDeterminism(script, cast, crypto, digest, states.sum()) : null) ?? reportViolation(),
@@ -178,22 +181,5 @@ function createStateChecksum(): { readonly reader: TraceListener; sum(): number 
       },
     },
     sum: () => sum,
-  };
-}
-
-function createTrafficMeter(): { readonly reader: TraceListener; sent(): SentTotals } {
-  let datagrams = 0;
-  let bytes = 0;
-  return {
-    reader: {
-      moment({ effects }) {
-        for (const effect of effects) {
-          if (effect.kind !== "send_datagram" && effect.kind !== "send_frame") continue;
-          if (effect.kind === "send_datagram") datagrams += 1;
-          bytes += effect.bytes.length;
-        }
-      },
-    },
-    sent: () => ({ datagrams, bytes }),
   };
 }

@@ -43,12 +43,9 @@ export function shrinkScript(script: Script, fails: (smaller: Script) => boolean
   }
 
   function removeServers(): boolean {
-    let hasShrunk = false;
-    while (best.cluster.nodes > 1) {
-      if (!withOneServerFewer(best).some(acceptIfFailing)) break;
-      hasShrunk = true;
-    }
-    return hasShrunk;
+    const before = best;
+    while (best.cluster.nodes > 1 && withOneServerFewer(best).some(acceptIfFailing));
+    return best !== before;
   }
 
   function removeSetting(name: (typeof REMOVABLE_SETTINGS)[number]): void {
@@ -72,20 +69,17 @@ export function shrinkScript(script: Script, fails: (smaller: Script) => boolean
 
   /** Replaces each line with the first of its simpler variants that still fails. Returns true if any line changed. */
   function simplifyLines(): boolean {
-    let hasShrunk = false;
+    const before = best;
     for (let at = 0; at < best.lines.length; at++) {
-      const line = best.lines[at];
-      if (line === undefined) break;
-      for (const form of simplerVariants(line)) {
-        const lines = best.lines
-          .map((each, position) => (position === at ? form : each))
-          .toSorted((a, b) => a.at - b.at);
-        if (!acceptIfFailing({ ...best, lines })) continue;
-        hasShrunk = true;
-        break;
-      }
+      const withLine = (form: Line): Script => ({
+        ...best,
+        lines: best.lines.with(at, form).toSorted((a, b) => a.at - b.at),
+      });
+      simplerVariants(best.lines[at] as Line)
+        .map(withLine)
+        .some(acceptIfFailing);
     }
-    return hasShrunk;
+    return best !== before;
   }
 
   for (let size = Math.ceil(best.lines.length / 2); size > 1; size = Math.ceil(size / 2)) removeChunks(size);
@@ -137,54 +131,50 @@ function simplerVerbs(verb: Verb): readonly Verb[] {
 
 function simplerActions(verb: ScriptAction): readonly ScriptAction[] {
   switch (verb.kind) {
-    case "upload": {
-      const out: ScriptAction[] = [];
-      if (verb.to.length > 1) for (const to of verb.to) out.push({ ...verb, to: [to] });
-      if (verb.skew !== 0) out.push({ ...verb, skew: 0 });
-      if (verb.old !== null) out.push({ ...verb, old: null });
-      out.push(...withoutEachOption(verb, "back", "isPart", "looks"));
-      if (verb.files > 0) out.push({ ...verb, files: verb.files >> 1 });
-      if (verb.bytes > 200) out.push({ ...verb, bytes: 200 });
-      if (verb.bytes > 65_536) out.push({ ...verb, bytes: verb.bytes >> 1 });
-      return out;
-    }
-    case "change": {
-      const out: ScriptAction[] = [...withoutEachOption(verb, "isMount")];
-      if (verb.to.length > 1) for (const to of verb.to) out.push({ ...verb, to: [to] });
-      const defaults = { ...CHANGE_DEFAULTS, redo: 0, think: 0, skew: 0 };
-      for (const name of Object.keys(defaults) as (keyof typeof defaults)[])
-        if (verb[name] !== defaults[name]) out.push({ ...verb, [name]: defaults[name] });
-      return out;
-    }
+    case "upload":
+      return [
+        ...withEachItem(verb, "to"),
+        ...withEachField(verb, { skew: 0, old: null, back: undefined, isPart: undefined, looks: undefined }),
+        ...withEachField(verb, { files: verb.files >> 1, bytes: Math.min(verb.bytes, 200) }),
+        ...(verb.bytes > 65_536 ? [{ ...verb, bytes: verb.bytes >> 1 }] : []),
+      ];
+    case "change":
+      return [
+        ...withEachField(verb, { isMount: undefined }),
+        ...withEachItem(verb, "to"),
+        ...withEachField(verb, { ...CHANGE_DEFAULTS, redo: 0, think: 0, skew: 0 }),
+      ];
     case "read": {
-      const out: ScriptAction[] = [];
-      if (verb.from.length > 1) for (const from of verb.from) out.push({ ...verb, from: [from] });
-      if (verb.isSigned) out.push({ ...verb, isSigned: false });
-      out.push(...withoutEachOption(verb, "key"));
-      if (!verb.asksOthers) out.push({ ...verb, asksOthers: true });
-      if (verb.deadline !== DEFAULT_DEADLINE_MICROS) out.push({ ...verb, deadline: DEFAULT_DEADLINE_MICROS });
-      return out;
+      const plain = { isSigned: false, key: undefined, asksOthers: true, deadline: DEFAULT_DEADLINE_MICROS };
+      return [...withEachItem(verb, "from"), ...withEachField(verb, plain)];
     }
     case "fail":
-      return verb.count > 1 ? [{ ...verb, count: 1 }] : [];
+      return withEachField(verb, { count: 1 });
     case "clock":
-      return verb.drift === 0 || verb.step === 0 ? [] : [{ ...verb, drift: 0 }];
+      return verb.step === 0 ? [] : withEachField(verb, { drift: 0 });
     case "join":
-      return verb.peers.length > 1 ? verb.peers.map((peer) => ({ ...verb, peers: [peer] })) : [];
+      return withEachItem(verb, "peers");
     case "betray":
-      return verb.how.length > 1 ? verb.how.map((how) => ({ ...verb, how: [how] })) : [];
+      return withEachItem(verb, "how");
     default:
       return [];
   }
 }
 
-/** Returns one copy of `verb` for each of the given options that it has, with that option removed. */
-function withoutEachOption<Of extends ScriptAction>(
+/** Returns one copy of `verb` for each of these fields that has another value. `undefined` removes the field. */
+function withEachField<Of extends ScriptAction>(
   verb: Of,
-  ...options: readonly (keyof Of)[]
-): readonly Of[] {
-  return options.flatMap((option) => {
-    const { [option]: value, ...remaining } = verb;
-    return value === undefined ? [] : [remaining as Of];
+  simple: { [Name in keyof Of]?: Of[Name] | undefined },
+): Of[] {
+  return (Object.keys(simple) as (keyof Of)[]).flatMap((name) => {
+    const { [name]: value, ...others } = verb;
+    if (value === simple[name]) return [];
+    return [(simple[name] === undefined ? others : { ...verb, [name]: simple[name] }) as Of];
   });
+}
+
+/** Returns one copy of `verb` for each item of a list field, unless the list has only one. */
+function withEachItem<Of extends ScriptAction>(verb: Of, name: keyof Of): Of[] {
+  const items = verb[name] as readonly string[];
+  return items.length > 1 ? items.map((item) => ({ ...verb, [name]: [item] })) : [];
 }

@@ -2,7 +2,6 @@
  * Derives from a script how long the servers may take to converge after the last fault, and which checks do not apply
  * to it.
  */
-import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import { hasNonUtf8Name } from "../../world/disk/content/generated-trees.ts";
 import { actionOfVerb, type Line, type Verb, actionsOf } from "../../scenarios/script/script.ts";
 import { hasForgottenTrees } from "../../invariants/white-box/problem-causes.ts";
@@ -31,7 +30,7 @@ const RESCAN_MIN_MICROS = 9 * SECOND; // minimum delay before a server rescans a
 /** Returns the time limits (in microseconds) and the exemptions for the cluster's script. */
 export function allowancesOf(cluster: SimulatedCluster) {
   const { script, world, nodes, clients } = cluster;
-  const { gossipIntervalMs, requestMs } = { ...DEFAULT_LIMITS, ...script.cluster.limits };
+  const { gossipIntervalMs, requestMs } = cluster.limits;
   const actions = actionsOf(script);
   const hasCause = indexFaultCauses(script);
   const has = (...causes: readonly FaultCause[]): boolean => hasCause("*", ...causes);
@@ -231,12 +230,7 @@ export function allowancesOf(cluster: SimulatedCluster) {
     return lanes.reduce((least, lane) => Math.min(least, lane.bitsPerSecond), ASSUMED_BITS_PER_SECOND);
   }
 
-  /** Returns the lower of the configured upload and download limits, in bits per second. */
-  function lowestRateLimitBits(): number {
-    const { uploadRate = Infinity, downloadRate = Infinity } = script.cluster;
-    return 8 * Math.min(uploadRate, downloadRate);
-  }
-
+  const { uploadRate = Infinity, downloadRate = Infinity } = script.cluster;
   return {
     isReconfigured,
     hasMixedHooks,
@@ -248,6 +242,6 @@ export function allowancesOf(cluster: SimulatedCluster) {
     isFaultFree,
     isNeverQuiescent,
     unresponsivePeers,
-    slowestBits: () => Math.min(slowestLinkBits(), lowestRateLimitBits()),
+    slowestBits: () => Math.min(slowestLinkBits(), 8 * uploadRate, 8 * downloadRate),
   };
 }

@@ -1,5 +1,4 @@
 /** Extends a run with damaged images until a scrub pass must have detected them all, then checks that it has. */
-import type { Limits } from "../../../kernel/boundary/config.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 import type { CheckedServer } from "../../invariants/black-box/storage/published-trees.ts";
@@ -14,9 +13,8 @@ const WAIT_MAX_MICROS = 200 * SECOND;
 const PASS_FACTOR = 8;
 
 export function checkFinalScrub(
-  { hasDataLoss, oracle, world }: SimulatedCluster,
+  { hasDataLoss, limits, oracle, world }: SimulatedCluster,
   servers: readonly CheckedServer[],
-  limits: Limits,
 ): void {
   const pause = (limits.scrubAfterMs + limits.scrubEveryMs) * MILLISECOND;
   const isRegular = pause <= WAIT_MAX_MICROS;

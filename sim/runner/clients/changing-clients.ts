@@ -20,7 +20,7 @@ import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
 import type { ClientSpec } from "../protocols/protocol-interface.ts";
 import { type ChangeObserver, changeProcess } from "./change-process.ts";
 import { addSignatureEntry } from "./signatures.ts";
-import type { ChangingClients, SimulatedCluster } from "../cluster/cluster-state.ts";
+import { type ChangingClients, type SimulatedCluster, addClientHost } from "../cluster/cluster-state.ts";
 import { committedImageAt } from "../../invariants/white-box/checker.ts";
 
 /** One run of the uploader. It may sign several times. */
@@ -121,14 +121,9 @@ export function createChangingClients(): ChangingClients {
         features: featuresWithout(cluster.disabled.get(verb.client) ?? []),
       };
       const observer = observerOf(cluster, change, client);
-      const host = world.addHost({
-        name,
-        address: client.address,
-        listens: false,
-        disk: "weak",
-        boot: (start) => changeProcess(verb, client, host.disk, observer, start),
-      });
-      host.disk.makeRoot(DB_ROOT);
+      const host = addClientHost(world, name, client.address, (start) =>
+        changeProcess(verb, client, host.disk, observer, start),
+      );
       host.clock.stepWall(Math.round(skew / MILLISECOND));
       host.start();
     },

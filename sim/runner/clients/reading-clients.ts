@@ -14,7 +14,7 @@ import type { NetworkFault } from "../../world/network/network.ts";
 import { hasRetainedVersion } from "../../invariants/black-box/retention/retained-versions.ts";
 import { IMAGE_CONTENT_ERRORS } from "../../invariants/black-box/clients/read-results.ts";
 import { checkReportedMtimes } from "../../invariants/black-box/clients/reported-mtimes.ts";
-import { relativeDiskPath, treeAt } from "../../invariants/black-box/storage/published-trees.ts";
+import { treeAt } from "../../invariants/black-box/storage/published-trees.ts";
 import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
 import { type ReadVerb, actionsOf } from "../../scenarios/script/script.ts";
 import { serversBehindRelay } from "./relayed-servers.ts";
@@ -23,7 +23,7 @@ import type { ReaderSpec, ReaderNotification } from "../protocols/protocol-inter
 import { checkStatusEndpoints } from "../../invariants/black-box/reporting/status-endpoints.ts";
 import { createBlockRequestChecker, containsBlock, type BlockRequestChecker } from "./block-requests.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
-import type { SimulatedCluster, ReadingClients } from "../cluster/cluster-state.ts";
+import { type SimulatedCluster, type ReadingClients, addClientHost } from "../cluster/cluster-state.ts";
 import { Violation } from "../../invariants/black-box/violation.ts";
 
 const TARGET_ROOT = "/home/target" as RootName;
@@ -85,19 +85,6 @@ function treeOf(
   return checkedServer === undefined ? null : treeAt(checkedServer, path);
 }
 
-/** Returns true if a volume is mounted on a file of the image, or on one of its parent directories. */
-function isCovered(
-  { checkedServers }: SimulatedCluster,
-  server: string,
-  { path }: ReadVerb,
-  file: string,
-): boolean {
-  const checkedServer = checkedServers.get(server);
-  if (checkedServer === undefined) return false;
-  const full = `/${relativeDiskPath(checkedServer, path)}/${file}/`;
-  return checkedServer.disk.mountPoints(checkedServer.root).some((point) => full.startsWith(`${point}/`));
-}
-
 /** Returns the maximum duration of a read, including cleanup. */
 function maxDurationOf({ deadline, lasts = 0 }: ReadVerb): number {
   return deadline + lasts + CLEANUP_MICROS;
@@ -111,25 +98,14 @@ export function createReadingClients(): ReadingClients {
   let isDamaged = false;
 
   function isHealthy(cluster: SimulatedCluster, client: ReadingClient, name: string): boolean {
-    const { world, hostile } = cluster;
-    const { station: endpoint } = client.host;
+    const { world, hostile, nodes, checkedServers } = cluster;
     const server = world.host(name)?.station;
     if (server === undefined || hostile.has(name) || impairedServers.has(name)) return false;
-    if (isClosedTo(cluster, client, name)) return false;
-    return server.state === "up" && world.network.connects(endpoint, server, "large");
-  }
-
-  /** Returns true if the server is in closed mode and does not trust the client's only key. */
-  function isClosedTo(
-    { nodes, checkedServers }: SimulatedCluster,
-    { spec }: ReadingClient,
-    name: string,
-  ): boolean {
-    const { key } = spec.read;
-    const isClosed = nodes.get(name)?.security?.mode === "closed";
-    return (
-      isClosed && key !== undefined && checkedServers.get(name)?.lasting.some((each) => each === key) !== true
-    );
+    // A server in closed mode must trust the client's only key.
+    const { key } = client.spec.read;
+    const isTrusted = key === undefined || checkedServers.get(name)?.lasting.includes(key) === true;
+    if (!isTrusted && nodes.get(name)?.security?.mode === "closed") return false;
+    return server.state === "up" && world.network.connects(client.host.station, server, "large");
   }
 
   function dropUnsteadyServers(cluster: SimulatedCluster, client: ReadingClient): void {
@@ -249,16 +225,14 @@ export function createReadingClients(): ReadingClients {
       { client: name, verb, since, copy: null, hasByzantineSource: hostile.size > 0 },
       result,
     );
-    const sender = origin.address === null ? undefined : world.network.endpointAt(origin.address)?.name;
-    const tree = sender === undefined ? undefined : client.trees.get(sender);
-    const isSame = tree !== undefined && sender !== undefined && treeOf(cluster, sender, verb) === tree;
+    const sender = (origin.address && world.network.endpointAt(origin.address)?.name) ?? "";
+    const [server, tree] = [checkedServers.get(sender), treeOf(cluster, sender, verb)];
+    const isSame = server !== undefined && tree !== null && tree === client.trees.get(sender);
     const wasClockStepped = actionsOf(cluster.script).some(
-      (verb) => verb.kind === "clock" && verb.host === sender,
+      (each) => each.kind === "clock" && each.host === sender,
     );
-    if (times !== null && isSame && tree !== null && !isDamaged)
-      checkReportedMtimes(name, sender, index, times, tree, wasClockStepped, (file) =>
-        isCovered(cluster, sender, verb, file),
-      );
+    if (times !== null && isSame && !isDamaged)
+      checkReportedMtimes(name, server, verb.path, { index, times }, wasClockStepped);
     client.blocks = createBlockRequestChecker({
       client: name,
       index,
@@ -293,8 +267,8 @@ export function createReadingClients(): ReadingClients {
 
   return {
     names: () => [...clients.keys()],
-    start(cluster, protocol, verb) {
-      const { reader } = protocol;
+    start(cluster, verb) {
+      const { reader } = cluster.protocol;
       if (reader === undefined) return false;
       const { world } = cluster;
       const { timeline } = world;
@@ -313,14 +287,9 @@ export function createReadingClients(): ReadingClients {
         features: featuresWithout(cluster.disabled.get(verb.client) ?? []),
         ...lastIndexIn(cluster, verb.from[0], id),
       };
-      const host = world.addHost({
-        name,
-        address: `10.97.0.${id}:0` as Address,
-        listens: false,
-        disk: "weak",
-        boot: (start) => reader(spec, start, (notification) => onNotification(cluster, client, notification)),
-      });
-      host.disk.makeRoot(DB_ROOT);
+      const host = addClientHost(world, name, `10.97.0.${id}:0` as Address, (start) =>
+        reader(spec, start, (notification) => onNotification(cluster, client, notification)),
+      );
       host.disk.makeRoot(TARGET_ROOT);
       const steady = new Set(verb.from);
       const client: ReadingClient = {

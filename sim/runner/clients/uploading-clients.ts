@@ -21,10 +21,10 @@ import {
 } from "../../world/disk/content/generated-trees.ts";
 import { type PartialUpload, buildPartialUpload } from "../../world/disk/content/partial-upload.ts";
 import type { UploadVerb } from "../../scenarios/script/script.ts";
-import type { ProtocolUnderTest, ClientSpec } from "../protocols/protocol-interface.ts";
+import type { ClientSpec } from "../protocols/protocol-interface.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
-import { type SimulatedCluster, secretOf } from "../cluster/cluster-state.ts";
+import { type SimulatedCluster, secretOf, addClientHost } from "../cluster/cluster-state.ts";
 import { committedImageAt, holdsImage } from "../../invariants/white-box/checker.ts";
 import { expectCanary } from "./signatures.ts";
 
@@ -33,12 +33,7 @@ type RollbackTarget = { readonly upload: UploadVerb; readonly image: string };
 
 const NO_IMAGE = "0".repeat(64); // an ID that matches no image
 
-function contentOfUpload({
-  content,
-  files,
-  bytes,
-  isEmpty,
-}: Omit<UploadVerb, "isEmpty"> & { readonly isEmpty?: true | undefined }): Content {
+function contentOfUpload({ content, files, bytes, isEmpty }: UploadVerb): Content {
   return isEmpty === true ? new Map() : contentOf(content, files, bytes);
 }
 
@@ -68,12 +63,8 @@ function canaryPlanOf(
   const present =
     candidates.map((name) => committedImageAt(cluster, name, path)).find((image) => image !== null) ?? null;
   const before = originalUploaderOf(cluster, present);
-  const retreat = expectCanary(
-    cluster,
-    id,
-    verb,
-    before === undefined ? null : contentOfUpload(before.upload),
-  );
+  const content = before === undefined ? null : contentOfUpload(before.upload);
+  const retreat = expectCanary(cluster, id, verb, content);
   const machines = steps.map((hosts) => hosts.map((name) => cluster.nodes.get(name)?.machine ?? ""));
   return { steps: machines, before: before === undefined ? null : present, retreat };
 }
@@ -115,14 +106,8 @@ function changingSourceOf(
     updateTreeInPlace(host.disk, SOURCE_ROOT, from, to);
     installDiskErrorHook(cluster, host);
   };
-  return startSwitchingSource({
-    client: host.name,
-    final,
-    other: contentOf(other, files, bytes),
-    switches,
-    every,
-    change,
-  });
+  const trees = { final, other: contentOf(other, files, bytes) };
+  return startSwitchingSource({ ...trees, client: host.name, switches, every, change });
 }
 
 /** Reads a client's source directory, which need not hold the tree of its `upload` line. */
@@ -138,17 +123,15 @@ function sourceOn({ disk }: Host): Content {
 }
 
 /** Starts an upload. Each upload runs on its own host, so a script may use one client name twice. */
-export function startUpload(
-  cluster: SimulatedCluster,
-  protocol: ProtocolUnderTest,
-  verb: UploadVerb,
-  given?: Content,
-): void {
+export function startUpload(cluster: SimulatedCluster, verb: UploadVerb, given?: Content): void {
+  const { world, clients, oracle, protocol } = cluster;
   const rollback = protocol.speaks ? rollbackTargetOf(cluster, verb) : null;
   // Ignore the `isEmpty` option for a custom protocol, because it has no check for empty uploads.
-  const written = protocol.speaks ? (rollback?.upload ?? verb) : { ...verb, isEmpty: undefined };
-  const content = given ?? contentOfUpload(written);
-  const { world, clients, oracle } = cluster;
+  const content =
+    given ??
+    (protocol.speaks
+      ? contentOfUpload(rollback?.upload ?? verb)
+      : contentOf(verb.content, verb.files, verb.bytes));
   const id = clients.size + 1;
   const name = world.host(verb.client) !== undefined ? `${verb.client}x${id}` : verb.client;
   cluster.bytes += contentBytes(content);
@@ -186,14 +169,10 @@ export function startUpload(
       ({ upload, signer }) => upload.client === verb.client && signer === undefined,
     )?.name ?? "";
   clients.set(name, spec);
-  const host = world.addHost({
-    name,
-    address: spec.address,
-    listens: false,
-    disk: "weak",
-    boot: (start) => wrap?.(protocol.client(spec, start), start.crypto) ?? protocol.client(spec, start),
+  const host = addClientHost(world, name, spec.address, (start) => {
+    const process = protocol.client(spec, start);
+    return wrap?.(process, start.crypto) ?? process;
   });
-  host.disk.makeRoot(DB_ROOT);
   host.disk.makeRoot(SOURCE_ROOT);
   const before = verb.caches === true ? clients.get(previous) : undefined;
   const disk = world.host(previous)?.disk.snapshot();
@@ -208,11 +187,8 @@ export function startUpload(
   const wrap = isScanned ? changingSourceOf(cluster, host, verb, content) : null;
   if (verb.stamps !== undefined) host.disk.setStampQuality(verb.stamps);
   const stream = keyedPrng(cluster.script.seed, "cache fault", name);
-  installDiskErrorHook(
-    cluster,
-    host,
-    verb.cacheFault && injectCacheFault(host.disk, verb.cacheFault, stream),
-  );
+  const cacheHook = verb.cacheFault && injectCacheFault(host.disk, verb.cacheFault, stream);
+  installDiskErrorHook(cluster, host, cacheHook);
   host.clock.stepWall(Math.round(verb.skew / MILLISECOND));
   host.start();
 }

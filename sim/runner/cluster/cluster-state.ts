@@ -1,13 +1,13 @@
 /** The state of the cluster in one run, which the actions of a script change and the checks read. */
+import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import type { Features } from "../../../kernel/core/features/feature.ts";
 import type { PeerListModel } from "../../invariants/model/peer-list.ts";
 import type { PeerList } from "../../../kernel/gossip/peer-list.ts";
 import { keyedPrng, nextUint32 } from "../../../kernel/core/base/prng.ts";
 import type { DiskImage } from "../../world/disk/disk.ts";
-import type { Host } from "../../world/hosts/host-types.ts";
+import type { Host, Process, Start } from "../../world/hosts/host-types.ts";
 import type { NameResolution, SecureVerb, SigningKey } from "../../scenarios/script/operator-verbs.ts";
-import type { Oracle } from "../../invariants/black-box/oracle.ts";
 import type { LedgerVersion } from "../../invariants/black-box/upload-ledger.ts";
 import type { CustomInvariantChecker } from "../protocols/custom-invariants.ts";
 import type { ChangeVerb, Script, ReadVerb } from "../../scenarios/script/script.ts";
@@ -27,6 +27,8 @@ import type { Event } from "../../../kernel/boundary/event.ts";
 import type { FsCall, FsCode } from "../../../kernel/storage/io/syscall-types.ts";
 import type { NetworkFault } from "../../world/network/network.ts";
 import type { CheckedServer } from "../../invariants/black-box/storage/published-trees.ts";
+import { DB_ROOT } from "../../world/network/addresses.ts";
+import type { InspectedCluster } from "../../invariants/white-box/checker.ts";
 
 /** The host names in a peer file, and the addresses that they resolve to. */
 export type PeerNames = {
@@ -49,7 +51,7 @@ export type ChangingClients = {
 export type ReadingClients = {
   names(): readonly string[];
   /** Starts a reading client. Returns false if the protocol under test has no reader. */
-  start(cluster: SimulatedCluster, protocol: ProtocolUnderTest, verb: ReadVerb): boolean;
+  start(cluster: SimulatedCluster, verb: ReadVerb): boolean;
   /** Records that a fault has hit a server or a client. */
   disturbed(kind: string, host: Host | null): void;
   onNetworkFault(fault: NetworkFault): void;
@@ -70,10 +72,11 @@ export type InjectedDiskError = {
   left: number;
 };
 
-export type SimulatedCluster = {
-  readonly script: Script;
-  readonly world: World;
-  readonly oracle: Oracle;
+export type SimulatedCluster = Pick<
+  InspectedCluster,
+  "script" | "limits" | "world" | "oracle" | "signedBy"
+> & {
+  readonly protocol: ProtocolUnderTest;
   /** The invariant checker of a custom protocol, or null when Ciruela is under test. */
   readonly customChecker: CustomInvariantChecker | null;
   readonly whiteBox: WhiteBoxCheckers;
@@ -120,8 +123,6 @@ export type SimulatedCluster = {
   /** Changes to signing keys that apply to all servers. The value is null for a removed key. */
   readonly commonKeys: Map<SigningKey, SigningKeyRule | null>;
   readonly publicKeyOf: (key: SigningKey) => PublicKey;
-  /** Returns the version that a client has signed, or null if it has not signed yet. */
-  readonly signedBy: (client: string) => LedgerVersion | null;
   /** Records the signature of an entry that `addSignatureEntry` has created. */
   readonly recordSignature: (entry: ClientSpec, version: LedgerVersion) => void;
   /** Time of the last wall clock step, by server. */
@@ -143,12 +144,8 @@ export type SimulatedCluster = {
 };
 
 /** Returns the servers that must converge: the core servers that have not left and are not Byzantine. */
-export function coreServers({
-  checkedServers,
-  left,
-  hostile,
-  script,
-}: SimulatedCluster): readonly CheckedServer[] {
+export function coreServers(cluster: SimulatedCluster): readonly CheckedServer[] {
+  const { checkedServers, left, hostile, script } = cluster;
   return [...checkedServers.values()].filter(
     ({ host }) => !left.has(host) && !hostile.has(host) && isCore(script, host),
   );
@@ -165,4 +162,16 @@ export function isCore({ cluster: { core } }: Script, name: string): boolean {
 export function secretOf(script: Script, name: string): Uint8Array {
   const stream = keyedPrng(String(script.seed), "secret", name);
   return Uint8Array.from({ length: 32 }, () => nextUint32(stream) & 0xff);
+}
+
+/** Adds the host of a client, with a database directory. Its process does not start yet. */
+export function addClientHost(
+  world: World,
+  name: string,
+  address: Address,
+  boot: (start: Start) => Process,
+): Host {
+  const host = world.addHost({ name, address, listens: false, disk: "weak", boot });
+  host.disk.makeRoot(DB_ROOT);
+  return host;
 }

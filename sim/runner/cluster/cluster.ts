@@ -19,8 +19,7 @@ import { checkFailedRollback, checkSupersededClientsExit } from "../clients/exit
 import { createCustomInvariantChecker } from "../protocols/custom-invariants.ts";
 import { createReadingClients } from "../clients/reading-clients.ts";
 import type { RunOptions } from "../run-options.ts";
-import { type Script, hasAction } from "../../scenarios/script/script.ts";
-import { initialSecureActions } from "./security-config.ts";
+import { type Script, hasAction, type WhenPhase } from "../../scenarios/script/script.ts";
 import type { ProtocolUnderTest, ClientSpec, NodeSpec } from "../protocols/protocol-interface.ts";
 import { createDeliveryTracker } from "../../experiments/performance/traffic.ts";
 import { createFaultCoverage, type FaultCoverage } from "../faults/fault-coverage.ts";
@@ -34,6 +33,7 @@ import { createChangingClients } from "../clients/changing-clients.ts";
 import type { CheckedServer } from "../../invariants/black-box/storage/published-trees.ts";
 import { createStepDecoder } from "../../invariants/dispatch.ts";
 import { sumBy } from "../checking/counters.ts";
+import { initialSecureActions } from "../faults/security-changes.ts";
 
 const RESTART_DELAY_MICROS = 2 * SECOND; // delay before the supervisor restarts a server that has exited
 
@@ -44,6 +44,7 @@ export function createCluster(
 ): SimulatedCluster {
   const crypto = options.crypto ?? createCrypto();
   const hostile = new Set<string>();
+  const limits = { ...DEFAULT_LIMITS, ...script.cluster.limits };
   const oracle = createOracle({
     runsKernel: protocol.speaks,
     crypto,
@@ -58,7 +59,7 @@ export function createCluster(
     runsSeveralClients: (host) => cluster.changes.names().includes(host),
     isFaultFree: hasOnlyClientFaults(script),
     settingsOf: (host) => nodes.get(host)?.settings,
-    limits: { ...DEFAULT_LIMITS, ...script.cluster.limits },
+    limits,
   });
   const clusterAuth = createClusterAuthChecker({
     isAt(host, address) {
@@ -180,10 +181,8 @@ export function createCluster(
     const host = world.host(name);
     if (host === undefined) return new Set();
     const phases = coverage.phasesAt(host);
-    const more = [
-      ...(host.isHooking() ? ["hooking" as const] : []),
-      ...(protocol.speaks && hasHeldDownload(host) ? ["held" as const] : []),
-    ];
+    const more: WhenPhase[] = host.isHooking() ? ["hooking"] : [];
+    if (protocol.speaks && hasHeldDownload(host)) more.push("held");
     return more.length === 0 ? phases : new Set([...phases, ...more]);
   });
   world.network.onFault((fault) => {
@@ -212,10 +211,11 @@ export function createCluster(
   }
 
   const signedBy = (client: string): LedgerVersion | null => logObserver.signed.get(client) ?? null;
-  const shared = { script, world, oracle, nodes, checkedServers, clients, hostile, signedBy };
+  const shared = { script, limits, world, oracle, nodes, checkedServers, clients, hostile, signedBy };
   const whiteBox = createWhiteBoxCheckers({ ...shared, isHealed: () => cluster.healed }, protocol.speaks);
   const cluster: SimulatedCluster = {
     ...shared,
+    protocol,
     whiteBox,
     customChecker,
     coverage,

@@ -1,11 +1,11 @@
 /** Changes the peer file, keep list or keys of a server during a run, and notifies both the server and the checkers. */
 import { keepListEvents, formatKeepList } from "../../scenarios/script/keep-lists.ts";
 import type { SigningKey } from "../../scenarios/script/operator-verbs.ts";
-import type { ScriptAction } from "../../scenarios/script/script.ts";
 import { checkedServerOf } from "./checker-config-view.ts";
 import type { SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
 import { IMAGES_ROOT } from "../../world/network/addresses.ts";
 import type { SimulatedCluster } from "./cluster-state.ts";
+import type { VerbOf } from "../../scenarios/script/script.ts";
 
 /** Replaces the rule for a signing key, or removes it if `rule` is null. */
 export function withKeyRule(
@@ -51,7 +51,7 @@ export function setPeers(cluster: SimulatedCluster, name: string, listed: NodeSp
 export function setKeepList(
   cluster: SimulatedCluster,
   name: string,
-  { paths, form }: Extract<ScriptAction, { kind: "keep" }>,
+  { paths, form }: VerbOf<"keep">,
 ): boolean {
   const spec = cluster.nodes.get(name);
   if (spec?.clean?.list !== true) return false;

@@ -9,13 +9,14 @@ import type { Host } from "../../world/hosts/host-types.ts";
 import type { HookRules } from "../../scenarios/script/hook-rules.ts";
 import { SIGNING_KEYS, type SigningKey } from "../../scenarios/script/operator-verbs.ts";
 import { simulateHook } from "./simulated-hooks.ts";
-import type { ConfigVerb, Script } from "../../scenarios/script/script.ts";
-import { scriptedSecurityOf } from "./security-config.ts";
-import type { ProtocolUnderTest, SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
+import type { Script, VerbOf } from "../../scenarios/script/script.ts";
+import type { SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import { withKeyRule, updateCheckedServer } from "./config-changes.ts";
 import { installDiskErrorHook } from "../faults/disk-errors.ts";
 import type { SimulatedCluster } from "./cluster-state.ts";
+import { getOrCreate } from "../../invariants/tables.ts";
+import { scriptedSecurityOf } from "../faults/security-changes.ts";
 
 const IMAGES_DEVICE = 2; // a separate file system, so syncing the images does not sync the database
 const CASE_INSENSITIVE_NAMES = { fold: (name: string) => name.toLowerCase(), bytesMax: 255 };
@@ -25,12 +26,11 @@ const TRUSTED_KEYS: readonly SigningKey[] = SIGNING_KEYS.filter((key) => key !==
 
 export function addNode(
   cluster: SimulatedCluster,
-  protocol: ProtocolUnderTest,
   name: string,
   peers: readonly string[],
   machine: string | null = null,
 ): Host {
-  const { script, world } = cluster;
+  const { script, world, protocol } = cluster;
   const overrides = configOf(script, name);
   const append = overrides?.append ?? script.cluster.append;
   const levels = overrides?.levels ?? script.cluster.levels;
@@ -117,22 +117,18 @@ export function zoneOf(zones: number | undefined, name: string): string | null {
 }
 
 /** Returns the script's `config` line for a server, if there is one. */
-function configOf({ lines }: Script, name: string): ConfigVerb | undefined {
+function configOf({ lines }: Script, name: string): VerbOf<"config"> | undefined {
   return lines.flatMap(({ verb }) => (verb.kind === "config" && verb.host === name ? verb : []))[0];
 }
 
 export function peerFileOf(name: string, peers: readonly string[]): NodeSpec["peers"] {
-  return peers.filter((peer) => peer !== name).map(entryOf);
+  return peers
+    .filter((peer) => peer !== name)
+    .map((peer) => getOrCreate(peerEntries, peer, () => ({ name: peer, address: addressOf(peer) })));
 }
 
 /** Shares peer entries between peer files, because a run may have a thousand files of a thousand entries each. */
 const peerEntries = new Map<string, NodeSpec["peers"][number]>();
-
-function entryOf(name: string): NodeSpec["peers"][number] {
-  const known = peerEntries.get(name) ?? { name, address: addressOf(name) };
-  peerEntries.set(name, known);
-  return known;
-}
 
 export function machineOf(name: string): string {
   const stream = keyedPrng("machine", name);

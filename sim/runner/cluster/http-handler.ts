@@ -1,12 +1,24 @@
-/** Routes the HTTP requests of a simulated server in the same way as `adapters/net/http/access-control.ts` and `http/http-server.ts`. */
-import { mayConnect, type NodeState, authorisePageRequest } from "../../../kernel/server/dispatch/step.ts";
+/**
+ * Renders the status output of a simulated server, and routes its HTTP requests in the same way as
+ * `adapters/net/http/access-control.ts` and `http/http-server.ts`.
+ */
+import { type NodeState, mayConnect, authorisePageRequest } from "../../../kernel/server/dispatch/step.ts";
+import { overviewOf, pathsAfter } from "../../../kernel/server/monitoring/status/dashboard-data.ts";
+import {
+  healthOf,
+  formatHealthSummary,
+  type Json,
+  metricsOf,
+  printMetrics,
+  statusPage,
+  planRelay,
+} from "../../../kernel/server/monitoring/status/status.ts";
 import {
   CONFIRMATION_ROUTE,
   isRelayRequest,
   parseDelegatedRequest,
 } from "../../../kernel/boundary/status/relay.ts";
 import type { AuthProof } from "../../../kernel/boundary/security-mode.ts";
-import { planRelay } from "../../../kernel/server/monitoring/status/status.ts";
 import type { HttpAction, HttpHandler } from "../../world/network/http-relay.ts";
 
 /**
@@ -40,4 +52,23 @@ export function createHttpHandler(
       ? respond(path, proof)
       : respond(delegated.page, { by: "user", keys: delegated.keys });
   };
+}
+
+const EXTRA_ENDPOINTS: ReadonlyMap<string, (state: NodeState) => Json> = new Map([
+  ["/overview/", overviewOfAll],
+  ["/readyz", (state) => healthOf(state, "/readyz")],
+  ["/metrics as text", (state) => printMetrics(metricsOf(state))],
+  ["words for systemd", formatHealthSummary],
+]);
+
+/** Returns the content of an endpoint, or null if it does not exist. */
+export function renderEndpoint(state: NodeState, path: string): Json {
+  const other = EXTRA_ENDPOINTS.get(path);
+  return other === undefined ? statusPage(state, path) : other(state);
+}
+
+/** Returns the server's dashboard data, with the versions of all its paths. */
+function overviewOfAll(state: NodeState): Json {
+  const all = pathsAfter(state, "");
+  return { ...overviewOf(state, Object.keys(all)), all };
 }

@@ -11,12 +11,11 @@
  *
  * With `blocks` and `index`, half of the compressed responses carry an invalid stream instead.
  */
+import { chance, type Prng, randomBelow } from "../../../kernel/core/base/prng.ts";
 import { concatChunks } from "../../../kernel/storage/io/batch-syscalls.ts";
-import { randomBelow, type Prng } from "../../../kernel/core/base/prng.ts";
 import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
 import { cborFieldOf, readFrame } from "../../invariants/black-box/network/frame-decoder.ts";
 import { DELTA_MESSAGE_TYPES } from "../../invariants/black-box/network/delta-responses.ts";
-import { forgeDeltaData } from "./forged-deltas.ts";
 import type { Host, TrafficInterceptor } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import type { World } from "../../world/hosts/world.ts";
@@ -262,4 +261,23 @@ function withPathTraversal(text: Uint8Array): Uint8Array {
   const at = copy.findIndex((byte, start) => byte === 0x0a && copy[start + 1] === 0x2f);
   if (at >= 0 && at + 6 < copy.length) copy.set([0x2f, 0x2e, 0x2e, 0x2f], at + 1);
   return copy;
+}
+
+/** Returns wrong anchors, checksums or literal bytes. Only one of the variants changes the length. */
+function forgeDeltaData(type: string, honest: Uint8Array, stream: Prng): Uint8Array {
+  const width = type === "GetAnchors" ? 6 : 4;
+  // The later rounds are only reached after some correct anchors.
+  if (type === "GetAnchors" && chance(stream, 2, 3)) return honest;
+  switch (randomBelow(stream, 5)) {
+    case 0:
+      return honest.map(() => randomBelow(stream, 256));
+    case 1:
+      return honest.subarray(0, randomBelow(stream, honest.length));
+    case 2:
+      // Anchors keep their fingerprints, but claim other positions.
+      return honest.map((byte, at) => (at % width < 2 ? randomBelow(stream, 256) : byte));
+    default:
+      // Each piece gets the entry of its successor, so the receiver finds real data for the wrong place.
+      return honest.map((_, at) => honest[(at + width) % honest.length] ?? 0);
+  }
 }

@@ -22,23 +22,19 @@ import { startReplayAttack } from "./replay-attacker.ts";
 import { setNameResolution } from "./dns-changes.ts";
 import { changeSecurity } from "./security-changes.ts";
 import { mountVolume, unmountVolumes } from "./volume-mounts.ts";
-import type { ProtocolUnderTest, SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
+import type { SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
+import type { VerbOf } from "../../scenarios/script/script.ts";
 
 const MIB = 2 ** 20;
 const DISK_BYTES = 100 * 1024 * MIB;
 const SPACE_POLL_MICROS = 5 * SECOND; // interval between free space reports to a server
 
 /** Executes one operator action on a server. Returns false if it had no effect. */
-export function performOperatorAction(
-  cluster: SimulatedCluster,
-  protocol: ProtocolUnderTest,
-  host: Host,
-  verb: OperatorVerb,
-): boolean {
+export function performOperatorAction(cluster: SimulatedCluster, host: Host, verb: OperatorVerb): boolean {
   const spec = cluster.nodes.get(host.name);
-  if (spec === undefined || protocol.told === undefined) return false;
+  if (spec === undefined || cluster.protocol.told === undefined) return false;
   switch (verb.kind) {
     case "reload": {
       const { directory, append, levels, clean, hooks, versions, readers, isBroken = false } = verb;
@@ -46,14 +42,17 @@ export function performOperatorAction(
       host.feed({ kind: "files_kept", files: "configuration", why });
       if (isBroken) return true;
       const rules = clean === null ? spec.clean : clean === "no" ? null : clean;
-      const hookSettings = hooks === undefined ? {} : hookSettingsOf(cluster, spec, hooks);
-      if (hookSettings === null) return false;
-      const settings = hookSettings.settings ?? spec.settings;
-      return applyConfig(cluster, protocol, host, {
+      const clusterHooks = spec.isOld === true ? undefined : cluster.script.cluster.hooks;
+      if (hooks !== undefined && clusterHooks === undefined) return false;
+      const hookRules = hooks === undefined ? (spec.hooks ?? null) : hooks ? (clusterHooks ?? null) : null;
+      const settings =
+        hooks === undefined ? spec.settings : settingsOf(cluster.script.cluster, spec.name, hookRules);
+      const moved = spec.directories.map(({ key, root }) => ({ key, root: movedRootName(root) }));
+      return applyConfig(cluster, host, {
         ...spec,
-        ...hookSettings,
+        hooks: hookRules,
         ...(settings === undefined ? {} : { settings: withSettings(settings, versions, readers) }),
-        directories: verb.isMoved === true ? spec.directories.map(withMovedRoot) : spec.directories,
+        directories: verb.isMoved === true ? moved : spec.directories,
         isServing: directory ?? spec.isServing,
         append: append ?? spec.append,
         levels: levels ?? spec.levels,
@@ -63,7 +62,7 @@ export function performOperatorAction(
     }
     case "keys": {
       const keys = withKeyRule(spec.keys, verb.key, ruleOf(cluster, verb));
-      return applyConfig(cluster, protocol, host, { ...spec, keys });
+      return applyConfig(cluster, host, { ...spec, keys });
     }
     case "put":
       return putForeignDirectory(cluster, host, verb.path);
@@ -120,39 +119,17 @@ function withSettings(settings: ServerSettings, versions?: number, hasReaders?: 
   return { ...settings, enforceDownloadKeys, everywhere: { ...everywhere, keepVersions } };
 }
 
-function withMovedRoot({ key, root }: NodeSpec["directories"][number]): NodeSpec["directories"][number] {
-  return { key, root: movedRootName(root) };
-}
-
-/**
- * Returns the settings that enable or disable hooks on a server, or null if the cluster has no hooks or the server
- * emulates 0.6.12.
- */
-function hookSettingsOf(
-  { script }: SimulatedCluster,
-  { name, isOld: isLegacy }: NodeSpec,
-  hasHooks: boolean,
-): Pick<NodeSpec, "hooks" | "settings"> | null {
-  if (script.cluster.hooks === undefined || isLegacy === true) return null;
-  const hooks = hasHooks ? script.cluster.hooks : null;
-  return { hooks, settings: settingsOf(script.cluster, name, hooks) };
-}
-
 /** Returns an alternative address for a host, which no peer file lists. */
 function otherAddress({ station: { address } }: Host, nth: number): Address {
   return address.replace(/^10\.0\./, `10.${200 + nth}.`) as Address;
 }
 
 /** Changes a signing key on all servers, including those that join later. */
-export function changeKeys(
-  cluster: SimulatedCluster,
-  protocol: ProtocolUnderTest,
-  verb: Extract<OperatorVerb, { kind: "keys" }>,
-): boolean {
+export function changeKeys(cluster: SimulatedCluster, verb: VerbOf<"keys">): boolean {
   cluster.commonKeys.set(verb.key, ruleOf(cluster, verb));
   const hosts = [...cluster.nodes.keys()].flatMap((name) => cluster.world.host(name) ?? []);
   return hosts
-    .map((host) => performOperatorAction(cluster, protocol, host, { ...verb, host: host.name }))
+    .map((host) => performOperatorAction(cluster, host, { ...verb, host: host.name }))
     .includes(true);
 }
 
@@ -179,26 +156,21 @@ function reportFreeSpace(cluster: SimulatedCluster, host: Host): void {
 }
 
 /** Applies a new configuration to a server: a running process is notified, and later processes start with it. */
-function applyConfig(
-  cluster: SimulatedCluster,
-  protocol: ProtocolUnderTest,
-  host: Host,
-  spec: NodeSpec,
-): boolean {
+function applyConfig(cluster: SimulatedCluster, host: Host, spec: NodeSpec): boolean {
   const before = cluster.nodes.get(host.name);
   cluster.coverage.hit(before?.keys === spec.keys ? "reload" : "keys", host);
   cluster.nodes.set(host.name, spec);
   updateCheckedServer(cluster, spec);
   const server = cluster.checkedServers.get(host.name);
   if (server !== undefined && before?.hooks !== spec.hooks) cluster.oracle.hooks.recordReconfigured(server);
-  const events: readonly Event[] = [...(protocol.told?.(spec) ?? []), ...keepListEvents(spec)];
+  const events: readonly Event[] = [...(cluster.protocol.told?.(spec) ?? []), ...keepListEvents(spec)];
   for (const event of events) host.feed(event);
   return true;
 }
 
 function ruleOf(
   { world, publicKeyOf }: SimulatedCluster,
-  { key, term }: Extract<OperatorVerb, { kind: "keys" }>,
+  { key, term }: VerbOf<"keys">,
 ): SigningKeyRule | null {
   if (term === "no") return null;
   const rule = { key, publicKey: publicKeyOf(key), until: null, uploads: true };

@@ -17,8 +17,7 @@ import type { HostPairs } from "../../world/network/network.ts";
 import type { DiskImage } from "../../world/disk/disk.ts";
 import { isOperatorVerb, type DiskLocation } from "../../scenarios/script/operator-verbs.ts";
 import { changeKeys, performOperatorAction } from "./operator-actions.ts";
-import type { ScriptAction, Verb, WhenVerb } from "../../scenarios/script/script.ts";
-import type { ProtocolUnderTest } from "../protocols/protocol-interface.ts";
+import type { Verb, WhenVerb, VerbOf } from "../../scenarios/script/script.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import { secretOf, type SimulatedCluster } from "../cluster/cluster-state.ts";
 
@@ -26,31 +25,23 @@ const HOUR_MICROS = 3_600 * SECOND;
 const YEAR_MICROS = 8_766 * HOUR_MICROS;
 
 /** Executes one action. Returns false if it had no effect, for example because its target does not exist. */
-export function performAction(
-  cluster: SimulatedCluster,
-  protocol: ProtocolUnderTest,
-  verb: Exclude<Verb, WhenVerb>,
-): boolean {
-  const { world, nodes, coverage } = cluster;
+export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, WhenVerb>): boolean {
+  const { world, nodes, coverage, protocol } = cluster;
   const { network, links } = world;
   switch (verb.kind) {
     case "run":
       return true;
     case "upload":
-      startUpload(cluster, protocol, verb);
+      startUpload(cluster, verb);
       return true;
     case "change":
       if (protocol.speaks) cluster.changes.start(cluster, verb, secretOf(cluster.script, "known"));
       return protocol.speaks;
     case "read":
-      return cluster.readers.start(cluster, protocol, verb);
+      return cluster.readers.start(cluster, verb);
     case "link": {
       const { kind: _, from, to, delay, ...rule } = verb;
-      network.addRule(
-        from,
-        to,
-        delay === undefined ? rule : { ...rule, delayMin: delay.min, delayMax: delay.max },
-      );
+      network.addRule(from, to, { ...rule, ...(delay && { delayMin: delay.min, delayMax: delay.max }) });
       return true;
     }
     case "cut":
@@ -72,7 +63,7 @@ export function performAction(
     case "split":
       return split(cluster, verb);
     case "join":
-      return join(cluster, protocol, verb);
+      return join(cluster, verb);
     case "config":
       return nodes.has(verb.host); // the configuration was applied when the server was created
     case "disable":
@@ -87,17 +78,19 @@ export function performAction(
     default:
       break;
   }
-  if ((verb.kind === "crash" || verb.kind === "start") && verb.host === "*")
+  if ((verb.kind === "crash" || verb.kind === "start" || verb.kind === "keep") && verb.host === "*")
     return applyToAllServers(cluster, verb);
-  if (verb.kind === "keep" && verb.host === "*")
-    return [...nodes.keys()].map((name) => changeKeepList(cluster, { ...verb, host: name })).includes(true);
-  if (verb.kind === "keys" && verb.host === "*") return changeKeys(cluster, protocol, verb);
+  if (verb.kind === "keys" && verb.host === "*") return changeKeys(cluster, verb);
   if (verb.kind === "secure" && verb.host === "*") return changeSecurity(cluster, verb);
   const host = world.host(verb.host);
   // The script line that created the host was removed, for example by the shrinker.
   if (host === undefined) return false;
-  if (isOperatorVerb(verb)) return performOperatorAction(cluster, protocol, host, verb);
+  if (isOperatorVerb(verb)) return performOperatorAction(cluster, host, verb);
   const recordHit = (): void => coverage.hit(verb.kind, host);
+  const recordHang = (until: number): void => {
+    recordHit();
+    cluster.hangsUntil = Math.max(cluster.hangsUntil, until);
+  };
   switch (verb.kind) {
     case "rate":
       host.station.up.bitsPerSecond = verb.up === 0 ? Infinity : verb.up * 1_000;
@@ -121,18 +114,18 @@ export function performAction(
       recordHit();
       return setPeers(cluster, verb.host, peerFileOf(verb.host, verb.peers));
     case "keep":
-      return changeKeepList(cluster, verb);
-    case "pause": {
+      if (!setKeepList(cluster, host.name, verb)) return false;
+      recordHit();
+      return true;
+    case "pause":
       if (host.state() !== "running") return false;
       recordHit();
       host.pause();
       return true;
-    }
-    case "resume": {
+    case "resume":
       if (host.state() !== "paused") return false;
       host.resume();
       return true;
-    }
     case "restart":
       if (host.state() !== "running" || !nodes.has(host.name)) return false;
       recordHit();
@@ -157,17 +150,11 @@ export function performAction(
       host.setSlowness(verb.factor);
       return true;
     case "hang":
-      host.hang(verb.call, verb.lasting, () => {
-        recordHit();
-        cluster.hangsUntil = Math.max(cluster.hangsUntil, world.timeline.now() + verb.lasting);
-      });
+      host.hang(verb.call, verb.lasting, () => recordHang(world.timeline.now() + verb.lasting));
       return true;
     case "freeze": {
       const until = world.timeline.now() + verb.lasting;
-      host.freeze(until, () => {
-        recordHit();
-        cluster.hangsUntil = Math.max(cluster.hangsUntil, until);
-      });
+      host.freeze(until, () => recordHang(until));
       return true;
     }
     case "lose":
@@ -193,29 +180,18 @@ export function performAction(
   }
 }
 
-function changeKeepList(cluster: SimulatedCluster, verb: Extract<ScriptAction, { kind: "keep" }>): boolean {
-  const { host } = verb;
-  if (!setKeepList(cluster, host, verb)) return false;
-  cluster.coverage.hit("keep", cluster.world.host(host) ?? null);
-  return true;
-}
-
-function applyToAllServers(
-  cluster: SimulatedCluster,
-  verb: Extract<ScriptAction, { kind: "crash" | "start" }>,
-): boolean {
-  let hadEffect = false;
-  for (const host of cluster.nodes.keys()) {
-    const known = cluster.world.host(host);
-    if (verb.kind === "crash" && known !== undefined && known.state() !== "down") {
-      cluster.coverage.hit("mass_crash", known);
-      hadEffect = crash(cluster, known, verb.disk, verb.only) || hadEffect;
-    } else if (verb.kind === "start" && known?.state() === "down" && !cluster.left.has(host)) {
-      known.start();
-      hadEffect = true;
-    }
-  }
-  return hadEffect;
+function applyToAllServers(cluster: SimulatedCluster, verb: VerbOf<"crash" | "start" | "keep">): boolean {
+  const results = Array.from(cluster.nodes.keys(), (name) => {
+    const host = cluster.world.host(name);
+    if (verb.kind === "crash" && (host === undefined || host.state() === "down")) return false;
+    if (verb.kind === "crash") cluster.coverage.hit("mass_crash", host ?? null);
+    return performAction(cluster, {
+      ...verb,
+      host: name,
+      ...(verb.kind === "start" ? { machine: null } : {}),
+    });
+  });
+  return results.includes(true);
 }
 
 /** Gives a server a new machine ID, and leaves its disk unchanged. */
@@ -228,10 +204,7 @@ function changeMachineId(cluster: SimulatedCluster, host: Host, machine: string)
 }
 
 /** Disables protocol features on a host. A running process keeps its features until it restarts. */
-function disable(
-  { disabled, nodes }: SimulatedCluster,
-  { host, features }: Extract<ScriptAction, { kind: "disable" }>,
-): boolean {
+function disable({ disabled, nodes }: SimulatedCluster, { host, features }: VerbOf<"disable">): boolean {
   disabled.set(host, features);
   const spec = nodes.get(host);
   if (spec !== undefined) nodes.set(host, { ...spec, features: featuresWithout(features) });
@@ -239,7 +212,7 @@ function disable(
 }
 
 /** Alternately cuts and heals a link, until the action's duration or the fault phase ends. */
-function flap(cluster: SimulatedCluster, verb: Extract<ScriptAction, { kind: "flap" }>): boolean {
+function flap(cluster: SimulatedCluster, verb: VerbOf<"flap">): boolean {
   const { world, coverage } = cluster;
   const { network, timeline } = world;
   const { from, to, every } = verb;
@@ -262,10 +235,7 @@ function bothDirections(a: string, b: string): HostPairs {
   ];
 }
 
-function split(
-  { world, coverage, nodes }: SimulatedCluster,
-  { from, to }: Extract<ScriptAction, { kind: "split" }>,
-): boolean {
+function split({ world, coverage, nodes }: SimulatedCluster, { from, to }: VerbOf<"split">): boolean {
   const { network } = world;
   const done = network.cut(from.flatMap((a) => to.flatMap((b) => bothDirections(a, b)))) > 0;
   const named = new Set([...from, ...to]);
@@ -274,15 +244,11 @@ function split(
   return done;
 }
 
-function join(
-  cluster: SimulatedCluster,
-  protocol: ProtocolUnderTest,
-  verb: Extract<ScriptAction, { kind: "join" }>,
-): boolean {
+function join(cluster: SimulatedCluster, verb: VerbOf<"join">): boolean {
   const { world, left, nodes } = cluster;
   const known = world.host(verb.host);
   if (known === undefined) {
-    const host = addNode(cluster, protocol, verb.host, verb.peers, verb.machine);
+    const host = addNode(cluster, verb.host, verb.peers, verb.machine);
     cluster.coverage.hit(verb.machine === null ? "join" : "clone", host);
     host.start();
     return true;
@@ -351,11 +317,7 @@ function withRootReplaced(current: DiskImage, root: RootName, from: DiskImage | 
  * Corrupts or edits a file. It does nothing during a commit, because no server could detect damage between verifying a
  * stage and switching to it.
  */
-function corruptFile(
-  cluster: SimulatedCluster,
-  host: Host,
-  verb: Extract<ScriptAction, { kind: "rot" | "edit" }>,
-): boolean {
+function corruptFile(cluster: SimulatedCluster, host: Host, verb: VerbOf<"rot" | "edit">): boolean {
   const server = cluster.checkedServers.get(host.name);
   if (server === undefined || host.requests().has("commit")) return false;
   if (verb.kind === "rot" && verb.place === "images" && hasHeldDownload(host)) return false;

@@ -9,7 +9,7 @@
  */
 import type { FsCall } from "../../../kernel/storage/io/syscall-types.ts";
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
-import { type Phase, phaseOfRequest } from "../../scenarios/script/server-phases.ts";
+import { phaseOfRequest, REQUESTS_BY_PHASE } from "../../scenarios/script/server-phases.ts";
 import type { WhenPhase, WhenVerb } from "../../scenarios/script/script.ts";
 import type { Timeline } from "../../world/hosts/timeline.ts";
 
@@ -44,8 +44,8 @@ export function createTriggers(
   timeline: Timeline,
   phasesAt: (host: string) => ReadonlySet<WhenPhase>,
 ): PhaseTriggers {
-  let waiting: ArmedTrigger[] = [];
-  const armed = new Map<string, ArmedTrigger[]>();
+  /** A trigger is waiting until its action runs, and armed until its delay begins. */
+  const [waiting, armed] = [new Set<ArmedTrigger>(), new Set<ArmedTrigger>()];
 
   function isInside({ verb }: ArmedTrigger): boolean {
     const phases = phasesAt(verb.host);
@@ -62,62 +62,42 @@ export function createTriggers(
   }
 
   function fire(trigger: ArmedTrigger): void {
-    const { host, delay } = trigger.verb;
-    armed.set(
-      host,
-      (armed.get(host) ?? []).filter((other) => other !== trigger),
-    );
-    timeline.after(delay, () => {
-      if (!waiting.includes(trigger)) return;
-      waiting = waiting.filter((other) => other !== trigger);
-      trigger.act();
+    armed.delete(trigger);
+    timeline.after(trigger.verb.delay, () => {
+      if (waiting.delete(trigger)) trigger.act();
     });
   }
 
   return {
     arm(verb, text, act) {
       const trigger: ArmedTrigger = { verb, text, act, inside: false, entries: 0, calls: 0 };
-      waiting.push(trigger);
-      armed.set(verb.host, [...(armed.get(verb.host) ?? []), trigger]);
+      waiting.add(trigger);
+      armed.add(trigger);
       updateTrigger(trigger);
     },
     changed(host) {
       if (armed.size === 0) return;
-      for (const trigger of armed.get(host) ?? []) updateTrigger(trigger);
+      for (const trigger of armed) if (trigger.verb.host === host) updateTrigger(trigger);
     },
     performed(host, call, request) {
       if (armed.size === 0) return;
-      for (const trigger of armed.get(host) ?? []) {
+      for (const trigger of armed) {
         const { call: wanted, nth, phase } = trigger.verb;
-        if (wanted === null || !trigger.inside || trigger.entries < nth) continue;
+        if (trigger.verb.host !== host || wanted === null || !trigger.inside || trigger.entries < nth)
+          continue;
         if (wanted.name !== "*" && wanted.name !== call) continue;
-        if (PHASES_WITH_REQUESTS.has(phase) && phaseOfRequest(request) !== phase) continue;
+        // A phase that consists of disk requests counts only their calls. Any other phase counts every call.
+        if (phase in REQUESTS_BY_PHASE && phase !== "fetching" && phaseOfRequest(request) !== phase) continue;
         trigger.calls += 1;
         if (trigger.calls === wanted.nth) fire(trigger);
       }
     },
-    waiting: () => waiting.length,
+    waiting: () => waiting.size,
     disarm() {
-      const unfired = waiting.map(({ text }) => text);
-      waiting = [];
+      const unfired = Array.from(waiting, ({ text }) => text);
+      waiting.clear();
       armed.clear();
       return unfired;
     },
   };
 }
-
-/**
- * In these phases, a `when` line counts only the file-system calls of the phase's own disk requests. In other phases it
- * counts every call.
- */
-const PHASES_WITH_REQUESTS: ReadonlySet<string> = new Set<Phase>([
-  "recovering",
-  "promising",
-  "indexing",
-  "preparing",
-  "committing",
-  "cleaning",
-  "removing",
-  "collecting",
-  "serving",
-]);

@@ -1,7 +1,8 @@
-/** Implements the `secure` verb, which changes the cluster keys and security mode of servers as an operator would. */
+/** Implements the `secure` verb, which sets the cluster keys and security mode of servers as an operator would. */
 import { OPEN_SECURITY, type Security } from "../../../kernel/boundary/security-mode.ts";
+import { fakeKeyId } from "../../world/network/fake-crypto.ts";
 import type { SecureVerb } from "../../scenarios/script/operator-verbs.ts";
-import { scriptedSecurityOf } from "../cluster/security-config.ts";
+import type { Script } from "../../scenarios/script/script.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 
 export function changeSecurity(cluster: SimulatedCluster, verb: SecureVerb): boolean {
@@ -47,4 +48,24 @@ export function healSecurity(cluster: SimulatedCluster): void {
 function isCompatible(a: Security, b: Security): boolean {
   if (a.mode === "open" || b.mode === "open") return a.mode === b.mode;
   return a.keys[0] !== undefined && b.keys.includes(a.keys[0]);
+}
+
+/** Returns the `secure` actions at time zero, which apply before any server starts. */
+export function initialSecureActions({ lines }: Script): SecureVerb[] {
+  return lines.flatMap(({ at, verb }) => (at === 0 && verb.kind === "secure" ? [verb] : []));
+}
+
+/** Returns the settings of the last `secure` action that applies to this server. A 0.6.12 server is always open. */
+export function scriptedSecurityOf(
+  actions: readonly SecureVerb[],
+  name: string,
+  isLegacy: boolean,
+): Security {
+  const last = actions.findLast(({ host }) => host === "*" || host === name);
+  if (last === undefined || isLegacy) return OPEN_SECURITY;
+  return {
+    mode: last.mode,
+    keys: last.keys.map(fakeKeyId),
+    ...(last.follows === true ? { follows: true } : {}),
+  };
 }

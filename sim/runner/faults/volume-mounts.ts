@@ -2,21 +2,17 @@
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import type { DiskSpace } from "../../../kernel/boundary/event.ts";
 import { IMAGES_ROOT } from "../../world/network/addresses.ts";
-import type { OperatorVerb } from "../../scenarios/script/operator-verbs.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
+import type { VerbOf } from "../../scenarios/script/script.ts";
 
 /** The interval at which the daemon reads the mount table. */
 const POLL_MICROS = 5 * SECOND;
 const EMPTY_DISK_BYTES = 2 ** 40;
 
 /** Mounts a volume on the `nth` entry of the published or hidden trees. The root of each tree counts as an entry. */
-export function mountVolume(
-  cluster: SimulatedCluster,
-  host: Host,
-  verb: Extract<OperatorVerb, { kind: "mount" }>,
-): boolean {
+export function mountVolume(cluster: SimulatedCluster, host: Host, verb: VerbOf<"mount">): boolean {
   const levels = cluster.nodes.get(host.name)?.levels ?? 1;
   // Do not mount during a commit or stage creation, because no server could detect a mount between its last check of a
   // tree and the rename.

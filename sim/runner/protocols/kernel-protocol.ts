@@ -20,9 +20,8 @@ import type { ImageId, MachineId, Now, VPath } from "../../../kernel/core/model/
 import * as node from "../../../kernel/server/dispatch/step.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { routineFor } from "../../../kernel/storage/request-table.ts";
-import { createHttpHandler } from "../cluster/http-handler.ts";
+import { createHttpHandler, renderEndpoint } from "../cluster/http-handler.ts";
 import { asLegacyStatusPage, asLegacyDiskRequest, isEndpointMissing } from "../cluster/legacy-server.ts";
-import { renderEndpoint } from "../cluster/status-endpoints.ts";
 import { utf8Encode } from "../../../kernel/core/base/text.ts";
 import * as uploader from "../../../kernel/client/upload/uploader.ts";
 import type { Process, Start } from "../../world/hosts/host-types.ts";
@@ -232,12 +231,8 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
     inspect: () => state,
     programOf(request) {
       const usesScanCache = request.kind === "walk" && spec.upload.caches === true;
-      return routineFor(
-        usesScanCache ? { ...request, shelf: { folder: spec.db, file: SCAN_CACHE_FILE } } : request,
-        {
-          db: spec.db,
-        },
-      );
+      const shelf = { folder: spec.db, file: SCAN_CACHE_FILE };
+      return routineFor(usesScanCache ? { ...request, shelf } : request, { db: spec.db });
     },
     events: [],
     listens: "at_once",

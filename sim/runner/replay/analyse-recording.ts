@@ -15,6 +15,7 @@ import {
 } from "../../reports/recording/recorder.ts";
 import type { RunRecording } from "../../reports/recording/run-recording.ts";
 import { type RecordingChunks, type ReplayResult, replay, type ReplayedStep } from "./replay.ts";
+import { ipOf } from "../../world/network/addresses.ts";
 
 export type RecordingAnalysis = {
   readonly replayed: ReplayResult;
@@ -70,10 +71,9 @@ export function analyseRecording(parts: RecordingChunks, wantsReport: boolean): 
   }
 
   function senderOf({ event, node }: ReplayedStep): string | null {
-    const links = node.connections.conns;
-    const from =
-      event.kind === "datagram" ? event.from : event.kind === "frame" ? links.get(event.conn)?.address : null;
-    return from === null || from === undefined ? null : registerHost(from, () => nameAt(node, from));
+    const conn = event.kind === "frame" ? node.connections.conns.get(event.conn) : undefined;
+    const from = event.kind === "datagram" ? event.from : conn?.address;
+    return from == null ? null : registerHost(from, () => nameAt(node, from));
   }
 
   replay(parts, (step) => {
@@ -121,8 +121,4 @@ function nameAt(node: NodeState, address: string): string {
   const ip = ipOf(address);
   for (const [listed, { name }] of node.gossip.view.listed) if (ipOf(listed) === ip) return name;
   return `client ${ip}`;
-}
-
-function ipOf(address: string): string {
-  return address.slice(0, address.lastIndexOf(":"));
 }

@@ -38,11 +38,11 @@ export type Line = { readonly at: number; readonly verb: Verb };
 export type Verb = VerbsOf<typeof VERBS> | { readonly kind: "run" };
 /** An action that takes effect immediately, unlike `when` and `config`. */
 export type ScriptAction = VerbsOf<typeof ACTIONS>;
-export type UploadVerb = Extract<ScriptAction, { kind: "upload" }>;
-export type ChangeVerb = Extract<ScriptAction, { kind: "change" }>;
-export type ReadVerb = Extract<ScriptAction, { kind: "read" }>;
-export type ConfigVerb = Extract<Verb, { kind: "config" }>;
-export type WhenVerb = Extract<Verb, { kind: "when" }>;
+export type VerbOf<Kind extends Verb["kind"]> = Extract<Verb, { kind: Kind }>;
+export type UploadVerb = VerbOf<"upload">;
+export type ChangeVerb = VerbOf<"change">;
+export type ReadVerb = VerbOf<"read">;
+export type WhenVerb = VerbOf<"when">;
 
 /**
  * The phases that `when` accepts. In `hooking`, a hook is running. In `held`, a complete version awaits its check hook

@@ -49,7 +49,7 @@ export type ServerActivity = {
   readonly fetching: boolean;
 };
 
-const REQUESTS_BY_PHASE: { readonly [Each in Phase]?: readonly DiskRequestKind[] } = {
+export const REQUESTS_BY_PHASE: { readonly [Each in Phase]?: readonly DiskRequestKind[] } = {
   recovering: ["recover"],
   promising: ["put_promise", "put_state", "revert_records"],
   indexing: ["store_index", "load_index"],

@@ -22,3 +22,7 @@ function newAddress(name: string): Address {
   const net = name.startsWith("c") ? 99 : 0;
   return `10.${net}.${Math.floor(number / 250)}.${(number % 250) + 1}:${PORT}` as Address;
 }
+
+export function ipOf(address: string): string {
+  return address.slice(0, address.lastIndexOf(":"));
+}

@@ -66,19 +66,9 @@ score of each module. Exits with status 1 if a seed or a test fails without a mu
       rejectOption("--tests", tests, "not a path with unit tests, such as test/unit/kernel");
     return { paths: words.length === 0 ? ["kernel"] : words, testFiles };
   },
-  async run({
-    paths,
-    testFiles,
-    seed,
-    size,
-    seeds: { from, to },
-    runs,
-    journal,
-    minutes,
-    json,
-    jobs,
-    "no-tests": noTests,
-  }) {
+  async run(args) {
+    const { paths, testFiles, seed, size, runs, journal, minutes, json, jobs, "no-tests": noTests } = args;
+    const { from, to } = args.seeds;
     const sample = await drawSample(readKernelSources(paths), seed, size);
     if (sample.mutants.length === 0)
       throw new SimUsageError(`there is nothing to mutate in ${paths.join(", ")}`);

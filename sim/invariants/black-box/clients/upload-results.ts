@@ -35,7 +35,9 @@ export function createUploadResultChecker(
   /**
    * Returns true if the server has the upload or a newer version, or has lost it only through a fault or auto-clean.
    */
-  function holds({ host, append, isChanged }: CheckedServer, path: string, upload: number): boolean {
+  function holds(server: CheckedServer | undefined, path: string, upload: number): boolean {
+    if (server === undefined) return true;
+    const { host, append, isChanged } = server;
     const { ids, isCorrupted } = trees.shownAt(host, path);
     const [wanted, present] = [ledger.signed.get(upload), ledger.versionOf(ids)];
     const has = ids.some((id) => id === upload || ledger.signed.get(id)?.image === wanted?.image);
@@ -56,19 +58,15 @@ export function createUploadResultChecker(
       if (report.servers.length === 0)
         throw new Violation("false_success", `#${id} to ${path} succeeded, but no server has it`);
       for (const host of report.servers) {
-        const server = serverOf(host);
-        if (server === undefined || holds(server, path, id)) continue;
+        if (holds(serverOf(host), path, id)) continue;
         const has = formatUploadIds(trees.shownAt(host, path).ids);
         throw new Violation("false_success", `#${id} was confirmed for ${host}, which has ${has} at ${path}`);
       }
-      const holding = hosts.filter((host) => {
-        const server = serverOf(host);
-        return server === undefined || holds(server, path, id);
-      });
-      if (holding.length < count)
+      const { length } = hosts.filter((host) => holds(serverOf(host), path, id));
+      if (length < count)
         throw new Violation(
           "false_success",
-          `#${id} succeeded, but only ${holding.length} of ${count} servers have it`,
+          `#${id} succeeded, but only ${length} of ${count} servers have it`,
         );
     },
     ended(id, ok) {

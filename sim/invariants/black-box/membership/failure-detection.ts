@@ -50,6 +50,8 @@ const NETWORK_SUBJECT = "network";
  */
 const UDP_ONLY_TEXT = "reachable over UDP";
 
+const wrongReport = (detail: string): Violation => new Violation("silence_untold", detail);
+
 function answersChallenge(bytes: Uint8Array): boolean {
   return cborFieldOf(readCborItem(bytes), "answers") !== null;
 }
@@ -121,8 +123,7 @@ export function createFailureDetectionChecker(
           continue;
         if (!state.machineAt.has(address)) continue; // the server's own address, or a peer whose datagrams never arrive
         if (time - lastSeenAt(state, address) >= REPORT_LIMIT_MICROS)
-          throw new Violation(
-            "silence_untold",
+          throw wrongReport(
             `${host} has received nothing from ${address} for two minutes, but reports no problem`,
           );
       }
@@ -137,10 +138,7 @@ export function createFailureDetectionChecker(
           !mayBeCorrupt &&
           others.some((each) => time - lastSeenAt(state, each, state.acceptedAt) < PROBING_MICROS)
         )
-          throw new Violation(
-            "silence_untold",
-            `${host} reports all peers as unreachable, but receives datagrams from one`,
-          );
+          throw wrongReport(`${host} reports all peers as unreachable, but receives datagrams from one`);
       } else if (about === NETWORK_SUBJECT && state.reported.delete(NETWORK_SUBJECT))
         for (const address of state.since.keys()) state.since.set(address, time); // the server probes every peer again
       if (!about.startsWith(PEER_SUBJECT_PREFIX)) return;
@@ -154,18 +152,12 @@ export function createFailureDetectionChecker(
       const senders = state.machineAt.has(address) ? [address] : [...state.verified];
       const isRecentlySeen = senders.some((each) => time - lastSeenAt(state, each) < RECENTLY_SEEN_MICROS);
       if (what.includes(UDP_ONLY_TEXT) && !isRecentlySeen)
-        throw new Violation(
-          "silence_untold",
-          `${host} reports ${address} as reachable, but receives nothing from it`,
-        );
+        throw wrongReport(`${host} reports ${address} as reachable, but receives nothing from it`);
       if (
         !what.includes(UDP_ONLY_TEXT) &&
         time - lastSeenAt(state, address, state.acceptedAt) < notSilentMicros
       )
-        throw new Violation(
-          "silence_untold",
-          `${host} reports ${address} as unreachable, but receives datagrams from it`,
-        );
+        throw wrongReport(`${host} reports ${address} as unreachable, but receives datagrams from it`);
     },
   };
 }

@@ -17,6 +17,8 @@ import { problemsAt, readStatusPage } from "../../white-box/checker.ts";
  */
 const MACHINE_ID_GRACE_MICROS = 30 * SECOND;
 
+type PeersPage = Readonly<Record<string, { readonly addr: string }>>;
+
 export function checkPeerViews(cluster: SimulatedCluster, servers: readonly CheckedServer[]): void {
   checkWithin(cluster.world, MACHINE_ID_GRACE_MICROS, "wrong_view", () => findWrongView(cluster, servers));
 }
@@ -39,10 +41,7 @@ function findWrongView(
     return [{ ...node, host, peers: node.peers.map(({ address }) => address) }];
   });
   for (const member of members) {
-    const page = readStatusPage(world.host(member.host), "/peers/") as Record<
-      string,
-      { addr: string }
-    > | null;
+    const page = readStatusPage(world.host(member.host), "/peers/") as PeersPage | null;
     const known = Object.entries(page ?? {}).map(([machine, { addr }]) => ({ machine, address: addr }));
     const wrong = page === null ? null : findPeerViewError(member, known, members);
     if (wrong !== null) return wrong;
@@ -63,19 +62,18 @@ export function checkLevelMismatchReported(
   cluster: SimulatedCluster,
   servers: readonly CheckedServer[],
 ): void {
-  const {
-    world,
-    oracle: { ledger, trees },
-  } = cluster;
+  const { ledger, trees } = cluster.oracle;
   const isHeld = (path: string): boolean =>
     servers.some(
       ({ host, levels }) => levels === pathDepthOf(path) && trees.shownAt(host, path).ids.length > 0,
     );
   function isUnreported({ host, key, levels }: CheckedServer): boolean {
     const isMismatched = ledger.pathsBelow(key).some((path) => pathDepthOf(path) !== levels && isHeld(path));
-    return levels > 0 && isMismatched && !problemsAt(world.host(host)).includes(`num-levels of ${key}`);
+    return (
+      levels > 0 && isMismatched && !problemsAt(cluster.world.host(host)).includes(`num-levels of ${key}`)
+    );
   }
-  checkWithin(world, MISMATCH_GRACE_MICROS, "problem_untold", () => {
+  checkWithin(cluster.world, MISMATCH_GRACE_MICROS, "problem_untold", () => {
     const host = servers.find(isUnreported)?.host;
     return host === undefined
       ? null

@@ -98,11 +98,8 @@ function checkAnnouncement(
 ): void {
   const [name, blocks] = [subscriptions.get(subscriptionOf(frame)), blockNumbersOf(frame.body)];
   if (name === undefined || blocks.length === 0) return;
-  const announced = getOrCreate(
-    newest.get(name)?.announced ?? new Map<number, Set<number>>(),
-    frame.conn,
-    () => new Set(),
-  );
+  const byConnection = newest.get(name)?.announced ?? new Map<number, Set<number>>();
+  const announced = getOrCreate(byConnection, frame.conn, () => new Set());
   for (const block of blocks) announced.add(block);
   // Block announcements are per image, not per path, so count the image's stored blocks at all paths.
   let count = 0;

@@ -99,6 +99,9 @@ const VOTER_REDIAL_DELAY_MICROS = SECOND / 5; // a voter that has just returned 
 const DRIFT_MICROS = SECOND / 100; // margin for fast clocks
 const REQUEST_TIMEOUT_MICROS = 90 * SECOND; // the longest request timeout
 
+const wrongAnswer = (detail: string): Violation => new Violation("wrong_answer", detail);
+const tooMany = (detail: string): Violation => new Violation("too_many", detail);
+
 /** Decodes the file name in a block request's hint. As in an index, a non-UTF-8 byte is escaped as `\xff`. */
 function unescapeName(file: string): string {
   return file.replace(/\\x([0-9a-f]{2})/g, (_, digits: string) =>
@@ -112,21 +115,12 @@ export function decompressedBodyOf(host: string, { type, body }: DecodedFrame): 
   if (typeof length !== "number" || !(stream instanceof Uint8Array) || !(body instanceof Map)) return body;
   const data = fakeDecompress(stream, length);
   if (data === null)
-    throw new Violation(
-      "wrong_answer",
-      `${host} sent ${type} data that does not decompress to ${length} bytes`,
-    );
+    throw wrongAnswer(`${host} sent ${type} data that does not decompress to ${length} bytes`);
   return new Map(body).set("data", data);
 }
 
-export function createMessageChecker({
-  ledger,
-  trees,
-  crypto,
-  isDamaged,
-  runsSeveralClients,
-  retryMs,
-}: MessageCheckerOptions): MessageChecker {
+export function createMessageChecker(options: MessageCheckerOptions): MessageChecker {
+  const { ledger, trees, crypto, isDamaged, runsSeveralClients, retryMs } = options;
   const trafficByHost = new Map<string, HostTraffic>();
   const peerLists = new Map<string, Set<string>>();
   const replacements = new Set<string>();
@@ -182,15 +176,12 @@ export function createMessageChecker({
     const failed = runsSeveralClients(host) ? undefined : traffic.failedAt.get(address);
     const delay = Math.min(traffic.isVoting ? VOTER_REDIAL_DELAY_MICROS : SECOND, (retryMs * SECOND) / 1_000);
     if (failed !== undefined && time - failed < delay - DRIFT_MICROS)
-      throw new Violation(
-        "too_many",
-        `${host} redialled ${address} only ${time - failed} us after a failure`,
-      );
+      throw tooMany(`${host} redialled ${address} only ${time - failed} us after a failure`);
     traffic.dials.push(time);
     while (time - (traffic.dials[0] ?? time) >= SECOND) traffic.dials.shift();
     // The kernel counts dials in fixed one-second windows, so a sliding window may contain twice the limit.
     if (traffic.dials.length > 2 * DIALS_MAX)
-      throw new Violation("too_many", `${host} dialled ${traffic.dials.length} times in one second`);
+      throw tooMany(`${host} dialled ${traffic.dials.length} times in one second`);
     traffic.connections.set(conn, newConnection(address));
   }
 
@@ -207,10 +198,7 @@ export function createMessageChecker({
       for (const [id, at] of connection.outgoing)
         if (time - at > REQUEST_TIMEOUT_MICROS) connection.outgoing.delete(id);
       if (connection.outgoing.size > REQUESTS_IN_FLIGHT_MAX)
-        throw new Violation(
-          "too_many",
-          `${host} has ${connection.outgoing.size} requests in flight on one connection`,
-        );
+        throw tooMany(`${host} has ${connection.outgoing.size} requests in flight on one connection`);
       return;
     }
     if (frame.kind !== "response") return;
@@ -219,13 +207,10 @@ export function createMessageChecker({
     if (waiting?.length === 0) connection.incoming.delete(frame.id);
     if (mayBeCorrupt) return;
     if (request === undefined)
-      throw new Violation("wrong_answer", `${host} sent an unsolicited or duplicate ${frame.type} response`);
+      throw wrongAnswer(`${host} sent an unsolicited or duplicate ${frame.type} response`);
     if (frame.type === "Error") return;
     if (frame.type !== request.type)
-      throw new Violation(
-        "wrong_answer",
-        `${host} sent a ${frame.type} response to a ${request.type} request`,
-      );
+      throw wrongAnswer(`${host} sent a ${frame.type} response to a ${request.type} request`);
     const body = decompressedBodyOf(host, frame);
     if (isDamaged(host)) return;
     if (frame.type === "GetBlock") checkBlock(host, request.body, body);
@@ -264,7 +249,7 @@ export function createMessageChecker({
     const what = known
       ? "a different block than was requested"
       : `${data.length} bytes that belong to no uploaded file`;
-    throw new Violation("wrong_answer", `${host} served ${what}, for ${file} of ${path}`);
+    throw wrongAnswer(`${host} served ${what}, for ${file} of ${path}`);
   }
 
   /** Checks that a response to a request by block numbers or ranges matches the requested image. */
@@ -282,10 +267,7 @@ export function createMessageChecker({
       if (present !== null && matches(blocksReadFromTree(present, content)))
         return void replacements.add(path);
     }
-    throw new Violation(
-      "wrong_answer",
-      `${host} sent a ${type} response that does not match the blocks of ${path}`,
-    );
+    throw wrongAnswer(`${host} sent a ${type} response that does not match the blocks of ${path}`);
   }
 
   function lastOfferedAt(host: string, image: string, time: number): number {
@@ -323,7 +305,7 @@ export function createMessageChecker({
         // A datagram may exceed the size limit only to send the list of base directories to a peer that did not
         // respond to its digest. It is therefore never the first datagram to that peer.
         if (bytes.length > PACKET_BYTES_MAX && !traffic.contacted.has(to))
-          throw new Violation("too_many", `${host} sent an oversized datagram of ${bytes.length} bytes`);
+          throw tooMany(`${host} sent an oversized datagram of ${bytes.length} bytes`);
         traffic.contacted.add(to);
       }
       // Only servers must avoid requesting identical blocks twice. A reading client requests every block of the image,

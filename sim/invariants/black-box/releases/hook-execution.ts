@@ -9,8 +9,6 @@
 import { byteString } from "../../../../kernel/core/base/text.ts";
 import type { HookRun } from "../../../../kernel/boundary/effect.ts";
 import { type HookOutcome, CHECK_REFUSED } from "../../../../kernel/core/model/hook-report.ts";
-import { nameOf } from "../../../../kernel/core/model/ids.ts";
-import { stageName } from "../../../../kernel/storage/io/on-disk-names.ts";
 import type { DiskRequest } from "../../../../kernel/storage/disk-requests.ts";
 import type { Content } from "../../../world/disk/content/generated-trees.ts";
 import { isOlderVersion, type UploadLedger, pathDepthOf, formatUploadIds } from "../upload-ledger.ts";
@@ -19,6 +17,7 @@ import {
   directoriesInUse,
   type CheckedServer,
   type PublishedTreeChecker,
+  hiddenTreePath,
 } from "../storage/published-trees.ts";
 import { Violation } from "../violation.ts";
 import { locationKey, deleteHost, getOrCreate } from "../../tables.ts";
@@ -114,9 +113,8 @@ export function createHookChecker(
    */
   function readHookDirectory(server: CheckedServer, run: HookRun): ReadonlyMap<string, Uint8Array> {
     const { place, stage, image } = run;
-    const inside = relativeDiskPath(server, place.path);
-    const directory = inside.slice(0, inside.lastIndexOf("/") + 1);
-    const seen = stage === null ? inside : `${directory}${stageName(nameOf(place.path), stage)}`;
+    const seen =
+      stage === null ? relativeDiskPath(server, place.path) : hiddenTreePath(server, place.path, stage);
     const [upload] = ledger.uploadsOf(place.path, image);
     if (stage === null) checkServedVersion(server, run);
     else if (upload !== undefined) {

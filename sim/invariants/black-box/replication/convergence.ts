@@ -88,12 +88,9 @@ export function checkConvergence(
       // Servers with a check hook must hold the newest version that the hook accepts, and other servers the newest
       // version overall.
       const hasCheck = ({ hooks }: CheckedServer): boolean => hooks?.check != null;
+      const unchecked = servers.filter((server) => !hasCheck(server));
       checkPath(path, wanted, servers.filter(hasCheck));
-      checkPath(
-        path,
-        uploads,
-        servers.filter((server) => !hasCheck(server)),
-      );
+      checkPath(path, uploads, unchecked);
     }
   }
   return { missing, exemptions, isOffered };

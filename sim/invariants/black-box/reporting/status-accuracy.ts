@@ -32,8 +32,8 @@ export function findStatusError(expectedState: ExpectedServerState, page: Status
     const [image, expected] = [stringField(record, "image_id"), fetched.get(path)];
     if (image !== expected)
       return `${host} reports a download of ${abbreviate(image)} to ${path}, expected ${abbreviate(expected)}`;
-    const committed = stringField(objectField(record, "committed"), "image");
-    if (isStable && committed !== undefined && !isAmong(committed, served.get(path)))
+    const committed = stringField((record["committed"] ?? {}) as JsonRecord, "image");
+    if (isStable && committed !== undefined && served.get(path)?.includes(committed) !== true)
       return `${host} wrongly reports ${abbreviate(committed)} as committed at ${path} during a download`;
   }
   const unreported = [...fetched.keys()].find((path) => !downloading.has(path));
@@ -134,18 +134,10 @@ function metricValue(metrics: readonly Metric[], name: string): number | undefin
   return metrics.find((each) => each.name === name)?.samples[0]?.value;
 }
 
-function isAmong(image: string | undefined, images: readonly string[] | undefined): boolean {
-  return image !== undefined && images?.includes(image) === true;
-}
-
 type JsonRecord = Readonly<Record<string, unknown>>;
 
 function entriesOf(page: unknown): ReadonlyMap<string, JsonRecord> {
   return new Map(Object.entries((page ?? {}) as Record<string, JsonRecord>));
-}
-
-function objectField(record: JsonRecord, name: string): JsonRecord {
-  return (record[name] ?? {}) as JsonRecord;
 }
 
 function stringField(record: JsonRecord, name: string): string | undefined {

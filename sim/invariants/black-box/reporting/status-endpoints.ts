@@ -58,10 +58,8 @@ export function checkStatusEndpoints(
     const name = `/list-dir/%${base.charCodeAt(1).toString(16)}${base.slice(2)}/`;
     // The disk may hold images in a directory that the server does not currently serve.
     if (host.station.handler.page(name) === null) continue;
-    const page = read(name);
-    const listed = entriesOf(page).map(
-      ([name, entry]): ListedImage => [`${base}/${name}`, imageIn(entry, "image")],
-    );
+    const entries = Object.entries(read(name) as Record<string, { image: string }>);
+    const listed = entries.map(([each, { image }]): ListedImage => [`${base}/${each}`, image]);
     check(`/list-dir${base}`, listed);
   }
 }
@@ -102,14 +100,10 @@ function pathImagePairs(page: Json): readonly ListedImage[] {
 
 function downloadingImages(page: Json): readonly ListedImage[] {
   return entriesOf(page).flatMap(([path, entry]): readonly ListedImage[] => {
-    const committed = Object.fromEntries(entriesOf(entry))["committed"] ?? null;
-    const committedImages: readonly ListedImage[] =
-      committed === null ? [] : [[path, imageIn(committed, "image")]];
-    return [[path, imageIn(entry, "image_id")], ...committedImages];
+    const { image_id, committed = null } = entry as {
+      image_id: string;
+      committed?: { image: string } | null;
+    };
+    return [image_id, ...(committed === null ? [] : [committed.image])].map((image) => [path, image]);
   });
-}
-
-function imageIn(entry: Json, name: string): string {
-  const image = entriesOf(entry).find(([each]) => each === name)?.[1];
-  return typeof image === "string" ? image : "no image";
 }

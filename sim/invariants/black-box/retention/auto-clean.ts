@@ -377,15 +377,13 @@ export function createAutoCleanChecker(ledger: UploadLedger): AutoCleanChecker {
     onStart(name, time, server) {
       ages.invalidate(name);
       if (server === undefined) return;
-      const ranUntil = lastRunOf(server);
       const start = { isStarting: true, isUnsure: false, stepsBefore: 0, behind: 0 };
       states.set(server.host, {
         since: time,
         lists: [],
-        hadNames: hadNamesBefore(server),
         hasList: server.clean?.list === true,
         layout: server.levels === 0 ? null : `${server.root} ${server.levels}`,
-        ranUntil,
+        ...lastRunOf(server),
         ...start,
       });
       recordClockBaseline(server);
@@ -528,17 +526,13 @@ export function createAutoCleanChecker(ledger: UploadLedger): AutoCleanChecker {
   };
 }
 
-/** Reads when the server last ran from the database file `time`, a CBOR map whose `time` field is an 8-byte integer. */
-function lastRunOf({ disk }: CheckedServer): number | null {
+/** Reads from the database when the server last ran, and whether a keep list has had entries. */
+function lastRunOf({ disk }: CheckedServer): Pick<ProcessRetentionState, "ranUntil" | "hadNames"> {
   const file = disk.tree(DB_ROOT).get("time");
-  const at = file?.kind === "file" ? byteString(file.bytes).indexOf("dtime\x1b") : -1;
-  if (file?.kind !== "file" || at < 0) return null;
-  const { buffer, byteOffset } = file.bytes;
-  return Number(new DataView(buffer, byteOffset).getBigUint64(at + 6));
-}
-
-/** Returns true if the database file `time` records a directory whose keep list has had entries. */
-function hadNamesBefore({ disk }: CheckedServer): boolean {
-  const file = disk.tree(DB_ROOT).get("time");
-  return file?.kind === "file" && byteString(file.bytes).includes("flisted");
+  const record = file?.kind === "file" ? readCborItem(file.bytes) : null;
+  const time = cborFieldOf(record, "time");
+  return {
+    ranUntil: typeof time === "number" && time > 0 ? time : null,
+    hadNames: cborFieldOf(record, "listed") !== null,
+  };
 }

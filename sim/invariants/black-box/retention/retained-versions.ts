@@ -5,13 +5,14 @@
 import { versionOf } from "../../../../kernel/reconciliation/version.ts";
 import { decodeUploadRecord } from "../../../../kernel/storage/database/state-files.ts";
 import { retainedRecordFile, stageName } from "../../../../kernel/storage/io/on-disk-names.ts";
-import type { VPath } from "../../../../kernel/core/model/ids.ts";
-import { byteString, byteStringOfText } from "../../../../kernel/core/base/text.ts";
+import { type VPath, nameOf } from "../../../../kernel/core/model/ids.ts";
+import { byteString } from "../../../../kernel/core/base/text.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
 import {
   describeTreeDifference,
   type CheckedServer,
   type PublishedTreeChecker,
+  hiddenTreePath,
 } from "../storage/published-trees.ts";
 import { Violation } from "../violation.ts";
 import { DB_ROOT } from "../../../world/network/addresses.ts";
@@ -35,11 +36,12 @@ export function hasRetainedVersion(
 
 /** Checks the retained versions and returns the names of their trees. Any other hidden tree is a leftover. */
 export function checkRetainedTrees(
-  { host, disk, key, root }: CheckedServer,
+  server: CheckedServer,
   ledger: UploadLedger,
   trees: PublishedTreeChecker,
   limit: number,
 ): ReadonlySet<string> {
+  const { host, disk, key, root } = server;
   const names = new Set<string>();
   const images = new Map<string, string[]>();
   const rolledBack = new Set<string>();
@@ -53,10 +55,7 @@ export function checkRetainedTrees(
     if (record === null || path === undefined)
       throw new Violation("version_lost", `${host} has ${file}, which is not a valid version record`);
     const { image } = record.state;
-    const name = path.slice(path.lastIndexOf("/") + 1);
-    const tree = stageName(name, stage);
-    const directory = byteStringOfText(path.slice(key.length + 2, path.lastIndexOf("/") + 1));
-    const subtree = disk.subtree(root, `${directory}${tree}`);
+    const subtree = disk.subtree(root, hiddenTreePath(server, path, stage));
     const [upload] = ledger.uploadsOf(path, image);
     // A server verifies a retained tree only when it restores it, so a fault may have corrupted the tree.
     const why =
@@ -67,7 +66,7 @@ export function checkRetainedTrees(
           : describeTreeDifference(subtree, upload.content, () => trees.isDamaged(host));
     if (why !== null)
       throw new Violation("version_lost", `${host} retains ${image.slice(0, 8)} of ${path}, but ${why}`);
-    names.add(tree);
+    names.add(stageName(nameOf(path as VPath), stage));
     images.set(path, [...(images.get(path) ?? []), image]);
     if (byteString(entry.bytes).includes("taken_back")) rolledBack.add(path);
   }

@@ -77,13 +77,8 @@ export function createDatabaseChecker(ledger: UploadLedger, trees: PublishedTree
     const file = files.get(`signatures${byteStringOfText(path)}${suffix}`);
     if (file?.kind !== "file") return [];
     const text = byteString(file.bytes);
-    return ledger
-      .uploadsAt(path)
-      .map(({ id }) => id)
-      .filter((id) => {
-        const image = ledger.signed.get(id)?.image;
-        return image !== undefined && text.includes(byteString(fromHex(image)));
-      });
+    const isNamed = (image: string): boolean => text.includes(byteString(fromHex(image)));
+    return ledger.uploadsAt(path).flatMap(({ id }) => (ledger.imagesOf([id]).some(isNamed) ? [id] : []));
   }
 
   /**

@@ -4,6 +4,8 @@
  * Each path must hold one complete, authorised image, must never revert to an older version, and must keep every
  * confirmed version until a newer one replaces it. The directories above the images must contain nothing else.
  */
+import { type VPath, nameOf } from "../../../../kernel/core/model/ids.ts";
+import { stageName } from "../../../../kernel/storage/io/on-disk-names.ts";
 import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
 import { byteStringOfText } from "../../../../kernel/core/base/text.ts";
 import type { AutoCleanRules } from "../../../scenarios/script/retention-rules.ts";
@@ -26,6 +28,7 @@ import {
   type UploadLedger,
   formatUploadIds,
   type LedgerVersion,
+  baseOf,
 } from "../upload-ledger.ts";
 import { Violation } from "../violation.ts";
 import { locationKey, deleteHost, getOrCreate } from "../../tables.ts";
@@ -145,6 +148,8 @@ export type PublishedTreeOptions = {
  */
 type ForeignDirectory = { readonly host: string; readonly path: string; readonly mayBeDeleted?: boolean };
 
+type Comparison = Pick<CheckedServer, "keys"> & { subtree: Subtree; facts: number; shown: ServedUploads };
+
 const NOTHING_SERVED: ServedUploads = { ids: [], isCorrupted: false };
 /**
  * Matches the stage directory in a path. Damage in a stage carries over to the image, because the stage is renamed
@@ -152,12 +157,8 @@ const NOTHING_SERVED: ServedUploads = { ids: [], isCorrupted: false };
  */
 const STAGE_IN_PATH = /(^|\/)\.tmp\.([^/]+)\.[^./]+\//;
 
-export function createPublishedTreeChecker({
-  ledger,
-  isHostile,
-  shows,
-  vanished,
-}: PublishedTreeOptions): PublishedTreeChecker {
+export function createPublishedTreeChecker(options: PublishedTreeOptions): PublishedTreeChecker {
+  const { ledger, isHostile, shows, vanished } = options;
   const served = new Map<string, ServedUploads>();
   const everServed = new Set<number>();
   /** Uploads of which a fault has destroyed at least one copy. */
@@ -167,15 +168,7 @@ export function createPublishedTreeChecker({
    * Caches the last comparison for each host and path. `facts` counts the uploads and corruptions that were known at
    * the time.
    */
-  const comparisons = new Map<
-    string,
-    {
-      readonly subtree: Subtree;
-      readonly facts: number;
-      readonly keys: CheckedServer["keys"];
-      readonly shown: ServedUploads;
-    }
-  >();
+  const comparisons = new Map<string, Comparison>();
   /** Servers with a damaged index, from which peers cannot fetch the image. */
   const unreadable = new Set<string>();
 
@@ -269,13 +262,8 @@ export function createPublishedTreeChecker({
     const ids = same.filter(({ key }) => mayWrite(key)).map(({ id }) => id);
     if (isCorrupted) for (const id of ids) lostUploads.add(id);
     if (ids.length > 0) return { ids, isCorrupted };
-    if (same.length > 0) {
-      const unauthorised = same.map(({ id }) => id);
-      throw new Violation(
-        "unauthorised",
-        `${server.host} serves ${formatUploadIds(unauthorised)} at ${path}, which no authorised key signed`,
-      );
-    }
+    const unauthorised = `${formatUploadIds(same.map(({ id }) => id))} at ${path}, which no authorised key signed`;
+    if (same.length > 0) throw new Violation("unauthorised", `${server.host} serves ${unauthorised}`);
     if (isParentOfImages(server, path, subtree)) return NOTHING_SERVED;
     const why = uploads.map(
       (upload) => `not #${upload.id}: ${describeTreeDifference(subtree, upload.content, damage)}`,
@@ -349,17 +337,10 @@ export function createPublishedTreeChecker({
       if (now.ids.includes(id)) continue;
       const confirmed = ledger.signed.get(id);
       const present = servedVersion(server, now);
-      const isSuperseded =
-        confirmed !== undefined &&
-        present !== null &&
-        (!server.append || server.isChanged) &&
-        !isOlderVersion(present, confirmed);
-      if (!isSuperseded) {
-        throw new Violation(
-          "acked_lost",
-          `${server.host} confirmed #${id} at ${path}, but has ${formatUploadIds(now.ids)}`,
-        );
-      }
+      const mayReplace = confirmed !== undefined && present !== null && (!server.append || server.isChanged);
+      if (mayReplace && !isOlderVersion(present, confirmed)) continue;
+      const has = formatUploadIds(now.ids);
+      throw new Violation("acked_lost", `${server.host} confirmed #${id} at ${path}, but has ${has}`);
     }
   }
 
@@ -562,6 +543,11 @@ export function treeAt(server: CheckedServer, path: string): Subtree | null {
  */
 export function relativeDiskPath(server: CheckedServer, path: string): string {
   return byteStringOfText(path.slice(server.key.length + 2));
+}
+
+/** Like `relativeDiskPath`, for a stage or a retained version of the path. */
+export function hiddenTreePath(server: CheckedServer, path: string, stage: string): string {
+  return relativeDiskPath(server, `${baseOf(path)}/`) + stageName(nameOf(path as VPath), stage);
 }
 
 /** Returns the ancestors of a path. For `a/b/c`, these are the root, `a` and `a/b`. */
