@@ -10,7 +10,7 @@ import { startUpload } from "../../runner/clients/uploading-clients.ts";
 import type { Crypto } from "../../world/determinism/cached-crypto.ts";
 import type { ProtocolUnderTest } from "../../runner/protocols/protocol-interface.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
-import type { UploadVerb } from "../../scenarios/script/script.ts";
+import { type UploadVerb, serverNames } from "../../scenarios/script/script.ts";
 import { parseVerbText } from "../../scenarios/generators/generator-context.ts";
 
 export type PropagationOptions = {
@@ -53,7 +53,7 @@ export function measurePropagation(
   protocol: ProtocolUnderTest,
   crypto: Crypto,
 ): PropagationDelays {
-  const names = Array.from({ length: servers }, (_, at) => `n${at + 1}`);
+  const names = serverNames(servers);
   const started = new Map<string, TimesByHost>();
   const done = new Map<string, TimesByHost>();
   const timesByEvent: Readonly<Record<string, Map<string, TimesByHost>>> = {

@@ -13,6 +13,7 @@ import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import { publicKeyOf, signWithSeed, verifySignature } from "../../../kernel/signatures/verify.ts";
 import { toHex } from "../../../kernel/core/base/text.ts";
 import { createByteInterner, type ByteInterner } from "./byte-interning.ts";
+import { getOrCreate } from "../../invariants/tables.ts";
 
 const CACHE_ENTRIES_MAX = 20_000;
 
@@ -59,11 +60,9 @@ export function createCrypto(primitives: CryptoPrimitives = PORTABLE_PRIMITIVES)
   });
 
   return {
+    ...interner,
     digest: (bytes) => toHex(interner.digest("blake2b/256", bytes)) as Digest,
     digestBytes: (algorithm, bytes) => interner.digest(algorithm, bytes),
-    shared: (bytes) => interner.shared(bytes),
-    pack: (bytes) => interner.pack(bytes),
-    unpack: (packed) => interner.unpack(packed),
     verify({ payload, signature, publicKey }) {
       const key = toHex(publicKey) as PublicKey;
       return verdicts(`${key} ${toHex(signature)} ${toHex(payload)}`, () =>
@@ -81,11 +80,7 @@ export function createCrypto(primitives: CryptoPrimitives = PORTABLE_PRIMITIVES)
 function createBoundedCache<T>(): (name: string, compute: () => T) => T {
   const cache = new Map<string, T>();
   return (name, compute) => {
-    const cached = cache.get(name);
-    if (cached !== undefined) return cached;
     if (cache.size >= CACHE_ENTRIES_MAX) cache.clear();
-    const value = compute();
-    cache.set(name, value);
-    return value;
+    return getOrCreate(cache, name, compute);
   };
 }

@@ -101,9 +101,9 @@ export function createRollingHash(): RollingHash {
     }
     if (value === null || value === undefined) return mixWord(value === null ? 4 : 5);
     if (value instanceof Uint8Array) return bytes(value);
-    if (Array.isArray(value)) {
+    if (Array.isArray(value) || value instanceof Set) {
       mixWord(6);
-      for (const each of value as readonly unknown[]) plain(each);
+      for (const each of value as Iterable<unknown>) plain(each);
       return mixWord(7);
     }
     if (value instanceof Map) {
@@ -112,11 +112,6 @@ export function createRollingHash(): RollingHash {
         plain(key);
         plain(each);
       }
-      return mixWord(7);
-    }
-    if (value instanceof Set) {
-      mixWord(6);
-      for (const each of value) plain(each);
       return mixWord(7);
     }
     if (ArrayBuffer.isView(value)) {

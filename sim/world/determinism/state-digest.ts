@@ -122,14 +122,11 @@ export function shuffleUnorderedCollections({ inspect, bags }: InspectableState,
 }
 
 function reorder(collection: Map<unknown, unknown> | Set<unknown>, prng: Prng): void {
-  if (collection instanceof Map) {
-    const entries = shuffle(prng, [...collection]);
-    collection.clear();
-    for (const [key, value] of entries) collection.set(key, value);
-  } else {
-    const values = shuffle(prng, [...collection]);
-    collection.clear();
-    for (const value of values) collection.add(value);
+  const entries = shuffle(prng, [...collection.entries()]);
+  collection.clear();
+  for (const [key, value] of entries) {
+    if (collection instanceof Map) collection.set(key, value);
+    else collection.add(value);
   }
 }
 

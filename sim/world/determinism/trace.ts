@@ -139,7 +139,13 @@ function canonicalEvent(event: Event): unknown {
 }
 
 /** Formats a step for humans, truncating long values and showing only the length of binary data. */
-export function formatTraceStep({ step, time, host, event, effects }: TraceStep): string {
+export function formatTraceStep({
+  step,
+  time,
+  host,
+  event,
+  effects,
+}: Omit<TraceStep, "cause" | "id">): string {
   const lines = [`${step} ${(time / 1000).toFixed(3)}ms ${host} < ${formatBriefly(event)}`];
   for (const effect of effects) lines.push(`    > ${formatBriefly(effect)}`);
   return lines.join("\n");

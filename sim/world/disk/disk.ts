@@ -117,7 +117,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
   const log = createDiskLog();
   const mounts = createMountTable(log);
   const { handles, closeAllHandles, ...calls } = createDiskCalls(roots, log, crypto, mounts);
-  const subtreeCache = createSubtreeCache();
+  const subtreeAt = createSubtreeCache();
 
   const imageAfterCrash: SimDisk["imageAfterCrash"] = (below, how, settle) =>
     imageAfterPowerCut({ roots, operations: log.operations(), how, below, settle });
@@ -198,7 +198,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
     roots: () => [...roots.keys()],
     subtree(root, path) {
       const dir = roots.get(root);
-      return dir === undefined ? null : subtreeCache.at(dir, path);
+      return dir === undefined ? null : subtreeAt(dir, path);
     },
     names(root, path) {
       const node = lookUp(root, path);

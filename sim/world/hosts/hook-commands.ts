@@ -26,13 +26,8 @@ export type SimHookRunner = HookRunner & { count(): number };
 
 const CANCEL_MICROS = 2_000; // time that a cancelled command takes to exit
 
-export function createSimHookRunner({
-  commandOf,
-  draw,
-  after,
-  whenRunning,
-  changed,
-}: HookEnvironment): SimHookRunner {
+export function createSimHookRunner(environment: HookEnvironment): SimHookRunner {
+  const { commandOf, draw, after, whenRunning, changed } = environment;
   const running = new Map<OpId, (end: HookOutcome) => void>();
 
   function remove(op: OpId): boolean {

@@ -113,10 +113,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
     },
     opened(conn, address, side, offer, proof) {
       dialling.delete(conn);
-      const handshake = {
-        ...(offer === undefined ? {} : { offer }),
-        ...(proof === undefined ? {} : { proof }),
-      };
+      const handshake = { ...(offer === undefined ? {} : { offer }), ...(proof && { proof }) };
       deliver({ kind: "conn_open", conn, address, side, ...handshake });
     },
     frame(conn, bytes) {
@@ -133,6 +130,14 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
     wall: () => clock.now().wall,
   });
 
+  /** Wraps a callback so that it waits while the process is paused, and is dropped if the process exits first. */
+  function inThisProcess(run: () => void): () => void {
+    const owner = incarnation;
+    return () => {
+      if (owner === incarnation) whenRunning(run);
+    };
+  }
+
   function deliver(event: Event): void {
     const bytes = event.kind === "frame" || event.kind === "datagram" ? event.bytes.length : null;
     whenCpuFree(bytes, () => running?.driver.feed(event));
@@ -144,12 +149,8 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
    */
   function whenCpuFree(bytes: number | null, run: () => void): void {
     if (processor === null) return whenRunning(run);
-    const owner = incarnation;
-    const due = (): void => {
-      if (owner === incarnation) whenRunning(run);
-    };
-    if (bytes === null) processor.follow(due);
-    else processor.take(bytes, due);
+    if (bytes === null) processor.follow(inThisProcess(run));
+    else processor.take(bytes, inThisProcess(run));
   }
 
   /** Calls `run` now, or after the process resumes if it is paused. The call is dropped if the process exits first. */
@@ -194,10 +195,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
 
   /** Schedules a callback, which is dropped if the current process exits first. */
   function schedule(delay: number, run: () => void): void {
-    const owner = incarnation;
-    endpoint.turns.at(timeline.now() + delay, () => {
-      if (owner === incarnation) whenRunning(run);
-    });
+    endpoint.turns.at(timeline.now() + delay, inThisProcess(run));
   }
 
   function withEventContext<T>(event: Event, run: () => T): T {
@@ -205,15 +203,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
       return run();
     } catch (failure) {
       if (failure instanceof Violation) throw failure;
-      const traceStep = {
-        step: trace.steps() + 1,
-        time: timeline.now(),
-        host: name,
-        event,
-        effects: [],
-        cause: 0,
-        id: 0,
-      };
+      const traceStep = { step: trace.steps() + 1, time: timeline.now(), host: name, event, effects: [] };
       throw new MachineFailure(name, formatTraceStep(traceStep), failure);
     }
   }
@@ -230,9 +220,8 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
         const effects = withEventContext(event, () => machine.step(event, now));
         steps += 1;
         stepsSinceStateHash += 1;
-        const due =
-          stepsSinceStateHash >=
-          Math.max(STATE_HASH_INTERVAL_STEPS, STATE_HASH_STEPS_PER_SERVER * network.size());
+        const interval = Math.max(STATE_HASH_INTERVAL_STEPS, STATE_HASH_STEPS_PER_SERVER * network.size());
+        const due = stepsSinceStateHash >= interval;
         if (due) stepsSinceStateHash = 0;
         trace.record(name, event, effects, state, due);
         effectsRequested += effects.length;
@@ -270,9 +259,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
         setAlarm(at, onAlarm) {
           if (owner !== incarnation) return;
           alarms += 1;
-          clock.setAlarm(at, () => {
-            if (owner === incarnation) whenRunning(onAlarm);
-          });
+          clock.setAlarm(at, inThisProcess(onAlarm));
         },
       },
       datagrams: {
@@ -350,14 +337,9 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
       measureSpace: counting(() => undefined), // Ignored: the process gets the next periodic measurement instead.
       failed: counting(stop),
       ...(sign === undefined ? {} : { signer: signerOf(sign) }),
-      ...(commands === null
-        ? {}
-        : {
-            hooks: {
-              run: counting((...args) => commands.run(...args)),
-              end: counting((op) => commands.end(op)),
-            },
-          }),
+      ...(commands && {
+        hooks: { run: counting((...args) => commands.run(...args)), end: counting((op) => commands.end(op)) },
+      }),
       reporter: { report: counting((report) => observer.reported?.(host, report)) },
       stopped: counting(stop),
     };

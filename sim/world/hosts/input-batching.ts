@@ -27,7 +27,9 @@ type QueuedInput = { readonly run: () => void; readonly cause: number };
  * @param tickMicros the tick in microseconds, or 0 to handle input as soon as it arrives
  */
 export function createInputBatcher(timeline: Timeline, tickMicros: number): InputBatcher {
-  if (tickMicros === 0) return immediateDelivery(timeline);
+  const proceed = (time: number): boolean => timeline.proceed(time, tickMicros);
+  if (tickMicros === 0)
+    return { handledAt: (time) => time, at: (time, run) => timeline.at(time, run), proceed };
   const batches = new Map<number, QueuedInput[]>();
 
   const handledAt = (time: number): number => Math.ceil(time / tickMicros) * tickMicros;
@@ -50,14 +52,6 @@ export function createInputBatcher(timeline: Timeline, tickMicros: number): Inpu
       batches.set(due, batch);
       timeline.at(due, () => runBatch(due));
     },
-    proceed: (time) => timeline.proceed(time, tickMicros),
-  };
-}
-
-function immediateDelivery(timeline: Timeline): InputBatcher {
-  return {
-    handledAt: (time) => time,
-    at: (time, run) => timeline.at(time, run),
-    proceed: (time) => timeline.proceed(time, 0),
+    proceed,
   };
 }

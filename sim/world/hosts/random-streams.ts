@@ -4,6 +4,7 @@
  * Removing one event from a run therefore does not change the random values of unrelated events.
  */
 import { type PrngKey, prngKeyOf, type Prng, derivePrng } from "../../../kernel/core/base/prng.ts";
+import { getOrCreate } from "../../invariants/tables.ts";
 
 export type RandomStreams = {
   /** Returns the random stream for the next occurrence of this identity. */
@@ -86,17 +87,14 @@ export function createRandomStreams(seed: string): RandomStreams {
   const sources = new Map<string, CountingSource>();
   const rootKey = prngKeyOf(seed);
 
-  function source(name: string): CountingSource {
-    const existing = sources.get(name);
-    if (existing !== undefined) return existing;
-    const created = new CountingSource(derivePrng(rootKey, name));
-    sources.set(name, created);
-    return created;
-  }
+  const source = (...identity: readonly string[]): StreamSource => {
+    const name = identity.join("\n");
+    return getOrCreate(sources, name, () => new CountingSource(derivePrng(rootKey, name)));
+  };
 
   return {
-    next: (...identity) => source(identity.join("\n")).next(),
-    source: (...identity) => source(identity.join("\n")),
+    next: (...identity) => source(...identity).next(),
+    source,
     row: (...identity) => new CountingTable(rootKey, identity.join("\n")),
   };
 }

@@ -1,6 +1,7 @@
 /** The network addresses of simulated hosts, and the paths of their database and image directories. */
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { getOrCreate } from "../../invariants/tables.ts";
 
 export const DB_ROOT = "/var/db" as RootName;
 /** The image directory that every server has. `SITE_KEY` is its name in virtual paths. */
@@ -12,9 +13,7 @@ const PORT = 24_783;
 const addresses = new Map<string, Address>();
 
 export function addressOf(name: string): Address {
-  const address = addresses.get(name) ?? newAddress(name);
-  addresses.set(name, address);
-  return address;
+  return getOrCreate(addresses, name, () => newAddress(name));
 }
 
 function newAddress(name: string): Address {

@@ -72,7 +72,7 @@ function* runBatch(call: BatchCall, { now, quality }: DiskClock): StorageRoutine
         modes: found.map(({ mode }) => mode),
         sizes: found.map(({ size }) => size),
         modifiedMs: found.map(({ modifiedMs }) => modifiedMs),
-        stamps: Uint32Array.from(found.flatMap(fingerprintOf)),
+        stamps: Uint32Array.from(found.flatMap((each) => [...stampOf(each)])),
         settledAtMs: found.map((each) => (isDrawn(each, 2 * RECENT_ONE_IN) ? now + 1 : each.changedMs)),
         cacheable: found.map((each) => quality !== "remote" && !isDrawn(each, RECENT_ONE_IN)),
         nowMs: now,
@@ -81,14 +81,8 @@ function* runBatch(call: BatchCall, { now, quality }: DiskClock): StorageRoutine
     }
     case "digest_names":
       for (const [at, name] of names.entries()) {
-        const fingerprint = call.expected?.stamps.subarray(
-          (call.expected.entries[at] ?? 0) * FINGERPRINT_WORDS,
-        );
-        const expected = {
-          size: call.sizes[at] ?? 0,
-          executable: call.executable[at] === true,
-          stamp: fingerprint,
-        };
+        const stamp = call.expected?.stamps.subarray((call.expected.entries[at] ?? 0) * FINGERPRINT_WORDS);
+        const expected = { size: call.sizes[at] ?? 0, executable: call.executable[at] === true, stamp };
         parts.push(yield* using(openFile(dir, name), (file) => digestFile(file, expected, call.blockBytes)));
       }
       return concatChunks(parts);
@@ -151,11 +145,8 @@ function* compareFingerprints(
     const name = byteString(bytes.subarray(starts[nth], starts[nth + 1])) as FileName;
     const found = yield* orElse(null, name === "" ? stat(dir) : statName(dir, name));
     if (found === null || (name !== "" && (found.mode & (plain.set | plain.clear)) !== plain.set)) continue;
-    const fingerprint = Uint32Array.from(fingerprintOf(found));
-    if (
-      fingerprint[0] !== 0 &&
-      fingerprint.every((word, at) => word === stamps[nth * FINGERPRINT_WORDS + at])
-    )
+    const stamp = stampOf(found);
+    if (stamp[0] !== 0 && stamp.every((word, at) => word === stamps[nth * FINGERPRINT_WORDS + at]))
       same[nth] = 1;
   }
   return same;
@@ -164,10 +155,10 @@ function* compareFingerprints(
 /**
  * Builds the stat fingerprint of a file. The simulated clock ticks on every change, so a fingerprint never misses one.
  */
-export function fingerprintOf({ identity, changed, size }: FileStat): readonly number[] {
+export function stampOf({ identity, changed, size }: FileStat): Uint32Array {
   const [mtime, ctime] = changed.split(":");
   const words = [...identity.split(":"), 0, size, 0, mtime, 0, ctime].map(Number);
-  return Array.from({ length: FINGERPRINT_WORDS }, (_, at) => words[at] ?? 0);
+  return Uint32Array.from({ length: FINGERPRINT_WORDS }, (_, at) => words[at] ?? 0);
 }
 
 type ExpectedFile = {
@@ -180,10 +171,7 @@ type ExpectedFile = {
 function* digestFile(file: Handle, expected: ExpectedFile, blockBytes: number): StorageRoutine<Uint8Array> {
   const found = yield* stat(file);
   const { kind, size, mode } = found;
-  if (
-    expected.stamp !== undefined &&
-    !isSameExceptCtime(expected.stamp, 0, Uint32Array.from(fingerprintOf(found)), 0)
-  )
+  if (expected.stamp !== undefined && !isSameExceptCtime(expected.stamp, 0, stampOf(found), 0))
     return failBatch("digest_names");
   const isSame = size === expected.size && ((mode & EXECUTABLE_BIT) !== 0) === expected.executable;
   return kind === "file" && isSame

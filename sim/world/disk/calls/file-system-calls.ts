@@ -140,9 +140,6 @@ export function createDiskCalls(
   function handleState(handle: Handle): OpenHandle {
     return handles.get(handle) ?? fail("io");
   }
-  function under(handle: Handle): RootName {
-    return handleState(handle).under;
-  }
   function directory(handle: Handle): DirectoryNode {
     const { node } = handleState(handle);
     return node.kind === "directory" ? node : fail("not_a_directory");
@@ -208,7 +205,7 @@ export function createDiskCalls(
    * none.
    */
   function storedName(dir: Handle, name: FileName): FileName {
-    const rule = rules.get(under(dir));
+    const rule = rules.get(handleState(dir).under);
     if (rule === undefined) return name;
     if (name.length > rule.bytesMax) return fail("name_too_long");
     const at = directory(dir);
@@ -238,12 +235,8 @@ export function createDiskCalls(
         const key = call.isPinned ? root : `images ${root}`;
         const before = rootHandles.get(key);
         if (before !== undefined) return before;
-        const handle = open(
-          roots.get(root) ?? fail("missing"),
-          false,
-          { under: root, isConfined: !call.isPinned, mount: null },
-          true,
-        );
+        const origin = { under: root, isConfined: !call.isPinned, mount: null };
+        const handle = open(roots.get(root) ?? fail("missing"), false, origin, true);
         rootHandles.set(key, handle);
         return handle;
       }
@@ -377,12 +370,7 @@ export function createDiskCalls(
         else touch(from, false);
         if (to !== null) touch(to, false);
         applyEdits([
-          {
-            dir: fromDir,
-            name: call.from,
-            from,
-            to: call.mode === "exchange" ? to : null,
-          },
+          { dir: fromDir, name: call.from, from, to: call.mode === "exchange" ? to : null },
           { dir: toDir, name: call.to, from: to, to: from },
         ]);
         return undefined;

@@ -39,7 +39,7 @@ import { isSameExceptCtime } from "../../../../kernel/storage/source/stat-finger
 import { byteString } from "../../../../kernel/core/base/text.ts";
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import { type Inode, statOf } from "../state/inodes.ts";
-import { fingerprintOf } from "./batch-calls.ts";
+import { stampOf } from "./batch-calls.ts";
 
 const TABLE_SLOTS = 4_096;
 
@@ -65,10 +65,8 @@ export function createSimVerifiedFiles(perform: (call: FsCall) => FsValue): SimV
           return runRoutine({ perform }, inspectNames(table(), call));
         case "find_modified": {
           const path = call.subdirectory === null ? [] : [call.subdirectory];
-          return runRoutine(
-            { perform },
-            usingPath(call.dir, path, (dir) => findModified(table(), dir, call)),
-          );
+          const routine = usingPath(call.dir, path, (dir) => findModified(table(), dir, call));
+          return runRoutine({ perform }, routine);
         }
         case "link_names":
           return runRoutine({ perform }, linkNames(call));
@@ -132,13 +130,8 @@ function* findModified(
   return Uint32Array.from(modified);
 }
 
-function* linkNames({
-  dir,
-  toDir,
-  names,
-  stamps,
-  isWanted,
-}: CallOf<"link_names">): StorageRoutine<Uint8Array> {
+function* linkNames(call: CallOf<"link_names">): StorageRoutine<Uint8Array> {
+  const { dir, toDir, names, stamps, isWanted } = call;
   const linked = new Uint8Array(names.length);
   for (const [nth, name] of names.entries()) {
     if (isWanted[nth] !== true) continue;
@@ -150,8 +143,4 @@ function* linkNames({
     yield* orElse(undefined, linkIfUnchanged);
   }
   return linked;
-}
-
-function stampOf(file: FileStat): Uint32Array {
-  return Uint32Array.from(fingerprintOf(file));
 }

@@ -5,12 +5,14 @@
  * of a variant differ by a few edits, in either direction. Names and link targets are built from a few short fragments,
  * so that many are prefixes of each other, and sort next to `/` or need escaping in an index.
  */
+import { concatChunks } from "../../../../kernel/storage/io/batch-syscalls.ts";
 import { keyedPrng, nextUint32, type Prng, randomBelow } from "../../../../kernel/core/base/prng.ts";
 import { type ByteString, byteStringOfText } from "../../../../kernel/core/base/text.ts";
 import type { Content, ContentEntry } from "./content-types.ts";
 
 /** No name of a fixed tree consists of these fragments, even on a file system that ignores case. */
 const FRAGMENTS = ["k", "k", "lib", ".so", ".1", "0", "-", "_", " ", "\\", "\n", "~", "é", "\u{1f351}"];
+const EDITS = ["modify", "modify", "modify", "delete", "replace", "move", "copy", "add"] as const;
 const ENTRIES_MAX = 12;
 const EDIT_BITS = 10;
 
@@ -54,10 +56,7 @@ function modify(entry: ContentEntry, { stream, bytesMax }: EditContext): Content
     () => ({ ...entry, executable: !entry.executable }),
     () => ({ ...entry, bytes: entry.bytes.slice(0, at) }),
     () => ({ ...entry, bytes: entry.bytes.map((byte, nth) => (nth === at ? ~byte : byte)) }),
-    () => ({
-      ...entry,
-      bytes: Uint8Array.from([...entry.bytes.subarray(0, at), ...added, ...entry.bytes.subarray(at)]),
-    }),
+    () => ({ ...entry, bytes: concatChunks([entry.bytes.subarray(0, at), added, entry.bytes.subarray(at)]) }),
   ])();
 }
 
@@ -78,16 +77,7 @@ function drawUnusedPath(tree: Tree, stream: Prng): string {
 /** Applies one edit: the entry is modified, deleted, replaced, moved or copied, or a new entry is added. */
 function applyEdit(tree: Tree, path: string, context: EditContext): void {
   const { stream } = context;
-  const edit = pick(stream, [
-    "modify",
-    "modify",
-    "modify",
-    "delete",
-    "replace",
-    "move",
-    "copy",
-    "add",
-  ] as const);
+  const edit = pick(stream, EDITS);
   const entry = tree.get(path);
   if (entry === undefined || edit === "add") tree.set(drawUnusedPath(tree, stream), drawEntry(context));
   else if (edit === "modify") tree.set(path, modify(entry, context));

@@ -6,6 +6,7 @@
  */
 import { concatChunks } from "../../../../kernel/storage/io/batch-syscalls.ts";
 import { keyedPrng, nextUint32, type Prng, randomBelow } from "../../../../kernel/core/base/prng.ts";
+import type { Content, ContentEntry } from "./content-types.ts";
 
 /** The range of content numbers of these trees. */
 export const EDITED_CONTENTS = { from: 540, count: 60 } as const;
@@ -14,18 +15,19 @@ const EDIT_BYTES_MAX = 200;
 /** A file has about one edit per this many bytes, so that no block stays the same. */
 const BYTES_PER_EDIT = 25_000;
 
-/** Returns the files of a tree by name. */
-export function editedFilesOf(number: number, files: number, bytesMax: number): Map<string, Uint8Array> {
-  const all = new Map<string, Uint8Array>();
+export function editedTreeOf(number: number, files: number, bytesMax: number): Content {
+  const all = new Map<string, ContentEntry>();
   for (let file = 0; file < files; file++) {
     const isNew = file % 8 === 7;
     const base = keyedPrng("edited", String(file), isNew ? String(number) : "");
     const size = Math.ceil(bytesMax / (file % 4 === 3 ? 16 : 1) / (1 + randomBelow(base, 2)));
-    const bytes = withEdits(
-      fill(base, size, file % 2 === 0),
-      keyedPrng("edits", String(number), String(file)),
-    );
-    all.set(file % 3 === 1 ? `file${file}-${number}` : `file${file}`, bytes);
+    const edits = keyedPrng("edits", String(number), String(file));
+    const bytes = withEdits(fill(base, size, file % 2 === 0), edits);
+    all.set(file % 3 === 1 ? `file${file}-${number}` : `file${file}`, {
+      kind: "file",
+      bytes,
+      executable: false,
+    });
   }
   return all;
 }

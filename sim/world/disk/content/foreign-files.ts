@@ -4,14 +4,20 @@
  * A foreign directory occupies the path of a future image, and contains one marker file whose name is unique to the
  * server and path. A stray file is left inside a replaced tree.
  */
-import type { FileName, RootName, StorageRoutine } from "../../../../kernel/storage/io/syscall-types.ts";
+import type {
+  FileName,
+  RootName,
+  StorageRoutine,
+  Handle,
+} from "../../../../kernel/storage/io/syscall-types.ts";
 import * as calls from "../../../../kernel/storage/io/syscalls.ts";
 import { runRoutine } from "../../../../kernel/storage/io/interpreter.ts";
 import { byteString, byteStringOfText, bytesOf } from "../../../../kernel/core/base/text.ts";
 import type { SimDisk } from "../disk.ts";
 import type { Subtree } from "../state/subtree-cache.ts";
+import { fileOf, plantEntry } from "./generated-trees.ts";
 
-const FOREIGN_FILE_BYTES = bytesOf(byteStringOfText("put by hand"));
+const FOREIGN_FILE = fileOf(bytesOf(byteStringOfText("put by hand")));
 
 /** Returns the name of the marker file of the foreign directory that was originally created at `path` on `host`. */
 export function foreignMarkerName(host: string, path: string): FileName {
@@ -26,20 +32,13 @@ export function createForeignDirectory(
   host: string,
   path: string,
 ): void {
-  runRoutine(
-    disk,
-    createWithMarker(root, relativePath.split("/") as FileName[], foreignMarkerName(host, path)),
-  );
-}
-
-function* createWithMarker(root: RootName, names: readonly FileName[], file: FileName): StorageRoutine<void> {
-  const top = yield* calls.root(root);
-  yield* calls.usingMadePath(top, names, (dir) =>
-    calls.using(calls.createFile(dir, file), (handle) => calls.write(handle, 0, FOREIGN_FILE_BYTES)),
-  );
+  const top = runRoutine(disk, calls.root(root));
+  const create = (dir: Handle): StorageRoutine<void> =>
+    plantEntry(dir, foreignMarkerName(host, path), FOREIGN_FILE);
+  runRoutine(disk, calls.usingMadePath(top, relativePath.split("/") as FileName[], create));
   // Sync twice, because the first sync may report an earlier write-back error of another process, as `sync -f` does.
-  yield* calls.orElse(undefined, calls.syncFileSystem(top));
-  yield* calls.syncFileSystem(top);
+  runRoutine(disk, calls.orElse(undefined, calls.syncFileSystem(top)));
+  runRoutine(disk, calls.syncFileSystem(top));
 }
 
 export const STRAY_FILE_NAME = "left by a program" as FileName;
@@ -63,9 +62,8 @@ export function createStrayFile(disk: SimDisk, root: RootName, db: RootName, nth
   const [directory] = directories[nth % Math.max(1, directories.length)] ?? [];
   if (directory === undefined) return null;
   const top = runRoutine(disk, calls.root(root));
-  const routine = calls.usingPath(top, directory.split("/") as FileName[], (dir) =>
-    calls.using(calls.createFile(dir, STRAY_FILE_NAME), (file) => calls.write(file, 0, FOREIGN_FILE_BYTES)),
-  );
+  const create = (dir: Handle): StorageRoutine<void> => plantEntry(dir, STRAY_FILE_NAME, FOREIGN_FILE);
+  const routine = calls.usingPath(top, directory.split("/") as FileName[], create);
   return runRoutine(disk, calls.orElse(null, routine)) === null ? null : `${directory}/${STRAY_FILE_NAME}`;
 }
 

@@ -25,7 +25,7 @@ import {
 import type { SimDisk } from "../disk.ts";
 import type { Content, ContentEntry } from "./content-types.ts";
 import { drawnEntriesOf } from "./drawn-entries.ts";
-import { EDITED_CONTENTS, editedFilesOf } from "./edited-trees.ts";
+import { EDITED_CONTENTS, editedTreeOf } from "./edited-trees.ts";
 
 export type { Content, ContentEntry };
 
@@ -63,7 +63,7 @@ export function hasNonUtf8Name(number: number): boolean {
   return number % CONTENT_VARIANTS.step >= NON_UTF8_CONTENT_MIN;
 }
 
-function fileOf(bytes: Uint8Array, executable = false): ContentEntry {
+export function fileOf(bytes: Uint8Array, executable = false): ContentEntry {
   return { kind: "file", bytes, executable };
 }
 
@@ -78,9 +78,7 @@ function fixedTreeOf(number: number, files: number, bytesMax: number, label: num
   if (number >= RENAMED_CONTENTS.from && number < RENAMED_CONTENTS.from + RENAMED_CONTENTS.count)
     return renamedTree(number, files, bytesMax);
   if (number >= EDITED_CONTENTS.from && number < EDITED_CONTENTS.from + EDITED_CONTENTS.count)
-    return new Map(
-      Array.from(editedFilesOf(number, files, bytesMax), ([name, bytes]) => [name, fileOf(bytes)]),
-    );
+    return editedTreeOf(number, files, bytesMax);
   const bits = number - SMALL_CHANGE_CONTENTS.from;
   if (bits >= 0 && bits < 2 ** SMALL_CHANGE_CONTENTS.bits) return treeWithChanges(bits, files, bytesMax);
   const content = new Map<string, ContentEntry>();
@@ -236,10 +234,8 @@ function modifyFile(
   const parts = path.split("/") as FileName[];
   const name = parts.pop() as FileName;
   const top = runRoutine(disk, calls.root(root));
-  runRoutine(
-    disk,
-    calls.usingPath(top, parts, (dir) => calls.using(calls.openForWrite(dir, name), modify)),
-  );
+  const routine = calls.usingPath(top, parts, (dir) => calls.using(calls.openForWrite(dir, name), modify));
+  runRoutine(disk, routine);
 }
 
 /** Path of a file that is made unreadable to other users, so that the client warns about its permissions. */
@@ -248,11 +244,10 @@ const PRIVATE_FILE = byteStringOfText(fileNameOf(5));
 /** Fills the client's cache directory with scan caches, as if many other directories had been uploaded. */
 export function writeStaleScanCaches(disk: SimDisk, directory: RootName): void {
   const dir = runRoutine(disk, calls.root(directory));
-  for (let nth = 0; nth < STALE_SCAN_CACHES; nth++)
-    runRoutine(
-      disk,
-      plantEntry(dir, `other${nth}${SCAN_CACHE_SUFFIX}` as FileName, fileOf(Uint8Array.of(nth))),
-    );
+  for (let nth = 0; nth < STALE_SCAN_CACHES; nth++) {
+    const name = `other${nth}${SCAN_CACHE_SUFFIX}` as FileName;
+    runRoutine(disk, plantEntry(dir, name, fileOf(Uint8Array.of(nth))));
+  }
 }
 
 const STALE_SCAN_CACHES = 40; // more than the client retains

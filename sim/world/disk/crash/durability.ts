@@ -3,8 +3,10 @@
  * visible, or that a power cut could restore.
  */
 import type { FileName } from "../../../../kernel/storage/io/syscall-types.ts";
-import { applyDirectoryEdit, type DirectoryNode, type DirectoryEdit, type Inode } from "../state/inodes.ts";
+import { applyDirectoryEdit, type DirectoryNode, type Inode } from "../state/inodes.ts";
 import { equalFileBytes } from "../state/file-bytes.ts";
+import { type DirectoryOperation, entriesIn } from "./power-loss.ts";
+import { getOrCreate } from "../../../invariants/tables.ts";
 
 /**
  * How a power cut could affect an entry:
@@ -26,7 +28,6 @@ export type EntryDurability = {
 };
 
 type Entries = ReadonlyMap<FileName, Inode>;
-type LoggedOperation = { readonly edits: readonly DirectoryEdit[]; readonly synced: boolean };
 
 /**
  * Returns the durability of every entry, sorted by path. `operations` is the log of directory changes not yet applied
@@ -34,23 +35,16 @@ type LoggedOperation = { readonly edits: readonly DirectoryEdit[]; readonly sync
  */
 export function listEntryDurability(
   root: DirectoryNode,
-  operations: readonly LoggedOperation[],
+  operations: readonly DirectoryOperation[],
 ): readonly EntryDurability[] {
   const durable = new Map<DirectoryNode, Map<FileName, Inode>>();
   /** For each directory, the names that have unsynced changes, and the last inode that each name referred to. */
   const pending = new Map<DirectoryNode, Map<FileName, Inode>>();
   for (const { edits, synced } of operations) {
     for (const edit of edits) {
-      if (!synced) {
-        const names = pending.get(edit.dir) ?? new Map<FileName, Inode>();
-        pending.set(edit.dir, names);
-        const node = edit.to ?? edit.from;
-        if (node !== null) names.set(edit.name, node);
-        continue;
-      }
-      const entries = durable.get(edit.dir) ?? new Map(edit.dir.base);
-      durable.set(edit.dir, entries);
-      applyDirectoryEdit(entries, edit);
+      const node = edit.to ?? edit.from;
+      if (synced) applyDirectoryEdit(entriesIn(durable, edit.dir), edit);
+      else if (node !== null) getOrCreate(pending, edit.dir, () => new Map()).set(edit.name, node);
     }
   }
   const durableOf = (dir: DirectoryNode): Entries => durable.get(dir) ?? dir.base;
@@ -75,10 +69,10 @@ export function listEntryDurability(
       const path = prefix + name;
       const bytes = entry.kind === "file" ? entry.bytes.size : 0;
       out.push({ path, kind: entry.kind, bytes, durability: durabilityOf(node, old, unsynced.has(name)) });
-      const directories = [node, old].map((each) => (each?.kind === "directory" ? each : null));
-      if (directories.some((each) => each !== null)) {
-        walk(directories[0] ?? null, directories[1] ?? null, `${path}/`);
-      }
+      const [inner = null, oldInner = null] = [node, old].map((each) =>
+        each?.kind === "directory" ? each : null,
+      );
+      if ((inner ?? oldInner) !== null) walk(inner, oldInner, `${path}/`);
     }
   }
 }

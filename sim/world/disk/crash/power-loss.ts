@@ -19,6 +19,7 @@ import {
   type FileNode,
   type Inode,
 } from "../state/inodes.ts";
+import { getOrCreate } from "../../../invariants/tables.ts";
 
 export type CrashModel = "weak" | "ordered";
 /** An atomic change to directory entries. `number` increases with each operation. */
@@ -76,13 +77,11 @@ export function imageAfterPowerCut({ roots, operations, how, below, settle }: Po
   return out;
 }
 
-function entriesIn(
-  changed: Map<DirectoryNode, Map<FileName, Inode>>,
-  dir: DirectoryNode,
-): Map<FileName, Inode> {
-  const found = changed.get(dir) ?? new Map(dir.base);
-  changed.set(dir, found);
-  return found;
+type DirectoryCopies = Map<DirectoryNode, Map<FileName, Inode>>;
+
+/** Returns a modifiable copy of the directory's durable entries. */
+export function entriesIn(changed: DirectoryCopies, dir: DirectoryNode): Map<FileName, Inode> {
+  return getOrCreate(changed, dir, () => new Map(dir.base));
 }
 
 function randomSubset(

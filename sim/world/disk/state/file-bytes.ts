@@ -77,10 +77,8 @@ export function sliceOf({ size, chunks }: FileBytes, from: number, to: number): 
     return from === start && end - start === chunk.length ? chunk : chunk.subarray(from - start, end - start);
   }
   const last = Math.ceil(end / FILE_CHUNK_BYTES);
-  return joinChunks(chunks.slice(first, last), last * FILE_CHUNK_BYTES - start).subarray(
-    from - start,
-    end - start,
-  );
+  const joined = joinChunks(chunks.slice(first, last), last * FILE_CHUNK_BYTES - start);
+  return joined.subarray(from - start, end - start);
 }
 
 /** Returns the whole content as one array, which callers must not modify. */

@@ -2,11 +2,11 @@
  * The inodes of a simulated disk (files, directories and symbolic links), and the effect of a power cut on the data of
  * one file.
  */
-import { assert } from "../../../../kernel/core/base/assert.ts";
 import type { FileName, FileStat } from "../../../../kernel/storage/io/syscall-types.ts";
 import type { ByteString } from "../../../../kernel/core/base/text.ts";
 import { NO_WRITEBACK_ERRORS, type WritebackErrors } from "./writeback-errors.ts";
 import { type FileBytes, fileBytesOf, hasHoles, withSize, allBytesOf, withWrite } from "./file-bytes.ts";
+import { getOrCreate } from "../../../invariants/tables.ts";
 
 const PAGE_BYTES = 4096;
 const SECTOR_BYTES = 512;
@@ -121,11 +121,7 @@ export function fileAfterPowerCut(node: FileNode, below: RandomBelow): FileNode 
     const counts = [0, node.log.length];
     while (counts.length < CRASH_STATES_MAX) counts.push(below(node.log.length + 1));
     const states = counts.map((count) => allBytesOf(contentAfterChanges(node, count)));
-    const randomState = (): Uint8Array => {
-      const chosen = states[below(states.length)];
-      assert(chosen !== undefined, "the random index selects an existing state");
-      return chosen;
-    };
+    const randomState = (): Uint8Array => states[below(states.length)] as Uint8Array;
     const bytes = new Uint8Array(randomState().length);
     for (let page = 0; page < bytes.length; page += PAGE_BYTES) {
       const end = Math.min(page + PAGE_BYTES, bytes.length);
@@ -158,16 +154,13 @@ export function sortedNames(dir: DirectoryNode): readonly FileName[] {
 
 export function descendants(top: DirectoryNode): readonly { readonly path: string; readonly node: Inode }[] {
   const out: { path: string; node: Inode }[] = [];
-  const walk: { path: string; dir: DirectoryNode }[] = [{ path: "", dir: top }];
-  for (let at = walk.pop(); at !== undefined; at = walk.pop()) {
-    for (const name of sortedNames(at.dir)) {
-      const node = at.dir.entries.get(name);
-      assert(node !== undefined, "a listed name exists in its directory");
-      const path = at.path === "" ? name : `${at.path}/${name}`;
-      out.push({ path, node });
-      if (node.kind === "directory") walk.push({ path, dir: node });
+  const visit = (dir: DirectoryNode, prefix: string): void => {
+    for (const [name, node] of dir.entries) {
+      out.push({ path: prefix + name, node });
+      if (node.kind === "directory") visit(node, `${prefix}${name}/`);
     }
-  }
+  };
+  visit(top, "");
   return out.toSorted((a, b) => (a.path < b.path ? -1 : 1));
 }
 
@@ -182,10 +175,6 @@ export function bumpDirectoryVersions(dir: DirectoryNode): void {
   for (let at: DirectoryNode | null = dir; at !== null; at = at.parent) at.version += 1;
 }
 
-function identityOf(node: Inode): string {
-  return `${node.device}:${node.id}`;
-}
-
 export function statOf(node: Inode): FileStat {
   return {
     kind: node.kind,
@@ -193,7 +182,7 @@ export function statOf(node: Inode): FileStat {
     mode: node.mode,
     links: node.kind === "directory" ? linksOfDirectory(node) : node.links,
     own: true,
-    identity: identityOf(node),
+    identity: `${node.device}:${node.id}`,
     modified: Math.floor(node.modified),
     modifiedMs: Math.round(node.modified * 1_000),
     changedMs: node.changed,
@@ -219,13 +208,10 @@ export function copyTree(top: DirectoryNode): DirectoryNode {
     }
     return copy;
   };
-  const copyLeaf = (from: FileNode | LinkNode): Inode => {
-    const existing = files.get(from);
-    if (existing !== undefined) return existing;
-    const copy: Inode = from.kind === "link" ? { ...from } : asDurableFile(from, from.bytes, from.mode);
-    files.set(from, copy);
-    return copy;
-  };
+  const copyLeaf = (from: FileNode | LinkNode): Inode =>
+    getOrCreate(files, from, () =>
+      from.kind === "link" ? { ...from } : asDurableFile(from, from.bytes, from.mode),
+    );
   return copyDirectory(top, null);
 }
 

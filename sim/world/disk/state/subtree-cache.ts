@@ -10,6 +10,7 @@ import {
   type Inode,
   type TreeEntry,
 } from "./inodes.ts";
+import { getOrCreate } from "../../../invariants/tables.ts";
 
 /** A snapshot of the tree at one path. The cache returns the same object until the tree changes. */
 export type Subtree = {
@@ -27,26 +28,18 @@ type CachedSubtree = {
   readonly files: readonly { readonly file: FileNode; readonly entry: TreeEntry }[];
 };
 
-export type SubtreeCache = {
-  /** Returns the subtree at `path` (one byte per character), or null if the path does not exist. */
-  at(root: DirectoryNode, path: string): Subtree | null;
-};
-
-export function createSubtreeCache(): SubtreeCache {
+/** Returns a function that gives the subtree at `path` (one byte per character), or null if the path does not exist. */
+export function createSubtreeCache(): (root: DirectoryNode, path: string) => Subtree | null {
   const cache = new Map<DirectoryNode, Map<string, CachedSubtree>>();
-
-  return {
-    at(root, path) {
-      const top = nodeAt(root, path);
-      if (top === null) return null;
-      const byPath = cache.get(root) ?? new Map<string, CachedSubtree>();
-      cache.set(root, byPath);
-      const cached = byPath.get(path);
-      if (cached !== undefined && isFresh(cached, top)) return cached.subtree;
-      const snapshot = snapshotSubtree(top);
-      byPath.set(path, snapshot);
-      return snapshot.subtree;
-    },
+  return (root, path) => {
+    const top = nodeAt(root, path);
+    if (top === null) return null;
+    const byPath = getOrCreate(cache, root, () => new Map());
+    const cached = byPath.get(path);
+    if (cached !== undefined && isFresh(cached, top)) return cached.subtree;
+    const snapshot = snapshotSubtree(top);
+    byPath.set(path, snapshot);
+    return snapshot.subtree;
   };
 }
 

@@ -129,12 +129,8 @@ export function createDiskLog(): DiskLog {
     else node.links -= 1;
   }
   function attach(node: Inode, dir: DirectoryNode): void {
-    if (node.kind !== "directory") {
-      node.links += 1;
-      return;
-    }
-    node.removed = false;
-    node.parent = dir;
+    if (node.kind === "directory") Object.assign(node, { removed: false, parent: dir });
+    else node.links += 1;
   }
 
   function indexOperation(operation: DirectoryOperation): void {
@@ -163,31 +159,20 @@ export function createDiskLog(): DiskLog {
      * Marks the matching operations as synced. Operations that were synced earlier are skipped, because their
      * dependencies were synced with them.
      */
-    const sync = (
-      node: Inode,
-      isNeeded: (edit: DirectoryEdit, operation: DirectoryOperation) => boolean,
-    ): void => {
+    const sync = (node: Inode, before: number, isNeeded: (edit: DirectoryEdit) => boolean): void => {
       for (const each of pendingAt(node)) {
-        if (!each.edits.some((edit) => isNeeded(edit, each))) continue;
+        if (each.number >= before || !each.edits.some(isNeeded)) continue;
         each.synced = true;
         needed.push(each);
       }
     };
-    sync(dir, (edit) => edit.dir === dir);
+    sync(dir, Infinity, (edit) => edit.dir === dir);
     for (let later = needed.pop(); later !== undefined; later = needed.pop()) {
-      const { number } = later;
       for (const { dir: parent, name, from, to } of later.edits) {
-        sync(
-          parent,
-          (edit, operation) => operation.number < number && edit.dir === parent && edit.name === name,
-        );
-        for (const node of [from, to]) {
-          if (node?.kind !== "directory") continue;
-          sync(
-            node,
-            (edit, operation) => operation.number < number && (edit.from === node || edit.to === node),
-          );
-        }
+        sync(parent, later.number, (edit) => edit.dir === parent && edit.name === name);
+        for (const node of [from, to])
+          if (node?.kind === "directory")
+            sync(node, later.number, (edit) => edit.from === node || edit.to === node);
       }
     }
     compactLog();
