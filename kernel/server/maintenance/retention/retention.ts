@@ -44,6 +44,7 @@ import { checkClock } from "../../state/maintenance/retention-clock.ts";
 import {
   createKeepListState,
   hasListedNames,
+  delistAmbiguousNames,
   evaluateKeepList,
   updateKeepList,
 } from "../../state/maintenance/retention-keep-list.ts";
@@ -105,6 +106,7 @@ export function handleKeepListChange(node: NodeState, location: KeepListDirector
   const { key } = location;
   const keepList = state.keepLists.get(key) ?? createKeepListState(location);
   state.keepLists.set(key, keepList);
+  delistAmbiguousNames(keepList, imagesIn(catalog), now.mono);
   updateKeepList(keepList, location, file);
   if (hasListedNames(keepList) && !state.hadNames.has(key)) {
     state.hadNames.add(key);

@@ -65,6 +65,17 @@ export function listedNamesIn({ named }: KeepListState, base: VPath): readonly s
   return [...named].filter((path) => parentOf(path) === base).map(nameOf);
 }
 
+/** Starts the grace period of the images that ambiguous lines may name. Call it before the list is replaced. */
+export function delistAmbiguousNames(
+  { list, delisted }: KeepListState,
+  images: ImageLookup,
+  now: MonoMs,
+): void {
+  if (typeof list === "string") return;
+  for (const { parts } of resolveKeepList(list, images).unread)
+    for (const path of parts) delisted.set(path, (now + DELISTED_GRACE_MS) as MonoMs);
+}
+
 /** Parses the new content of a keep list file. */
 export function updateKeepList(listed: KeepListState, location: KeepListDirectory, file: KeepFile): void {
   listed.location = location;
