@@ -32,6 +32,7 @@ export function createUploadReportChecker(cluster: InspectedCluster, has: HasFau
   const calmUntil = firstFaultAt(script);
   const hasFixedMembers = !has("*", "join", "leave", "peers", "config", "reload");
   const records = new Map<string, ClientRecord>();
+  let lastCommitAt = 0;
 
   function isServer({ machine, address = null, hostname = null }: Partial<ServerName>): boolean {
     return [...nodes.values()].some(
@@ -54,8 +55,10 @@ export function createUploadReportChecker(cluster: InspectedCluster, has: HasFau
     const since = (records.get(name)?.startedAt ?? 0) - SECOND;
     const isAlone = [...records].every(([other, { startedAt }]) => other === name || startedAt < since);
     const mayPause = mayDelay(script, upload) || (movedBytesMin ?? dialsPerSecond) !== undefined;
+    // Servers that already have the image report it only in their next gossip round.
+    const isNew = lastCommitAt > since + SECOND;
     const isPlain =
-      isAlone && !mayPause && upload.old === null && upload.skew === 0 && hasOnlyUtf8Names(content);
+      isAlone && isNew && !mayPause && upload.old === null && upload.skew === 0 && hasOnlyUtf8Names(content);
     return isPlain ? 400 + 4 * content.size + contentBytes(content) / 4_000 : Infinity;
   }
 
@@ -130,6 +133,9 @@ export function createUploadReportChecker(cluster: InspectedCluster, has: HasFau
   return {
     onStart: ({ name }) =>
       void records.set(name, { startedAt: world.timeline.now(), reports: [], blockBytes: 0, sentBytes: 0 }),
+    onTraceEvent(_, { mark }) {
+      if (mark === "download_done") lastCommitAt = world.timeline.now();
+    },
     onClientStep({ name }, { sent }) {
       const record = records.get(name);
       if (record === undefined || world.timeline.now() >= calmUntil) return;

@@ -88,6 +88,7 @@ export function createAdmissionChecker(
 
   const acceptedVersions = new Set<string>();
   const unguardedVersions = new Set<string>();
+  const committedVersions = new Set<string>();
 
   function isAborted({ host }: CheckedServer, path: string): boolean {
     const download = downloads.get(locationKey(host, path));
@@ -163,6 +164,8 @@ export function createAdmissionChecker(
     // Once its entry server has reserved and accepted a version, the client offers it to others without the condition.
     const version = versionKeyOf(decision);
     if (acceptedVersions.has(version) && !unguardedVersions.has(version)) return;
+    // Once a server has committed it, the client does the same for lagging servers, as anti-entropy would.
+    if (committedVersions.has(version)) return;
     const conditions = offers.map(({ old }) => old ?? null);
     // The image that a conditional replace expects may be aborted while the new upload's record is being written, so
     // accept the earlier heads too.
@@ -258,6 +261,7 @@ export function createAdmissionChecker(
         acceptedVersions.add(versionKeyOf(traceEvent));
       }
       if (mark === "change_unguarded") unguardedVersions.add(versionKeyOf(traceEvent));
+      if (mark === "download_done") committedVersions.add(versionKeyOf(traceEvent));
       if (mark === "upload_refused") checkRejected(decision());
       if (mark === "download_started") {
         if (!server.append && !server.isChanged && isOlder(decision())) fail("older_taken", decision());
