@@ -7,7 +7,7 @@
 import { type VPath, nameOf } from "../../../../kernel/core/model/ids.ts";
 import { stageName } from "../../../../kernel/storage/io/on-disk-names.ts";
 import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
-import { byteStringOfText } from "../../../../kernel/core/base/text.ts";
+import { byteStringOfText, toHex } from "../../../../kernel/core/base/text.ts";
 import type { AutoCleanRules } from "../../../scenarios/script/retention-rules.ts";
 import type { Content } from "../../../world/disk/content/generated-trees.ts";
 import type { SimDisk } from "../../../world/disk/disk.ts";
@@ -21,6 +21,7 @@ import {
   hasForeignDirectory,
   isForeignDirectory,
 } from "../../../world/disk/content/foreign-files.ts";
+import { DB_ROOT } from "../../../world/network/addresses.ts";
 import { createMtimeChecker } from "./file-mtimes.ts";
 import {
   isOlderVersion,
@@ -363,8 +364,11 @@ export function createPublishedTreeChecker(options: PublishedTreeOptions): Publi
     const taken = before.ids.filter((id) => ledger.accepted.get(id)?.has(server.host));
     const older = ledger.versionOf(taken.length > 0 ? taken : before.ids);
     const newer = servedVersion(server, now);
-    if (older !== null && newer !== null && isOlderVersion(newer, older))
-      throw new Violation("went_back", change);
+    if (older === null || newer === null || !isOlderVersion(newer, older)) return;
+    // If only the database was restored from a backup, a newer tree looks damaged and is repaired to the recorded image.
+    const state = server.disk.tree(DB_ROOT).get(`signatures${byteStringOfText(path)}.state`);
+    const isRecorded = state?.kind === "file" && toHex(state.bytes).includes(newer.image);
+    if (!isRecorded || !losses.has(locationKey(server.host, path))) throw new Violation("went_back", change);
   }
 
   /**
