@@ -45,10 +45,10 @@ export function createTransferChecker(cluster: InspectedCluster, has: HasFault):
   const isLarge = (content: Content): boolean =>
     contentBytes(content) + PAGE_BYTES * content.size >= limits.verifiedCacheBytesMin;
   const isInRange = between(EDITED_CONTENTS.from, EDITED_CONTENTS.from + EDITED_CONTENTS.count - 1);
-  const isEdited = (path: string, image: string | null): boolean =>
-    signersOf(cluster, path, image ?? "").some(
+  const editedUploadOf = (path: string, image: string | null): ClientSpec["upload"] | undefined =>
+    signersOf(cluster, path, image ?? "").find(
       (each) => each.known === null && isInRange(each.upload.content),
-    );
+    )?.upload;
 
   function missingBytesOf(content: Content, before: Content): number {
     const missing = new Set(expectedBlocksOf(content).map(oracle.shared));
@@ -73,13 +73,16 @@ export function createTransferChecker(cluster: InspectedCluster, has: HasFault):
     );
     if (!record.isExact || world.timeline.now() >= intactUntil || record.previous === image) return;
     const missing = missingBytesOf(content, before);
-    // Edited trees share nearly all their bytes, but no blocks.
     const isEntryPoint = signersOf(cluster, path, image).some(
       ({ upload }) => upload.to.length === 1 && upload.to[0] === name,
     );
+    // An edited tree shares nearly all its bytes, but no blocks, with one whose files are as many and as large.
+    const [next, basis] = [editedUploadOf(path, image), editedUploadOf(path, record.previous)];
     const usesDeltas =
-      isEdited(path, image) &&
-      isEdited(path, record.previous) &&
+      next !== undefined &&
+      basis !== undefined &&
+      basis.files >= next.files &&
+      basis.bytes >= next.bytes &&
       (isEntryPoint || world.timeline.now() < networkOnlyUntil) &&
       missing >= DEFAULT_LIMITS.deltaBytesMin &&
       limits.basisBytesMax >= total &&
