@@ -2,7 +2,7 @@
  * Checks the retained versions that a server reports: the previous version is listed, and rolled-back versions are
  * flagged.
  */
-import type { HistoryPage } from "../../../../kernel/server/releases/history/history-endpoint.ts";
+import type { HistoryPage } from "../../../../kernel/server/monitoring/status/status.ts";
 import type { Checker } from "../checker.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
