@@ -205,7 +205,8 @@ export function createHookChecker(
     },
     onTraceEvent({ host, server, mark, fields, path, image, reason }) {
       const location = locationKey(host, path);
-      // The server must remember a rejected version across restarts.
+      // The server must remember the last rejected version of each path across restarts.
+      if (mark === "hook_failed" && fields["hook"] === "check") refused.delete(location);
       if (mark === "download_aborted" && reason === CHECK_REFUSED && !hasDiskFault(host))
         refused.set(location, { image, signings: countSignatures(path, image) });
       // Re-signing an image whose `after` hook failed makes the server run that hook again.
