@@ -6,7 +6,7 @@ import { isCompressible } from "../../../core/wire/compression.ts";
 import type { RequestId, Response } from "../../../core/wire/messages/message-types.ts";
 import { compressionLevelFor, responseMessageOf } from "../../../rpc/compression.ts";
 import { sendRpcMessage } from "../../../rpc/connections.ts";
-import type { UploaderOperation, UploaderState, UploadSource } from "../state.ts";
+import type { UploaderOperation, UploaderState, UploadSource, UploadTransfer } from "../state.ts";
 
 type PendingResponse = Omit<Extract<UploaderOperation, { kind: "compress" }>, "kind">;
 
@@ -36,6 +36,22 @@ export function transmitResponse(
   const message = responseMessageOf(state.links, conn, request, response, compressed, state.now);
   sendRpcMessage(state.links, conn, message, out);
   const data = "data" in message.response ? message.response.data : null;
-  for (const transfer of state.transfers)
-    if (transfer.source === source && transfer.conns.has(conn)) transfer.sentBytes += data?.length ?? 0;
+  for (const transfer of transfersServedBy(state, source, conn)) transfer.sentBytes += data?.length ?? 0;
+}
+
+/**
+ * Returns the transfers that count the data of a source on this connection. A server that has aborted our upload may
+ * still fetch from us, if another client uploads the same image.
+ */
+export function transfersServedBy(
+  { transfers, links }: UploaderState,
+  source: UploadSource | null | undefined,
+  conn: ConnId,
+): readonly UploadTransfer[] {
+  const address = links.conns.get(conn)?.address;
+  return transfers.filter(
+    (each) =>
+      each.source === source &&
+      (each.conns.has(conn) || (address !== undefined && each.accepted.has(address))),
+  );
 }

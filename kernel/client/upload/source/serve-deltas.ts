@@ -15,7 +15,7 @@ import type { DeltaRequest, Response } from "../../../core/wire/messages/message
 import { countChangedBlocks } from "../progress/changed-bytes.ts";
 import type { UploaderOperation, UploaderState, UploadSource } from "../state.ts";
 import { locateInSource } from "./block-lookup.ts";
-import { sendUploaderResponse } from "./send-response.ts";
+import { sendUploaderResponse, transfersServedBy } from "./send-response.ts";
 
 const UNREADABLE: Response = { type: "Error", text: "CantReadBlock" };
 
@@ -77,6 +77,5 @@ export function handleDeltaRead(
   const data = value?.kind === "bytes" ? value.bytes : value?.kind === "sums" ? value.sums : null;
   if (data?.length !== bytes) return sendUploaderResponse(state, conn, request, UNREADABLE, out);
   sendUploaderResponse(state, conn, request, { type, data }, out, source);
-  for (const transfer of state.transfers)
-    if (transfer.source === source && transfer.conns.has(conn)) transfer.servedBytes += bytes;
+  for (const transfer of transfersServedBy(state, source, conn)) transfer.servedBytes += bytes;
 }

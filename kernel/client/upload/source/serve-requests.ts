@@ -28,7 +28,7 @@ import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { countChangedBlocks } from "../progress/changed-bytes.ts";
 import { serveChecksums } from "./checksums.ts";
 import { serveDeltaRequest } from "./serve-deltas.ts";
-import { sendUploaderResponse } from "./send-response.ts";
+import { sendUploaderResponse, transfersServedBy } from "./send-response.ts";
 import { type ByteString, textOfByteString } from "../../../core/base/text.ts";
 
 export function serveUploaderRequest(
@@ -236,8 +236,7 @@ function countServed(
   conn: ConnId,
   bytes: number,
 ): void {
-  for (const transfer of state.transfers)
-    if (transfer.source === source && transfer.conns.has(conn)) transfer.servedBytes += bytes;
+  for (const transfer of transfersServedBy(state, source, conn)) transfer.servedBytes += bytes;
 }
 
 /**
