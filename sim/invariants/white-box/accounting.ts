@@ -4,11 +4,6 @@
  *
  * A leaked slot or flow-control credit shows up here immediately, whereas a user would notice it only after weeks.
  */
-import {
-  type SlotKind,
-  slotStateOf,
-  wantedSlots,
-} from "../../../kernel/block-scheduling/blocks/block-states.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { bytesOfIndex } from "../../../kernel/core/index/cache.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
@@ -29,6 +24,9 @@ type AccountingView = NodeState & {
   readonly fetches: readonly Download[];
 };
 type AccountingRules = Readonly<Record<string, (accounting: AccountingView) => boolean>>;
+
+/** The positions of some slot states in `SlotKind`. */
+const SLOT_STATES = { inFlight: [1, 2], stored: 3 };
 
 /** Rules that must hold after every step. */
 const STEP_RULES: AccountingRules = {
@@ -132,13 +130,12 @@ const STEP_RULES: AccountingRules = {
   "block slots": ({ fetches }) =>
     all(fetches, ({ slots }) => {
       if (slots === null) return true;
-      const countOf = (kind: SlotKind, weightOf: (slot: number) => number): number =>
-        sum(slots.kind.keys(), (slot) => (slotStateOf(slots, slot) === kind ? weightOf(slot) : 0));
-      const costOf = (slot: number): number => slots.cost[slot] ?? 0;
+      const { kind, counts, cost, open, count, inFlightBytes } = slots;
+      const isInFlight = (slot: number): boolean => SLOT_STATES.inFlight.includes(kind[slot] ?? -1);
       return (
-        sum(slots.open, Number) === slots.count - countOf("stored", () => 1) &&
-        [...wantedSlots(slots)].length === countOf("wanted", () => 1) &&
-        slots.inFlightBytes === countOf("requested", costOf) + countOf("writing", costOf)
+        all(counts.entries(), ([state, total]) => total === sum(kind, (each) => Number(each === state))) &&
+        sum(open, Number) === count - (counts[SLOT_STATES.stored] ?? 0) &&
+        inFlightBytes === sum(cost.entries(), ([slot, bytes]) => (isInFlight(slot) ? bytes : 0))
       );
     }),
   followers: ({ connections: { conns }, downloads: { subscriptions }, fetches }) =>
