@@ -366,7 +366,7 @@ export function createPublishedTreeChecker(options: PublishedTreeOptions): Publi
     const newer = servedVersion(server, now);
     if (older === null || newer === null || !isOlderVersion(newer, older)) return;
     // If only the database was restored from a backup, a newer tree looks damaged and is repaired to the recorded image.
-    const state = server.disk.tree(DB_ROOT).get(`signatures${byteStringOfText(path)}.state`);
+    const state = server.disk.tree(DB_ROOT).get(stateFileOf(path));
     const isRecorded = state?.kind === "file" && toHex(state.bytes).includes(newer.image);
     if (!isRecorded || !losses.has(locationKey(server.host, path))) throw new Violation("went_back", change);
   }
@@ -456,7 +456,9 @@ export function createPublishedTreeChecker(options: PublishedTreeOptions): Publi
             entry.kind === "file" && entry.inode === inode && (isImage || !STAGE_IN_PATH.test(name)),
         );
       }),
-    recordForeignDirectory: ({ host }, path) => addForeign(host, [{ host, path }]),
+    // If the state file of a deleted image remains, the server cannot distinguish the directory from a damaged image.
+    recordForeignDirectory: ({ host, disk }, path) =>
+      addForeign(host, [{ host, path, mayBeDeleted: disk.tree(DB_ROOT).has(stateFileOf(path)) }]),
     isBlocked(server, path) {
       const subtree = treeAt(server, path);
       return subtree !== null && isForeignTree(server, path, subtree);
@@ -552,6 +554,10 @@ export function relativeDiskPath(server: CheckedServer, path: string): string {
 /** Like `relativeDiskPath`, for a stage or a retained version of the path. */
 export function hiddenTreePath(server: CheckedServer, path: string, stage: string): string {
   return relativeDiskPath(server, `${baseOf(path)}/`) + stageName(nameOf(path as VPath), stage);
+}
+
+function stateFileOf(path: string): string {
+  return `signatures${byteStringOfText(path)}.state`;
 }
 
 /** Returns the ancestors of a path. For `a/b/c`, these are the root, `a` and `a/b`. */
