@@ -24,12 +24,15 @@ export function fitToFaultModel({ at, verb }: Line, script: Script, scene: Scene
 }
 
 /**
- * A canary rollout waits for ever for a server that does not support it, has left, lies or has another identity, or to
- * which a rival has appended another version.
+ * A canary rollout waits for ever for a server that does not support it, has left, lies, has another identity or is
+ * configured to refuse the version, or to which a rival has appended another version.
  */
 function hasBlockedCanary(actions: readonly Verb[]): boolean {
   const blocksCanary = (verb: Verb): boolean =>
-    (verb.kind === "config" && verb.old === true) ||
+    (verb.kind === "config" && (verb.old === true || verb.keys !== null)) ||
+    ((verb.kind === "config" || verb.kind === "reload") && (verb.levels ?? verb.append) !== null) ||
+    (verb.kind === "reload" && verb.directory === false) ||
+    (verb.kind === "keys" && verb.term !== "yes") ||
     (verb.kind === "disable" && verb.features.includes("canary")) ||
     verb.kind === "leave" ||
     verb.kind === "betray" ||
