@@ -125,6 +125,8 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
     const all = [...nodes.values()];
     if (report.type === "rejected" || report.type === "accepted")
       return all.find(({ address }) => address === report.host)?.name;
+    if (report.type === "membership")
+      return all.find(({ address }) => address === report.server.address)?.name;
     return "machine" in report ? all.find(({ machine }) => machine === report.machine)?.name : undefined;
   }
 
@@ -260,6 +262,8 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
         if (report.type === "aborted" || report.fatal) results.fatal.add(server);
       }
       if (report.type === "accepted") results.accepted.add(server);
+      if (report.type === "membership" && report.change === "left" && has("*", "peers"))
+        results.accepted.delete(server);
       if (report.type !== "received") return;
       results.received.add(server);
       results.isDirect ||= !report.forwarded;
