@@ -191,7 +191,9 @@ const IDLE_RULES: AccountingRules = {
   "directory scans": ({ directories }) => areEmpty(directories.scans),
   "pending hooks": ({ hooks }) => hooks.queue.length + hooks.running.size === 0,
   "download shares": ({ gc, downloads }) => gc.successors.size + downloads.subscriptions.outgoing.size === 0,
-  "queued scrubs": ({ scrub }) => scrub.rechecks.length + scrub.postponed.size === 0,
+  // A postponed scrub waits for the current one, which may take minutes.
+  "queued scrubs": ({ scrub }) =>
+    scrub.rechecks.length === 0 && (scrub.postponed.size === 0 || scrub.current !== null),
   removals: ({ retention }) => retention.running.size + retention.waiting.length === 0,
   "missing images": ({ catalog }) => all(catalog.sparse.values(), ({ isMissing }) => !isMissing),
   "canary releases": ({ canary }) => canary.running.size === 0,

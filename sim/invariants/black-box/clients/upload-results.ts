@@ -55,7 +55,9 @@ export function createUploadResultChecker(
       if (path === undefined || report.type !== "finished") return;
       results.set(id, { ok: report.ok, servers: report.servers });
       if (!report.ok) return;
-      if (report.servers.length === 0)
+      // The voters may decide a change that a later version replaces before any server has sent its receipt.
+      const isDecided = report.outcome?.kind === "made" && trees.wasEverComplete(id);
+      if (report.servers.length === 0 && !isDecided)
         throw new Violation("false_success", `#${id} to ${path} succeeded, but no server has it`);
       for (const host of report.servers) {
         if (holds(serverOf(host), path, id)) continue;
