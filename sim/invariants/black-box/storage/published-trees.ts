@@ -337,6 +337,8 @@ export function createPublishedTreeChecker(options: PublishedTreeOptions): Publi
     for (const id of ledger.reportedAt(server.host, path)) {
       if (now.ids.includes(id)) continue;
       const confirmed = ledger.signed.get(id);
+      // A commit counts for every upload of that version, even one whose key this server does not accept.
+      if (confirmed !== undefined && ledger.imagesOf(now.ids).includes(confirmed.image)) continue;
       const present = servedVersion(server, now);
       const mayReplace = confirmed !== undefined && present !== null && (!server.append || server.isChanged);
       if (mayReplace && !isOlderVersion(present, confirmed)) continue;
