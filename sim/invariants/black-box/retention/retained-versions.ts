@@ -58,12 +58,15 @@ export function checkRetainedTrees(
     const subtree = disk.subtree(root, hiddenTreePath(server, path, stage));
     const [upload] = ledger.uploadsOf(path, image);
     // A server verifies a retained tree only when it restores it, so a fault may have corrupted the tree.
+    // A backup that predates the commit has the next version's stage under the same name.
     const why =
       subtree === null
         ? "its tree is missing"
         : upload === undefined
           ? "it was never uploaded"
-          : describeTreeDifference(subtree, upload.content, () => trees.isDamaged(host));
+          : trees.hasLost(host, path)
+            ? null
+            : describeTreeDifference(subtree, upload.content, () => trees.isDamaged(host));
     if (why !== null)
       throw new Violation("version_lost", `${host} retains ${image.slice(0, 8)} of ${path}, but ${why}`);
     names.add(stageName(nameOf(path as VPath), stage));
