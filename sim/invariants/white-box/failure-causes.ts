@@ -42,6 +42,7 @@ const UNCONFIRMABLE_CAUSES: readonly FaultCause[] = [
 ];
 /** The checker accepts an abort after this fraction of its timeout, because a server's clock may run fast. */
 const TIMEOUT_FRACTION = 0.9;
+const DISK_ERRORS = /^(io|no_space|not_permitted|other_device|read_only|too_many_\w+|unsupported)$/;
 const NO_SOURCE_REASONS: readonly string[] = ["cluster_abort_no_file_source", "cant_fetch_index"];
 /** Time within which a server must find that no source has the data, if all its peers respond. */
 const SOURCELESS_MS = 15_000;
@@ -100,6 +101,15 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
     if (reason.startsWith("check_")) return script.cluster.hooks !== undefined;
     if (reason === "canary_failed" || reason === "index_not_text") return true;
     return has(host, ...DISK_FAULT_CAUSES, "space", "config", "reload");
+  }
+
+  /** Judges rejections that blame the disk or the load. `replication/admission.ts` judges those that blame the upload. */
+  function isRejectionJustified(host: string, reason: string): boolean {
+    if (DISK_ERRORS.test(reason)) return has(host, ...DISK_FAULT_CAUSES, "space", "config", "reload");
+    // A path's queue takes an eighth of the limit. A client may also disconnect while the voters decide.
+    const isConditional = [...cluster.clients.values()].some(({ oldImage }) => oldImage !== null);
+    const isLoaded = 8 * (cluster.clients.size + nodes.size) > cluster.limits.pendingUploadsMax;
+    return reason !== "busy" || isLoaded || isConditional || has(host, "hang", "freeze", "slow");
   }
 
   /** Returns the clients that upload an image without having all of its files. */
@@ -196,6 +206,8 @@ export function createFailureCauseChecker(cluster: InspectedCluster, has: HasFau
     onTraceEvent({ name }, { mark, path, image, reason }) {
       const [location, now] = [`${name} ${path}`, world.timeline.now()];
       if (mark === "download_started") startedAt.set(location, now);
+      if (mark === "upload_refused" && !isRejectionJustified(name, reason))
+        throw new Violation("wrongly_refused", `${name} refused ${path} as ${reason} without a cause`);
       if (mark !== "download_aborted") return;
       const ms = (now - (startedAt.get(location) ?? 0)) / MILLISECOND;
       if (!isAbortJustified(name, reason, ms) && !isShortage(path, image, reason, ms))

@@ -237,7 +237,7 @@ export function createAdmissionChecker(
         case "config_level_mismatch":
           return mayBeCorrupt || server.isChanged || server.levels !== pathDepthOf(path);
         default:
-          return true; // disk errors and resource limits are not checked here
+          return true; // `failure-causes.ts` checks disk errors and resource limits
       }
     };
     if (!isJustified()) fail("wrongly_refused", decision);

@@ -68,3 +68,12 @@ test("a pattern ignores fields that it does not name, but not extra elements of 
   expect(mismatchOf({ a: { b: 3 } }, { a: { b: between(1, 2) } })).toBe("a.b is 3, expected 1 to 2");
   expect(mismatchOf({ a: [1] }, { a: [] })).toBe("a is [1], expected []");
 });
+
+test.each(["busy", "io"])("objects if an idle, healthy server rejects an upload as %s", (reason) => {
+  const failure = failureWith((effect) =>
+    effect.kind === "trace" && effect.mark === "upload_accepted"
+      ? [{ ...effect, mark: "upload_refused", fields: { ...effect.fields, reason } }]
+      : [effect],
+  );
+  expect(failure).toMatch(new RegExp(`^wrongly_refused: n\\d refused \\S+ as ${reason} without a cause`));
+});
