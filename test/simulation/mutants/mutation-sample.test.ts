@@ -91,3 +91,19 @@ test("a journal returns saved results after an interrupted write, but not after 
   writeFileSync(file, "another file\n");
   expect(() => open("old", true)).toThrow("cannot be used as a journal");
 });
+
+test("a mutant that keeps runs from reaching most code does not use up the runs of the others", async () => {
+  // Mutant 1 acts at start-up, but fails seed 4 only if mutant 0 lets the run continue.
+  const run = async ({ seed, active }: SeedTask): Promise<SeedOutcome> => {
+    const continues = !active.includes(0);
+    const failure = continues && seed === 4 && active.includes(1) ? "went_back" : null;
+    const hits = { 0: 1, 1: 1, ...(continues ? { 2: 0, 3: 0 } : {}) };
+    return { failure, steps: seed, seconds: 0, hits, features: [], atLoad: [] };
+  };
+  const options = { seeds: [1, 2, 3, 4], runsMax: 4, jobs: 1, run };
+  const verdicts = await judgeBySeeds(2, await runBaselines(options), options);
+  expect(verdicts.map(({ killedBy, tried }) => [killedBy?.seed, tried.size])).toEqual([
+    [undefined, 4],
+    [4, 4],
+  ]);
+});

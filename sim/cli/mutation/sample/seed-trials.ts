@@ -5,7 +5,7 @@
  *
  * Most mutants die in their first runs. The others rarely fail a run, so they share runs, and a failure is bisected.
  * Sharing cannot raise the score, because only a run with one active mutant kills it. It can lower the score if one
- * mutant hides another, so a shared run counts only for the mutants that acted in it.
+ * mutant hides another, so a shared run counts only for the mutants that acted in it and only if it reaches most code.
  *
  * The plan depends only on the outcomes of earlier rounds, never on timing or on the number of workers. The journal
  * relies on this to resume a measurement.
@@ -37,6 +37,7 @@ type Trial = { readonly baseline: Baseline; readonly ids: readonly number[] };
 
 const SOLO_RUNS = 2;
 const TRIALS_PER_ROUND = 8;
+const REACHED_SHARE_MIN = 0.7; // A run must reach this share of the sampled code that its baseline reaches.
 const NOVELTY_MIN = 0.01; // A seed without new features is still worth a run.
 const BASELINE_CPU_SECONDS_MAX = 300;
 /** A run hangs if it takes this many times as long as its baseline, plus an allowance for a cold worker. */
@@ -75,6 +76,9 @@ export async function judgeBySeeds(
     }),
   );
 
+  /** The mutants that keep a passing run from reaching much of the code. They no longer share runs. */
+  const hiding = new Set<number>();
+
   /** Runs a trial, bisects a failure, and records the results. Returns true if it found a mutant that fails alone. */
   async function runTrial({ baseline, ids }: Trial): Promise<boolean> {
     const { seed, seconds, atLoad } = baseline;
@@ -83,7 +87,10 @@ export async function judgeBySeeds(
     const outcome = await run({ seed, active: ids, activeAtLoad, cpuSecondsMax });
     const acted = ids.filter((id) => actsIn(outcome, id));
     const involved = acted.length > 0 ? acted : ids;
-    if (outcome.failure !== null && ids.length > 1) {
+    const hidesCode =
+      Object.keys(outcome.hits).length < REACHED_SHARE_MIN * Object.keys(baseline.hits).length;
+    if (hidesCode && ids.length === 1 && outcome.failure === null) for (const id of ids) hiding.add(id);
+    if ((outcome.failure !== null || hidesCode) && ids.length > 1) {
       const half = Math.ceil(involved.length / 2);
       for (const part of [involved.slice(0, half), involved.slice(half)])
         if (part.length > 0 && (await runTrial({ baseline, ids: part }))) return true;
@@ -109,7 +116,9 @@ export async function judgeBySeeds(
     });
   try {
     for (let round = 0; round < SOLO_RUNS; round++) await runRound(ids.flatMap((id) => plan([id], 1)));
-    for (let trials; (trials = plan(ids, TRIALS_PER_ROUND)).length > 0; ) await runRound(trials);
+    const groups = (): number[][] => [ids.filter((id) => !hiding.has(id)), ...[...hiding].map((id) => [id])];
+    for (let trials; (trials = groups().flatMap((each) => plan(each, TRIALS_PER_ROUND))).length > 0; )
+      await runRound(trials);
   } finally {
     progress.end();
   }
