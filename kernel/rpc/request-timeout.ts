@@ -2,7 +2,7 @@
  * Exponential backoff of a connection's timeout for block requests, like TCP's retransmission timeout.
  *
  * If a link needs longer than the timeout for a response, every response is discarded as late and every retry lengthens
- * the queue, so a fixed timeout would stop the download for good. The timeout grows only when a response arrives after
+ * the queue, so a fixed timeout would stall the download permanently. The timeout grows only when a response follows
  * a timeout. A source that stays silent is therefore replaced as quickly as ever.
  */
 import type { ConnId, MonoMs } from "../core/model/ids.ts";
