@@ -24,11 +24,11 @@ export function firstFaultAt({ cluster, lines }: Script, isTolerated?: (action: 
   return Math.min(...faults.map(({ at }) => at));
 }
 
-/** Returns true if the configuration may delay this upload even without a fault. */
-export function mayDelay({ cluster }: Script, { canary }: UploadVerb): boolean {
-  return (
-    (cluster.hooks ?? cluster.clean ?? cluster.uploadRate ?? cluster.downloadRate ?? canary) !== undefined
-  );
+/** Returns true if the configuration may delay this upload even without a fault, or close its connections. */
+export function mayDelay({ cluster, lines }: Script, { canary, key }: UploadVerb): boolean {
+  const isShutOut = key === "stranger" && lines.some(({ verb }) => verb.kind === "secure");
+  const delay = cluster.hooks ?? cluster.clean ?? cluster.uploadRate ?? cluster.downloadRate ?? canary;
+  return isShutOut || delay !== undefined;
 }
 
 export function between(min: number, max: number): (value: number) => boolean {
