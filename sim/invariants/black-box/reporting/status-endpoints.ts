@@ -22,7 +22,7 @@ const IMAGE_EXTRACTORS: Readonly<Record<string, (page: Json) => readonly ListedI
 };
 
 /**
- * Checks all status endpoints of a server.
+ * Checks all status endpoints of a server. `/cluster/` repeats gossip, as does `/deleted/` for 0.6.12 peers.
  *
  * @param bases  the virtual paths of the base directories in which the server has images
  * @param isDamaged  true if messages were corrupted in transit, so gossip may have named images that do not exist
@@ -50,7 +50,7 @@ export function checkStatusEndpoints(
   for (const name of names) {
     if (/^\/(list-dir|history)\//.test(name)) continue; // these endpoints need a path argument
     const page = read(name);
-    if (!(isDamaged && name.startsWith("/cluster/"))) check(name, IMAGE_EXTRACTORS[name]?.(page) ?? []);
+    if (!isDamaged || !/^\/(cluster|deleted)\//.test(name)) check(name, IMAGE_EXTRACTORS[name]?.(page) ?? []);
   }
   checkReadAccess(host, names);
   for (const base of bases) {
