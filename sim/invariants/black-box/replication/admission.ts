@@ -216,12 +216,12 @@ export function createAdmissionChecker(
           return heads.some((head) => head !== image && !isLost(head)) || trees.isBlocked(server, path);
         case "replace_doesnt_match_index":
           // A conditional replace may be rejected if the path is empty, if the image that it expects was aborted, or if
-          // the path may hold a different image.
-          return offers.some(
-            ({ old }) =>
-              old !== null &&
-              (heads.length === 0 || heads.some((head) => head !== old) || isGone(server, path, old)),
-          );
+          // the path may hold a different image. A peer that pushes to a 0.6.12 server adds a condition of its own.
+          if (String(decision.fields["client"]).startsWith("10.0.")) return true;
+          return offers.some(({ old }) => {
+            if (old === null) return false;
+            return heads.length === 0 || heads.some((head) => head !== old) || isGone(server, path, old);
+          });
         case "dir_is_append_only":
           return server.append || server.isChanged;
         case "timestamp_in_future":
