@@ -14,10 +14,7 @@ import { Violation } from "../../invariants/black-box/violation.ts";
 import { committedImageAt } from "../../invariants/white-box/checker.ts";
 import { DOWNLOAD_END_EVENTS } from "../../invariants/dispatch.ts";
 
-/**
- * A client waits 3 s for other servers to report, and then 2 s for a survey that explains why they are missing the
- * image.
- */
+/** A client waits 3 s for other servers to report, and then 2 s for a survey that explains their delay. */
 const EXIT_LIMIT_MICROS = 6 * SECOND;
 
 /**
@@ -43,6 +40,9 @@ export function checkSupersededClientsExit(
     if (client === undefined || !isSuperseded(cluster, spec, mark, fields)) continue;
     // The server has already reported the abort, so the client is waiting for other servers.
     if (cluster.givenUp.has(downloadKey(cluster.signedBy(spec.name)?.image))) continue;
+    // Likewise if the server never had the version, because it refused the upload for another reason.
+    const refusal = cluster.refused.get(`${spec.name} ${server.station.address}`) ?? "older";
+    if (!/older|newer/.test(refusal) && !cluster.oracle.ledger.hasAccepted(server.name, spec.id)) continue;
     // A conditional upload waits for the verdict of the voters, which a fault on any of them can delay.
     if (spec.oldImage !== null && !hasOnlyClientFaults(script)) continue;
     const process = client.machine();
