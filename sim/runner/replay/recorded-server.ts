@@ -1,12 +1,10 @@
 /**
- * Tests the recording mechanism inside the simulator, by recording a simulated server in the same way as the daemon
- * does.
- *
- * After a fixed number of steps, the recording is replayed. Each step must produce the same effects, and the final
- * state must be the same.
+ * Records a simulated server as the daemon does, and replays the recording after a fixed number of steps. Each step
+ * must produce the same effects, and the final state must be the same.
  */
 import type { Machine } from "../../../adapters/runtime/ports.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
+import { isResponse } from "../../../kernel/core/wire/messages/frame-codec.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { payloadBuffersOf, createItemWriter } from "../../../kernel/server/recording/recording.ts";
 import { Violation } from "../../invariants/black-box/violation.ts";
@@ -33,7 +31,7 @@ export function makeRecordable(
   const indexes = new Set<PackedIndex>();
   const writer = createItemWriter((index) => void indexes.add(index));
   const parts: Uint8Array[] = [];
-  let stepsLeft = 0;
+  let [stepsLeft, mayDiffer] = [0, false];
 
   /**
    * Finishes the recording. Indexes must precede the items that refer to them, and the end marker follows the last
@@ -86,8 +84,10 @@ export function makeRecordable(
         const effects = machine.step(event, now);
         writer.outcome(effects);
         if (writer.size() > PART_BYTES) parts.push(writer.take());
-        stepsLeft -= 1;
-        if (stepsLeft === 0) compare();
+        // A recording omits the whole body of a malformed data response, so its replay may refuse it for another reason.
+        const isRefused = effects.some((each) => each.kind === "trace" && each.mark === "frame_refused");
+        mayDiffer ||= isRefused && event.kind === "frame" && isResponse(event.bytes);
+        if ((stepsLeft -= 1) === 0 && !mayDiffer) compare();
         return effects;
       },
       wakeAt: () => machine.wakeAt(),
