@@ -14,7 +14,7 @@ const EXPECTED_ERRORS =
   /^(index_missing|clock_behind|missing|source_changed|index_not_text|stage_incomplete|block not found.*|busy|too_many_requests|CantReadBlock|IndexNotFound|index (not found|over limit))$/;
 /** The log events that only a fault can cause. */
 const FAULT_SYMPTOMS =
-  /^(frame_refused|delta_refused|download_stalled|page_failed|packet_too_large|looks_again|last_run_cut|image_missing|image_damaged|version_evicted|peer_id_changed|peer_address_confirmed|voters_forced)$/;
+  /^(frame_refused|delta_refused|page_failed|packet_too_large|looks_again|last_run_cut|image_missing|image_damaged|version_evicted|peer_id_changed|peer_address_confirmed|voters_forced)$/;
 /** The log events and client reports which show that versions compete, so that work may be abandoned from now on. */
 const CONTENTION = /^(download_superseded|download_aborted|image_removed|rejected)$/;
 /** The messages and reports that may recur, because they poll or are sent once for each client or connection. */

@@ -4,7 +4,6 @@
  */
 import type { Machine } from "../../../adapters/runtime/ports.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
-import { isResponse } from "../../../kernel/core/wire/messages/frame-codec.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { payloadBuffersOf, createItemWriter } from "../../../kernel/server/recording/recording.ts";
 import { Violation } from "../../invariants/black-box/violation.ts";
@@ -12,6 +11,7 @@ import { type InspectableState, stateDigest } from "../../world/determinism/stat
 import { replay } from "./replay.ts";
 
 const RECORDED_STEPS = 100;
+const RESPONSE_KIND = 2; // the second byte of a response frame
 const BYTES_MAX = 2 ** 30;
 const PART_BYTES = 32 * 1024;
 const END_MARKER = { error: "the recording ends here…", at: "" };
@@ -86,7 +86,7 @@ export function makeRecordable(
         if (writer.size() > PART_BYTES) parts.push(writer.take());
         // A recording omits the whole body of a malformed data response, so its replay may refuse it for another reason.
         const isRefused = effects.some((each) => each.kind === "trace" && each.mark === "frame_refused");
-        mayDiffer ||= isRefused && event.kind === "frame" && isResponse(event.bytes);
+        mayDiffer ||= isRefused && event.kind === "frame" && event.bytes[1] === RESPONSE_KIND;
         if ((stepsLeft -= 1) === 0 && !mayDiffer) compare();
         return effects;
       },
