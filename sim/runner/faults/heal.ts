@@ -83,9 +83,9 @@ function healPeerFiles(cluster: SimulatedCluster, shouldHeal: (name: string) => 
   );
   const differing = hasAction(script, "config", "reload", "keys") || script.cluster.core !== undefined;
   const conflicts = script.cluster.append && (hasConflictingUploads(cluster) || hasAction(script, "put"));
-  const mayLackSource =
+  const mayHaveNoSource =
     cluster.hostile.size > 0 || cluster.hasDataLoss || (hasIsolatedServer && members.length > 1);
-  if (!mayLackSource && !differing && !conflicts) return;
+  if (!mayHaveNoSource && !differing && !conflicts) return;
   for (const name of members) if (shouldHeal(name)) setPeers(cluster, name, peerFileOf(name, members));
 }
 

@@ -76,7 +76,7 @@ const RECENT_STEPS_MAX = 200;
 
 /**
  * @param isHashed false for a trace that only counts events and notifies no listener, for runs that are never compared.
- *   With a thousand servers, hashing each block on its way to each server takes a sixth of the run time.
+ *   With a thousand servers, hashing each block sent to each server takes a sixth of the run time.
  */
 export function createTrace(timeline: Timeline, listener: TraceListener = {}, isHashed = true): Trace {
   const [hash, reader] = [createRollingHash(), isHashed ? listener : {}];
