@@ -2,10 +2,7 @@
 import type { MonoMs, Now, UnixMs } from "../../kernel/core/model/ids.ts";
 import type { Clock } from "./ports.ts";
 
-/**
- * The longest delay that Node's timers support; a longer one fires immediately. A more distant alarm fires after this
- * delay and is then set again.
- */
+/** The longest delay that Node's timers support; a longer one fires immediately. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
 export type SystemClock = Clock & { close(): void };
@@ -21,6 +18,16 @@ export function createClock(wall: () => number = Date.now): SystemClock {
     timer = null;
   }
 
+  function arm(): void {
+    const delayMs = Math.min(Math.max(timerAt - performance.now(), 0), TIMER_MS_MAX);
+    timer = setTimeout(() => {
+      // Node's timers use a coarser clock, by which they may be due up to a millisecond early.
+      if (performance.now() < timerAt) return arm();
+      timer = null;
+      onAlarm?.();
+    }, Math.ceil(delayMs));
+  }
+
   return {
     now: () => now(wall),
     setAlarm(at, callback) {
@@ -28,11 +35,7 @@ export function createClock(wall: () => number = Date.now): SystemClock {
       if (timer !== null && timerAt === at) return; // Most events do not change the alarm time.
       cancel();
       timerAt = at;
-      const delayMs = Math.min(Math.max(at - performance.now(), 0), TIMER_MS_MAX);
-      timer = setTimeout(() => {
-        timer = null;
-        onAlarm?.();
-      }, Math.ceil(delayMs));
+      arm();
     },
     close: cancel,
   };

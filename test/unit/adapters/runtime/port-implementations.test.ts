@@ -7,7 +7,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, afterEach, expect, test } from "vitest";
+import { afterAll, afterEach, expect, test, vi } from "vitest";
 import type { SignatureCheck } from "../../../../kernel/signatures/payload.ts";
 import { formatAddress } from "../../../../adapters/net/address.ts";
 import { BoundedMap } from "../../../../adapters/net/bounded-map.ts";
@@ -50,6 +50,17 @@ test("the clock fires only the most recently set alarm, and not before it is due
   expect(fired).toEqual(["newest"]);
   expect(clock.now().mono - start).toBeGreaterThanOrEqual(30);
   expect(Number.isInteger(clock.now().mono)).toBe(true);
+});
+
+test("the clock postpones an alarm whose timer fires early", async () => {
+  const clock = createClock();
+  cleanups.push(() => clock.close());
+  const setTimer = globalThis.setTimeout;
+  const spy = vi.spyOn(globalThis, "setTimeout").mockImplementationOnce((callback) => setTimer(callback, 1));
+  const at = (clock.now().mono + 50) as MonoMs;
+  const firedAt = new Promise<number>((done) => clock.setAlarm(at, () => done(clock.now().mono)));
+  spy.mockRestore();
+  expect(await firedAt).toBeGreaterThanOrEqual(at);
 });
 
 test("the clock fires an overdue alarm immediately, and never fires one set to infinity", async () => {
