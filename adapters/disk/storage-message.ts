@@ -2,10 +2,11 @@
  * Messages between the main thread and a storage thread.
  *
  * Blocks to be written are passed in shared memory, because allocating, transferring and dropping a buffer per block
- * costs the garbage collector more than writing the block. Other buffers are transferred, so the sender loses access to
- * them. An index is therefore copied once before it is sent, and the bytes of a result belong to the receiver alone.
+ * costs the garbage collector more than writing the block. Other buffers are transferred or copied, by the rules in
+ * `kernel/storage/buffer-ownership.ts`.
  */
 import type { OpId } from "../../kernel/core/model/ids.ts";
+import { consumedBytesOf } from "../../kernel/storage/buffer-ownership.ts";
 import type { StorageRoutine } from "../../kernel/storage/io/syscall-types.ts";
 import type { CachedIndex } from "../../kernel/storage/database/parsed-index-cache.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
@@ -54,18 +55,18 @@ export type StorageResultBatch = readonly {
  * parsed index is cached.
  */
 export function transferableBufferOf(request: DiskRequest): ArrayBuffer | null {
-  if (request.kind === "store_index") return exclusiveBufferOf(request.text);
-  return request.kind === "write_blocks" ? exclusiveBufferOf(request.bytes) : null;
+  const bytes = consumedBytesOf(request);
+  return bytes === null ? null : exclusiveBufferOf(bytes);
 }
 
 /**
  * Prepares a request for `postMessage`: copies bytes that it does not own, and appends the transferable buffers to
  * `transferList`. An uploader's tree is cloned, not transferred.
  */
-export function detachRequest(request: DiskRequest, transferList: ArrayBuffer[]): DiskRequest {
+export function detachRequest(request: DiskRequest, transferList: Set<ArrayBuffer>): DiskRequest {
   const exclusive = transferableBufferOf(request);
   if (exclusive !== null) {
-    transferList.push(exclusive);
+    transferList.add(exclusive);
     return request;
   }
   if (request.kind === "store_index")
@@ -74,47 +75,8 @@ export function detachRequest(request: DiskRequest, transferList: ArrayBuffer[])
   return isWrite ? { ...request, bytes: copyForTransfer(request.bytes, transferList) } : request;
 }
 
-function copyForTransfer(bytes: Uint8Array, transferList: ArrayBuffer[]): Uint8Array {
+function copyForTransfer(bytes: Uint8Array, transferList: Set<ArrayBuffer>): Uint8Array {
   const copy = new Uint8Array(bytes); // This constructor copies, even from a Buffer.
-  transferList.push(copy.buffer);
+  transferList.add(copy.buffer);
   return copy;
-}
-
-/**
- * Prepares a result for `postMessage`, adding its transferable buffers to `transferList`. A small view of a large buffer is
- * copied instead.
- */
-export function detachResult(result: DiskResult, transferList: Set<ArrayBuffer>): DiskResult {
-  if (!result.ok) return result;
-  const value = Object.fromEntries(
-    Object.entries(result.value).map(([name, field]) => [name, detachField(field, transferList)]),
-  );
-  return { ok: true, value: value as typeof result.value };
-}
-
-function detachField(field: unknown, transferList: Set<ArrayBuffer>): unknown {
-  if (ArrayBuffer.isView(field)) return detachView(field, transferList);
-  if (typeof field !== "object" || field === null || !("kinds" in field)) return field;
-  if (ArrayBuffer.isView(field.kinds) && field.kinds.buffer instanceof SharedArrayBuffer) return field;
-  // This is a packed index or its body, whose fields are flat typed arrays.
-  return Object.fromEntries(
-    Object.entries(field).map(([name, inner]) => [
-      name,
-      ArrayBuffer.isView(inner) ? detachView(inner, transferList) : inner,
-    ]),
-  );
-}
-
-function detachView(view: ArrayBufferView, transferList: Set<ArrayBuffer>): ArrayBufferView {
-  const backing = view.buffer;
-  // Never transfer an empty buffer. Storage routines share one constant for empty results, and transferring it would
-  // detach it.
-  if (backing instanceof SharedArrayBuffer || backing.byteLength === 0) return view;
-  if (backing instanceof ArrayBuffer && view.byteLength * 2 >= backing.byteLength) {
-    transferList.add(backing);
-    return view;
-  }
-  // Other code uses the rest of the underlying buffer, so send a copy of just this view's bytes.
-  if (view instanceof Uint8Array) return Uint8Array.from(view);
-  return view;
 }

@@ -9,6 +9,7 @@ import { fileURLToPath } from "node:url";
 import { type MessagePort, parentPort, workerData } from "node:worker_threads";
 import { assert } from "../../kernel/core/base/assert.ts";
 import type { OpId } from "../../kernel/core/model/ids.ts";
+import { detachResult, markShared, markSharedArguments } from "../../kernel/storage/buffer-ownership.ts";
 import type { FileSystem, FlattenedRoutine } from "../../kernel/storage/io/syscall-types.ts";
 import {
   borrowIndex,
@@ -25,7 +26,6 @@ import { indexSizeBytes, resultIndexBytes, shareIndex } from "./shared-index-cac
 import { freeBuffer } from "../net/websocket/frame-transfer.ts";
 import { viewOfAllocation } from "./buffer-pool.ts";
 import {
-  detachResult,
   type StorageResultBatch,
   transferableBufferOf,
   type StorageRoutineModule,
@@ -40,6 +40,8 @@ const BATCH_MS = 2; // Maximum time that a result waits for the end of the round
  */
 const TIME_SLICE_MS = 1;
 const PROGRESS_INTERVAL_MS = 1_000; // Interval between progress notifications for long requests.
+/** Smaller buffers are cloned, which costs no more than a transfer and cannot detach a constant. */
+const TRANSFER_BYTES_MIN = 4_096;
 
 const kernelRoutines: StorageRoutineModule = {
   programOf: (request, context) => routineFor(request, context as StorageContext),
@@ -62,6 +64,7 @@ async function main(port: MessagePort, start: StorageThreadData): Promise<void> 
   const releaser = createBufferReleaser();
   const onRead = (buffer: ArrayBuffer): unknown => current?.readBuffers.push(...releaser.track(buffer));
   const fs = await selectFileSystem(start.watched, onRead, undefined, start.verified);
+  markShared(new Uint8Array(start.slots)); // A slot is reused as soon as its request completes.
   let running: readonly RunningRequest[] = [];
   let progressSentAt = 0;
   /** The request whose routine is currently executing. */
@@ -69,7 +72,7 @@ async function main(port: MessagePort, start: StorageThreadData): Promise<void> 
 
   function runRound(): void {
     const unfinished: RunningRequest[] = [];
-    const finishedBuffers: TrackedBuffer[] = [];
+    const finished: RunningRequest[] = [];
     let results: StorageResultBatch[number][] = [];
     let sentAt = performance.now();
     for (const each of running) {
@@ -79,8 +82,7 @@ async function main(port: MessagePort, start: StorageThreadData): Promise<void> 
       else {
         results.push({ op: each.op, result, parsed: each.parsed });
         releaser.trackSmall(resultIndexBytes(result));
-        for (const buffer of each.readBuffers) finishedBuffers.push(buffer);
-        if (each.exclusiveBuffer !== null) freeBuffer(each.exclusiveBuffer);
+        finished.push(each);
         for (const index of [...each.sharedIndexes, ...each.parsed]) returnBorrowedIndex(index);
       }
       if (results.length > 0 && performance.now() - sentAt > BATCH_MS) {
@@ -96,7 +98,11 @@ async function main(port: MessagePort, start: StorageThreadData): Promise<void> 
     if (results.length > 0) send(port, results);
     running = unfinished;
     current = null;
-    releaser.free(finishedBuffers); // Free the buffers only after sending, because results may point into them.
+    // Free the buffers only after sending, because results may point into them.
+    for (const { readBuffers, exclusiveBuffer } of finished) {
+      releaser.free(readBuffers);
+      if (exclusiveBuffer !== null) freeBuffer(exclusiveBuffer);
+    }
     if (unfinished.length > 0) {
       releaser.onYield();
       setImmediate(runRound); // Yield so that new messages can arrive.
@@ -117,6 +123,7 @@ async function main(port: MessagePort, start: StorageThreadData): Promise<void> 
 
   port.on("message", (requests: StorageRequestBatch) => {
     const idle = running.length === 0;
+    markSharedArguments(requests.map(({ request }) => request));
     for (const sharedIndex of requests.flatMap((each) => each.lent)) {
       borrowIndex(sharedIndex);
       releaser.trackShared(sharedIndex.index.image, indexSizeBytes(sharedIndex.index));
@@ -161,7 +168,7 @@ function send(port: MessagePort, results: StorageResultBatch): void {
   const transferList = new Set<ArrayBuffer>();
   const message = results.map((each) => ({
     ...each,
-    result: each.result === null ? null : detachResult(each.result, transferList),
+    result: each.result === null ? null : detachResult(each.result, transferList, TRANSFER_BYTES_MIN),
   }));
   port.postMessage(message, [...transferList]);
 }

@@ -251,7 +251,9 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
       count += 1;
       const op = count as OpId; // This ID is only for the dispatcher. The `done` callback carries the node's own ID.
       if (!enqueueRequest(dispatch, op, request)) {
-        return done({ ok: false, code: "queue_full", detail: "too many storage requests" });
+        // Reject in a later iteration of the event loop, so that a caller that retries at once cannot starve the threads.
+        setImmediate(() => done({ ok: false, code: "queue_full", detail: "too many storage requests" }));
+        return;
       }
       completionCallbacks.set(op, done);
       if (onProgress !== undefined && !requestSpecOf(request).work.isQuick)
@@ -277,11 +279,11 @@ export function isThreadRefused(error: unknown): boolean {
 
 function flush(thread: PoolThread): void {
   if (thread.outbox.length === 0) return;
-  const transferList: ArrayBuffer[] = [];
+  const transferList = new Set<ArrayBuffer>();
   const message: StorageRequestBatch = thread.outbox.map((each) => ({
     ...each,
     request: each.slot === null ? detachRequest(each.request, transferList) : each.request,
   }));
   thread.outbox = [];
-  thread.worker.postMessage(message, transferList);
+  thread.worker.postMessage(message, [...transferList]);
 }

@@ -82,7 +82,7 @@ export function createBufferReleaser(idleDelayMs = IDLE_COLLECT_DELAY_MS): Buffe
     free(buffers) {
       for (const each of buffers) {
         const buffer = each.buffer.deref();
-        if (buffer !== undefined && buffer.byteLength > 0) freeBuffer(buffer);
+        if (buffer !== undefined) freeBuffer(buffer);
         if (each.collections === collections) uncollectedBytes -= each.bytes;
       }
     },

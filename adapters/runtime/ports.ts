@@ -17,7 +17,7 @@ import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests
 
 export type Clock = {
   now(): Now;
-  /** Sets the single alarm, replacing any previous one. */
+  /** Sets the single alarm, replacing any previous one. It never fires before `now().mono` has reached `at`. */
   setAlarm(at: MonoMs, callback: () => void): void;
 };
 
@@ -42,7 +42,8 @@ export type ConnectionPort = {
 export type Storage = {
   /**
    * Runs a disk request. `done` is called exactly once, and requests may complete in any order. `onProgress` is called about
-   * once a second while a long request makes progress, but not while it is blocked in a system call.
+   * once a second while a long request makes progress, but not while it is blocked in a system call. Neither is called
+   * before `run` returns. `kernel/storage/buffer-ownership.ts` states which bytes the caller gives up.
    */
   run(request: DiskRequest, done: (result: DiskResult) => void, onProgress?: () => void): void;
 };

@@ -522,7 +522,8 @@ function startVerifyingIndex(
 
 function verifyIndexText(download: Download, text: Uint8Array, out: DownloadOutput[]): void {
   download.uploadedIndex = null;
-  download.text = text;
+  // Storing a large text gives up its buffer.
+  download.text = download.early === null && text.length > CACHED_TEXT_BYTES_MAX ? null : text;
   const { image } = download.pending;
   const like = download.deltaBase === null ? {} : { like: download.deltaBase.image };
   const request: DiskRequest =

@@ -40,7 +40,6 @@ import { matchPieces } from "./deltas/match-pieces.ts";
 import { rebuildBlocks } from "./deltas/rebuild-blocks.ts";
 import { summariseBlocks, summariseSources } from "./deltas/summarise-ranges.ts";
 import { parseTag } from "./io/on-disk-names.ts";
-import { transferableIndex } from "./database/parsed-index-cache.ts";
 import { abortUpload, deleteReplacedTree, writeUploadRecord, putState } from "./database/state-files.ts";
 import { countReclaimable } from "./commit/reclaimable-space.ts";
 import { recoverDirectory, recoverDatabase } from "./recovery/startup-recovery.ts";
@@ -172,7 +171,7 @@ const identity = (value: DiskValue): DiskValue => value;
 const bytes = (bytes: Uint8Array): DiskValue => ({ kind: "bytes", bytes });
 const sums = (sums: Uint8Array): DiskValue => ({ kind: "sums", sums });
 const found = (found: Uint8Array): DiskValue => ({ kind: "found", found });
-const index = (parsed: PackedIndex): DiskValue => ({ kind: "index", index: transferableIndex(parsed) });
+const index = (index: PackedIndex): DiskValue => ({ kind: "index", index });
 /** Returns a result builder that tags the fields of the routine's return value with `kind`. */
 function tagged<Kind extends DiskValue["kind"]>(kind: Kind) {
   return <Result extends object>(result: Result) => ({ kind, ...result });

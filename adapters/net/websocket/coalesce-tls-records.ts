@@ -4,7 +4,8 @@
  * chunk than decryption does.
  */
 import type { Readable } from "node:stream";
-import { markBufferShared } from "./frame-transfer.ts";
+import { markShared } from "../../../kernel/storage/buffer-ownership.ts";
+import { SHARED_BYTES_MAX } from "./frame-transfer.ts";
 
 /**
  * Maximum size of a coalesced chunk. It is larger than one read of a plaintext socket, so there are fewer chunks and
@@ -24,7 +25,7 @@ export function coalesceTlsRecords(session: Readable): void {
     const chunk = records.length === 1 && first !== undefined ? first : Buffer.concat(records, size);
     records = [];
     size = 0;
-    markBufferShared(chunk);
+    if (chunk.length > SHARED_BYTES_MAX) markShared(chunk); // It may hold several frames.
     if (!session.destroyed) wantsMore = push(chunk);
   }
 

@@ -5,6 +5,7 @@
  */
 import { MessageChannel } from "node:worker_threads";
 import { takenBufferOf } from "../../../kernel/core/base/headroom.ts";
+import { isShared } from "../../../kernel/storage/buffer-ownership.ts";
 
 /** The size of one socket read, whose buffer several frames may share. A longer frame has a buffer of its own. */
 export const SHARED_BYTES_MAX = 65_536;
@@ -12,24 +13,18 @@ export const SHARED_BYTES_MAX = 65_536;
 const { port1: closedPort } = new MessageChannel();
 closedPort.close(); // Transferring a buffer to a closed port frees it.
 
-/** Large buffers of coalesced TLS records. Each holds several frames, so it must not be transferred. */
-const sharedBuffers = new WeakSet<ArrayBufferLike>();
-
-export function markBufferShared({ length, buffer }: Uint8Array): void {
-  if (length > SHARED_BYTES_MAX) sharedBuffers.add(buffer);
-}
-
 /**
  * Returns the frame's buffer if no other frame shares it, so that it can be transferred or freed. Returns null
  * otherwise.
  */
 export function exclusiveBufferOf({ length, buffer }: Uint8Array): ArrayBuffer | null {
-  const isOwn = length > SHARED_BYTES_MAX && buffer instanceof ArrayBuffer && !sharedBuffers.has(buffer);
+  const isOwn = length > SHARED_BYTES_MAX && buffer instanceof ArrayBuffer && !isShared(buffer);
   return isOwn ? buffer : null;
 }
 
+/** Frees a buffer, unless it is marked as shared or has already been transferred. */
 export function freeBuffer(buffer: ArrayBuffer): void {
-  closedPort.postMessage(null, [buffer]);
+  if (buffer.byteLength > 0 && !isShared(buffer)) closedPort.postMessage(null, [buffer]);
 }
 
 /** Frees a large frame that owns its buffer, so that the next read reuses the memory instead of faulting in new pages. */

@@ -5,7 +5,6 @@
 import { applyIndexDelta, computeIndexDelta, sectionChecksumsOf } from "../../core/index/format/delta.ts";
 import type { RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { loadIndex, readUnverifiedIndex } from "./index-file.ts";
-import { transferableIndex } from "./parsed-index-cache.ts";
 import { refuse, StorageRefusal } from "../io/storage-error.ts";
 import type { DiskRequest, DiskValue } from "../disk-requests.ts";
 
@@ -18,7 +17,7 @@ export function* loadIndexOrChecksums(
   { image, orSumsOf }: DiskRequest<"load_index">,
 ): StorageRoutine<DiskValue> {
   try {
-    return { kind: "index", index: transferableIndex(yield* loadIndex(db, image)) };
+    return { kind: "index", index: yield* loadIndex(db, image) };
   } catch (failure) {
     if (!(failure instanceof StorageRefusal) || orSumsOf === undefined) throw failure;
     const text = yield* readUnverifiedIndex(db, orSumsOf.like);

@@ -6,12 +6,12 @@
  * share it.
  *
  * On a server, large indexes go to a cache in shared memory instead (`setIndexSharer`), which lends them to later requests on
- * any thread, so that each is stored and parsed once. Indexes are immutable. An index that leaves the thread must be
- * shared or copied (`transferableIndex`), because transferring a buffer detaches it here.
+ * any thread, so that each is stored and parsed once. Indexes are immutable.
  */
 import type { ImageId } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { findCommonRanges, type CommonRange } from "../../core/index/trees/common-ranges.ts";
+import { markShared } from "../buffer-ownership.ts";
 
 /**
  * Per-thread cache limit, measured in index text. It fits an index of 100,000 files, or the indexes of an image and its
@@ -76,6 +76,7 @@ export function cacheParsedIndex(entry: CachedIndex): PackedIndex {
   if (obsolete !== undefined) parsed.delete(obsolete);
   parsed.delete(index.image);
   parsed.set(index.image, entry);
+  markShared(index);
   let bytes = 0;
   for (const each of parsed.values()) bytes += each.index.textBytes;
   for (const [image, each] of parsed) {
@@ -106,26 +107,4 @@ export function borrowIndex(from: CachedIndex): void {
 export function returnBorrowedIndex({ index: { image } }: CachedIndex): void {
   const known = lent.get(image);
   if (known !== undefined && --known.count === 0) lent.delete(image);
-}
-
-/**
- * Returns a version of the index that may be transferred to another thread. It is copied unless it is shared or too
- * large to be cached.
- */
-export function transferableIndex(index: PackedIndex): PackedIndex {
-  if (index.textBytes > CACHE_BYTES_MAX || !(index.kinds.buffer instanceof ArrayBuffer)) return index;
-  return {
-    ...index,
-    kinds: index.kinds.slice(),
-    directories: index.directories.slice(),
-    directoryStarts: index.directoryStarts.slice(),
-    directoryOf: index.directoryOf.slice(),
-    names: index.names.slice(),
-    nameStarts: index.nameStarts.slice(),
-    targets: index.targets.slice(),
-    targetStarts: index.targetStarts.slice(),
-    sizes: index.sizes.slice(),
-    firstBlocks: index.firstBlocks.slice(),
-    hashes: index.hashes.slice(),
-  };
 }

@@ -16,7 +16,6 @@ import { digestRange, sameHash } from "../io/hash-blocks.ts";
 import { loadIndex } from "../database/index-file.ts";
 import { compareOutsideMounts } from "../io/mount-points.ts";
 import { imageName, partsOfPath } from "../io/on-disk-names.ts";
-import { transferableIndex } from "../database/parsed-index-cache.ts";
 import type { DiskRequest, ImageLocation } from "../disk-requests.ts";
 import { metadataDifference } from "./verify-tree.ts";
 
@@ -41,7 +40,7 @@ export function* scrubMetadata(
   const wrong = yield* inImage(place, (tree) =>
     compareOutsideMounts(tree, (mounts) => metadataDifference(tree, index, mounts)),
   );
-  return { wrong, index: transferableIndex(index) };
+  return { wrong, index };
 }
 
 export function scrubBlocks(request: ScrubBlocksRequest): StorageRoutine<ScrubMismatch> {

@@ -134,8 +134,11 @@ test("the storage thread pool fails a request with queue_full when its queue is 
   await openPool(2);
   writeFileSync(join(directory, "file"), "abc");
   const results = Array.from({ length: STORAGE_QUEUE_MAX }, () => run(readBlock(0, 3)));
-  expect(await run(readBlock(0, 3))).toMatchObject({ ok: false, code: "queue_full" });
+  const rejected: DiskResult[] = [];
+  storage.run(readBlock(0, 3), (result) => rejected.push(result));
+  expect(rejected).toEqual([]); // As in the simulator, no request completes before `run` returns.
   expect((await Promise.all(results)).every((result) => result.ok)).toBe(true);
+  expect(rejected).toMatchObject([{ ok: false, code: "queue_full" }]);
 });
 
 test("the storage thread pool starts a second thread only for concurrent requests, and never exceeds its thread limit", async () => {

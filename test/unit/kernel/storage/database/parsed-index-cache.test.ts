@@ -5,9 +5,9 @@ import { parseIndex } from "../../../../../kernel/core/index/format/parse.ts";
 import {
   borrowIndex,
   returnBorrowedIndex,
-  transferableIndex,
   findParsedIndex,
 } from "../../../../../kernel/storage/database/parsed-index-cache.ts";
+import { detachResult } from "../../../../../kernel/storage/buffer-ownership.ts";
 import { resultCodeOf, mustRun, runDiskRequest, sealTree, createSimWorld } from "../storage-fixtures.ts";
 
 test("parses and validates an index again when its header or footer differs from the cached one", () => {
@@ -27,17 +27,15 @@ test("parses and validates an index again when its header or footer differs from
   expect(resultCodeOf(store(text))).toBe("fine");
 });
 
-test("the cached index stays intact when a returned copy is transferred to another thread", () => {
+test("the cached index stays intact when a result that contains it is transferred to another thread", () => {
   const world = createSimWorld("weak");
   const { index, text } = sealTree(world, { file: "1", "sub/link": { to: "../file" } });
   const { image } = index;
-  const first = mustRun(world, "index", { kind: "store_index", image, text }).index;
-  expect(first).toEqual(index);
-  expect(transferableIndex(first)).toEqual(first);
-  structuredClone(first, {
-    transfer: Object.values(first).flatMap((each) => (ArrayBuffer.isView(each) ? [each.buffer] : [])),
-  });
-  expect(first.hashes).toHaveLength(0);
+  const transferList = new Set<ArrayBuffer>();
+  const message = detachResult(runDiskRequest(world, { kind: "store_index", image, text }), transferList, 1);
+  expect(transferList.size).toBeGreaterThan(0);
+  const received = structuredClone(message, { transfer: [...transferList] });
+  expect(received).toEqual({ ok: true, value: { kind: "index", index } });
   expect(mustRun(world, "index", { kind: "load_index", image }).index).toEqual(index);
 });
 

@@ -1,0 +1,86 @@
+/**
+ * Ownership of the buffers that cross the boundary between a state machine and a storage thread.
+ *
+ * Moving a buffer to another thread, or freeing it, detaches it from every view on this thread. Only its sole owner may do either:
+ *
+ * - A request lends its bytes, and the port copies them. The exception is `consumedBytesOf`, whose whole buffer the
+ *   state machine gives up.
+ * - A request owns the buffers that arrived with it, unless another request of the same message refers to them too.
+ * - A result gives up its buffers, except those that are marked as shared. The port copies those.
+ *
+ * A storage routine therefore needs no care about what it returns. Only code that keeps a buffer for later requests, such
+ * as a cache, must call `markShared`. The simulator applies the same rules, and detaches buffers of any size.
+ */
+import type { DiskRequest, DiskResult } from "./disk-requests.ts";
+
+const sharedBuffers = new WeakSet<ArrayBufferLike>();
+
+/** Forbids this thread to transfer or free any buffer that `value` refers to. */
+export function markShared(value: unknown): void {
+  forEachBuffer(value, (buffer) => sharedBuffers.add(buffer));
+}
+
+export function isShared(buffer: ArrayBufferLike): boolean {
+  return sharedBuffers.has(buffer);
+}
+
+/** Returns the bytes whose buffer the port may take from the caller, or null if the request only lends its bytes. */
+export function consumedBytesOf(request: DiskRequest): Uint8Array | null {
+  if (request.kind === "store_index") return request.text;
+  return request.kind === "write_blocks" ? request.bytes : null;
+}
+
+/**
+ * Marks the buffers that several requests of one message refer to. Structured cloning preserves identity, so arguments
+ * that were the same on the sender's side are still the same here.
+ */
+export function markSharedArguments(requests: readonly DiskRequest[]): void {
+  if (requests.length < 2) return;
+  const owners = new Map<ArrayBufferLike, number>();
+  for (const [at, request] of requests.entries())
+    forEachBuffer(request, (buffer) => {
+      if ((owners.get(buffer) ?? at) === at) owners.set(buffer, at);
+      else sharedBuffers.add(buffer);
+    });
+}
+
+/**
+ * Prepares a result for another thread, and adds the buffers that it owns to `transferList`.
+ * @param bytesMin  smaller buffers are left to be cloned
+ */
+export function detachResult(
+  result: DiskResult,
+  transferList: Set<ArrayBuffer>,
+  bytesMin: number,
+): DiskResult {
+  function detachView(view: ArrayBufferView): ArrayBufferView {
+    const { buffer } = view;
+    if (!isShared(buffer) && !(buffer instanceof ArrayBuffer)) return view; // Shared memory needs no transfer.
+    // Cloning a view clones its whole buffer, so a small part of a large buffer is copied too.
+    const owned = isShared(buffer) || view.byteLength * 2 < buffer.byteLength ? copyOf(view) : view;
+    if (owned.buffer.byteLength >= bytesMin) transferList.add(owned.buffer as ArrayBuffer);
+    return owned;
+  }
+  function detachField(field: unknown): unknown {
+    if (ArrayBuffer.isView(field)) return detachView(field);
+    const isIndex = typeof field === "object" && field !== null && "kinds" in field;
+    return isIndex ? mapFields(field, detachField) : field;
+  }
+  return result.ok ? { ok: true, value: mapFields(result.value, detachField) } : result;
+}
+
+function mapFields<Fields extends object>(fields: Fields, map: (field: unknown) => unknown): Fields {
+  return Object.fromEntries(Object.entries(fields).map(([name, field]) => [name, map(field)])) as Fields;
+}
+
+function copyOf(view: ArrayBufferView): ArrayBufferView {
+  // The `slice` method of a Node.js `Buffer` would not copy.
+  return view instanceof Uint8Array ? new Uint8Array(view) : (view as Uint32Array | Float64Array).slice();
+}
+
+function forEachBuffer(value: unknown, visit: (buffer: ArrayBufferLike) => void): void {
+  if (typeof value !== "object" || value === null) return;
+  if (ArrayBuffer.isView(value)) return visit(value.buffer);
+  const isCollection = Array.isArray(value) || value instanceof Map || value instanceof Set;
+  for (const inner of isCollection ? value : Object.values(value)) forEachBuffer(inner, visit);
+}
