@@ -43,6 +43,7 @@ export type ByteInterner = {
    * wrapped unchanged.
    */
   pack(bytes: Uint8Array): PackedMessage;
+  /** Returns the message in a new buffer, which the receiver may give to a storage thread. */
   unpack(packed: PackedMessage): Uint8Array;
 };
 
@@ -108,7 +109,7 @@ export function createByteInterner(
       return { length: bytes.length, head: bytes.slice(0, start), payload };
     },
     unpack({ length, head, payload }) {
-      if (payload === null) return head;
+      if (payload === null) return new Uint8Array(head);
       const bytes = new Uint8Array(length);
       bytes.set(head);
       bytes.set(payload, head.length);

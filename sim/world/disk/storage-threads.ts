@@ -3,7 +3,10 @@
  *
  * Storage routines run on a few virtual threads, one file-system call at a time. They interleave with each other and
  * with all other simulated activity, and complete asynchronously. A crash can stop a routine between any two calls.
+ *
+ * Requests and results cross `thread-boundary.ts`, so that a routine shares no memory with the state machine.
  */
+import { assert } from "../../../kernel/core/base/assert.ts";
 import { randomBelow } from "../../../kernel/core/base/prng.ts";
 import type { OpId } from "../../../kernel/core/model/ids.ts";
 import {
@@ -21,7 +24,9 @@ import {
 } from "../../../kernel/storage/lock-scheduler.ts";
 import { flattenRoutine } from "../../../kernel/storage/io/interpreter.ts";
 import type { DiskRequest, DiskResult } from "../../../kernel/storage/disk-requests.ts";
+import { markShared } from "../../../kernel/storage/buffer-ownership.ts";
 import type { SimDisk } from "./disk.ts";
+import { SAME_THREAD, THREAD_BOUNDARY } from "./thread-boundary.ts";
 import type { RandomStreams, StreamSource } from "../hosts/random-streams.ts";
 import { MachineFailure } from "../hosts/machine-failure.ts";
 import type { Timeline } from "../hosts/timeline.ts";
@@ -66,7 +71,9 @@ export type SimStorage = {
 type StorageJob = {
   readonly op: OpId;
   readonly kind: DiskRequest["kind"];
-  readonly routine: FlattenedRoutine<DiskResult>;
+  readonly request: DiskRequest;
+  /** Null until the request has been sent to a thread. */
+  routine: FlattenedRoutine<DiskResult> | null;
   readonly done: (result: DiskResult) => void;
   readonly onProgress: () => void;
   /** Time at which the request was submitted or last reported progress. */
@@ -90,6 +97,7 @@ const RESULT_DELAY_MICROS_MAX = 60; // Maximum delay of a result from a storage 
 
 export function createSimStorage(options: StorageOptions): SimStorage {
   const { host, timeline, turns, draws, disk } = options;
+  const boundary = options.isUserProtocol === true ? SAME_THREAD : THREAD_BOUNDARY;
   const dispatch = createDispatch();
   const jobs = new Map<OpId, StorageJob>();
   const ready: StorageJob[] = [];
@@ -139,12 +147,33 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     for (let job = current; ; job = null) {
       if (dead) return;
       if (paused) return void waiting.push(() => runThread(job));
+      if (job === null) receiveReadyRequests();
       job ??= ready.shift() ?? null;
       if (job === null) {
         idle += 1;
         return;
       }
       if (!advance(job)) return;
+    }
+  }
+
+  /** Sends the requests that have started since the last message, in one message as the real port does. */
+  function receiveReadyRequests(): void {
+    const unsent = ready.filter(({ routine }) => routine === null);
+    if (unsent.length === 0) return;
+    const requests = crossing("sending disk requests", () =>
+      boundary.send(unsent.map(({ request }) => request)),
+    );
+    for (const [at, job] of unsent.entries())
+      job.routine = flattenRoutine(options.programOf(requests[at] as DiskRequest));
+  }
+
+  /** Reports a value that cannot cross the boundary, such as a detached buffer, as a crash of this host. */
+  function crossing<Value>(where: string, cross: () => Value): Value {
+    try {
+      return cross();
+    } catch (failure) {
+      throw new MachineFailure(host, where, failure);
     }
   }
 
@@ -186,7 +215,9 @@ export function createSimStorage(options: StorageOptions): SimStorage {
 
   function perform(job: StorageJob, call: FsCall): void {
     try {
-      job.answer = { value: disk.perform(call) };
+      const value = disk.perform(call);
+      if (value instanceof Uint8Array) markShared(value); // The simulated disk returns its own chunks and digests.
+      job.answer = { value };
     } catch (failure) {
       if (!(failure instanceof FsFailure) && options.isUserProtocol !== true) throw failure;
       job.answer = { failure };
@@ -197,6 +228,7 @@ export function createSimStorage(options: StorageOptions): SimStorage {
   /** Resumes a routine and returns its next call, or null if it has finished. */
   function resume(job: StorageJob): FsCall | null {
     const { answer, routine } = job;
+    assert(routine !== null, "a job is sent to a thread before it runs");
     job.answer = null;
     let step: IteratorResult<FsCall, DiskResult>;
     try {
@@ -211,7 +243,11 @@ export function createSimStorage(options: StorageOptions): SimStorage {
       step = { done: true, value: { ok: false, code: failure.code, detail: failure.message } };
     }
     if (step.done !== true) return step.value;
-    finish(job, step.value);
+    const { value } = step;
+    finish(
+      job,
+      crossing(`in ${job.kind}`, () => boundary.receive(job.kind, value)),
+    );
     return null;
   }
 
@@ -245,9 +281,9 @@ export function createSimStorage(options: StorageOptions): SimStorage {
         });
         return;
       }
-      const routine = flattenRoutine(options.programOf(request));
+      const taken = crossing(`sending ${request.kind}`, () => boundary.take(request));
       const begun = { toldAt: timeline.now(), cause: timeline.cause(), answer: null };
-      jobs.set(op, { op, kind: request.kind, routine, done, onProgress, ...begun });
+      jobs.set(op, { op, kind: request.kind, request: taken, routine: null, done, onProgress, ...begun });
       kinds = null;
       options.changed();
       start();

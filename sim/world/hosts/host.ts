@@ -10,6 +10,7 @@
 import { createDriver, type Driver } from "../../../adapters/runtime/driver.ts";
 import type { Machine, Ports, Signer } from "../../../adapters/runtime/ports.ts";
 import { assert } from "../../../kernel/core/base/assert.ts";
+import { takenBufferOf } from "../../../kernel/core/base/headroom.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
@@ -29,6 +30,7 @@ import type { Network } from "../network/network.ts";
 import { Violation } from "../../invariants/black-box/violation.ts";
 import { shuffleUnorderedCollections, type InspectableState } from "../determinism/state-digest.ts";
 import { createSimStorage, type SimStorage } from "../disk/storage-threads.ts";
+import { transferBytes } from "../disk/thread-boundary.ts";
 import { formatTraceStep, type Trace } from "../determinism/trace.ts";
 import { codecMicros, fakeCompress, fakeDecompress } from "../network/fake-compression.ts";
 import { handleModifiedBy } from "../disk/state/mounts.ts";
@@ -274,7 +276,9 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
           links.dial(endpoint, conn, address, tls);
           observer.changed?.(host);
         }),
-        send: counting((conn, bytes, sent) => {
+        send: counting((conn, frame, sent) => {
+          // The real transport frees a frame that owns its buffer.
+          const bytes = takenBufferOf(frame) === null ? frame : transferBytes(frame);
           const onSent = sent === undefined ? undefined : () => owner === incarnation && whenRunning(sent);
           if (tamper === null) links.send(endpoint, conn, bytes, onSent);
           else tamper.frameOut(bytes, conn, onSent);

@@ -1,0 +1,59 @@
+/**
+ * The boundary between a simulated process and its storage threads. It clones and transfers with `structuredClone`, as
+ * `postMessage` does, so that code which uses a buffer after giving it up fails in the simulator too.
+ *
+ * Production transfers only large buffers. Simulated data is small, so every buffer that may be transferred is.
+ */
+import { HEADROOM_BYTES, withHeadroom } from "../../../kernel/core/base/headroom.ts";
+import {
+  consumedBytesOf,
+  detachResult,
+  markSharedArguments,
+} from "../../../kernel/storage/buffer-ownership.ts";
+import type { DiskRequest, DiskResult } from "../../../kernel/storage/disk-requests.ts";
+
+declare function structuredClone<Value>(value: Value, options?: { transfer: ArrayBufferLike[] }): Value;
+
+export type ThreadBoundary = {
+  /** Detaches the bytes that a request consumes, and returns the request that now has them. */
+  take(request: DiskRequest): DiskRequest;
+  /** Returns the requests of one message as a storage thread receives them. */
+  send(requests: readonly DiskRequest[]): readonly DiskRequest[];
+  /** Returns a result as the main thread receives it. */
+  receive(kind: DiskRequest["kind"], result: DiskResult): DiskResult;
+};
+
+export const THREAD_BOUNDARY: ThreadBoundary = {
+  take(request) {
+    const bytes = consumedBytesOf(request);
+    return bytes === null ? request : structuredClone(request, { transfer: [bytes.buffer] });
+  },
+  send(requests) {
+    const received = structuredClone(requests);
+    markSharedArguments(received);
+    return received;
+  },
+  receive(kind, result) {
+    // A client reads blocks on its main thread, into a buffer that then becomes the frame.
+    if (kind === "read_sources" && result.ok && result.value.kind === "bytes") {
+      const bytes = withHeadroom(new ArrayBuffer(HEADROOM_BYTES + result.value.bytes.length));
+      bytes.set(result.value.bytes);
+      return { ok: true, value: { kind: "bytes", bytes } };
+    }
+    const transferList = new Set<ArrayBuffer>();
+    const message = detachResult(result, transferList, 1);
+    return structuredClone(message, { transfer: [...transferList] });
+  },
+};
+
+/** The requests and results of a user-defined protocol may be any values, so they are passed as they are. */
+export const SAME_THREAD: ThreadBoundary = {
+  take: (request) => request,
+  send: (requests) => requests,
+  receive: (_, result) => result,
+};
+
+/** Moves bytes to a new view, and detaches their old buffer. */
+export function transferBytes(bytes: Uint8Array): Uint8Array {
+  return structuredClone(bytes, { transfer: [bytes.buffer] });
+}
