@@ -97,7 +97,7 @@ export class ServerProcesses {
     startMs = START_TIMEOUT_MS,
   ): Promise<void> {
     const running = spawnProcess([...this.testNetwork.commandPrefix(server), ...command], options);
-    this.#starts.set(server, [...(this.#starts.get(server) ?? []), running]);
+    this.#starts.set(server, [...this.processesOf(server), running]);
     this.#running.set(server, running);
     const deadline = performance.now() + startMs;
     for (let polls = 0; (await this.#get(server, "/status/").catch(() => null)) === null; polls++) {
@@ -135,7 +135,14 @@ export class ServerProcesses {
 
   /** Returns a server's log output across all of its restarts. */
   logOf(server: number): string {
-    return (this.#starts.get(server) ?? []).map((each) => each.log()).join("");
+    return this.processesOf(server)
+      .map((each) => each.log())
+      .join("");
+  }
+
+  /** Returns every process that was started for a server, oldest first. */
+  protected processesOf(server: number): readonly RunningProcess[] {
+    return this.#starts.get(server) ?? [];
   }
 
   /** Fetches and parses a JSON status page. Throws unless the HTTP status is 200. */

@@ -1,0 +1,145 @@
+/** Real servers and clients with default options, and the checks that hold after every deployment. */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import {
+  type ProcessResult,
+  type RunningProcess,
+  spawnProcess,
+  until,
+} from "../../support/rig/child-processes.ts";
+import { parseJsonResult } from "../../support/rig/cluster-rig.ts";
+import { serverCommand } from "../../support/rig/server-config.ts";
+import { ServerProcesses } from "../../support/rig/server-processes.ts";
+import type { TestNetwork } from "../../support/rig/test-network.ts";
+import { compareTree, type Tree } from "./tree.ts";
+
+/** Every version has this file with its own ID, which shows when a server has switched to that version. */
+export const VERSION_FILE = "version.txt";
+export type Version = { readonly id: string; readonly tree: Tree };
+
+/** A deployment that takes longer has stalled. Even on a loaded machine, one takes a few seconds. */
+const STALL_MS = 120_000;
+/** Log events that no healthy disk, network or peer causes. Any line at the level `error` fails the test too. */
+const UNEXPECTED_EVENTS = [
+  "disk_failed",
+  "frame_refused",
+  "image_damaged",
+  "image_missing",
+  "index_refused",
+  "page_failed",
+];
+
+export class DeploymentCluster extends ServerProcesses {
+  readonly servers: readonly number[];
+  readonly #checkout: string;
+  readonly #clients = new Set<RunningProcess>();
+  readonly #checkedBytes = new Map<RunningProcess, number>();
+
+  /** @param checkout  a built checkout, whose programs are tested */
+  constructor(network: TestNetwork, count: number, checkout: string) {
+    super(network);
+    this.#checkout = checkout;
+    this.servers = Array.from({ length: count }, (_, at) => at + 1);
+    for (const server of this.servers) this.writeFiles(server, this.servers, { site: {} });
+  }
+
+  start(server: number): Promise<void> {
+    const [config, db, host] = [this.configOf(server), this.dbOf(server), this.addressOf(server)];
+    const command = serverCommand({ config, db, host, port: this.port, number: server });
+    return this.run(server, command.with(1, join(this.#checkout, "dist/adapters/daemon/main.js")));
+  }
+
+  /** Starts `ciruela sync`. */
+  deploy(source: string, name: string, entryPoint: number, options: readonly string[]): RunningProcess {
+    const program = [process.execPath, join(this.#checkout, "dist/adapters/cli/main.js")];
+    const common = ["sync", "--json", "--port", String(this.port), "-i", this.key.file];
+    const target = ["--replace", `${source}:/site/${name}`, this.addressOf(entryPoint)];
+    const client = spawnProcess([...program, ...common, ...options, ...target], {
+      env: { HOME: this.path("home") },
+    });
+    this.#clients.add(client);
+    void client.ended.then(() => this.#clients.delete(client));
+    return client;
+  }
+
+  /** Waits for a client, and returns the servers that it reports as having the version, or null if it failed. */
+  async outcomeOf(
+    client: RunningProcess,
+  ): Promise<{ result: ProcessResult; holders: readonly number[] | null }> {
+    await this.#waitFor(
+      () => `sync has stalled:\n${client.log().slice(-2_000)}`,
+      () => client.end() !== null,
+    );
+    const result = await client.ended;
+    if (result.status !== 0) return { result, holders: null };
+    const [{ received }] = parseJsonResult(result)["uploads"] as [{ received: string[] }];
+    const isHolder = (server: number) =>
+      received.includes(this.addressOf(server)) || received.includes(`n${server}`);
+    return { result, holders: this.servers.filter(isHolder) };
+  }
+
+  /** Returns the ID of the version that a server has, or null. */
+  versionAt(server: number, name: string): string | null {
+    try {
+      return readFileSync(join(this.rootOf(server), name, VERSION_FILE), "utf8");
+    } catch {
+      return null;
+    }
+  }
+
+  expectVersion(server: number, name: string, { id, tree }: Version): void {
+    const found = this.versionAt(server, name);
+    if (found !== id) this.fail(`server ${server} has version ${found} of ${name} instead of ${id}`);
+    const differences = compareTree(join(this.rootOf(server), name), tree);
+    if (differences.length > 0)
+      this.fail(
+        `server ${server} differs from version ${id} of ${name}:`,
+        differences.slice(0, 10).join("\n"),
+      );
+  }
+
+  /** Waits until every running server has the version. The switch is atomic, so each is compared only once. */
+  async expectConvergence(name: string, version: Version, compared: readonly number[] = []): Promise<void> {
+    const behind = () => this.started.filter((server) => this.versionAt(server, name) !== version.id);
+    const describe = () => `servers ${behind().join(", ")} never got version ${version.id} of ${name}`;
+    await this.#waitFor(describe, () => behind().length === 0);
+    for (const server of this.started)
+      if (!compared.includes(server)) this.expectVersion(server, name, version);
+  }
+
+  /** Throws if a server has exited, or has logged an unexpected line since the last call. */
+  expectHealthy(): void {
+    for (const server of this.servers)
+      for (const process of this.processesOf(server)) {
+        const log = process.log();
+        const checked = this.#checkedBytes.get(process) ?? 0;
+        if (checked === log.length) continue;
+        const lines = log.slice(checked).split("\n");
+        this.#checkedBytes.set(process, log.length - (lines.pop() ?? "").length);
+        const unexpected = lines.find(isUnexpected);
+        if (unexpected !== undefined) this.fail(`server ${server} logged:`, unexpected);
+      }
+    this.assertAlive();
+  }
+
+  override async close(): Promise<void> {
+    await Promise.all([...this.#clients].map((client) => client.stop("SIGKILL")));
+    await Promise.all(this.started.map((server) => this.stop(server, "SIGKILL")));
+    await super.close();
+  }
+
+  async #waitFor(describe: () => string, condition: () => boolean): Promise<void> {
+    const stalledAt = performance.now() + STALL_MS;
+    const isOver = (): boolean => {
+      this.expectHealthy();
+      return condition() || (performance.now() > stalledAt && this.fail(describe()));
+    };
+    await until("a deployment", isOver, Infinity);
+  }
+}
+
+function isUnexpected(line: string): boolean {
+  if (!line.startsWith("{")) return true; // A stack trace, or a warning from Node.js.
+  const { level, event } = JSON.parse(line) as { level: string; event: string };
+  return level === "error" || UNEXPECTED_EVENTS.includes(event);
+}

@@ -1,0 +1,244 @@
+/**
+ * The randomised deployment test. Each round edits a tree, deploys it under one of `SCENARIOS`, and compares every running
+ * server with the source.
+ *
+ * The seed determines the trees and the scenarios, but not the timing of real processes.
+ */
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { keyedPrng, type Prng, randomBelow, sample, shuffle } from "../../../kernel/core/base/prng.ts";
+import { pause, type RunningProcess } from "../../support/rig/child-processes.ts";
+import { createLoopbackNetwork } from "../../support/rig/test-network.ts";
+import { DeploymentCluster, type Version, VERSION_FILE } from "./cluster.ts";
+import { createTreeEditor, type TreeEditor } from "./edits.ts";
+import { type Tree, writeTree } from "./tree.ts";
+
+export type DeploymentOptions = {
+  readonly seed: number;
+  readonly servers: number;
+  readonly rounds: number;
+  /** A built checkout, whose programs are tested. */
+  readonly checkout: string;
+  /** A directory of real files, from which the trees take their content. */
+  readonly corpus: string;
+  /** A directory that receives the servers' logs after a failure. */
+  readonly logs: string | null;
+};
+
+/** The number of rounds with each edit and each scenario. */
+export type DeploymentTally = Record<string, number>;
+
+type Run = {
+  readonly prng: Prng;
+  readonly cluster: DeploymentCluster;
+  readonly editor: TreeEditor;
+  /** The tree in each source directory. */
+  readonly sources: Map<string, Tree>;
+  /** The latest versions of the site, newest last. */
+  readonly versions: Version[];
+  readonly tally: DeploymentTally;
+  created: number;
+};
+
+const SITE = "current";
+const VERSIONS_KEPT = 5;
+const VERSIONS_BEHIND = 3;
+/** Faults are injected up to this long after the first server accepts an upload. */
+const FAULT_DELAY_MS_MAX = 400;
+
+const EDITS = {
+  "edit some files": (run, { tree }) => newVersion(run, run.editor.editSome(tree)),
+  "edit every file": (run, { tree }) => newVersion(run, run.editor.editAll(tree)),
+  "rename every file": (run, { tree }) => newVersion(run, run.editor.renameAll(tree)),
+  "return to an earlier version": (run) => pick(run, run.versions),
+} satisfies Record<string, (run: Run, live: Version) => Version>;
+
+/** Each scenario returns the version that is live afterwards. */
+const SCENARIOS = {
+  async "one upload"(run, version) {
+    return finish(run, SITE, version, deploy(run, "build", SITE, version));
+  },
+  async "a new build directory"(run, version) {
+    for (const name of ["build", "home"]) rmSync(run.cluster.path(name), { recursive: true, force: true });
+    run.sources.delete("build");
+    return finish(run, SITE, version, deploy(run, "build", SITE, version));
+  },
+  async "overlapping uploads to two paths"(run, version) {
+    const other = newVersion(run, run.editor.editSome(version.tree));
+    writeSource(run, "build", version);
+    const clients = [deploy(run, "other", "preview", other), deploy(run, "build", SITE, version)] as const;
+    await finish(run, "preview", other, clients[0]);
+    return finish(run, SITE, version, clients[1]);
+  },
+  async "overlapping uploads to one path"(run, version) {
+    const other = newVersion(run, run.editor.editSome(version.tree));
+    writeSource(run, "other", other);
+    const first = deploy(run, "build", SITE, version);
+    await waitUntilAccepted(run, first);
+    // This upload is signed after the first was accepted, so it must win.
+    const second = deploy(run, "other", SITE, other);
+    const { result } = await run.cluster.outcomeOf(first);
+    if (result.status !== 0 && !(result.status === 3 && result.stdout.includes("superseded")))
+      throw new Error(`the earlier sync exited with status ${result.status}:\n${first.log().slice(-2_000)}`);
+    return finish(run, SITE, other, second);
+  },
+  async "a restart during the upload"(run, version) {
+    const [server, signal] = [pick(run, run.cluster.servers), pick(run, ["SIGKILL", "SIGTERM"] as const)];
+    const client = deploy(run, "build", SITE, version);
+    await waitUntilAccepted(run, client);
+    await stopServer(run, server, signal);
+    await run.cluster.start(server);
+    return finish(run, SITE, version, client);
+  },
+  async "a killed client"(run, version) {
+    const client = deploy(run, "build", SITE, version);
+    await waitUntilAccepted(run, client);
+    await client.stop("SIGKILL");
+    return finish(run, SITE, version, deploy(run, "build", SITE, version));
+  },
+  async "servers that fall behind"(run, version) {
+    const { cluster, prng } = run;
+    const stopped = sample(prng, cluster.servers, 1 + randomBelow(prng, (cluster.servers.length - 1) >> 1));
+    await Promise.all(stopped.map((server) => stopServer(run, server, "SIGTERM")));
+    let live = version;
+    for (let missed = 0; missed < VERSIONS_BEHIND; missed++) {
+      if (missed > 0) live = newVersion(run, run.editor.editSome(live.tree));
+      await finish(run, SITE, live, deploy(run, "build", SITE, live, ["--confirm", "majority"]));
+    }
+    await Promise.all(stopped.map((server) => cluster.start(server)));
+    await cluster.expectConvergence(SITE, live);
+    return live;
+  },
+} satisfies Record<string, (run: Run, version: Version) => Promise<Version>>;
+
+/** Every `DECK_ROUNDS` rounds include each edit and each scenario. The remaining rounds get the filler. */
+export const DECK_ROUNDS = 12;
+const EDIT_FILLER = [
+  "edit every file",
+  "rename every file",
+  ...Array<"edit some files">(6).fill("edit some files"),
+] as const;
+const SCENARIO_FILLER = Array<"one upload">(5).fill("one upload");
+
+/** Runs the test, and throws at the first failure. */
+export async function runDeployments(
+  options: DeploymentOptions,
+  log: (line: string) => void,
+): Promise<DeploymentTally> {
+  const prng = keyedPrng(options.seed, "deployments");
+  const editor = createTreeEditor(keyedPrng(options.seed, "edits"), options.corpus);
+  const cluster = new DeploymentCluster(
+    await createLoopbackNetwork("127.0.75"),
+    options.servers,
+    options.checkout,
+  );
+  const run: Run = { prng, cluster, editor, sources: new Map(), versions: [], tally: {}, created: 0 };
+  const nextEdit = createDeck(prng, [...namesOf(EDITS), ...EDIT_FILLER]);
+  const nextScenario = createDeck(prng, [...namesOf(SCENARIOS), ...SCENARIO_FILLER]);
+  let step = "the first deployment";
+  try {
+    await Promise.all(cluster.servers.map((server) => cluster.start(server)));
+    let live = await SCENARIOS["one upload"](run, newVersion(run, editor.create()));
+    for (let round = 1; round <= options.rounds; round++) {
+      const [edit, scenario, startedAt] = [nextEdit(), nextScenario(), performance.now()];
+      step = `round ${round} (${edit}; ${scenario})`;
+      if (run.versions.push(live) > VERSIONS_KEPT) run.versions.shift();
+      live = await SCENARIOS[scenario](run, EDITS[edit](run, live));
+      count(run, edit, scenario);
+      log(`${step}: ${live.tree.size} entries, ${((performance.now() - startedAt) / 1_000).toFixed(1)} s`);
+    }
+    step = "the final shutdown";
+    await Promise.all(cluster.servers.map((server) => stopServer(run, server, "SIGTERM")));
+    cluster.expectHealthy();
+    return run.tally;
+  } catch (cause) {
+    if (options.logs !== null) saveLogs(cluster, options.logs);
+    throw new Error(`seed ${options.seed}, ${step}: ${(cause as Error).message.trimEnd()}`, { cause });
+  } finally {
+    await cluster.close();
+  }
+}
+
+function newVersion(run: Run, tree: Tree): Version {
+  const id = String(++run.created);
+  // An edit may have renamed the previous marker, or turned it into a directory.
+  const entries = [...tree].filter(([path]) => !path.startsWith(`${VERSION_FILE}/`));
+  return {
+    id,
+    tree: new Map(entries).set(VERSION_FILE, { kind: "file", bytes: Buffer.from(id), isExecutable: false }),
+  };
+}
+
+function writeSource({ cluster, sources }: Run, source: string, { tree }: Version): void {
+  writeTree(cluster.path(source), sources.get(source) ?? new Map(), tree);
+  sources.set(source, tree);
+}
+
+function deploy(
+  run: Run,
+  source: string,
+  name: string,
+  version: Version,
+  options: string[] = [],
+): RunningProcess {
+  const { cluster } = run;
+  writeSource(run, source, version);
+  const entryPoint = pick(
+    run,
+    cluster.servers.filter((server) => cluster.started.includes(server)),
+  );
+  return cluster.deploy(cluster.path(source), name, entryPoint, options);
+}
+
+/** Checks that a client succeeds, that the servers it names already have the version, and that the others follow. */
+async function finish(run: Run, name: string, version: Version, client: RunningProcess): Promise<Version> {
+  const { cluster } = run;
+  const { result, holders } = await cluster.outcomeOf(client);
+  if (holders === null || holders.length === 0)
+    throw new Error(`sync exited with status ${result.status}:\n${client.log().slice(-2_000)}`);
+  if (cluster.started.some((server) => cluster.versionAt(server, name) !== version.id))
+    count(run, "sync returned before every running server had the version");
+  for (const server of holders) cluster.expectVersion(server, name, version);
+  await cluster.expectConvergence(name, version, holders);
+  return version;
+}
+
+async function waitUntilAccepted({ prng }: Run, client: RunningProcess): Promise<void> {
+  const delayMs = randomBelow(prng, FAULT_DELAY_MS_MAX);
+  while (client.end() === null && !client.log().includes('"type":"accepted"')) await pause(5);
+  await pause(delayMs);
+}
+
+async function stopServer({ cluster }: Run, server: number, signal: "SIGKILL" | "SIGTERM"): Promise<void> {
+  cluster.expectHealthy();
+  const status = await cluster.stop(server, signal);
+  if (signal === "SIGTERM" && status !== 0)
+    throw new Error(`server ${server} exited with status ${status} at SIGTERM`);
+}
+
+function saveLogs(cluster: DeploymentCluster, directory: string): void {
+  mkdirSync(directory, { recursive: true });
+  for (const server of cluster.servers)
+    writeFileSync(join(directory, `server-${server}.log`), cluster.logOf(server));
+}
+
+/** Returns a function that draws the cards in random order, and shuffles them again when none is left. */
+function createDeck<Card>(prng: Prng, cards: readonly Card[]): () => Card {
+  let deck: Card[] = [];
+  return () => {
+    if (deck.length === 0) deck = shuffle(prng, cards);
+    return deck.pop() as Card;
+  };
+}
+
+function count({ tally }: Run, ...names: readonly string[]): void {
+  for (const name of names) tally[name] = (tally[name] ?? 0) + 1;
+}
+
+function pick<Item>({ prng }: Run, items: readonly Item[]): Item {
+  return items[randomBelow(prng, items.length)] as Item;
+}
+
+function namesOf<Table extends object>(table: Table): (keyof Table & string)[] {
+  return Object.keys(table) as (keyof Table & string)[];
+}
