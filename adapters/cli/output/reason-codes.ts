@@ -415,6 +415,10 @@ export const WARNING_REASONS = {
     "the source includes `.git`, a `.env` file, a private key or a misnamed `.ciruelaignore`",
     "exclude it, or add a negated pattern such as `!.env` if it is meant to be published",
   ],
+  dangling_link: [
+    "a symbolic link leaves the source, or points to an excluded path",
+    "replace it with a copy, or name it in a negated pattern such as `!uploads` if the servers have its target",
+  ],
   ignore_pattern: [
     "an exclusion pattern probably does not match what was intended",
     "follow the advice in the message, and check the result with `--dry-run`",

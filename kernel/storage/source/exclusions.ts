@@ -4,9 +4,12 @@
  * The `ignore` library matches one list of patterns. This module adds what Git does around that: the precedence between
  * lists, and the matching of bytes rather than characters. A walk never enters an excluded directory, so a verdict
  * depends only on the entry itself, and not on its parents.
+ *
+ * Patterns and names are compared in precomposed form (NFC), as Git does on macOS. There, a name that the Finder created
+ * is decomposed, while the same name typed into a pattern is not.
  */
 import ignore, { type Ignore } from "ignore";
-import { type ByteString, byteString } from "../../core/base/text.ts";
+import { type ByteString, byteString, byteStringOfText, textOfByteString } from "../../core/base/text.ts";
 
 export const IGNORE_FILE_NAME = ".ciruelaignore" as ByteString;
 export const IGNORE_FILE_BYTES_MAX = 256 * 1024;
@@ -53,12 +56,12 @@ type CompiledList = PatternList & {
   readonly literals: readonly string[];
 };
 
+function compile(list: PatternList): CompiledList {
+  const patterns = list.patterns.map(precompose);
+  return { ...list, patterns, matchers: new Map(), literals: patterns.flatMap(requiredLiteralOf) };
+}
+
 export function createExclusions(initial: ExclusionRules): Exclusions {
-  const compile = (list: PatternList): CompiledList => ({
-    ...list,
-    matchers: new Map(),
-    literals: list.patterns.flatMap(requiredLiteralOf),
-  });
   const overrides = initial.overrides.map(compile);
   const files: PatternList[] = [];
   const filesByDirectory = new Map<string, readonly CompiledList[]>();
@@ -77,7 +80,8 @@ export function createExclusions(initial: ExclusionRules): Exclusions {
         lists.push(...(filesByDirectory.get(directory.slice(0, end + 1)) ?? []));
       const filters = [...lists, ...overrides].toReversed().map((list) => filterOf(list, directory));
       if (filters.length === 0) return null;
-      return (name, isDirectory) => {
+      return (bytes, isDirectory) => {
+        const name = precompose(bytes);
         for (const filter of filters) {
           const verdict = filter(name, isDirectory);
           if (verdict !== null) return verdict;
@@ -86,6 +90,33 @@ export function createExclusions(initial: ExclusionRules): Exclusions {
       };
     },
   };
+}
+
+/** Returns a function that tests whether one pattern, at the place of a list, matches an entry of the source. */
+export function createPatternMatcher(
+  pattern: ByteString,
+  { directory: top, outerPath }: Omit<PatternList, "patterns">,
+): (directory: ByteString, name: string, isDirectory: boolean) => boolean {
+  const list = compile({ patterns: [pattern], directory: top, outerPath });
+  return (directory, bytes, isDirectory) => {
+    const name = precompose(bytes);
+    if (!mayMatch(list, name) || !directory.startsWith(top)) return false;
+    return filterOf(list, directory)(name, isDirectory) !== null;
+  };
+}
+
+/** Converts each component of a path to NFC, unless it is not valid UTF-8. */
+function precompose(path: string): ByteString {
+  if (!/[\x80-\xff]/.test(path)) return path as ByteString;
+  return path.replace(/[^/]+/g, (bytes) => {
+    const text = textOfByteString(bytes as ByteString);
+    const composed = text?.normalize("NFC");
+    return composed === undefined || composed === text ? bytes : byteStringOfText(composed);
+  }) as ByteString;
+}
+
+function mayMatch({ literals }: CompiledList, name: string): boolean {
+  return literals.some((literal) => name.includes(literal));
 }
 
 /**
@@ -107,10 +138,10 @@ function requiredLiteralOf(pattern: ByteString): readonly string[] {
 }
 
 function filterOf(list: CompiledList, directory: ByteString): NameFilter {
-  const parent = toLibraryText(list.outerPath + directory.slice(list.directory.length));
+  const parent = toLibraryText(precompose(list.outerPath + directory.slice(list.directory.length)));
   const matcher = matcherAt(list, parent.split("/").length - 1);
   return (name, isDirectory) => {
-    if (!list.literals.some((literal) => name.includes(literal))) return null;
+    if (!mayMatch(list, name)) return null;
     const { ignored, unignored } = matcher.test(parent + toLibraryText(name) + (isDirectory ? "/" : ""));
     return ignored ? "excluded" : unignored ? "included" : null;
   };

@@ -9,14 +9,16 @@ import { type ByteString, bytesOf } from "../../../../kernel/core/base/text.ts";
 import { kindOf, pathOf, sizeOf } from "../../../../kernel/core/index/accessors.ts";
 import type { IndexBody } from "../../../../kernel/core/index/builder.ts";
 import { KIND_DIRECTORY, KIND_LINK } from "../../../../kernel/core/index/packed.ts";
-import { createExclusions, type ExclusionRules } from "../../../../kernel/storage/source/exclusions.ts";
+import type { ExclusionRules } from "../../../../kernel/storage/source/exclusions.ts";
+import { createConsentTest } from "./named-entries.ts";
 
 /** A file or directory, by its path within the source. `size` is null for a directory. */
 export type SourceEntry = { readonly path: ByteString; readonly size: number | null };
 
 type Sensitivity = { readonly description: string; readonly remedy: string };
 
-const REMEDY = "add an --exclude option or a line in .ciruelaignore, or !PATTERN if this is intended";
+const REMEDY =
+  "add an --exclude option or a line in .ciruelaignore, or !NAME without wildcards if this is intended";
 const GIT: Sensitivity = { description: "Git data", remedy: REMEDY };
 const ENVIRONMENT: Sensitivity = { description: "environment settings", remedy: REMEDY };
 const PRIVATE_KEY: Sensitivity = { description: "a private key", remedy: REMEDY };
@@ -76,13 +78,13 @@ function mayBeKey(name: string, size: number): boolean {
   );
 }
 
-/** Groups the sensitive entries by kind. An entry that a negated pattern includes is intended, and is not returned. */
+/** Groups the sensitive entries by kind. An entry that a negated pattern names is intended, and is not returned. */
 export function findSensitiveEntries(
   source: string,
   entries: Iterable<SourceEntry>,
   rules: ExclusionRules,
 ): ReadonlyMap<Sensitivity, readonly ByteString[]> {
-  const exclusions = createExclusions(rules);
+  const isIntended = createConsentTest(rules);
   const found = new Map<Sensitivity, ByteString[]>();
   const readsLeft = { likely: LIKELY_READS_MAX, possible: POSSIBLE_READS_MAX };
   const classify = ({ path, size }: SourceEntry, name: string): Sensitivity | null => {
@@ -95,10 +97,8 @@ export function findSensitiveEntries(
       : null;
   };
   for (const entry of entries) {
-    const start = entry.path.lastIndexOf("/") + 1;
-    const [directory, name] = [entry.path.slice(0, start) as ByteString, entry.path.slice(start)];
-    const kind = classify(entry, name);
-    if (kind === null || exclusions.filterIn(directory)?.(name, entry.size === null) === "included") continue;
+    const kind = classify(entry, entry.path.slice(entry.path.lastIndexOf("/") + 1));
+    if (kind === null || isIntended(entry.path, entry.size === null)) continue;
     const paths = found.get(kind) ?? [];
     paths.push(entry.path);
     found.set(kind, paths);

@@ -5,7 +5,7 @@
  * are therefore uploaded whole, even if they contain a `.ciruelaignore`.
  */
 import { existsSync, realpathSync } from "node:fs";
-import { basename, join, resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { type Result, errorResult, okResult } from "../../../../kernel/core/base/result.ts";
 import { type ByteString, byteStringOfText } from "../../../../kernel/core/base/text.ts";
 import { fileCount } from "../../../../kernel/core/index/accessors.ts";
@@ -20,14 +20,17 @@ import {
 import { readTextFile } from "../../../daemon/config/values/text-file.ts";
 import { pathWithin } from "../../../process/io/path-within.ts";
 import type { Storage } from "../../../runtime/ports.ts";
-import { findPatternMistake } from "../../args/exclude-pattern.ts";
+import { findPatternMistake, type PatternMistake } from "../../args/exclude-pattern.ts";
 import type { ConnectionOptions } from "../../args/options.ts";
 import { jsonObject } from "../../output/json/json-schema.ts";
 import type { WARNING_REASONS } from "../../output/reason-codes.ts";
 import type { Reporter } from "../../output/reporter.ts";
 import { printable, quoted, textOfPath } from "../../output/text-formatting.ts";
 import { PROJECT_FILE_NAME } from "../../project/target.ts";
+import { findDanglingLinks } from "./dangling-links.ts";
+import { baseDirectoryOf, createPatternCorrector } from "./ineffective-patterns.ts";
 import { findSensitiveEntries, type SourceEntry, suspectEntriesOf } from "./sensitive-files.ts";
+import { listedEntryOf, listingOf, type SourceListing } from "./source-listing.ts";
 
 export type ExclusionOptions = ConnectionOptions & {
   readonly exclude: readonly string[];
@@ -37,7 +40,10 @@ export type ExclusionOptions = ConnectionOptions & {
 /** The outcome of scanning one directory with exclusions. */
 export type ExclusionReport = AppliedExclusions & {
   readonly source: string;
-  /** The included entries that may be sensitive. Empty if the command does not publish the source. */
+  /** Where the source is placed within the version, such as `/assets`, or empty at its root. */
+  readonly prefix: string;
+  readonly listing: SourceListing;
+  /** The included entries that may be sensitive. */
   readonly suspects: Iterable<SourceEntry>;
   readonly hasFiles: boolean;
 };
@@ -111,7 +117,7 @@ export function excludingStorage(
   reporter: Reporter,
   publishes = true,
 ): (disk: Storage) => Storage {
-  const report = createExclusionReporter(options, reporter);
+  const report = createExclusionReporter(options, reporter, publishes);
   return (disk) => ({
     run(request, done) {
       if (request.kind !== "walk") return disk.run(request, done);
@@ -121,8 +127,8 @@ export function excludingStorage(
       disk.run({ ...request, rules: rules.value }, (result) => {
         if (result.ok && result.value.kind === "tree" && result.value.exclusions !== undefined) {
           const { tree, exclusions } = result.value;
-          const suspects = publishes ? suspectEntriesOf(tree) : [];
-          report({ source, ...exclusions, suspects, hasFiles: fileCount(tree) > 0 });
+          const [listing, suspects] = [listingOf(tree), suspectEntriesOf(tree)];
+          report({ source, prefix: "", ...exclusions, listing, suspects, hasFiles: fileCount(tree) > 0 });
         }
         done(result);
       });
@@ -132,20 +138,19 @@ export function excludingStorage(
 
 /** Returns a function that prints warnings and, in a dry run, the excluded entries. A rescan repeats nothing. */
 export function createExclusionReporter(
-  { dryRun = false, exclude, project }: ExclusionOptions,
+  { dryRun = false, project }: ExclusionOptions,
   reporter: Reporter,
+  publishes = true,
 ): (report: ExclusionReport) => void {
   const printed = new Set<string>();
   const isNew = (line: string): boolean => !printed.has(line) && printed.add(line).has(line);
   const warn = (reason: keyof typeof WARNING_REASONS, message: string): void => {
     if (isNew(message)) reporter.note(`warning: ${message}`, jsonObject("warning", { reason, message }));
   };
-  return ({ source, rules, excluded, suspects, hasFiles }) => {
+  return (report) => {
+    const { source, prefix, rules, excluded, listing, suspects, hasFiles } = report;
     const localPath = (path: ByteString): string => join(source, textOfPath(path));
-    for (const message of describeMistakes(source, rules).slice(0, MISTAKES_SHOWN_MAX))
-      warn("ignore_pattern", message);
-    for (const message of describeSourcePrefixes(source, [...(project?.exclude ?? []), ...exclude]))
-      warn("ignore_pattern", message);
+    for (const message of describeMistakes(report)) warn("ignore_pattern", message);
     for (const path of dryRun ? excluded : []) {
       const line = `excluded ${printable(localPath(path))}`;
       if (isNew(line)) reporter.data(line, jsonObject("excluded", { source, path: textOfPath(path) }));
@@ -155,45 +160,62 @@ export function createExclusionReporter(
         "ignore_pattern",
         `${quoted(source)}: the exclusions leave no files; --dry-run lists what is excluded`,
       );
+    if (!publishes) return;
+    const verb = dryRun ? "would publish" : "publishing";
+    const links = findDanglingLinks(source, listing, report, prefix);
+    if (links.length > 0) {
+      const names = summarise(links, ({ path, cause }) => `${quoted(localPath(path))} ${cause}`);
+      warn(
+        "dangling_link",
+        `${verb} symbolic links without their targets: ${names}; replace each link with a copy, or add the pattern !NAME if the servers have its target`,
+      );
+    }
     const unused =
       project === undefined && existsSync(PROJECT_FILE_NAME)
         ? ` (the exclusions in ${PROJECT_FILE_NAME} apply only if you use --target instead of a host)`
         : "";
     for (const [{ description, remedy }, paths] of findSensitiveEntries(source, suspects, rules)) {
-      const names = paths.slice(0, NAMES_SHOWN_MAX).map((path) => quoted(localPath(path)));
-      const more = paths.length > NAMES_SHOWN_MAX ? `, ... (${paths.length} in total)` : "";
-      warn(
-        "sensitive_file",
-        `${dryRun ? "would publish" : "publishing"} ${description}: ${names.join(", ")}${more}; ${remedy}${unused}`,
-      );
+      const names = summarise(paths, (path) => quoted(localPath(path)));
+      warn("sensitive_file", `${verb} ${description}: ${names}; ${remedy}${unused}`);
     }
   };
 }
 
-/** Describes the patterns that begin with the source directory's own name, as shell completion writes them. */
-function describeSourcePrefixes(source: string, patterns: readonly string[]): readonly string[] {
-  const name = basename(resolve(source));
-  if (existsSync(join(source, name))) return [];
-  return patterns.flatMap((pattern) => {
-    const rest = pattern.startsWith(`${name}/`) ? pattern.slice(name.length) : "/";
-    return rest === "/"
-      ? []
-      : [
-          `the pattern ${quoted(pattern)} matches nothing, because patterns are relative to ${quoted(source)}: use ${quoted(rest)}`,
-        ];
-  });
+function summarise<Item>(items: readonly Item[], describe: (item: Item) => string): string {
+  const more = items.length > NAMES_SHOWN_MAX ? `, ... (${items.length} in total)` : "";
+  return items.slice(0, NAMES_SHOWN_MAX).map(describe).join(", ") + more;
 }
 
-function describeMistakes(source: string, { files }: ExclusionRules): readonly string[] {
-  return files.flatMap(({ patterns, directory, outerPath }) => {
-    const upwards = outerPath.replace(/[^/]+/g, "..");
-    const file = printable(join(source, upwards, textOfPath(directory), IGNORE_FILE_NAME));
-    return patterns.flatMap((bytes, at) => {
+/** Describes the patterns that probably do not match what was intended, up to a limit. */
+function describeMistakes({ source, rules, excluded, listing }: ExclusionReport): readonly string[] {
+  const entries = { included: listing.entries, excluded: excluded.map(listedEntryOf) };
+  const messages: string[] = [];
+  for (const list of [...rules.overrides, ...rules.files]) {
+    const base = baseDirectoryOf(source, list);
+    const file = rules.overrides.includes(list) ? null : printable(join(base, IGNORE_FILE_NAME));
+    const correct = createPatternCorrector(source, list, entries);
+    const describeEffect = (bytes: ByteString): PatternMistake | null => {
+      const correction = correct(bytes);
+      if (correction === null) return null;
+      const [pattern, example] = [quoted(textOfPath(correction.pattern)), textOfPath(correction.example)];
+      const advice = `${pattern} to match ${quoted(join(source, example))}`;
+      return correction.mistake === "list"
+        ? {
+            what: "matches nothing, because it is not a list",
+            remedy: `write one pattern for each, such as ${advice}`,
+          }
+        : { what: `matches nothing, because it is relative to ${quoted(base)}`, remedy: `use ${advice}` };
+    };
+    for (const [at, bytes] of list.patterns.entries()) {
+      if (messages.length === MISTAKES_SHOWN_MAX) return messages;
       const pattern = Buffer.from(bytes, "latin1").toString("utf8");
-      const mistake = /^\s*(?:#|$)|\r/.test(pattern) ? null : findPatternMistake(pattern);
-      return mistake === null
-        ? []
-        : [`${file}:${at + 1}: the pattern ${quoted(pattern)} ${mistake.what}: ${mistake.remedy}`];
-    });
-  });
+      if (/^\s*(?:#|$)|\r/.test(pattern)) continue;
+      // The parsers of the command line and the project file have already rejected misspelt patterns.
+      const mistake = (file === null ? null : findPatternMistake(pattern)) ?? describeEffect(bytes);
+      const place = file === null ? "" : `${file}:${at + 1}: `;
+      if (mistake !== null)
+        messages.push(`${place}the pattern ${quoted(pattern)} ${mistake.what}: ${mistake.remedy}`);
+    }
+  }
+  return messages;
 }

@@ -2,10 +2,12 @@
  * Applies exclusions to the directories of `ciruela patch --put`, which the client walks itself rather than through the
  * kernel's scan. The rules and the warnings are those of `sync`.
  */
-import { lstatSync } from "node:fs";
+import { lstatSync, readlinkSync } from "node:fs";
 import { join } from "node:path";
 import { type ByteString, byteString } from "../../../../kernel/core/base/text.ts";
 import { createExclusions, IGNORE_FILE_NAME } from "../../../../kernel/storage/source/exclusions.ts";
+import type { TreeEntry } from "../../../../kernel/storage/source/link-resolution.ts";
+import { imageLinkTarget } from "../../../disk/portable/local-paths.ts";
 import type { Reporter } from "../../output/reporter.ts";
 import { quoted } from "../../output/text-formatting.ts";
 import type { SourceEntry } from "./sensitive-files.ts";
@@ -15,6 +17,7 @@ import {
   loadExclusionRules,
   readIgnoreFile,
 } from "./source-exclusions.ts";
+import type { ListedEntry } from "./source-listing.ts";
 
 export class IgnoreFileError extends Error {}
 
@@ -24,20 +27,27 @@ export type TreeFilter = {
   /** Prints the warnings and, in a dry run, the excluded entries. */
   finish(): void;
 };
-/** The factory and its filters throw `IgnoreFileError` if an ignore file cannot be used. */
-export type TreeFilterFactory = (root: Buffer) => TreeFilter;
+/**
+ * The factory and its filters throw `IgnoreFileError` if an ignore file cannot be used.
+ *
+ * @param destination the directory's path within the version, or empty for its root
+ */
+export type TreeFilterFactory = (root: Buffer, destination: ByteString) => TreeFilter;
 
 const SLASH = Buffer.from("/");
 
 export function createTreeFilters(options: ExclusionOptions, reporter: Reporter): TreeFilterFactory {
   const report = createExclusionReporter(options, reporter);
-  return (root) => {
+  return (root, destination) => {
     const source = root.toString();
     const rules = loadExclusionRules(source, options);
     if (!rules.ok) throw new IgnoreFileError(rules.detail);
     const exclusions = createExclusions(rules.value);
     const excluded: ByteString[] = [];
     const suspects: SourceEntry[] = [];
+    const entries: ListedEntry[] = [];
+    const links: ByteString[] = [];
+    const tree = new Map<string, TreeEntry>();
     return {
       includedNames(directory, names) {
         const prefix = `${byteString(directory.subarray(root.length))}/` as ByteString;
@@ -53,20 +63,46 @@ export function createTreeFilters(options: ExclusionOptions, reporter: Reporter)
         }
         const filter = exclusions.filterIn(prefix);
         return names.filter((bytes) => {
-          const stats = lstatSync(Buffer.concat([directory, SLASH, bytes]), { throwIfNoEntry: false });
+          const file = Buffer.concat([directory, SLASH, bytes]);
+          const stats = lstatSync(file, { throwIfNoEntry: false });
           const [name, isDirectory] = [byteString(bytes), stats?.isDirectory() === true];
           const path = (prefix + name) as ByteString;
-          const isExcluded = filter?.(name, isDirectory) === "excluded";
-          if (isExcluded) excluded.push(isDirectory ? (`${path}/` as ByteString) : path);
-          else if (isDirectory || stats?.isFile() === true)
+          if (filter?.(name, isDirectory) === "excluded") {
+            excluded.push(isDirectory ? (`${path}/` as ByteString) : path);
+            return false;
+          }
+          entries.push({ directory: prefix, name, isDirectory });
+          if (isDirectory || stats?.isFile() === true) {
             suspects.push({ path, size: isDirectory ? null : (stats?.size ?? 0) });
-          return !isExcluded;
+            tree.set(path, { kind: isDirectory ? "directory" : "file" });
+          } else if (stats?.isSymbolicLink() === true) {
+            links.push(path);
+            tree.set(path, { kind: "link", target: readTarget(file) });
+          }
+          return true;
         });
       },
       finish() {
         const hasFiles = suspects.some(({ size }) => size !== null);
-        report({ source, rules: exclusions.rules, excluded, suspects, hasFiles });
+        const listing = { entries: () => entries, links, lookup: (path: string) => tree.get(path) ?? null };
+        report({
+          source,
+          prefix: destination,
+          rules: exclusions.rules,
+          excluded,
+          listing,
+          suspects,
+          hasFiles,
+        });
       },
     };
   };
+}
+
+function readTarget(link: Buffer): string {
+  try {
+    return imageLinkTarget(readlinkSync(link, "latin1") as ByteString);
+  } catch {
+    return ""; // The link has just changed, which causes a rescan.
+  }
 }

@@ -126,7 +126,7 @@ async function expandNamedPath(
   const entry = pipes.has(change) ? null : observeLocalEntry(file, true);
   if (entry?.stats.isFile() === true) return expandEntry(entry, path, expansion, null);
   if (entry?.stats.isDirectory() === true) {
-    const filter = expansion.filterTree?.(file) ?? null;
+    const filter = expansion.filterTree?.(file, path) ?? null;
     expandEntry(entry, path, expansion, filter, isTemporaryDirectory(file.toString()));
     return filter?.finish();
   }

@@ -8,7 +8,7 @@ import { lstatSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync }
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as fc from "fast-check";
-import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import type { Reporter } from "../../../../../../adapters/cli/output/reporter.ts";
 import type { SelectedTarget } from "../../../../../../adapters/cli/project/target.ts";
 import { scanDirectoryIndex } from "../../../../../../adapters/cli/workflows/local/local-index.ts";
@@ -80,8 +80,9 @@ async function scanned(
 async function patched(
   source: string,
   options: Partial<ExclusionOptions> = {},
+  destination = "",
 ): Promise<readonly string[] | string> {
-  const change = { kind: "put", local: byteStringOfText(source), path: "" as ByteString } as const;
+  const change = { kind: "put", local: byteStringOfText(source), path: destination as ByteString } as const;
   const expanded = await expandPatch(
     [change],
     undefined,
@@ -315,12 +316,121 @@ test.each([scanned, patched])(
   },
 );
 
-test("warns about a pattern that begins with the name of the source, unless the source has such a directory", async () => {
-  const source = writeFileTree(join(base, "build"), { "drafts/a": "", b: "" });
-  await scanned(source, { exclude: ["build/drafts", "build/"] });
-  expect(lines).toEqual([expect.stringMatching(/"build\/drafts" matches nothing.*use "\/drafts"/)]);
-  lines = [];
-  mkdirSync(join(source, "build"));
-  await scanned(source, { exclude: ["build/drafts"] });
-  expect(lines).toEqual([]);
+describe.each([
+  ["sync", scanned],
+  ["patch", patched],
+])("%s", (_, select) => {
+  test.each([
+    [["*", "!www/", "!www/**"], 2],
+    [["!*"], 2],
+    [["!www", "!.*", "!.env*", "!.gi?/", "![.]env"], 2],
+    [["!.env", "!www/**"], 1],
+    [["!**/.env", "!/www/.git/"], 0],
+  ])("with the patterns %j, warns about the %i secrets that none of them names", async (patterns, count) => {
+    writeFileTree(base, { "www/.env": "", "www/.git/HEAD": "" });
+    await select(base, { exclude: patterns });
+    writeFileTree(base, { ".ciruelaignore": patterns.join("\n") });
+    await select(base);
+    expect(lines).toEqual(Array(2 * count).fill(expect.stringMatching(/^warning: publishing (Git|env)/)));
+  });
+
+  const SITE = {
+    "private/a.csv": "",
+    "dump.sql": "",
+    "js/lib/a.map": "",
+    "a,b": "",
+    a: "",
+    "web/x": "",
+    x: "",
+  };
+
+  test.each([
+    ["dist/web/private", "/private"],
+    ["web/private/", "/private/"],
+    ["/dist/web/js/**/*.map", "/js/**/*.map"],
+    ["dist/*/dump.sql", "/dump.sql"],
+    ["BASE/dist/web/private", "/private"],
+    ["lib/*.map", "**/lib/*.map"],
+    ["absent,dump.sql", "dump.sql"],
+    ["private, dump.sql", "private"],
+    ["private dump.sql", "private"],
+    ["dist/web/private;absent", "/private"],
+    ["dist/web/absent", null],
+    ["web/", null],
+    ["web/x", null],
+    ["/lib", null],
+    ["*/dump.sql", null],
+    ["a,b", null],
+    ["private notes", null],
+  ])("for the pattern %j, suggests %j, whatever its origin", async (text, suggestion) => {
+    const source = writeFileTree(join(base, "dist/web"), SITE);
+    const pattern = text.replace("BASE", base);
+    await select(source, { exclude: [pattern] });
+    await select(source, { project: projectIn(base, source, [pattern]) });
+    writeFileTree(source, { ".ciruelaignore": pattern });
+    await select(source);
+    const suggested = lines.map((line) => /matches nothing.* "(.*)" to match/.exec(line)?.[1]);
+    expect(suggested).toEqual(suggestion === null ? [] : [suggestion, suggestion, suggestion]);
+  });
+
+  test("corrects the patterns of ignore files above and below the source, and negated patterns", async () => {
+    const source = writeFileTree(join(base, "dist/web"), { ...SITE, "js/.ciruelaignore": "\njs/lib" });
+    writeFileTree(base, { ".ciruelaignore": "/private\n/x", x: "" });
+    await select(source, { project: projectIn(base, source), exclude: ["*.sql", "!web/dump.sql"] });
+    expect(lines.map((line) => line.replace(base, "."))).toEqual([
+      'warning: the pattern "!web/dump.sql" matches nothing, because it is relative to "dist/web": use "!/dump.sql" to match "dist/web/dump.sql"',
+      'warning: .ciruelaignore:1: the pattern "/private" matches nothing, because it is relative to ".": use "/dist/web/private" to match "dist/web/private"',
+      'warning: dist/web/js/.ciruelaignore:2: the pattern "js/lib" matches nothing, because it is relative to "dist/web/js": use "/lib" to match "dist/web/js/lib"',
+    ]);
+  });
+
+  test.each([
+    ["NFC", "NFD"],
+    ["NFD", "NFC"],
+  ])("a pattern in %s matches a name in %s", async (patternForm, nameForm) => {
+    const names = ["été/privé/a", "été/reçu", "été/déçu"].map((name) => name.normalize(nameForm));
+    writeFileTree(base, Object.fromEntries(names.map((name) => [name, ""])));
+    const exclude = ["/été/privé/", "*çu", "!reçu"].map((pattern) => pattern.normalize(patternForm));
+    expect(await select(base, { exclude })).toEqual(
+      ["été", "été/reçu"].map((name) => name.normalize(nameForm)),
+    );
+  });
+
+  test.each([
+    [{ link: "../shared" }, '"src/link" leaves the source'],
+    [{ link: "../src/a/file" }, '"src/link" leaves the source'],
+    [{ "a/up": "..", link: "a/up/../x" }, '"src/link" leaves the source'],
+    [{ "a/out": "../..", link: "a/out/x" }, '"src/link" leaves the source, "src/a/out" leaves the source'],
+    [{ link: "a/b.tmp" }, '"src/link" points to an excluded path'],
+    [{ "a/up": "..", link: "a/up/c.tmp/file" }, '"src/link" points to an excluded path'],
+    [{ link: "SOURCE/a/file" }, '"src/link" points to the source by its absolute path'],
+    [{ "a/link": "../a/./file", deep: "a/b", link: "deep/../../a" }, null],
+    [{ link: "/etc/hostname", loop: "loop", absent: "nothing" }, null],
+    [{ intended: "../shared", "link.tmp": "../shared" }, null],
+  ])("for the links %j, reports %j", async (links, expected) => {
+    const source = writeFileTree(join(base, "src"), {
+      "a/file": "",
+      "a/b/c": "",
+      "a/b.tmp": "",
+      "c.tmp/file": "",
+    });
+    for (const [path, target] of Object.entries(links))
+      symlinkSync(target.replace("SOURCE", source), join(source, path));
+    await select(source, { exclude: ["*.tmp", "!intended"] });
+    const reported = lines.map((line) => /without their targets: (.*);/.exec(line)?.[1]);
+    expect(reported).toEqual(expected === null ? [] : [expected]);
+  });
+
+  test("summarises many dangling links in one warning", async () => {
+    for (let at = 0; at < 100; at++) symlinkSync("../shared", join(base, `link${at}`));
+    await select(base);
+    expect(lines).toEqual([expect.stringMatching(/^[^"]*("[^"]*"[^"]*){5} \(100 in total\);/)]);
+  });
+});
+
+test("a link in a patch may point to another part of the version, but not out of it", async () => {
+  symlinkSync("../index.html", join(base, "inside"));
+  symlinkSync("../../index.html", join(base, "outside"));
+  await patched(base, {}, "/assets");
+  expect(lines).toEqual([expect.stringContaining('targets: "outside" leaves the source;')]);
 });
