@@ -13,6 +13,7 @@ import {
   resultForRelayedServer,
   stalledImageOf,
 } from "../../../kernel/client/survey/audit.ts";
+import { withTunnelTime } from "../session/cluster-access.ts";
 import type { ReadResult } from "../../../kernel/client/read/reader.ts";
 import { isIsolationProblem } from "../../../kernel/client/survey/survey.ts";
 import { formatConnectivityError } from "../../../kernel/boundary/status/connectivity-errors.ts";
@@ -273,7 +274,7 @@ async function readAllIndexes(command: AuditCommand, trust: TrustPolicy): Promis
   const waiting = [...(await surveyWithRetry(command.path, { ...command, prefersDirect: true }))];
   const out: AuditedServer[] = [];
   const { port, features } = command;
-  const deadlineMs = Math.min(SERVER_TIMEOUT_MS, command.deadlineMs);
+  const deadlineMs = Math.min(withTunnelTime(SERVER_TIMEOUT_MS), command.deadlineMs);
   const work = async (): Promise<void> => {
     for (let server = waiting.shift(); server !== undefined; server = waiting.shift()) {
       const from = { port, features, entryPoints: [server.address], deadlineMs, asksOthers: false };

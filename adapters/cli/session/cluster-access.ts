@@ -19,8 +19,12 @@ import { createClientDialler, type TrustNotice } from "../../crypto/tls/client-d
 import type { Dialler } from "../../crypto/tls/dialler.ts";
 import { knownClustersFile, parseFingerprints, readKnownClusters } from "../../crypto/auth/known-clusters.ts";
 import { parseProxyUrl, type Proxy } from "../../net/proxy/proxy-url.ts";
-import { openTunnel, resolveAtProxy, type Tunnel } from "../../net/proxy/tunnel.ts";
-import { recordDirectAccess, recordTunnelAttempt } from "../output/notices/proxy-advice.ts";
+import { openTunnel, resolveAtProxy, type Tunnel, TUNNEL_TIMEOUT_MS } from "../../net/proxy/tunnel.ts";
+import {
+  recordDirectAccess,
+  recordTunnelAttempt,
+  recordTunnelStart,
+} from "../output/notices/proxy-advice.ts";
 import { quoted } from "../output/text-formatting.ts";
 import { recordAuthFailure, recordConnectionAttempt } from "../output/notices/auth-failures.ts";
 
@@ -70,6 +74,8 @@ const RETRY_DELAY_MS = 500;
  * Loading keys normally takes a few milliseconds, so if it takes longer than this we assume that the user was prompted.
  */
 const PROMPT_THRESHOLD_MS = 300;
+/** A query may need one tunnel after another: in plaintext, with TLS, and to the servers that it discovers. */
+const SEQUENTIAL_TUNNELS_MAX = 4;
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -78,6 +84,11 @@ let access: ClusterAccess | null = null;
 /** Returns the TLS configuration of this process, or null if none was set up and all connections use plaintext. */
 export function currentClusterAccess(): ClusterAccess | null {
   return access;
+}
+
+/** Extends the time limit of a query by the time that a proxy, if there is one, may take to open its tunnels. */
+export function withTunnelTime(ms: number): number {
+  return (access?.proxy ?? null) === null ? ms : ms + SEQUENTIAL_TUNNELS_MAX * TUNNEL_TIMEOUT_MS;
 }
 
 /** Sets up TLS for all later connections of this process. Fails if `--cluster` or `CIRUELA_CLUSTER` is invalid. */
@@ -171,6 +182,7 @@ export function openClusterAccess(
 /** The state machines learn only that a connection failed, so record the proxy's reason for the error message. */
 function createRecordingTunnel(proxy: Proxy): Tunnel {
   return async (address) => {
+    recordTunnelStart(address, proxy.label);
     try {
       const socket = await openTunnel(address, proxy);
       recordTunnelAttempt(address, null);

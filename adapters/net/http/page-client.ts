@@ -92,12 +92,12 @@ class SessionAgent extends Agent {
   }
 }
 
-/** An HTTP agent for plaintext requests through a proxy. */
+/** An HTTP agent for plaintext requests through a proxy. It always uses keep-alive, since a tunnel may be slow to open. */
 class TunnelAgent extends Agent {
   readonly #tunnel: Tunnel;
 
-  constructor(tunnel: Tunnel, keepAlive: boolean) {
-    super({ keepAlive, timeout: IDLE_TIMEOUT_MS, maxFreeSockets: 1 });
+  constructor(tunnel: Tunnel) {
+    super({ keepAlive: true, timeout: IDLE_TIMEOUT_MS, maxFreeSockets: SESSIONS_MAX });
     this.#tunnel = tunnel;
   }
 
@@ -116,7 +116,7 @@ export function createPageClient(options: PageClientOptions): HttpPort {
   const { dialler, keepAlive = false, pageMs = PAGE_TIMEOUT_MS } = options;
   const bytesMax = options.bytesMax ?? BASES_PAGE_BYTES_MAX;
   const direct = keepAlive ? new Agent({ keepAlive, timeout: IDLE_TIMEOUT_MS, maxFreeSockets: 1 }) : false;
-  const plain = dialler?.tunnel === undefined ? direct : new TunnelAgent(dialler.tunnel, keepAlive);
+  const plain = dialler?.tunnel === undefined ? direct : new TunnelAgent(dialler.tunnel);
   const secure = dialler === undefined ? null : new SessionAgent(dialler);
   /**
    * Connections that have carried a request. Node's `reusedSocket` is wrongly false if the request had to wait for the
@@ -149,7 +149,7 @@ export function createPageClient(options: PageClientOptions): HttpPort {
       buffered -= size;
       if (retryAgent !== "no") get(address, path, retryAgent, timeoutMs, done);
       else done(body, date, info);
-      if ((agent === null && !keepAlive) || body === null) request.destroy();
+      if ((agent === null && plain === false) || body === null) request.destroy();
     };
     const request = ask({
       host,
@@ -207,9 +207,10 @@ export function createPageClient(options: PageClientOptions): HttpPort {
     request.on("error", (error) =>
       isHandshakeTimeout(error) ? onTimeout() : finish(null, undefined, isReused ? agent : "no"),
     );
-    if (agent === null) return begin();
+    if (agent === null && plain === direct) return begin();
+    // A TLS session or a tunnel has its own time limit, so start ours once it is open.
     request.once("socket", (socket) => {
-      const proof = agent.proofOf(socket);
+      const proof = agent?.proofOf(socket);
       if (proof !== undefined) request.setHeader(PROOF_HEADER, proof);
       begin();
     });

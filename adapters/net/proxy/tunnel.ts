@@ -14,10 +14,23 @@ import { splitHostPort } from "../dns/host-lookup.ts";
 import { startTimeout } from "../pause-aware-timeout.ts";
 import type { Proxy } from "./proxy-url.ts";
 
-/** Time limit for reaching the proxy and for its own connection to the server. */
-const TUNNEL_TIMEOUT_MS = 5_000;
+/**
+ * Time limit for reaching the proxy, for its checks and name lookups, and for its own connection to the server. A caller
+ * must start its own timeout only once the tunnel is open, or it would blame the server for a slow proxy.
+ */
+export const TUNNEL_TIMEOUT_MS = 15_000;
+/**
+ * Time limit for a direct connection. It also applies once a proxy has proved to be fast, because a tunnel that then takes
+ * much longer leads to a server that is down, and every command would wait for it.
+ */
+const CONNECT_TIMEOUT_MS = 5_000;
+/** How many times longer than the slowest successful tunnel another one may take. */
+const SLOWEST_TUNNEL_FACTOR = 3;
+const TIMEOUT_STEP_MS = 1_000;
 const HOST_NAME_PATTERN = /^[a-z0-9][\w.-]{0,252}$/;
 const LOOPBACK_NAME_PATTERN = /(?:^|\.)localhost$/;
+
+const slowestTunnelMs = new WeakMap<Proxy, number>();
 
 /** Opens a connection to a server. On failure, the error's message names the cause and the remedy. */
 export type Tunnel = (address: Address) => Promise<Socket>;
@@ -27,7 +40,7 @@ export function openTcpConnection(address: Address, proxy: Proxy | null): Promis
   if (proxy !== null) return openTunnel(address, proxy);
   return new Promise((opened, failed) => {
     const socket = connect(splitAddress(address), () => opened(socket.setTimeout(0)));
-    socket.on("error", failed).setTimeout(TUNNEL_TIMEOUT_MS, () => {
+    socket.on("error", failed).setTimeout(CONNECT_TIMEOUT_MS, () => {
       socket.destroy(Object.assign(new Error(`${address} did not respond`), { code: "ETIMEDOUT" }));
     });
   });
@@ -36,7 +49,7 @@ export function openTcpConnection(address: Address, proxy: Proxy | null): Promis
 export async function openTunnel(address: Address, proxy: Proxy): Promise<Socket> {
   const { host, port, credentials, label } = proxy;
   const send = proxy.isSecure ? (await import("node:https")).request : requestInPlaintext;
-  const authorisation = credentials === null ? null : `Basic ${Buffer.from(credentials).toString("base64")}`;
+  const authorisation = credentials === null ? null : `Basic ${btoa(credentials)}`;
   const request = send({
     host,
     port,
@@ -48,12 +61,19 @@ export async function openTunnel(address: Address, proxy: Proxy): Promise<Socket
     headers: { host: address, ...(authorisation === null ? {} : { "proxy-authorization": authorisation }) },
   });
   return new Promise((opened, failed) => {
-    const cancelTimeout = startTimeout(TUNNEL_TIMEOUT_MS, () => {
-      fail(
-        `did not connect to ${address} within ${TUNNEL_TIMEOUT_MS} ms; check that it can reach the server`,
-      );
-      request.destroy();
-    });
+    let waitedMs = 0;
+    // Evaluate the limit at every step, because a tunnel to another server may open in the meantime.
+    const onStep = (): void => {
+      waitedMs += TIMEOUT_STEP_MS;
+      if (waitedMs < timeoutOf(proxy)) cancelTimeout = startTimeout(TIMEOUT_STEP_MS, onStep);
+      else {
+        fail(
+          `did not open a tunnel to ${address} within ${waitedMs / 1_000} s; check that the proxy is responsive, and that it can reach the server`,
+        );
+        request.destroy();
+      }
+    };
+    let cancelTimeout = startTimeout(TIMEOUT_STEP_MS, onStep);
     const fail = (what: string): void => {
       cancelTimeout();
       failed(new Error(`the proxy ${label} ${what}`));
@@ -68,17 +88,24 @@ export async function openTunnel(address: Address, proxy: Proxy): Promise<Socket
         return fail(describeRefusal(statusCode, address, proxy));
       }
       cancelTimeout();
+      slowestTunnelMs.set(proxy, Math.max(slowestTunnelMs.get(proxy) ?? 0, waitedMs + TIMEOUT_STEP_MS));
       opened(socket.setNoDelay(true));
     });
     request.end();
   });
 }
 
+function timeoutOf(proxy: Proxy): number {
+  const expectedMs = SLOWEST_TUNNEL_FACTOR * (slowestTunnelMs.get(proxy) ?? Infinity);
+  return Math.min(TUNNEL_TIMEOUT_MS, Math.max(CONNECT_TIMEOUT_MS, expectedMs));
+}
+
 function describeRefusal(status: number, address: Address, { credentials }: Proxy): string {
-  if (status === 407)
+  // Tinyproxy responds to a wrong password with 401.
+  if (status === 407 || status === 401)
     return credentials === null
-      ? "requires credentials (HTTP 407); set CIRUELA_PROXY to http://USER:PASSWORD@HOST:PORT"
-      : "rejected the credentials (HTTP 407); check the user and password, which are sent with basic authentication";
+      ? `requires credentials (HTTP ${status}); set CIRUELA_PROXY to http://USER:PASSWORD@HOST:PORT`
+      : `rejected the credentials (HTTP ${status}); check the user and password, which are sent with basic authentication`;
   if (status === 403)
     return `forbids connections to ${address} (HTTP 403); allow CONNECT to that host and port in the proxy`;
   if (status >= 500 && status <= 504 && status !== 501)

@@ -355,13 +355,15 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       return session;
     };
     const session = tls && dialler !== undefined ? () => open(dialler) : null;
+    // The TLS session and the tunnel have their own time limits, so the handshake timer starts once they are open.
+    const tunnel = dialler?.tunnel;
     const socket = dialSocket({
       address,
       localAddress,
       offer: ownOffer,
       remoteOffer: () => offer,
       session,
-      tunnel: dialler?.tunnel,
+      tunnel: tunnel === undefined ? undefined : (to) => tunnel(to).finally(startHandshakeTimer),
     });
     if (socket === null) {
       setImmediate(() => events.closed(conn, "refused"));
@@ -369,11 +371,11 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     }
     const link = register({ conn, host: splitAddress(address).host }, socket, "refused", Infinity);
     // This timeout covers the whole handshake. The timeout of `ws` would restart with every byte received.
-    const startHandshakeTimer = (): void => {
-      if (socket.readyState === WebSocket.CONNECTING)
+    function startHandshakeTimer(): void {
+      if (socket?.readyState === WebSocket.CONNECTING)
         deadline = setTimeout(() => terminate(link, "silent"), HANDSHAKE_TIMEOUT_MS);
-    };
-    if (session === null) startHandshakeTimer();
+    }
+    if (session === null && tunnel === undefined) startHandshakeTimer();
     socket.on("close", () => clearTimeout(deadline));
     socket.on("unexpected-response", (_, { statusCode }) => {
       if (dialler !== undefined && shouldRetryRequest(dialler, address, statusCode, tls))

@@ -136,6 +136,8 @@ export type UploaderConfig = {
    * disables this query.
    */
   readonly lookMs: number;
+  /** Extra time for each survey, if connections pass through a proxy that may be slow to open them. */
+  readonly tunnelMs?: number;
   /** The protocol extensions beyond 0.6.12 that this client offers. */
   readonly features: Features;
   readonly limits: Limits;

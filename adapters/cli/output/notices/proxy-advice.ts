@@ -16,6 +16,13 @@ export function recordDirectAccess(environment: Readonly<Record<string, string |
   unusedVariable = PROXY_VARIABLES.find((name) => (environment[name] ?? "") !== "") ?? null;
 }
 
+/** Records that a tunnel is being opened, so that a deadline that expires meanwhile is not blamed on the server. */
+export function recordTunnelStart(address: Address, proxyLabel: string): void {
+  const advice = "check the proxy, or allow more time with --deadline";
+  if (!failures.has(address))
+    failures.set(address, `the proxy ${proxyLabel} has not yet opened a tunnel to ${address}; ${advice}`);
+}
+
 /** Records the outcome of the latest tunnel to an address. `failure` is null if it was opened. */
 export function recordTunnelAttempt(address: Address, failure: string | null): void {
   if (failure === null) failures.delete(address);

@@ -1,6 +1,7 @@
 /** Queries that the concise terminal format makes after an upload. They affect its summary, and never the exit status. */
 import { setTimeout } from "node:timers/promises";
 import { servedImageOf } from "../../../../kernel/client/survey/release-history.ts";
+import { withTunnelTime } from "../../session/cluster-access.ts";
 import { asHostname } from "../../../../kernel/client/survey/survey.ts";
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import {
@@ -37,7 +38,11 @@ export async function surveyAfterFailure(
   const entryPoints = clusters.find(({ name }) => name === cluster)?.entryPoints ?? [];
   const revertDeadline = performance.now() + REVERT_TIMEOUT_MS;
   for (;;) {
-    const servers = await surveyCluster(path, { port, entryPoints, deadlineMs: SURVEY_DEADLINE_MS });
+    const servers = await surveyCluster(path, {
+      port,
+      entryPoints,
+      deadlineMs: withTunnelTime(SURVEY_DEADLINE_MS),
+    });
     const hasPrevious = servers.some(({ versions }) => versions?.some((version) => version.image !== image));
     const isReverting =
       awaitsRevert && hasPrevious && servers.some((server) => servedImageOf(server) === image);

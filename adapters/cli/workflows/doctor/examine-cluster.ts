@@ -11,7 +11,7 @@ import type { Address, VPath } from "../../../../kernel/core/model/ids.ts";
 import { openTcpConnection } from "../../../net/proxy/tunnel.ts";
 import { errnoOf } from "../../../process/io/os-error.ts";
 import type { ReadOptions } from "../../args/options.ts";
-import { currentClusterAccess } from "../../session/cluster-access.ts";
+import { currentClusterAccess, withTunnelTime } from "../../session/cluster-access.ts";
 import type { SurveyedServerAccess } from "../cluster/access-denials.ts";
 import { createStatusClient, type StatusClient } from "../cluster/status-client.ts";
 import { surveyWithRetry } from "../read/read-image.ts";
@@ -28,7 +28,7 @@ export async function examineCluster(
   const { entryPoints, port } = options;
   const pages = createStatusClient(port, { pageMs: PAGE_TIMEOUT_MS });
   const [surveyed, resolved] = await Promise.all([
-    surveyWithRetry(path, options),
+    surveyWithRetry(path, { ...options, deadlineMs: withTunnelTime(options.deadlineMs) }),
     Promise.all(entryPoints.map(pages.resolve)),
   ]);
   const entryPointOf = ({ addresses }: SurveyedServerAccess): string | undefined =>

@@ -15,7 +15,7 @@ import {
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
 import { type SurveyConfig, surveyResults } from "../../../../kernel/client/survey/survey.ts";
 import { now } from "../../../runtime/clock.ts";
-import { currentClusterAccess } from "../../session/cluster-access.ts";
+import { currentClusterAccess, withTunnelTime } from "../../session/cluster-access.ts";
 import { type SurveyedServerAccess, annotateAccessDenials } from "../cluster/access-denials.ts";
 import { PAGE_TIMEOUT_MS, type PageClientOptions } from "../../../net/http/page-client.ts";
 import { EXIT_BY_READ_ERROR } from "../../session/exit-status.ts";
@@ -104,7 +104,7 @@ export function readSourceOf(
     port,
     features,
     entryPoints: cluster?.entryPoints ?? [],
-    deadlineMs: Math.min(readMs, deadlineMs),
+    deadlineMs: Math.min(withTunnelTime(readMs), deadlineMs),
   };
 }
 

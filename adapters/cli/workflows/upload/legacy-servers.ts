@@ -3,6 +3,7 @@
  * upload is rejected before it is sent to any server.
  */
 import { surveyResults } from "../../../../kernel/client/survey/survey.ts";
+import { withTunnelTime } from "../../session/cluster-access.ts";
 import type { Address, VPath } from "../../../../kernel/core/model/ids.ts";
 import { escapeBytes } from "../../../../kernel/core/index/format/escape.ts";
 import { findNonUtf8File } from "../../../../kernel/core/index/format/non-utf8-names.ts";
@@ -32,7 +33,12 @@ export async function findLegacyServers(
   { port, deadlineMs }: Omit<LegacySurveyOptions, "clusters">,
   entryPoints: readonly string[],
 ): Promise<LegacyServerSurvey> {
-  const config = { path, entryPoints, deadlineMs: Math.min(SURVEY_TIMEOUT_MS, deadlineMs), holdings: false };
+  const config = {
+    path,
+    entryPoints,
+    deadlineMs: Math.min(withTunnelTime(SURVEY_TIMEOUT_MS), deadlineMs),
+    holdings: false,
+  };
   const state = await (await import("../cluster/client-driver.ts")).runSurveyMachine(config, port);
   const all = surveyResults(state).filter(({ answered, isConfigured }) => answered && isConfigured !== false);
   const isLegacy = (address: Address): boolean => state.servers.get(address)?.page?.isOurs === false;

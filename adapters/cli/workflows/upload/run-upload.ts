@@ -2,6 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { availableParallelism } from "node:os";
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
+import { withTunnelTime } from "../../session/cluster-access.ts";
 import {
   createUploader,
   SOURCE_EMPTY,
@@ -116,7 +117,8 @@ export async function runUpload(
     confirm: options.confirm,
     progressMs,
     features: options.features,
-    lookMs: Math.min(STATUS_TIMEOUT_MS, options.deadlineMs),
+    lookMs: Math.min(withTunnelTime(STATUS_TIMEOUT_MS), options.deadlineMs),
+    tunnelMs: withTunnelTime(0),
     ...(overrides.connections === undefined ? {} : { connections: overrides.connections }),
   };
   const state = createUploader(config, randomBytes(16).toString("hex"), now());

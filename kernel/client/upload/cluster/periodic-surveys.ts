@@ -103,7 +103,8 @@ function startSurvey(state: UploaderState, cluster: UploadCluster, now: Now, out
     : [];
   const fallback = [...new Set(accepting)].filter((address) => !cluster.initial.has(address));
   const entryPoints = [...job.entryPoints, ...fallback.slice(-FALLBACK_ENTRY_POINTS_MAX)];
-  const config = { path: null, entryPoints, deadlineMs: SURVEY_DEADLINE_MS, holdings: false };
+  const deadlineMs = SURVEY_DEADLINE_MS + (state.config.tunnelMs ?? 0);
+  const config = { path: null, entryPoints, deadlineMs, holdings: false };
   surveys.survey = createSurvey(config, now);
   stepSurvey(state, cluster, { kind: "wake" }, now, out);
 }

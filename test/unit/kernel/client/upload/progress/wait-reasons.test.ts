@@ -407,6 +407,20 @@ test.each([true, false])(
   },
 );
 
+test("a survey gives a proxy extra time to open its tunnels before it counts a server as down", () => {
+  const cluster = new FakeCluster("majority");
+  const { state } = cluster.bench;
+  Object.assign(state.config, { tunnelMs: 15_000 });
+  for (const { surveys } of state.clusters) Object.assign(surveys, { survey: null, nextAt: 0 });
+  cluster.bench.blackholed.add(addressOf(3));
+  cluster.deliver().wait(2);
+  cluster.bench.blackholed.clear();
+  cluster.wait(18);
+  expect(cluster.outcome).toBe("waiting");
+  cluster.wait(10);
+  expect(cluster.outcome).toBe("succeeded");
+});
+
 test("--confirm majority waits for a server that is up", () => {
   const cluster = new FakeCluster("majority");
   cluster.server(3).isUp = true;
