@@ -54,7 +54,7 @@ export default defineCommand({
     "ciruela doctor --strict --json web1",
   ],
   remarks: [
-    "The client examines every server of the cluster, and changes nothing on them. It checks the target's source, name resolution, the TCP and UDP ports, TLS, whether your key may deploy, clocks, base directories, free space, releases, hooks, differences in configuration and data, and the problems that the servers report.",
+    "The client examines every server of the cluster, and changes nothing on them. It checks the target's source and settings, name resolution, the TCP and UDP ports, TLS, whether your key may deploy, clocks, base directories, free space, releases, hooks, differences in configuration and data, and the problems that the servers report.",
     "Each check prints one line, or one line and a remedy for each fault. A warning is something that works but is probably not intended, such as a hook that only some servers have.",
   ],
   statuses: {
@@ -75,7 +75,8 @@ export default defineCommand({
     const { examineCluster } = await import("../workflows/doctor/examine-cluster.ts");
     const { runChecks } = await import("../workflows/doctor/run-checks.ts");
     const { checkSource } = await import("../workflows/doctor/source-check.ts");
-    const client = { keys, release: context.version, source: checkSource(command.project), trustErrors };
+    const target = command.project;
+    const client = { keys, release: context.version, source: checkSource(target), target, trustErrors };
     const examine = async () => runChecks(await examineCluster(command.path, command), client);
     const first = await examine();
     const isUnsettled = TRANSIENT_CHECKS.some((check) => first[check].findings.length > 0);

@@ -14,6 +14,7 @@ export const CHECKS = [
   "space",
   "version",
   "config",
+  "target",
   "hooks",
   "data",
   "problems",

@@ -7,11 +7,13 @@ import { type CheckName, type CheckResult, skipped } from "./findings.ts";
 import { checkNames, checkTcp, checkTls, checkUdp, type TrustError } from "./network-checks.ts";
 import { findReportedProblems } from "./reported-problems.ts";
 import { checkClocks, checkData, checkReleases, checkSpace } from "./server-checks.ts";
+import { checkTarget, type TargetSettings } from "./target-check.ts";
 
 export type ClientFacts = {
   readonly keys: readonly UserKey[];
   readonly release: string;
   readonly source: CheckResult;
+  readonly target: TargetSettings | undefined;
   readonly trustErrors: readonly TrustError[];
 };
 
@@ -33,6 +35,7 @@ export function runChecks(
     space: ifUp(() => checkSpace(cluster)),
     version: ifUp(() => checkReleases(cluster, client.release)),
     config: ifUp(() => checkConfiguration(cluster, client.keys)),
+    target: ifUp(() => checkTarget(cluster, client.target)),
     hooks: ifUp(() => checkHooks(cluster)),
     data: ifUp(() => checkData(cluster)),
     problems: ifUp(() =>

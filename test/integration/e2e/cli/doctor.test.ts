@@ -83,6 +83,7 @@ test("reports nothing on a healthy cluster, using only the project file and its 
       "ok    space     at least SIZE free",
       "ok    version   RELEASE on all servers and this client",
       "ok    config    the servers have the same peers, settings and deploy keys",
+      "ok    target    the settings of the target production suit this cluster",
       "ok    hooks     no hook is missing or not executable",
       "ok    data      nothing is deployed yet",
       "ok    problems  the servers report no other problems",

@@ -10,9 +10,11 @@ import {
   findUnauthorisedPaths,
 } from "../../../../../adapters/cli/workflows/doctor/server-probes.ts";
 import { checkSource } from "../../../../../adapters/cli/workflows/doctor/source-check.ts";
+import type { TargetSettings } from "../../../../../adapters/cli/workflows/doctor/target-check.ts";
 import { parseDiagnostics } from "../../../../../kernel/boundary/status/diagnostics-page.ts";
 import { parseRelayRequest, printRelayResponse } from "../../../../../kernel/boundary/status/relay.ts";
 import { parseServerStatus } from "../../../../../kernel/boundary/status/server-status.ts";
+import type { VPath } from "../../../../../kernel/core/model/ids.ts";
 import type { PublicKey } from "../../../../../kernel/signatures/public-key.ts";
 
 const [OWN, OTHER] = ["a".repeat(64), "b".repeat(64)] as const;
@@ -31,7 +33,9 @@ function createServers(faults: readonly Fault[] = []): readonly ExaminedServer[]
       machine_id: `${n}`,
       mode: "open",
       now: 0,
-      peers: [1, 2, 3].flatMap((peer) => (peer === n ? [] : [{ addr: addressOf(peer), silent_ms: 0 }])),
+      peers: [1, 2, 3].flatMap((peer) =>
+        peer === n ? [] : [{ addr: addressOf(peer), name: `web${peer}`, silent_ms: 0 }],
+      ),
       directories: { flags: describe("flags"), site: describe("site") },
     });
     const status = {
@@ -59,6 +63,7 @@ function findingsOf(
   up: readonly ExaminedServer[],
   more: Partial<ClusterFacts> = {},
   trustErrors: readonly { reason: string; message: string }[] = [],
+  target?: TargetSettings,
 ): readonly string[] {
   const facts = {
     path: null,
@@ -75,6 +80,7 @@ function findingsOf(
     keys: [{ publicKey: OWN as PublicKey }],
     release: "1",
     source: checkSource(undefined),
+    target,
     trustErrors,
   };
   return Object.entries(runChecks(facts, client)).flatMap(([check, { findings }]) =>
@@ -190,4 +196,51 @@ test("fails if the target's source is missing or is not a directory", () => {
     ['the source "absent" of the target a does not exist'],
     ['the source "package.json" of the target a is not a directory'],
   ]);
+});
+
+const DOWN = { isUp: false, peers: null, connectError: { code: "ECONNREFUSED", message: "" } };
+const RETIRED = { ...DOWN, name: "old", survey: { addresses: [addressOf(9)] } };
+
+test.each<
+  readonly [string, TargetSettings["confirm"], { survey?: object; [field: string]: unknown }, RegExp[]]
+>([
+  ["all servers", 3, {}, []],
+  [
+    "more servers than exist",
+    4,
+    {},
+    [/^failed .*confirm: 4, but \/site\/current is on only 3 servers.*to 3,/],
+  ],
+  ["a server without the directory", 3, { survey: { isConfigured: false } }, [/^failed .*only 2 servers/]],
+  ["a majority while one server is down", "majority", DOWN, []],
+  ["all while one server is down", "all", DOWN, [/^failed .*needs 3 servers, but web3 is unavailable/]],
+  [
+    "a server that it may not read",
+    "all",
+    { survey: { denial: "may_not_read" } },
+    [/^failed .*may not read/],
+  ],
+  [
+    "a retired host",
+    3,
+    RETIRED,
+    [/^failed .*only 2 servers/, /^warning target old is in the hosts .*remove it/],
+  ],
+  [
+    "an append-only destination",
+    null,
+    { settings: new Map([["site", { "append-only": "true" }]]) },
+    [/^failed .*\/site is append-only on web3/],
+  ],
+])("checks a target that needs %s", (_, confirm, third, expected) => {
+  const servers = createServers().map((server, at) => {
+    const changes = at === 2 ? third : {};
+    return { ...server, ...changes, isEntryPoint: true, survey: { ...server.survey, ...changes.survey } };
+  });
+  const target = { name: "live", file: "ciruela.yaml", source: "build", confirm };
+  const up = servers.filter(({ isUp }) => isUp);
+  const findings = findingsOf(up, { servers, path: "/site/current" as VPath }, [], target);
+  expect(findings.filter((each) => /^\w+ target /.test(each))).toEqual(
+    expected.map((each) => expect.stringMatching(each)),
+  );
 });
