@@ -2,7 +2,7 @@
  * Implements `ciruela-server init`, which writes the configuration directory of a closed cluster. The directory has no
  * per-server settings, so the operator copies it unchanged to the other servers.
  */
-import { relative, resolve } from "node:path";
+import { join, relative, resolve } from "node:path";
 import { quoteShellArgument } from "../../../../kernel/core/base/shell-quote.ts";
 import { pluralise } from "../../../plural.ts";
 import { escapeForTerminal } from "../../../process/io/terminal-escaping.ts";
@@ -10,8 +10,9 @@ import { DEFAULT_CONFIG_DIRECTORY, type InitCommand } from "../../config/command
 import { CLUSTER_KEY_FILE, readClusterKeys } from "../../config/credentials/cluster-key-file.ts";
 import { loadConfigDirectory } from "../../config/load-config.ts";
 import { unreachablePeerWarnings } from "../../config/peers-file.ts";
-import { type ConfigProblem, formatConfigProblem } from "../../config/values/config-problem.ts";
-import { findOwner, readDeployKeys, readGivenClusterKeys } from "./inputs.ts";
+import { type ConfigProblem, fileProblem, formatConfigProblem } from "../../config/values/config-problem.ts";
+import { findObstacle, listConfigEntries, READ, WRITE } from "./config-entries.ts";
+import { type FileOwner, findOwner, readDeployKeys, readGivenClusterKeys } from "./inputs.ts";
 import { type InitPlan, PACKAGED_ROOT, planInit } from "./plan.ts";
 import { PUBLIC_DIRECTORY_MODE, writePlannedFiles } from "./write-files.ts";
 
@@ -48,6 +49,7 @@ export async function runInit(command: InitCommand): Promise<InitResult> {
     ...written.toleratedProblems,
     ...readClusterKeys(command.configBaseDir).warnings,
     ...unreachablePeerWarnings(`${command.configBaseDir}/peers.txt`, command.servers, DEFAULT_LISTEN_ADDRESS),
+    ...findAccessProblems(command, plan, owner),
   ];
   const lines = [
     ...warnings.map((each) => `warning: ${formatConfigProblem(each)}`),
@@ -55,6 +57,33 @@ export async function runInit(command: InitCommand): Promise<InitResult> {
     ...describeNextSteps(command, plan, owner !== null),
   ];
   return { out: `${plan.fingerprint}\n`, err: `${lines.map(escapeForTerminal).join("\n")}\n`, exit: 0 };
+}
+
+/** Finds what the server's user cannot use. Loading the configuration misses that, because it runs as the caller. */
+function findAccessProblems(
+  command: InitCommand,
+  { root }: InitPlan,
+  owner: FileOwner | null,
+): readonly ConfigProblem[] {
+  const { configBaseDir, dbDir, user, isForThisMachine } = command;
+  if (owner === null || (user === null && !isForThisMachine)) return [];
+  const readable = [
+    configBaseDir,
+    ...listConfigEntries(configBaseDir).map(({ name }) => join(configBaseDir, name)),
+  ];
+  const obstacles = new Set([
+    ...readable.flatMap((path) => findObstacle(path, READ, owner) ?? []),
+    ...(isForThisMachine ? [root, dbDir] : []).flatMap(
+      (path) => findObstacle(path, READ | WRITE, owner) ?? [],
+    ),
+  ]);
+  return [...obstacles].map((path) =>
+    fileProblem(
+      path,
+      `its owner and mode deny the server's user (ID ${owner.uid}) access`,
+      "grant the permission with chown or chmod before you start a server here",
+    ),
+  );
 }
 
 function describeOutcome({ configBaseDir, servers }: InitCommand, { files }: InitPlan): readonly string[] {
@@ -97,13 +126,21 @@ function describeInstallation(
   isInPlace: boolean,
 ): readonly (readonly string[])[] {
   const target = DEFAULT_CONFIG_DIRECTORY;
+  const entries = listConfigEntries(configBaseDir);
+  // Any other directory may hold unrelated files, and tar would also give its mode to the server's directory.
+  const names = isInPlace
+    ? "."
+    : `-h --no-recursion ${entries.map(({ name }) => quoteShellArgument(name)).join(" ")}`;
+  const restricted = entries.filter(({ name, isPublic }) => !isPublic || name === CLUSTER_KEY_FILE);
   const copy = [
-    `Copy the directory to ${isInPlace ? "each other server" : "each server"}. Keep ${CLUSTER_KEY_FILE} secret:`,
-    `tar -cC ${quoteShellArgument(configBaseDir)} . | ssh root@SERVER tar -x${isInPlace ? "" : "o"}C ${target}`,
+    `Copy the configuration to ${isInPlace ? "each other server" : "each server"}. Keep ${CLUSTER_KEY_FILE} secret:`,
+    `tar -cC ${quoteShellArgument(configBaseDir)} ${names} | ssh root@SERVER tar -x${isInPlace ? "" : "o"}C ${target}`,
   ];
   const activate = [
     "On every server, run:",
-    ...(isInPlace ? [] : [`chown ciruela ${target}/${CLUSTER_KEY_FILE}`]),
+    ...(isInPlace
+      ? []
+      : [`chown ciruela ${restricted.map(({ name }) => quoteShellArgument(`${target}/${name}`)).join(" ")}`]),
     ...(root === PACKAGED_ROOT ? [] : [`install -d -o ciruela -g ciruela ${quoteShellArgument(root)}`]),
     ...(root.startsWith("/srv/ciruela/")
       ? ["systemctl reload-or-restart ciruela-server"]

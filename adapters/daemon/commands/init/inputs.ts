@@ -11,7 +11,7 @@ import { type ConfigProblem, fileProblem } from "../../config/values/config-prob
 import { readTextFile, TEXT_FILE_BYTES_MAX } from "../../config/values/text-file.ts";
 import type { DeployKey } from "./plan.ts";
 
-export type FileOwner = { readonly uid: number; readonly gid: number };
+export type FileOwner = { readonly uid: number; readonly gid: number; readonly groups: readonly number[] };
 
 const STDIN = "-";
 const DEFAULT_USER = "ciruela";
@@ -99,12 +99,15 @@ function labelOf(file: string): string {
 export function findOwner(user: string | null): FileOwner | "unknown" | null {
   if (user === null) return process.getuid?.() === 0 ? lookUpUser(DEFAULT_USER) : null;
   // A container's user has only a number, which is also its group.
-  return lookUpUser(user) ?? (/^\d{1,9}$/.test(user) ? { uid: Number(user), gid: Number(user) } : "unknown");
+  const id = Number(user);
+  return lookUpUser(user) ?? (/^\d{1,9}$/.test(user) ? { uid: id, gid: id, groups: [id] } : "unknown");
 }
 
 /** Runs `id`, because Node.js cannot look up another user, and `/etc/passwd` omits users from other name services. */
 function lookUpUser(user: string): FileOwner | null {
   const { status, stdout } = spawnSync("id", ["--", user], { encoding: "utf8" });
   const [, uid, gid] = status === 0 ? (/^\S*?=(\d+)\S* \S*?=(\d+)/.exec(stdout) ?? []) : [];
-  return uid === undefined || gid === undefined ? null : { uid: Number(uid), gid: Number(gid) };
+  if (uid === undefined || gid === undefined) return null;
+  const groups = [...stdout.matchAll(/[=,](\d+)/g)].slice(1).map(([, group]) => Number(group));
+  return { uid: Number(uid), gid: Number(gid), groups };
 }

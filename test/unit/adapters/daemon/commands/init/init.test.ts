@@ -2,6 +2,7 @@
 import { execFileSync } from "node:child_process";
 import {
   appendFileSync,
+  chmodSync,
   cpSync,
   existsSync,
   mkdirSync,
@@ -108,6 +109,38 @@ test("makes the files readable by the server's user whatever the umask, and keep
   expect(loadConfigDirectory(at("etc"), at("db"))).toMatchObject({
     config: { directories: [{ root: at("data/a: #b") }] },
   });
+});
+
+test("the printed command copies only the configuration, and keeps the mode of the server's directory", async () => {
+  mkdirSync(at("etc/keys"), { recursive: true });
+  chmodSync(at("etc"), 0o700);
+  chmodSync(at("etc/keys"), 0o755);
+  for (const name of ["id_deploy", "keys/deploy.key"]) writeFileSync(at("etc", name), KEY.private);
+  writeFileSync(at("etc/keys/ci.key"), KEY.public, { mode: 0o600 });
+  mkdirSync(at("server"), { mode: 0o755 });
+  const before = statSync(at("server")).mode;
+  const { err } = await init(...SERVERS);
+  const [copy = ""] = /tar -c.*/.exec(err) ?? [];
+  execFileSync("sh", ["-c", copy.replace("ssh root@SERVER ", "").replace(/\/etc\/ciruela$/, at("server"))]);
+  expect(statSync(at("server")).mode).toBe(before);
+  expect(readdirSync(at("server"), { recursive: true, encoding: "utf8" }).toSorted().join(" ")).toBe(
+    "cluster.key configs configs/site.yaml keys keys/ci.key master.key peers.txt server.yaml",
+  );
+  expect(err).toContain("chown ciruela /etc/ciruela/cluster.key /etc/ciruela/keys/ci.key\n");
+});
+
+test("warns once about each directory that the server's user cannot enter", async () => {
+  await init(...SERVERS); // Only root could give a new cluster key to another user.
+  chmodSync(at("etc/cluster.key"), 0o604);
+  const denied = async () => {
+    const { err } = await init("--user", "24783", ...SERVERS);
+    return [...err.matchAll(/warning: (.*):1:1: its owner and mode deny/g)].map(([, path]) => path);
+  };
+  expect(await denied()).toEqual([home]);
+  chmodSync(home, 0o711);
+  expect(await denied()).toEqual([]);
+  chmodSync(at("etc/configs"), 0o700);
+  expect(await denied()).toEqual([at("etc/configs")]);
 });
 
 test("keeps the operator's comments in a list that has no entries yet", async () => {
