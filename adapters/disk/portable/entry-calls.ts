@@ -73,11 +73,12 @@ export function makeDirectory(path: ByteString): void {
   if (!IS_WINDOWS) fs.chmodSync(fsPath(path), DIRECTORY_MODE);
 }
 
-export function makeLink(path: ByteString, target: ByteString): void {
+/** Without `isDirectory`, Node infers the type of a Windows link from its target, which may not exist yet. */
+export function makeLink(path: ByteString, target: ByteString, isDirectory: boolean): void {
   if (target === "") throw new ErrnoError("ENOENT");
   if (IS_WINDOWS) checkAbsent(path);
   if (IS_WINDOWS && !isValidWindowsTarget(target)) throw new ErrnoError("EINVAL");
-  fs.symlinkSync(fsPath(target), fsPath(path));
+  fs.symlinkSync(fsPath(target), fsPath(path), isDirectory ? "dir" : undefined);
   // Wine reports success without creating a link.
   if (IS_WINDOWS && kindAt(path) !== "link") throw new ErrnoError("ENOTSUP");
 }

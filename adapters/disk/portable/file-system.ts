@@ -153,7 +153,7 @@ export async function createPortableFileSystem(
       case "link":
         return fs.linkSync(fsPath(entryOf(call.handle).path), fsPath(newPathAt(call.dir, call.name)));
       case "make_link":
-        return entries.makeLink(newPathAt(call.dir, call.name), call.target);
+        return entries.makeLink(newPathAt(call.dir, call.name), call.target, call.isDirectory === true);
       case "read_link":
         return entries.readLink(pathAt(call.dir, call.name));
       case "rename":

@@ -47,6 +47,7 @@ import {
   rootDirectoryOf,
 } from "../io/index-directories.ts";
 import type { VerifiedCacheMode } from "../reuse/verified-files.ts";
+import { lookupIn, resolveLink } from "../source/link-resolution.ts";
 import { refuse } from "../io/storage-error.ts";
 import { allocatedBytes } from "../staging/stage-size.ts";
 import { type BatchFinaliseState, finaliseInBatches } from "./finalise-batches.ts";
@@ -114,7 +115,7 @@ export function* finaliseStage(
   } finally {
     if (retained !== null) yield* close(retained);
   }
-  yield* createSymlinks(dir, index, top, state.settled);
+  yield* createSymlinks(dir, index, top, state.settled, options === null);
   if (options !== null) yield* setTimes(dir, rootDirectoryTimeOf(options.times));
   // Record the directories' stat fingerprints before checking the names in them, so that an entry added after the check
   // is certain to change a fingerprint.
@@ -271,20 +272,26 @@ function* createEmptyFile(
 /**
  * Creates the stage's symbolic links. They are created after all files, so that no write can be redirected through a
  * link.
+ *
+ * @param isLocalCopy true on a client, which may run on Windows and must then know which links lead to directories
  */
 function* createSymlinks(
   dir: Handle,
   index: PackedIndex,
   directory: IndexDirectory,
   settled: Uint8Array | null,
+  isLocalCopy: boolean,
 ): StorageRoutine<void> {
   for (let at = directory.first; at < directory.end; at++) {
     const entry = kindOf(index, at) === KIND_LINK && !isRecycled(settled, at) ? entryOf(index, at) : null;
     if (entry?.kind !== "link") continue;
-    yield* unless("exists", makeLink(dir, entryName(index, at), entry.target));
+    const isDirectory = isLocalCopy && resolveLink(entry.path, lookupIn(index)).kind === "directory";
+    yield* unless("exists", makeLink(dir, entryName(index, at), entry.target, isDirectory));
   }
   for (const inner of subdirectoriesIn(directory)) {
     if (isRecycled(settled, inner.first - 1)) continue;
-    yield* using(openDirectory(dir, inner.name), (handle) => createSymlinks(handle, index, inner, settled));
+    yield* using(openDirectory(dir, inner.name), (handle) =>
+      createSymlinks(handle, index, inner, settled, isLocalCopy),
+    );
   }
 }

@@ -117,7 +117,14 @@ export type FsCall =
   | { readonly call: "make_directory"; readonly dir: Handle; readonly name: FileName }
   /** Creates a hard link to an open file. */
   | { readonly call: "link"; readonly handle: Handle; readonly dir: Handle; readonly name: FileName }
-  | { readonly call: "make_link"; readonly dir: Handle; readonly name: FileName; readonly target: ByteString }
+  /** Only Windows uses `isDirectory`, because it has separate links for directories. */
+  | {
+      readonly call: "make_link";
+      readonly dir: Handle;
+      readonly name: FileName;
+      readonly target: ByteString;
+      readonly isDirectory?: true;
+    }
   /** Returns the target of a symbolic link as a ByteString. */
   | { readonly call: "read_link"; readonly dir: Handle; readonly name: FileName }
   | {

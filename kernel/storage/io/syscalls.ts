@@ -149,8 +149,13 @@ export function* makeDirectory(dir: Handle, name: FileName): StorageRoutine<void
 export function* link(handle: Handle, dir: Handle, name: FileName): StorageRoutine<void> {
   yield { call: "link", handle, dir, name };
 }
-export function* makeLink(dir: Handle, name: FileName, target: ByteString): StorageRoutine<void> {
-  yield { call: "make_link", dir, name, target };
+export function* makeLink(
+  dir: Handle,
+  name: FileName,
+  target: ByteString,
+  isDirectory = false,
+): StorageRoutine<void> {
+  yield { call: "make_link", dir, name, target, ...(isDirectory ? { isDirectory } : {}) };
 }
 export function* readLink(dir: Handle, name: FileName): StorageRoutine<ByteString> {
   const value = yield { call: "read_link", dir, name };

@@ -16,19 +16,23 @@ import { buildIndex, scanDirectoryIndex } from "../../../adapters/cli/workflows/
 import { createSourceStorage } from "../../../adapters/cli/workflows/local/source-storage.ts";
 import { createPathStager, UnstageablePath } from "../../../adapters/cli/workflows/update/staged-paths.ts";
 import { setExecutable } from "../../../adapters/disk/portable/file-modes.ts";
+import { selectFileSystem } from "../../../adapters/disk/select-file-system.ts";
 import { IS_WINDOWS } from "../../../adapters/process/platform.ts";
 import { type ByteString, byteStringOfText, textOfByteString } from "../../../kernel/core/base/text.ts";
 import { hashOfBlock, locateBlock, pathOf } from "../../../kernel/core/index/accessors.ts";
 import {
   addDirectory,
   addFile,
+  addLink,
   build,
   createBuilder,
   type IndexBody,
 } from "../../../kernel/core/index/builder.ts";
 import { BLOCK_BYTES, KIND_EXECUTABLE, type PackedIndex } from "../../../kernel/core/index/packed.ts";
 import type { DiskRequest, DiskResult } from "../../../kernel/storage/disk-requests.ts";
-import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { runRoutine } from "../../../kernel/storage/io/interpreter.ts";
+import type { FileSystem, RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { finishCopy } from "../../../kernel/storage/source/write-download.ts";
 
 const FILES: Readonly<Record<string, string>> = {
   "Zebra.txt": "",
@@ -97,6 +101,29 @@ test("a tree has the same image ID on every system, and so has a download of it"
   expect(await perform({ kind: "finish_copy", ...copy, index })).toMatchObject({ ok: true });
   expect(readdirSync(copy.root)).toEqual([copy.name]);
   expect((await scan(join(copy.root, copy.name))).image).toBe(IMAGE);
+});
+
+test("a download takes the type of each link from the index, because its target may not exist yet", async () => {
+  const builder = createBuilder("blake2b/256", BLOCK_BYTES, true);
+  addDirectory(builder, "/" as ByteString);
+  const links = { current: "latest", latest: "v2", loop: "loop", page: "current/page" };
+  for (const [name, target] of Object.entries(links))
+    addLink(builder, name as ByteString, target as ByteString);
+  addDirectory(builder, "/v2" as ByteString);
+  addFile(builder, "page" as ByteString, false, 0);
+  const fs = await selectFileSystem();
+  const directoryLinks: string[] = [];
+  const recording: FileSystem = {
+    ...fs,
+    perform(call) {
+      if (call.call === "make_link" && call.isDirectory === true) directoryLinks.push(call.name);
+      return fs.perform(call);
+    },
+  };
+  const root = newDirectory();
+  runRoutine(recording, finishCopy({ root, name: "copy", stage: "c1" }, await buildIndex(build(builder))));
+  expect(directoryLinks).toEqual(["current", "latest"]);
+  expect(readdirSync(join(root, "copy/current"))).toEqual(["page"]);
 });
 
 test("a download and a patch refuse names that differ only in case exactly where they would be merged", async () => {
