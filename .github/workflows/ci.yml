@@ -27,7 +27,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { name: macOS, runner: macos-14 }
+          - { name: macOS, runner: macos-15 }
           - { name: Windows, runner: windows-2022 }
           - { name: Alpine, runner: ubuntu-24.04, container: "node:20-alpine" }
     name: client (${{ matrix.name }})
