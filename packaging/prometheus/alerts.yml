@@ -129,3 +129,15 @@ groups:
             {{ $drops := printf "increase(ciruela_refused_datagrams_total{job=%q, reason='unlisted'}[10m]) > 0" $labels.job -}}
             {{ with query $drops }}{{ $host := . | sortByLabel "instance" | first | label "instance" -}}
             To find the address, see datagrams_refused.from at /status/ on {{ $host }}.{{ end }}
+
+      - alert: CiruelaCertificateRenewal
+        # A server replaces its generated certificate during the last 15 days. CiruelaProblem covers your own certificates.
+        expr: count by (job) (ciruela_certificate_expiry_timestamp_seconds{source="cluster_key"} - time() < 21 * 86400)
+        for: 10m
+        labels:
+          severity: info
+        annotations:
+          summary: "The generated certificate will soon be replaced on {{ $value }} of the servers in {{ $labels.job }}"
+          description: >-
+            Scrapes that pin the old certificate will then fail. To renew it now, delete certificate.pem from the database directory,
+            restart the server, and copy the new file into the ca_file of Prometheus.

@@ -1,6 +1,6 @@
 /**
  * Stores the self-signed certificate for the server's first cluster key. A browser remembers a security exception for
- * one exact certificate, so we keep it in the database until the key changes or it expires after a year. The file
+ * one exact certificate, so we keep it in the database until the key changes or it nears its expiry after a year. The file
  * contains no secret. If it cannot be saved, browsers warn again after a restart.
  */
 import { X509Certificate } from "node:crypto";
@@ -11,6 +11,11 @@ import type { ClusterKey } from "../auth/cluster-key.ts";
 const FILE_NAME = "certificate.pem";
 /** The certificate is renewed this long before it expires, in case a browser's clock is ahead. */
 const RENEW_EARLY_MS = 3_600_000;
+/**
+ * Each certificate is renewed up to this much earlier, depending on its random serial number. Otherwise servers that were
+ * set up on one day would all stop matching the `ca_file` of Prometheus at once. Its alert rule must fire before that.
+ */
+const RENEW_SPREAD_MS = 14 * 86_400_000;
 
 export type CertificateStore = {
   /** Returns the certificate for a key. The same object is returned until it is renewed. */
@@ -23,7 +28,7 @@ type DatedCertificate = {
   readonly key: string;
   readonly certificate: TlsCertificate;
   readonly from: number;
-  readonly to: number;
+  readonly renewAt: number;
 };
 
 /**
@@ -33,7 +38,7 @@ type DatedCertificate = {
  * @param wall  returns milliseconds since the Unix epoch
  */
 export function createCertificateStore(db: string | null, wall: () => number): CertificateStore {
-  const saved = db === null ? "" : readSaved(db);
+  let saved = db === null ? "" : readSaved(db);
   let last: Promise<DatedCertificate | null> = Promise.resolve(null);
   let currentPem: string | null = null;
   let saving = Promise.resolve();
@@ -41,11 +46,17 @@ export function createCertificateStore(db: string | null, wall: () => number): C
   async function renewIfNeeded(before: DatedCertificate | null, key: ClusterKey): Promise<DatedCertificate> {
     const known = before ?? parseSavedCertificate(saved, key);
     const now = wall();
-    if (known?.key === key.id && known.from <= now && now < known.to - RENEW_EARLY_MS) return known;
-    const { chain } = await generateCertificate(key, now);
-    // Save in the background, so that no handshake waits for a disk that may be frozen.
-    if (db !== null) saving = saving.then(() => replaceDatabaseFile(db, FILE_NAME, chain)).catch(() => {});
-    return withValidity(new X509Certificate(chain), key);
+    const isValid = known?.key === key.id && known.from <= now && now < known.renewAt;
+    const current = isValid
+      ? known
+      : withValidity(new X509Certificate((await generateCertificate(key, now)).chain), key);
+    const { chain } = current.certificate;
+    // Save in the background, so that no handshake waits for a disk that may be frozen. This also adds the final newline
+    // that earlier releases omitted, without which the files of several servers cannot be concatenated.
+    if (db !== null && chain !== saved)
+      saving = saving.then(() => replaceDatabaseFile(db, FILE_NAME, chain)).catch(() => {});
+    saved = chain;
+    return current;
   }
 
   return {
@@ -62,7 +73,9 @@ export function createCertificateStore(db: string | null, wall: () => number): C
 
 function withValidity(parsed: X509Certificate, key: ClusterKey): DatedCertificate {
   const [from, to] = [Date.parse(parsed.validFrom), Date.parse(parsed.validTo)];
-  return { key: key.id, certificate: attachPrivateKey(parsed.toString(), key), from, to };
+  const share = Number.parseInt(parsed.serialNumber.slice(-6), 16) / 16 ** 6;
+  const renewAt = to - RENEW_EARLY_MS - share * RENEW_SPREAD_MS;
+  return { key: key.id, certificate: attachPrivateKey(parsed.toString(), key), from, renewAt };
 }
 
 /** Parses the saved certificate. Returns null if it is corrupt or belongs to a different key. */

@@ -118,6 +118,7 @@ function runRuleTest(overrides: MetricOverrides, servers: readonly number[], exp
   return status === 0 ? "" : `promtool exited with status ${status}: ${String(stdout)}${String(stderr)}`;
 }
 
+const DAY = 86_400;
 const DOWN_ALERT = 'alertname="CiruelaServerDown",instance="n4"';
 const problemOf = (labels: string): string => `alertname="CiruelaProblem",${labels}`;
 
@@ -189,6 +190,17 @@ const CAUSES: readonly (readonly [
     [problemOf('instance="n7",kind="space"')],
   ],
   ["a disk cannot store one image", STUCK, [problemOf('instance="n7",kind="download"')]],
+  [
+    "the generated certificates of two servers expire in 20 days",
+    {
+      'ciruela_certificate_expiry_timestamp_seconds{source="cluster_key"}': {
+        ...allBut(0, 365 * DAY),
+        1: 20 * DAY,
+        2: 20 * DAY,
+      },
+    },
+    ['alertname="CiruelaCertificateRenewal"'],
+  ],
   ["a download has stalled", STALLED, ['alertname="CiruelaDownloadStalled",instance="n7"']],
   [
     "every server's check hook rejects a version",

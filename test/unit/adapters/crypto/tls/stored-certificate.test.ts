@@ -31,7 +31,7 @@ afterEach(() => rmSync(db, { recursive: true, force: true }));
 /** Simulates a server start, and returns its certificate once that has been written to the database. */
 async function certificateAfterStart(key = CLUSTER_KEY_ONE): Promise<string> {
   const { chain } = await createCertificateStore(db, () => wall).certificateFor(key);
-  await until(() => existsSync(file) && readFileSync(file, "utf8").trim() === chain.trim());
+  await until(() => existsSync(file) && readFileSync(file, "utf8") === chain);
   return chain;
 }
 
@@ -50,7 +50,7 @@ test("generates a certificate that browsers accept, with a unique serial number 
 
 test("a server reuses its stored certificate across restarts until the cluster key changes, and stores no private key", async () => {
   const first = await certificateAfterStart();
-  wall += 360 * DAY_MS;
+  wall += 349 * DAY_MS;
   expect(await certificateAfterStart()).toBe(first);
   expect(readFileSync(file, "utf8")).not.toContain("PRIVATE");
   expect(
@@ -75,6 +75,21 @@ test.each([
   expect(same).toBe(next);
   const { validFrom, validTo } = new X509Certificate(next.chain);
   expect([Date.parse(validFrom) < wall, wall < Date.parse(validTo)]).toEqual([true, true]);
+});
+
+test("the stored certificate ends with a newline, even if an earlier release stored it without one", async () => {
+  const first = await certificateAfterStart();
+  expect(first).toMatch(/-\n$/);
+  writeFileSync(file, first.trim());
+  expect(await certificateAfterStart()).toBe(first);
+});
+
+test("servers that were set up together renew their certificates at different times", async () => {
+  const stores = Array.from({ length: 40 }, () => createCertificateStore(null, () => wall));
+  const certificates = () => Promise.all(stores.map((store) => store.certificateFor(CLUSTER_KEY_ONE)));
+  const first = await certificates();
+  wall += 356.5 * DAY_MS; // Half of the spread has passed, so equal outcomes have a chance of about 2 ** -39.
+  expect(new Set((await certificates()).map((each, at) => each === first[at])).size).toBe(2);
 });
 
 test("a server replaces a corrupted certificate file, and still generates a certificate when that path is a directory", async () => {
