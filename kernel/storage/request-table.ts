@@ -57,6 +57,7 @@ import type {
 } from "./disk-requests.ts";
 import { runStartCheck } from "./recovery/run-startup-check.ts";
 import { scrubBlocks, scrubMetadata } from "./recovery/scrub.ts";
+import type { Precompose } from "./source/exclusions.ts";
 import { digestFiles, readSource, walkSource } from "./source/source-walk.ts";
 import { trimSpare } from "./reuse/recycle-tree.ts";
 import { prepareStage } from "./staging/prepare-stage.ts";
@@ -75,12 +76,14 @@ export type StorageContext = {
    * a few megabytes.
    */
   readonly largeBytes?: number;
+  /** Normalises the names that a client matches against exclusions. */
+  readonly precompose?: Precompose;
 };
 
 /** Returns the routine that executes a disk request. Disk errors become failed results; only bugs are thrown. */
 export function* routineFor(
   request: DiskRequest,
-  { db, largeBytes }: StorageContext,
+  { db, largeBytes, precompose }: StorageContext,
 ): StorageRoutine<DiskResult> {
   const tag = "stage" in request ? request.stage : "tag" in request ? request.tag : null;
   assert(tag === null || parseTag(tag) !== null, "a stage ID or tag has 1 to 16 characters from [0-9a-z]");
@@ -88,7 +91,7 @@ export function* routineFor(
   try {
     return {
       ok: true,
-      value: toValue(routine === null ? null : yield* routine(db, request, largeBytes), request),
+      value: toValue(routine === null ? null : yield* routine(db, request, largeBytes, precompose), request),
     };
   } catch (failure) {
     if (!(failure instanceof StorageRefusal || failure instanceof FsFailure)) throw failure;
@@ -105,7 +108,14 @@ type RequestSpec<Request, Result = unknown> = {
   readonly lock: Lock<Request> | null;
   readonly work: WorkClass;
   /** The storage routine, or null if the result is computed from the request alone. */
-  readonly routine: ((db: RootName, request: Request, largeBytes?: number) => StorageRoutine<Result>) | null;
+  readonly routine:
+    | ((
+        db: RootName,
+        request: Request,
+        largeBytes?: number,
+        precompose?: Precompose,
+      ) => StorageRoutine<Result>)
+    | null;
   readonly toValue: (result: Result, request: Request) => DiskValue;
   /**
    * Returns the stored indexes that the request reads, most important last. Any that are already parsed are lent to the
@@ -271,14 +281,19 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   save_time: row(OWN_FILES, WRITES, saveTime, done),
   mark_clean: row(OWN_FILES, WRITES, writeCleanShutdownMarker, done),
   // Scanning and reading a client's source directory.
-  walk: row(null, READS, (_, { root, shelf, rules }) => walkSource(root, shelf, rules), tagged("tree")),
+  walk: row(
+    null,
+    READS,
+    (_, { root, shelf, rules }, __, precompose) => walkSource(root, shelf, rules, precompose),
+    tagged("tree"),
+  ),
   digest_files: row(
     null,
     READS,
     (_, request) => digestFiles(request),
     (hashes) => ({ kind: "digests", hashes }),
   ),
-  verify_source: row(null, READS, (_, request) => verifySource(request), done),
+  verify_source: row(null, READS, (_, request, __, precompose) => verifySource(request, precompose), done),
   keep_digests: row(null, WRITES, (_, { known, tree, text }) => saveDigestCache(known, tree, text), done),
   seal_index: row(null, READS, (_, { tree, older }) => sealIndex(tree, older), tagged("sealed")),
   read_source: row(null, SERVES_BLOCKS, (_, request) => readSource(request), bytes),

@@ -9,7 +9,7 @@
  * is decomposed, while the same name typed into a pattern is not.
  */
 import ignore, { type Ignore } from "ignore";
-import { type ByteString, byteString, byteStringOfText, textOfByteString } from "../../core/base/text.ts";
+import { type ByteString, byteString } from "../../core/base/text.ts";
 
 export const IGNORE_FILE_NAME = ".ciruelaignore" as ByteString;
 export const IGNORE_FILE_BYTES_MAX = 256 * 1024;
@@ -50,24 +50,40 @@ export type Exclusions = {
   filterIn(directory: ByteString): NameFilter | null;
 };
 
+/** Converts a path or pattern to NFC. The adapter supplies it, because the result depends on the runtime's Unicode tables. */
+export type Precompose = (path: string) => ByteString;
+
 type CompiledList = PatternList & {
+  readonly precompose: Precompose;
   readonly matchers: Map<number, Ignore>;
   /** A name that contains none of these strings matches no pattern. */
   readonly literals: readonly string[];
 };
 
-function compile(list: PatternList): CompiledList {
+function compile(list: PatternList, precompose: Precompose): CompiledList {
   const patterns = list.patterns.map(precompose);
-  return { ...list, patterns, matchers: new Map(), literals: patterns.flatMap(requiredLiteralOf) };
+  return {
+    ...list,
+    patterns,
+    precompose,
+    matchers: new Map(),
+    literals: patterns.flatMap(requiredLiteralOf),
+  };
 }
 
-export function createExclusions(initial: ExclusionRules): Exclusions {
-  const overrides = initial.overrides.map(compile);
+export function createExclusions(
+  initial: ExclusionRules,
+  precompose: Precompose = (path) => path as ByteString,
+): Exclusions {
+  const overrides = initial.overrides.map((list) => compile(list, precompose));
   const files: PatternList[] = [];
   const filesByDirectory = new Map<string, readonly CompiledList[]>();
   const add = (list: PatternList): void => {
     files.push(list);
-    filesByDirectory.set(list.directory, [...(filesByDirectory.get(list.directory) ?? []), compile(list)]);
+    filesByDirectory.set(list.directory, [
+      ...(filesByDirectory.get(list.directory) ?? []),
+      compile(list, precompose),
+    ]);
   };
   for (const list of initial.files) add(list);
   return {
@@ -92,31 +108,27 @@ export function createExclusions(initial: ExclusionRules): Exclusions {
   };
 }
 
-/** Returns a function that tests whether one pattern, at the place of a list, matches an entry of the source. */
+/** Returns a function that tests whether one pattern without `!`, at the place of a list, matches an entry. */
 export function createPatternMatcher(
   pattern: ByteString,
   { directory: top, outerPath }: Omit<PatternList, "patterns">,
+  precompose: Precompose,
 ): (directory: ByteString, name: string, isDirectory: boolean) => boolean {
-  const list = compile({ patterns: [pattern], directory: top, outerPath });
-  return (directory, bytes, isDirectory) => {
-    const name = precompose(bytes);
-    if (!mayMatch(list, name) || !directory.startsWith(top)) return false;
-    return filterOf(list, directory)(name, isDirectory) !== null;
+  const list = compile({ patterns: [pattern], directory: top, outerPath }, precompose);
+  // A pattern such as `cache/*` rules out no name, so also rule out the directories that cannot match.
+  const parents = /^[^[\\]*(?=\/[^/ ][^/]*\/? *$)/.exec(precompose(pattern))?.[0] ?? "";
+  const literals = parents.split(/[*?/]/);
+  const filterIn = (directory: ByteString): NameFilter | null => {
+    const path = precompose(outerPath + directory);
+    return directory.startsWith(top) && literals.every((each) => path.includes(each))
+      ? filterOf(list, directory)
+      : null;
   };
-}
-
-/** Converts each component of a path to NFC, unless it is not valid UTF-8. */
-function precompose(path: string): ByteString {
-  if (!/[\x80-\xff]/.test(path)) return path as ByteString;
-  return path.replace(/[^/]+/g, (bytes) => {
-    const text = textOfByteString(bytes as ByteString);
-    const composed = text?.normalize("NFC");
-    return composed === undefined || composed === text ? bytes : byteStringOfText(composed);
-  }) as ByteString;
-}
-
-function mayMatch({ literals }: CompiledList, name: string): boolean {
-  return literals.some((literal) => name.includes(literal));
+  let last = { directory: top, filter: filterIn(top) };
+  return (directory, name, isDirectory) => {
+    if (directory !== last.directory) last = { directory, filter: filterIn(directory) };
+    return last.filter !== null && last.filter(precompose(name), isDirectory) !== null;
+  };
 }
 
 /**
@@ -138,10 +150,10 @@ function requiredLiteralOf(pattern: ByteString): readonly string[] {
 }
 
 function filterOf(list: CompiledList, directory: ByteString): NameFilter {
-  const parent = toLibraryText(precompose(list.outerPath + directory.slice(list.directory.length)));
+  const parent = toLibraryText(list.precompose(list.outerPath + directory.slice(list.directory.length)));
   const matcher = matcherAt(list, parent.split("/").length - 1);
   return (name, isDirectory) => {
-    if (!mayMatch(list, name)) return null;
+    if (!list.literals.some((literal) => name.includes(literal))) return null;
     const { ignored, unignored } = matcher.test(parent + toLibraryText(name) + (isDirectory ? "/" : ""));
     return ignored ? "excluded" : unignored ? "included" : null;
   };

@@ -19,7 +19,7 @@ export type TreeLookup = (path: string) => TreeEntry | null;
 export type LinkDestination =
   /** "outside" means that the lookup climbs above the root, and "invalid" that it loops or treats a file as a directory. */
   | { readonly kind: "file" | "directory" | "outside" | "invalid" }
-  /** `path` is the first entry on the way that does not exist. */
+  /** `path` is the first entry of the lookup that does not exist. */
   | { readonly kind: "missing"; readonly path: string }
   | { readonly kind: "absolute"; readonly target: string };
 

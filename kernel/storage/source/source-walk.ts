@@ -55,6 +55,7 @@ import {
   type ExclusionRules,
   type Exclusions,
   type NameFilter,
+  type Precompose,
 } from "./exclusions.ts";
 import { enterDirectory } from "./ignore-files.ts";
 import {
@@ -120,6 +121,7 @@ export function* walkSource(
   rootName: RootName,
   shelf?: ScanCacheLocation,
   rules?: ExclusionRules,
+  precompose?: Precompose,
 ): StorageRoutine<SourceWalkResult> {
   const top = yield* repinRoot(rootName);
   const cached = shelf === undefined ? null : yield* readScanCache(shelf);
@@ -130,7 +132,7 @@ export function* walkSource(
   const merge = createCacheMerge(builder, cached);
   const state: WalkState = {
     ...names,
-    exclusions: rules === undefined ? null : createExclusions(rules),
+    exclusions: rules === undefined ? null : createExclusions(rules, precompose),
     excluded: [],
     builder,
     merge,

@@ -36,7 +36,7 @@ import { statNames } from "../io/batch-syscalls.ts";
 import { partsOfPath } from "../io/on-disk-names.ts";
 import { refuse } from "../io/storage-error.ts";
 import type { DiskRequest } from "../disk-requests.ts";
-import { createExclusions, type Exclusions } from "./exclusions.ts";
+import { createExclusions, type Exclusions, type Precompose } from "./exclusions.ts";
 import { withSourceEntry, digestEntry } from "./source-walk.ts";
 import { hasFlag, isSameExceptCtime, isSameInode, RACY, REMOTE } from "./stat-fingerprints.ts";
 
@@ -63,10 +63,11 @@ const ANY_MODE = { set: 0, clear: 0 } as const;
  * Verifies that the source is unchanged. It also pins the root, so that blocks are later read from this directory even
  * if another one takes its name.
  */
-export function* verifySource(request: VerifyRequest): StorageRoutine<void> {
+export function* verifySource(request: VerifyRequest, precompose?: Precompose): StorageRoutine<void> {
   const { tree } = request;
   const top = yield* repinRoot(request.root);
-  const patterns = request.exclusions === undefined ? null : createExclusions(request.exclusions.rules);
+  const patterns =
+    request.exclusions === undefined ? null : createExclusions(request.exclusions.rules, precompose);
   const verification: Verification = {
     ...request,
     top,

@@ -12,6 +12,7 @@ import { type ByteString, byteStringOfText } from "../../../../kernel/core/base/
 import { createPatternMatcher, type PatternList } from "../../../../kernel/storage/source/exclusions.ts";
 import { textOfPath } from "../../output/text-formatting.ts";
 import { absolutePathsOf } from "./absolute-paths.ts";
+import { precompose } from "./precompose.ts";
 import type { ListedEntry } from "./source-listing.ts";
 
 export type ScannedEntries = {
@@ -45,7 +46,7 @@ export function createPatternCorrector(
   const base = baseDirectoryOf(source, list);
   const basePaths = absolutePathsOf(base).map((path) => componentsOf(byteStringOfText(path)));
   const findMatch = (pattern: string, entries: readonly ListedEntry[]): ListedEntry | undefined => {
-    const matches = createPatternMatcher(pattern as ByteString, list);
+    const matches = createPatternMatcher(pattern as ByteString, list, precompose);
     return entries.find(({ directory, name, isDirectory }) => matches(directory, name, isDirectory));
   };
   return (line) => {
@@ -112,7 +113,9 @@ function relocate(
 
 function matchesName(pattern: string, name: string): boolean {
   const place = { directory: ROOT, outerPath: "" as ByteString };
-  return pattern === name || createPatternMatcher(`/${pattern}` as ByteString, place)(ROOT, name, true);
+  return (
+    pattern === name || createPatternMatcher(`/${pattern}` as ByteString, place, precompose)(ROOT, name, true)
+  );
 }
 
 function componentsOf(path: string): readonly string[] {

@@ -10,6 +10,7 @@ import {
   type ExclusionRules,
   type PatternList,
 } from "../../../../kernel/storage/source/exclusions.ts";
+import { precompose } from "./precompose.ts";
 import { listedEntryOf } from "./source-listing.ts";
 
 export function createConsentTest(
@@ -19,10 +20,13 @@ export function createConsentTest(
     ...list,
     patterns: list.patterns.filter(includesByName),
   });
-  const exclusions = createExclusions({
-    files: rules.files.map(narrow),
-    overrides: rules.overrides.map(narrow),
-  });
+  const exclusions = createExclusions(
+    {
+      files: rules.files.map(narrow),
+      overrides: rules.overrides.map(narrow),
+    },
+    precompose,
+  );
   return (path, isDirectory) => {
     const { directory, name } = listedEntryOf(path);
     return exclusions.filterIn(directory)?.(name, isDirectory) === "included";

@@ -10,6 +10,7 @@ import type { DiskRequest, DiskResult } from "../../../../kernel/storage/disk-re
 import { flattenRoutine, resumeRoutine } from "../../../../kernel/storage/io/interpreter.ts";
 import { selectFileSystem } from "../../../disk/select-file-system.ts";
 import type { Storage } from "../../../runtime/ports.ts";
+import { precompose } from "./precompose.ts";
 import { deleteCacheFile, createCacheDirectory, touchCacheFile, scanCacheFileOf } from "./scan-cache.ts";
 import { isInRemovedWorkingDirectory } from "./working-directory.ts";
 
@@ -21,6 +22,7 @@ const WORKER_START_DELAY_MS = 8_000;
 const WORKER_START_BACKLOG_MIN = 6;
 const REQUESTS_PER_WORKER = 2; // Requests in flight per worker thread, so that the next one is ready when one finishes.
 const CONTEXT = { db: "" as RootName }; // A client has no database directory.
+const MAIN_THREAD_CONTEXT = { ...CONTEXT, precompose }; // A function cannot be sent to a worker.
 
 type QueuedRequest = { readonly request: DiskRequest; readonly done: (result: DiskResult) => void };
 type RunningRoutine = {
@@ -68,7 +70,7 @@ export async function createSourceStorage(threads: number, usesCache = false): P
   }
 
   function runOnMainThread({ request, done }: QueuedRequest): void {
-    running.push({ routine: flattenRoutine(routineFor(request, CONTEXT)), done });
+    running.push({ routine: flattenRoutine(routineFor(request, MAIN_THREAD_CONTEXT)), done });
     scheduleResume();
   }
 

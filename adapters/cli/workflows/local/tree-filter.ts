@@ -10,6 +10,7 @@ import type { TreeEntry } from "../../../../kernel/storage/source/link-resolutio
 import { imageLinkTarget } from "../../../disk/portable/local-paths.ts";
 import type { Reporter } from "../../output/reporter.ts";
 import { quoted } from "../../output/text-formatting.ts";
+import { precompose } from "./precompose.ts";
 import type { SourceEntry } from "./sensitive-files.ts";
 import {
   createExclusionReporter,
@@ -42,7 +43,7 @@ export function createTreeFilters(options: ExclusionOptions, reporter: Reporter)
     const source = root.toString();
     const rules = loadExclusionRules(source, options);
     if (!rules.ok) throw new IgnoreFileError(rules.detail);
-    const exclusions = createExclusions(rules.value);
+    const exclusions = createExclusions(rules.value, precompose);
     const excluded: ByteString[] = [];
     const suspects: SourceEntry[] = [];
     const entries: ListedEntry[] = [];

@@ -351,6 +351,8 @@ describe.each([
     ["dist/*/dump.sql", "/dump.sql"],
     ["BASE/dist/web/private", "/private"],
     ["lib/*.map", "**/lib/*.map"],
+    ["lib/*", "**/lib/*"],
+    ["dist/web/j?/lib/", "/j?/lib/"],
     ["absent,dump.sql", "dump.sql"],
     ["private, dump.sql", "private"],
     ["private dump.sql", "private"],
