@@ -38,7 +38,7 @@ const reporter = {
   note: record,
   data: record,
   report: ({ type }: { type: string }) => record(type),
-} as Reporter;
+} as unknown as Reporter;
 
 beforeEach(() => {
   base = mkdtempSync(join(tmpdir(), "ciruela-exclusions-"));
@@ -88,7 +88,9 @@ async function patched(
     undefined,
     createTreeFilters({ exclude: [], ...options }, reporter),
   );
-  return expanded.ok ? sortedText(expanded.value.edits.map(({ path }) => path)) : expanded.detail;
+  return expanded.ok
+    ? sortedText(expanded.value.edits.flatMap((edit) => ("path" in edit ? [edit.path] : [])))
+    : expanded.detail;
 }
 
 const NAMES = [
