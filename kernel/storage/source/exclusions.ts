@@ -6,7 +6,8 @@
  * depends only on the entry itself, and not on its parents.
  *
  * Patterns and names are compared in precomposed form (NFC), as Git does on macOS. There, a name that the Finder created
- * is decomposed, while the same name typed into a pattern is not.
+ * is decomposed, while the same name typed into a pattern is not. If no pattern matches such a name, its stored bytes
+ * are tried too, so that everything that Git excludes on Linux stays excluded.
  */
 import ignore, { type Ignore } from "ignore";
 import { type ByteString, byteString } from "../../core/base/text.ts";
@@ -71,10 +72,29 @@ function compile(list: PatternList, precompose: Precompose): CompiledList {
   };
 }
 
-export function createExclusions(
-  initial: ExclusionRules,
-  precompose: Precompose = (path) => path as ByteString,
-): Exclusions {
+export function createExclusions(initial: ExclusionRules, precompose?: Precompose): Exclusions {
+  const bytewise = createExclusionsIn(initial, (path) => path as ByteString);
+  if (precompose === undefined) return bytewise;
+  const composed = createExclusionsIn(initial, precompose);
+  return {
+    rules: composed.rules,
+    addFile(directory, patterns) {
+      for (const each of [composed, bytewise]) each.addFile(directory, patterns);
+    },
+    filterIn(directory) {
+      const filter = composed.filterIn(directory);
+      if (filter === null) return null;
+      const isComposed = precompose(directory) === directory;
+      return (name, isDirectory) =>
+        filter(name, isDirectory) ??
+        (isComposed && precompose(name) === name
+          ? null
+          : (bytewise.filterIn(directory)?.(name, isDirectory) ?? null));
+    },
+  };
+}
+
+function createExclusionsIn(initial: ExclusionRules, precompose: Precompose): Exclusions {
   const overrides = initial.overrides.map((list) => compile(list, precompose));
   const files: PatternList[] = [];
   const filesByDirectory = new Map<string, readonly CompiledList[]>();

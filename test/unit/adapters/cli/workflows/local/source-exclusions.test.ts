@@ -400,6 +400,11 @@ describe.each([
     );
   });
 
+  test("a pattern still excludes a decomposed name that it matches only byte by byte", async () => {
+    writeFileTree(base, { "cafe\u0301/a": "", "caf\u00e9s": "" });
+    expect(await select(base, { exclude: ["cafe*"] })).toEqual(["caf\u00e9s"]);
+  });
+
   test.each([
     [{ link: "../shared" }, '"src/link" leaves the source'],
     [{ link: "../src/a/file" }, '"src/link" leaves the source'],
