@@ -80,7 +80,7 @@ export default defineCommand({
   ],
   remarks: [
     "The client signs the earlier version again with your deploy key and uploads no files. Servers that no longer have that version fetch it from those that kept it.",
-    "If no majority of the directory's voters is available, the rollback is sent as an unconditional upload, with a warning.",
+    "If no majority of the directory's voters is available, the rollback is sent as an unconditional upload, with a warning. It goes live on the reachable servers, but succeeds only by the same rules as `sync`.",
     "A second rollback without --to undoes the first. To restore a version older than the previous one, pass its image ID to --to.",
   ],
   statuses: {

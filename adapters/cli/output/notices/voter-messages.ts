@@ -49,7 +49,7 @@ export function formatVoterWarning(report: VoterReport): string {
     return `${path}: ${UNGUARDED_TEXTS[reason][0]}, so ${risk}: ${UNGUARDED_TEXTS[reason][1]}`;
   const cause = `no majority of the voters is available${noMajority === null ? "" : ` (${formatMissingVoters(noMajority)})`}`;
   return isUnconditional
-    ? `${path}: ${cause}, so this is sent as an unconditional upload, which replaces any earlier change`
+    ? `${path}: ${cause}, so this is sent as an unconditional upload, which replaces any earlier change; it goes live on the reachable servers now, and the command then waits for the others, unless --confirm N is met`
     : `${path}: ${cause}, so ${risk}`;
 }
 

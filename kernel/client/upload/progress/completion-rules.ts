@@ -3,7 +3,9 @@
  *
  * The success rules are those of 0.6.12: all servers have the image, or enough of them do after the early-success time.
  * In addition, a transfer fails immediately when success has become impossible. A conditional change succeeds only once
- * the voters have decided it, and then does not wait for servers that are down.
+ * the voters have decided it, and then does not wait for servers that are down. Neither does a change that the user
+ * forces with `--without-majority`. A rollback takes that shortcut only if the voters have decided it and most servers
+ * have it, because a script must not see success while most of them serve the bad version.
  */
 import { assert } from "../../../core/base/assert.ts";
 import type { Effect } from "../../../boundary/effect.ts";
@@ -174,7 +176,22 @@ function countReceipts({ receipts, discovered }: UploadTransfer): number {
 
 /** Returns the number of servers that are known to be configured for the path. */
 function countKnownServers(transfer: UploadTransfer): number {
-  return Math.max(transfer.discovered.size, countAcceptingServers(transfer));
+  return Math.max(transfer.discovered.size, countAcceptingServers(transfer), countKnownVoters(transfer));
+}
+
+/**
+ * Returns the number of voters if a rollback proceeds without their majority, and otherwise 0. A server that restarted
+ * while it was cut off reports no peers, but still knows its voters.
+ */
+function countKnownVoters(transfer: UploadTransfer): number {
+  const { condition } = transfer;
+  return isRollback(transfer) && condition?.unguarded === "no_majority"
+    ? (condition.noMajority?.size ?? 0)
+    : 0;
+}
+
+function isRollback({ job }: UploadTransfer): boolean {
+  return job.withoutMajority === "unconditional";
 }
 
 /** Returns true if a server has the image, has aborted the download, or has permanently rejected the upload. */
@@ -210,7 +227,9 @@ function isReceived({ config }: UploaderState, transfer: UploadTransfer, elapsed
     [...accepted].some((address) => doneAt.has(address)) &&
     [...accepted].every((address) => isDoneAt(transfer, address) || rejected.has(address));
   if (!hasOfferInFlight && allDone) {
-    const allReported = [...transfer.discovered.keys()].every((machine) => hasOutcome(transfer, machine));
+    const allReported =
+      transfer.discovered.size >= countKnownVoters(transfer) &&
+      [...transfer.discovered.keys()].every((machine) => hasOutcome(transfer, machine));
     if (allReported || transfer.job.mode === "append_weak") return true;
   }
   if (elapsed < config.earlyMs) return false;
@@ -235,19 +254,20 @@ function haveLiveServersReported(transfer: UploadTransfer): boolean {
 function decideOutcome(state: UploaderState, transfer: UploadTransfer, now: Now): UploadEndReason | null {
   const { condition, signed } = transfer;
   const why = decideByReceipts(state, transfer, now);
-  if (condition === null || (condition.unguarded !== null && condition.unguarded !== "no_majority"))
-    return why;
+  if (condition === null) return why;
   const { outcome, unguarded } = condition;
-  if (unguarded !== null || outcome?.kind === "made") {
+  const isForced = unguarded === "no_majority" && !isRollback(transfer);
+  if (unguarded !== null && !isForced) return why;
+  if (isForced || outcome?.kind === "made") {
     // Servers that have moved on to a later version send no receipt for ours.
     const isOvertaken = condition.hasVotingEnded && condition.overtaken.size > 0;
     const isReplaced =
       outcome?.kind === "made" &&
       (outcome.replacedBy !== null || isOvertaken) &&
       signed?.canary === undefined;
-    return state.config.confirm === null && (isReplaced || haveLiveServersReported(transfer))
-      ? "received"
-      : why;
+    const isEnough = !isRollback(transfer) || 2 * countReceipts(transfer) > countKnownServers(transfer);
+    const isDone = isReplaced || (isEnough && haveLiveServersReported(transfer));
+    return state.config.confirm === null && isDone ? "received" : why;
   }
   if (outcome !== null) return "rejected";
   if (why === "received" && hasPermanentRejection(transfer)) return "rejected";

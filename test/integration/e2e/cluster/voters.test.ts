@@ -98,17 +98,19 @@ test("without a majority, a change names the missing voters and changes nothing"
   expect(await rig.page(1, "/downloading/")).toEqual({});
 });
 
-test("--without-majority makes the change, and a rollback is sent as an unconditional upload", async () => {
+test("--without-majority succeeds on one server, where a rollback goes live but fails at the deadline", async () => {
   const forced = await putFile("forced", 1, "--without-majority");
   expect(warningsOf(forced)).toMatchObject([
     { reason: "unguarded", cause: "no_majority", hosts: [expect.any(String), expect.any(String)] },
   ]);
   expect([forced.status, has(1, "forced")]).toEqual([0, true]);
-  const rollback = await rig.client(
-    rig.signed("rollback", "--json", "-d", "/site/current", rig.addressOf(1)),
-  );
+  const rollBack = (...more: readonly string[]) =>
+    rig.client(rig.signed("rollback", "--json", "-d", "/site/current", ...more, rig.addressOf(1)));
+  const rollback = await rollBack("-t", "5s");
   expect(warningsOf(rollback)).toContainEqual(expect.objectContaining({ reason: "unconditional" }));
-  expect([rollback.status, has(1, "forced")]).toEqual([0, false]);
+  expect([rollback.status, has(1, "forced")]).toEqual([3, false]);
+  expect(parseJsonResult(rollback)).toMatchObject({ ok: false, uploads: [{ reason: "deadline" }] });
+  expect(await rollBack("--confirm", "1")).toMatchObject({ status: 0 });
 });
 
 test("`force-voters` gives up a lost majority, and warns of the risk", async () => {
