@@ -22,6 +22,7 @@ import {
 } from "../../kernel/server/monitoring/status/dashboard-data.ts";
 import { describeOsError, errnoOf, osErrorName } from "../process/io/os-error.ts";
 import { probeHealth } from "./monitoring/health-probes.ts";
+import { openKnownKeys } from "./monitoring/known-keys.ts";
 import { withVersionSigners } from "./monitoring/version-signers.ts";
 import {
   formatHealthSummary,
@@ -110,8 +111,15 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
   }
 
   const node = createNode(config, randomBytes(16).toString("hex"), now(wall));
+  const rememberKeys = openKnownKeys(settings.db);
   recording = openRecording({
-    machine: { step: (event, at) => step(node, event, at), wakeAt: () => wakeAt(node) },
+    machine: {
+      step(event, at) {
+        if (event.kind === "keys_changed") rememberKeys(event.keys);
+        return step(node, event, at);
+      },
+      wakeAt: () => wakeAt(node),
+    },
     node,
     directory: join(settings.db, "recordings"),
     file: settings.recordFile,
@@ -144,7 +152,7 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
       },
       page: withVersionSigners(
         (path) => statusPage(node, path),
-        () => node.auth.keys,
+        () => rememberKeys(node.auth.keys),
         (path, signedAt) => keysAcceptedFromPeers(node, path, signedAt),
       ),
       metrics: () => metricsOf(node),

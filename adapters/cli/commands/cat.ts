@@ -31,7 +31,7 @@ export default defineCommand({
     const { path, file } = command;
     const result = await readImage(path, { kind: "file", file, mustExist: true }, command, trust);
     if (!result.ok) return failRead(reporter, `${path} ${quoted(textOfPath(file))}`, result);
-    printOrigin(reporter, path, result, trust);
+    await printOrigin(reporter, command, result, trust);
     const { bytes = new Uint8Array(), executable = false } = result.file ?? {};
     const metadata = { path: textOfPath(file), executable, size: bytes.length };
     reporter.bytes(bytes, () =>

@@ -54,7 +54,7 @@ export default defineCommand({
     const result = await readImage(path, wanted, command, trust, stop, (report) => progress.report(report));
     progress.end();
     if (!result.ok) return failRead(reporter, path, result);
-    printOrigin(reporter, path, result, trust);
+    await printOrigin(reporter, command, result, trust);
     const { totalBytes, entryCount, image } = result.index;
     const executables = IS_WINDOWS ? result.index.kinds.filter((kind) => kind === KIND_EXECUTABLE).length : 0;
     if (executables > 0) {

@@ -144,6 +144,8 @@ function printVersion(
       signed: new Date(timestamp).toISOString(),
       key: key === null ? null : printPublicKey(key),
       key_comment: comment,
+      revoked: version.isRevoked,
+      keys: version.signers.map((each) => printPublicKey(each.key)),
       servers: holderCount,
       taken_back: isTakenBack,
       after_failed: afterFailed,

@@ -41,7 +41,7 @@ export default defineCommand({
     const entries = all.filter((each) => file === null || `${each.path}/`.startsWith(`${file}/`));
     if (entries.length === 0 && file !== null)
       return failRead(reporter, `${path} ${quoted(textOfPath(file))}`, errorResult("no_such_file"));
-    printOrigin(reporter, path, result, trust);
+    await printOrigin(reporter, command, result, trust);
     for (const entry of entries) reporter.data(formatEntryLine(entry), entryToJson(entry));
     return SYSEXIT.ok;
   }),

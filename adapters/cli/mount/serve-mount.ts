@@ -19,9 +19,10 @@ import type { VersionReader } from "../../mount/reader/version-reader.ts";
 import { osErrorName } from "../../process/io/os-error.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { jsonObject } from "../output/json/json-schema.ts";
-import { formatOrigin } from "../output/notices/version-origin.ts";
+import { formatOrigin, type VersionSigners } from "../output/notices/version-origin.ts";
 import { READ_REASONS } from "../output/reason-codes.ts";
 import { quoted } from "../output/text-formatting.ts";
+import { lookUpUntrustedSigner } from "../workflows/trust/identify-signer.ts";
 import { recordUploadArrival } from "./await-upload.ts";
 import { followVersions, type VersionFollower } from "./follow-new-versions.ts";
 import { finishUnmount } from "./unmount.ts";
@@ -49,6 +50,11 @@ export async function serveMount(
   const prepareOwnRecord = (next: VersionReader): (() => void) =>
     prepareRecord(next, { signedMs: next.origin.timestamp });
   const times = await versions.times.timesOf(version);
+  const untrusted = await lookUpUntrustedSigner(
+    { path, port: command.port },
+    first.index.image,
+    first.origin,
+  );
   let reserve: SpaceReservation | null = null;
   let tree: OverlayTree;
   try {
@@ -149,7 +155,7 @@ export async function serveMount(
     detach();
   });
   stateDirectory.writeKeepReason(null);
-  printMounted(version, mount, tree.isChanged);
+  printMounted(version, untrusted, mount, tree.isChanged);
   if (!wanted.isForeground) {
     reporter.result(SYSEXIT.ok, Math.round(performance.now()));
     detachFromTerminal(stateDirectory.log);
@@ -188,6 +194,7 @@ export async function serveMount(
 
 function printMounted(
   { index, origin }: VersionReader,
+  untrusted: VersionSigners,
   { wanted, location, context: { reporter } }: ActiveMount,
   isChanged: boolean,
 ): void {
@@ -196,7 +203,7 @@ function printMounted(
   const { timestamp } = origin;
   const description = isChanged
     ? `${path}: ${index.image}, with your uncommitted changes`
-    : formatOrigin(path, index.image, origin);
+    : formatOrigin(path, index.image, origin, untrusted);
   reporter.note(`${quoted(mountPoint)} shows ${description}`);
   reporter.data(
     null,

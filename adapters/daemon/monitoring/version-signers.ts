@@ -1,8 +1,8 @@
 /**
- * Adds the signing key of each version, and that key's comment from the key files, to the `/history/PATH/` status page.
+ * Adds to each signature on the `/history/PATH/` status page its key, that key's comment, and whether this server still
+ * accepts the key.
  */
 import { createPublicKey, verify } from "node:crypto";
-import type { KeyRing } from "../../../kernel/boundary/config.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { HISTORY_ROUTE } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
@@ -14,6 +14,7 @@ import {
 } from "../../../kernel/server/monitoring/status/status.ts";
 import { BoundedMap } from "../../net/bounded-map.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
+import type { KeyComments } from "./known-keys.ts";
 
 /**
  * Maximum size of the cache that maps a signature to the key that made it. Without the cache, each request for a
@@ -24,82 +25,89 @@ const CACHED_SIGNERS_MAX = 10_000;
 /**
  * Wraps `page`, which renders status pages, so that history pages also name each version's signer.
  *
+ * @param knownKeys returns the current and former keys
  * @param authorisedKeys returns the keys from which this server would accept a peer's version that was signed at this time
  */
 export function withVersionSigners(
   page: (path: string) => Json | null,
-  keyring: () => KeyRing,
+  knownKeys: () => KeyComments,
   authorisedKeys: (path: VPath, signedAt: string) => readonly PublicKey[],
 ): (path: string) => Json | null {
-  const signerCache = new BoundedMap<PublicKey>(CACHED_SIGNERS_MAX);
+  /** Holds null for a signature that none of `keys` has made. */
+  const signerCache = new BoundedMap<PublicKey | null>(CACHED_SIGNERS_MAX);
+  let keys: KeyComments = new Map();
   /**
    * The key that signed the previous version. We try it first, because the versions of a path usually have the same
    * signer.
    */
   let last: PublicKey | null = null;
+
+  function signerOf(payload: Uint8Array, signature: string): PublicKey | null {
+    const cached = signerCache.get(signature);
+    if (cached !== undefined) return cached;
+    const candidates = new Set([...(last !== null && keys.has(last) ? [last] : []), ...keys.keys()]);
+    const key = [...candidates].find((each) => verifiesSignature(each, payload, signature)) ?? null;
+    signerCache.set(signature, key);
+    last = key ?? last;
+    return key;
+  }
+
+  function describeSignatures(
+    path: VPath,
+    image: string,
+    signatures: HistoryRow["signatures"],
+  ): readonly DescribedSignature[] {
+    const payload = signedBytes(path, { image, signatures });
+    return signatures.map((each) => {
+      const key = payload === null ? null : signerOf(payload, each.signature);
+      return {
+        ...each,
+        key: key === null ? null : printPublicKey(key),
+        key_comment: key === null ? null : (keys.get(key) ?? null),
+        is_authorised: key !== null && authorisedKeys(path, each.timestamp).includes(key),
+      };
+    });
+  }
+
   return (target) => {
     const rendered = page(target);
     if (rendered === null || !target.startsWith(HISTORY_ROUTE)) return rendered;
     const { path, versions, ...more } = rendered as HistoryPage;
-    const keys = keyring();
-    const describeSigner = (
-      row: SignedVersion | null,
-    ): readonly [key: string | null, comment: string | null] => {
-      const key = row === null ? null : signerOf(path, row, () => candidateKeys(keys, last), signerCache);
-      last = key ?? last;
-      return key === null ? [null, null] : [printPublicKey(key), keys.comments?.get(key) ?? null];
-    };
-    const signed = versions.map((row) => {
-      const [key, key_comment] = describeSigner(row);
-      const { image, first } = row;
-      const [first_key, first_key_comment] = describeSigner(
-        first === null ? null : { image, signatures: first },
-      );
-      return { ...row, key, key_comment, first_key, first_key_comment };
+    const latestKeys = knownKeys();
+    if (latestKeys !== keys) signerCache.clear();
+    keys = latestKeys;
+    const rows = versions.map((row) => {
+      const signatures = describeSignatures(path, row.image, row.signatures);
+      const first = row.first === null ? null : describeSignatures(path, row.image, row.first);
+      const [signer, firstSigner] = [mainSignerOf(signatures), mainSignerOf(first ?? [])];
+      return {
+        ...row,
+        signatures,
+        first,
+        key: signer?.key ?? null,
+        key_comment: signer?.key_comment ?? null,
+        first_key: firstSigner?.key ?? null,
+        first_key_comment: firstSigner?.key_comment ?? null,
+      };
     });
-    const isAuthorised = ({ image, signatures }: SignedVersion): boolean =>
-      signatures.some((each) => {
-        const allowed = authorisedKeys(path, each.timestamp);
-        // The cache may return a key that has since been revoked.
-        const signer = signerOf(path, { image, signatures: [each] }, () => allowed, signerCache);
-        return signer !== null && allowed.includes(signer);
-      });
-    const current = versions.find(({ state }) => state === "present");
+    const current = rows.find(({ state }) => state === "present");
     return {
       path,
       ...more,
-      is_authorised: current === undefined ? null : isAuthorised(current),
-      versions: signed,
+      is_authorised: current?.signatures.some(({ is_authorised }) => is_authorised) ?? null,
+      versions: rows,
     };
   };
 }
 
-type SignedVersion = Pick<HistoryRow, "image" | "signatures">;
+type DescribedSignature = HistoryRow["signatures"][number] & {
+  readonly key: string | null;
+  readonly key_comment: string | null;
+  readonly is_authorised: boolean;
+};
 
-function signerOf(
-  path: VPath,
-  row: SignedVersion,
-  keys: () => readonly PublicKey[],
-  signerCache: BoundedMap<PublicKey>,
-): PublicKey | null {
-  const payload = signedBytes(path, row);
-  if (payload === null) return null;
-  for (const { signature } of row.signatures) {
-    const found =
-      signerCache.get(signature) ?? keys().find((key) => verifiesSignature(key, payload, signature));
-    if (found === undefined) continue;
-    signerCache.set(signature, found);
-    return found;
-  }
-  return null;
-}
-
-function candidateKeys(
-  { master, named, ending: expiring }: KeyRing,
-  first: PublicKey | null,
-): readonly PublicKey[] {
-  const all = [...master, ...[...named.values()].flat(), ...expiring.map(({ key }) => key)];
-  return [...new Set([...all.filter((key) => key === first), ...all])];
+function mainSignerOf(signatures: readonly DescribedSignature[]): DescribedSignature | undefined {
+  return signatures.find(({ is_authorised }) => is_authorised) ?? signatures.find(({ key }) => key !== null);
 }
 
 function verifiesSignature(key: PublicKey, payload: Uint8Array, signature: string): boolean {

@@ -2,6 +2,7 @@
 import { type ImageId, parseImageId, type VPath } from "../../core/model/ids.ts";
 import { isJsonObject, type JsonPage, stringFieldOf } from "../../boundary/status/status-page-parser.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
+import { VERSION_SIGNATURES_MAX } from "../../reconciliation/version.ts";
 import { uploadPayload } from "../../signatures/payload.ts";
 import { fromBase64 } from "../../core/base/text.ts";
 
@@ -21,9 +22,16 @@ export type ListedSigning = {
   readonly signatures: readonly Uint8Array[];
   /** The bytes that the signatures cover. */
   readonly payload: Uint8Array;
-  /** The signing key, in key file format. This field and `comment` come from the server and have not been verified. */
-  readonly key: string | null;
+  /** The keys that made the signatures according to the server. They have not been verified. */
+  readonly signers: readonly ListedSigner[];
+  /** True if the server reports that it no longer accepts any of the signatures. An older server may not report it. */
+  readonly isRevoked: boolean;
+};
+export type ListedSigner = {
+  /** The key, in key file format. */
+  readonly key: string;
   readonly comment: string | null;
+  readonly isRevoked: boolean;
 };
 
 const VERSIONS_MAX = 1_000; // a server retains at most 100
@@ -34,25 +42,33 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
   return rows.flatMap((row) => {
     const image = parseImageId(stringFieldOf(row, "image") ?? "");
     if (image === null) return [];
+    const isPresent = stringFieldOf(row, "state") === "present";
     const signingOf = (signatures: unknown, prefix: string): ListedSigning => {
       const signed = (Array.isArray(signatures) ? signatures : []).filter(isJsonObject);
       const times = signed.map((each) => parseRfc3339(stringFieldOf(each, "timestamp") ?? "") ?? 0);
       const timestamp = Math.max(0, ...times);
+      // Older servers name one key per version, and report only whether they still accept the current version.
+      const isRevoked =
+        (signed.length > 0 && signed.every(isUnauthorised)) ||
+        (isPresent && prefix === "" && isUnauthorised(page));
+      const signers = signed
+        .slice(0, VERSION_SIGNATURES_MAX)
+        .flatMap((each) => signerOf(each, "", isUnauthorised(each)));
       return {
         timestamp,
         signatures: signed.flatMap(
           (each) => fromBase64(stringFieldOf(each, "signature")?.split(" ")[1] ?? "") ?? [],
         ),
         payload: uploadPayload(path, image, timestamp),
-        key: stringFieldOf(row, `${prefix}key`),
-        comment: stringFieldOf(row, `${prefix}key_comment`),
+        signers: signers.length > 0 ? signers : signerOf(row, prefix, isRevoked),
+        isRevoked,
       };
     };
     const { signatures, first, taken_back, after_failed } = row;
     return [
       {
         image,
-        isPresent: stringFieldOf(row, "state") === "present",
+        isPresent,
         isTakenBack: taken_back === true,
         afterFailed: after_failed === true,
         first: Array.isArray(first) ? signingOf(first, "first_") : null,
@@ -60,6 +76,15 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
       },
     ];
   });
+}
+
+function isUnauthorised({ is_authorised }: JsonPage): boolean {
+  return is_authorised === false;
+}
+
+function signerOf(fields: JsonPage, prefix: string, isRevoked: boolean): readonly ListedSigner[] {
+  const key = stringFieldOf(fields, `${prefix}key`);
+  return key === null ? [] : [{ key, comment: stringFieldOf(fields, `${prefix}key_comment`), isRevoked }];
 }
 
 /** A version that the server's `check` hook has refused, with its signed timestamp. */

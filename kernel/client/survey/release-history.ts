@@ -231,7 +231,7 @@ function mergeVersions(servers: readonly SurveyedServer[]): readonly Omit<Cluste
   for (const { address, versions } of servers)
     for (const each of versions ?? []) {
       const known = byImage.get(each.image);
-      const newest = known !== undefined && known.timestamp >= each.timestamp ? known : each;
+      const newest = known === undefined || isBetterReport(each, known) ? each : known;
       const first = [known?.first, each.first].flatMap((one) => one ?? []);
       byImage.set(each.image, {
         ...newest,
@@ -242,6 +242,17 @@ function mergeVersions(servers: readonly SurveyedServer[]): readonly Omit<Cluste
       });
     }
   return [...byImage.values()].toSorted((a, b) => compareVersions(b, a));
+}
+
+/**
+ * Compares two servers' reports of one image. For the same signature, one report of a revocation is enough, because the
+ * other server may be an older release, or its key files may not have been edited yet.
+ */
+function isBetterReport(report: ListedVersion, known: ListedVersion): boolean {
+  if (report.timestamp !== known.timestamp) return report.timestamp > known.timestamp;
+  return report.isRevoked === known.isRevoked
+    ? report.isRevoked && report.signers.length > known.signers.length
+    : report.isRevoked;
 }
 
 /**

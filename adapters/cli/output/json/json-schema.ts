@@ -249,6 +249,8 @@ export const JSON_SCHEMAS = {
     signed: "string",
     key: "string or null",
     key_comment: "string or null",
+    revoked: "boolean",
+    keys: "string[]",
     servers: "number",
     taken_back: "boolean",
     after_failed: "boolean",

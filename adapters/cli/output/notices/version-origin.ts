@@ -1,13 +1,44 @@
 /** Formats the origin of a version, as text and as JSON: which server sent its index, and which key signed it. */
 import type { IndexOrigin, ReadResult } from "../../../../kernel/client/read/reader.ts";
-import { printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
+import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
+import { printFingerprint, printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
 import type { JsonFields } from "../json/json-schema.ts";
+import { joinNames, keyName } from "../terminal/format.ts";
 import { printable } from "../text-formatting.ts";
 
-export function formatOrigin(path: string, image: string, origin: IndexOrigin): string {
+export type NamedKey = {
+  readonly key: PublicKey;
+  readonly comment: string | null;
+  readonly isRevoked: boolean;
+};
+export type VersionSigners = { readonly signers: readonly NamedKey[]; readonly isRevoked: boolean };
+
+/** Names the keys that signed a version, for a table. A revoked key has its fingerprint, since its comment may be reused. */
+export function formatSignerNames({ signers, isRevoked }: VersionSigners): string {
+  if (signers.length === 0) return `${keyName(null, null)}${isRevoked ? " (revoked)" : ""}`;
+  const names = signers.map(({ key, comment, isRevoked: isKeyRevoked }) => {
+    const [name, fingerprint] = [keyName(key, comment), keyName(key, null)];
+    return isKeyRevoked ? `${name} (${name === fingerprint ? "" : `${fingerprint}, `}revoked)` : name;
+  });
+  return joinNames(names.toSorted());
+}
+
+function formatUntrustedSigner({ signers: [signer], isRevoked }: VersionSigners): string {
+  if (signer === undefined) return isRevoked ? "a revoked key" : "an unknown key";
+  const name = signer.comment === null ? "" : `${keyName(signer.key, signer.comment)}, `;
+  return `${isRevoked ? "a revoked key" : "an untrusted key"} (${name}${printFingerprint(signer.key)})`;
+}
+
+/** @param untrusted the signers according to the server, which are shown if no trusted key signed the version */
+export function formatOrigin(
+  path: string,
+  image: string,
+  origin: IndexOrigin,
+  untrusted: VersionSigners = { signers: [], isRevoked: false },
+): string {
   const { address, timestamp, signers, arriving } = origin;
   const [signer] = signers;
-  const by = signer === undefined ? "by an unknown key" : `by ${printPublicKey(signer)}`;
+  const by = `by ${signer === undefined ? formatUntrustedSigner(untrusted) : printPublicKey(signer)}`;
   const signed =
     timestamp === null ? "no signature listed" : `signed ${new Date(timestamp).toISOString()} ${by}`;
   const newer = arriving === null ? "" : `; the servers are downloading a newer version: ${arriving.image}`;

@@ -1,30 +1,33 @@
 /** The concise output of `ciruela history`: a table of versions, newest first, and a last line that names the current one. */
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
+import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
 import { pluralise } from "../../../plural.ts";
 import { formatBytes, printable, shortId } from "../text-formatting.ts";
-import { keyName, relativeTime, renderTable } from "./format.ts";
+import { formatSignerNames, type VersionSigners } from "../notices/version-origin.ts";
+import { relativeTime, renderTable } from "./format.ts";
 import type { SignedVersion } from "./operation-messages.ts";
 import { createServerNames } from "./server-names.ts";
 import { describeUnresponsiveServers, type SurveyedServer } from "./server-state.ts";
 
 const HEADERS = ["VERSION", "STATE", "DEPLOYED", "BY", "SERVERS", "CHANGES"];
 
-export type HistoryEntry = SignedVersion & {
-  readonly isPresent: boolean;
-  readonly isTakenBack: boolean;
-  readonly afterFailed: boolean;
-  /** The signature of the version's first deployment if it was re-signed later, and otherwise null. */
-  readonly original: Omit<SignedVersion, "image"> | null;
-  /**
-   * The number of servers that have the version, and the total number of servers that could have it. The total includes
-   * unreachable servers.
-   */
-  readonly servers: readonly [holding: number, total: number];
-  /**
-   * Change counts relative to the previous version. Null if there is no previous version or its index is unavailable.
-   */
-  readonly changes: Readonly<Record<"added" | "changed" | "removed" | "bytes", number>> | null;
-};
+export type HistoryEntry = SignedVersion &
+  VersionSigners & {
+    readonly isPresent: boolean;
+    readonly isTakenBack: boolean;
+    readonly afterFailed: boolean;
+    /** The signature of the version's first deployment if it was re-signed later, and otherwise null. */
+    readonly original: (Omit<SignedVersion, "image"> & VersionSigners) | null;
+    /**
+     * The number of servers that have the version, and the total number of servers that could have it. The total includes
+     * unreachable servers.
+     */
+    readonly servers: readonly [holding: number, total: number];
+    /**
+     * Change counts relative to the previous version. Null if there is no previous version or its index is unavailable.
+     */
+    readonly changes: Readonly<Record<"added" | "changed" | "removed" | "bytes", number>> | null;
+  };
 
 export type HistoryView = {
   readonly path: VPath;
@@ -43,19 +46,24 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
     shortId(entry.image, images),
     stateOf(entry),
     relativeTime(entry.timestamp, nowMs),
-    keyName(entry.key, entry.comment),
+    formatSignerNames(entry),
     entry.servers.join(" of "),
     describeChanges(entry),
   ]);
   const redeployed = entries.flatMap(({ image, original, isPresent, key }) =>
     original === null || (!isPresent && original.key === key)
       ? []
-      : `${shortId(image, images)} was first deployed ${relativeTime(original.timestamp, nowMs)} by ${keyName(original.key, original.comment)}.`,
+      : `${shortId(image, images)} was first deployed ${relativeTime(original.timestamp, nowMs)} by ${formatSignerNames(original)}.`,
+  );
+  const revokedKeys = entries.flatMap(({ signers }) => signers.filter(({ isRevoked }) => isRevoked));
+  const revocations = [...new Set(revokedKeys.map(({ key }) => printFingerprint(key)))].map(
+    (fingerprint) => `The servers no longer accept the key ${fingerprint}.`,
   );
   const current = entries.find(({ isPresent }) => isPresent);
   return [
     ...(rows.length === 0 ? [] : [...renderTable(HEADERS, rows, terminalColumns), ""]),
     ...redeployed,
+    ...revocations,
     ...describeUnresponsiveServers(silent, createServerNames(silent), nowMs),
     ...(silent.length === 0 ? [] : ["Servers that did not respond may have other versions."]),
     ...(arriving === null ? [] : [`A deployment of ${shortId(arriving, images)} is in progress.`]),

@@ -16,7 +16,8 @@ import {
   stringFieldOf,
 } from "../../../../kernel/boundary/status/status-page-parser.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
-import { groupBy, keyName } from "../../output/terminal/format.ts";
+import { formatSignerNames } from "../../output/notices/version-origin.ts";
+import { groupBy } from "../../output/terminal/format.ts";
 import { type ClusterDetails, signerKey } from "../../output/terminal/status-table.ts";
 import { createStatusClient, type StatusClient } from "./status-client.ts";
 import { identifySigner } from "../trust/identify-signer.ts";
@@ -78,7 +79,7 @@ async function fetchSigners(
     const listed = (await historyAt(copy.server, copy.path, pages)).find(({ image }) => image === copy.image);
     if (listed === undefined) return;
     const signer = await identifySigner(listed, NO_TRUST);
-    signers.set(key, keyName(signer.key, signer.comment));
+    signers.set(key, formatSignerNames(signer));
   };
   await Promise.all([...groupBy(newestFirst, signerKey)].slice(0, SIGNERS_MAX).map(fetchOne));
   return signers;

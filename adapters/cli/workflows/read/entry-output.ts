@@ -1,11 +1,13 @@
 /** Help text and output formatting shared by `ciruela ls`, `cat` and `get`. */
 import type { ReadResult } from "../../../../kernel/client/read/reader.ts";
 import type { IndexEntry } from "../../../../kernel/core/index/packed.ts";
+import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../../session/exit-status.ts";
 import { type JsonObject, jsonObject } from "../../output/json/json-schema.ts";
 import { originToJson, formatOrigin } from "../../output/notices/version-origin.ts";
 import { printable, textOfPath } from "../../output/text-formatting.ts";
 import type { Reporter } from "../../output/reporter.ts";
+import { lookUpUntrustedSigner } from "../trust/identify-signer.ts";
 import { type TrustPolicy, formatTrustedKeysWarning } from "../trust/trusted-keys.ts";
 
 export const VERIFICATION_REMARK =
@@ -20,17 +22,18 @@ export const READ_STATUSES = {
 
 type SuccessfulRead = Extract<ReadResult, { ok: true }>;
 
-export function printOrigin(
+export async function printOrigin(
   reporter: Reporter,
-  path: string,
+  { path, port }: { readonly path: VPath; readonly port: number },
   { index, origin }: SuccessfulRead,
   trust: TrustPolicy,
-): void {
+): Promise<void> {
+  const untrusted = await lookUpUntrustedSigner({ path, port }, index.image, origin);
   const message = origin.signers.length === 0 ? formatTrustedKeysWarning(trust) : null;
   if (message !== null)
     reporter.note(message, jsonObject("warning", { reason: "trusted_keys_wrong", message }));
   reporter.note(
-    formatOrigin(path, index.image, origin),
+    formatOrigin(path, index.image, origin, untrusted),
     jsonObject("image", { path, image: index.image, ...originToJson(origin) }),
   );
 }

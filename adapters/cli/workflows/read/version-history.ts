@@ -7,7 +7,7 @@ import {
   type ClusterReleases,
   mergeReleaseHistories,
 } from "../../../../kernel/client/survey/release-history.ts";
-import { printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
+import { printFingerprint, printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
 import type { ReadOptions } from "../../args/options.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../../session/exit-status.ts";
 import { COMMAND_REASONS, formatReasonText } from "../../output/reason-codes.ts";
@@ -152,9 +152,10 @@ async function resolveSignature(signing: ListedSigning, trust: TrustPolicy): Pro
 }
 
 /** Formats a signature's time and key, such as `2026-12-21T18:00:00.000Z by deploy@build`. */
-export function formatSignature({ timestamp, key, comment }: SignatureInfo): string {
+export function formatSignature({ timestamp, key, comment, isRevoked }: SignatureInfo): string {
   const by = key === null ? "an unknown key" : (comment ?? printPublicKey(key));
-  return `${new Date(timestamp).toISOString()} by ${by}`;
+  const revocation = isRevoked ? ` (${key === null ? "" : `${printFingerprint(key)}, `}revoked)` : "";
+  return `${new Date(timestamp).toISOString()} by ${by}${revocation}`;
 }
 
 export function formatSignedBy(version: SignatureInfo): string {

@@ -18,9 +18,10 @@ import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { parsePublicKeys, printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
 import type { TrustScope } from "../../../crypto/auth/trusted-keys.ts";
 import { createVerifier } from "../../../crypto/primitives/signature-verifier.ts";
+import type { NamedKey } from "../../output/notices/version-origin.ts";
 import { quoted } from "../../output/text-formatting.ts";
 import { createStatusClient } from "../cluster/status-client.ts";
-import type { TrustPolicy } from "./trusted-keys.ts";
+import { NO_TRUST, type TrustPolicy } from "./trusted-keys.ts";
 
 export type VersionSigner = {
   /** The signing key, or null if it is neither trusted nor reported by a server. */
@@ -29,12 +30,22 @@ export type VersionSigner = {
   readonly comment: string | null;
   /** Whether the user trusts the key. "expired" means that the key signed after its `expiry-time`. */
   readonly trust: "trusted" | "expired" | "none";
+  /** Every key whose signature was verified, including `key`. */
+  readonly signers: readonly NamedKey[];
+  /** True if the servers no longer accept any of the version's signatures. */
+  readonly isRevoked: boolean;
 };
 
 /** The timestamp and signatures that a server lists for a version. */
 export type VersionSignatures = Pick<IndexOrigin, "timestamp" | "signatures">;
 
-export const UNKNOWN_SIGNER: VersionSigner = { key: null, comment: null, trust: "none" };
+export const UNKNOWN_SIGNER: VersionSigner = {
+  key: null,
+  comment: null,
+  trust: "none",
+  signers: [],
+  isRevoked: false,
+};
 /** Maximum number of the user's hosts to query for the signing key. */
 const QUERIED_HOSTS_MAX = 3;
 const COMMENT_LENGTH_MAX = 100;
@@ -44,16 +55,26 @@ const COMMENT_LENGTH_MAX = 100;
  * the signature.
  */
 export async function identifySigner(signing: ListedSigning, trust: TrustPolicy): Promise<VersionSigner> {
-  const [reportedKey = null] = parsePublicKeys("", Buffer.from(signing.key ?? "")).keys;
-  const { signers, expired } = await verifySignatures(signing, trust);
-  const known = signers.length > 0 ? signers : expired;
-  const isChecked = reportedKey === null || known.length > 0;
-  const all = isChecked ? known : (await verifySignatures(signing, { keys: [reportedKey] })).signers;
-  const key = all.find((each) => each === reportedKey) ?? all[0] ?? null;
+  const reported = signing.signers.flatMap((each) =>
+    parsePublicKeys("", Buffer.from(each.key))
+      .keys.slice(0, 1)
+      .map((key) => ({ ...each, key })),
+  );
+  const { signers: trusted, expired } = await verifySignatures(signing, trust);
+  const known = trusted.length > 0 ? trusted : expired;
+  const unchecked = reported.map(({ key }) => key).filter((key) => !known.includes(key));
+  const others = unchecked.length === 0 ? [] : (await verifySignatures(signing, { keys: unchecked })).signers;
+  const { isRevoked } = signing;
+  const signers = [...new Set([...known, ...others])].map(
+    (key): NamedKey => reported.find((each) => each.key === key) ?? { key, comment: null, isRevoked },
+  );
+  const main = signers.find(({ key, comment }) => known.includes(key) && comment !== null) ?? signers[0];
   return {
-    key,
-    comment: key !== null && key === reportedKey ? signing.comment : null,
-    trust: signers.length > 0 ? "trusted" : expired.length > 0 ? "expired" : "none",
+    key: main?.key ?? null,
+    comment: main?.comment ?? null,
+    trust: trusted.length > 0 ? "trusted" : expired.length > 0 ? "expired" : "none",
+    signers,
+    isRevoked,
   };
 }
 
@@ -69,12 +90,22 @@ export async function lookUpSigner(
 ): Promise<VersionSigner> {
   if (timestamp === null) return UNKNOWN_SIGNER;
   const signing = { timestamp, signatures, payload: uploadPayload(scope.path, image, timestamp) };
-  const known = await identifySigner({ ...signing, key: null, comment: null }, trust);
+  const known = await identifySigner({ ...signing, signers: [], isRevoked: false }, trust);
   if (known.trust === "trusted") return known;
   const entry = await findHistoryEntry(scope, (each) => each.image === image);
-  return entry === null
-    ? known
-    : identifySigner({ ...signing, key: entry.key, comment: entry.comment }, trust);
+  if (entry === null) return known;
+  const isRevoked = entry.isRevoked && entry.timestamp === timestamp;
+  return identifySigner({ ...signing, signers: entry.signers, isRevoked }, trust);
+}
+
+/** Asks the server that sent a version who signed it. Makes no request if a trusted key did. */
+export async function lookUpUntrustedSigner(
+  { path, port }: Pick<TrustScope, "path" | "port">,
+  image: ImageId,
+  origin: IndexOrigin,
+): Promise<VersionSigner> {
+  if (origin.signers.length > 0 || origin.address === null) return UNKNOWN_SIGNER;
+  return lookUpSigner({ path, port, entryPoints: [origin.address] }, image, origin, NO_TRUST);
 }
 
 /**
@@ -90,15 +121,17 @@ export async function describeCurrentSigner(scope: TrustScope, trust: TrustPolic
 }
 
 /** Describes who signed a version that has no trusted signature. */
-export function describeSigner(image: ImageId, { key, comment, trust }: VersionSigner): string {
+export function describeSigner(image: ImageId, { key, comment, trust, isRevoked }: VersionSigner): string {
   const version = image.slice(0, 8);
+  const revoked = "by a key that the servers no longer accept";
+  if (key === null && isRevoked) return `${version} was signed ${revoked}`;
   if (key === null)
     return `${version} is not signed by a key that you trust, and the server does not report who signed it`;
   const name =
     comment === null ? "" : `, which the server calls ${quoted(comment.slice(0, COMMENT_LENGTH_MAX))}`;
-  const attribution =
+  const untrusted =
     trust === "expired" ? "after its key's expiry-time" : "by a key that you do not trust yet";
-  return `${version} was signed ${attribution}: ${printFingerprint(key)}${name}`;
+  return `${version} was signed ${isRevoked ? revoked : untrusted}: ${printFingerprint(key)}${name}`;
 }
 
 /** Searches the servers' histories for the first matching version that includes a signing key. */
@@ -111,7 +144,7 @@ async function findHistoryEntry(
     const [address] = await pages.resolve(name);
     const page = address === undefined ? null : await pages.get(address, historyPagePath(path));
     const entry = parseListedVersions(page ?? {}, path).find(matches);
-    if (entry !== undefined && entry.key !== null) return entry;
+    if (entry !== undefined && (entry.signers.length > 0 || entry.isRevoked)) return entry;
   }
   return null;
 }

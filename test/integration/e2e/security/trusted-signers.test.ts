@@ -137,9 +137,11 @@ test("`sync --canary` fails with --trusted-keys, and only warns without it, when
 
 test("the unknown-signer warning stops once the suggested line is added to trusted_keys, but not if the line is malformed", async () => {
   writeFileSync(file, other.publicLine);
-  expect((await run("ls")).stderr).toMatch(/trusted_keys:1:1: the line does not start[^]*by an unknown key/);
+  expect((await run("ls")).stderr).toMatch(
+    /trusted_keys:1:1: the line does not start[^]*by an untrusted key \(mallory, SHA256:/,
+  );
   writeFileSync(file, line);
-  expect((await run("ls")).stderr).not.toContain("unknown");
+  expect((await run("ls")).stderr).not.toContain("untrusted");
   expect((await run("ls", "--trusted-keys", file)).stderr).toContain("remove the hosts and the path");
   expect((await run(PUT)).stderr).not.toContain("warning");
   rmSync(file);

@@ -19,7 +19,7 @@ const PATH = "/site/current" as VPath;
 const SECOND_MS = 1_000;
 
 function version(image: string, at: number, overrides: Partial<ListedVersion> = {}): ListedVersion {
-  const signing = { signatures: [], payload: new Uint8Array(), key: null, comment: null };
+  const signing = { signatures: [], payload: new Uint8Array(), signers: [], isRevoked: false };
   return {
     image: image as ImageId,
     timestamp: at,
@@ -160,7 +160,13 @@ test("a version that a `check` hook rejected can be released again as long as a 
 });
 
 test("a recent rollback that has not reached every server counts as unfinished, so that another rollback repeats it instead of undoing it", () => {
-  const first = { timestamp: SECOND_MS, signatures: [], payload: new Uint8Array(), key: null, comment: null };
+  const first = {
+    timestamp: SECOND_MS,
+    signatures: [],
+    payload: new Uint8Array(),
+    signers: [],
+    isRevoked: false,
+  };
   const rollback = version("a", 9 * SECOND_MS, { first });
   const found = { ...mergeReleaseHistories([server(1, [rollback, TWO])]), silent: [server(2, [])] };
   expect(findUnfinishedRollback(found, 10 * SECOND_MS)?.image).toBe("a");
@@ -194,14 +200,26 @@ test("the release history does not pick a version that only a canary server ever
 });
 
 test("a rolled-back version remains the candidate for releasing again until a newer upload arrives", () => {
-  const first = { timestamp: SECOND_MS, signatures: [], payload: new Uint8Array(), key: null, comment: null };
+  const first = {
+    timestamp: SECOND_MS,
+    signatures: [],
+    payload: new Uint8Array(),
+    signers: [],
+    isRevoked: false,
+  };
   const [rollback, bad] = [version("a", 9 * SECOND_MS, { first }), { ...BAD, isTakenBack: true }];
   expect(summarise(server(1, [rollback, PRE_SIGNED_ROLLBACK, bad])).again).toBe("c");
   expect(summarise(server(1, [version("d", 9 * SECOND_MS), PRE_SIGNED_ROLLBACK, bad])).again).toBeNull();
 });
 
 test("the automatic rollback of a failed canary release does not count as an unfinished rollback, even while a server is down", () => {
-  const first = { timestamp: SECOND_MS, signatures: [], payload: new Uint8Array(), key: null, comment: null };
+  const first = {
+    timestamp: SECOND_MS,
+    signatures: [],
+    payload: new Uint8Array(),
+    signers: [],
+    isRevoked: false,
+  };
   const found = {
     ...mergeReleaseHistories([server(1, [{ ...PRE_SIGNED_ROLLBACK, first }, BAD])]),
     silent: [server(2, [])],

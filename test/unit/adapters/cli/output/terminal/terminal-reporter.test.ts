@@ -318,8 +318,8 @@ test("status reports a reverted rollout, and does not show the revert as a deplo
     timestamp,
     signatures: [],
     payload: new Uint8Array(),
-    key: null,
-    comment: null,
+    signers: [],
+    isRevoked: false,
   });
   const flags = { isPresent: false, isTakenBack: false, afterFailed: false, first: null };
   const startedMs = NOW - 120_000;
