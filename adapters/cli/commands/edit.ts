@@ -18,6 +18,7 @@ import {
   flag,
   hidden,
   DEFAULT_PORT,
+  OLD_IMAGE_OPTION,
   PLAIN_OPTION,
   REDO_OPTION,
   required,
@@ -58,6 +59,7 @@ export default defineCommand({
     file: required("-f, --file <PATH>", "file to edit, such as /data.json"),
     redo: REDO_OPTION,
     withoutMajority: WITHOUT_MAJORITY_OPTION,
+    oldImage: OLD_IMAGE_OPTION,
     trustedKeys: TRUSTED_BASE_OPTION,
     yes: flag(
       "-y, --yes",
@@ -81,7 +83,7 @@ export default defineCommand({
     [EXIT.destination]:
       "a path is invalid, temporary files cannot be written, the editor failed, or you declined the signer or the upload; your edits are kept in a local file",
     [EXIT.upload]:
-      "the path or file does not exist, `--file` is a directory, the current version is not signed by a key in `--trusted-keys`, another change was deployed first, a server rejected the upload, no server responded, or the deadline passed",
+      "the path or file does not exist, `--file` is a directory, the current version is signed by a revoked key or not by a key in `--trusted-keys`, another change was deployed first, a server rejected the upload, no server responded, or the deadline passed",
   },
   uploads: true,
   exits: EXIT_BY_ERROR,
@@ -173,6 +175,7 @@ function hasUnsavedEdits(file: string, downloadedBytes: Uint8Array | null): bool
 function formatRecoveryHint(command: FileCommand, paths: StagingPaths): string {
   const file = editorCopyPath(paths);
   const { port, identityFiles, identityVariables, path, confirm, clusters, trustedKeys, project } = command;
+  const { oldImage = null } = command;
   const proxy = proxyWithoutCredentials(command.proxy);
   const options = [
     // Omit key files that are pipes from the suggested command, because a pipe cannot be read a second time.
@@ -180,6 +183,7 @@ function formatRecoveryHint(command: FileCommand, paths: StagingPaths): string {
     ...identityVariables.flatMap((each) => ["-k", each]),
     ...(trustedKeys === null || isPipe(trustedKeys) ? [] : ["--trusted-keys", trustedKeys]),
     ...(confirm === null ? [] : ["--confirm", String(confirm)]),
+    ...(oldImage === null ? [] : ["--old-image", oldImage]),
     ...(proxy === undefined ? [] : ["--proxy", proxy]),
   ];
   const change = ["-d", path, "-s", file, "-f", paths.name];

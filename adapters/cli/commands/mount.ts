@@ -18,6 +18,7 @@ import {
   accessOptions,
   ALLOW_EMPTY_OPTION,
   flag,
+  OLD_IMAGE_OPTION,
   optional,
   trustedKeysOption,
   withDefault,
@@ -54,6 +55,7 @@ const OPTIONS = {
     parseCacheSize,
   ),
   redo: flag("--redo", "if another change was deployed first, reapply yours on top of it"),
+  oldImage: OLD_IMAGE_OPTION,
   allowEmpty: ALLOW_EMPTY_OPTION,
   withoutMajority: WITHOUT_MAJORITY_OPTION,
   trustedKeys: trustedKeysOption("accept only versions signed by a key in FILE (authorized_keys format)"),
@@ -88,7 +90,7 @@ export default defineCommand({
     [SYSEXIT.ok]:
       "the operation succeeded; with `--foreground`, the directory was unmounted and its changes were committed, or kept because of `--commit-only` or a shutdown",
     [SYSEXIT.data]:
-      "another deployment changed the same file, the commit would remove every file (see `--allow-empty`), a server sent invalid data, or the version is not signed by a key in `--trusted-keys`",
+      "another deployment changed the same file, the commit would remove every file (see `--allow-empty`), a server sent invalid data, or the version is signed by a revoked key or not by a key in `--trusted-keys`",
     [SYSEXIT.noInput]: "no server has the path, or nothing is mounted at DIR",
     [SYSEXIT.local]:
       "DIR cannot be mounted on this machine (the message explains why), or the local disk or stdout cannot be written",
@@ -135,6 +137,8 @@ function parse(values: OptionValues<typeof OPTIONS>, args: readonly string[]) {
   const [first, ...others] = args.filter((arg) => arg !== "--");
   const acceptRequest = (wanted: MountRequest, clusters: readonly ClusterJob[] = []) =>
     okResult({ ...UPLOAD_DEFAULTS, wanted, clusters, redo: values.redo ? REDO_MAX : 0 });
+  if (values.oldImage !== null && (dir !== null || first !== "commit"))
+    return errorResult("see_help", "--old-image applies only to `mount commit`");
   if (dir === null) {
     const verb = MOUNT_SUBCOMMANDS.find((name) => name === first);
     const [directory, ...more] = others;

@@ -49,7 +49,7 @@ import {
   WITHOUT_MAJORITY_OPTION,
 } from "../args/options.ts";
 import { parseDestination } from "../args/upload-argument.ts";
-import { checkSignerOfRead } from "../workflows/trust/check-base-signer.ts";
+import { checkSignerOfRead, formatRevokedBase } from "../workflows/trust/check-base-signer.ts";
 import { printDifferences } from "../workflows/read/version-diff.ts";
 import { scanDirectoryIndex, buildIndex } from "../workflows/local/local-index.ts";
 import { awaitRescan } from "../workflows/update/local-snapshot.ts";
@@ -151,7 +151,7 @@ export default defineCommand({
     ...DEFAULT_STATUSES,
     [SYSEXIT.ok]: "all changes were deployed (with `--dry-run`, printed)",
     [SYSEXIT.data]:
-      "a change cannot be applied, a server sent invalid data, or the current version is not signed by a key in `--trusted-keys`",
+      "a change cannot be applied, a server sent invalid data, or the current version is signed by a revoked key or not by a key in `--trusted-keys`",
     [SYSEXIT.noInput]:
       "no server has the path, a file to change does not exist, or a local file cannot be read",
     [SYSEXIT.local]: "temporary files or stdout cannot be written, or a local file changed during the upload",
@@ -241,6 +241,8 @@ async function applyPatch(run: PatchRun, keys: readonly SigningKey[]): Promise<n
   );
   if (change.kind === "exit") return change.exit;
   if (change.kind === "unreadable") return failRead(reporter, path, change.error);
+  if (change.kind === "revoked")
+    return reporter.fail("revoked_signer", await formatRevokedBase(path, change.base), SYSEXIT.data);
   if (change.kind === "mismatch") {
     const winner = change.current;
     return reporter.fail("superseded", formatOldImageMismatch(command, winner), SYSEXIT.again, { winner });

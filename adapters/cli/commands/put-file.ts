@@ -68,7 +68,7 @@ export default defineCommand({
     [EXIT.destination]:
       "a path is invalid, the local file cannot be read or keeps changing, or temporary files cannot be written",
     [EXIT.upload]:
-      "the path or file does not exist, `--file` is a directory, the current version is not signed by a key in `--trusted-keys`, another change was deployed first, a server rejected the upload, no server responded, or the deadline passed",
+      "the path or file does not exist, `--file` is a directory, the current version is signed by a revoked key or not by a key in `--trusted-keys`, another change was deployed first, a server rejected the upload, no server responded, or the deadline passed",
   },
   uploads: true,
   exits: EXIT_BY_ERROR,

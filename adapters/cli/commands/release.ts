@@ -86,7 +86,7 @@ export default defineCommand({
       "enough servers have the previous version (`stop`) or the retried version (`retry`), by the same rules as `sync`; with `--dry-run`, the plan was printed",
     [EXIT.destination]: "the `--dir` path is invalid",
     [EXIT.upload]:
-      "there is nothing to stop or retry, no server has the version to deploy, that version is not signed by a key in `--trusted-keys`, a server rejected the version, no server responded, or the deadline passed",
+      "there is nothing to stop or retry, no server has the version to deploy, that version is signed by a revoked key or not by a key in `--trusted-keys`, a server rejected the version, no server responded, or the deadline passed",
   },
   uploads: true,
   exits: EXIT_BY_ERROR,
@@ -193,7 +193,7 @@ async function retry(
       "nothing_open",
       `${printable(path)}: there is nothing to retry, because no version was rejected or cancelled`,
     );
-  const refusal = checkTargetSigner(command, state, target.image, reporter);
+  const refusal = checkTargetSigner(command, state, target.image, reporter, "release retry");
   if (refusal !== null) return refusal;
   // There is no current version if the path's first deployment failed.
   const current = state.versions.find(({ isPresent }) => isPresent) ?? null;
@@ -220,7 +220,13 @@ async function retry(
     newest: Math.max(target.timestamp, current?.timestamp ?? 0),
   };
   if (canary === null) return resignVersion(command, target.image, job, reporter, keys);
-  const jobs = await planCanaryRollout({ ...command, uploads: [job] }, canary, keys, reporter);
+  const jobs = await planCanaryRollout(
+    { ...command, uploads: [job] },
+    canary,
+    keys,
+    reporter,
+    () => command.to,
+  );
   if (!jobs.ok) return fail(jobs.code, jobs.detail, canaryExitStatusOf(jobs.code));
   return resignVersion(command, target.image, jobs.value[0] ?? job, reporter, keys);
 }

@@ -4,9 +4,9 @@
  */
 import {
   findFallbackVersion,
-  findUnfinishedRollback,
+  chooseRollbackTarget,
   newestReleaseIn,
-  findRollbackTarget,
+  findVersionsSkippedAsRevoked,
   findVersionSkippedForHook,
   rollbackTimestampOf,
 } from "../../../kernel/client/survey/release-history.ts";
@@ -15,6 +15,7 @@ import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
+import { jsonObject } from "../output/json/json-schema.ts";
 import { formatServerNames } from "../output/notices/server-descriptions.ts";
 import { printable, shortId } from "../output/text-formatting.ts";
 import type { ReleaseOperation } from "../output/terminal/operation-messages.ts";
@@ -81,6 +82,7 @@ export default defineCommand({
   remarks: [
     "The client signs the earlier version again with your deploy key and uploads no files. Servers that no longer have that version fetch it from those that kept it.",
     "If no majority of the directory's voters is available, the rollback is sent as an unconditional upload, with a warning. It goes live on the reachable servers, but succeeds only by the same rules as `sync`.",
+    "Without --to, the client skips versions that were signed by a key which the servers no longer accept.",
     "A second rollback without --to undoes the first. To restore a version older than the previous one, pass its image ID to --to.",
   ],
   statuses: {
@@ -89,7 +91,7 @@ export default defineCommand({
       "enough servers have the earlier version, by the same rules as `sync`; with `--dry-run`, the differences were printed",
     [EXIT.destination]: "the `--dir` path is invalid",
     [EXIT.upload]:
-      "no server has the version to restore, that version is not signed by a key in `--trusted-keys`, another version was deployed first, a server rejected the rollback, no server responded, or the deadline passed",
+      "no server has the version to restore, that version is signed by a revoked key or not by a key in `--trusted-keys`, another version was deployed first, a server rejected the rollback, no server responded, or the deadline passed",
   },
   uploads: true,
   exits: EXIT_BY_ERROR,
@@ -112,7 +114,9 @@ async function rollback(
   if (typeof state === "number") return state;
   const selected = command.to === null ? null : findVersionByPrefix(state, command.to);
   if (selected?.ok === false) return fail(selected.code, formatLookupError(reporter, path, selected));
-  const target = selected?.value ?? defaultTargetOf(state);
+  const target =
+    selected?.value ??
+    chooseRollbackTarget(state, filterTrustedVersions(state.versions, state.trust), Date.now());
   if (target === null)
     return failWithoutVersion(reporter, path, state, noTargetMessage(path, state, reporter));
   const newest = newestReleaseIn(state) ?? target;
@@ -138,6 +142,13 @@ async function rollback(
     reporter.note(
       `${printable(path)}: skipped ${displayId(reporter, skipped.image)} because its \`after\` hook failed; to roll back to it, use --to ${displayId(reporter, skipped.image)}`,
     );
+  for (const { image } of selected === null ? findVersionsSkippedAsRevoked(state, newest, target) : []) {
+    const message = `${printable(path)}: skipped ${displayId(reporter, image)} because the servers no longer accept its key; to roll back to it, use --to ${displayId(reporter, image)}`;
+    reporter.note(
+      `warning: ${message}`,
+      jsonObject("warning", { reason: "revoked_skipped", message, path, image }),
+    );
+  }
   const message = isSame
     ? `${printable(path)}: deploying ${target.image} again for ${formatServerNames(outdatedServers)}; to roll back to another version, use --to`
     : `${printable(path)}: from ${newest.image}, ${signed}, back to ${target.image}, ${formatSignedBy(target)}`;
@@ -147,7 +158,11 @@ async function rollback(
     );
   const isStop = isInFlight && target === findFallbackVersion(state, newest);
   const isReversible =
-    selected === null && !isStop && from?.afterFailed === false && !wasRestoredAfter(from, target);
+    selected === null &&
+    !isStop &&
+    from?.afterFailed === false &&
+    !from.isRevoked &&
+    !wasRestoredAfter(from, target);
   const operation: ReleaseOperation = isSame
     ? { kind: "redeploy", path, target }
     : { kind: "rollback", path, target, from: newest.image, isReversible };
@@ -175,18 +190,6 @@ async function rollback(
  */
 function wasRestoredAfter(current: HistoryVersion, replaced: HistoryVersion): boolean {
   return current.first !== null && current.first.timestamp < replaced.timestamp;
-}
-
-function defaultTargetOf(state: ReleaseState): HistoryVersion | null {
-  const newest = newestReleaseIn(state);
-  if (newest === null) return null;
-  return (
-    findUnfinishedRollback(state, Date.now()) ??
-    findRollbackTarget(state, newest, filterTrustedVersions(state.versions, state.trust)) ??
-    // If no trusted version is available to roll back to, return an untrusted one, so that the caller can reject it
-    // with an error that names its signing key.
-    findRollbackTarget(state, newest)
-  );
 }
 
 /**

@@ -9,6 +9,8 @@ export type MountCommand = ClusterOptions & {
   readonly redo: number;
   /** Allows a commit that leaves the image without any files. */
   readonly allowEmpty: boolean;
+  /** The `--old-image` of `ciruela mount commit`. */
+  readonly oldImage: string | null;
   readonly wanted: MountRequest;
 };
 export type MountRequest =

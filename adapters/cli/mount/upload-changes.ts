@@ -93,7 +93,13 @@ export async function uploadMountChanges(
   if (record?.unproved !== undefined) {
     const trust = await loadTrustPolicy(command, command.path, keys);
     if (!trust.ok) return fail(trust.code, trust.detail, SYSEXIT.config);
-    const refusal = await checkMountedSigner(command, record, trust.value, reporter);
+    const refusal = await checkMountedSigner(
+      command,
+      record,
+      trust.value,
+      reporter,
+      command.oldImage === null,
+    );
     if (refusal !== null) return fail("not_signed", refusal, SYSEXIT.data);
   }
   const mounted = { directory, keptMessage, version, changes, draft, uploadLog, cacheBytes };

@@ -309,6 +309,10 @@ export const COMMAND_REASONS = {
     "no server has the requested version, or no earlier version was kept",
     "list the versions with `ciruela history`; `keep-versions` in server.yaml sets how many are kept, as does `keep-max-directories` with `auto-clean`",
   ],
+  revoked_signer: [
+    "the command would sign the files of a version whose key the servers no longer accept",
+    "deploy a trusted copy, name the version as the message shows, or retire a rotated key",
+  ],
   nothing_open: [
     "`release`: the newest version is live on all servers, and no version was rejected or cancelled",
     "see `ciruela history`, or use `ciruela rollback` to return to the previous version",
@@ -374,6 +378,10 @@ export const WARNING_REASONS = {
   untrusted_signer: [
     "the command is signing files from a version that is not signed by a key you trust",
     "if you know the key, add the line in the message to `trusted_keys`; use `--trusted-keys` to make this an error",
+  ],
+  revoked_skipped: [
+    "`rollback` skipped a version whose key the servers no longer accept",
+    "to restore that version, name it with `--to`",
   ],
   trusted_keys_wrong: [
     "a line in `trusted_keys` is invalid and was ignored",

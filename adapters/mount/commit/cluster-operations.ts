@@ -37,6 +37,8 @@ export type CommitOptions = ClusterOptions & {
   readonly redo: number;
   /** True if the user allows an upload that contains no files. */
   readonly allowEmpty: boolean;
+  /** The ID of the only image that may be replaced, or a prefix of it. */
+  readonly oldImage: string | null;
 };
 
 export type CommitError = {
@@ -98,7 +100,9 @@ export function createCommitCluster(
       const base = yield* readBaseVersion({ ...settings, entryPoints });
       if (!base.ok) return failure(base.code, formatReadError(path, base), EXIT_BY_READ_ERROR[base.code]);
       const scope = trustScopeOf(options, path);
-      const message = yield* locally(() => checkSignerOfRead(scope, base, loaded.value, reporter));
+      const message = yield* locally(() =>
+        checkSignerOfRead(scope, base, loaded.value, reporter, options.oldImage === null),
+      );
       return message === null ? base : failure("not_signed", message, SYSEXIT.data);
     },
     *replace(next, replaced, replaceOptions) {

@@ -4,9 +4,10 @@ import { commitMountChanges, type MountCommitResult } from "../../../kernel/clie
 import type { UpdateNotice } from "../../../kernel/client/update/routine.ts";
 import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";
-import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import type { ImageId } from "../../../kernel/core/model/ids.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import { type SerialisedIndex, serialiseTree } from "../../cli/workflows/local/local-index.ts";
+import { formatRevokedBase } from "../../cli/workflows/trust/check-base-signer.ts";
 import { entryPointsOf } from "../../cli/workflows/update/cluster-tasks.ts";
 import { replaceExitStatusOf } from "../../cli/workflows/update/conditional-replace.ts";
 import { locally, runUpdateRoutine } from "../../cli/workflows/update/run-routine.ts";
@@ -57,7 +58,7 @@ export async function runCommit(
   servers: CommitServers,
   reporter: Reporter,
 ): Promise<CommitOutcome> {
-  const { path, redo } = options;
+  const { redo, oldImage, path } = options;
   const mounted = source.version.index;
   const replacementOf = (tree: IndexBody, printed: SerialisedIndex): Replacement => ({
     tree,
@@ -74,7 +75,7 @@ export async function runCommit(
   };
   const earlier = await source.uploadLog.read(mounted.image);
   const routine = commitMountChanges(
-    { entryPoints: entryPointsOf(options), redo },
+    { entryPoints: entryPointsOf(options), redo, oldImage },
     {
       mounted,
       changed: replacementOf(changed.tree, changed.printed),
@@ -88,18 +89,19 @@ export async function runCommit(
   );
   return reportResult(
     await runUpdateRoutine(routine, { ...servers.performers, notify }),
-    path,
+    options,
     source,
     reporter,
   );
 }
 
-function reportResult(
+async function reportResult(
   result: MountCommitResult<CommitError>,
-  path: VPath,
+  options: CommitOptions,
   { directory, keptMessage }: CommitSource,
   reporter: Reporter,
-): CommitOutcome {
+): Promise<CommitOutcome> {
+  const { path } = options;
   switch (result.kind) {
     case "made":
       return { kind: "made", status: SYSEXIT.ok, image: result.image };
@@ -110,6 +112,14 @@ function reportResult(
       const remedy = "to reapply them on top of it, run `ciruela mount commit --redo`";
       const message = `${formatSuperseded(path, result.by)}: ${keptMessage}; ${remedy}`;
       return failCommit(reporter, "superseded", message, SYSEXIT.again, { winner: result.by });
+    }
+    case "mismatch": {
+      const message = `${printable(path)}: the current version is ${result.current}, but --old-image expects ${options.oldImage}; ${keptMessage}`;
+      return failCommit(reporter, "superseded", message, SYSEXIT.again, { winner: result.current });
+    }
+    case "revoked": {
+      const message = await formatRevokedBase(path, result.base, "run `ciruela mount commit`");
+      return failCommit(reporter, "revoked_signer", `${message}; ${keptMessage}`, SYSEXIT.data);
     }
     case "conflict":
       return reportConflict(reporter, path, keptMessage, result.paths);

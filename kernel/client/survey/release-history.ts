@@ -138,6 +138,37 @@ export function findRollbackTarget<Version extends VersionSummary>(
   return before?.afterFailed === true && !hasCurrentFailed ? null : before;
 }
 
+/**
+ * Returns the version that `rollback` restores without `--to`. It skips versions whose key has been revoked. If no
+ * eligible version remains, it returns an ineligible one, so that the caller's refusal can name that version's key.
+ *
+ * @param trusted the versions that `--trusted-keys` allows
+ */
+export function chooseRollbackTarget<
+  Version extends SignedVersionSummary & Pick<ClusterVersion, "isRevoked">,
+>(
+  releases: ReleaseView<Version> & { readonly silent: readonly SurveyedServer[] },
+  trusted: readonly Version[],
+  now: number,
+): Version | null {
+  const newest = newestReleaseIn(releases);
+  if (newest === null) return null;
+  const unfinished = findUnfinishedRollback(releases, now);
+  if (unfinished?.isRevoked === false) return unfinished;
+  const eligible = trusted.filter(({ isRevoked }) => !isRevoked);
+  return findRollbackTarget(releases, newest, eligible) ?? findRollbackTarget(releases, newest);
+}
+
+/** Returns the revoked versions that were served between a rollback's target and the newest version. */
+export function findVersionsSkippedAsRevoked<
+  Version extends VersionSummary & Pick<ClusterVersion, "isRevoked">,
+>({ versions }: VersionList<Version>, newest: VersionRank, target: VersionRank): readonly Version[] {
+  return versions.filter(
+    ({ image, timestamp, isRevoked, isTakenBack }) =>
+      isRevoked && !isTakenBack && image !== newest.image && timestamp > target.timestamp,
+  );
+}
+
 /** Returns the version that `rollback` skipped because its `after` hook failed, or null if none was skipped. */
 export function findVersionSkippedForHook<Version extends VersionSummary>(
   releases: VersionList<Version>,

@@ -6,6 +6,7 @@
  * A change is redone only if it is known to be missing from the winning version, so that it is never applied twice.
  */
 import type { ImageId } from "../../core/model/ids.ts";
+import type { ListedVersion } from "../survey/history-page.ts";
 import { type BaseReadOptions, type BaseVersion, type FailedRead, readNextBase } from "./read-base.ts";
 import {
   type ReplaceResult,
@@ -14,6 +15,7 @@ import {
   replacedVersionOf,
   replaceVersion,
 } from "./replace.ts";
+import { findRevokedBase } from "./revoked-base.ts";
 import type { UpdateRoutine } from "./routine.ts";
 
 export type ChangeSettings = ReplaceSettings &
@@ -59,6 +61,8 @@ export type ChangeResult<Exit> =
   | { readonly kind: "unreadable"; readonly error: FailedRead }
   /** The current version is not the one that `oldImage` names. */
   | { readonly kind: "mismatch"; readonly current: ImageId }
+  /** The key of the current version has been revoked, and `oldImage` does not name that version. */
+  | { readonly kind: "revoked"; readonly base: ListedVersion }
   | { readonly kind: "exit"; readonly exit: Exit }
   | { readonly kind: "uploaded"; readonly base: ImageId; readonly result: ReplaceResult };
 
@@ -74,6 +78,8 @@ export function* applyChange<Exit>(
     if (!base.ok) return { kind: "unreadable", error: base };
     const { image } = base.index;
     if (!image.startsWith(settings.oldImage ?? "")) return { kind: "mismatch", current: image };
+    const revoked = yield* findRevokedBase(settings.path, base, settings.oldImage);
+    if (revoked !== null) return { kind: "revoked", base: revoked };
     const prepared: PreparedChange<Exit> = yield* strategy.prepare(base, previous);
     if (prepared.kind === "exit") return prepared;
     if (prepared.kind === "retry") continue;

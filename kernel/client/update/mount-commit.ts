@@ -14,15 +14,16 @@ import { isSameTree } from "../../core/index/trees/same-tree.ts";
 import { mergeTrees, type SentTree } from "../../core/index/trees/three-way-merge.ts";
 import type { ImageId } from "../../core/model/ids.ts";
 import { mergeReleaseHistories } from "../survey/release-history.ts";
-import type { SurveyedServer } from "../survey/survey.ts";
+import type { ListedVersion, SurveyedServer } from "../survey/survey.ts";
 import { isServedByMajority, serversThatReplaced, wasServedByMajority } from "../upload/replace-outcome.ts";
-import type { BaseVersion, UpdateTarget } from "./read-base.ts";
+import { type BaseVersion, isRollingOut, type UpdateTarget } from "./read-base.ts";
 import {
   type ReplacedVersion,
   replacedVersionOf,
   type ReplaceOptions,
   type ReplaceResult,
 } from "./replace.ts";
+import { findRevokedBase } from "./revoked-base.ts";
 import { SURVEY_TIMEOUT_MS } from "./unguarded-race.ts";
 import { notify, runTask, sleep, type UpdateRoutine } from "./routine.ts";
 
@@ -70,12 +71,27 @@ export type MountChanges<Sealed extends SealedTree> = {
 
 type Standing = "minority" | "undecided" | "committed";
 
+type MountedStanding = {
+  /** The servers that have another image, or an empty list if fewer than half of them do. */
+  readonly aheadServers: readonly string[];
+  /** True if a canary rollout of the image is running, or its key has been revoked. */
+  readonly needsCheck: boolean;
+};
+
+type CommitSettings = {
+  readonly entryPoints: readonly string[];
+  readonly redo: number;
+  /** The ID of the only image that may be replaced (`--old-image`), or a prefix of it. */
+  readonly oldImage?: string | null;
+};
+
 /** What the voters or a survey reveal about the versions of the path. */
 export type VersionQueries = {
   /** Returns whether the voters have decided an attempt in its favour, or null if they no longer know. */
   wasMade(attempt: LoggedAttempt): UpdateRoutine<boolean | null>;
-  /** Returns the servers that have an image other than `image`, or an empty list if fewer than half of them do. */
-  replacedAt(image: ImageId): UpdateRoutine<readonly string[]>;
+  surveyMounted(image: ImageId): UpdateRoutine<MountedStanding>;
+  /** See `findRevokedBase`. */
+  findRevoked(base: BaseVersion, named: string | null): UpdateRoutine<ListedVersion | null>;
   /** Returns true if one of these images reached enough servers and was not rolled back. */
   wasCommitted(images: readonly ImageId[]): UpdateRoutine<boolean>;
   /**
@@ -104,6 +120,9 @@ export type MountCommitResult<Failure> =
   /** The current version already contains the changes, so nothing was uploaded. */
   | { readonly kind: "present"; readonly image: ImageId }
   | { readonly kind: "superseded"; readonly by: ImageId }
+  /** The current version is not the one that `oldImage` names. */
+  | { readonly kind: "mismatch"; readonly current: ImageId }
+  | { readonly kind: "revoked"; readonly base: ListedVersion }
   | { readonly kind: "conflict"; readonly paths: readonly ByteString[] }
   /** The current version has another hash algorithm or block size. */
   | { readonly kind: "unsupported" }
@@ -115,7 +134,7 @@ const LAGGING_READS_MAX = 10;
 const LAGGING_READ_DELAY_MS = 500;
 
 export function* commitMountChanges<Sealed extends SealedTree, Failure>(
-  { entryPoints, redo }: { readonly entryPoints: readonly string[]; readonly redo: number },
+  { entryPoints, redo, oldImage = null }: CommitSettings,
   changes: MountChanges<Sealed>,
   cluster: CommitCluster<Sealed, Failure>,
 ): UpdateRoutine<MountCommitResult<Failure>> {
@@ -124,9 +143,11 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
   const ownImages = new Set([mounted.image, ...earlier.flatMap(({ images }) => images)]);
   // If at least half of the servers already have another version, a lagging server would still accept our upload, and
   // it would overwrite that version.
-  let aheadServers = yield* cluster.replacedAt(mounted.image);
-  // Also merge if an earlier upload attempt may have reached the servers.
-  let needsMerge = earlier.length > 0 || aheadServers.length > 0;
+  const surveyed = yield* cluster.surveyMounted(mounted.image);
+  let { aheadServers } = surveyed;
+  // Also merge if an earlier upload attempt may have reached the servers. Before a merge, we wait for any canary rollout
+  // and check the newest version, so the cases that need either take this route too.
+  let needsMerge = earlier.length > 0 || aheadServers.length > 0 || surveyed.needsCheck || oldImage !== null;
   for (let redosLeft = redo; ; redosLeft--) {
     let next = changed;
     let after = changes.mountedAt;
@@ -147,10 +168,12 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
       if (!current.ok) return { kind: "unreadable", failure: current.failure };
       const { index, origin } = current;
       after = origin.timestamp ?? 0;
-      if (!ownImages.has(index.image)) {
-        if (redosLeft <= 0) return { kind: "superseded", by: index.image };
-        if (redosLeft === redo) yield* notify({ kind: "merging", winner: index.image });
-      }
+      if (!index.image.startsWith(oldImage ?? "")) return { kind: "mismatch", current: index.image };
+      const isRival = !ownImages.has(index.image);
+      if (isRival && redosLeft <= 0) return { kind: "superseded", by: index.image };
+      const revoked = yield* cluster.findRevoked(current, oldImage);
+      if (revoked !== null) return { kind: "revoked", base: revoked };
+      if (isRival && redosLeft === redo) yield* notify({ kind: "merging", winner: index.image });
       if (index.hashName !== changed.tree.hashName || index.blockBytes !== changed.tree.blockBytes)
         return { kind: "unsupported" };
       const sent: SentTree[] = [];
@@ -224,7 +247,10 @@ function* wasApplied(
   return !isKnown && (hasArrived || (yield* queries.wasCommitted(images)));
 }
 
-export function createVersionQueries({ entryPoints }: Pick<UpdateTarget, "entryPoints">): VersionQueries {
+export function createVersionQueries({
+  path,
+  entryPoints,
+}: Pick<UpdateTarget, "path" | "entryPoints">): VersionQueries {
   const survey = (): UpdateRoutine<readonly SurveyedServer[]> =>
     runTask("survey", { entryPoints, deadlineMs: SURVEY_TIMEOUT_MS });
   return {
@@ -235,9 +261,16 @@ export function createVersionQueries({ entryPoints }: Pick<UpdateTarget, "entryP
       const verdict = read.ok ? read.origin.verdict : undefined;
       return verdict === "unknown" ? null : verdict === "made";
     },
-    *replacedAt(image) {
-      return serversThatReplaced(yield* survey(), image);
+    *surveyMounted(image) {
+      const servers = yield* survey();
+      const { versions } = mergeReleaseHistories(servers.filter(({ answered }) => answered));
+      const isRevoked = versions.some((each) => each.image === image && each.isRevoked);
+      return {
+        aheadServers: serversThatReplaced(servers, image),
+        needsCheck: isRevoked || isRollingOut(servers, image),
+      };
     },
+    findRevoked: (base, named) => findRevokedBase(path, base, named),
     *wasCommitted(images) {
       const servers = yield* survey();
       const { versions } = mergeReleaseHistories(servers.filter(({ answered }) => answered));

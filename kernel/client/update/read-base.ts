@@ -1,6 +1,7 @@
 /** Reads the version on which a change will be based: the newest one, even if the entry point is behind. */
 import type { ImageId, VPath } from "../../core/model/ids.ts";
 import type { IndexOrigin, ReadResult, ReadTarget } from "../read/reader.ts";
+import type { SurveyedServer } from "../survey/survey.ts";
 import { currentTime, notify, runTask, sleep, type UpdateNotice, type UpdateRoutine } from "./routine.ts";
 import { findServerWithNewerVersion } from "./stale-base-probe.ts";
 
@@ -79,7 +80,11 @@ export function* readBaseVersion(
     const notice: UpdateNotice | null =
       arriving?.hasSource === true
         ? { kind: "awaiting_version", image: arriving.image }
-        : origin.hasCanaryPlan === true && (yield* isRollingOut(index.image, entryPoints))
+        : origin.hasCanaryPlan === true &&
+            isRollingOut(
+              yield* runTask("survey", { entryPoints, deadlineMs: ROLLOUT_SURVEY_MS }),
+              index.image,
+            )
           ? { kind: "awaiting_rollout", image: index.image }
           : null;
     if (notice?.kind === "awaiting_rollout" && waitedMs >= waitMs && waitMs > 0)
@@ -97,8 +102,7 @@ export function* readBaseVersion(
  * Returns true if a server waits for the canaries, or if most are still downloading the image. A minority that is stuck
  * for another reason does not block changes.
  */
-function* isRollingOut(image: ImageId, entryPoints: readonly string[]): UpdateRoutine<boolean> {
-  const servers = yield* runTask("survey", { entryPoints, deadlineMs: ROLLOUT_SURVEY_MS });
+export function isRollingOut(servers: readonly SurveyedServer[], image: ImageId): boolean {
   const copies = servers.flatMap(({ holdings }) => holdings.filter((each) => each.image === image));
   const pending = copies.filter(({ state }) => state === "downloading");
   return pending.some(({ hold }) => (hold?.waitsFor.length ?? 0) > 0) || 2 * pending.length > copies.length;

@@ -3,11 +3,13 @@
  *
  * A signature covers every file of a version, including files that the user has never seen, so a command must not
  * blindly sign content that it got from a server. If the existing signer is not trusted, the command fails with
- * `--trusted-keys`, `ciruela edit` prompts on a terminal, and anything else prints a warning.
+ * `--trusted-keys`, `ciruela edit` prompts on a terminal, and anything else prints a warning. A revoked key is refused
+ * before this check (`kernel/client/update/revoked-base.ts`), unless the user has named the version.
  */
 import { existsSync } from "node:fs";
 import { dirname } from "node:path";
 import type { ReadResult } from "../../../../kernel/client/read/reader.ts";
+import type { ListedVersion } from "../../../../kernel/client/survey/survey.ts";
 import { type ImageId, keyOf } from "../../../../kernel/core/model/ids.ts";
 import { printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
 import {
@@ -21,8 +23,8 @@ import { READ_REASONS, formatReasonText } from "../../output/reason-codes.ts";
 import { printable, quoted } from "../../output/text-formatting.ts";
 import type { Reporter } from "../../output/reporter.ts";
 import { promptYesNo } from "../local/editor-and-prompts.ts";
-import { type VersionSigner, lookUpSigner, describeSigner } from "./identify-signer.ts";
-import { formatTrustedKeysWarning, type TrustPolicy } from "./trusted-keys.ts";
+import { type VersionSigner, identifySigner, lookUpSigner, describeSigner } from "./identify-signer.ts";
+import { formatTrustedKeysWarning, NO_TRUST, type TrustPolicy } from "./trusted-keys.ts";
 
 export type BaseSignerCheck = {
   readonly scope: TrustScope;
@@ -31,6 +33,8 @@ export type BaseSignerCheck = {
   readonly trust: TrustPolicy;
   /** Set if the version is being signed as the pre-signed rollback target of a canary rollout. */
   readonly isRollbackTarget?: true;
+  /** True if a refusal follows for a revoked key, so that a warning would only repeat it. */
+  readonly refusesRevoked?: boolean;
 };
 
 /**
@@ -44,6 +48,7 @@ export function checkBaseSigner(base: BaseSignerCheck, reporter: Reporter): stri
   warnAboutTrustedKeysFile(trust, reporter);
   if (trust.mustBeSigned)
     return `${printable(path)}: not_signed: ${formatReasonText(READ_REASONS.not_signed)} (${describeSigner(image, signer)})`;
+  if (signer.isRevoked && base.refusesRevoked === true) return null;
   const key = signer.key === null ? null : printPublicKey(signer.key);
   const message = `warning: ${describeUntrustedSigner(base)}. ${formatTrustAdvice(base)}`;
   const fields = { path, image, key, key_comment: signer.comment };
@@ -60,9 +65,10 @@ export async function checkSignerOfRead(
   { index: { image }, origin }: Extract<ReadResult, { ok: true }>,
   trust: TrustPolicy,
   reporter: Reporter,
+  refusesRevoked = false,
 ): Promise<string | null> {
   return checkBaseSigner(
-    { scope, image, trust, signer: await lookUpSigner(scope, image, origin, trust) },
+    { scope, image, trust, refusesRevoked, signer: await lookUpSigner(scope, image, origin, trust) },
     reporter,
   );
 }
@@ -76,7 +82,7 @@ export async function promptToTrustSigner(base: BaseSignerCheck, reporter: Repor
   if (signer.trust === "trusted") return true;
   warnAboutTrustedKeysFile(trust, reporter);
   reporter.note(`${describeUntrustedSigner(base)}.`);
-  if (signer.key === null) {
+  if (signer.key === null || signer.isRevoked) {
     reporter.note(formatTrustAdvice(base));
     return promptYesNo("Continue anyway?");
   }
@@ -90,6 +96,31 @@ export async function promptToTrustSigner(base: BaseSignerCheck, reporter: Repor
     saveError === null ? savedMessage : `warning: the key is trusted for this command only: ${saveError}`,
   );
   return true;
+}
+
+/**
+ * Formats the refusal to sign the files of a revoked key again.
+ *
+ * @param remedy how to proceed without those files, and how to name the version
+ */
+export function formatRevokedRefusal(
+  path: string,
+  image: ImageId,
+  signer: VersionSigner,
+  remedy: string,
+): string {
+  const rotation = "If the key was rotated and not stolen, add it to retired-keys/ on the servers instead";
+  return `${printable(path)}: revoked_signer: ${describeSigner(image, signer)}. Nothing was changed, because your signature would cover its files: ${remedy}. ${rotation}`;
+}
+
+/** Formats that refusal for the base of a change. */
+export async function formatRevokedBase(
+  path: string,
+  base: ListedVersion,
+  command = "repeat the command",
+): Promise<string> {
+  const remedy = `deploy a trusted copy with \`ciruela sync\`, or check the files and ${command} with --old-image ${base.image}`;
+  return formatRevokedRefusal(path, base.image, await identifySigner(base, NO_TRUST), remedy);
 }
 
 function warnAboutTrustedKeysFile(trust: TrustPolicy, reporter: Reporter): void {
@@ -106,7 +137,8 @@ function describeUntrustedSigner(base: BaseSignerCheck): string {
   return `${printable(base.scope.path)}: ${describeSigner(base.image, base.signer)}; ${consequence}`;
 }
 
-function formatTrustAdvice({ scope, signer: { key, trust } }: BaseSignerCheck): string {
+function formatTrustAdvice({ scope, signer: { key, trust, isRevoked } }: BaseSignerCheck): string {
+  if (isRevoked) return "If the key was stolen, these files may be forged";
   const found = trustedKeysFile(process.env);
   if (found === null) return "Use --trusted-keys to list the keys that deploy to this path";
   const file = `${quoted(found)}${existsSync(dirname(found)) ? "" : " (create its directory first)"}`;

@@ -26,7 +26,7 @@ import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
 import { errnoOf, removeQuietly } from "../../../process/io/os-error.ts";
 import { EXIT, EXIT_BY_ERROR } from "../../session/exit-status.ts";
 import { combineResults, parseFileOption } from "../../args/path-arguments.ts";
-import { promptToTrustSigner, checkBaseSigner } from "../trust/check-base-signer.ts";
+import { promptToTrustSigner, checkBaseSigner, formatRevokedBase } from "../trust/check-base-signer.ts";
 import { parseRequiredClusters } from "../../args/hosts.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 import { parseDestination } from "../../args/upload-argument.ts";
@@ -72,7 +72,7 @@ export type FileChangeResult =
   | { readonly kind: "unchanged"; readonly message: string }
   | {
       readonly kind: "failed";
-      readonly code: "remote" | "source" | "keys" | "not_signed";
+      readonly code: "remote" | "source" | "keys" | "not_signed" | "revoked_signer";
       readonly message: string;
     }
   | { readonly kind: "uploaded"; readonly ended: UploadRunResult };
@@ -173,7 +173,9 @@ export async function changeFile(
     return reporter.fail(
       result.code,
       result.message,
-      result.code === "not_signed" ? EXIT.upload : EXIT_BY_ERROR[result.code],
+      result.code === "not_signed" || result.code === "revoked_signer"
+        ? EXIT.upload
+        : EXIT_BY_ERROR[result.code],
     );
   reporter.note(result.message);
   return EXIT.ok;
@@ -229,6 +231,12 @@ async function applyAndUpload(context: FileChangeContext): Promise<FileChangeRes
         winner: change.current,
       });
       return { kind: "uploaded", ended: { succeeded: false, sourceFailed: false } };
+    case "revoked":
+      return {
+        kind: "failed",
+        code: "revoked_signer",
+        message: await formatRevokedBase(command.path, change.base),
+      };
     case "uploaded":
       return reportUpload(context, session, change.result);
     default:

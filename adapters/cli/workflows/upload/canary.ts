@@ -4,6 +4,7 @@
  */
 import { mergeReleaseHistories } from "../../../../kernel/client/survey/release-history.ts";
 import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
+import { mayResign } from "../../../../kernel/client/update/revoked-base.ts";
 import type { UploadJob } from "../../../../kernel/client/upload/uploader.ts";
 import { parseMachineId, type ImageId, type MachineId } from "../../../../kernel/core/model/ids.ts";
 import { type Result, okResult, errorResult } from "../../../../kernel/core/base/result.ts";
@@ -18,7 +19,7 @@ import { createServerNames } from "../../output/terminal/server-names.ts";
 import { quoted } from "../../output/text-formatting.ts";
 import { unreachableAdvice } from "../../output/notices/auth-failures.ts";
 import type { Reporter } from "../../output/reporter.ts";
-import { checkBaseSigner } from "../trust/check-base-signer.ts";
+import { checkBaseSigner, formatRevokedRefusal } from "../trust/check-base-signer.ts";
 import { groupByFailureCause, isReadAccessDenied } from "../cluster/access-denials.ts";
 import { readSourceOf, READ_ACCESS_DENIED, formatReadError, surveyCluster } from "../read/read-image.ts";
 import { UNKNOWN_SIGNER, identifySigner } from "../trust/identify-signer.ts";
@@ -26,16 +27,26 @@ import { trustScopeOf, loadTrustPolicy } from "../trust/trusted-keys.ts";
 
 const SURVEY_TIMEOUT_MS = 10_000;
 
-type CanaryPlanError = "canary_unknown" | "unreachable" | "usage" | "keys" | "not_signed" | "may_not_read";
+type CanaryPlanError =
+  | "revoked_signer"
+  | "canary_unknown"
+  | "unreachable"
+  | "usage"
+  | "keys"
+  | "not_signed"
+  | "may_not_read";
 
 /**
  * Adds a canary plan to each upload job. Fails before anything is sent if a server does not support canary rollouts.
+ *
+ * @param namedImageOf returns the version that the user has named for a job, if any
  */
 export async function planCanaryRollout(
   command: ClusterOptions & { readonly uploads: readonly UploadJob[] },
   steps: readonly CanaryStep[],
   keys: readonly SigningKey[],
   reporter: Reporter,
+  namedImageOf = (job: UploadJob): string | null => job.oldImage,
 ): Promise<Result<readonly UploadJob[], CanaryPlanError>> {
   const { uploads, clusters } = command;
   const [cluster] = clusters;
@@ -79,6 +90,10 @@ export async function planCanaryRollout(
       // The user will pre-sign a rollback to a version that the servers reported, so check who signed that version.
       const listed = mergeReleaseHistories(responding).versions.find(({ image }) => image === before);
       const signer = listed === undefined ? UNKNOWN_SIGNER : await identifySigner(listed, trust.value);
+      if (listed !== undefined && !mayResign(listed, namedImageOf(job))) {
+        const remedy = `a failed canary rollout would restore this version, so deploy without --canary or roll back first, or check the files and use \`ciruela sync --canary\` with --replace SRC:DEST:${before}`;
+        return errorResult("revoked_signer", formatRevokedRefusal(job.path, before, signer, remedy));
+      }
       const signerError = checkBaseSigner(
         {
           scope: trustScopeOf(command, job.path),

@@ -2,6 +2,7 @@
  * Makes a version that the servers already have current again by signing it with a new timestamp. The client needs
  * neither its index nor its files.
  */
+import { mayResign } from "../../../../kernel/client/update/revoked-base.ts";
 import type { UploadJob } from "../../../../kernel/client/upload/uploader.ts";
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
@@ -12,7 +13,7 @@ import type { ClientErrorCode } from "../../output/reason-codes.ts";
 import { describeDryRun, type ReleaseOperation } from "../../output/terminal/operation-messages.ts";
 import type { Reporter } from "../../output/reporter.ts";
 import type { ClusterOptions } from "../../args/options.ts";
-import { checkBaseSigner } from "../trust/check-base-signer.ts";
+import { checkBaseSigner, formatRevokedRefusal } from "../trust/check-base-signer.ts";
 import { finaliseCanaryRollouts } from "./finalise-canary.ts";
 import { readSourceOf } from "../read/read-image.ts";
 import { UNKNOWN_SIGNER } from "../trust/identify-signer.ts";
@@ -56,17 +57,23 @@ export async function fetchReleaseState(
  * else an exit status.
  */
 export function checkTargetSigner(
-  command: ResignCommand,
+  command: ResignCommand & { readonly to: string | null },
   { versions, trust }: ReleaseState,
   image: ImageId,
   reporter: Reporter,
+  commandName: "rollback" | "release retry" = "rollback",
 ): number | null {
   const signer = versions.find((each) => each.image === image) ?? UNKNOWN_SIGNER;
+  const fail = createPathFailer(reporter, command.path);
+  if (!mayResign({ image, isRevoked: signer.isRevoked }, command.to)) {
+    const remedy = `deploy a trusted copy with \`ciruela sync\`, or check the files and run \`ciruela ${commandName}\` with --to ${image}`;
+    return fail("revoked_signer", formatRevokedRefusal(command.path, image, signer, remedy));
+  }
   const signerError = checkBaseSigner(
     { scope: trustScopeOf(command, command.path), image, signer, trust },
     reporter,
   );
-  return signerError === null ? null : createPathFailer(reporter, command.path)("not_signed", signerError);
+  return signerError === null ? null : fail("not_signed", signerError);
 }
 
 /** Uploads a new signature for an image that the servers already have, and returns the exit status. */

@@ -235,3 +235,32 @@ test.each(["ls", "history", PUT])(
     );
   },
 );
+
+test("no command signs the files of a revoked key again unless it names the version, also after a restart", async () => {
+  const forged = String(parseJsonRows(await run("ls", "--json"))[0]?.["image"]);
+  await rig.stop(1);
+  writeFileSync(join(rig.configOf(1), "master.key"), rig.publicKey);
+  await rig.start(1);
+  const source = writeFileTree(rig.path("next"), { price: "next" });
+  const refusals = await Promise.all([
+    run(PUT, "--json"),
+    run("edit -f /readme", "--json"),
+    run("patch --remove /readme", "--json"),
+    rig.sync("--json", "--canary", "1,all", "--replace", `${source}:${PATH}`, rig.addressOf(1)),
+  ]);
+  expect(refusals.map((each) => parseJsonRows(each).at(-1))).toMatchObject(
+    [3, 3, 65, 3].map((status) => ({
+      status,
+      reason: "revoked_signer",
+      message: expect.stringContaining(forged),
+    })),
+  );
+  expect((await run("history")).stdout).toContain(`by mallory (${fingerprint}, revoked)`);
+  expect(await run(PUT, "--old-image", forged)).toMatchObject({ status: 0 });
+  await uploadBy(rig.key);
+  await uploadBy(rig.key);
+  expect(await run("rollback", "--to", forged)).toMatchObject({
+    status: 0,
+    stderr: expect.stringContaining("the servers no longer accept"),
+  });
+}, 60_000);

@@ -457,7 +457,9 @@ export class TestMount {
           return { ok: true, index, text, file: null, origin: origin as never, entryPoints } as const;
         }),
       standingOf: () => locally(async () => "committed" as const),
-      replacedAt: () => locally(async () => []), // `replace` detects a newer version instead
+      // `replace` detects a newer version instead.
+      surveyMounted: () => locally(async () => ({ aheadServers: [], needsCheck: false })),
+      findRevoked: () => locally(async () => null),
       wasCommitted: (images) =>
         locally(async () => {
           this.#faultPoint();
@@ -520,5 +522,6 @@ const OPTIONS: CommitOptions = {
   path: PATH,
   trustedKeys: null,
   redo: 0,
+  oldImage: null,
   allowEmpty: true,
 };

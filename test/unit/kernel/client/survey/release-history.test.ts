@@ -4,6 +4,7 @@
  */
 import { expect, test } from "vitest";
 import {
+  chooseRollbackTarget,
   findVersionToRerelease,
   findFallbackVersion,
   findUnfinishedRollback,
@@ -225,4 +226,16 @@ test("the automatic rollback of a failed canary release does not count as an unf
     silent: [server(2, [])],
   };
   expect(findUnfinishedRollback(found, 10 * SECOND_MS)).toBeNull();
+});
+
+test("a rollback skips a version that one server reports as revoked, unless it has a later signature or no other remains", () => {
+  const targetOf = (...histories: readonly (readonly ListedVersion[])[]) => {
+    const releases = { ...mergeReleaseHistories(histories.map((each, at) => server(at, each))), silent: [] };
+    const target = chooseRollbackTarget(releases, releases.versions, 0);
+    return [target?.image, target?.isRevoked];
+  };
+  const revoked = { ...TWO, isRevoked: true };
+  expect(targetOf([BAD, TWO, ONE], [BAD, revoked, ONE])).toEqual(["a", false]);
+  expect(targetOf([BAD, version("b", TWO.timestamp + 10), ONE], [BAD, revoked, ONE])).toEqual(["b", false]);
+  expect(targetOf([BAD, revoked])).toEqual(["b", true]);
 });
