@@ -116,8 +116,8 @@ export const CHANGE_COLUMNS: readonly ListColumn[] = [
   ["when", "Time"],
   ["name", "Path"],
   ["state", "Change"],
-  ["signer", "Signed by"],
   ["image", "Version"],
+  ["signer", "Signed by"],
   ["size", "Downloaded"],
   ["source", "Source"],
 ];
@@ -127,8 +127,8 @@ export function changeRow(change: ClassifiedChange, cluster: ClusterState): List
     cell("when", formatTime(change.at), formatFullTime(change.at)),
     cell("name", change.path, change.path),
     cell("state", change.outcome, change.reason),
-    cell("signer", signerLabelOf(change), change.key),
     cell("image", shortImage(change.image), change.image),
+    cell("signer", signerLabelOf(change), change.key),
     cell("size", formatSize(change.fetchedBytes), formatTransfer(change)),
     cell("quiet source", sourceLabelOf(change, cluster)),
   ];

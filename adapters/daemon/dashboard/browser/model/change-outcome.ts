@@ -4,7 +4,8 @@
  */
 import type { ChangeEntry } from "./response-parser.ts";
 
-export type ChangeOutcome = "deployed" | "rolled back" | "removed" | "rejected" | "aborted";
+/** Each label precedes the image ID of its entry, which for a rollback is the version that was restored. */
+export type ChangeOutcome = "deployed" | "rolled back to" | "removed" | "rejected" | "aborted";
 export type ClassifiedChange = ChangeEntry & { readonly outcome: ChangeOutcome };
 
 /** The versions that a path has had since it was last removed. */
@@ -36,7 +37,7 @@ export function classifyChanges(changes: readonly ChangeEntry[]): readonly Class
     history.positions.set(image, position);
     const isRollback = position < history.current;
     history.current = position;
-    return isRollback ? "rolled back" : "deployed";
+    return isRollback ? "rolled back to" : "deployed";
   }
 
   return changes

@@ -27,7 +27,7 @@ function formatCounts(changes: readonly ClassifiedChange[]): string {
   const count = (kind: ChangeOutcome): number => changes.filter(({ outcome }) => outcome === kind).length;
   const counts = [
     [count("deployed"), "new version"],
-    [count("rolled back"), "rollback"],
+    [count("rolled back to"), "rollback"],
     [count("removed"), "removal"],
     [count("rejected"), "rejected version"],
     [count("aborted"), "aborted download"],

@@ -34,8 +34,8 @@ function outcomesOf(entries: readonly object[]): readonly string[] {
 }
 
 test.each([
-  [["stored A", "stored B", "stored A"], "rolled back"],
-  [["stored A", "stored B", "stored C", "stored B", "stored A"], "rolled back"],
+  [["stored A", "stored B", "stored A"], "rolled back to"],
+  [["stored A", "stored B", "stored C", "stored B", "stored A"], "rolled back to"],
   [["stored A", "stored B", "stored A", "stored B"], "deployed"],
   [["stored A", "stored A"], "deployed"],
   [["stored A", "given_up B check_refused", "stored A"], "deployed"],
