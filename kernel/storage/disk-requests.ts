@@ -344,6 +344,8 @@ type DiskRequestFields = {
     stage: string;
     isTakenBack: boolean;
     hasFailed?: true;
+    isRejected?: true;
+    canarySteps?: CanaryPlan["steps"];
   };
   /** Deletes the record of a retained version, so that a restart no longer finds it. `delete_old` deletes its tree. */
   forget_version: { place: ImageLocation; stage: string };
@@ -615,6 +617,8 @@ export type RetainedTree = {
   readonly isTakenBack: boolean;
   /** Set if the `after` hook failed for this version. */
   readonly hasFailed?: true;
+  readonly isRejected?: true;
+  readonly canarySteps?: CanaryPlan["steps"];
 };
 
 export type LeftoverTree = { readonly path: VPath; readonly stage: string };

@@ -52,11 +52,11 @@ export default defineCommand({
     if (!versions.ok) return failVersionLookup(reporter, path, versions);
     const history = versions.value;
     const current = history.versions.find(({ isPresent }) => isPresent) ?? history.versions[0];
-    const newer = to === null ? okResult(current) : findVersionByPrefix(history, to);
+    const newer = to === null ? okResult(current) : await findVersionByPrefix(history, to, command);
     if (!newer.ok) return failVersionLookup(reporter, path, newer);
     const before =
       newer.value === undefined ? undefined : (findPredecessor(history, newer.value) ?? undefined);
-    const older = from === null ? okResult(before) : findVersionByPrefix(history, from);
+    const older = from === null ? okResult(before) : await findVersionByPrefix(history, from, command);
     if (!older.ok) return failVersionLookup(reporter, path, older);
     if (older.value === undefined || newer.value === undefined)
       return failVersionLookup(

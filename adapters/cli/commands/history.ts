@@ -148,6 +148,7 @@ function printVersion(
       keys: version.signers.map((each) => printPublicKey(each.key)),
       servers: holderCount,
       taken_back: isTakenBack,
+      rejected: version.wasRejected,
       after_failed: afterFailed,
       published: new Date(first.timestamp).toISOString(),
       published_key: first.key === null ? null : printPublicKey(first.key),

@@ -16,8 +16,9 @@ import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
+import { jsonObject } from "../output/json/json-schema.ts";
 import { formatServerNames } from "../output/notices/server-descriptions.ts";
-import { printable } from "../output/text-formatting.ts";
+import { printable, shellQuote } from "../output/text-formatting.ts";
 import { displayId, type Reporter } from "../output/reporter.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseCanarySteps } from "../args/canary-steps.ts";
@@ -31,13 +32,13 @@ import {
   type OptionValues,
   parseImageIdPrefix,
 } from "../args/options.ts";
-import { canaryExitStatusOf, planCanaryRollout } from "../workflows/upload/canary.ts";
+import { canaryExitStatusOf, formatCanarySteps, planCanaryRollout } from "../workflows/upload/canary.ts";
 import {
   announcePlan,
   createPathFailer,
   failWithoutVersion,
   type ResignPlan,
-  checkTargetSigner,
+  checkTarget,
   resignVersion,
   type ReleaseState,
   fetchReleaseState,
@@ -77,7 +78,7 @@ export default defineCommand({
   remarks: [
     "`stop` cancels a version that is not yet live on every server, because it is still replicating, being checked by a hook or running on canaries. After `stop`, servers that had activated the cancelled version return to the previous version, and the other servers stay on the previous version. `ciruela rollback` skips cancelled versions.",
     "`retry` deploys a version again after it was rejected by a `check` hook or cancelled. `retry` does not need your local files, but at least one server must still have the version. Servers keep a rejected or cancelled version only if `keep-versions` is set in server.yaml.",
-    "`retry` does not repeat the steps of a failed canary rollout: it deploys to all servers at once. To retry as a canary rollout, pass --canary to `retry`.",
+    "`retry` does not repeat the steps of a failed canary rollout: it deploys to all servers at once, with a warning that shows the --canary option for those steps.",
     "Both `stop` and `retry` need your deploy key. Neither `stop` nor `retry` uploads any files.",
   ],
   statuses: {
@@ -137,7 +138,7 @@ async function stop(
   const cancelled = findVersionRolledBackBy(state, newest);
   const before = findFallbackVersion(state, newest);
   const survivor = cancelled === null ? before : newest;
-  const refusal = survivor === null ? null : checkTargetSigner(command, state, survivor.image, reporter);
+  const refusal = survivor === null ? null : await checkTarget(command, state, survivor.image, reporter);
   if (refusal !== null) return refusal;
   if (cancelled !== null) {
     const message = `${printable(path)}: ${cancelled.image} is already cancelled; keeping ${newest.image}`;
@@ -178,7 +179,7 @@ async function retry(
       "nothing_open",
       `${printable(path)}: ${displayId(reporter, arriving.image)} is still being deployed: wait for it, or run \`ciruela release stop\` first`,
     );
-  const selected = command.to === null ? null : findVersionByPrefix(state, command.to);
+  const selected = command.to === null ? null : await findVersionByPrefix(state, command.to, command);
   if (selected?.ok === false) return fail(selected.code, formatLookupError(reporter, path, selected));
   const target = selected?.value ?? findVersionToRerelease(state);
   if (target === null && refused !== null)
@@ -193,7 +194,7 @@ async function retry(
       "nothing_open",
       `${printable(path)}: there is nothing to retry, because no version was rejected or cancelled`,
     );
-  const refusal = checkTargetSigner(command, state, target.image, reporter, "release retry");
+  const refusal = await checkTarget(command, state, target.image, reporter, "release retry");
   if (refusal !== null) return refusal;
   // There is no current version if the path's first deployment failed.
   const current = state.versions.find(({ isPresent }) => isPresent) ?? null;
@@ -201,7 +202,14 @@ async function retry(
     target === current && state.behind.length > 0 ? `, for ${formatServerNames(state.behind)}` : "";
   const message = `${printable(path)}: retrying ${target.image}, ${formatSignedBy(target)}${where}`;
   const plan: ResignPlan = { message, operation: { kind: "redeploy", path, target } };
-  if (canary === null)
+  if (canary === null && target.canarySteps.length > 0) {
+    const option = `--canary ${shellQuote(formatCanarySteps(target.canarySteps, state.responding))}`;
+    const message = `${printable(path)}: the failed rollout of ${displayId(reporter, target.image)} had canary steps, but this retry deploys to all servers at once; to repeat the steps, add ${option}`;
+    reporter.note(
+      `warning: ${message}`,
+      jsonObject("warning", { reason: "canary_skipped", message, path, image: target.image }),
+    );
+  } else if (canary === null)
     reporter.note(
       "note: a retry deploys to all servers at once, without canary steps; to retry in steps, add an option such as --canary 1,all",
     );

@@ -43,7 +43,7 @@ import {
   createPathFailer,
   failWithoutVersion,
   type ResignPlan,
-  checkTargetSigner,
+  checkTarget,
   resignVersion,
   type ReleaseState,
   fetchReleaseState,
@@ -112,7 +112,7 @@ async function rollback(
   const fail = createPathFailer(reporter, path);
   const state = await fetchReleaseState(command, keys, reporter);
   if (typeof state === "number") return state;
-  const selected = command.to === null ? null : findVersionByPrefix(state, command.to);
+  const selected = command.to === null ? null : await findVersionByPrefix(state, command.to, command);
   if (selected?.ok === false) return fail(selected.code, formatLookupError(reporter, path, selected));
   const target =
     selected?.value ??
@@ -135,7 +135,7 @@ async function rollback(
     );
     return EXIT.ok;
   }
-  const refusal = checkTargetSigner(command, state, target.image, reporter);
+  const refusal = await checkTarget(command, state, target.image, reporter);
   if (refusal !== null) return refusal;
   const skipped = selected === null ? findVersionSkippedForHook(state, newest, target) : null;
   if (skipped !== null)
@@ -209,7 +209,13 @@ function noTargetMessage(path: VPath, state: ReleaseState, reporter: Reporter): 
       remedy: `deploy the version that you want with \`ciruela sync\`; ${KEEP_VERSIONS_ADVICE}`,
     });
   const causes = new Set(
-    skipped.map((each) => (each.isTakenBack ? "was cancelled" : "failed its `after` hook")),
+    skipped.map((each) =>
+      each.wasRejected
+        ? "was rejected by a `check` hook"
+        : each.isTakenBack
+          ? "was cancelled"
+          : "failed its `after` hook",
+    ),
   );
   const problem = `other versions are retained, but each of them ${[...causes].join(" or ")}, so nothing was changed`;
   const remedy = `to roll back anyway, choose one from \`ciruela history\`, such as --to ${displayId(reporter, suggested.image)}`;

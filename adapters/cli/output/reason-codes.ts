@@ -306,7 +306,7 @@ export const COMMAND_REASONS = {
     "yes",
   ],
   no_such_version: [
-    "no server has the requested version, or no earlier version was kept",
+    "the requested version is not in the history of the path, or no earlier version was kept",
     "list the versions with `ciruela history`; `keep-versions` in server.yaml sets how many are kept, as does `keep-max-directories` with `auto-clean`",
   ],
   revoked_signer: [
@@ -403,6 +403,10 @@ export const WARNING_REASONS = {
     "the servers disagree on the voter list, so the change was decided by the previous voters",
     "give all servers the same `peers.txt`, or pin `voters` in `server.yaml`",
   ],
+  canary_skipped: [
+    "`release retry` deploys to all servers at once, although the failed rollout had canary steps",
+    "add the `--canary` option in the message",
+  ],
   way_back_valid: [
     "a canary rollout finished, but its pre-signed rollback is still valid",
     "deploy the same version again without `--canary`",
@@ -420,7 +424,7 @@ export const WARNING_REASONS = {
     "finish the build before the upload starts",
   ],
   sensitive_file: [
-    "the source includes `.git`, a `.env` file, a private key or a misnamed `.ciruelaignore`",
+    "the source or the restored version includes `.git`, a `.env` file, a private key or a misnamed `.ciruelaignore`",
     "exclude it, or add a negated pattern such as `!.env` if it is meant to be published",
   ],
   dangling_link: [

@@ -100,9 +100,7 @@ export function createCommitCluster(
       const base = yield* readBaseVersion({ ...settings, entryPoints });
       if (!base.ok) return failure(base.code, formatReadError(path, base), EXIT_BY_READ_ERROR[base.code]);
       const scope = trustScopeOf(options, path);
-      const message = yield* locally(() =>
-        checkSignerOfRead(scope, base, loaded.value, reporter, options.oldImage === null),
-      );
+      const message = yield* locally(() => checkSignerOfRead(scope, base, loaded.value, reporter, true));
       return message === null ? base : failure("not_signed", message, SYSEXIT.data);
     },
     *replace(next, replaced, replaceOptions) {

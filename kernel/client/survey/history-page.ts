@@ -13,6 +13,10 @@ export type ListedVersion = ListedSigning & {
   readonly isTakenBack: boolean;
   /** True if the `after` hook failed for this version. */
   readonly afterFailed: boolean;
+  /** Set if the `check` hook rejected the version. */
+  readonly isRejected?: true;
+  /** The machine IDs in each step of the canary rollout that was reverted. Absent if it had none, or on older servers. */
+  readonly canarySteps?: readonly (readonly string[])[];
   /** The original signature, if the version has been signed again since. */
   readonly first: ListedSigning | null;
 };
@@ -64,18 +68,27 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
         isRevoked,
       };
     };
-    const { signatures, first, taken_back, after_failed } = row;
+    const { signatures, first, taken_back, after_failed, rejected, canary_steps } = row;
+    const canarySteps = parseCanarySteps(canary_steps);
     return [
       {
         image,
         isPresent,
         isTakenBack: taken_back === true,
         afterFailed: after_failed === true,
+        ...(rejected === true ? { isRejected: true } : {}),
+        ...(canarySteps.length > 0 ? { canarySteps } : {}),
         first: Array.isArray(first) ? signingOf(first, "first_") : null,
         ...signingOf(signatures, ""),
       },
     ];
   });
+}
+
+function parseCanarySteps(value: unknown): readonly (readonly string[])[] {
+  const isStep = (step: unknown): step is string[] =>
+    Array.isArray(step) && step.length > 0 && step.every((machine) => typeof machine === "string");
+  return Array.isArray(value) && value.every(isStep) ? value : [];
 }
 
 function isUnauthorised({ is_authorised }: JsonPage): boolean {

@@ -19,11 +19,14 @@ import type { ListedVersion, SurveyedServer } from "./survey.ts";
  * A version across the cluster. `isPresent` marks the newest one served anywhere, and `afterFailed` a failure on every
  * holder.
  */
-export type ClusterVersion = ListedVersion & {
-  readonly holders: readonly Address[];
+export type ClusterVersion = MergedVersion & {
+  /** True if the version counts as rolled back, and a `check` hook rejected it. */
+  readonly wasRejected: boolean;
   /** The number of servers that currently serve this version to applications. */
   readonly shownBy: number;
 };
+
+type MergedVersion = ListedVersion & { readonly holders: readonly Address[] };
 
 export type ClusterReleases = {
   /** All known versions, newest first. */
@@ -50,11 +53,20 @@ export function mergeReleaseHistories(servers: readonly SurveyedServer[]): Clust
   const versions = all.map((each) => {
     const isRolledBack = isMostlyRolledBack(servers, each) || all.some((other) => isRollbackOf(other, each));
     const servingCount = servers.filter((server) => servedImageOf(server) === each.image).length;
+    const reports = reportsOf(servers, each);
+    const isTakenBack = each !== current && isRolledBack;
+    // An older server reports a rejection only until it commits a later version.
+    const isRejected =
+      reports.some((report) => report.isRejected === true) ||
+      servers.some(({ refused }) => refused?.image === each.image && refused.timestamp === each.timestamp);
+    const { canarySteps } = reports.find((report) => report.canarySteps !== undefined) ?? {};
     return {
       ...each,
+      ...(canarySteps === undefined ? {} : { canarySteps }),
+      wasRejected: isTakenBack && isRejected,
       shownBy: servingCount,
       isPresent: each === current,
-      isTakenBack: each !== current && isRolledBack,
+      isTakenBack,
     };
   });
   return {
@@ -257,8 +269,8 @@ export const RELEASE_END_OFFSET_MS = 2 * ROLLBACK_OFFSET_MS + 1;
  * Merges the servers' version histories into one list, newest first. Each image appears once, with its latest signature
  * and all servers that have it.
  */
-function mergeVersions(servers: readonly SurveyedServer[]): readonly Omit<ClusterVersion, "shownBy">[] {
-  const byImage = new Map<ImageId, Omit<ClusterVersion, "shownBy">>();
+function mergeVersions(servers: readonly SurveyedServer[]): readonly MergedVersion[] {
+  const byImage = new Map<ImageId, MergedVersion>();
   for (const { address, versions } of servers)
     for (const each of versions ?? []) {
       const known = byImage.get(each.image);
@@ -290,11 +302,18 @@ function isBetterReport(report: ListedVersion, known: ListedVersion): boolean {
  * Returns true if at least half of a version's holders report it as rolled back. They can disagree, because a server
  * may have received the rollback too late, or its `check` hook may have refused a version that the others served.
  */
-function isMostlyRolledBack(servers: readonly SurveyedServer[], { image, timestamp }: VersionRank): boolean {
-  const reports = servers
+function isMostlyRolledBack(servers: readonly SurveyedServer[], version: VersionRank): boolean {
+  const reports = reportsOf(servers, version);
+  return 2 * reports.filter(({ isTakenBack }) => isTakenBack).length >= reports.length;
+}
+
+function reportsOf(
+  servers: readonly SurveyedServer[],
+  { image, timestamp }: VersionRank,
+): readonly ListedVersion[] {
+  return servers
     .flatMap(({ versions }) => versions ?? [])
     .filter((each) => each.image === image && each.timestamp === timestamp);
-  return 2 * reports.filter(({ isTakenBack }) => isTakenBack).length >= reports.length;
 }
 
 function findIncomingRelease(servers: readonly SurveyedServer[]): IncomingRelease | null {

@@ -48,13 +48,15 @@ const TAG = "kept";
  */
 const [ROLLED_BACK, AFTER_FAILED] = ["taken_back", "after_failed"] as const;
 const RECORD_BYTES_MAX = 64 * 1024; // Sixteen signatures and the longest path take less than 8 KiB.
+/** A larger canary plan is not recorded, so that the record stays below `RECORD_BYTES_MAX`. */
+const CANARY_SERVERS_MAX = 1_000;
 const FILES_PER_CHECKPOINT = 64;
 
 /**
  * Durably records a replaced tree as a retained version. Fails with `stage_incomplete` if no tree has the stage's name.
  */
 export function* retainVersion(db: RootName, request: DiskRequest<"keep_version">): StorageRoutine<void> {
-  const { place, state, stage, isTakenBack, hasFailed } = request;
+  const { place, state, stage, isTakenBack, hasFailed, isRejected, canarySteps } = request;
   const { path } = place;
   if (!(yield* hasTree(place, stageName(nameOf(path), stage))))
     refuse("stage_incomplete", `${path} has no replaced version with the stage ID ${stage}`);
@@ -62,7 +64,11 @@ export function* retainVersion(db: RootName, request: DiskRequest<"keep_version"
   // directory now.
   if (isTakenBack) yield* usingBase(place, sync);
   const mode = isTakenBack ? ROLLED_BACK : hasFailed === true ? AFTER_FAILED : "replace";
-  const bytes = encodeState(path, state, { stage, mode });
+  const plan =
+    canarySteps === undefined || canarySteps.flat().length > CANARY_SERVERS_MAX
+      ? undefined
+      : { steps: canarySteps, retreat: null };
+  const bytes = encodeState(path, state, { stage, mode }, plan, isRejected);
   yield* usingMadePath(yield* root(db), retainedRecordsPathOf(keyOf(path)), (records) =>
     replaceFile(records, retainedRecordFile(path, stage), bytes, TAG),
   );
@@ -113,10 +119,17 @@ function* readAll(records: Handle, undeleted: UndeletedEntry[]): StorageRoutine<
 function decodeRecord(bytes: Uint8Array): RetainedTree | null {
   const file = decodeStateFile(bytes);
   if (!file.ok) return null;
-  const { path, state, pending } = file.value;
+  const { path, state, pending, canary, isRejected } = file.value;
   const stage = parseTag(pending?.stage);
   if (path === null || stage === null) return null;
-  const record = { path, state, stage, isTakenBack: pending?.mode === ROLLED_BACK };
+  const record = {
+    path,
+    state,
+    stage,
+    isTakenBack: pending?.mode === ROLLED_BACK,
+    ...(isRejected === undefined ? {} : { isRejected }),
+    ...(canary === null ? {} : { canarySteps: canary.steps }),
+  };
   return pending?.mode === AFTER_FAILED ? { ...record, hasFailed: true } : record;
 }
 

@@ -253,6 +253,7 @@ export const JSON_SCHEMAS = {
     keys: "string[]",
     servers: "number",
     taken_back: "boolean",
+    rejected: "boolean",
     after_failed: "boolean",
     published: "string",
     published_key: "string or null",

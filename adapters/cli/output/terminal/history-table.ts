@@ -15,6 +15,7 @@ export type HistoryEntry = SignedVersion &
   VersionSigners & {
     readonly isPresent: boolean;
     readonly isTakenBack: boolean;
+    readonly wasRejected: boolean;
     readonly afterFailed: boolean;
     /** The signature of the version's first deployment if it was re-signed later, and otherwise null. */
     readonly original: (Omit<SignedVersion, "image"> & VersionSigners) | null;
@@ -73,8 +74,8 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
   ];
 }
 
-function stateOf({ isPresent, isTakenBack, afterFailed }: HistoryEntry): string {
-  if (isTakenBack) return "reverted";
+function stateOf({ isPresent, isTakenBack, wasRejected, afterFailed }: HistoryEntry): string {
+  if (isTakenBack) return wasRejected ? "rejected" : "reverted";
   const state = isPresent ? "current" : "kept";
   return afterFailed ? `${state}, hook failed` : state;
 }

@@ -17,7 +17,7 @@ import { printable, quoted } from "../../output/text-formatting.ts";
 import { isCausedByUserKey, readErrorTextOf } from "../../output/notices/auth-failures.ts";
 import type { Reporter } from "../../output/reporter.ts";
 import { isReadAccessDenied, type SurveyedServerAccess } from "../cluster/access-denials.ts";
-import { surveyWithRetry, readImage } from "./read-image.ts";
+import { surveyCluster, surveyWithRetry, readImage } from "./read-image.ts";
 import { type VersionSigner, identifySigner, describeSigner } from "../trust/identify-signer.ts";
 import { NO_TRUST, type TrustPolicy, withTrustedKeysWarning } from "../trust/trusted-keys.ts";
 
@@ -33,6 +33,10 @@ export type HistoryVersion = SignatureInfo & {
    * previous version.
    */
   readonly isTakenBack: boolean;
+  /** True if the version was cancelled because a `check` hook rejected it. */
+  readonly wasRejected: boolean;
+  /** The machine IDs in each step of the canary rollout in which the version was cancelled. Empty if none is known. */
+  readonly canarySteps: readonly (readonly string[])[];
   /** True if the `after` hook failed for this version on every server that has it. */
   readonly afterFailed: boolean;
   /** The original signature, if the version has been re-signed since. */
@@ -54,6 +58,7 @@ export type VersionHistory = Omit<ClusterReleases, "versions"> & {
   readonly servers: number;
   /** The number of servers that report their retained versions, which 0.6.12 servers do not. */
   readonly historyServerCount: number;
+  readonly responding: readonly SurveyedServerAccess[];
   readonly silent: readonly SurveyedServerAccess[];
 };
 
@@ -83,7 +88,7 @@ export async function fetchVersionHistory(
     return incompleteHistoryError({ historyServerCount, silent }) ?? errorResult("no_history", path);
   const versions: HistoryVersion[] = [];
   for (const { image, isPresent, isTakenBack, afterFailed, holders, shownBy, ...last } of found.versions) {
-    const { first } = last;
+    const { first, wasRejected, canarySteps = [] } = last;
     const signed = await resolveSignature(last, trust);
     const firstSignature = first === null ? null : await resolveSignature(first, trust);
     const sources = readableAddressesOf(servers.filter(({ address }) => holders.includes(address)));
@@ -91,6 +96,8 @@ export async function fetchVersionHistory(
       image,
       isPresent,
       isTakenBack,
+      wasRejected,
+      canarySteps,
       afterFailed,
       holders,
       sources,
@@ -102,7 +109,14 @@ export async function fetchVersionHistory(
   const [newest] = versions;
   if (newest !== undefined && filterTrustedVersions(versions, trust).length === 0)
     return errorResult("not_signed", explainUntrustedVersion(newest, trust));
-  return okResult({ ...found, versions, servers: configured.length, historyServerCount, silent });
+  return okResult({
+    ...found,
+    versions,
+    servers: configured.length,
+    historyServerCount,
+    responding: configured,
+    silent,
+  });
 }
 
 /**
@@ -132,19 +146,28 @@ export function explainUntrustedVersion(version: HistoryVersion, trust: TrustPol
   return withTrustedKeysWarning(describeSigner(version.image, version), trust);
 }
 
-/** Finds the one version whose image ID starts with `text`. */
-export function findVersionByPrefix(
+const OTHER_PATHS_TIMEOUT_MS = 3_000;
+
+/** Finds the one version of the path whose image ID starts with `text`. If there is none, the error names a path that has it. */
+export async function findVersionByPrefix(
   all: VersionHistory,
   text: string,
-): Result<HistoryVersion, "no_such_version" | "servers_silent" | "ambiguous"> {
-  const found = all.versions.filter(({ image }) => image.startsWith(text));
-  const [one, other] = found;
-  if (one === undefined)
-    return (
-      incompleteHistoryError(all) ?? errorResult("no_such_version", `no server has version ${quoted(text)}`)
-    );
+  { path, port }: { readonly path: VPath; readonly port: number },
+): Promise<{ readonly ok: true; readonly value: HistoryVersion } | (HistoryError & { readonly ok: false })> {
+  const [one, other] = all.versions.filter(({ image }) => image.startsWith(text));
   if (other !== undefined) return errorResult("ambiguous", `${quoted(text)} matches more than one image ID`);
-  return okResult(one);
+  if (one !== undefined) return okResult(one);
+  const entryPoints = readableAddressesOf(all.responding);
+  const servers = await surveyCluster(null, { port, entryPoints, deadlineMs: OTHER_PATHS_TIMEOUT_MS });
+  const elsewhere = servers
+    .flatMap(({ holdings }) => holdings)
+    .find((each) => each.path !== path && each.image.startsWith(text));
+  const detail = `version ${quoted(text)} is not in the history of this path`;
+  if (elsewhere === undefined) return incompleteHistoryError(all) ?? errorResult("no_such_version", detail);
+  return {
+    ...errorResult("no_such_version", `${detail}, but is deployed at ${elsewhere.path}`),
+    remedy: "check --dir, or copy the version with `ciruela get` and `ciruela sync`",
+  };
 }
 
 async function resolveSignature(signing: ListedSigning, trust: TrustPolicy): Promise<SignatureInfo> {

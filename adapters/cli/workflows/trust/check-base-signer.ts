@@ -33,8 +33,8 @@ export type BaseSignerCheck = {
   readonly trust: TrustPolicy;
   /** Set if the version is being signed as the pre-signed rollback target of a canary rollout. */
   readonly isRollbackTarget?: true;
-  /** True if a refusal follows for a revoked key, so that a warning would only repeat it. */
-  readonly refusesRevoked?: boolean;
+  /** True if another step refuses or warns about a revoked key, so that a warning would only repeat it. */
+  readonly isRevocationHandled?: boolean;
 };
 
 /**
@@ -48,7 +48,7 @@ export function checkBaseSigner(base: BaseSignerCheck, reporter: Reporter): stri
   warnAboutTrustedKeysFile(trust, reporter);
   if (trust.mustBeSigned)
     return `${printable(path)}: not_signed: ${formatReasonText(READ_REASONS.not_signed)} (${describeSigner(image, signer)})`;
-  if (signer.isRevoked && base.refusesRevoked === true) return null;
+  if (signer.isRevoked && base.isRevocationHandled === true) return null;
   const key = signer.key === null ? null : printPublicKey(signer.key);
   const message = `warning: ${describeUntrustedSigner(base)}. ${formatTrustAdvice(base)}`;
   const fields = { path, image, key, key_comment: signer.comment };
@@ -65,10 +65,10 @@ export async function checkSignerOfRead(
   { index: { image }, origin }: Extract<ReadResult, { ok: true }>,
   trust: TrustPolicy,
   reporter: Reporter,
-  refusesRevoked = false,
+  isRevocationHandled = false,
 ): Promise<string | null> {
   return checkBaseSigner(
-    { scope, image, trust, refusesRevoked, signer: await lookUpSigner(scope, image, origin, trust) },
+    { scope, image, trust, isRevocationHandled, signer: await lookUpSigner(scope, image, origin, trust) },
     reporter,
   );
 }

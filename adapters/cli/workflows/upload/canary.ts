@@ -159,6 +159,38 @@ export function assignCanaryGroups(
   return okResult(groups);
 }
 
+/**
+ * Returns the value of `--canary` that repeats the steps of an earlier rollout. A step is a count, unless that would
+ * select another server than the single one that it had.
+ *
+ * @param groups the machine IDs in each step
+ */
+export function formatCanarySteps(
+  groups: readonly (readonly string[])[],
+  servers: readonly SurveyedServer[],
+): string {
+  const steps: CanaryStep[] = [];
+  const words: string[] = [];
+  let count = 0;
+  for (const group of groups) {
+    count += group.length;
+    const byCount = { kind: "count", servers: count } as const;
+    const assigned = assignCanaryGroups(servers, [], [...steps, byCount]);
+    const only = group.length === 1 ? servers.find(({ machine }) => machine === group[0]) : undefined;
+    const isSelected = only === undefined || (assigned.ok && assigned.value.at(-1)?.includes(only) === true);
+    const name = isSelected ? null : stepNameOf(only, servers);
+    steps.push(name === null ? byCount : { kind: "name", name });
+    words.push(name ?? String(count));
+  }
+  return [...words, "all"].join(",");
+}
+
+/** Returns the server's host name if it is a valid step that selects no other server, and otherwise its address. */
+function stepNameOf({ hostname, address }: SurveyedServer, servers: readonly SurveyedServer[]): string {
+  const isValid = hostname !== null && hostname !== "all" && /^[a-z][\w.-]*$/i.test(hostname);
+  return isValid && servers.filter((each) => matchesName(each, hostname)).length === 1 ? hostname : address;
+}
+
 /** Returns how many of `total` servers have the version once a step has finished. */
 function cumulativeSizeOf(step: Exclude<CanaryStep, { kind: "name" }>, total: number): number {
   return step.kind === "count" ? Math.min(step.servers, total) : Math.ceil((total * step.percent) / 100);

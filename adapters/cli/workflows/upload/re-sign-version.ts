@@ -16,6 +16,7 @@ import type { ClusterOptions } from "../../args/options.ts";
 import { checkBaseSigner, formatRevokedRefusal } from "../trust/check-base-signer.ts";
 import { finaliseCanaryRollouts } from "./finalise-canary.ts";
 import { readSourceOf } from "../read/read-image.ts";
+import { warnAboutSensitiveFiles } from "../read/sensitive-version.ts";
 import { UNKNOWN_SIGNER } from "../trust/identify-signer.ts";
 import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../trust/trusted-keys.ts";
 import { runUpload } from "./run-upload.ts";
@@ -53,17 +54,18 @@ export async function fetchReleaseState(
 }
 
 /**
- * Checks the signer of the image to be re-signed. Returns null if the command may proceed, possibly after a warning, or
- * else an exit status.
+ * Checks the signer and the files of the image to be re-signed. Returns null if the command may proceed, possibly after
+ * warnings, or else an exit status.
  */
-export function checkTargetSigner(
-  command: ResignCommand & { readonly to: string | null },
+export async function checkTarget(
+  command: ResignCommand & { readonly to: string | null; readonly dryRun: boolean },
   { versions, trust }: ReleaseState,
   image: ImageId,
   reporter: Reporter,
   commandName: "rollback" | "release retry" = "rollback",
-): number | null {
-  const signer = versions.find((each) => each.image === image) ?? UNKNOWN_SIGNER;
+): Promise<number | null> {
+  const version = versions.find((each) => each.image === image);
+  const signer = version ?? UNKNOWN_SIGNER;
   const fail = createPathFailer(reporter, command.path);
   if (!mayResign({ image, isRevoked: signer.isRevoked }, command.to)) {
     const remedy = `deploy a trusted copy with \`ciruela sync\`, or check the files and run \`ciruela ${commandName}\` with --to ${image}`;
@@ -73,7 +75,9 @@ export function checkTargetSigner(
     { scope: trustScopeOf(command, command.path), image, signer, trust },
     reporter,
   );
-  return signerError === null ? null : fail("not_signed", signerError);
+  if (signerError !== null) return fail("not_signed", signerError);
+  if (version !== undefined) await warnAboutSensitiveFiles(command, version, reporter);
+  return null;
 }
 
 /** Uploads a new signature for an image that the servers already have, and returns the exit status. */

@@ -36,6 +36,8 @@ export type StateFile = {
   readonly path: VPath | null;
   /** The canary plan, or null if this is not a canary release or the release has completed. */
   readonly canary: CanaryPlan | null;
+  /** Set in the record of a retained version that the `check` hook rejected. */
+  readonly isRejected?: true;
 };
 
 /**
@@ -47,9 +49,11 @@ export function encodeState(
   state: SignedState,
   pending: UploadRecordFields | null = null,
   canary?: CanaryPlan,
+  isRejected = false,
 ): Uint8Array<ArrayBuffer> {
   const fields = new Map(fieldsOf(state, pending));
   if (canary !== undefined) fields.set("canary", cborOfCanaryPlan(canary));
+  if (isRejected) fields.set("rejected", true);
   if (state.first !== undefined) fields.set("first", cborOfSigning(state.first));
   return encodeCbor(fields.set("path", path).set("check", checksumOf(state, pending)));
 }
@@ -73,11 +77,12 @@ export function decodeStateFile(bytes: Uint8Array): Result<StateFile, "state_inv
   }
   const path = parseVPath(readText(fields?.get("path")) ?? "");
   if (path === null && fields?.has("path") === true) return errorResult("state_invalid", "damaged");
-  // The state file's checksum does not cover the `first` and `canary` fields, so that older releases, which do not know
+  // The state file's checksum does not cover the `first`, `canary` and `rejected` fields, so that older releases, which do not know
   // these fields, can still verify the file.
   const first = readSigning(fields?.get("first"));
   const canary = readCanaryPlan(fields?.get("canary")) ?? null;
-  return okResult({ state: first === null ? state : { ...state, first }, pending, path, canary });
+  const file = { state: first === null ? state : { ...state, first }, pending, path, canary };
+  return okResult(fields?.get("rejected") === true ? { ...file, isRejected: true } : file);
 }
 
 function cborOfSigning({ timestamp, signatures }: Signing): Cbor {

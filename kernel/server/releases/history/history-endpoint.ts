@@ -5,7 +5,7 @@
 import { newerRejectedVersionAt } from "../../monitoring/outdated-paths.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
-import type { Version } from "../../../reconciliation/version.ts";
+import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
 import { settingsOf } from "../../../boundary/config.ts";
 import { keyOf, levelOf, parseImageId, parseVPath, type VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -15,7 +15,7 @@ import { parseRfc3339, rfc3339 } from "../../../core/base/rfc3339.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";
 import { toBase64 } from "../../../core/base/text.ts";
 import type { Signing } from "../../../core/wire/signed-state.ts";
-import { retainedAt } from "../../state/releases/history.ts";
+import { retainedAt, type RetainedVersion } from "../../state/releases/history.ts";
 
 export type HistoryPage = {
   readonly path: VPath;
@@ -32,6 +32,10 @@ export type HistoryRow = {
   readonly taken_back: boolean;
   /** True if this server's `after` hook failed for the version. */
   readonly after_failed: boolean;
+  /** True if this server's `check` hook rejected the version. `taken_back` is then true as well. */
+  readonly rejected: boolean;
+  /** The machine IDs in each step of the canary release that was rolled back, or null. */
+  readonly canary_steps: CanaryPlan["steps"] | null;
   readonly signatures: readonly SignatureRow[];
   /** The original signatures of an image that was later re-signed, or null. */
   readonly first: readonly SignatureRow[] | null;
@@ -54,10 +58,16 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
     path,
     keep_versions: settingsOf(node.config.settings, directory.key).keepVersions,
     versions: [
-      ...(isOnDisk ? [rowOf(committed, "present", false, hasAfterHookFailed(node, path, committed))] : []),
-      ...retainedAt(node.history, path).map((each) =>
-        rowOf(each.version, "kept", each.isTakenBack, each.hasFailed === true),
-      ),
+      ...(isOnDisk
+        ? [
+            rowOf(
+              { version: committed, isTakenBack: false },
+              "present",
+              hasAfterHookFailed(node, path, committed),
+            ),
+          ]
+        : []),
+      ...retainedAt(node.history, path).map((each) => rowOf(each, "kept", each.hasFailed === true)),
     ],
     refused: refused === null ? null : { image: refused.image, timestamp: rfc3339(refused.timestamp) },
   };
@@ -79,9 +89,8 @@ export function signedBytes(
 }
 
 function rowOf(
-  version: Version,
+  { version, isTakenBack, isRejected, canarySteps }: Omit<RetainedVersion, "directory" | "stage">,
   state: HistoryRow["state"],
-  isTakenBack: boolean,
   afterFailed: boolean,
 ): HistoryRow {
   const { image, first } = version;
@@ -90,6 +99,8 @@ function rowOf(
     state,
     taken_back: isTakenBack,
     after_failed: afterFailed,
+    rejected: isRejected === true,
+    canary_steps: canarySteps ?? null,
     signatures: signaturesOf(version),
     first: first === undefined ? null : signaturesOf(first),
   };

@@ -66,12 +66,16 @@ export function retainReplaced(node: NodeState, { path, directory, pending }: Do
  * Retains a version that was rolled back while held for a canary release, or rejected by the `check` hook. Its tree is
  * complete and unmodified, so it can be released again without its uploader.
  */
-export function retainUnreleased(node: NodeState, { path, directory, pending, phase }: Download): void {
+export function retainUnreleased(
+  node: NodeState,
+  { path, directory, pending, phase }: Download,
+  cause: Pick<RetainedVersion, "isRejected"> = {},
+): void {
   const { committed } = getEntry(node.catalog, path);
   if (phase.kind !== "held" || phase.isTouched || committed?.image === pending.image) return;
   const { stage, mode: _, ...version } = pending;
   dropRetainedVersions(node, path, (each) => each.version.image === version.image);
-  retain(node, path, { version, directory, stage, isTakenBack: true });
+  retain(node, path, { version, directory, stage, isTakenBack: true, ...cause });
   enforcePathLimit(node, path, committed);
 }
 
@@ -84,10 +88,12 @@ export function retainAfterFailedCheck(node: NodeState, download: Download): voi
   const isRollback = retainedAt(node.history, download.path).some(
     ({ version, isTakenBack }) => version.image === download.pending.image && !isTakenBack,
   );
-  if (!isRollback) retainUnreleased(node, download);
+  if (!isRollback) retainUnreleased(node, download, { isRejected: true });
 }
 
-function retain(node: NodeState, path: VPath, retained: RetainedVersion): void {
+function retain(node: NodeState, path: VPath, replaced: RetainedVersion): void {
+  const canary = replaced.isTakenBack ? canaryOf(node, path, replaced.version) : null;
+  const retained = canary === null ? replaced : { ...replaced, canarySteps: canary.plan.steps };
   const isKnown = retainedAt(node.history, path).some(
     ({ version }) => version.image === retained.version.image,
   );

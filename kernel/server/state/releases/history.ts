@@ -1,6 +1,7 @@
 /** State of the retained versions: replaced versions that stay on the disk, so that a rollback needs no download. */
 import type { Version } from "../../../reconciliation/version.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
+import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
 import type { ImageId, MonoMs, Now, VPath } from "../../../core/model/ids.ts";
 
 export type HistoryState = {
@@ -45,6 +46,10 @@ export type RetainedVersion = {
   readonly isTakenBack: boolean;
   /** Set if this server's `after` hook failed for the version. */
   readonly hasFailed?: true;
+  /** Set if this server's `check` hook rejected the version, so that it was never live here. */
+  readonly isRejected?: true;
+  /** The steps of the canary release in which the version was rolled back. */
+  readonly canarySteps?: CanaryPlan["steps"];
 };
 
 export type HistoryOperation =

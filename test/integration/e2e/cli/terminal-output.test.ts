@@ -234,7 +234,7 @@ test(
     );
     const [atOnce, inSteps] = await Promise.all([retry(), retry("--canary", "1,all")]);
     expect(atOnce.text).toMatch(
-      /^Note: a retry deploys to all servers at once, without canary steps; .* --canary 1,all\nDry run: would redeploy 23715ce9 /,
+      /^Warning: \/site\/current: the failed rollout of 23715ce9 had canary steps, .* add --canary 1,all\nDry run: would redeploy 23715ce9 /,
     );
     expect(inSteps.text).toMatch(/^Dry run: would redeploy 23715ce9 /);
     for (const mode of SCRIPT_MODES) {
@@ -353,7 +353,7 @@ test(
       "Error: /site/single: no previous version was kept: deploy the version that you want with `ciruela sync`; servers keep earlier versions only if `keep-versions` is set in server.yaml\n",
     );
     expect(unknown.text).toBe(
-      'Error: /site/single: no server has version "0000": list the versions with `ciruela history`\n',
+      'Error: /site/single: version "0000" is not in the history of this path: list the versions with `ciruela history`\n',
     );
     expect(plain.text).toContain("/site/single: no_such_version: ");
   },

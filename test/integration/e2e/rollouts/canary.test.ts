@@ -15,11 +15,12 @@ import type { HistoryPage } from "../../../../kernel/server/monitoring/status/st
 import { decodeFrame, encodeFrame } from "../../../../kernel/core/wire/messages/frame-codec.ts";
 import { build } from "../../../support/ensure-built.ts";
 import { collectOutput, pause, until } from "../../../support/rig/child-processes.ts";
-import { writeFileTree, ClusterRig } from "../../../support/rig/cluster-rig.ts";
+import { writeFileTree, ClusterRig, parseJsonRows } from "../../../support/rig/cluster-rig.ts";
 
 const SERVERS = [1, 2, 3, 4] as const;
 const OTHERS = [2, 3, 4] as const;
 const DEST = "/site/current";
+const PRIVATE_KEY = `-----BEGIN PRIVATE KEY-----\n${"A".repeat(100)}\n`;
 
 let rig: ClusterRig;
 beforeAll(async () => {
@@ -128,6 +129,10 @@ test("installs a version on no server when the canary's check hook rejects it", 
   expect(ended.stderr).toContain("line 3: unexpected }");
   await pause(1_500);
   expect(SERVERS.map(pageOn)).toEqual(SERVERS.map(() => `before ${baselineCount}`));
+  const history = await rig.client(["history", "--json", "-d", DEST, rig.addressOf(1)]);
+  expect(parseJsonRows(history)).toContainEqual(
+    expect.objectContaining({ taken_back: true, rejected: true }),
+  );
 }, 60_000);
 
 test("exits with status 3 when the canary rejects the first version of a new path", async () => {
@@ -139,11 +144,28 @@ test("exits with status 3 when the canary rejects the first version of a new pat
 }, 60_000);
 
 test("rolls the canary back to the previous version when its after hook fails", async () => {
-  const ended = await rig.sync(...syncArgs({ page: "new", awkward: "x" }, "--canary", "n1,50%,all"));
+  const ended = await rig.sync(
+    ...syncArgs(
+      { page: "new", awkward: "x", ".env": "A=1", "server.pem": PRIVATE_KEY },
+      "--canary",
+      "n1,50%,all",
+    ),
+  );
   expect(ended.status, ended.stderr).toBe(3);
   expect(ended.stderr).toContain("no such unit");
   await until("the first server has rolled back", () => pageOn(1) === `before ${baselineCount}`);
   expect(OTHERS.map(pageOn)).toEqual(OTHERS.map(() => `before ${baselineCount}`));
+  let preview = "";
+  await until("`release retry` offers the failed version", async () => {
+    const result = await rig.client(
+      rig.signed("release", "retry", "--dry-run", "-d", DEST, rig.addressOf(1)),
+    );
+    preview = result.stderr;
+    return preview.includes("had canary steps");
+  });
+  expect(preview).toContain("to repeat the steps, add --canary 1,2,all");
+  expect(preview).toContain('would publish environment settings: "/.env"');
+  expect(preview).toContain('would publish a private key: "/server.pem"');
 }, 60_000);
 
 test("`release stop` rolls back a rollout that has reached the canary, and `release retry` then deploys the version everywhere", async () => {

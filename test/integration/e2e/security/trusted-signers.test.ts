@@ -236,6 +236,16 @@ test.each(["ls", "history", PUT])(
   },
 );
 
+test("`rollback --to` names the other path at which an image is deployed", async () => {
+  const source = writeFileTree(rig.path("other"), { page: "other" });
+  expect(await rig.sync("--replace", `${source}:/site/other`, rig.addressOf(1))).toMatchObject({ status: 0 });
+  const [listed] = parseJsonRows(await rig.client(["ls", "--json", "-d", "/site/other", rig.addressOf(1)]));
+  expect(await run("rollback", "--to", String(listed?.["image"]))).toMatchObject({
+    status: 3,
+    stderr: expect.stringContaining("is not in the history of this path, but is deployed at /site/other"),
+  });
+});
+
 test("no command signs the files of a revoked key again unless it names the version, also after a restart", async () => {
   const forged = String(parseJsonRows(await run("ls", "--json"))[0]?.["image"]);
   await rig.stop(1);

@@ -1,6 +1,6 @@
 /** Tests retained versions: their database records, and how startup recovery treats them. */
 import { describe, expect, test } from "vitest";
-import type { VPath } from "../../../../../kernel/core/model/ids.ts";
+import type { MachineId, VPath } from "../../../../../kernel/core/model/ids.ts";
 import { PAGE_BYTES } from "../../../../../kernel/storage/staging/stage-size.ts";
 import {
   entriesBelow,
@@ -63,6 +63,14 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
       expect(treeOf(name)).toEqual(expectedEntriesOf(FIRST));
     },
   );
+
+  test("the record of a retained version keeps its rejection and its canary steps", () => {
+    const state = signedStateOf(uploadAndRetain(PATH).index.image, 7);
+    const canarySteps = [["1".repeat(32) as MachineId]];
+    const record = { state, stage: "s2", isTakenBack: true, isRejected: true, canarySteps } as const;
+    mustRun(world, "done", { kind: "keep_version", place: locationAt(world, PATH), ...record });
+    expect(restartAndRecover(world).kept).toEqual([{ path: PATH, ...record }]);
+  });
 
   test("startup deletes the tree of a retained version that has no history record", () => {
     uploadAndRetain(PATH);
