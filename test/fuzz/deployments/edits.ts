@@ -149,7 +149,8 @@ export function createTreeEditor(prng: Prng, corpus: string): TreeEditor {
         const files = filesOf(tree).toSorted(([, a], [, b]) => b.bytes.length - a.bytes.length);
         pick(Object.values(SMALL_EDITS))(tree, ...pick(chance(prng, 1, 2) ? files.slice(0, 10) : files));
       }
-      return keepSize(tree, FILES_MIN);
+      // Replacing a directory removes many files at once, so the tree sometimes has to grow again.
+      return keepSize(tree, chance(prng, 1, 8) ? FILES_MAX - 100 : FILES_MIN);
     },
     editAll(before) {
       const line = Buffer.from(`<!-- build ${below(2 ** 30)} -->\n`);
