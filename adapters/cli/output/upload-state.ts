@@ -56,8 +56,8 @@ export type UploadStatus = {
   safe: boolean;
   /** The hook results that each server reported, keyed by machine ID. */
   readonly hooks: Map<string, HookReport>;
-  /** Machine IDs of the servers whose receipt was forwarded by a peer, and may therefore omit their hook results. */
-  readonly forwarded: Set<string>;
+  /** How each receipt arrived, keyed by machine ID. One that a peer forwarded may omit the hook results. */
+  readonly receipts: Map<string, "direct" | "forwarded">;
   finished: {
     readonly outcome?: ChangeOutcome;
     readonly ok: boolean;
@@ -110,10 +110,13 @@ export function applyReport(state: OutputState, report: UploaderReport): UploadS
       upload.waitingFor = report.waitingFor;
       if (report.address !== undefined) {
         const { machine, address, hostname = null } = report;
-        upload.holders = [...upload.holders, { machine, address, hostname }];
+        upload.holders = [
+          ...upload.holders.filter((each) => each.machine !== machine),
+          { machine, address, hostname },
+        ];
         upload.missing = upload.missing.filter((each) => each.machine !== machine);
       }
-      if (report.forwarded) upload.forwarded.add(report.machine);
+      upload.receipts.set(report.machine, report.forwarded ? "forwarded" : "direct");
       upload.aborted.delete(report.host);
       break;
     case "aborted":
@@ -201,7 +204,7 @@ function getOrCreateUpload(
     servers: 0,
     safe: false,
     hooks: new Map(),
-    forwarded: new Set(),
+    receipts: new Map(),
     finished: null,
   };
   state.uploads.set(name, upload);

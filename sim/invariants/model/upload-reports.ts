@@ -93,7 +93,11 @@ export function createUploadReportChecker(cluster: InspectedCluster, has: HasFau
         (held ?? 0) <= 100 &&
         (held === 100 || rows.length > 0 || received.length === 0),
       received: received.map(({ host }) => host),
-      holders: received.map(({ machine }) => ({ machine })),
+      // The senders of the receipts come first, and each further server must have confirmed the image.
+      holders: (holders: readonly ServerName[]) =>
+        received.every(({ machine }, at) => holders[at]?.machine === machine) &&
+        new Set(holders.map(({ machine }) => machine)).size === holders.length &&
+        holders.length - received.length <= reports.filter(({ type }) => type === "confirmed").length,
       accepted: hasFixedMembers
         ? [...new Set(reports.flatMap((each) => (each.type === "accepted" ? each.host : [])))]
         : undefined,

@@ -145,16 +145,18 @@ export function formatHookFailure(
  *
  * A missing result does not prove that no hook ran. A restart makes a server forget its result, and a receipt that a
  * peer derives from periodic gossip carries none. Such receipts are routine when the servers already had the version,
- * so forwarded receipts are ignored if nothing was uploaded.
+ * so forwarded receipts are ignored if nothing was uploaded. So are servers that confirmed the version without a receipt.
  */
 export function describeUncheckedServers(
-  { holders, hooks, forwarded, bytes }: UploadStatus,
+  { holders, hooks, receipts, bytes }: UploadStatus,
   listNames: (servers: readonly ServerName[]) => string,
 ): string | null {
   const isChecked = ({ machine }: ServerName): boolean => hooks.get(machine ?? "")?.check === "passed";
   const isUnknown = ({ machine }: ServerName): boolean =>
-    machine !== null && forwarded.has(machine) && !hooks.has(machine);
-  const unchecked = holders.filter((each) => !isChecked(each) && (bytes > 0 || !isUnknown(each)));
+    machine !== null && receipts.get(machine) === "forwarded" && !hooks.has(machine);
+  const unchecked = holders.filter(
+    (each) => receipts.has(each.machine ?? "") && !isChecked(each) && (bytes > 0 || !isUnknown(each)),
+  );
   if (unchecked.length === 0 || !holders.some(isChecked)) return null;
   const alternatives = unchecked.some(isUnknown)
     ? "ran it before a restart, or the result was not forwarded"

@@ -7,6 +7,7 @@ import type { OutstandingServer, ServerName } from "../../../boundary/upload-eve
 import type { SurveyedServer } from "../../survey/survey.ts";
 import { addressesOfMachine, machineIdentifiedAt, machineAtAddress, serverNameOf } from "./addresses.ts";
 import { duplicateIdServersOf, surveyedServerAt } from "./periodic-surveys.ts";
+import { confirmerOf } from "../progress/record-confirmations.ts";
 import type { UploadTransfer } from "../state.ts";
 
 /** Counts the servers that accepted the upload. A server that accepted it at two addresses counts once. */
@@ -23,10 +24,19 @@ export function countAcceptingServers(transfer: UploadTransfer): number {
   return servers.size;
 }
 
-/** Returns the servers that have the image, according to their receipts or confirmations. */
+/**
+ * Returns the servers that have the image, according to their receipts or confirmations. A confirmation can end the
+ * upload before the receipt arrives, which is usual for an image that the servers already had.
+ */
 export function serversWithImage(transfer: UploadTransfer): readonly ServerName[] {
+  const { receipts, confirmedMachines, cluster, job } = transfer;
   const duplicates = duplicateIdServersOf(transfer);
-  const single = [...transfer.receipts.keys()].filter(
+  // Older servers do not identify themselves in a confirmation, so the survey supplies their machine IDs.
+  const confirmedByAddress = (cluster.surveys.seen.get(job.path)?.machines ?? []).flatMap(
+    ({ machine, addresses }) =>
+      machine !== null && confirmerOf(transfer, machine, addresses) !== null ? (machine as MachineId) : [],
+  );
+  const single = [...new Set([...receipts.keys(), ...confirmedMachines, ...confirmedByAddress])].filter(
     (id) => !duplicates.some(({ machine }) => machine === id),
   );
   const holding = duplicates.filter((each) => hasImage(transfer, each.machine as MachineId, each));
@@ -118,6 +128,7 @@ function hasImage(
   const hasDuplicateId = surveyedServer?.isCopy === true;
   // If two servers share this machine ID, either could have sent the receipt, so with `--confirm` the receipt alone is
   // not enough.
+  if (!hasDuplicateId && transfer.confirmedMachines.has(machine)) return true;
   if (receipts.has(machine) && (!hasDuplicateId || confirmPolls.size === 0)) return true;
   const { addresses = [] } = hasDuplicateId
     ? surveyedServer

@@ -221,3 +221,25 @@ test.each([
     expect.objectContaining({ address: THIRD, silence: expect.objectContaining({ since }) }),
   );
 });
+
+test("a server that confirms the image before its receipt arrives is reported as having it", () => {
+  const bench = new UploaderTestBench(["a"], [], 0, "all");
+  const defaultPage = bench.surveyPage;
+  bench.surveyPage = (address, path) =>
+    path === "/status/"
+      ? { machine_id: idOf(ADDRESSES.indexOf(address) + 1), ...statusWithSilentPeers([]) }
+      : defaultPage(address, path);
+  const first = bench.accept(0);
+  bench.accept(1);
+  bench.sendReceipt(first, 1, null);
+  for (let second = 0; second < 10 && !bench.stopped; second++) {
+    while (bench.confirmRequests.length > 0) bench.respondWithIndex(INDEX);
+    bench.wait(1_000);
+  }
+  expect(finishedReport(bench)).toMatchObject({
+    ok: true,
+    received: ["n1"],
+    holders: [{ address: FIRST }, { address: SECOND }],
+    missing: [],
+  });
+});
