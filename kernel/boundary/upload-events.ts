@@ -203,6 +203,10 @@ export type WaitCause = (typeof WAIT_CAUSES)[number];
 
 /** A server that does not have the image yet, with everything we know about the reason. */
 export type OutstandingServer = ServerName & {
+  /** The server's entry in `peers.txt`, if a peer has reported it. */
+  readonly peerName?: string;
+  /** Set for an unresponsive host that the user named, but that is in no server's `peers.txt`. */
+  readonly isUnlisted?: true;
   /** The reason why the server rejected or abandoned the upload, if it did. */
   readonly refusal: string | null;
   /** Problems on the server's status page that may prevent it from getting the image. */

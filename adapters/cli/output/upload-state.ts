@@ -170,6 +170,19 @@ export function outstandingServersOf({
   return finished === null || finished.why === "deadline" ? [...missing, ...unconfirmed] : missing;
 }
 
+export function holderCount({ holders, received }: UploadStatus): number {
+  return holders.length === 0 ? received.length : holders.length;
+}
+
+/**
+ * Returns the number of the path's servers. `finished.known` omits servers that rejected the upload immediately or that
+ * no peer has seen, so the lists can be longer.
+ */
+export function serverCount(upload: UploadStatus): number {
+  const members = upload.missing.filter(({ isUnlisted }) => isUnlisted !== true);
+  return Math.max(upload.finished?.known ?? 0, holderCount(upload) + members.length);
+}
+
 function getOrCreateUpload(
   state: OutputState,
   { cluster, path, image }: { readonly cluster: string; readonly path: VPath; readonly image: ImageId },

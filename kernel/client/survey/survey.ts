@@ -62,6 +62,7 @@ export {
   type RelayObstacle,
   type SilenceReport,
 } from "../../boundary/status/server-status.ts";
+export { unlistedEntryPointsOf } from "./unlisted-entry-points.ts";
 export type { ServerHolding, RelayRoute, SurveyedServer, SurveyConfig, SurveyState } from "./state.ts";
 
 /** Maximum number of servers to query. A cluster has at most a few thousand. */

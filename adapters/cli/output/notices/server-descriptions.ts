@@ -7,6 +7,7 @@ import type {
   RelayObstacle,
   SurveyedServer,
 } from "../../../../kernel/client/survey/survey.ts";
+import { PROJECT_FILE_NAME } from "../../project/target.ts";
 import { type JsonFields, jsonObject, type NestedJsonFields } from "../json/json-schema.ts";
 import type { WARNING_REASONS } from "../reason-codes.ts";
 import type { Reporter } from "../reporter.ts";
@@ -94,11 +95,11 @@ function percentOf(share: number): number {
 }
 
 export function missingServerToJson(server: OutstandingServer): NestedJsonFields<"missing"> {
-  const { machine, address, hostname, refusal, problems, share, cause } = server;
+  const { machine, address, hostname, peerName = null, refusal, problems, share, cause } = server;
   return {
     machine_id: machine,
     address,
-    hostname,
+    hostname: hostname ?? peerName,
     ...(refusal === null ? {} : { reason: refusal }),
     ...(cause === undefined ? {} : { cause }),
     ...(share === undefined ? {} : { percent: percentOf(share) }),
@@ -133,13 +134,17 @@ const RELAY_OBSTACLES: Readonly<Record<RelayObstacle, string>> = {
     "it requires TLS, but the relay was contacted without it: specify the cluster key with --cluster",
 };
 
+const UNLISTED_HOST_TEXT = `does not respond, and is in no server's peers.txt; if it was retired, remove it from \`hosts\` in ${PROJECT_FILE_NAME} or from the command line`;
+
 /**
  * Describes a server's connectivity problem as its peers see it, with a remedy. Returns null if no problem is known.
  */
 export function describeConnectivity({
   address,
   silence,
-}: Pick<ServerName, "address"> & Pick<SurveyedServer, "silence">): string | null {
+  isUnlisted,
+}: Pick<OutstandingServer, "address" | "silence" | "isUnlisted">): string | null {
+  if (isUnlisted === true) return UNLISTED_HOST_TEXT;
   if (silence === null) return null;
   const { since, name, contact, by, cause, isGone, relayObstacle } = silence;
   if (cause !== undefined) return printable(cause);

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { failedEvent } from "../../../../kernel/core/model/hook-report.ts";
 import type { UploaderReport, ServerName } from "../../../../kernel/boundary/upload-events.ts";
 import { clusterLabelOf } from "../../args/hosts.ts";
-import { type OutputState, outstandingServersOf, type UploadStatus } from "../upload-state.ts";
+import { type OutputState, outstandingServersOf, serverCount, type UploadStatus } from "../upload-state.ts";
 import { UPLOAD_OUTCOME_TEXTS, explainUploadReason, explainSourceReason } from "../reason-codes.ts";
 import { formatMissingServer, formatServerName } from "../notices/server-descriptions.ts";
 import {
@@ -309,11 +309,8 @@ export function formatUploadResult(upload: UploadStatus): string {
       ? ""
       : "network error: ";
     const holders = holderNamesOf(upload);
-    // `finished.known` does not count servers that rejected the upload immediately, so raise the total to at least the
-    // number of servers that this message lists.
-    const all = Math.max(finished.known, holders.length + upload.missing.length);
     const left = isRejectedByAll(upload) ? "" : formatServersLeft(upload);
-    return `Upload error: ${where}${explanation}. Overall progress: ${formatUploadName(upload)}: fetched from ${formatHosts(holders, all)}${formatConfirmations(upload)}${formatRejections(upload)}${left}${time}${formatThresholdHint(upload)}`;
+    return `Upload error: ${where}${explanation}. Overall progress: ${formatUploadName(upload)}: fetched from ${formatHosts(holders, serverCount(upload))}${formatConfirmations(upload)}${formatRejections(upload)}${left}${time}${formatThresholdHint(upload)}`;
   }
   if (received.length === 0) {
     // With `--append-weak`, an upload succeeds without deploying anything if the path already has a version.

@@ -8,7 +8,8 @@ import { groupBy, relativeTime } from "./format.ts";
 import type { NamedServer, ServerNames } from "./server-names.ts";
 
 /** A server found by a survey. If `denial` is set, the server is running but authentication or authorisation failed. */
-export type SurveyedServer = Surveyed & { readonly denial: AccessDenial | null };
+export type SurveyedServer = Surveyed &
+  Pick<OutstandingServer, "isUnlisted"> & { readonly denial: AccessDenial | null };
 
 /** Explains why a server does not have the uploaded version yet, as a phrase that follows the server's name. */
 export function describeMissingServer(server: OutstandingServer, names: ServerNames, nowMs: number): string {
@@ -46,12 +47,14 @@ function describeCause(server: OutstandingServer, names: ServerNames, nowMs: num
 }
 
 /**
- * Describes a server that is slow, partly firewalled, long gone or using another cluster key. Returns null if it is
+ * Describes a server that is slow, partly firewalled, long gone, unlisted or using another cluster key. Returns null if it is
  * simply down.
  */
-export function describeUnusualOutage(server: Pick<OutstandingServer, "address" | "silence">): string | null {
+export function describeUnusualOutage(
+  server: Pick<OutstandingServer, "address" | "silence" | "isUnlisted">,
+): string | null {
   const { silence } = server;
-  if (silence === null) return null;
+  if (silence === null) return describeConnectivity(server);
   const { contact, cause, relayObstacle, isGone } = silence;
   const isDown = contact === "unreachable" && cause === undefined && relayObstacle === undefined && !isGone;
   return isDown ? null : describeConnectivity(server);

@@ -57,7 +57,8 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
   const names = createServerNames(view.servers);
   // Hide servers that are not configured for the requested path, unless no server is.
   const configured = view.servers.filter(({ isConfigured }) => isConfigured !== false);
-  const servers = configured.length > 0 ? configured : view.servers;
+  const shown = configured.length > 0 ? configured : view.servers;
+  const servers = shown.filter(({ isUnlisted }) => isUnlisted !== true);
   const responding = servers.filter(({ answered }) => answered);
   const copies = responding.flatMap((server) => server.holdings.map((holding) => ({ ...holding, server })));
   const reverted = path === null ? null : findRevertedRollout(path, responding);
@@ -73,7 +74,7 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
     ...(reverted === null ? [] : [describeRevertedRollout(reverted, names, nowMs)]),
     ...describeOutdated(paths, names),
     ...describeUnresponsiveServers(
-      servers.filter(({ answered }) => !answered),
+      shown.filter(({ answered }) => !answered),
       names,
       nowMs,
     ),

@@ -10,7 +10,7 @@ import type {
   UploadEndReason,
 } from "../../../../kernel/boundary/upload-events.ts";
 import { pluralise } from "../../../plural.ts";
-import { outstandingServersOf, type UploadStatus } from "../upload-state.ts";
+import { holderCount, outstandingServersOf, serverCount, type UploadStatus } from "../upload-state.ts";
 import { describeUncheckedServers } from "../plain/messages.ts";
 import { formatBytes, printable, shellQuote, shortId } from "../text-formatting.ts";
 import { authFailureAt } from "../notices/auth-failures.ts";
@@ -177,15 +177,9 @@ function withSurvey(server: OutstandingServer, survey: readonly SurveyedServer[]
   return { ...server, cause: "unreachable", silence: surveyedServer.silence ?? server.silence };
 }
 
-function holderCount({ holders, received }: UploadStatus): number {
-  return holders.length === 0 ? received.length : holders.length;
-}
-
 /** Formats how many servers have the image, such as "2 of 3 servers". */
-function coverageOf(upload: UploadStatus): string {
-  const holders = holderCount(upload);
-  const total = Math.max(upload.finished?.known ?? 0, holders + upload.missing.length);
-  return `${holders} of ${pluralise(total, "server")}`;
+export function coverageOf(upload: UploadStatus): string {
+  return `${holderCount(upload)} of ${pluralise(serverCount(upload), "server")}`;
 }
 
 function describeDeployment(upload: UploadStatus, elapsedMs: number, context: UploadContext): string {

@@ -4,7 +4,7 @@
  * To a plain survey, such a server looks unreachable. It can also look as if it did not have the directory, because
  * status pages omit anything that the user may not read.
  */
-import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
+import { type SurveyedServer, unlistedEntryPointsOf } from "../../../../kernel/client/survey/survey.ts";
 import { type Address, keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import { historyPagePath, isJsonObject } from "../../../../kernel/boundary/status/status-page-parser.ts";
 import {
@@ -20,7 +20,11 @@ import { createStatusClient } from "./status-client.ts";
  * A surveyed server, annotated with the reason why access failed, if it did. Such a server counts as not having
  * responded.
  */
-export type SurveyedServerAccess = SurveyedServer & { readonly denial: AccessDenial | null };
+export type SurveyedServerAccess = SurveyedServer & {
+  readonly denial: AccessDenial | null;
+  /** Set for an unresponsive host that the user named, but that is in no server's `peers.txt`. */
+  readonly isUnlisted?: true;
+};
 
 /**
  * Annotates survey results with access denials.
@@ -34,6 +38,7 @@ export async function annotateAccessDenials(
   port: number,
   isForbidden: (address: Address, page: string) => boolean,
 ): Promise<readonly SurveyedServerAccess[]> {
+  const unlisted = unlistedEntryPointsOf(servers);
   const annotated = servers.map((server): SurveyedServerAccess => {
     const { address, answered, relayedBy, relayedErrors } = server;
     const denied = { ...server, answered: false, silence: null };
@@ -51,7 +56,8 @@ export async function annotateAccessDenials(
     if (isHidden("/status/"))
       return { ...denied, isConfigured: path === null ? null : false, denial: "may_not_read" };
     const denial = relayedErrors?.get("/status/") === 401 ? "key_not_allowed" : authFailureAt(address);
-    return denial === null ? { ...server, denial } : { ...denied, denial };
+    if (denial !== null) return { ...denied, denial };
+    return { ...server, denial, ...(unlisted.has(server) ? { isUnlisted: true } : {}) };
   });
   const needsConfigLookup = ({ denial, isConfigured }: SurveyedServerAccess): boolean =>
     denial === "key_not_allowed" && isConfigured === null;

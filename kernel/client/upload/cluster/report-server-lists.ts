@@ -4,7 +4,8 @@
  */
 import type { MachineId } from "../../../core/model/ids.ts";
 import type { OutstandingServer, ServerName } from "../../../boundary/upload-events.ts";
-import type { SurveyedServer } from "../../survey/survey.ts";
+import { unqualifiedPeerName } from "../../peer-names.ts";
+import { type SurveyedServer, unlistedEntryPointsOf } from "../../survey/survey.ts";
 import { addressesOfMachine, machineIdentifiedAt, machineAtAddress, serverNameOf } from "./addresses.ts";
 import { duplicateIdServersOf, surveyedServerAt } from "./periodic-surveys.ts";
 import { confirmerOf } from "../progress/record-confirmations.ts";
@@ -69,6 +70,7 @@ export function serversMissingImage(transfer: UploadTransfer): readonly Outstand
   const missing: OutstandingServer[] = [];
   // Deduplicate, because the loops below can find one server by its machine ID and by each of its addresses.
   const listed = new Set<string>();
+  const unlisted = unlistedEntryPointsOf(cluster.surveys.seen.get(job.path)?.machines ?? []);
   const add = (name: ServerName, surveyedServer: SurveyedServer | null, refusal: string | null): void => {
     const { silence = null, isCopy: hasDuplicateId = false, addresses = [] } = surveyedServer ?? {};
     const problems = problemsOf(transfer, name, surveyedServer);
@@ -77,7 +79,14 @@ export function serversMissingImage(transfer: UploadTransfer): readonly Outstand
     const isListed = keys.some((key) => listed.has(key));
     for (const key of keys) listed.add(key);
     const unread = surveyedServer?.answered === true ? {} : ({ isUnread: true } as const);
-    if (!isListed) missing.push({ ...name, refusal, problems, silence, ...unread });
+    const entry = discovered.get(name.machine as MachineId);
+    const membership: Pick<OutstandingServer, "peerName" | "isUnlisted"> =
+      entry !== undefined
+        ? { peerName: unqualifiedPeerName(entry) }
+        : surveyedServer !== null && unlisted.has(surveyedServer)
+          ? { isUnlisted: true }
+          : {};
+    if (!isListed) missing.push({ ...name, ...membership, refusal, problems, silence, ...unread });
   };
   const byMachine = cluster.surveys.seen.get(job.path)?.byMachine;
   for (const machine of discovered.keys()) {

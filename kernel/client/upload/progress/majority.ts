@@ -11,7 +11,7 @@
  */
 import type { Address, MachineId } from "../../../core/model/ids.ts";
 import type { MajorityNotice, OutstandingServer } from "../../../boundary/upload-events.ts";
-import type { SurveyedServer } from "../../survey/survey.ts";
+import { type SurveyedServer, unlistedEntryPointsOf } from "../../survey/survey.ts";
 import { hasDialFailed, machineIdentifiedAt } from "../cluster/addresses.ts";
 import { serversWithImage } from "../cluster/report-server-lists.ts";
 import type { UploaderState, UploadTransfer } from "../state.ts";
@@ -97,10 +97,8 @@ function tallyServers(state: UploaderState, transfer: UploadTransfer): ServerTal
   };
 
   const polled = serversToConfirm(transfer);
-  const arePeerListsComplete = surveyed.machines.some(({ reportsSilentPeers }) => reportsSilentPeers);
-  const members = surveyed.machines.filter(
-    (server) => !arePeerListsComplete || !isUnlistedEntryPoint(server),
-  );
+  const unlisted = unlistedEntryPointsOf(surveyed.machines);
+  const members = surveyed.machines.filter((server) => !unlisted.has(server));
   for (const server of members) {
     const key = server.isCopy ? server.address : (server.machine ?? server.address);
     const addresses = [...server.addresses, ...(polled.get(key) ?? [])];
@@ -115,14 +113,6 @@ function tallyServers(state: UploaderState, transfer: UploadTransfer): ServerTal
     count(key, addresses, confirmerFor(transfer, key, addresses), isDown);
   }
   return { ...tally, confirmed: confirmers.size };
-}
-
-/**
- * Returns true for an unresponsive entry point that is in no peer list. It is either no member, or the public address
- * of a member that is already counted under its private one.
- */
-function isUnlistedEntryPoint({ answered, machine, silence }: SurveyedServer): boolean {
-  return !answered && machine === null && silence === null;
 }
 
 export function isServerDown({ receipts }: UploadTransfer, server: SurveyedServer): boolean {

@@ -3,14 +3,20 @@
  * still in progress.
  */
 import { expect, test } from "vitest";
+import { missingServerToJson } from "../../../../../adapters/cli/output/notices/server-descriptions.ts";
+import type { Address, MachineId } from "../../../../../kernel/core/model/ids.ts";
 import { UploaderTestBench } from "./uploader-test-bench.ts";
 
 const OTHER_UPLOAD_IN_PROGRESS = "already_uploading_different_version";
 
 /** Rejects every open upload request with `reason`, or accepts it if `reason` is null. */
-function respondToAll(bench: UploaderTestBench, reason: string | null): void {
+function respondToAll(
+  bench: UploaderTestBench,
+  reason: string | null,
+  hosts = new Map<MachineId, string>(),
+): void {
   for (const { conn, id } of bench.uploadRequests.splice(0)) {
-    const response = { type: "AppendDir", accepted: reason === null, reason, hosts: new Map() } as const;
+    const response = { type: "AppendDir", accepted: reason === null, reason, hosts } as const;
     bench.deliver(conn, { kind: "response", id, response });
   }
 }
@@ -57,4 +63,13 @@ test("`--append-weak` fails at the deadline when a competing upload to the path 
     bench.wait(60_000);
   }
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "deadline" });
+});
+
+test("--json identifies a server that a skipped upload never contacted by both its address and its peers.txt entry", () => {
+  const bench = newBench();
+  bench.dnsRecords.set("node3", ["10.0.0.3:1" as Address]);
+  bench.blackholed.add("10.0.0.3:1" as Address);
+  respondToAll(bench, "already_exists", new Map([["3".repeat(32) as MachineId, "node3"]]));
+  const missing = bench.reports.flatMap((each) => (each.type === "finished" ? (each.missing ?? []) : []));
+  expect(missing.map(missingServerToJson)).toMatchObject([{ address: "10.0.0.3:1", hostname: "node3" }]);
 });

@@ -499,3 +499,23 @@ test("formats timestamps as relative times such as '1 minute ago', and durations
   ]);
   expect([10, 700, 9_990, 200_000].map(formatDuration)).toEqual(["0.1 s", "0.7 s", "10 s", "3 min 20 s"]);
 });
+
+test("a retired host that only the project file names is not counted, and is not expected to catch up", async () => {
+  const retired = { machine: null, hostname: null, isUnlisted: true } as const;
+  const advice =
+    "does not respond, and is in no server's peers.txt; if it was retired, remove it from `hosts` in ciruela.yaml or from the command line";
+  const screen = await screenAfter(0, (reporter) =>
+    reporter.report(
+      finishedReport({ holders: [server(1)], missing: [missing(2, { ...retired, cause: "unreachable" })] }),
+    ),
+  );
+  expect(screen).toContain(`  10.0.0.2  ${advice}\n`);
+  expect(screen).toContain(" on 1 of 1 server in ");
+  const servers = [
+    surveyedServer(1, [holding(IMAGE, 1)]),
+    surveyedServer(2, [], { ...retired, answered: false }),
+  ];
+  const details = { mode: null, signers: new Map(), configured: new Map() };
+  const lines = renderStatus({ ...details, servers, path: null, nowMs: NOW }, 80);
+  expect([lines[0], lines.at(-1)]).toEqual(["Cluster: 1 of 1 server reachable", `10.0.0.2: ${advice}.`]);
+});

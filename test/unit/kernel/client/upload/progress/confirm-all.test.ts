@@ -243,3 +243,28 @@ test("a server that confirms the image before its receipt arrives is reported as
     missing: [],
   });
 });
+
+test.each([
+  ["no server lists it", [], true],
+  ["a server lists it", [{ addr: SECOND, name: "node2", since: null }], undefined],
+])(
+  "an unresponsive entry point is reported as unlisted only if it is in no peer list: %s",
+  (_, silent, isUnlisted) => {
+    const bench = new UploaderTestBench(["a"]);
+    const [first, second] = bench.uploadRequests.map(({ conn }) => conn) as [ConnId, ConnId];
+    const defaultPage = bench.surveyPage;
+    bench.surveyPage = (address, path) =>
+      address === SECOND
+        ? null
+        : path === "/status/"
+          ? statusWithSilentPeers(silent)
+          : defaultPage(address, path);
+    bench.refusesConnections = true;
+    bench.feed({ kind: "conn_closed", conn: second, why: "refused" });
+    bench.accept(0);
+    bench.sendReceipt(first, 1, null);
+    bench.wait(1_000);
+    const missing = finishedReport(bench)?.missing;
+    expect(missing?.map((each) => [each.address, each.isUnlisted])).toEqual([[SECOND, isUnlisted]]);
+  },
+);
