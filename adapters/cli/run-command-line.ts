@@ -169,10 +169,13 @@ function canRedraw(progressMs: number | null): boolean {
 
 /** The options that affect the concise format. Only some commands have them. */
 type ConciseOptions = CommandInvocation &
-  Partial<Pick<ClusterOptions, "clusters">> & { readonly plain?: boolean; readonly canary?: object | null };
+  Partial<Pick<ClusterOptions, "clusters">> & {
+    readonly plain?: boolean | null;
+    readonly canary?: object | null;
+  };
 
 function usesConciseFormat({ plain, json }: ConciseOptions): boolean {
-  return plain === false && json !== true && isatty(STDOUT) && isatty(STDERR);
+  return json !== true && (plain === null ? isatty(STDOUT) && isatty(STDERR) : plain === false);
 }
 
 async function createConciseReporter({

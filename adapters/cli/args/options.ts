@@ -195,13 +195,18 @@ export type ConnectionOptions = {
 export type AccessOptions = OptionValues<ReturnType<typeof accessOptions>> & ConnectionOptions;
 
 /**
- * The `--plain` option, which turns off the concise terminal output. Only commands that have this option use the
- * concise output.
+ * The choice of text format: true for `--plain`, false for `--concise`, and null if the terminal decides. Only commands
+ * that have this option use the concise output.
  */
-export const PLAIN_OPTION = flag(
-  "--plain",
-  "print the line-based output that scripts parse, even in a terminal",
-);
+export const PLAIN_OPTION: OptionSpec<boolean | null> = {
+  options: [
+    new Option("--plain", "print the line-based output that scripts parse, even in a terminal"),
+    new Option("--concise", "print the output for people, even without a terminal, as in a CI log").preset(
+      false,
+    ),
+  ],
+  absent: null,
+};
 
 export function trustedKeysOption(description: string): OptionSpec<string | null> {
   return optional("--trusted-keys <FILE>", description);

@@ -468,6 +468,10 @@ export function explainUploadReason(reason: string): string | null {
   return explainReason(UPLOAD_REASONS, reason);
 }
 
+export function uploadReasonMeaningOf(reason: string): string | null {
+  return Object.entries(UPLOAD_REASONS).find(([code]) => code === reason)?.[1][0] ?? null;
+}
+
 export function explainSourceReason(code: string): string | null {
   return explainReason(SOURCE_REASONS, code);
 }

@@ -1,7 +1,7 @@
 /**
  * The interface through which a command prints everything. There are three formats:
  *
- *   concise (`terminal/`)  when stdout and stderr are both terminals, for the commands that have a `--plain` option
+ *   concise (`terminal/`)  with `--concise` or when stdout and stderr are both terminals, for the commands that have a `--plain` option
  *   plain (`plain/line-reporter.ts`)     otherwise: data on stdout and the rest on stderr, with a progress display (`plain/progress-bar-reporter.ts`) if stderr is a terminal
  *   JSON (`json/json-reporter.ts`)       with `--json`: one object per line on stdout
  */

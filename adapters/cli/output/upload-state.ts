@@ -13,6 +13,7 @@ import type {
   ServerName,
   UploadEndReason,
 } from "../../../kernel/boundary/upload-events.ts";
+import { isOutcomeUnknown } from "./notices/voter-messages.ts";
 
 export type UploadStatus = {
   readonly cluster: string;
@@ -58,6 +59,8 @@ export type UploadStatus = {
   readonly hooks: Map<string, HookReport>;
   /** How each receipt arrived, keyed by machine ID. One that a peer forwarded may omit the hook results. */
   readonly receipts: Map<string, "direct" | "forwarded">;
+  /** True if a conditional change has ended, but may still take effect. */
+  isOutcomeUnknown: boolean;
   finished: {
     readonly outcome?: ChangeOutcome;
     readonly ok: boolean;
@@ -152,7 +155,9 @@ export function applyReport(state: OutputState, report: UploaderReport): UploadS
       upload.unmet = report.unmet ?? [];
       if (report.majority === undefined) delete upload.majority;
       else upload.majority = report.majority;
-      if (report.type === "finished") upload.finished = report;
+      if (report.type === "progress") break;
+      upload.finished = report;
+      upload.isOutcomeUnknown = isOutcomeUnknown(report);
       break;
   }
   return upload;
@@ -218,6 +223,7 @@ function getOrCreateUpload(
     safe: false,
     hooks: new Map(),
     receipts: new Map(),
+    isOutcomeUnknown: false,
     finished: null,
   };
   state.uploads.set(name, upload);

@@ -74,14 +74,17 @@ export function contradictsPinnedKey(address: Address): boolean {
   return pinMismatches.has(address) && latestAuthFailures.has(address);
 }
 
-/**
- * Returns advice if authentication failed with this server, or with any server if no address is given. Otherwise
- * returns null.
- */
-export function authFailureAdvice(address?: string): string | null {
+/** Describes why authentication failed with this server, or with any server if no address is given, or returns null. */
+export function describeAuthFailure(address?: string): string | null {
   const [kind] = address === undefined ? authFailures.values() : [authFailures.get(address)];
   if (kind === undefined) return null;
-  return `${address === undefined ? "a" : "the"} server is running, but ${DENIAL_DESCRIPTIONS[kind]}: see the earlier error`;
+  return `${address === undefined ? "a" : "the"} server ${describeDenial(kind)}`;
+}
+
+/** Like `describeAuthFailure`, but also refers to the error that has the remedy. */
+export function authFailureAdvice(address?: string): string | null {
+  const failure = describeAuthFailure(address);
+  return failure === null ? null : `${failure}: see the earlier error`;
 }
 
 /** Returns the advice for a server, or a whole cluster, that did not respond. `advice` applies if no cause is known. */

@@ -24,17 +24,13 @@ export function formatServerName({ address, hostname }: Pick<ServerName, "addres
   return address === null ? printable(hostname) : `${printable(hostname)} (${address})`;
 }
 
-/**
- * Formats a line that explains, as far as the client knows, why a server is missing an image and what to do.
- *
- * @param isRejected true if every server that was offered the image rejected or aborted it
- */
-export function formatMissingServer(server: OutstandingServer, isRejected = false): string {
-  return `missing: ${formatServerName(server)}: ${explainMissingServer(server, isRejected)}`;
+/** Formats a line that explains, as far as the client knows, why a server is missing an image and what to do. */
+export function formatMissingServer(server: OutstandingServer): string {
+  return `missing: ${formatServerName(server)}: ${explainMissingServer(server)}`;
 }
 
 /** Explains why a server is missing the image, without naming the server. */
-export function explainMissingServer(server: OutstandingServer, isRejected = false): string {
+export function explainMissingServer(server: OutstandingServer): string {
   const { refusal, problems, share, cause } = server;
   const denial = authFailureAt(server.address);
   const silence =
@@ -46,9 +42,7 @@ export function explainMissingServer(server: OutstandingServer, isRejected = fal
     formatServerProblems(problems),
   ].filter((each) => each !== "");
   const activity = describeActivity(server);
-  if (isRejected && refusal === null)
-    reasons.unshift("no server accepted the upload, so it was not replicated to this one");
-  else if (activity !== null) reasons.unshift(activity);
+  if (activity !== null) reasons.unshift(activity);
   else if (share === 1 && refusal === null)
     reasons.unshift("it has all the new data, but has not confirmed the version yet");
   else if (share !== undefined && refusal === null) {

@@ -1,7 +1,9 @@
 /**
  * The plain-text reporter, for output that cannot be redrawn. It prints a line for each significant event, and a
- * progress line at a fixed interval.
+ * progress line at a fixed interval. A cause that several servers report is printed once, for the first of them; the
+ * result lines name the others.
  */
+import type { UploaderReport, UploadSubject } from "../../../../kernel/boundary/upload-events.ts";
 import { escapeForTerminal } from "../../../process/io/terminal-escaping.ts";
 import { createOutputState, applyReport, shouldPrintOnce } from "../upload-state.ts";
 import type { Output } from "../sync-writer.ts";
@@ -24,8 +26,16 @@ import {
   formatUncheckedNote,
   formatConnectionFailure,
 } from "./messages.ts";
+import { formatOutcomeLines } from "./outcome-lines.ts";
+import { authFailureAdvice } from "../notices/auth-failures.ts";
+import {
+  type CommandError,
+  type ConnectionFailure,
+  isAuthenticationError,
+  splitHostError,
+} from "../terminal/command-summary.ts";
 import { formatRescanWarning } from "../notices/rescan-warning.ts";
-import { formatVoterWarning, isOutcomeUnknown, UNKNOWN_OUTCOME_TEXT } from "../notices/voter-messages.ts";
+import { formatVoterWarning, UNKNOWN_OUTCOME_TEXT } from "../notices/voter-messages.ts";
 import { type Reporter, withFail } from "../reporter.ts";
 import {
   createOutageFilter,
@@ -52,8 +62,22 @@ export function createLineReporter({
 }: LineReporterOptions): Reporter {
   const state = createOutputState();
   const withoutRepeats = createOutageFilter();
-  let publicKeys: readonly string[] = [];
+  const errors: CommandError[] = [];
+  const connectionFailures: ConnectionFailure[] = [];
+  let publicKeys: readonly string[] | null = null;
+  let isInterrupted = false;
   const print = (line: string) => stderr.write(`${escapeForTerminal(line)}\n`);
+
+  function isNewCause({ cluster, path, image }: UploadSubject, ...cause: readonly unknown[]): boolean {
+    return shouldPrintOnce(state, JSON.stringify([cluster, path, image, ...cause]));
+  }
+
+  function printHookFailure(report: Extract<UploaderReport, { type: "received" | "aborted" }>): void {
+    const lines = formatHookFailure(report);
+    if (lines.length > 0 && isNewCause(report, report.hooks?.how, report.hooks?.output))
+      for (const line of lines) print(line);
+  }
+
   return withFail({
     progressMs,
     keys(keys, warnings) {
@@ -81,13 +105,18 @@ export function createLineReporter({
         case "membership":
           return print(`note: ${formatMembershipChange(report)}`);
         case "rejected":
-        case "aborted":
-          print(formatRejection(report, publicKeys));
-          if (report.type === "aborted") for (const line of formatHookFailure(report)) print(line);
+          if (isNewCause(report, report.reason, report.fatal))
+            print(formatRejection(report, publicKeys ?? []));
           return;
+        case "aborted":
+          if (isNewCause(report, report.reason, report.detail ?? true))
+            print(formatRejection(report, publicKeys ?? []));
+          return printHookFailure(report);
         case "unreachable":
-          if (shouldPrintOnce(state, `unreachable ${report.cluster} ${report.host}`))
-            print(formatConnectionFailure(report));
+          if (!shouldPrintOnce(state, `unreachable ${report.cluster} ${report.host}`)) return;
+          connectionFailures.push(report);
+          // A failed authentication has its own error message.
+          if (authFailureAdvice(report.host) === null) print(formatConnectionFailure(report));
           return;
         case "slow_clock":
           if (shouldPrintOnce(state, "slow_clock")) print(formatSlowClockWarning(report));
@@ -107,7 +136,7 @@ export function createLineReporter({
           if (traffic !== null) print(`Traffic of ${formatUploadName(upload)}: ${traffic}`);
           print(formatUploadResult(upload));
           for (const line of formatMissingServers(upload)) print(line);
-          if (isOutcomeUnknown(report)) print(`note: ${UNKNOWN_OUTCOME_TEXT}`);
+          if (upload.isOutcomeUnknown) print(`note: ${UNKNOWN_OUTCOME_TEXT}`);
           // Omit the note that servers did not run a `check` hook if the version is only being re-signed, because they
           // ran the hook when it first arrived.
           const unchecked = report.isSignedAgain ? null : formatUncheckedNote(upload);
@@ -125,8 +154,7 @@ export function createLineReporter({
         case "confirmed":
           return; // The next progress line includes these events.
         case "received":
-          for (const line of formatHookFailure(report)) print(line);
-          return;
+          return printHookFailure(report);
       }
     },
     data(line) {
@@ -134,12 +162,30 @@ export function createLineReporter({
     },
     bytes: (bytes) => stdout.write(bytes),
     note: print,
-    error: (_, message) => print(`error: ${message}`),
+    error(reason, message) {
+      const error = { reason, message };
+      // Every server of a closed cluster rejects an unknown key with the same explanation.
+      if (isAuthenticationError(error) && !shouldPrintOnce(state, splitHostError(error).explanation)) return;
+      if (!errors.some((each) => each.reason === reason)) errors.push(error);
+      print(`error: ${message}`);
+    },
     interrupted(signal) {
-      for (const line of formatInterruption(state, signal)) print(line);
+      isInterrupted = true;
       for (const upload of state.uploads.values())
         if (upload.finished === null) for (const line of formatMissingServers(upload)) print(line);
+      for (const line of formatInterruption(state, signal)) print(line);
     },
-    result() {},
+    result(status) {
+      const uploads = [...state.uploads.values()];
+      const run = {
+        status,
+        uploads,
+        errors,
+        connectionFailures,
+        isInterrupted,
+        isDeployment: publicKeys !== null,
+      };
+      for (const line of formatOutcomeLines(run)) print(line);
+    },
   });
 }

@@ -9,7 +9,13 @@ import { join } from "node:path";
 import { failedEvent } from "../../../../kernel/core/model/hook-report.ts";
 import type { UploaderReport, ServerName } from "../../../../kernel/boundary/upload-events.ts";
 import { clusterLabelOf } from "../../args/hosts.ts";
-import { type OutputState, outstandingServersOf, serverCount, type UploadStatus } from "../upload-state.ts";
+import {
+  holderCount,
+  type OutputState,
+  outstandingServersOf,
+  serverCount,
+  type UploadStatus,
+} from "../upload-state.ts";
 import { UPLOAD_OUTCOME_TEXTS, explainUploadReason, explainSourceReason } from "../reason-codes.ts";
 import { formatMissingServer, formatServerName } from "../notices/server-descriptions.ts";
 import {
@@ -210,13 +216,22 @@ function formatUtcTime(ms: number): string {
 
 const MISSING_SERVER_LINES_MAX = 10;
 
-/** Lists each server that is missing the image, with the reason. Printed when an upload ends or is interrupted. */
+/**
+ * Lists the servers that are missing the image, with the reason. Printed when an upload ends or is interrupted. Omits a
+ * server if the result line explains it: it rejected the version, or no server was going to send it the version.
+ */
 export function formatMissingServers(upload: UploadStatus): readonly string[] {
-  const missing = outstandingServersOf(upload);
-  const isRejected = isRejectedByAll(upload);
+  const isSkipped = upload.finished?.ok === true && holderCount(upload) === 0;
+  const isWithheld = isSkipped || isRejectedByAll(upload);
+  const missing = outstandingServersOf(upload).flatMap((server) => {
+    if (server.refusal === null && !isWithheld) return server;
+    // This problem repeats the reason why the server aborted the download.
+    const problems = server.problems.filter(({ about }) => about !== `download ${upload.path}`);
+    return problems.length > 0 || server.cause === "unreachable" ? { ...server, problems } : [];
+  });
   const more = missing.slice(MISSING_SERVER_LINES_MAX).map(formatServerName);
   return [
-    ...missing.slice(0, MISSING_SERVER_LINES_MAX).map((server) => formatMissingServer(server, isRejected)),
+    ...missing.slice(0, MISSING_SERVER_LINES_MAX).map(formatMissingServer),
     ...(more.length > 0
       ? [`missing: ${more.length} more servers, which --json lists: ${more.join(", ")}`]
       : []),

@@ -44,6 +44,9 @@ export function createProgressBarReporter(options: ProgressBarOptions): Reporter
       if (report.type === "error") scans = new Map();
       draw();
     },
-    result: () => region.erase(),
+    result(status, elapsedMs) {
+      region.erase();
+      lines.result(status, elapsedMs);
+    },
   };
 }

@@ -74,7 +74,7 @@ export function currentScreen(): Screen {
   return {
     columns: columns > 0 ? columns : 80,
     rows: rows > 0 ? rows : 24,
-    color: noColor === "" && process.env["TERM"] !== "dumb",
+    color: process.stderr.isTTY && noColor === "" && process.env["TERM"] !== "dumb",
   };
 }
 

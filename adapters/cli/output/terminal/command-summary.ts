@@ -39,12 +39,12 @@ const AUTHENTICATION_ERRORS: readonly string[] = [
   "no_tls",
 ] satisfies ClientErrorCode[];
 /** Errors about conflicting deployments, which are printed instead of the failed upload's own summary. */
-const CONFLICT_ERRORS: readonly string[] = ["superseded", "arriving"] satisfies ClientErrorCode[];
+const CONFLICT_ERRORS: readonly string[] = ["superseded", "arriving", "conflict"] satisfies ClientErrorCode[];
 
 export function summariseCommand(run: CommandOutcome): readonly string[] {
   const { status, isInterrupted, contextOf } = run;
   const errors = mergeErrors(run.errors);
-  const hasConflict = run.errors.some(({ reason }) => CONFLICT_ERRORS.includes(reason));
+  const hasConflict = hasConflictError(run.errors);
   const succeeded = run.uploads.filter(({ finished }) => finished?.ok === true);
   const unsuccessful = run.uploads.filter(({ finished }) => finished?.ok !== true);
   // If the command succeeded, do not report failed uploads: they were earlier attempts that `--redo` retried
@@ -84,7 +84,7 @@ export function summariseCommand(run: CommandOutcome): readonly string[] {
 function describeDeniedUploads(run: CommandOutcome): readonly string[] {
   const { uploads, errors, connectionFailures, contextOf } = run;
   if (uploads.length === 0)
-    return run.isDeployment && !run.isInterrupted && errors.some(isAuthentication)
+    return run.isDeployment && !run.isInterrupted && errors.some(isAuthenticationError)
       ? ["Error: nothing was deployed."]
       : [];
   return uploads
@@ -92,7 +92,20 @@ function describeDeniedUploads(run: CommandOutcome): readonly string[] {
     .map((upload) => `Error: nothing was deployed to ${contextOf(upload).label}.`);
 }
 
-function isAuthentication({ reason }: CommandError): boolean {
+export function hasConflictError(errors: readonly CommandError[]): boolean {
+  return errors.some(({ reason }) => CONFLICT_ERRORS.includes(reason));
+}
+
+/** Splits the message of an authentication error. */
+export function splitHostError({ message }: CommandError): {
+  readonly host: string;
+  readonly explanation: string;
+} {
+  const split = message.indexOf(": ");
+  return { host: message.slice(0, split), explanation: message.slice(split + 2) };
+}
+
+export function isAuthenticationError({ reason }: CommandError): boolean {
   return AUTHENTICATION_ERRORS.includes(reason);
 }
 
@@ -106,17 +119,14 @@ function isAuthenticationFailure(upload: UploadStatus, failures: readonly Connec
  * consequences of them.
  */
 function mergeErrors(errors: readonly CommandError[]): readonly string[] {
-  const refusals = errors.filter(isAuthentication).map(({ message }) => {
-    const split = message.indexOf(": ");
-    return { host: message.slice(0, split), explanation: message.slice(split + 2) };
-  });
+  const refusals = errors.filter(isAuthenticationError).map(splitHostError);
   const merged = [...groupBy(refusals, ({ explanation }) => explanation)].map(
     ([explanation, group]) =>
       `${joinNames([...new Set(group.map(({ host }) => host))].toSorted())}: ${explanation}`,
   );
   const reference = refusals.length === 0 ? null : authFailureAdvice();
   const others = errors.filter(
-    (error) => !isAuthentication(error) && (reference === null || !error.message.includes(reference)),
+    (error) => !isAuthenticationError(error) && (reference === null || !error.message.includes(reference)),
   );
   return [...merged, ...new Set(others.map(({ message }) => message))];
 }

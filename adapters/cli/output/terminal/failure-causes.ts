@@ -6,6 +6,7 @@ import {
   CHECK_REFUSED,
   failedEvent,
 } from "../../../../kernel/core/model/hook-report.ts";
+import type { HookEvent } from "../../../../kernel/core/model/hook-events.ts";
 import type { Address } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
 import type { UploadStatus } from "../upload-state.ts";
@@ -34,6 +35,13 @@ export type ServerRejection = {
   readonly file?: string;
 };
 
+export type HookFailure = {
+  readonly event: HookEvent;
+  readonly server: NamedServer;
+  readonly how: string;
+  readonly output: string;
+};
+
 /** Returns the servers that rejected or aborted an upload and did not receive the version later. */
 export function rejectionsOf(upload: UploadStatus): readonly ServerRejection[] {
   const { missing, holders, rejected, abortReports, finished } = upload;
@@ -56,6 +64,27 @@ export function rejectionsOf(upload: UploadStatus): readonly ServerRejection[] {
   return [...rejections, ...unlisted.filter(({ reason }) => reason !== "no_config" || !isConfigured)];
 }
 
+/** Returns the rejections, except for those that merely result from a reported hook failure. */
+export function unexplainedRejectionsOf(upload: UploadStatus): readonly ServerRejection[] {
+  const hasHookFailure = hookFailuresOf(upload).length > 0;
+  // A server that rejected the version without sending its hook's result would otherwise not be named at all.
+  const isUnnamed = ({ reason, server }: ServerRejection): boolean =>
+    reason === CHECK_REFUSED && server.machine !== null && !upload.hooks.has(server.machine);
+  return rejectionsOf(upload).filter(
+    (each) => !hasHookFailure || !HOOK_CONSEQUENCES.includes(each.reason) || isUnnamed(each),
+  );
+}
+
+export function hookFailuresOf(upload: UploadStatus): readonly HookFailure[] {
+  const servers = new Map([...upload.missing, ...upload.holders].map((server) => [server.machine, server]));
+  return [...upload.hooks].flatMap(([machine, report]) => {
+    const event = failedEvent(report);
+    const { address = null, hostname = null } = upload.abortReports.get(machine) ?? {};
+    const server: NamedServer = servers.get(machine) ?? { machine, address, hostname };
+    return event === null ? [] : { event, server, how: report.how, output: report.output.trimEnd() };
+  });
+}
+
 /** Returns one message, of one or more lines, for each distinct hook failure and rejection reason. */
 export function describeFailureCauses(
   upload: UploadStatus,
@@ -63,12 +92,7 @@ export function describeFailureCauses(
   publicKeys: readonly string[],
 ): readonly (readonly string[])[] {
   const hooks = describeHookFailures(upload, names);
-  // A server that rejected the version without sending its hook's result would otherwise not be named at all.
-  const isUnnamed = ({ reason, server }: ServerRejection): boolean =>
-    reason === CHECK_REFUSED && server.machine !== null && !upload.hooks.has(server.machine);
-  const rejections = rejectionsOf(upload).filter(
-    (each) => hooks.length === 0 || !HOOK_CONSEQUENCES.includes(each.reason) || isUnnamed(each),
-  );
+  const rejections = unexplainedRejectionsOf(upload);
   const byReason = [...groupBy(rejections, ({ reason }) => reason)].toSorted(([a], [b]) =>
     compareNames(a, b),
   );
@@ -99,13 +123,7 @@ function describeRejections(
 }
 
 function describeHookFailures(upload: UploadStatus, names: ServerNames): readonly (readonly string[])[] {
-  const servers = new Map([...upload.missing, ...upload.holders].map((server) => [server.machine, server]));
-  const failures = [...upload.hooks].flatMap(([machine, report]) => {
-    const event = failedEvent(report);
-    const { address = null, hostname = null } = upload.abortReports.get(machine) ?? {};
-    const server: NamedServer = servers.get(machine) ?? { machine, address, hostname };
-    return event === null ? [] : { event, server, how: report.how, output: report.output.trimEnd() };
-  });
+  const failures = hookFailuresOf(upload);
   const sorted = failures.toSorted((a, b) => compareNames(names.of(a.server), names.of(b.server)));
   const listOf = (group: typeof failures): string => names.list(group.map(({ server }) => server));
   return [...groupBy(sorted, ({ event, how }) => `${event} ${how}`).values()].map((group) => {

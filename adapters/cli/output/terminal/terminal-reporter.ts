@@ -1,11 +1,11 @@
 /**
- * The reporter for the concise format, used when stdout and stderr are both terminals and neither `--plain` nor
- * `--json` is given.
+ * The reporter for the concise format, used with `--concise`, or when stdout and stderr are both terminals and neither
+ * `--plain` nor `--json` is given.
  *
  *   while the command runs: warnings, and a progress display that is erased later
  *   when it ends:           the state of the servers, the causes of a failure, the outcome
  *
- * This module only collects state and writes lines, which the other modules in this directory render. Scripts never see
+ * This module only collects state and writes lines, which the other modules in this directory render. Scripts do not parse
  * this format, so its wording is not frozen. Every line is escaped here, where it is written, because most lines
  * contain remote text.
  */

@@ -142,7 +142,12 @@ test(
       expect(text).toMatch(/^Done [0-9a-f]{8}\. Indexed 1 dirs, 1 files, 0 symlinks /m);
       expect(text).toMatch(/^safe to disconnect: \d servers hold all blocks of [0-9a-f]{64}$/m);
       expect(text).toMatch(/^Upload to \S+:\/site\/current: fetched from .+, .+, .+ in [\d.]+s$/m);
+      expect(text).toMatch(/\nDeployed [0-9a-f]{8} to \/site\/current on 3 of 3 servers\.\n$/);
     }
+    const concise = await run("pipe", syncArgs({ page: "concise" }, "--concise"));
+    expect(concise.text).toMatch(
+      /^Scanned .*\n(?: {2}n\d {2}live\n){3}Deployed .* on 3 of 3 servers in TIME .*\n$/,
+    );
     const { status, text, raw } = await run("terminal", syncArgs({ page: "first" }));
     expect(text).toMatchInlineSnapshot(`
     "Scanned ./build: 1 file, 5 B. Signed by key.
@@ -199,6 +204,10 @@ test(
       expect(plain.status, plain.text).toBe(3);
       expect(plain.text).toMatch(
         /^Upload error: network error: some hosts rejected the download\. .*, aborted by \S+: check_refused/m,
+      );
+      expect(plain.text.split("index.html is missing or empty")).toHaveLength(2);
+      expect(plain.text).toMatch(
+        /\nerror: \w{8} was not deployed to \/site\/current: the check hook failed on n1, n2 and n3 \(exit code 1\)\n$/,
       );
     }
   },

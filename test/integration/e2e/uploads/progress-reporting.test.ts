@@ -68,7 +68,8 @@ test("`sync` lists the servers that are still missing the image, with their prog
     if (!isSignalled && /: [1-9]\d*% of the new data/.test(output)) isSignalled = client.kill("SIGTERM");
   });
   const { stderr } = await collectOutput(client);
-  const last = stderr.slice(stderr.indexOf("SIGTERM: ")).trimEnd().split("\n").slice(1);
+  const last = stderr.slice(stderr.indexOf("missing: ")).trimEnd().split("\n");
+  expect(last.pop()).toMatch(/^SIGTERM: /);
   expect(last.length).toBeGreaterThanOrEqual(2);
   for (const line of last) expect(line).toMatch(/^missing: /);
   expect(last.join("\n")).toMatch(/it has \d+% of the new data, and is downloading the rest/);

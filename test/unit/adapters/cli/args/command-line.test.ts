@@ -24,7 +24,7 @@ async function sync(...args: readonly string[]): Promise<SyncCommand> {
 test("`sync` uses the same defaults as 0.6.12 when no options are given", async () => {
   expect(await sync("sync", "--replace", "./build:/site/current", "n1")).toEqual({
     kind: "sync",
-    plain: false,
+    plain: null,
     cluster: null,
     trustedKeys: null,
     port: 24783,

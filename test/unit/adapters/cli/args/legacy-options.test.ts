@@ -192,6 +192,7 @@ describe("client options", () => {
         "--multiple",
         "--print-progress",
         "--plain",
+        "--concise",
       ];
       if (name === "put-file") ADDED_OPTIONS.push("--source"); // the spelling shown in the help
       // New for `upload`, absent in 0.6.12.

@@ -41,12 +41,15 @@ function replayReports(reporter: Reporter, reports: readonly UploaderReport[], s
   reporter.result(status, 2_000);
 }
 
+/** Returns the plain output up to the outcome lines, which `plain/outcome-lines.test.ts` covers. */
 function linesOf(reports: readonly UploaderReport[]): {
   readonly out: string;
   readonly err: readonly string[];
 } {
   const [stdout, stderr] = [captureOutput(), captureOutput()];
-  replayReports(createLineReporter({ ...COMMON_OPTIONS, stdout, stderr }), reports);
+  const reporter = createLineReporter({ ...COMMON_OPTIONS, stdout, stderr });
+  reporter.keys(KEYS, []);
+  for (const report of reports) reporter.report(report);
   return { out: stdout.text, err: stderr.text.split("\n").slice(3, -1) };
 }
 
@@ -273,7 +276,11 @@ test("redraws the progress bar in place below the messages, and erases it at the
   reporter.report(finished(false));
   reporter.result(3, 1);
   const rest = screenAfter(terminal.text).slice(8);
-  expect(rest).toEqual([expect.stringMatching(/^Upload error: /), ""]);
+  expect(rest).toEqual([
+    expect.stringMatching(/^Upload error: /),
+    expect.stringMatching(/^error: abababab was deployed /),
+    "",
+  ]);
 });
 
 test("escapes newlines and control characters in text from a server", () => {
@@ -368,9 +375,6 @@ test.each([
       ...reports,
       { ...finished(false), received: [], missing } as UploaderReport,
     ]);
-    expect(err.at(-4)).toMatch(/fetched from 0 hosts \(out of 3 hosts\), \w+ by [^,]* in 1\.2s$/);
-    expect(err.at(-1)).toBe(
-      "missing: n3 (10.0.0.3:24783): no server accepted the upload, so it was not replicated to this one",
-    );
+    expect(err.at(-1)).toMatch(/fetched from 0 hosts \(out of 3 hosts\), \w+ by [^,]* in 1\.2s$/);
   },
 );
