@@ -58,7 +58,7 @@ const OPTIONS = {
   trustedKeys: trustedKeysOption("with --canary, require the rollback target to be signed by a key in FILE"),
   dryRun: flag(
     "--dry-run",
-    "show what would be uploaded, what is excluded and what each server has, without deploying",
+    "list the files that would be added, changed, removed or excluded, and what each server has, without deploying",
   ),
   plain: PLAIN_OPTION,
 };

@@ -21,6 +21,12 @@ const FAILURE_FIELDS = { "reason?": "string", "message?": "string" } as const;
 const ORIGIN_FIELDS = { signed: "string or null", signers: "string[]", "arriving?": "string" } as const;
 const RELAY_FIELDS = { "relayed_by?": "string" } as const;
 const ADDRESS_FIELDS = { "address?": "string or null", "hostname?": "string or null" } as const;
+const FILE_CHANGE_FIELDS = {
+  kind: "string",
+  path: "string",
+  old_size: "number or null",
+  size: "number or null",
+} as const;
 
 /** Schemas of the objects that are nested inside other objects. */
 export const NESTED_JSON_SCHEMAS = {
@@ -76,6 +82,7 @@ export const NESTED_JSON_SCHEMAS = {
     image: "string or null",
     state: "string or null",
   },
+  file_change: FILE_CHANGE_FIELDS,
 } as const;
 
 /**
@@ -263,12 +270,7 @@ export const JSON_SCHEMAS = {
     "removed?": "number",
     "bytes?": "number",
   },
-  "difference of diff": {
-    kind: "string",
-    path: "string",
-    old_size: "number or null",
-    size: "number or null",
-  },
+  "difference of diff": FILE_CHANGE_FIELDS,
   remembered: { file: "string", image: "string" },
   "dry_run of sync": {
     cluster: "string",
@@ -284,6 +286,7 @@ export const JSON_SCHEMAS = {
     new_bytes: "number",
     present: "string or null",
     entries_changed: "number or null",
+    "changes?": "file_change[]",
     hosts: "host[]",
   },
   mount: {

@@ -18,11 +18,18 @@ export type SyncPreview = {
   readonly newBytes: number;
   /** True if the upload would fail because an empty source would replace a version that has files. */
   readonly needsAllowEmpty: boolean;
+  /** Why the servers would keep their current version, or null. */
+  readonly obstacle: string | null;
+  /** One line for each entry that would change. */
+  readonly changeLines: readonly string[];
+  /** A summary of the changes, or null if the current version could not be read. */
+  readonly totals: string | null;
   readonly servers: readonly SurveyedServer[];
 };
 
 export function renderSyncPreview(preview: SyncPreview): readonly string[] {
   const { source, label, image, files, bytes, newBytes, needsAllowEmpty, servers } = preview;
+  const { obstacle, changeLines, totals } = preview;
   const names = createServerNames(servers);
   const rows = [...groupBy(servers, (server) => stateOf(server, image))]
     .map(([state, group]) => [names.list(group), state])
@@ -30,10 +37,13 @@ export function renderSyncPreview(preview: SyncPreview): readonly string[] {
   const upload = newBytes === 0 ? "nothing new to upload" : `${formatBytes(newBytes)} to upload`;
   const outcome = needsAllowEmpty
     ? `deploying ${shortId(image)} would delete every file in ${label}, which requires --allow-empty`
-    : `would deploy ${shortId(image)} to ${label}`;
+    : obstacle === null
+      ? `would deploy ${shortId(image)} to ${label}${totals === null ? "" : `: ${totals}`}`
+      : `would not deploy ${shortId(image)} to ${label}, because ${obstacle}`;
   return [
     `Scanned ${shellQuote(source)}: ${pluralise(files, "file")}, ${formatBytes(bytes)} (${upload}).`,
     ...alignColumns(rows).map((row) => `  ${row}`),
+    ...changeLines,
     `Dry run: ${outcome}. Nothing was changed.`,
   ];
 }

@@ -2,7 +2,7 @@
 import { type TreeDifference, differencesBetween } from "../../../../kernel/core/index/trees/difference.ts";
 import type { PackedIndex } from "../../../../kernel/core/index/packed.ts";
 import { findFile, sizeOf } from "../../../../kernel/core/index/accessors.ts";
-import { jsonObject } from "../../output/json/json-schema.ts";
+import { jsonObject, type NestedJsonFields } from "../../output/json/json-schema.ts";
 import { formatBytes, printable, textOfPath } from "../../output/text-formatting.ts";
 import type { Reporter } from "../../output/reporter.ts";
 
@@ -63,15 +63,24 @@ export function formatChangeTotals({ added, changed, removed, bytes }: ChangeTot
   return `${added} added, ${changed} changed, ${removed} removed, ${formatBytes(bytes)}`;
 }
 
+export function formatEntryChange({ kind, path, before, after }: EntryChange): string {
+  const sizes = [before, after].flatMap((size) => (size === null ? [] : [formatBytes(size)]));
+  const size = sizes.length === 0 ? "" : `  ${sizes.join(" -> ")}`;
+  return `${CHANGE_LABELS[kind]}  ${printable(textOfPath(path))}${size}`;
+}
+
+export function entryChangeToJson({
+  kind,
+  path,
+  before,
+  after,
+}: EntryChange): NestedJsonFields<"file_change"> {
+  return { kind, path: textOfPath(path), old_size: before, size: after };
+}
+
 export function printEntryChanges(changes: readonly EntryChange[], reporter: Reporter): void {
-  for (const { kind, path, before, after } of changes) {
-    const sizes = [before, after].flatMap((size) => (size === null ? [] : [formatBytes(size)]));
-    const size = sizes.length === 0 ? "" : `  ${sizes.join(" -> ")}`;
-    reporter.data(
-      `${CHANGE_LABELS[kind]}  ${printable(textOfPath(path))}${size}`,
-      jsonObject("difference of diff", { kind, path: textOfPath(path), old_size: before, size: after }),
-    );
-  }
+  for (const change of changes)
+    reporter.data(formatEntryChange(change), jsonObject("difference of diff", entryChangeToJson(change)));
 }
 
 /** Prints one line for each difference, without file sizes. */

@@ -1,10 +1,17 @@
 /**
- * Implements `ciruela sync --dry-run`: shows what would be uploaded, how much of it is new, and which version each
- * server has.
+ * Implements `ciruela sync --dry-run`: shows what would be uploaded, how much of it is new, which version each server
+ * has, and which files would be added, changed and removed.
  */
 import { differencesBetween } from "../../../../kernel/core/index/trees/difference.ts";
 import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../../kernel/core/index/packed.ts";
-import { fileCount, hashOfBlock, kindOf, locateBlock } from "../../../../kernel/core/index/accessors.ts";
+import {
+  fileCount,
+  hashOfBlock,
+  kindOf,
+  locateBlock,
+  pathOf,
+  sizeOf,
+} from "../../../../kernel/core/index/accessors.ts";
 import { type ClusterJob, SOURCE_EMPTY, type UploadJob } from "../../../../kernel/client/upload/uploader.ts";
 import { findKeyErrors } from "../../../crypto/ssh-keys/key-discovery.ts";
 import { readPipes } from "../../../crypto/ssh-keys/piped-keys.ts";
@@ -14,7 +21,15 @@ import { EXIT } from "../../session/exit-status.ts";
 import { scanDirectoryIndex } from "../local/local-index.ts";
 import { excludingStorage, type ExclusionOptions } from "../local/source-exclusions.ts";
 import { jsonObject } from "../../output/json/json-schema.ts";
-import { readSourceOf, readImage, surveyCluster } from "../read/read-image.ts";
+import { formatReadError, readSourceOf, readImage, surveyCluster } from "../read/read-image.ts";
+import {
+  changesBetween,
+  changeTotalsOf,
+  type EntryChange,
+  entryChangeToJson,
+  formatChangeTotals,
+  formatEntryChange,
+} from "../read/version-diff.ts";
 import { NO_TRUST } from "../trust/trusted-keys.ts";
 import { formatServerName } from "../../output/notices/server-descriptions.ts";
 import { formatUploadName } from "../../output/plain/messages.ts";
@@ -97,11 +112,21 @@ async function previewUpload(
     (old === null ? 0 : fileCount(old)) > 0;
   // A server that denies read access still counts as reachable, because the user's key may be allowed to upload.
   const hasResponded = servers.some(({ answered, denial }) => answered || denial === "may_not_read");
+  const isKnown = currentRead.ok || currentRead.code === "nothing_there";
+  if (hasResponded && !isKnown)
+    reporter.note(
+      `warning: cannot list the files that would change: ${formatReadError(uploadName, currentRead)}`,
+    );
+  const obstacle = findObstacle(job, index, old);
+  const changes = !isKnown ? null : obstacle === null ? listChanges(index, old) : [];
+  const changeLines = (changes ?? []).map(formatEntryChange);
+  const totals = changes === null ? null : formatChangeTotals(changeTotalsOf(changes));
   if (reporter.terminal !== undefined) {
     const label = reporter.terminal.labelOf({ cluster: name, path });
     const sizes = { files: counts.files, bytes: index.totalBytes, newBytes };
     const preview = { ...sizes, source, label, image: index.image, needsAllowEmpty, servers };
-    if (hasResponded) reporter.terminal.conclude(renderSyncPreview(preview));
+    if (hasResponded)
+      reporter.terminal.conclude(renderSyncPreview({ ...preview, obstacle, changeLines, totals }));
     return hasResponded;
   }
   const refusal = needsAllowEmpty
@@ -121,6 +146,7 @@ async function previewUpload(
     new_bytes: newBytes,
     present: old?.image ?? null,
     entries_changed: changed,
+    ...(changes === null ? {} : { changes: changes.map(entryChangeToJson) }),
     hosts: servers.map(({ address, hostname, answered, denial, holdings }) => ({
       address,
       hostname,
@@ -144,7 +170,36 @@ async function previewUpload(
       null,
     );
   }
+  for (const each of changeLines) reporter.data(each, null);
+  if (totals !== null) reporter.note(`${uploadName}: ${obstacle ?? totals}; nothing was changed`);
   return hasResponded;
+}
+
+/** Explains why the servers would keep their current version, or returns null if the upload may replace it. */
+function findObstacle(
+  { mode, oldImage }: UploadJob,
+  index: PackedIndex,
+  old: PackedIndex | null,
+): string | null {
+  if (old?.image === index.image) return null;
+  if (mode !== "replace")
+    return old === null
+      ? null
+      : `the path already has another version, which ${mode === "append" ? "--append" : "--append-weak"} does not replace`;
+  return oldImage === null || oldImage === old?.image ? null : "the current version is not the expected one";
+}
+
+/** Lists the changes to the current version. Removals come last, where a long list cannot hide them. */
+function listChanges(index: PackedIndex, old: PackedIndex | null): readonly EntryChange[] {
+  if (old !== null)
+    return changesBetween(old, index).toSorted(
+      (a, b) => Number(a.kind === "missing") - Number(b.kind === "missing"),
+    );
+  const entries = Array.from({ length: index.entryCount }, (_, at): EntryChange => {
+    const isFile = kindOf(index, at) !== KIND_DIRECTORY && kindOf(index, at) !== KIND_LINK;
+    return { kind: "extra", path: pathOf(index, at), before: null, after: isFile ? sizeOf(index, at) : null };
+  });
+  return entries.filter(({ path }) => path !== "/");
 }
 
 function countEntries(index: PackedIndex): { files: number; directories: number; links: number } {

@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
-import { ClusterRig, parseJsonRows } from "../../../support/rig/cluster-rig.ts";
+import { ClusterRig, parseJsonRows, writeFileTree } from "../../../support/rig/cluster-rig.ts";
 
 let rig: ClusterRig;
 let source: string;
@@ -54,6 +54,7 @@ test("--dry-run reports files, bytes, new bytes and hosts without uploading anyt
     ),
   });
   expect(first.stdout).toMatch(/n2 \(\S+\) {2}has no version at this path/);
+  expect(first.stdout).toMatch(/\nadded {2}\/a {2}1000 B\n$/);
   expect(existsSync(`${rig.rootOf(1)}/dry`)).toBe(false);
   expect(await rig.sync("--replace", `${source}:/site/dry`, rig.addressOf(1))).toMatchObject({ status: 0 });
   writeFileSync(`${source}/b`, "b".repeat(10));
@@ -65,6 +66,7 @@ test("--dry-run reports files, bytes, new bytes and hosts without uploading anyt
     bytes: 1_010,
     new_bytes: 10,
     entries_changed: 1,
+    changes: [{ kind: "extra", path: "/b", old_size: null, size: 10 }],
     hosts: [
       { hostname: "n1", state: "complete" },
       { hostname: "n2", state: "complete" },
@@ -72,7 +74,20 @@ test("--dry-run reports files, bytes, new bytes and hosts without uploading anyt
   });
   expect(last).toMatchObject({ type: "result", status: 0 });
   expect(existsSync(`${rig.rootOf(1)}/dry/b`)).toBe(false);
-  expect(await dryRun("--replace", `${source}:/site/dry`, "127.0.32.99")).toMatchObject({ status: 3 });
+  const renamed = `${writeFileTree(rig.path("renamed"), { z: "z" })}:/site/dry`;
+  const [plain, concise, append, offline] = await Promise.all([
+    dryRun("--replace", renamed, rig.addressOf(1)),
+    dryRun("--concise", "--replace", renamed, rig.addressOf(1)),
+    dryRun("--append", renamed, rig.addressOf(1)),
+    dryRun("--replace", renamed, "127.0.32.99"),
+  ]);
+  const changes = "\nadded  /z  1 B\nremoved  /a  1000 B\n";
+  expect(plain.stdout).toContain(changes);
+  expect(plain.stderr).toContain(": 1 added, 0 changed, 1 removed, 1 B; nothing was changed\n");
+  expect(concise.stdout).toContain(`${changes}Dry run: would deploy `);
+  expect(append.stderr).toContain("which --append does not replace");
+  expect(offline).toMatchObject({ status: 3, stdout: expect.stringContaining("would replace the current") });
+  expect(append.stdout + offline.stdout).not.toMatch(/^(?:added|removed) /m);
   expect(await dryRun("--replace", `${source}-no:/site/dry`, rig.addressOf(1))).toMatchObject({
     status: 1,
     stderr: expect.stringMatching(/-no": no such directory: check the path$/m),
