@@ -26,9 +26,10 @@ import {
   type OptionValues,
   WITHOUT_MAJORITY_OPTION,
 } from "../args/options.ts";
-import { checkMisplacedUpload, parseUploadArgument } from "../args/upload-argument.ts";
+import { parseDirOption } from "../args/path-arguments.ts";
+import { checkMisplacedUpload, parseDestination, parseUploadArgument } from "../args/upload-argument.ts";
 import { missingSettingError } from "../project/apply-target.ts";
-import type { SelectedTarget } from "../project/target.ts";
+import { PROJECT_FILE_NAME, type SelectedTarget } from "../project/target.ts";
 
 const UPLOAD_MODES = ["append", "append_weak", "replace"] as const;
 const OPTIONS = {
@@ -45,6 +46,7 @@ const OPTIONS = {
     "--replace <SRC:DEST[:OLD_ID]>",
     "deploy the directory SRC to the path DEST, replacing the current version; with OLD_ID, only if that is the current version",
   ),
+  dir: optional("-d, --dir <PATH>", "deploy the source of the target to PATH instead of its destination"),
   exclude: EXCLUDE_OPTION,
   executable: EXECUTABLE_OPTION,
   allowEmpty: ALLOW_EMPTY_OPTION,
@@ -69,6 +71,7 @@ export default defineCommand({
   common: ["--replace", "--append", "--exclude", "--identity", "--confirm", "--canary", "--dry-run"],
   examples: [
     "ciruela sync --target production",
+    "ciruela sync -d /preview/pr-42",
     "ciruela sync --replace ./build:/site/current web1",
     "ciruela sync --replace ./build:/site/current --canary 1,all web1",
     "ciruela sync --replace ./build:/site/current -m web1 web2 web3",
@@ -127,16 +130,25 @@ function parse(
   if (misplaced !== null) return errorResult("host", misplaced);
   const clusters = parseClusters(hosts, values.multiple);
   if (!clusters.ok) return clusters;
+  const { dir } = values;
   if (uploads.size === 0 && target !== null) {
-    const { source, destination: path } = target;
-    if (source === null || path === null)
-      return missingSettingError(
-        target,
-        source === null ? "source" : "destination",
-        `--target ${target.name} --replace SRC:DEST`,
-      );
-    uploads.set(path, { source: source as RootName, path, mode: "replace", oldImage: null });
-  }
+    const { source } = target;
+    if (source === null)
+      return missingSettingError(target, "source", `--target ${target.name} --replace SRC:DEST`);
+    if (dir === null) return missingSettingError(target, "destination", "-d PATH");
+    const path = parseDirOption(dir, parseDestination);
+    if (!path.ok) return path;
+    uploads.set(path.value, {
+      source: source as RootName,
+      path: path.value,
+      mode: "replace",
+      oldImage: null,
+    });
+  } else if (dir !== null && dir !== target?.destination)
+    return errorResult(
+      "see_help",
+      `--dir applies only to the source of a target in ${PROJECT_FILE_NAME}: with a host or SRC:DEST, give the path as in --replace SRC:DEST`,
+    );
   if (uploads.size === 0)
     return errorResult("see_help", "nothing to upload: add --replace SRC:DEST or --append SRC:DEST");
   if (clusters.value.length === 0)

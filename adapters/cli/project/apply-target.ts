@@ -71,10 +71,11 @@ export function applyTarget(
   const cluster = unless(["cluster"], "CIRUELA_CLUSTER", target.cluster);
   const identity = unless(["identityFiles", "identityVariables"], "CIRUELA_KEY", target.identity);
   const proxy = unless(["proxy"], "CIRUELA_PROXY", target.proxy);
+  const destination = ["dir", "all"].some(isGiven) ? null : target.destination;
   // A confirmation rule disables early success, so it would silently cancel these options.
   const confirm = ["confirm", "earlyMs", "earlyShare", "earlyHosts"].some(isGiven) ? null : target.confirm;
   const settings = {
-    dir: isGiven("dir") ? null : target.destination,
+    dir: destination,
     multiple: true,
     cluster,
     identityFiles: identity === null ? null : [identity],
@@ -85,7 +86,7 @@ export function applyTarget(
   const applied = Object.entries(settings).filter(([name, value]) => name in values && value !== null);
   return {
     values: { ...values, ...Object.fromEntries(applied), ...(proxy === null ? {} : { proxy }) },
-    target: { ...target, cluster, identity, proxy, confirm },
+    target: { ...target, destination, cluster, identity, proxy, confirm },
   };
 }
 

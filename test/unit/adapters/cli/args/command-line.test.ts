@@ -25,6 +25,7 @@ test("`sync` uses the same defaults as 0.6.12 when no options are given", async 
   expect(await sync("sync", "--replace", "./build:/site/current", "n1")).toEqual({
     kind: "sync",
     plain: null,
+    dir: null,
     cluster: null,
     trustedKeys: null,
     port: 24783,

@@ -194,6 +194,7 @@ describe("client options", () => {
         "--plain",
         "--concise",
       ];
+      if (name === "sync") ADDED_OPTIONS.push("--dir");
       if (name === "put-file") ADDED_OPTIONS.push("--source"); // the spelling shown in the help
       // New for `upload`, absent in 0.6.12.
       const ADDED_UPLOAD_OPTIONS = [

@@ -132,6 +132,15 @@ test.each([
   );
 });
 
+test("`sync -d` overrides the destination of a target, and is rejected wherever it would be ignored", async () => {
+  expect(await parse("sync -d /preview/pr-1")).toMatchObject({
+    uploads: [{ source: "build", path: "/preview/pr-1", mode: "replace" }],
+  });
+  expect(await parse("sync -d /preview")).toContain('destination: --dir "/preview": ');
+  for (const rest of ["web1", "--replace a:/site/a web1", "--replace a:/site/a --target live"])
+    expect(await parse(`sync -d /site/current ${rest}`)).toContain("usage: --dir applies only to the source");
+});
+
 test("rejects --target together with a host", async () => {
   expect(await parse("status --target live web9")).toContain('remove either it or "web9"');
 });
