@@ -230,6 +230,12 @@ export const DIR_OPTION = dirOption(
   "path on the servers, such as /site/current (default without HOST: the target's destination)",
 );
 
+/** For commands that cover every path unless they are given one, as they are by a target. */
+export const ALL_PATHS_OPTION: OptionSpec<boolean> = {
+  options: [new Option("--all", "cover every path, not only the target's destination").conflicts("dir")],
+  absent: false,
+};
+
 /**
  * Returns the options of read-only commands. These sign nothing, but use the user's keys to recognise the user's own
  * signatures.

@@ -6,6 +6,7 @@ import { pluralise } from "../../plural.ts";
 import { parseEntryPoints } from "../args/hosts.ts";
 import {
   accessOptions,
+  ALL_PATHS_OPTION,
   flag,
   optional,
   type OptionValues,
@@ -31,8 +32,9 @@ const OPTIONS = {
   ),
   dir: optional(
     "-d, --dir <PATH>",
-    "check deployments to this path, such as /site/current (default: every base directory)",
+    "check deployments to this path, such as /site/current (default: the target's destination; with HOST, every base directory)",
   ),
+  all: ALL_PATHS_OPTION,
   strict: flag("--strict", "treat warnings as failures"),
 };
 
@@ -82,6 +84,11 @@ export default defineCommand({
     const isUnsettled = TRANSIENT_CHECKS.some((check) => first[check].findings.length > 0);
     const results = isUnsettled ? await setTimeout(SETTLE_MS).then(examine) : first;
     for (const check of CHECKS) printCheck(check, results[check], reporter);
+    const destination = command.project?.destination ?? null;
+    if (destination !== null)
+      reporter.note(
+        `note: only the target's destination, ${destination}, was checked: use --all to check every path`,
+      );
     const findings = CHECKS.flatMap((check) => results[check].findings);
     const failures = findings.filter(({ status }) => status === "failed").length;
     const counts = `${pluralise(failures, "failure")} and ${pluralise(findings.length - failures, "warning")}`;

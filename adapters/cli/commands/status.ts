@@ -8,8 +8,9 @@ import {
   type SurveyedServer,
 } from "../../../kernel/client/survey/survey.ts";
 import { formatConnectivityError } from "../../../kernel/boundary/status/connectivity-errors.ts";
-import { parseVPath } from "../../../kernel/core/model/ids.ts";
+import { parseVPath, type VPath } from "../../../kernel/core/model/ids.ts";
 import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import { pluralise } from "../../plural.ts";
 import { defineCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { withTrustedKeys } from "../session/load-credentials.ts";
@@ -26,10 +27,12 @@ import {
 import { renderStatus } from "../output/terminal/status-table.ts";
 import { printable } from "../output/text-formatting.ts";
 import { describeDenial, reasonOfDenial } from "../output/notices/auth-failures.ts";
+import type { WARNING_REASONS } from "../output/reason-codes.ts";
 import type { Reporter } from "../output/reporter.ts";
 import { combineResults, invalidDirError } from "../args/path-arguments.ts";
 import { parseEntryPoints } from "../args/hosts.ts";
 import {
+  ALL_PATHS_OPTION,
   optional,
   PLAIN_OPTION,
   readOptions,
@@ -44,15 +47,17 @@ const OPTIONS = {
   trustedKeys: trustedKeysOption("has no effect, because `status` does not verify signatures"),
   dir: optional(
     "-d, --dir <PATH>",
-    "show only this path, such as /site/current, or this base directory, such as /site (default: all)",
+    "show only this path, such as /site/current, or this base directory, such as /site (default: the target's destination; with HOST, every path)",
   ),
+  all: ALL_PATHS_OPTION,
   plain: PLAIN_OPTION,
 };
 
 export default defineCommand({
   options: OPTIONS,
-  common: ["--dir", "--json"],
+  common: ["--dir", "--all", "--json"],
   examples: [
+    "ciruela status --all",
     "ciruela status web1",
     "ciruela status -d /site/current web1",
     "ciruela status -d /site --json web1",
@@ -63,7 +68,11 @@ export default defineCommand({
   statuses: { ...DEFAULT_STATUSES, [SYSEXIT.ok]: "at least one server responded" },
   parse,
   run: withTrustedKeys(async (command, reporter) => {
-    const servers = await surveyWithRetry(command.path, command);
+    const destination = command.project?.destination ?? null;
+    const [servers, unfiltered] = await Promise.all([
+      surveyWithRetry(command.path, command),
+      destination === null ? [] : surveyWithRetry(null, command),
+    ]);
     const where = command.path ?? "status";
     if (isReadAccessDenied(servers)) return failRead(reporter, where, READ_ACCESS_DENIED);
     if (!servers.some(({ answered }) => answered)) {
@@ -81,6 +90,7 @@ export default defineCommand({
       const facts = { ...details, servers, path: command.path, nowMs: Date.now() };
       reporter.terminal.conclude(renderStatus(facts, reporter.terminal.columns()));
     }
+    if (destination !== null) noteHiddenPaths(unfiltered, destination, reporter);
     noteIncompleteServerList(servers, reporter);
     noteFeatureDifferences(servers, reporter);
     return SYSEXIT.ok;
@@ -92,6 +102,19 @@ function parse({ dir }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) 
   const checked =
     dir !== null && path === null ? invalidDirError(dir, "is not a path", "/site") : okResult(path);
   return combineResults({ entryPoints: parseEntryPoints(hosts), path: checked });
+}
+
+/** Counts the paths that the target's destination hides, because the user did not ask for that filter. */
+function noteHiddenPaths(servers: readonly SurveyedServer[], destination: VPath, reporter: Reporter): void {
+  const hidden = new Set(servers.flatMap(({ holdings }) => holdings.map(({ path }) => path)));
+  hidden.delete(destination);
+  if (hidden.size === 0) return;
+  const count = `${pluralise(hidden.size, "other path")} ${hidden.size === 1 ? "is" : "are"} not shown`;
+  const message = `${count}, because the target selects ${printable(destination)}: use --all to show every path`;
+  const reason: keyof typeof WARNING_REASONS = "paths_hidden";
+  if (reporter.terminal === undefined)
+    reporter.note(`note: ${message}`, jsonObject("warning", { reason, message }));
+  else reporter.terminal.conclude([`Note: ${message}.`]);
 }
 
 /**

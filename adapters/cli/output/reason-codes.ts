@@ -451,6 +451,10 @@ export const WARNING_REASONS = {
     "the servers are too old to report which servers in peers.txt are unreachable",
     "check by other means that no server is down",
   ],
+  paths_hidden: [
+    "`status` shows only the destination of the target, but the servers have other paths",
+    "use `--all` to show every path",
+  ],
   features_differ: [
     "some servers do not support a protocol extension, so the cluster is not using it",
     "run the same Ciruela release on every server, without `--disable-feature`",

@@ -131,6 +131,23 @@ test("sync and patch leave out the same excluded files", async () => {
   expect(deployed.toSorted()).toEqual(["c", "index.html", "more", "more/c"]);
 });
 
+test("status counts the paths that the target hides, and --all shows them", async () => {
+  expect(await run(["sync", "-d", "/site/preview"])).toMatchObject({ status: 0 });
+  const [plain, concise, all, named] = await Promise.all([
+    run(["status"]),
+    run(["status", "--concise"]),
+    run(["status", "--all"]),
+    run(["status", "-d", "/site/current"]),
+  ]);
+  const note =
+    "1 other path is not shown, because the target selects /site/current: use --all to show every path";
+  expect(plain.stdout).not.toContain("/site/preview");
+  expect(plain.stderr).toContain(`note: ${note}\n`);
+  expect(concise.stdout).toContain(`Note: ${note}.\n`);
+  expect(all.stdout).toMatch(/\/site\/current[^]*\/site\/preview/);
+  expect(all.stderr + named.stderr).not.toContain("not shown");
+});
+
 test("sync succeeds and names the first host of the target when that server is down", async () => {
   await rig.stop(1);
   writeFileSync(join(project, "build/index.html"), "two");

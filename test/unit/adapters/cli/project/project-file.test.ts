@@ -141,6 +141,12 @@ test("`sync -d` overrides the destination of a target, and is rejected wherever 
     expect(await parse(`sync -d /site/current ${rest}`)).toContain("usage: --dir applies only to the source");
 });
 
+test.each(["status", "doctor"])("`%s --all` ignores the destination of a target", async (command) => {
+  expect(await parse(command)).toMatchObject({ path: "/site/current" });
+  expect(await parse(`${command} --all`)).toMatchObject({ path: null });
+  expect(await parse(`${command} --all -d /site`)).toContain("cannot be used with");
+});
+
 test("rejects --target together with a host", async () => {
   expect(await parse("status --target live web9")).toContain('remove either it or "web9"');
 });
