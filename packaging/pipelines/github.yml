@@ -1,7 +1,8 @@
 # .github/workflows/deploy.yml: deploys the target `production` of ciruela.yaml after each push to main.
 # Create and commit that file first: ciruela init --source build --dir /site/current --cluster SHA256:... web1.example.org web2.example.org
 # The runner must be able to reach TCP port 24783 on one of the target's hosts. Behind an HTTP proxy, set CIRUELA_PROXY for `ciruela sync`.
-# Secret CIRUELA_KEY: the private deploy key. Its public key must be in master.key on the servers.
+# Secret CIRUELA_KEY, of the environment `production`: the private deploy key. On the servers, put its public key in a file that the base
+# directory lists in `upload-keys`. A key in master.key also works, but may deploy everywhere.
 # Variable CIRUELA_CLUSTER: the fingerprint of the cluster key (SHA256:...), or empty to use the one in ciruela.yaml. A fresh runner knows no
 # clusters, so without a fingerprint any host on the network path could impersonate the server and receive your files.
 # Variable CIRUELA_PACKAGE: the URL of the Ciruela tarball built by npm pack. curl downloads it, because npm 12 does not install URLs.
@@ -13,8 +14,11 @@ on:
     branches: [main]
 # A later push waits for the earlier deployment to finish.
 concurrency: deploy
+permissions:
+  contents: read
 jobs:
-  deploy:
+  # The build runs the scripts of every dependency, so it gets a runner of its own, on which the deploy key is never present.
+  build:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v4
@@ -22,6 +26,26 @@ jobs:
         with:
           node-version: 24
       - run: npm ci && npm run build # writes ./build
+      # An artifact alone would lose executable bits, symbolic links and hidden files.
+      - run: tar -cf build.tar -C build .
+      - uses: actions/upload-artifact@v4
+        with:
+          name: build
+          path: build.tar
+  deploy:
+    needs: build
+    runs-on: ubuntu-latest
+    environment: production
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - uses: actions/download-artifact@v4
+        with:
+          name: build
+          path: ${{ runner.temp }}/artifact
+      - run: rm -rf build && mkdir build && tar -xf "$RUNNER_TEMP/artifact/build.tar" -C build
       - run: |
           curl --fail --silent --show-error --location --output /tmp/ciruela.tgz "$CIRUELA_PACKAGE"
           echo "$CIRUELA_PACKAGE_SHA256  /tmp/ciruela.tgz" | sha256sum --check --strict
@@ -29,7 +53,7 @@ jobs:
         env:
           CIRUELA_PACKAGE: ${{ vars.CIRUELA_PACKAGE }}
           CIRUELA_PACKAGE_SHA256: ${{ vars.CIRUELA_PACKAGE_SHA256 }}
-      - run: ciruela sync --target production
+      - run: ciruela sync --target production --concise
         env:
           CIRUELA_KEY: ${{ secrets.CIRUELA_KEY }}
           CIRUELA_CLUSTER: ${{ vars.CIRUELA_CLUSTER }}

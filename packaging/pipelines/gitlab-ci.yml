@@ -1,14 +1,30 @@
 # .gitlab-ci.yml: deploys the target `production` of ciruela.yaml after each push to the default branch.
 # Create and commit that file first: ciruela init --source build --dir /site/current --cluster SHA256:... web1.example.org web2.example.org
 # The runner must be able to reach TCP port 24783 on one of the target's hosts. Behind an HTTP proxy, set CIRUELA_PROXY for `ciruela sync`.
-# Variable CIRUELA_KEY, protected: the private deploy key. Its public key must be in master.key on the servers.
+# Variable CIRUELA_KEY, protected, with the environment scope `production`: the private deploy key. Without that scope, GitLab also exports
+# the key to the build. On the servers, put its public key in a file that the base directory lists in `upload-keys`. A key in master.key
+# also works, but may deploy everywhere.
 # Variable CIRUELA_CLUSTER: the fingerprint of the cluster key (SHA256:...), or empty to use the one in ciruela.yaml. A fresh runner knows no
 # clusters, so without a fingerprint any host on the network path could impersonate the server and receive your files.
 # Variable CIRUELA_PACKAGE: the URL of the Ciruela tarball built by npm pack. curl downloads it, because npm 12 does not install URLs.
 # Variable CIRUELA_PACKAGE_SHA256: the tarball's checksum from sha256sum. It is verified because the client has access to the deploy key.
 # With `confirm: majority` in ciruela.yaml, the job succeeds while a minority of servers is down. Add --confirm all to require every server.
-deploy:
+
+# The build runs the scripts of every dependency, so it is a separate job, outside the environment that has the deploy key.
+build:
+  stage: build
   image: node:24
+  rules:
+    - if: $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+  script:
+    - npm ci && npm run build # writes ./build
+  artifacts:
+    paths: [build]
+
+deploy:
+  stage: deploy
+  image: node:24
+  environment: production
   variables:
     CIRUELA_CLUSTER: "" # empty uses the fingerprint in ciruela.yaml; a project variable takes precedence
   rules:
@@ -18,8 +34,7 @@ deploy:
   # curl --request PUT --header "PRIVATE-TOKEN: $TOKEN" --data process_mode=oldest_first "$GITLAB/api/v4/projects/$PROJECT_ID/resource_groups/deploy"
   resource_group: deploy
   script:
-    - npm ci && npm run build # writes ./build
     - curl --fail --silent --show-error --location --output /tmp/ciruela.tgz "$CIRUELA_PACKAGE"
     - echo "$CIRUELA_PACKAGE_SHA256  /tmp/ciruela.tgz" | sha256sum --check --strict
     - npm install --global --ignore-scripts /tmp/ciruela.tgz
-    - ciruela sync --target production
+    - ciruela sync --target production --concise

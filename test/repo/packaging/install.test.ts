@@ -24,7 +24,7 @@ function installScripts(): readonly (readonly [name: string, script: string])[] 
   const gitlab = parse(read("packaging/pipelines/gitlab-ci.yml")) as { deploy: { script: string[] } };
   return [
     ["GitHub", github.jobs.deploy.steps.find(({ run }) => run?.includes("npm install"))?.run ?? ""],
-    ["GitLab", gitlab.deploy.script.slice(1, -1).join("\n")],
+    ["GitLab", gitlab.deploy.script.slice(0, -1).join("\n")],
   ];
 }
 

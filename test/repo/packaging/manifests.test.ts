@@ -130,6 +130,20 @@ test("both pipeline examples pass CIRUELA_CLUSTER to the client, empty by defaul
   expect(read("gitlab-ci")).toMatchObject({ deploy: { variables: { CIRUELA_CLUSTER: "" } } });
 });
 
+test.each(["github", "gitlab-ci"])(
+  "the %s pipeline builds in a job without the deploy key, and prints concise output",
+  (name) => {
+    type Jobs = Readonly<Record<"build" | "deploy", object>>;
+    const pipeline = parse(readFileSync(`packaging/pipelines/${name}.yml`, "utf8")) as Jobs & { jobs?: Jobs };
+    const { build, deploy } = pipeline.jobs ?? pipeline;
+    expect(JSON.stringify(build)).toContain("npm run build");
+    expect(JSON.stringify(build)).not.toMatch(/CIRUELA_KEY|"environment"/);
+    expect(deploy).toMatchObject({ environment: "production" });
+    expect(JSON.stringify(deploy)).not.toMatch(/npm (?:ci|run)/);
+    expect(JSON.stringify(deploy)).toMatch(/ciruela sync [^"]*--concise/);
+  },
+);
+
 test("the systemd unit and the Debian package make the database private and the images world-readable", () => {
   expect(readFileSync("packaging/ciruela-server.service", "utf8")).toContain("\nStateDirectoryMode=0750\n");
   const script = readFileSync("packaging/deb/postinst", "utf8");
