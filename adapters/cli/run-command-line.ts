@@ -217,7 +217,7 @@ async function createReporter(
     const { createJsonReporter } = await import("./output/json/json-reporter.ts");
     return createJsonReporter({ version, stdout, uploads, progressMs: progressMs ?? JSON_INTERVAL_MS });
   }
-  const lines = { version, stdout, stderr, elapsedMs };
+  const lines = { version, stdout, stderr, uploads, elapsedMs };
   if (!canRedraw(progressMs)) {
     const { createLineReporter } = await import("./output/plain/line-reporter.ts");
     return createLineReporter({ ...lines, progressMs: progressMs ?? LINE_INTERVAL_MS });

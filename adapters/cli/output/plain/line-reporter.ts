@@ -49,6 +49,8 @@ export type LineReporterOptions = {
   readonly stdout: Output;
   readonly stderr: Output;
   readonly progressMs: number;
+  /** True if the purpose of the command is to upload. */
+  readonly uploads?: boolean;
   /** Returns the time since the command started. */
   readonly elapsedMs: () => number;
 };
@@ -58,6 +60,7 @@ export function createLineReporter({
   stdout,
   stderr,
   progressMs,
+  uploads: isUploadCommand = false,
   elapsedMs,
 }: LineReporterOptions): Reporter {
   const state = createOutputState();
@@ -70,6 +73,14 @@ export function createLineReporter({
 
   function isNewCause({ cluster, path, image }: UploadSubject, ...cause: readonly unknown[]): boolean {
     return shouldPrintOnce(state, JSON.stringify([cluster, path, image, ...cause]));
+  }
+
+  /** Returns true if an error only follows from a failed authentication, which the outcome line will name. */
+  function isConsequence({ reason, message }: CommandError): boolean {
+    const reference = authFailureAdvice();
+    if (!isUploadCommand || publicKeys === null || state.uploads.size > 0 || reference === null) return false;
+    const isKeyRefused = errors.some((each) => each.reason === "key_not_allowed");
+    return message.includes(reference) || (reason === "may_not_read" && isKeyRefused);
   }
 
   function printHookFailure(report: Extract<UploaderReport, { type: "received" | "aborted" }>): void {
@@ -164,6 +175,7 @@ export function createLineReporter({
     note: print,
     error(reason, message) {
       const error = { reason, message };
+      if (isConsequence(error)) return;
       // Every server of a closed cluster rejects an unknown key with the same explanation.
       if (isAuthenticationError(error) && !shouldPrintOnce(state, splitHostError(error).explanation)) return;
       if (!errors.some((each) => each.reason === reason)) errors.push(error);
@@ -183,7 +195,7 @@ export function createLineReporter({
         errors,
         connectionFailures,
         isInterrupted,
-        isDeployment: publicKeys !== null,
+        isDeployment: isUploadCommand && publicKeys !== null,
       };
       for (const line of formatOutcomeLines(run)) print(line);
     },

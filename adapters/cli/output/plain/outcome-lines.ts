@@ -34,7 +34,7 @@ export function formatOutcomeLines(run: Omit<CommandOutcome, "contextOf" | "hasS
   const { status, uploads, errors, connectionFailures } = run;
   if (run.isInterrupted) return [];
   if (uploads.length === 0) {
-    const denial = run.isDeployment && errors.some(isAuthenticationError) ? describeAuthFailure() : null;
+    const denial = run.isDeployment && errors.every(isAuthenticationError) ? describeAuthFailure() : null;
     return status === EXIT.ok || denial === null ? [] : [`error: nothing was deployed: ${denial}`];
   }
   const hasSeveralClusters = uploads.some(({ cluster }) => cluster !== uploads[0]?.cluster);

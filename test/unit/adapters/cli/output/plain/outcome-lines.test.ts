@@ -1,6 +1,9 @@
 /** Tests that plain output prints each cause once, and ends with the outcome and its true cause. */
 import { expect, test } from "vitest";
-import { recordAuthFailure } from "../../../../../../adapters/cli/output/notices/auth-failures.ts";
+import {
+  authFailureAdvice,
+  recordAuthFailure,
+} from "../../../../../../adapters/cli/output/notices/auth-failures.ts";
 import { formatTlsNotice } from "../../../../../../adapters/cli/output/notices/tls-notices.ts";
 import { createLineReporter } from "../../../../../../adapters/cli/output/plain/line-reporter.ts";
 import type { Reporter } from "../../../../../../adapters/cli/output/reporter.ts";
@@ -37,7 +40,14 @@ function stderrOf(
   act: (reporter: Reporter) => void = () => {},
 ): readonly string[] {
   const [stdout, stderr] = [captureOutput(), captureOutput()];
-  const reporter = createLineReporter({ version: "1", progressMs: 1, elapsedMs: () => 1, stdout, stderr });
+  const reporter = createLineReporter({
+    version: "1",
+    progressMs: 1,
+    uploads: true,
+    elapsedMs: () => 1,
+    stdout,
+    stderr,
+  });
   reporter.keys(["ssh-ed25519 AAAA"], []);
   act(reporter);
   for (const report of reports) reporter.report(report);
@@ -150,8 +160,14 @@ test("prints a closed cluster's rejection of the key once, and does not call it 
     expect.stringMatching(/^Upload error: network error: no host can be reached/),
     "error: abababab was not deployed to /site/current: the server is running, but accepts none of your keys",
   ]);
-  // `patch` and `put-file` fail before they start an upload.
-  expect(stderrOf(77, [], refuse).at(-1)).toBe(
+  // `patch` and `rollback` fail before they start an upload.
+  const failEarly = (reason: "unreachable" | "no_such_entry", message: string) =>
+    stderrOf(3, [], (reporter) => {
+      refuse(reporter);
+      reporter.error(reason, message);
+    }).slice(1);
+  expect(failEarly("unreachable", `no server responded: ${authFailureAdvice()}`)).toEqual([
     "error: nothing was deployed: a server is running, but accepts none of your keys",
-  );
+  ]);
+  expect(failEarly("no_such_entry", "no such file")).toEqual(["error: no such file"]);
 });
