@@ -9,6 +9,7 @@ import type { UploadEndReason } from "../../../../kernel/boundary/upload-events.
 import { pluralise } from "../../../plural.ts";
 import { EXIT } from "../../session/exit-status.ts";
 import { describeAuthFailure } from "../notices/auth-failures.ts";
+import { formatServerName } from "../notices/server-descriptions.ts";
 import { UPLOAD_OUTCOME_TEXTS, uploadReasonMeaningOf } from "../reason-codes.ts";
 import {
   type ConnectionFailure,
@@ -125,7 +126,11 @@ function describeRejections(upload: UploadStatus): readonly string[] {
       return `the ${group[0]?.event} hook failed on ${servers} (${printable(group[0]?.how ?? "")})`;
     }),
     ...[...reasons].map(([reason, group]) => {
-      const meaning = uploadReasonMeaningOf(reason) ?? "the version was rejected";
+      // A server's own explanation is more specific than the meaning of its reason code.
+      const [meaning = uploadReasonMeaningOf(reason) ?? "the version was rejected"] = group.flatMap(
+        ({ server, detail }) =>
+          detail === undefined ? [] : `${formatServerName(server)}: ${printable(detail)}`,
+      );
       return `${meaning} (${printable(reason)} from ${names.list(group.map(({ server }) => server))})`;
     }),
   ];

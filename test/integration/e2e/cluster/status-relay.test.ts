@@ -76,6 +76,15 @@ test("--confirm all succeeds through a port forward when direct connections are 
   ]);
 });
 
+test("an unchanged canary deployment through a port forward counts every server", async () => {
+  const args = ["--replace", `${rig.path("source")}:${PATH}`, "--canary", "1,all", "--confirm", "all"];
+  const ended = await rig.client(
+    rig.signed("sync", ...args, tunnel?.address ?? ""),
+    divertDirectConnections(rig),
+  );
+  expect(ended.stderr).toMatch(/ on 3 of 3 servers\.\n$/);
+});
+
 test("--confirm all and status reach every server through a load balancer", async () => {
   const environment = divertDirectConnections(rig);
   const ended = await sync(balancer, environment, "--confirm", "all", "-t", "40s");
