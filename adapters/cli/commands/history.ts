@@ -107,16 +107,15 @@ function originalDeploymentOf({ first, key, timestamp }: HistoryVersion): Signat
 }
 
 /**
- * Returns how many servers have the version, and out of how many. The total includes unreachable servers. For a
+ * Returns how many servers have the version, and out of how many. The total includes unreachable members. For a
  * retained version, it excludes servers that are too old to keep a history.
  */
 function countServers(
   { isPresent, shownBy, holders }: HistoryVersion,
   { servers, historyServerCount, silent }: VersionHistory,
 ): HistoryEntry["servers"] {
-  return isPresent
-    ? [shownBy, servers + silent.length]
-    : [holders.length, historyServerCount + silent.length];
+  const unreachable = silent.filter(({ isUnlisted }) => isUnlisted !== true).length;
+  return isPresent ? [shownBy, servers + unreachable] : [holders.length, historyServerCount + unreachable];
 }
 
 function printVersion(
