@@ -25,7 +25,7 @@ import { defineCommand, type ParsedCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { withTrustedKeys } from "../session/load-credentials.ts";
 import { jsonObject } from "../output/json/json-schema.ts";
-import { originToJson, formatOrigin } from "../output/notices/version-origin.ts";
+import { originToJson, formatOrigin, type VersionSigners } from "../output/notices/version-origin.ts";
 import {
   formatServerName,
   serverToJson,
@@ -60,6 +60,7 @@ import {
   readImage,
   formatReadError,
 } from "../workflows/read/read-image.ts";
+import { lookUpUntrustedSigner } from "../workflows/trust/identify-signer.ts";
 import type { TrustPolicy } from "../workflows/trust/trusted-keys.ts";
 import { markIndex, planExecutables } from "../workflows/upload/plan-executables.ts";
 
@@ -169,7 +170,8 @@ async function audit(command: AuditCommand, reporter: Reporter, trust: TrustPoli
     return failRead(reporter, command.path, READ_ACCESS_DENIED);
   if (readings.every(isUnreachable) && rows.every(({ server }) => server.relayedBy === undefined))
     return failRead(reporter, command.path, errorResult("unreachable", firstErrorDetail(readings)));
-  for (const each of found) printComparison(each, reporter);
+  const signers = await lookUpSigners(command, readings);
+  for (const each of found) printComparison(each, signers, reporter);
   noteIfPathMissing(command.path, found[0]?.rows ?? [], reporter);
   noteIncompleteServerList(
     (found[0]?.rows ?? []).map(({ server }) => server),
@@ -330,13 +332,36 @@ function compare(
 }
 
 /** Prints the expected version, followed by the result for each server. */
-function printComparison({ expected, rows }: AuditComparison, reporter: Reporter): void {
+/** Asks one server for each signing that no trusted key made. Keyed by `signingKeyOf`. */
+async function lookUpSigners(
+  command: AuditCommand,
+  readings: readonly AuditRow["reading"][],
+): Promise<ReadonlyMap<string, VersionSigners>> {
+  const signers = new Map<string, VersionSigners>();
+  for (const reading of readings)
+    if (reading.ok && !signers.has(signingKeyOf(reading)))
+      signers.set(
+        signingKeyOf(reading),
+        await lookUpUntrustedSigner(command, reading.index.image, reading.origin),
+      );
+  return signers;
+}
+
+function signingKeyOf({ index, origin }: Extract<ReadResult, { ok: true }>): string {
+  return `${index.image} ${origin.timestamp} ${origin.signatures.join()}`;
+}
+
+function printComparison(
+  { expected, rows }: AuditComparison,
+  signers: ReadonlyMap<string, VersionSigners>,
+  reporter: Reporter,
+): void {
   if (expected !== null)
     reporter.note(
       `compared with ${expected.name}: ${expected.image}`,
       jsonObject("expected", { by: expected.name, image: expected.image }),
     );
-  for (const row of rows) printRow(row, expected, reporter);
+  for (const row of rows) printRow(row, expected, signers, reporter);
 }
 
 function noteIfPathMissing(path: VPath, rows: readonly AuditRow[], reporter: Reporter): void {
@@ -352,6 +377,7 @@ function noteIfPathMissing(path: VPath, rows: readonly AuditRow[], reporter: Rep
 function printRow(
   { server, reading, finding }: AuditRow,
   expected: ExpectedVersion | null,
+  signers: ReadonlyMap<string, VersionSigners>,
   reporter: Reporter,
 ): void {
   const { address, problems } = server;
@@ -361,7 +387,9 @@ function printRow(
   const stallMessage = stalled === null ? "" : `its download of ${stalled} has stalled`;
   const detail = finding !== null && "detail" in finding ? finding.detail : stallMessage;
   const image = reading.ok ? reading.index.image : null;
-  const originText = reading.ok ? `  ${formatOrigin("sent", reading.index.image, reading.origin)}` : "";
+  const originText = reading.ok
+    ? `  ${formatOrigin("sent", reading.index.image, reading.origin, signers.get(signingKeyOf(reading)))}`
+    : "";
   const reasons = finding === null ? problems.filter(isIsolationProblem) : problems; // An unreachable server reports no problems.
   const isUnreachable = finding?.kind === "silent";
   const unknown =

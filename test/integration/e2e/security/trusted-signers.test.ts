@@ -140,6 +140,7 @@ test("the unknown-signer warning stops once the suggested line is added to trust
   expect((await run("ls")).stderr).toMatch(
     /trusted_keys:1:1: the line does not start[^]*by an untrusted key \(mallory, SHA256:/,
   );
+  expect((await run("audit")).stdout).toContain("by an untrusted key (mallory, SHA256:");
   writeFileSync(file, line);
   expect((await run("ls")).stderr).not.toContain("untrusted");
   expect((await run("ls", "--trusted-keys", file)).stderr).toContain("remove the hosts and the path");
