@@ -9,7 +9,8 @@ import { fileURLToPath } from "node:url";
 import { type MessagePort, parentPort, workerData } from "node:worker_threads";
 import { assert } from "../../kernel/core/base/assert.ts";
 import type { OpId } from "../../kernel/core/model/ids.ts";
-import { detachResult, markShared, markSharedArguments } from "../../kernel/storage/buffer-ownership.ts";
+import { markBufferShared } from "../../kernel/core/base/shared-buffers.ts";
+import { detachResult, markSharedArguments } from "../../kernel/storage/buffer-ownership.ts";
 import type { FileSystem, FlattenedRoutine } from "../../kernel/storage/io/syscall-types.ts";
 import {
   borrowIndex,
@@ -64,7 +65,7 @@ async function main(port: MessagePort, start: StorageThreadData): Promise<void> 
   const releaser = createBufferReleaser();
   const onRead = (buffer: ArrayBuffer): unknown => current?.readBuffers.push(...releaser.track(buffer));
   const fs = await selectFileSystem(start.watched, onRead, undefined, start.verified);
-  markShared(new Uint8Array(start.slots)); // A slot is reused as soon as its request completes.
+  markBufferShared(start.slots); // A slot is reused as soon as its request completes.
   let running: readonly RunningRequest[] = [];
   let progressSentAt = 0;
   /** The request whose routine is currently executing. */

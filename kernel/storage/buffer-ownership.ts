@@ -11,18 +11,8 @@
  * A storage routine therefore needs no care about what it returns. Only code that keeps a buffer for later requests, such
  * as a cache, must call `markShared`. The simulator applies the same rules, and detaches buffers of any size.
  */
+import { forEachBuffer, isShared, markBufferShared } from "../core/base/shared-buffers.ts";
 import type { DiskRequest, DiskResult } from "./disk-requests.ts";
-
-const sharedBuffers = new WeakSet<ArrayBufferLike>();
-
-/** Forbids this thread to transfer or free any buffer that `value` refers to. */
-export function markShared(value: unknown): void {
-  forEachBuffer(value, (buffer) => sharedBuffers.add(buffer));
-}
-
-export function isShared(buffer: ArrayBufferLike): boolean {
-  return sharedBuffers.has(buffer);
-}
 
 /** Returns the bytes whose buffer the port may take from the caller, or null if the request only lends its bytes. */
 export function consumedBytesOf(request: DiskRequest): Uint8Array | null {
@@ -40,7 +30,7 @@ export function markSharedArguments(requests: readonly DiskRequest[]): void {
   for (const [at, request] of requests.entries())
     forEachBuffer(request, (buffer) => {
       if ((owners.get(buffer) ?? at) === at) owners.set(buffer, at);
-      else sharedBuffers.add(buffer);
+      else markBufferShared(buffer);
     });
 }
 
@@ -76,11 +66,4 @@ function mapFields<Fields extends object>(fields: Fields, map: (field: unknown) 
 function copyOf(view: ArrayBufferView): ArrayBufferView {
   // The `slice` method of a Node.js `Buffer` would not copy.
   return view instanceof Uint8Array ? new Uint8Array(view) : (view as Uint32Array | Float64Array).slice();
-}
-
-function forEachBuffer(value: unknown, visit: (buffer: ArrayBufferLike) => void): void {
-  if (typeof value !== "object" || value === null) return;
-  if (ArrayBuffer.isView(value)) return visit(value.buffer);
-  const isCollection = Array.isArray(value) || value instanceof Map || value instanceof Set;
-  for (const inner of isCollection ? value : Object.values(value)) forEachBuffer(inner, visit);
 }

@@ -114,6 +114,7 @@ const KERNEL_INTERFACE = [
   "core/base/brand.ts",
   "core/base/headroom.ts",
   "core/base/result.ts",
+  "core/base/shared-buffers.ts",
   "core/base/shell-quote.ts",
   "core/base/text.ts",
   "core/features/",

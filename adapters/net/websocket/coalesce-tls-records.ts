@@ -4,7 +4,7 @@
  * chunk than decryption does.
  */
 import type { Readable } from "node:stream";
-import { markShared } from "../../../kernel/storage/buffer-ownership.ts";
+import { markBufferShared } from "../../../kernel/core/base/shared-buffers.ts";
 import { SHARED_BYTES_MAX } from "./frame-transfer.ts";
 
 /**
@@ -25,7 +25,7 @@ export function coalesceTlsRecords(session: Readable): void {
     const chunk = records.length === 1 && first !== undefined ? first : Buffer.concat(records, size);
     records = [];
     size = 0;
-    if (chunk.length > SHARED_BYTES_MAX) markShared(chunk); // It may hold several frames.
+    if (chunk.length > SHARED_BYTES_MAX) markBufferShared(chunk.buffer); // It may hold several frames.
     if (!session.destroyed) wantsMore = push(chunk);
   }
 

@@ -11,7 +11,7 @@
 import type { ImageId } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { findCommonRanges, type CommonRange } from "../../core/index/trees/common-ranges.ts";
-import { markShared } from "../buffer-ownership.ts";
+import { markShared } from "../../core/base/shared-buffers.ts";
 
 /**
  * Per-thread cache limit, measured in index text. It fits an index of 100,000 files, or the indexes of an image and its

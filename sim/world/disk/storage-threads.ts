@@ -24,7 +24,7 @@ import {
 } from "../../../kernel/storage/lock-scheduler.ts";
 import { flattenRoutine } from "../../../kernel/storage/io/interpreter.ts";
 import type { DiskRequest, DiskResult } from "../../../kernel/storage/disk-requests.ts";
-import { markShared } from "../../../kernel/storage/buffer-ownership.ts";
+import { markShared } from "../../../kernel/core/base/shared-buffers.ts";
 import type { SimDisk } from "./disk.ts";
 import { SAME_THREAD, THREAD_BOUNDARY } from "./thread-boundary.ts";
 import type { RandomStreams, StreamSource } from "../hosts/random-streams.ts";
