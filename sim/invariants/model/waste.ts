@@ -5,7 +5,7 @@
 import { byteString } from "../../../kernel/core/base/text.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { Violation } from "../black-box/violation.ts";
-import type { InspectedCluster, WhiteBoxChecker } from "../white-box/checker.ts";
+import { type InspectedCluster, versionsAt, type WhiteBoxChecker } from "../white-box/checker.ts";
 import { firstFaultAt } from "./expectations.ts";
 import type { DecodedStep } from "../dispatch.ts";
 
@@ -14,7 +14,7 @@ const EXPECTED_ERRORS =
   /^(index_missing|clock_behind|missing|source_changed|index_not_text|stage_incomplete|block not found.*|busy|too_many_requests|CantReadBlock|IndexNotFound|index (not found|over limit))$/;
 /** The log events that only a fault can cause. */
 const FAULT_SYMPTOMS =
-  /^(frame_refused|delta_refused|page_failed|packet_too_large|looks_again|last_run_cut|image_missing|image_damaged|version_evicted|peer_id_changed|peer_address_confirmed|voters_forced)$/;
+  /^(frame_refused|delta_refused|download_stalled|page_failed|packet_too_large|looks_again|last_run_cut|image_missing|image_damaged|version_evicted|peer_id_changed|peer_address_confirmed|voters_forced)$/;
 /** The log events and client reports which show that versions compete, so that work may be abandoned from now on. */
 const CONTENTION = /^(download_superseded|download_aborted|image_removed|rejected)$/;
 /** The messages and reports that may recur, because they poll or are sent once for each client or connection. */
@@ -23,7 +23,7 @@ const REPEATABLE =
 const REPEAT_MICROS = 100_000;
 const SHORT_FRAME_BYTES = 1_024;
 
-export function createWasteChecker({ script, world, nodes }: InspectedCluster): WhiteBoxChecker {
+export function createWasteChecker({ script, world, nodes, clients }: InspectedCluster): WhiteBoxChecker {
   let calmUntil = firstFaultAt(script);
   /** True once a request has been refused, after which any request may be retried. */
   let mayRetry = false;
@@ -35,6 +35,17 @@ export function createWasteChecker({ script, world, nodes }: InspectedCluster): 
     if (now - (lastSentAt.get(id) ?? -Infinity) < REPEAT_MICROS && !REPEATABLE.test(type) && !mayRetry)
       throw new Violation("sent_twice", `${name} repeats ${type} at once, although nothing has failed`);
     lastSentAt.set(id, now);
+  }
+
+  /**
+   * Returns true if a user signed the host's pending image without supplying its files, so that it may have no source. A
+   * canary's pre-signed rollback does not qualify: the servers must keep its files.
+   */
+  function isSignedWithoutFiles(host: Host, path: unknown): boolean {
+    return [...clients.values()].some(
+      ({ upload, known }) =>
+        upload.path === path && known !== null && known === versionsAt(host, upload.path).promised,
+    );
   }
 
   function onStep(host: Host, { event, effects, received, sent }: DecodedStep): void {
@@ -59,7 +70,11 @@ export function createWasteChecker({ script, world, nodes }: InspectedCluster): 
       const name = effect.kind === "trace" ? effect.mark : effect.kind === "report" ? effect.report.type : "";
       if (CONTENTION.test(name)) return void (calmUntil = 0);
       mayRetry ||= name === "block_retried";
-      if (FAULT_SYMPTOMS.test(name)) symptoms.push(name);
+      const mayStall =
+        effect.kind === "trace" &&
+        name === "download_stalled" &&
+        isSignedWithoutFiles(host, effect.fields["path"]);
+      if (FAULT_SYMPTOMS.test(name) && !mayStall) symptoms.push(name);
       if (effect.kind === "report") checkOnce(host, name, effect.report);
       if (
         effect.kind === "disk" &&

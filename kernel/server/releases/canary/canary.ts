@@ -95,9 +95,7 @@ function submitRollback(node: NodeState, canary: CanaryRelease): void {
   if (plan.retreat === null || (rollbackAt !== null && node.now.mono - rollbackAt < ROLLBACK_RETRY_MS))
     return;
   canary.rollbackAt = node.now.mono;
-  const [peer] = peersOf(node.gossip.view);
-  if (peer === undefined) return;
-  const origin = { kind: "peer", address: peer.address, listing: FOLLOW_LISTING_KEY } as const;
+  const origin = { kind: "peer", address: null, listing: FOLLOW_LISTING_KEY } as const;
   receiveUpload(node, { origin, path, mode: "replace", version: plan.retreat });
 }
 

@@ -1,7 +1,14 @@
 /** Tracks the canary plan of each version and its progress, and decides when this server may commit the version. */
 import { dropOldest, setNewest } from "../../../core/base/bounded-map.ts";
 import { type VersionRank, versionOf } from "../../../reconciliation/version.ts";
-import { joinVPath, type MachineId, nameOf, parentOf, type VPath } from "../../../core/model/ids.ts";
+import {
+  type ImageId,
+  joinVPath,
+  type MachineId,
+  nameOf,
+  parentOf,
+  type VPath,
+} from "../../../core/model/ids.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
 import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
 import type { CanaryPlansByName } from "../../../core/wire/messages/message-types.ts";
@@ -99,6 +106,15 @@ export function canaryOf(
   version: VersionRank,
 ): CanaryRelease | null {
   return canary.running.get(versionKey(path, version)) ?? null;
+}
+
+/** Returns true if a canary release at this path has failed or can still fail, and would then restore `image`. */
+export function isRollbackTarget({ canary }: NodeState, path: VPath, image: ImageId): boolean {
+  for (const { path: at, plan, done, failed } of canary.running.values()) {
+    if (at !== path || plan.retreat?.image !== image) continue;
+    if (failed !== null || plan.steps.flat().some((machine) => !done.has(machine))) return true;
+  }
+  return false;
 }
 
 /**

@@ -8,11 +8,14 @@
  * dropped first and never displace others; the latest one is retained in addition until a newer upload arrives. With
  * `auto-clean`, retained versions count towards their base directory's limit and are dropped before any live image.
  * They are also evicted when disk space runs low.
+ *
+ * The version that an unfinished canary release would roll back to is exempt from all of these limits, even with
+ * `keep-versions: 0`, because no other server may have it or be reachable.
  */
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { hasAfterHookFailed } from "../hooks/persistent-state.ts";
-import { canaryOf } from "../canary/commit-gate.ts";
+import { canaryOf, isRollbackTarget } from "../canary/commit-gate.ts";
 import {
   compareVersions,
   type VersionRank,
@@ -97,7 +100,8 @@ function retain(node: NodeState, path: VPath, replaced: RetainedVersion): void {
   const isKnown = retainedAt(node.history, path).some(
     ({ version }) => version.image === retained.version.image,
   );
-  if (isKnown || versionsMax(node, path, null) === 0) return;
+  const isWanted = versionsMax(node, path, null) > 0 || isRollbackTarget(node, path, retained.version.image);
+  if (isKnown || !isWanted) return;
   const { version, directory, ...record } = retained;
   setSorted(node, path, [...retainedAt(node.history, path), retained]);
   const location = { path, root: directory.root };
@@ -240,14 +244,14 @@ function isInRoot(directory: DirectoryConfig, root: RootName | null): boolean {
 
 type RetainedVersionAtPath = RetainedVersion & { readonly path: VPath };
 
-/** Returns the matching retained versions in eviction order: rolled-back versions first, then the oldest. */
+/** Returns the matching versions that may be dropped, in eviction order: rolled-back versions first, then the oldest. */
 function listRetained(
-  { history }: NodeState,
+  node: NodeState,
   matches: (retained: RetainedVersionAtPath) => boolean,
 ): readonly RetainedVersionAtPath[] {
-  return [...history.retained]
+  return [...node.history.retained]
     .flatMap(([path, versions]) => versions.map((each): RetainedVersionAtPath => ({ path, ...each })))
-    .filter(matches)
+    .filter((each) => matches(each) && !isRollbackTarget(node, each.path, each.version.image))
     .toSorted((a, b) => compareRetained(b, a) || compareVPath(a.path, b.path));
 }
 
@@ -283,7 +287,9 @@ function enforcePathLimit(
   const deployedAt = (live?.first ?? live)?.timestamp ?? 0;
   // Keep the latest rolled-back version until a newer upload arrives, so that it can be released again.
   const shouldRetain = (each: RetainedVersion): boolean =>
-    withinLimit.includes(each) || (each === lastRolledBack && each.version.timestamp > deployedAt);
+    withinLimit.includes(each) ||
+    isRollbackTarget(node, path, each.version.image) ||
+    (each === lastRolledBack && each.version.timestamp > deployedAt);
   dropRetainedVersions(node, path, (each) => !shouldRetain(each));
 }
 

@@ -645,7 +645,7 @@ function signerFieldsOf(
   const comment = key === undefined ? undefined : keys.comments?.get(key);
   const client = origin.kind === "client" ? connections.conns.get(origin.conn)?.address : undefined;
   return {
-    ...(origin.kind === "peer" ? { peer: origin.address } : {}),
+    ...(origin.kind === "peer" && origin.address !== null ? { peer: origin.address } : {}),
     ...(client === undefined ? {} : { client }),
     ...(key === undefined ? {} : { key }),
     ...(comment === undefined ? {} : { key_comment: comment }),

@@ -18,7 +18,8 @@ export type UploadOrigin =
       /** Absent if the client does not have the `votes` feature. */
       readonly change?: ChangeOptions;
     }
-  | { readonly kind: "peer"; readonly address: Address; readonly listing: string };
+  /** `address` is null for a pre-signed rollback, which arrives with its canary plan. */
+  | { readonly kind: "peer"; readonly address: Address | null; readonly listing: string };
 
 export type Upload = {
   readonly origin: UploadOrigin;

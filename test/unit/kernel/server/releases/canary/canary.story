@@ -100,4 +100,30 @@ complete; done commit list_changes; watch Canary=failed put_promise; fail run_ho
 ----
   to n2: Canary /site/a B failed=n0
   to n1: Canary /site/a B failed=n0
-  disk put_promise /site/a A@1
+  disk put_promise /site/a A@1{first=@-1}
+
+# retains the rollback target beyond the grace period, on a full disk and with keep-versions 0, until the release ends
+tried steps=[[n0] [n1]] retreat=A@1; complete; watch keep_version forget_version; done commit keep_version
+wait 5min step=5s; space freeBytes=1; wait 1s
+----
+  disk keep_version /site/a A@-1
+hear done=[3]; wait 1s
+----
+  after 1s: disk forget_version /site/a
+
+# restores the rollback target from its retained tree
+tried steps=[[n0] [n1]] retreat=A@1; complete; done commit keep_version; wait 5min step=5s; watch prepare_stage=kept
+hear failed=n1; done verify put_promise load_index
+----
+  disk prepare_stage /site/a A kept=stage-B
+
+# retains nothing on a server that commits after all canary steps have passed
+behind; complete; watch keep_version; hear done=[3]; done commit
+----
+  nothing
+
+# publishes the pre-signed rollback even if it has seen no peer
+has a A@-1; start peers=0 after=reload; wait 1s; done read_marks; upload a B@0 canary={steps=[[n0]] retreat=A@1}
+complete; done commit list_changes; watch put_promise; fail run_hook; done put_mark verify
+----
+  disk put_promise /site/a A@1{first=@-1}
