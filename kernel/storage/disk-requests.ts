@@ -386,6 +386,8 @@ type DiskRequestFields = {
   save_transfer: { transfer: TransferCounters };
   /** Persists a trusted wall-clock reading, so that the next startup can detect a clock change. */
   save_time: { time: UnixMs; listed: PreviousRunState["listed"] };
+  /** Saves the paths that keep lists protect. */
+  save_protected: { paths: readonly VPath[] };
   /** Saves the verified-file cache and writes the clean-shutdown marker. Sent at shutdown, once no other write is in progress. */
   mark_clean: object;
   /**
@@ -605,6 +607,8 @@ export type PreviousRunState = {
   readonly ranUntil: UnixMs | "unknown" | null;
   /** The directories whose keep list has ever been non-empty. */
   readonly listed: readonly string[];
+  /** The paths that keep lists protected. Absent if there were none. */
+  readonly protectedPaths?: readonly VPath[];
   /** The directories that have voter state. Absent if there are none. */
   readonly voting?: readonly string[];
 } & Pick<DirectoryInventory, "problems" | "complete" | "checks">;

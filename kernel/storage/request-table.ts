@@ -62,6 +62,7 @@ import { digestFiles, readSource, walkSource } from "./source/source-walk.ts";
 import { trimSpare } from "./reuse/recycle-tree.ts";
 import { prepareStage } from "./staging/prepare-stage.ts";
 import { saveTime } from "./database/saved-clock.ts";
+import { saveProtectedPaths } from "./database/protected-paths.ts";
 import { loadVotes, saveVotes } from "./database/vote-files.ts";
 import { saveTransfer } from "./database/transfer-counters.ts";
 import { verifySource } from "./source/verify-source.ts";
@@ -279,6 +280,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   // The server's own database files.
   save_transfer: row(OWN_FILES, WRITES, saveTransfer, done),
   save_time: row(OWN_FILES, WRITES, saveTime, done),
+  save_protected: row(OWN_FILES, WRITES, saveProtectedPaths, done),
   mark_clean: row(OWN_FILES, WRITES, writeCleanShutdownMarker, done),
   // Scanning and reading a client's source directory.
   walk: row(

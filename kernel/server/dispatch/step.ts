@@ -39,7 +39,7 @@ import { refreshDigests, setOwnDigest } from "../replication/anti-entropy/digest
 import { admitOffers } from "../replication/anti-entropy/download-queue.ts";
 import { createAntiEntropyState } from "../state/replication/anti-entropy.ts";
 import { handleKeepListChange, handleRemovalResult } from "../maintenance/retention/retention.ts";
-import { createRetentionState } from "../state/maintenance/retention.ts";
+import { createRetentionState, recordFailedSave } from "../state/maintenance/retention.ts";
 import { handleRecheckResult, handleScrubResult } from "../maintenance/scrub/repairs.ts";
 import { createScrubState } from "../state/maintenance/scrub.ts";
 import { handleBlocksRead, handleIndexLoaded, isReadFromImage } from "../replication/serving/serve-blocks.ts";
@@ -389,6 +389,7 @@ function handleDiskResult(node: NodeState, op: OpId, result: DiskResult): void {
       handleRetainResult(node, waiting, result);
       return finishStopIfSaved(node);
     case "save":
+      if (!result.ok && waiting.what === "save_protected") recordFailedSave(node.retention);
       return finishStopIfSaved(node);
     default:
       return;

@@ -56,6 +56,7 @@ import type { DiskRequest, DirectoryInventory, PreviousRunState } from "../disk-
 import { canExchange } from "./run-startup-check.ts";
 import type { StartCheck } from "./startup-checks.ts";
 import { listVotingDirectories } from "../database/vote-files.ts";
+import { loadProtectedPaths } from "../database/protected-paths.ts";
 import { loadTime } from "../database/saved-clock.ts";
 import { loadTransfer, NO_TRANSFER } from "../database/transfer-counters.ts";
 import {
@@ -100,6 +101,8 @@ export function* recoverDatabase(
       (yield* attempt(recovery, "database", loadTransfer(top, tag, reportBackup))) ?? NO_TRANSFER;
     const lastRun =
       (yield* attempt(recovery, "database", loadTime(top, tag, reportBackup))) ?? UNKNOWN_LAST_RUN;
+    const protectedPaths =
+      (yield* attempt(recovery, "database", loadProtectedPaths(top, tag, reportBackup))) ?? [];
     yield* attempt(recovery, "database", checkUnconfiguredKeys(recovery, top, keys));
     // If this fails, the state is still loaded when a peer or client first needs it.
     const voting = yield* orElse([], listVotingDirectories(top, keys));
@@ -108,6 +111,7 @@ export function* recoverDatabase(
       wasClean,
       ...(voting.length === 0 ? {} : { voting }),
       ...lastRun,
+      ...(protectedPaths.length === 0 ? {} : { protectedPaths }),
       problems: recovery.problems,
       complete: recovery.complete,
       ...checksOf(recovery),

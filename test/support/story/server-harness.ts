@@ -1,7 +1,7 @@
 /** Harness around the server in a story: tracks its pending requests, and prints the effects that the story watches. */
 import type { ConnId } from "../../../kernel/core/model/ids.ts";
 import { problemRows } from "../../../kernel/server/monitoring/status/status.ts";
-import type { Rig } from "../../unit/kernel/node-rig.ts";
+import { BACKGROUND_REQUESTS, type Rig } from "../../unit/kernel/node-rig.ts";
 import { type Fields, print, printTime } from "./notation.ts";
 import { groupOf, GOSSIP_TOPICS, type DecodedEffect, decodeEffect, subjectOf } from "./topics.ts";
 
@@ -58,7 +58,7 @@ export class StoryHarness {
       this.counts.set(decoded.topic, (this.counts.get(decoded.topic) ?? 0) + 1);
       const isRequest =
         decoded.topic === "answer" ? false : decoded.id !== undefined || REQUEST_KINDS.has(effect.kind);
-      if (isRequest && decoded.topic !== "save_time") this.open.push(decoded);
+      if (isRequest && !BACKGROUND_REQUESTS.includes(decoded.topic)) this.open.push(decoded);
       if (effect.kind === "dial") this.conns.set(this.#nameOf(effect.address), effect.conn);
       if (decoded.topic === "put_promise" || decoded.topic === "remove") this.#nameStage(decoded.fields);
       if (this.watched.has(decoded.topic) || this.watched.has(groupOf(decoded)))

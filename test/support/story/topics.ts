@@ -4,7 +4,7 @@ import { LOG_EVENTS } from "../../../kernel/boundary/log-events.ts";
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import type { Notification, Request, Response } from "../../../kernel/core/wire/messages/message-types.ts";
 import type { GossipMessage } from "../../../kernel/core/wire/packets/packet-codec.ts";
-import { sentFrames, sentPackets } from "../../unit/kernel/node-rig.ts";
+import { BACKGROUND_REQUESTS, sentFrames, sentPackets } from "../../unit/kernel/node-rig.ts";
 import type { Fields } from "./notation.ts";
 
 /** An effect with its payload decoded. `id` is the RPC ID if the effect is a request, or a response to an upload. */
@@ -58,6 +58,7 @@ const WATCHABLE_FIELDS = {
   scrub_blocks: ["pieces", "blockBytes", "hashName"],
   save_transfer: ["transfer"],
   save_time: ["time", "listed"],
+  save_protected: ["paths"],
   mark_clean: [],
   verify: [],
   dial: [],
@@ -98,7 +99,7 @@ export const TOPICS: Readonly<Record<string, readonly string[]>> = {
   ),
   answer: ["hosts"], // The response to an upload.
   receipts: [], // ReceivedImage and AbortedImage.
-  disk: [], // Every disk request except `save_time`.
+  disk: [], // Every disk request except `BACKGROUND_REQUESTS`.
   log: [], // Every log line.
   problems: ["what"], // Status page problems as they start, change and end.
 };
@@ -119,7 +120,7 @@ export const GOSSIP_TOPICS = [
 export function groupOf({ topic, effect }: DecodedEffect): string {
   if (topic === "ReceivedImage" || topic === "AbortedImage") return "receipts";
   if (effect.kind === "trace") return "log";
-  return effect.kind === "disk" && topic !== "save_time" ? "disk" : topic;
+  return effect.kind === "disk" && !BACKGROUND_REQUESTS.includes(topic) ? "disk" : topic;
 }
 
 /**

@@ -64,6 +64,7 @@ export const LAST_RUN: Omit<PreviousRunState, "problems" | "complete"> = {
   wasClean: true,
   ranUntil: null,
   listed: [],
+  protectedPaths: [],
 };
 
 /** The gossip message of an idle server that has no base directories. */
@@ -142,6 +143,9 @@ export type RigOptions = {
   readonly server?: ServerSettings;
 };
 
+/** Requests that the node makes on its own schedule. The rig completes them immediately, so that tests need not. */
+export const BACKGROUND_REQUESTS: readonly string[] = ["save_time", "save_protected"];
+
 export function createRig(options: RigOptions = {}) {
   const directories = (options.keys ?? ["site"]).map((key) => directoryOf(key, options.settings));
   const config: Config = {
@@ -167,8 +171,7 @@ export function createRig(options: RigOptions = {}) {
     const effects = step(node, event, now());
     for (const effect of effects) {
       all.push(effect);
-      if (effect.kind === "disk" && effect.request.kind === "save_time") {
-        // The node saves its clock every minute. Complete that write immediately, so that tests need not.
+      if (effect.kind === "disk" && BACKGROUND_REQUESTS.includes(effect.request.kind)) {
         step(
           node,
           { kind: "disk_done", op: effect.op, result: { ok: true, value: { kind: "done" } } },

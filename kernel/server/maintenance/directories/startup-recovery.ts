@@ -16,7 +16,7 @@ import type { DirectoryConfig } from "../../../boundary/config.ts";
 import { type VPath, keyOf, levelOf, nameOf } from "../../../core/model/ids.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
 import { resumeRemoval } from "../retention/retention.ts";
-import { isInKeepList, markKeepListUsed } from "../../state/maintenance/retention.ts";
+import { inheritProtectedPaths, isInKeepList, markKeepListUsed } from "../../state/maintenance/retention.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import { checkClockAtStartup } from "../../state/maintenance/retention-clock.ts";
 import { isDowngrade, isTombstoned } from "../../../reconciliation/conflict-resolution.ts";
@@ -52,6 +52,7 @@ export function handleRecoveryResult(node: NodeState, result: DiskResult): void 
   restoreTransferCounters(node.gc, transfer);
   if (!wasClean) startScrubNow(node.scrub, node.now.mono);
   for (const key of listed) markKeepListUsed(node.retention, key);
+  inheritProtectedPaths(node.retention, result.value.protectedPaths ?? []);
   const clock = checkClockAtStartup(node.retention.clock, ranUntil, node.now);
   if (clock !== null) setProblem(node, "clock", clock);
   reportScanProblems(node, { found: [], kept: [], problems, unread: [], complete, checks });

@@ -1,14 +1,16 @@
 /**
- * Persists the server's own bookkeeping: transfer counters, the last trusted clock reading and the clean-shutdown
- * marker.
+ * Persists the server's own bookkeeping: transfer counters, the last trusted clock reading, the paths that keep lists
+ * protect and the clean-shutdown marker.
  */
 import { isTimeToSave, isClockTrusted } from "../../state/maintenance/retention-clock.ts";
+import { takeUnsavedPaths } from "../../state/maintenance/retention.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
 import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
 
 export function savePeriodically(node: NodeState): void {
   if (node.gc.isTransferDirty) saveTransfer(node);
   if (isTimeToSave(node.retention.clock, node.now)) saveTime(node);
+  saveProtectedPaths(node);
 }
 
 /** Saves state at shutdown. `started` is true if the startup scan had completed. */
@@ -17,11 +19,17 @@ export function saveOnShutdown(node: NodeState, started: boolean): void {
   saveTransfer(node);
   if (!started) return;
   if (isClockTrusted(node.retention.clock, node.now)) saveTime(node);
+  saveProtectedPaths(node);
   if (isIdle) save(node, { kind: "mark_clean" });
 }
 
 function saveTime(node: NodeState): void {
   save(node, { kind: "save_time", time: node.now.wall, listed: [...node.retention.hadNames] });
+}
+
+function saveProtectedPaths(node: NodeState): void {
+  const paths = takeUnsavedPaths(node.retention);
+  if (paths !== null) save(node, { kind: "save_protected", paths });
 }
 
 function saveTransfer(node: NodeState): void {
@@ -30,7 +38,7 @@ function saveTransfer(node: NodeState): void {
 }
 
 function save(node: NodeState, request: DiskRequest): void {
-  requestDisk(node, { kind: "save" }, request);
+  requestDisk(node, { kind: "save", what: request.kind }, request);
 }
 
 /**

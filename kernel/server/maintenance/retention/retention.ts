@@ -46,6 +46,8 @@ import {
   hasListedNames,
   delistAmbiguousNames,
   evaluateKeepList,
+  type KeepListState,
+  startGracePeriod,
   updateKeepList,
 } from "../../state/maintenance/retention-keep-list.ts";
 import {
@@ -112,7 +114,7 @@ export function handleKeepListChange(node: NodeState, location: KeepListDirector
     state.hadNames.add(key);
     state.clock.saveAt = now.mono; // persist this now, for the next startup
   }
-  evaluateKeepList(keepList, imagesIn(catalog), state.hadNames.has(key), now.mono);
+  refreshKeepList(node, keepList);
   for (const path of state.markedForRemoval.keys())
     if (isInKeepList(state, path)) state.markedForRemoval.delete(path);
   state.waiting = state.waiting.filter(({ path }) => !isInKeepList(state, path));
@@ -124,6 +126,18 @@ export function handleKeepListChange(node: NodeState, location: KeepListDirector
   setProblem(node, `keep list of ${key}`, keepListProblemOf(node.retention, directory));
 }
 
+function refreshKeepList(node: NodeState, keepList: KeepListState): void {
+  const { retention: state, catalog, now } = node;
+  const { key } = keepList.location;
+  // The evaluation forgets delisted paths that have no image, so wait until the directory has been scanned.
+  if (node.runtime.phase === "running" && node.config.directories.some((each) => each.key === key)) {
+    startGracePeriod(keepList, state.inherited.get(key) ?? [], now.mono);
+    state.inherited.delete(key);
+  }
+  evaluateKeepList(keepList, imagesIn(catalog), state.hadNames.has(key), now.mono);
+  state.mayBeUnsaved = true;
+}
+
 function imagesIn(catalog: Catalog): ImageLookup {
   return {
     has: (path) => headOf(getEntry(catalog, path)) !== null,
@@ -133,13 +147,12 @@ function imagesIn(catalog: Catalog): ImageLookup {
 
 /** Re-evaluates all keep lists, because a line may refer to a different image as images come and go. */
 function evaluateKeepLists(node: NodeState): void {
-  const { retention: state, config, catalog, now } = node;
+  const { retention: state, config } = node;
   for (const directory of config.directories) {
     const { key, autoClean, keepListFile } = directory;
     if (!autoClean || keepListFile === null) continue;
     const keepList = state.keepLists.get(key);
-    if (keepList !== undefined)
-      evaluateKeepList(keepList, imagesIn(catalog), state.hadNames.has(key), now.mono);
+    if (keepList !== undefined) refreshKeepList(node, keepList);
     setProblem(node, `keep list of ${key}`, keepListProblemOf(state, directory));
   }
 }

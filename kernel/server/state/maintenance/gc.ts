@@ -133,7 +133,7 @@ export type GcOperation =
   | { readonly kind: "list_index_folders" }
   | { readonly kind: "list_indexes" }
   | { readonly kind: "drop_index"; readonly image: ImageId }
-  | { readonly kind: "save" };
+  | { readonly kind: "save"; readonly what: DiskRequest["kind"] };
 
 /** Disk space reserved for one stage, in bytes. */
 export type SpaceReservation = {

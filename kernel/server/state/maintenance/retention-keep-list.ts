@@ -6,6 +6,7 @@
  * - If the file or any of its lines cannot be read, nothing is removed.
  * - If the list is empty but once had names, nothing is removed. A script that regenerates it truncates it first, and
  *   may then fail.
+ * - The protected paths are saved. After a restart, those that are no longer listed count as just dropped off the list.
  *
  * `docs/reference/configuration.md` explains these rules to operators under "Keep lists".
  */
@@ -66,14 +67,14 @@ export function listedNamesIn({ named }: KeepListState, base: VPath): readonly s
 }
 
 /** Starts the grace period of the images that ambiguous lines may name. Call it before the list is replaced. */
-export function delistAmbiguousNames(
-  { list, delisted }: KeepListState,
-  images: ImageLookup,
-  now: MonoMs,
-): void {
-  if (typeof list === "string") return;
-  for (const { parts } of resolveKeepList(list, images).unread)
-    for (const path of parts) delisted.set(path, (now + DELISTED_GRACE_MS) as MonoMs);
+export function delistAmbiguousNames(listed: KeepListState, images: ImageLookup, now: MonoMs): void {
+  if (typeof listed.list === "string") return;
+  for (const { parts } of resolveKeepList(listed.list, images).unread) startGracePeriod(listed, parts, now);
+}
+
+/** Protects paths as if they had just dropped off the keep list. */
+export function startGracePeriod({ delisted }: KeepListState, paths: readonly VPath[], now: MonoMs): void {
+  for (const path of paths) delisted.set(path, (now + DELISTED_GRACE_MS) as MonoMs);
 }
 
 /** Parses the new content of a keep list file. */

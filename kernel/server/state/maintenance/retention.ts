@@ -22,6 +22,12 @@ export type RetentionState = {
   readonly keepLists: Map<string, KeepListState>;
   /** Directories whose keep list has ever been non-empty, including before a restart. */
   readonly hadNames: Set<string>;
+  /** By directory, the paths that were protected before this process started, until its keep list takes them over. */
+  readonly inherited: Map<string, VPath[]>;
+  /** The protected paths in the database, or null after a failed write. */
+  saved: ReadonlySet<VPath> | null;
+  /** True if a keep list has been evaluated since the protected paths were last compared with `saved`. */
+  mayBeUnsaved: boolean;
   /** Versions that the last pass marked for removal. They are removed if the next pass agrees. */
   readonly markedForRemoval: Map<VPath, Version>;
   /** Image removals in progress, by path. The separate list `waiting` holds removals that have not started yet. */
@@ -42,6 +48,9 @@ export function createRetentionState(now: Now): RetentionState {
   return {
     keepLists: new Map(),
     hadNames: new Set(),
+    inherited: new Map(),
+    saved: new Set(),
+    mayBeUnsaved: false,
     markedForRemoval: new Map(),
     running: new Map(),
     stuck: new Set(),
@@ -81,12 +90,43 @@ export function markKeepListUsed({ hadNames }: RetentionState, key: string): voi
   hadNames.add(key);
 }
 
+/** Records at startup which paths the keep lists protected in the previous run. */
+export function inheritProtectedPaths(state: RetentionState, paths: readonly VPath[]): void {
+  state.saved = new Set(paths);
+  for (const path of paths) {
+    const key = keyOf(path);
+    const siblings = state.inherited.get(key) ?? [];
+    siblings.push(path);
+    state.inherited.set(key, siblings);
+    markKeepListUsed(state, key);
+  }
+}
+
+/** Returns the protected paths if they differ from those in the database, and from then on considers them saved. */
+export function takeUnsavedPaths(state: RetentionState): readonly VPath[] | null {
+  if (!state.mayBeUnsaved) return null;
+  state.mayBeUnsaved = false;
+  const { keepLists, inherited, saved } = state;
+  const listed = [...keepLists.values()].flatMap(({ named, delisted }) => [...named, ...delisted.keys()]);
+  const paths = new Set([...listed, ...[...inherited.values()].flat()]);
+  if (saved?.size === paths.size && [...paths].every((path) => saved.has(path))) return null;
+  state.saved = paths;
+  return [...paths];
+}
+
+/** Makes the next evaluation of a keep list write the protected paths again. */
+export function recordFailedSave(state: RetentionState): void {
+  state.saved = null;
+}
+
 /**
  * Discards a keep list whose file has changed or was removed from the configuration. If the whole directory was
  * removed, we remember that its list had names, so that an empty list still suspends removals when it returns.
  */
 export function forgetKeepList(state: RetentionState, key: string, isDirectoryRemoved: boolean): void {
   state.keepLists.delete(key);
+  state.inherited.delete(key);
+  state.mayBeUnsaved = true;
   if (!isDirectoryRemoved) state.hadNames.delete(key);
 }
 

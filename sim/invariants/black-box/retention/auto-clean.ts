@@ -357,8 +357,7 @@ export function createAutoCleanChecker(ledger: UploadLedger): AutoCleanChecker {
     const hasList = own?.keepListFile !== null;
     const layout = own === undefined ? null : `${own.root} ${own.numLevels}`;
     if (state !== undefined && state.layout !== layout) {
-      // If a reload removes or moves the configured directory, its earlier keep lists stop protecting images, as they
-      // do after a restart.
+      // If a reload removes or moves the configured directory, its earlier keep lists stop protecting images.
       state.layout = layout;
       state.hadNames ||= state.lists.some((list) => !isKeepListEmpty(list));
       state.lists.length = 0;
@@ -380,7 +379,7 @@ export function createAutoCleanChecker(ledger: UploadLedger): AutoCleanChecker {
       const start = { isStarting: true, isUnsure: false, stepsBefore: 0, behind: 0 };
       states.set(server.host, {
         since: time,
-        lists: [],
+        lists: inheritedLists(server, time),
         hasList: server.clean?.list === true,
         layout: server.levels === 0 ? null : `${server.root} ${server.levels}`,
         ...lastRunOf(server),
@@ -535,4 +534,12 @@ function lastRunOf({ disk }: CheckedServer): Pick<ProcessRetentionState, "ranUnt
     ranUntil: typeof time === "number" && time > 0 ? time : null,
     hadNames: cborFieldOf(record, "listed") !== null,
   };
+}
+
+/** Returns the paths that the previous process protected, as a keep list that the first one of this process replaces. */
+function inheritedLists({ disk, key }: CheckedServer, time: number): KeepListSnapshot[] {
+  const file = disk.tree(DB_ROOT).get("protected");
+  const paths = file?.kind === "file" ? readCborItem(file.bytes) : null;
+  const own = Array.isArray(paths) ? paths.filter((path) => String(path).startsWith(`/${key}/`)) : [];
+  return own.length === 0 ? [] : [{ time, text: `${own.join("\n")}\n` }];
 }

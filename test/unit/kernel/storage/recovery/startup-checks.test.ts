@@ -91,6 +91,7 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     ["signatures/key/group", "other.state"],
     ["", "time"],
     ["", "transfer"],
+    ["", "protected"],
   ])(
     "the startup problem for a corrupted %s/%s persists until the backup of that file is deleted",
     (directory, file) => {

@@ -67,3 +67,27 @@ four; keeplist v1 v10; keeplist text=v1; problems; wait 10min
 ----
   /status/ problems.what=["/etc/keep: line 2, \"v\", does not end with a newline, and may be a truncated form of /site/v10: add a newline if the name is complete; nothing is removed from site until you fix this"]
   /status/ problems.what=["/etc/keep: line 1, \"v1\", does not end with a newline, and may be a truncated form of /site/v10: add a newline if the name is complete; nothing is removed from site until you fix this"]
+
+# saves the protected paths when they change, including those that have dropped off the list
+four; watch save_protected=paths; keeplist v1 v10 v2; wait 1min; keeplist v1 v10; wait 3min
+----
+  after 1s: disk save_protected paths=[/site/v1 /site/v10 /site/v2]
+  after 121s: disk save_protected paths=[/site/v1 /site/v10]
+
+# still suspects a truncated keep list after a restart
+four protectedPaths=[/site/v1 /site/v10]; keeplist text=v1; problems; wait 10min
+----
+  /status/ problems.what=["/etc/keep: line 1, \"v1\", does not end with a newline, and may be a truncated form of /site/v10: add a newline if the name is complete; nothing is removed from site until you fix this"]
+
+# protects an unlisted image for two minutes after a restart, because a script may still be writing the list
+four protectedPaths=[/site/v1 /site/v10]; keeplist v1; wait 3min
+----
+  after 20s: disk remove /site/v2
+  after 130s: disk remove /site/v10
+
+# accepts a last line without a newline after a restart if the longer name was never listed
+four protectedPaths=[/site/v1]; keeplist text=v1; problems; wait 1min
+----
+  /status/ problems.what=[]
+  after 20s: disk remove /site/v10
+  after 20s: disk remove /site/v2
