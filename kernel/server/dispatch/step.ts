@@ -49,7 +49,7 @@ import { createRuntimeState, type NodeState } from "../state/node-state.ts";
 import type { Effect } from "../../boundary/effect.ts";
 import type { Event } from "../../boundary/event.ts";
 import { setPeerList } from "../../gossip/peer-table.ts";
-import type { Now, OpId } from "../../core/model/ids.ts";
+import type { Address, Now, OpId } from "../../core/model/ids.ts";
 import { handleConfigsPage } from "../cluster/membership/config-lists.ts";
 import { handleDatagram } from "./datagrams.ts";
 import {
@@ -101,7 +101,11 @@ import { markFrameSent } from "../../rpc/flow-control.ts";
 import { handleDeltaRead } from "../replication/serving/serve-deltas.ts";
 import { handleChecksumsRead } from "../replication/serving/serve-checksums.ts";
 import { handleTimesRead } from "../replication/serving/serve-mtimes.ts";
-import { startProbingPeer, handleProbeResult } from "../monitoring/stalls/connectivity-probes.ts";
+import {
+  startProbingPeer,
+  handleProbeResult,
+  recordOpenPort,
+} from "../monitoring/stalls/connectivity-probes.ts";
 import { handleDiskProgress, recordFrozenDisks } from "../monitoring/stalls/stall-detector.ts";
 import { createStallsState } from "../state/monitoring/stalls.ts";
 import type { DiskResult } from "../../storage/disk-requests.ts";
@@ -203,7 +207,10 @@ function handle(node: NodeState, event: Event): void {
         return void node.effects.push({ kind: "close", conn: event.conn });
       handleConnOpened(node.connections, event, node.now.mono, node.effects);
       invalidatePeerVersions(node, node.connections.conns.get(event.conn)?.address);
-      if (event.side === "dialled") sendPendingSubscriptions(node, event.conn);
+      if (event.side === "dialled") {
+        recordReachable(node, event.address);
+        sendPendingSubscriptions(node, event.conn);
+      }
       noteConnectionChange(node);
       return;
     case "sent":
@@ -252,7 +259,7 @@ function handle(node: NodeState, event: Event): void {
         if (event.body === null) {
           startProbingPeer(node, waiting.address);
           handleTcpFailure(node, waiting.address);
-        } else recordTcpResponse(node, waiting.address);
+        } else recordReachable(node, waiting.address);
       }
       if (waiting?.kind === "page" && event.body !== null)
         readBaseDirsPage(node, waiting.address, event.body);
@@ -309,6 +316,11 @@ function handle(node: NodeState, event: Event): void {
     default:
       return unreachable(event);
   }
+}
+
+function recordReachable(node: NodeState, address: Address): void {
+  recordTcpResponse(node, address);
+  recordOpenPort(node, address);
 }
 
 /** Routes the result of a disk request to the module that issued it. */

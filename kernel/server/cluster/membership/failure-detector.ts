@@ -11,6 +11,8 @@
  *
  *   seen -> a TCP request fails -> status page requested -> three failures while packets arrive: TCP is blocked
  *
+ * Packets must arrive before, between and after those three failures. Otherwise the server was merely down meanwhile.
+ *
  * Each cause is reported as one problem. If all peers show the same fault, we report that this server is isolated
  * (`network`). A peer whose datagrams are dropped because of its cluster key is reported only as `key of ADDRESS`.
  *
@@ -214,15 +216,16 @@ export function handleTcpFailure(node: NodeState, address: Address): void {
 }
 
 /**
- * Records a TCP response from a listed address. Earlier failed TCP probes are forgotten, because the server may simply
- * have been down.
+ * Records a response or a new connection from a listed address that we contacted over TCP. It disproves a closed port,
+ * so earlier failed probes are forgotten.
  */
 export function recordTcpResponse(node: NodeState, address: Address): void {
   const entry = node.gossip.view.listed.get(address);
   if (entry === undefined || isOwnPeerEntry(node, entry)) return;
   node.membership.lastPageAt = node.now.mono;
-  if (entry.probes?.of === "tcp" && entry.probes.reported === null)
-    Object.assign(entry.probes, { failures: 0, diagnosis: null });
+  if (entry.probes?.of !== "tcp") return;
+  if (entry.probes.reported === null) Object.assign(entry.probes, { failures: 0, diagnosis: null });
+  else clearSilence(node, entry);
 }
 
 function newSilence(transport: ProbeState["of"], now: MonoMs, delayMs: number): ProbeState {
@@ -316,6 +319,14 @@ export function handleSilenceProbe(node: NodeState, address: Address, body: Uint
   silence.isInFlight = false;
   const hasResponded = silence.of === "tcp" ? body !== null : parseJsonPage(body) !== null;
   if (hasResponded && silence.of === "tcp") return clearSilence(node, entry);
+  // A failure says nothing about the TCP port unless the server has sent a packet since the previous failure.
+  if (silence.of === "tcp" && (entry.lastSeenAt ?? 0) <= silence.failedAt) {
+    silence.failedAt = node.now.mono;
+    return;
+  }
+  // Do not wait for the long interval if this result contradicts the reported diagnosis.
+  if (silence.reported === (hasResponded ? "unreachable" : "tcp_only"))
+    silence.nextProbeAt = Math.min(silence.nextProbeAt, node.now.mono + PROBE_INTERVAL_MS) as MonoMs;
   silence.failures = hasResponded ? 0 : silence.failures + 1;
   silence.successes = hasResponded ? silence.successes + 1 : 0;
   if (!hasResponded) silence.failedAt = node.now.mono;

@@ -79,6 +79,13 @@ export function recordPeerResponse(
   else probe.received.add("short");
 }
 
+/** Withdraws the suspicion that a peer's TCP port is closed, after the peer has responded there. */
+export function recordOpenPort({ stalls }: NodeState, address: Address): void {
+  const probe = stalls.probes.get(address);
+  if (probe?.fault === "closed") probe.fault = null;
+  if (probe?.suspected === "closed") probe.suspected = null;
+}
+
 /** Evaluates finished connectivity probes and starts those that are due. Called once per gossip round. */
 export function runConnectivityProbes(node: NodeState): void {
   const { probes } = node.stalls;
@@ -165,6 +172,7 @@ export function handleProbeResult(
   if (probe === undefined) return;
   probe.inFlight = Math.max(0, probe.inFlight - 1);
   if (succeeded) probe.received.add(page);
+  if (succeeded) recordOpenPort(node, address);
   clearIfHealthy(node, address, probe);
 }
 

@@ -55,7 +55,7 @@ start; watch problems=what; pages n1; heard n1 n2; wait 30s; silent; up n1 n2; w
 ----
   after 21s: problem: peer 10.0.0.2:24783: n2 (10.0.0.2:24783) is reachable over UDP but not over TCP: open its port 24783 for TCP in every firewall along the route
   /status/ peers.silent=[]
-  after 54s: problem over: peer 10.0.0.2:24783
+  after 2s: problem over: peer 10.0.0.2:24783
 
 # reports its own blocked UDP port without blaming any peer, both during the outage and during recovery
 define closed: pages n1 n2 n3; heard; wait 80s; page /status/ peers.silent.length; heard n1; wait 3s; heard n1 n2 n3; wait 3s

@@ -5,6 +5,8 @@
 import { expect, test } from "vitest";
 import type { Effect } from "../../../../../../kernel/boundary/effect.ts";
 import type { Address, MachineId } from "../../../../../../kernel/core/model/ids.ts";
+import { connectionTo } from "../../../../../../kernel/rpc/connections.ts";
+import { handleTcpFailure } from "../../../../../../kernel/server/cluster/membership/failure-detector.ts";
 import { statusPage } from "../../../../../../kernel/server/monitoring/status/status.ts";
 import { legacyStatus } from "../../../../../support/rig/legacy/status-pages.ts";
 import { encodePacket } from "../../../../../../kernel/core/wire/packets/packet-codec.ts";
@@ -159,4 +161,49 @@ test("reports a key problem, not silence, for a peer with a different cluster ke
     advance(rig, 5, []);
   }
   expect(Object.keys(problemsOf(rig))).toEqual([`key of ${addressOf(1)}`]);
+});
+
+/** Starts a server with two peers, and makes its TCP requests to peer 2 fail from now on. */
+function startWithFailedRequest(): Rig {
+  const rig = createRig({ peers: 2 });
+  rig.start();
+  advance(rig, 5, [1, 2]);
+  handleTcpFailure(rig.node, addressOf(2));
+  return rig;
+}
+const onlyFirstResponds = (address: Address) => (numberAt(address) === 1 ? statusOfServer(1) : null);
+
+test.each([12, 18, 30, 55])("does not blame a firewall when a peer returns after %i seconds", (seconds) => {
+  const rig = startWithFailedRequest();
+  advance(rig, seconds, [1]);
+  advance(rig, 30, [1, 2]);
+  expect(loggedProblems(rig)).toEqual([]);
+});
+
+test("does not blame its own firewall when one peer's TCP port is closed and the other peer is down", () => {
+  const rig = startWithFailedRequest();
+  advance(rig, 30, [2], () => null);
+  expect(Object.keys(problemsOf(rig))).toEqual([`peer ${addressOf(2)}`]);
+});
+
+test("clears the diagnosis of a closed TCP port as soon as a connection to the peer opens", () => {
+  const rig = startWithFailedRequest();
+  advance(rig, 400, [1, 2], onlyFirstResponds);
+  expect(problemsOf(rig)).toEqual({ [`peer ${addressOf(2)}`]: expect.stringContaining("not over TCP") });
+  const conn =
+    connectionTo(rig.node.connections, addressOf(2), rig.node.now.mono, []) ??
+    rig.node.connections.dialled.get(addressOf(2));
+  rig.feed({ kind: "conn_open", conn: conn!, address: addressOf(2), side: "dialled" });
+  advance(rig, 2, [1, 2]);
+  expect(problemsOf(rig)).toEqual({});
+});
+
+test("corrects the diagnosis of a closed UDP port soon after the peer stops", () => {
+  const rig = createRig({ peers: 2 });
+  rig.start();
+  advance(rig, 5, [1, 2]);
+  advance(rig, 100, [1], (address) => statusOfServer(numberAt(address)));
+  expect(problemsOf(rig)[`peer ${addressOf(2)}`]).toContain("not over UDP");
+  advance(rig, 75, [1]);
+  expect(problemsOf(rig)[`peer ${addressOf(2)}`]).toContain("is not responding");
 });
