@@ -162,8 +162,6 @@ type DiskRequestFields = {
     afresh: boolean;
     /** The stage ID of a retained version of this same image, whose files are linked into the new stage. */
     kept?: string;
-    /** Set if the retained version is large, in which case its files are linked without being verified. */
-    isKeptTrusted?: true;
     /**
      * When restoring a retained version: the stage IDs of all earlier trees of this path that are still on disk under
      * temporary names.

@@ -14,21 +14,16 @@ import { inspectOpenFile, recordVerdicts, type VerifiedCacheMode } from "./verif
  */
 export const LINKS_MAX = 60_000;
 
-/**
- * Verifies an open file against its index entry, and updates its record if the verified-file cache is in use.
- * @param isTrusted  check only the metadata, without reading the contents
- */
+/** Verifies an open file against its index entry, and updates its record if the verified-file cache is in use. */
 export function* isLinkable(
   file: Handle,
   index: PackedIndex,
   entry: number,
   cache: VerifiedCacheMode | null,
-  isTrusted = false,
 ): StorageRoutine<boolean> {
   const before = yield* stat(file);
   if (before.kind !== "file" || !before.own || before.links >= LINKS_MAX) return false;
   if (before.size !== sizeOf(index, entry) || before.mode !== modeOf(index, entry)) return false;
-  if (isTrusted) return true;
   const inspected = cache === null ? null : yield* inspectOpenFile(file, index, entry);
   if (cache === "trust" && inspected?.files[0]?.isVerified === true) return true;
   const isIntact = yield* hasContentOf(file, before, index, entry);

@@ -41,11 +41,6 @@ type LinkContext = {
   readonly prepared: PreparedStage;
   readonly cache: VerifiedCacheMode | null;
   /**
-   * If true, files are linked without being verified. This is used for a large retained version, which is scrubbed soon
-   * after it is restored.
-   */
-  readonly isTrusted?: boolean;
-  /**
    * Output, with one byte per entry: marks the hard-linked files that the commit may have to replace with copies (see
    * `staging/copy-prediction.ts`).
    */
@@ -149,8 +144,8 @@ function* linkIfValid(
   context: LinkContext,
   entry: number,
 ): StorageRoutine<void> {
-  const { index, prepared, cache, isTrusted } = context;
-  if (!(yield* isLinkable(file, index, entry, cache, isTrusted))) return;
+  const { index, prepared, cache } = context;
+  if (!(yield* isLinkable(file, index, entry, cache))) return;
   yield* linkOpenFile(file, to, name, () => markFileMissing(index, entry, prepared.stored));
   recordLink(context, entry);
 }

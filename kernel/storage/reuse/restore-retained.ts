@@ -1,8 +1,8 @@
 /**
  * Restores an image to its path from a retained version, as in a rollback.
  *
- * The retained files are verified and hard-linked into the stage. For a large image they are linked without being read,
- * so that the rollback stays fast, and the server scrubs the image soon afterwards (`kernel/server/releases/history/`).
+ * The retained files are verified and hard-linked into the stage. For a large image, a record in the verified-file cache
+ * replaces the read, so that the rollback stays fast. A file that was edited or restored from a backup has no record.
  *
  *   same inode as in the current version   keeps its modification time
  *   linked only from hidden trees          gets a later time, because no reader can see it under another name

@@ -93,17 +93,13 @@ export type ReuseTarget = {
   readonly copyCandidates: Uint8Array;
 };
 
-/**
- * Hard-links the files that a source has at the same path with the same content.
- * @param isTrusted  link the files without verifying their contents
- */
+/** Hard-links the files that a source has at the same path with the same content. */
 export function* linkSamePaths(
   { base, stage, current, index, prepared, cache, copyCandidates }: ReuseTarget,
   source: ReusedImage,
-  isTrusted = false,
 ): StorageRoutine<void> {
   const candidates = source.name === current ? null : copyCandidates;
-  const context = { index, source: source.index, prepared, cache, isTrusted, copyCandidates: candidates };
+  const context = { index, source: source.index, prepared, cache, copyCandidates: candidates };
   const linking = usingPath(base, [source.name], (from) => linkUnchangedFiles(from, stage, context));
   yield* orElse(undefined, linking);
 }

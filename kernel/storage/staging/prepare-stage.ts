@@ -99,7 +99,6 @@ export function* prepareStage(
     shiftedTails,
     kept,
     hidden = [],
-    isKeptTrusted,
     wall,
     heritage,
     verifiedCache,
@@ -117,7 +116,7 @@ export function* prepareStage(
     reusedBlocks: 0,
     reusedBytes: 0,
   };
-  const restore = kept === undefined ? null : { kept, hidden, isTrusted: isKeptTrusted === true };
+  const restore = kept === undefined ? null : { kept, hidden };
   const predecessor = heritage === undefined ? null : yield* loadPredecessor(db, place, index, heritage);
   const preparation: Preparation = {
     db,
@@ -148,10 +147,8 @@ type Preparation = {
   readonly sources: readonly SourceImage[];
   readonly afresh: boolean;
   readonly prepared: PreparedStage;
-  /**
-   * Set when a retained version is being restored. If `isTrusted` is true, its files are linked without being verified.
-   */
-  readonly restore: (RestoreSource & { readonly isTrusted: boolean }) | null;
+  /** Set when a retained version is being restored. */
+  readonly restore: RestoreSource | null;
   readonly wall: number;
   readonly predecessor: PredecessorInfo | null;
   readonly cache: VerifiedCacheMode | null;
@@ -292,7 +289,7 @@ function* linkSources(target: ReuseTarget, preparation: Preparation): StorageRou
   const retained: ReusedImage[] = [];
   if (restore !== null) {
     const source = { name: stageName(nameOf(place.path), restore.kept), path: place.path, index };
-    yield* linkSamePaths(target, source, restore.isTrusted);
+    yield* linkSamePaths(target, source);
     const isComplete = missingBytes(index, prepared.stored) === 0;
     if (isComplete) return [];
     retained.push(source);

@@ -7,6 +7,7 @@
  * version. A commit can always trust the cache, because an earlier step has renewed or removed any doubtful record.
  */
 import type { Download } from "../../../block-scheduling/download-state.ts";
+import { BLOCK_BYTES } from "../../../core/index/packed.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
 import { PAGE_BYTES } from "../../../storage/staging/stage-size.ts";
@@ -25,7 +26,16 @@ export function withVerifiedCache(
   if (request.kind === "commit") return { ...request, verifiedCache: "trust" };
   if (request.kind === "ready_stage")
     return { ...request, verifiedCache: hasCheckHook ? "refresh" : "trust" };
-  return { ...request, verifiedCache: isSuspect(node, download, request) ? "refresh" : "trust" };
+  // Retained versions are not scrubbed, so nothing would have noticed bit rot in them. A large one is scrubbed after its
+  // restore instead, unless a damaged file could make a `check` hook reject it.
+  const mustReadRetained = request.kept !== undefined && (hasCheckHook || !isLarge(node, download));
+  const mustRead = mustReadRetained || isSuspect(node, download, request);
+  return { ...request, verifiedCache: mustRead ? "refresh" : "trust" };
+}
+
+/** Returns true if the image is too large to read while a user waits for its rollback. */
+function isLarge({ config }: NodeState, { index }: Download): boolean {
+  return (index?.totalBytes ?? 0) > config.limits.readAtOnceBlocks * BLOCK_BYTES;
 }
 
 /** Returns true if the image is large enough for the cache. Each entry counts as one page, for the cost of opening it. */
@@ -38,10 +48,8 @@ export function usesVerifiedCache({ config }: NodeState, { index }: Download): b
 function isSuspect(
   { catalog, scrub }: NodeState,
   { path, pending, failures }: Download,
-  { sources, kept }: DiskRequest<"prepare_stage">,
+  { sources }: DiskRequest<"prepare_stage">,
 ): boolean {
   const isRepair = getEntry(catalog, path).committed?.image === pending.image;
-  // Retained versions are not scrubbed, so nothing would have noticed bit rot in them.
-  const isRestore = kept !== undefined;
-  return failures > 0 || isRepair || isRestore || sources.some((source) => scrub.damaged.has(source.path));
+  return failures > 0 || isRepair || sources.some((source) => scrub.damaged.has(source.path));
 }

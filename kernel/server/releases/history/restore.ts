@@ -5,9 +5,7 @@ import { retainedAt } from "../../state/releases/history.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import type { Version } from "../../../reconciliation/version.ts";
 import { spareStagesAt } from "../../maintenance/gc/tree-recycling.ts";
-import { hookSettingsAt } from "../hooks/persistent-state.ts";
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
-import { BLOCK_BYTES } from "../../../core/index/packed.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
 
@@ -27,26 +25,6 @@ export function withRetainedTree(node: NodeState, path: VPath, request: DiskRequ
   if (retained === undefined) return request;
   const old = node.gc.oldTrees.filter((each) => each.path === path);
   const hidden = [...[...all, ...old].map(({ stage }) => stage), ...spareStagesAt(node, path)];
-  if (request.kind === "prepare_stage")
-    return {
-      ...request,
-      kept: retained,
-      hidden,
-      ...(mayLinkUnverified(node, path) ? { isKeptTrusted: true } : {}),
-    };
+  if (request.kind === "prepare_stage") return { ...request, kept: retained, hidden };
   return { ...request, comeback: { kept: retained, hidden } };
-}
-
-/**
- * Returns true if a retained tree may be linked without verification. Never with a `check` hook, since a damaged file
- * would fail a valid version.
- */
-function mayLinkUnverified(node: NodeState, path: VPath): boolean {
-  return isLarge(node, path) && hookSettingsAt(node, path).check === null;
-}
-
-/** Returns true if the incoming image is too large to verify while the uploader waits. */
-function isLarge({ downloads, config }: NodeState, path: VPath): boolean {
-  const bytes = downloads.running.get(path)?.index?.totalBytes ?? 0;
-  return bytes > config.limits.readAtOnceBlocks * BLOCK_BYTES;
 }

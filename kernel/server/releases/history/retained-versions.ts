@@ -45,7 +45,7 @@ export function retainReplaced(node: NodeState, { path, directory, pending }: Do
   const isSameImage = ({ version }: RetainedVersion): boolean => version.image === pending.image;
   const isRestore = retainedAt(node.history, path).some(isSameImage);
   if (isRestore) {
-    scrubFirst(node.scrub, [path]); // it was linked without verification
+    scrubFirst(node.scrub, [path]); // its files may have been linked without being read
     dropRetainedVersions(node, path, isSameImage);
   }
   const { committed } = getEntry(node.catalog, path);

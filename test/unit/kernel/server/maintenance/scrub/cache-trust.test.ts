@@ -1,5 +1,7 @@
 /** Tests when a download may trust the verified-file cache, and that a commit evicts the index that it replaces. */
 import { expect, test } from "vitest";
+import { DEFAULT_LIMITS } from "../../../../../../kernel/boundary/config.ts";
+import { setRetainedVersions } from "../../../../../../kernel/server/state/releases/history.ts";
 import { markDamaged } from "../../../../../../kernel/server/maintenance/scrub/scrub-scheduler.ts";
 import {
   createRig,
@@ -79,4 +81,18 @@ test("after a series of updates, only the index of the live version stays cached
     rig.done("commit");
   }
   expect([...rig.node.serving.indexes.indexes.keys()]).toEqual([imageOf(5)]);
+});
+
+test.each([
+  [BLOCKS, "refresh"],
+  [DEFAULT_LIMITS.readAtOnceBlocks + 1, "trust"],
+])("a rollback to a retained image of %i blocks links its files with the cache mode %s", (blocks, mode) => {
+  const rig = startWithImages();
+  const version = { image: imageOf(3), timestamp: START_WALL_MS - 2, signatures: [] };
+  const directory = rig.node.config.directories[0]!;
+  setRetainedVersions(rig.node.history, pathOf("a"), [
+    { version, directory, stage: "s1", isTakenBack: false },
+  ]);
+  upload(rig, 3, blocks);
+  expect(cacheModeOf(rig, "prepare_stage")).toBe(mode);
 });
