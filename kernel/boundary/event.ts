@@ -124,6 +124,8 @@ export type DiskSpace = {
   readonly identity?: string;
   /** Set if a test write to this location has been blocked for a minute. */
   readonly isFrozen?: true;
+  /** The absolute path of the mount point that contains an image directory. */
+  readonly mountPoint?: ByteString;
   /** The mount points inside an image directory, as paths such as `/a/b`. */
   readonly mounts?: readonly ByteString[];
   /** The error that prevents the server from writing to this location. */

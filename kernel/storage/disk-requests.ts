@@ -380,6 +380,11 @@ type DiskRequestFields = {
   scrub_shape: { place: ImageLocation; image: ImageId };
   /** Verifies a batch of blocks of a visible image against their hashes. */
   scrub_blocks: HashedFileRanges & { place: ImageLocation };
+  /**
+   * Finds the trees that are missing, or are missing a top-level entry. Entries are compared only in trees that were
+   * modified after the wall-clock time `changedSince`, or in all trees if it is null.
+   */
+  find_deleted: { root: RootName; trees: readonly LiveTree[]; changedSince: number | null };
   /** Persists the transfer counters, so that they survive a restart. */
   save_transfer: { transfer: TransferCounters };
   /** Persists a trusted wall-clock reading, so that the next startup can detect a clock change. */
@@ -535,6 +540,7 @@ export type DiskValue =
   /** The result of a scrub step. `wrong` describes the first mismatch with the index, or is null if there is none. */
   | { readonly kind: "shape"; readonly wrong: string | null; readonly index: PackedIndex }
   | { readonly kind: "scrubbed"; readonly wrong: string | null }
+  | { readonly kind: "deleted"; readonly paths: readonly VPath[] }
   /** Weak checksums (`SUM_BYTES` per block), or the section checksums of an index. */
   | { readonly kind: "sums"; readonly sums: Uint8Array }
   | ({ readonly kind: "basis" } & Basis)
@@ -622,6 +628,8 @@ export type RetainedTree = {
   readonly isRejected?: true;
   readonly canarySteps?: CanaryPlan["steps"];
 };
+
+export type LiveTree = { readonly path: VPath; readonly image: ImageId };
 
 export type LeftoverTree = { readonly path: VPath; readonly stage: string };
 

@@ -66,6 +66,7 @@ import { saveProtectedPaths } from "./database/protected-paths.ts";
 import { loadVotes, saveVotes } from "./database/vote-files.ts";
 import { saveTransfer } from "./database/transfer-counters.ts";
 import { verifySource } from "./source/verify-source.ts";
+import { findDeletedTrees } from "./recovery/find-deleted-trees.ts";
 import { findModifiedPaths } from "./recovery/detect-hook-writes.ts";
 import { checkDownloadNames } from "./source/check-download-names.ts";
 
@@ -277,6 +278,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
     (_, request) => scrubBlocks(request),
     (wrong) => ({ kind: "scrubbed", wrong }),
   ),
+  find_deleted: row(null, READS, findDeletedTrees, (paths) => ({ kind: "deleted", paths })),
   // The server's own database files.
   save_transfer: row(OWN_FILES, WRITES, saveTransfer, done),
   save_time: row(OWN_FILES, WRITES, saveTime, done),

@@ -94,6 +94,7 @@ const OWNERS: Readonly<Record<string, string>> = {
   gossip: "gossip",
   hooks: "hooks",
   membership: "membership",
+  presence: "scrub",
   problems: "problems",
   receipts: "receipts",
   retention: "retention",

@@ -84,9 +84,11 @@ async function measureVolume(
     const refusal = isStopped ? emergencyReadOnlyRefusal() : await checkWritable(path);
     const space = { totalBytes: blocks * bsize, freeBytes: bavail * bsize };
     const mounts = root === null ? [] : await mountPointsAt(path, table).catch(() => []);
+    const mountPoint = root === null ? undefined : await mountPointOf(path, table);
     return {
       root,
       ...space,
+      ...(mountPoint === undefined ? {} : { mountPoint }),
       identity: `${dev}:${ino}`,
       ...(refusal === null ? {} : { refusal }),
       ...(mounts.length === 0 ? {} : { mounts }),
@@ -94,6 +96,13 @@ async function measureVolume(
   } catch (error) {
     return { root, totalBytes: 0, freeBytes: 0, refusal: writeRefusalFromError(error) };
   }
+}
+
+/** Returns the innermost mount point that contains `path`. */
+async function mountPointOf(path: string, table: readonly Mount[]): Promise<ByteString | undefined> {
+  const real = `${await realpath(path, "latin1")}/`;
+  const around = table.filter((mount) => mount.path === "/" || real.startsWith(`${mount.path}/`));
+  return around.toSorted((a, b) => b.path.length - a.path.length)[0]?.path as ByteString | undefined;
 }
 
 /**

@@ -57,8 +57,8 @@ export const PROBLEMS = {
     "Follow the message. The usual cause is a missing directory or permission.",
   ],
   "images of KEY": [
-    "Versions listed in the database were missing from the disk at start-up. The server downloads them again.",
-    "If the disk was not mounted, stop the server, mount the disk and start the server again.",
+    "Versions listed in the database were missing from the disk at start-up, and the server downloads them again. Also reported if their volume is unmounted while the server runs.",
+    "If the disk was not mounted at start-up, stop the server, mount the disk and start the server again. Otherwise just mount it.",
   ],
   "voters of KEY": [
     "The voters for conditional changes have differed from this server's configuration for a minute, because the servers disagree or a majority is down.",
@@ -125,7 +125,7 @@ export const PROBLEMS = {
     "Mount the volume outside the path, and deploy a symbolic link to it.",
   ],
   "damage of PATH": [
-    "A stored version differs from its index or cannot be read. The server downloads it again from a peer.",
+    "A stored version was deleted, differs from its index or cannot be read. The server downloads it again from a peer.",
     "Stop any program, including the `check` hook, from writing into the path. If there is none, check the disk (`dmesg`, `smartctl`).",
   ],
   "hooks of PATH": [

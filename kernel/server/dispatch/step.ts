@@ -41,6 +41,9 @@ import { createAntiEntropyState } from "../state/replication/anti-entropy.ts";
 import { handleKeepListChange, handleRemovalResult } from "../maintenance/retention/retention.ts";
 import { createRetentionState, recordFailedSave } from "../state/maintenance/retention.ts";
 import { handleRecheckResult, handleScrubResult } from "../maintenance/scrub/repairs.ts";
+import { handlePresenceResult, repairDeletedTrees } from "../maintenance/scrub/presence-check.ts";
+import { trackVolumes } from "../maintenance/scrub/unmounted-volumes.ts";
+import { createPresenceState } from "../state/maintenance/presence.ts";
 import { createScrubState } from "../state/maintenance/scrub.ts";
 import { handleBlocksRead, handleIndexLoaded, isReadFromImage } from "../replication/serving/serve-blocks.ts";
 import { handleIndexRead } from "../replication/serving/serve-indexes.ts";
@@ -154,6 +157,7 @@ export function createNode(config: Config, seed: string, now: Now): NodeState {
     serving: createServingState(limits),
     retention: createRetentionState(now),
     scrub: createScrubState(now.mono, limits.scrubAfterMs),
+    presence: createPresenceState(now),
     gc: createGcState(now, limits),
     history: createHistoryState(),
     directories: createDirectoriesState(config.directories),
@@ -294,6 +298,7 @@ function handle(node: NodeState, event: Event): void {
       handleVoterSettingsChange(node);
       return closeRevokedConnections(node);
     case "space":
+      trackVolumes(node, event.places);
       detectReplacedRoots(node, event.places);
       reportWriteFailures(node, event.places);
       reportMounts(node, event.places);
@@ -347,8 +352,9 @@ function handleDiskResult(node: NodeState, op: OpId, result: DiskResult): void {
         waiting.purpose,
         attributeToPendingRevert(node, waiting.path, result),
       );
-      if (waiting.purpose.kind === "commit") evaluateNextUpload(node, waiting.path);
-      return;
+      if (waiting.purpose.kind !== "commit") return;
+      evaluateNextUpload(node, waiting.path);
+      return repairDeletedTrees(node);
     }
     case "load_votes":
     case "save_votes":
@@ -383,6 +389,8 @@ function handleDiskResult(node: NodeState, op: OpId, result: DiskResult): void {
       return handleRevertResult(node, waiting.path, result);
     case "scrub":
       return handleScrubResult(node, waiting.path, result);
+    case "find_deleted":
+      return handlePresenceResult(node, waiting, result);
     case "recheck":
       return handleRecheckResult(node, waiting, result);
     case "list_index_folders":

@@ -13,6 +13,7 @@ import { pollPeerDigests } from "../replication/anti-entropy/anti-entropy.ts";
 import { updateCatchUp } from "../replication/anti-entropy/catch-up.ts";
 import { expireAntiEntropy } from "../state/replication/anti-entropy.ts";
 import { retryRemovals, runRetention } from "../maintenance/retention/retention.ts";
+import { checkPresence } from "../maintenance/scrub/presence-check.ts";
 import { runScrub } from "../maintenance/scrub/repairs.ts";
 import { type NodeState, requestDisk } from "../state/node-state.ts";
 import { advanceRound, sendRound } from "../../gossip/rounds.ts";
@@ -125,6 +126,7 @@ function runRound(node: NodeState): void {
   enforceVersionLimits(node);
   collectIndexes(node);
   runScrub(node);
+  checkPresence(node);
   retryCleanups(node);
   retryRemovals(node);
   const lastSeenAt = node.gossip.view.lastPacketAt;

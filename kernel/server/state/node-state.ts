@@ -25,6 +25,7 @@ import type { AntiEntropyState } from "./replication/anti-entropy.ts";
 import type { RetentionState } from "./maintenance/retention.ts";
 import type { ConnectionTable } from "../../rpc/connections.ts";
 import type { RecheckOperation } from "./maintenance/scrub-rechecks.ts";
+import type { PresenceOperation, PresenceState } from "./maintenance/presence.ts";
 import type { ScrubState } from "./maintenance/scrub.ts";
 import type { ServingState, ServingOperation } from "./replication/serving.ts";
 import { trackDiskRequest } from "./monitoring/stalls-disk.ts";
@@ -53,6 +54,7 @@ export type NodeState = {
   readonly serving: ServingState;
   readonly retention: RetentionState;
   readonly scrub: ScrubState;
+  readonly presence: PresenceState;
   readonly gc: GcState;
   readonly history: HistoryState;
   readonly directories: DirectoriesState;
@@ -92,6 +94,7 @@ export type PendingOperation =
   | GcOperation
   | HistoryOperation
   | RecheckOperation
+  | PresenceOperation
   | HooksOperation
   | ProbeOperation
   | AuthOperation

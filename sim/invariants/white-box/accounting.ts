@@ -161,6 +161,8 @@ const STEP_RULES: AccountingRules = {
   scrubs: (accounting) =>
     Number(accounting.scrub.isReadInFlight) === countPending(accounting, "scrub") &&
     new Set(accounting.scrub.rechecks.map(({ root }) => root)).size === countPending(accounting, "recheck"),
+  "presence checks": (accounting) =>
+    accounting.presence.busyRoots.size === countPending(accounting, "find_deleted"),
   commands: (accounting) =>
     accounting.hooks.running.size ===
     countPending(accounting, "hook") + countPending(accounting, "hook_changes"),

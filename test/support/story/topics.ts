@@ -56,6 +56,7 @@ const WATCHABLE_FIELDS = {
   abort: ["stage", "isKept"],
   scrub_shape: [],
   scrub_blocks: ["pieces", "blockBytes", "hashName"],
+  find_deleted: ["trees"],
   save_transfer: ["transfer"],
   save_time: ["time", "listed"],
   save_protected: ["paths"],

@@ -141,10 +141,12 @@ export type RigOptions = {
   readonly limits?: Partial<Limits>;
   readonly security?: Security;
   readonly server?: ServerSettings;
+  /** Overrides `BACKGROUND_REQUESTS`. */
+  readonly background?: readonly string[];
 };
 
 /** Requests that the node makes on its own schedule. The rig completes them immediately, so that tests need not. */
-export const BACKGROUND_REQUESTS: readonly string[] = ["save_time", "save_protected"];
+export const BACKGROUND_REQUESTS: readonly string[] = ["save_time", "save_protected", "find_deleted"];
 
 export function createRig(options: RigOptions = {}) {
   const directories = (options.keys ?? ["site"]).map((key) => directoryOf(key, options.settings));
@@ -166,12 +168,13 @@ export function createRig(options: RigOptions = {}) {
   const pending: PendingDiskOperation[] = [];
   const verifies: OpId[] = [];
   const all: Effect[] = [];
+  const background = options.background ?? BACKGROUND_REQUESTS;
 
   function feed(event: Event): readonly Effect[] {
     const effects = step(node, event, now());
     for (const effect of effects) {
       all.push(effect);
-      if (effect.kind === "disk" && BACKGROUND_REQUESTS.includes(effect.request.kind)) {
+      if (effect.kind === "disk" && background.includes(effect.request.kind)) {
         step(
           node,
           { kind: "disk_done", op: effect.op, result: { ok: true, value: { kind: "done" } } },

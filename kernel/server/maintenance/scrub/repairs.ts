@@ -84,7 +84,7 @@ export function handleScrubResult(node: NodeState, requestedPath: VPath, result:
 }
 
 function repairOrDefer(node: NodeState, path: VPath): void {
-  if (countRepairs(node) < REPAIRS_MAX) repair(node, path);
+  if (freeRepairSlots(node) > 0) repair(node, path);
   else rescheduleScrub(node.scrub, path, (node.now.mono + REPAIR_RETRY_MS) as MonoMs);
 }
 
@@ -105,6 +105,14 @@ export function reportHookDamage(
   else rescheduleScrub(node.scrub, path, (node.now.mono + REPAIR_RETRY_MS) as MonoMs);
 }
 
+/** Reports a live tree that the presence check found to be deleted. */
+export function reportDeletedTree(node: NodeState, path: VPath, image: ImageId): void {
+  const what = "its directory or an entry in it was deleted or renamed";
+  if (!markDamaged(node, path, what).isNew) return;
+  logEvent(node, "image_damaged", { path, image, what, detail: "" });
+  setDamageProblem(node, path, what, "if no other server has it, deploy it again");
+}
+
 function scrubResultOf(result: DiskResult): ScrubReadResult {
   if (!result.ok) return { kind: result.code === "index_missing" ? "no_index" : "failed" };
   const { value } = result;
@@ -112,8 +120,8 @@ function scrubResultOf(result: DiskResult): ScrubReadResult {
   return value.kind === "scrubbed" ? { kind: "blocks", wrong: value.wrong } : { kind: "failed" };
 }
 
-function countRepairs(node: NodeState): number {
-  return [...node.scrub.damaged.keys()].filter((path) => isBeingRepaired(node, path)).length;
+export function freeRepairSlots(node: NodeState): number {
+  return REPAIRS_MAX - [...node.scrub.damaged.keys()].filter((path) => isBeingRepaired(node, path)).length;
 }
 
 /**
@@ -125,7 +133,7 @@ function isBeingRepaired(node: NodeState, path: VPath): boolean {
 }
 
 /** Starts a repair by downloading the committed version of a path again. */
-function repair(node: NodeState, path: VPath): void {
+export function repair(node: NodeState, path: VPath): void {
   const { committed } = getEntry(node.catalog, path);
   assert(committed !== null, "only a committed image is repaired");
   const directory = directoryAt(node.config, path);

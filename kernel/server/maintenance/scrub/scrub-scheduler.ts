@@ -24,6 +24,7 @@ import type { PackedIndex } from "../../../core/index/packed.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { blockAtCursor, scrubCursorAt } from "../../state/maintenance/scrub-cursor.ts";
 import { type ScrubProgress, rescheduleScrub, type ScrubState } from "../../state/maintenance/scrub.ts";
+import { isOnUnmountedVolume } from "./unmounted-volumes.ts";
 
 export type ScrubTask =
   | { readonly kind: "shape"; readonly path: VPath; readonly image: ImageId }
@@ -51,7 +52,7 @@ export type ScrubFinding = {
 export type ImageDamage = { readonly kind: "wrong"; readonly what: string; readonly isNew: boolean };
 
 /** Maximum number of suspect images remembered. Any others are found again by the next scrub pass. */
-const SUSPECTS_MAX = 1_000;
+export const SUSPECTS_MAX = 1_000;
 /**
  * Time budget for verifying one block, equivalent to 8 MiB/s. It limits the average rate at which re-uploaded images
  * are verified.
@@ -148,7 +149,7 @@ function nextPostponed(node: NodeState): ScrubProgress | null {
 
 function newProgressFor(node: NodeState, path: VPath): ScrubProgress | null {
   const image = scrubbableImageAt(node, path);
-  return image === null ? null : { path, image, index: null, from: 0 };
+  return image === null || isOnUnmountedVolume(node, path) ? null : { path, image, index: null, from: 0 };
 }
 
 function imagesOf({ catalog }: NodeState, base: VPath): readonly VPath[] {

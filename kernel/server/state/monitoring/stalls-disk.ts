@@ -30,7 +30,7 @@ export function createDiskActivity(): DiskActivity {
 }
 
 function diskOf(request: DiskRequest): DiskName {
-  if (request.kind === "adopt") return request.root;
+  if (request.kind === "adopt" || request.kind === "find_deleted") return request.root;
   return "place" in request && !requestSpecOf(request).work.isInDatabase ? request.place.root : DATABASE;
 }
 

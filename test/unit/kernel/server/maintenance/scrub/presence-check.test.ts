@@ -1,0 +1,118 @@
+/** Tests when a server looks for deleted trees, and what it does about them. */
+import { expect, test } from "vitest";
+import type { DiskSpace } from "../../../../../../kernel/boundary/event.ts";
+import type { VPath } from "../../../../../../kernel/core/model/ids.ts";
+import {
+  createRig,
+  foundImage,
+  imageOf,
+  pathOf,
+  type Rig,
+  START_WALL_MS,
+  stateOf,
+} from "../../../node-rig.ts";
+
+const A = pathOf("a");
+
+function start(paths: readonly VPath[] = [A], numLevels = 1): Rig {
+  const rig = createRig({ background: ["save_time"], peers: 0, settings: { numLevels } });
+  rig.start(paths.map((path) => foundImage(path, stateOf(imageOf(1), START_WALL_MS - 1))));
+  return rig;
+}
+
+/** Lets time pass while the trees at `deleted` are missing. Returns the number of trees in each request. */
+function advance(rig: Rig, seconds: number, deleted: readonly VPath[]): readonly number[] {
+  const sizes: number[] = [];
+  for (let second = 0; second < seconds; second++) {
+    rig.wait(1_000);
+    const request = rig.pending.find((each) => each.request.kind === "find_deleted")?.request;
+    if (request?.kind !== "find_deleted") continue;
+    sizes.push(request.trees.length);
+    rig.done("find_deleted", { kind: "deleted", paths: deleted });
+  }
+  return sizes;
+}
+
+const problemsOf = (rig: Rig) => [...rig.node.problems.list.keys()];
+const pendingOf = (rig: Rig) => rig.pending.map(({ request }) => request.kind);
+const namesOf = (count: number) => Array.from({ length: count }, (_, at) => pathOf(`p${at}`));
+
+function measure(rig: Rig, mountPoint: string, mounts: readonly string[] = []): void {
+  const { root } = rig.node.config.directories[0]!;
+  const identity = `${mountPoint} ${mounts.length}`;
+  rig.feed({
+    kind: "space",
+    places: [{ root, totalBytes: 0, freeBytes: 0, identity, mountPoint, mounts } as DiskSpace],
+  });
+}
+
+test("reports and repairs a deleted tree within 40 seconds", () => {
+  const rig = start();
+  advance(rig, 40, [A]);
+  expect(problemsOf(rig)).toEqual(["damage of /site/a"]);
+  rig.done("put_promise");
+  rig.prepare(imageOf(1));
+  rig.done("commit");
+  expect(problemsOf(rig)).toEqual([]);
+});
+
+test("ignores a tree that is back at the second look", () => {
+  const rig = start();
+  advance(rig, 32, [A]);
+  advance(rig, 60, []);
+  expect([problemsOf(rig), pendingOf(rig)]).toEqual([[], []]);
+});
+
+test("ignores a result that a commit has made obsolete", () => {
+  const rig = start();
+  advance(rig, 32, [A]);
+  rig.wait(7_000);
+  rig.open(2);
+  rig.upload(2, 1, "a", imageOf(2));
+  rig.done("put_promise");
+  rig.prepare(imageOf(2));
+  rig.done("commit");
+  rig.done("find_deleted", { kind: "deleted", paths: [A] });
+  expect(problemsOf(rig)).toEqual([]);
+});
+
+test("keeps the problem after a failed repair, tries again, and scrubs a tree that was put back", () => {
+  const rig = start();
+  for (const seconds of [40, 30]) {
+    advance(rig, seconds, [A]);
+    rig.disk("put_promise", { ok: false, code: "already_exists", detail: "" });
+    expect(problemsOf(rig)).toEqual(["damage of /site/a"]);
+  }
+  advance(rig, 31, []);
+  expect(pendingOf(rig)).toEqual(["scrub_shape"]);
+});
+
+test("examines at most 2,000 paths per second", () => {
+  expect(advance(start(namesOf(4_500)), 59, [])).toEqual([2_000, 2_000, 500]);
+});
+
+test("reports all deleted trees at once, and starts the next repair when one commits", () => {
+  const rig = start(namesOf(8));
+  advance(rig, 40, namesOf(8));
+  expect([problemsOf(rig).length, pendingOf(rig).length]).toEqual([8, 5]);
+  rig.done("put_promise");
+  rig.prepare(imageOf(1));
+  rig.done("commit");
+  expect(pendingOf(rig).filter((kind) => kind === "put_promise")).toHaveLength(5);
+});
+
+test.each([
+  ["the directory", A, 1, "/srv/site", []],
+  ["a parent of the directory", A, 1, "/srv", []],
+  ["a base directory", pathOf("group/a"), 2, "/", ["/group"]],
+])("reports an unmounted volume at %s, and restores nothing under it", (_, path, levels, outer, inner) => {
+  const rig = start([path], levels);
+  measure(rig, outer, inner);
+  advance(rig, 32, [path]);
+  measure(rig, "/");
+  advance(rig, 120, [path]);
+  expect([problemsOf(rig), pendingOf(rig)]).toEqual([["images of site"], []]);
+  measure(rig, outer, inner);
+  advance(rig, 1, []);
+  expect([problemsOf(rig), pendingOf(rig)]).toEqual([[], ["scrub_shape"]]);
+});
