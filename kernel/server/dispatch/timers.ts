@@ -21,6 +21,7 @@ import { expirePeerState } from "../../gossip/peer-activity.ts";
 import type { MonoMs } from "../../core/model/ids.ts";
 import { fetchUnknownConfigs } from "../cluster/membership/config-lists.ts";
 import { SWEEP_INTERVAL_MS, sweepDownloads } from "../replication/downloads/downloads.ts";
+import { gossipStorageFailures } from "../replication/downloads/storage-failures.ts";
 import { gossipPayloadOf } from "./datagrams.ts";
 import { checkDuplicateIds } from "../cluster/membership/duplicate-ids.ts";
 import { savePeriodically } from "../maintenance/gc/save-counters-and-clock.ts";
@@ -108,6 +109,7 @@ function runRound(node: NodeState): void {
   advanceRound(node.gossip.rounds, news);
   pushToLegacyPeers(node);
   gossipRejections(node, null);
+  gossipStorageFailures(node);
   gossipCanaries(node);
   loadHookStates(node);
   savePeriodically(node);

@@ -1,4 +1,5 @@
 /** Implements the commands of `.story` files. docs/dev/testing.md lists them. */
+import { EMPTY_HOOK_REPORT } from "../../../kernel/core/model/hook-report.ts";
 import { DEFAULT_LIMITS, DEFAULT_SETTINGS, type ServerSettings } from "../../../kernel/boundary/config.ts";
 import { byHookEvent } from "../../../kernel/core/model/hook-events.ts";
 import type { Event, DiskSpace } from "../../../kernel/boundary/event.ts";
@@ -70,6 +71,7 @@ const GOSSIP: Readonly<Record<string, Fields>> = {
   ConfigSync: { paths: ["/site"] },
   Downloading: { ...DEFAULT_TARGET, mask: 0, source: false, watches: [] },
   Complete: { ...DEFAULT_TARGET, hooks: undefined, timestamp: undefined },
+  Refused: { ...DEFAULT_TARGET, timestamp: START_WALL_MS, reason: "", hooks: EMPTY_HOOK_REPORT },
   Canary: { ...DEFAULT_TARGET, timestamp: START_WALL_MS, done: new Uint8Array(1), over: false, failed: null },
 };
 

@@ -80,12 +80,13 @@ const WATCHABLE_FIELDS = {
   Error: ["text"],
   Have: ["number", "have"],
   ReceivedImage: ["machine", "hooks"],
-  AbortedImage: ["reason"],
+  AbortedImage: ["reason", "hooks"],
   BaseDirs: ["complete"],
   Downloading: ["mask"],
   Reconcile: ["digest"],
   Complete: [],
   CompleteAck: [],
+  Refused: [],
   Canary: ["done", "over", "failed"],
   ConfigSync: ["paths"],
 } satisfies { readonly [Name in Topic]?: readonly FieldOf<Named<Name>>[] };
@@ -111,6 +112,7 @@ export const GOSSIP_TOPICS = [
   "Reconcile",
   "Complete",
   "CompleteAck",
+  "Refused",
   "Canary",
   "ConfigSync",
 ];

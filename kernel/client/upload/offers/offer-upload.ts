@@ -18,7 +18,7 @@ import {
   connSupports,
 } from "../../../rpc/connections.ts";
 import { PUSHED_INDEX_BYTES_MAX, PUSHED_INDEX_COMPRESSION_BYTES_MAX } from "../../../core/wire/limits.ts";
-import { machineAtAddress, serverNameOf } from "../cluster/addresses.ts";
+import { machineAtAddress, machineIdentifiedAt, serverNameOf } from "../cluster/addresses.ts";
 import {
   advanceChange,
   changeOf,
@@ -330,6 +330,11 @@ export function handleUploadNotification(
       continue;
     }
     if (message.type === "AbortedImage") {
+      // A server that rejected our own offer also reports that through its peers.
+      const isRepeat = (at: Address): boolean =>
+        transfer.rejected.get(at)?.reason === message.reason && machineIdentifiedAt(transfer, at) === machine;
+      if (message.forwarded && message.hooks === undefined && [...transfer.rejected.keys()].some(isRepeat))
+        continue;
       const detail = message.detail === undefined ? {} : { detail: message.detail };
       if (SUPERSEDED_REASONS.includes(message.reason)) transfer.supersededAt ??= now.mono;
       if (!transfer.aborted.has(machine))

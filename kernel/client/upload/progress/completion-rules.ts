@@ -42,6 +42,10 @@ const UNREACHABLE_TIMEOUT_MS = 3_000;
 /** After our version is superseded, how long we wait for the remaining servers to report their outcome. */
 const SUPERSEDED_GRACE_MS = 3_000;
 
+/** Reason codes that describe one server's disk, and say nothing against the version or the other servers. */
+const BROKEN_DISK_REASONS = ["read_only", "not_permitted", "missing", "not_a_directory", "is_a_link", "io"];
+const DISK_REASONS = [...BROKEN_DISK_REASONS, "no_space"];
+
 /**
  * Finishes the transfer if its outcome is known, unless we are still collecting details from servers to explain that
  * outcome.
@@ -59,11 +63,20 @@ export function finishIfDecided(
   if (why === null || (why !== "deadline" && why !== "no_majority" && awaitsClocks(transfer, now, out)))
     return;
   if (why === "received" && awaitsPeerDiscovery(state, transfer, now)) return;
-  const isReceivedByAll = why === "received" && !hasPermanentRejection(transfer);
+  const isReceivedByAll =
+    why === "received" && !hasPermanentRejection(transfer, toleratedReasons(state, transfer));
   const ok = isReceivedByAll && transfer.hookFailed.size === 0;
   transfer.finished = { ok, why: ok || why !== "received" ? why : isReceivedByAll ? "hook" : "rejected" };
   transfer.unreportedSince = now.mono;
   reportOutcome(state, transfer, now, out);
+}
+
+/** Returns the reasons for which a server may fail without failing an upload that enough other servers have received. */
+function toleratedReasons({ config }: UploaderState, transfer: UploadTransfer): readonly string[] {
+  if (config.confirm !== null) return typeof config.confirm === "number" ? DISK_REASONS : [];
+  const receipts = countReceipts(transfer);
+  const isEnough = receipts > 0 && unmetRules(config, receipts, countKnownServers(transfer)).length === 0;
+  return isEnough ? BROKEN_DISK_REASONS : [];
 }
 
 /**
@@ -163,8 +176,9 @@ export function outstandingServerNames(transfer: UploadTransfer): readonly strin
   return names;
 }
 
+/** Returns true if a server has rejected the upload for a reason that the other servers will share. */
 function hasFatalRejection({ rejected }: UploadTransfer): boolean {
-  return [...rejected.values()].some(({ fatal }) => fatal);
+  return [...rejected.values()].some(({ fatal, reason }) => fatal && !DISK_REASONS.includes(reason));
 }
 
 /** Counts the receipts, excluding those of servers that have left the cluster. */

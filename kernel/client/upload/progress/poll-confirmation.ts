@@ -222,8 +222,10 @@ export function hasFailedAt(
 
 /**
  * Returns true if some server has permanently rejected or aborted the upload, and has not confirmed the image since.
+ *
+ * @param tolerated reason codes that do not count
  */
-export function hasPermanentRejection(transfer: UploadTransfer): boolean {
+export function hasPermanentRejection(transfer: UploadTransfer, tolerated: readonly string[] = []): boolean {
   const { aborted, rejected } = transfer;
   const holding = [...serversToConfirm(transfer)].filter(([server, serverAddresses]) =>
     hasConfirmed(transfer, server, serverAddresses),
@@ -231,8 +233,10 @@ export function hasPermanentRejection(transfer: UploadTransfer): boolean {
   const machines = new Set(holding.map(([server]) => server));
   const addresses = new Set(holding.flatMap(([, serverAddresses]) => serverAddresses));
   return (
-    [...aborted.keys()].some((machine) => !machines.has(machine)) ||
-    [...rejected].some(([address, { fatal }]) => fatal && !addresses.has(address))
+    [...aborted].some(([machine, reason]) => !machines.has(machine) && !tolerated.includes(reason)) ||
+    [...rejected].some(
+      ([address, { fatal, reason }]) => fatal && !addresses.has(address) && !tolerated.includes(reason),
+    )
   );
 }
 

@@ -84,7 +84,8 @@ export type GossipMessage =
       readonly timestamp?: number;
     }
   /**
-   * A hook rejected an image, or failed on one that has since been replaced. Only sent to servers that support `hooks`.
+   * A hook or the disk rejected an image, or a hook failed on one that has since been replaced. Only sent to servers
+   * that support `hooks`.
    */
   | {
       readonly type: "Refused";

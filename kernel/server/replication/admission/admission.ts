@@ -41,6 +41,7 @@ import {
   startEarlyDownload,
   startPendingDownload,
 } from "../downloads/downloads.ts";
+import { trackFailedRecord } from "../downloads/storage-failures.ts";
 import { discardPushedIndex } from "../../state/replication/downloads.ts";
 import { localVersionOf } from "../../releases/history/restore.ts";
 import type { Now, VPath } from "../../../core/model/ids.ts";
@@ -490,6 +491,7 @@ export function handleStoreResult(node: NodeState, ticket: UploadTicket, result:
         ? { stage: storing.promised.stage }
         : { resignedImage: storing.version.image };
     scheduleRevert(node, path, write, result);
+    trackFailedRecord(node, path, upload.version, code);
     return finish(node, upload, temporaryRejection(code));
   }
   // The download that this upload was joining has been aborted. Evaluate the upload again, which starts a new download.

@@ -88,6 +88,7 @@ import {
   announceBitmap,
 } from "./subscriptions.ts";
 import { type NodeState, type RequestTag, requestDisk, scheduleSweep } from "../../state/node-state.ts";
+import { trackDiskResult } from "./storage-failures.ts";
 import { trackOrphanedDownloads } from "./orphaned-downloads.ts";
 import { checkShortage, hasSupplyingClient, noteDamagedBlock, noteRefusal } from "./unavailable-blocks.ts";
 import {
@@ -266,7 +267,10 @@ export function dispatchDownloadDiskResult(
     applyDownloadActions(node, [countReusedData(download, stage)]);
   if (decision === "now" && hasDeferred)
     return applyDownloadActions(node, repeatStagePreparation(download, schedulerView(node)));
-  if (decision === "now") reportDiskResult(node, download, purpose, result);
+  if (decision === "now") {
+    reportDiskResult(node, download, purpose, result);
+    if (isRunning(node, download)) trackDiskResult(node, download, purpose, result);
+  }
   const actions = handleDownloadDiskResult(
     download,
     purpose,

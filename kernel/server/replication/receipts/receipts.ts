@@ -2,6 +2,7 @@
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import type { Peer } from "../../../gossip/peer-table.ts";
 import { hasPendingHook, hookReportOf } from "../../releases/hooks/persistent-state.ts";
+import { HOOK_EVENTS } from "../../../core/model/hook-events.ts";
 import type { HookReport } from "../../../core/model/hook-report.ts";
 import type { ConnId, ImageId, VPath } from "../../../core/model/ids.ts";
 import {
@@ -103,7 +104,7 @@ export function forwardReceipt(
 }
 
 /**
- * Notifies clients that a peer's hook rejected an image. Ignored if the image was re-signed since, as the peer may now
+ * Notifies clients that a peer's hook or disk rejected an image. Ignored if the image was re-signed since, as the peer may now
  * accept it.
  */
 export function forwardRejection(
@@ -114,9 +115,10 @@ export function forwardRejection(
   const head = headOf(getEntry(node.catalog, path));
   if (timestamp !== null && head?.image === image && head.timestamp > timestamp) return;
   const { machine, name: hostname } = peer;
+  const hasRunHooks = HOOK_EVENTS.some((event) => hooks[event] !== null);
   for (const conn of clientsServing(node.receipts, image)) {
     if (!recordIfUnsent(node.receipts, conn, path, image, `refused ${machine}`)) continue;
     const receipt = { image, path, machine, hostname, forwarded: true } as const;
-    notifyClient(node, conn, { type: "AbortedImage", ...receipt, reason }, hooks);
+    notifyClient(node, conn, { type: "AbortedImage", ...receipt, reason }, hasRunHooks ? hooks : null);
   }
 }

@@ -19,7 +19,18 @@ export type DownloadsState = {
   readonly recent: RecentBlockCache;
   /** Recently aborted images, which are not downloaded again until their backoff expires. */
   readonly backoffs: Map<string, RetryBackoff>;
+  /** For each path, the number of times that the disk has failed the download into `stage` since it last made progress. */
+  readonly failedAttempts: Map<VPath, { readonly stage: string; readonly count: number }>;
+  /** Versions that the disk has refused, and that are reported to peers until `until`. */
+  readonly refusals: Map<VPath, DiskRefusal>;
   readonly pacing: DownloadPacing;
+};
+
+type DiskRefusal = {
+  readonly image: ImageId;
+  readonly timestamp: number;
+  readonly reason: string;
+  readonly until: MonoMs;
 };
 
 type RetryBackoff = { readonly path: VPath; readonly timestamp: number; readonly until: MonoMs };
@@ -80,6 +91,8 @@ export function createDownloadsState(): DownloadsState {
     subscriptions: { outgoing: new Map(), nextNumber: 1, incoming: new Map(), announceAt: null },
     recent: new Map(),
     backoffs: new Map(),
+    failedAttempts: new Map(),
+    refusals: new Map(),
     pacing: { pace: createRateLimiter(), isDue: false, throttledSince: null, passes: 0 },
   };
 }

@@ -100,3 +100,45 @@ upload a A@1; done put_promise load_index; fail prepare_stage index_conflict; do
   to c1: AbortedImage /site/a A index_conflict
   to c1: ReceivedImage /site/a B
   problem over: download /site/a
+
+# notifies the client once a disk error has persisted for three attempts, and keeps retrying
+preparing 20; watch AbortedImage ReceivedImage; fail prepare_stage read_only
+wait 1s; done load_index; fail prepare_stage read_only
+----
+  nothing
+wait 2s; done load_index; fail prepare_stage read_only
+----
+  to c1: AbortedImage /site/a A read_only
+wait 4s; done load_index prepare_stage commit
+----
+  to c1: ReceivedImage /site/a A
+
+# gives an I/O error six attempts
+define again: wait 10s until=load_index; done load_index; fail prepare_stage io
+preparing 20; watch AbortedImage; fail prepare_stage io; repeat 4: again
+----
+  nothing
+again
+----
+  to c1: AbortedImage /site/a A io
+
+# notifies a peer whose client is waiting if the database is read-only, and fails a canary release
+has a A@-1; start; gossip n1 features=[hooks canary]; gossip n1 Downloading image=B watches=[n1]; watch Refused Canary=failed
+upload a B@0 canary={steps=[[n0]] retreat=A@1}; fail put_promise read_only; wait 2s
+----
+  to n1: Canary /site/a B failed=null
+  to n1: Canary /site/a B failed=n0
+  after 1s: to n1: Refused /site/a B read_only
+  after 2s: to n1: Refused /site/a B read_only
+
+# does not report a read-only database for an image that it already serves
+has a A@-1; start; gossip n1 features=[hooks]; gossip n1 Downloading image=A watches=[n1]; watch Refused
+upload a A@0; fail put_state read_only; wait 2s
+----
+  nothing
+
+# forwards a peer's disk error to the client, without hook results
+start; connect c1 offer=hooks; gossip n1 features=[hooks]; put a A@0; watch AbortedImage=hooks
+gossip n1 Refused image=A reason=read_only
+----
+  to c1: AbortedImage /site/a A read_only (no hooks)
