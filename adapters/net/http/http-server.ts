@@ -22,7 +22,7 @@ import { formatAddress, unmapIPv4 } from "../address.ts";
 import { createConnectionLimiter, type ConnectionSlot } from "../tcp/connection-limiter.ts";
 import { descriptorOf } from "../tcp/socket-internals.ts";
 import { isOwnHost } from "./dns-rebinding-guard.ts";
-import type { Health } from "../../../kernel/server/monitoring/status/status.ts";
+import { formatHealth, type Health } from "../../../kernel/server/monitoring/status/status.ts";
 import type { AuthProof } from "../../../kernel/boundary/security-mode.ts";
 import { type CertificateStore, createCertificateStore } from "../../crypto/tls/stored-certificate.ts";
 import { createKeyring } from "../../crypto/auth/keyring.ts";
@@ -122,11 +122,19 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
       });
       const { url, host } = targetOf(request);
       const health = access.isClosed() && isLoopback(socket) ? (options.health?.(url) ?? null) : null;
-      if (health !== null) return sendHealth(response, health);
+      if (health !== null) return sendHealth(response, health, isOwnHost(host, options.ownNames()));
       access.authorisePage(request, url, (granted) => {
         if ("status" in granted) return sendDenial(response, granted);
         for (const [name, value] of Object.entries(granted.headers)) response.setHeader(name, value);
-        respond(options, queues, request, response, { url: granted.target, host }, granted);
+        respond(
+          options,
+          queues,
+          request,
+          response,
+          { url: granted.target, host },
+          granted,
+          access.isClosed(),
+        );
       });
     },
   );
@@ -274,6 +282,7 @@ function respond(
   response: ServerResponse,
   { url, host }: RequestTarget,
   { userKeys }: AccessGrant,
+  isClosed: boolean,
 ): void {
   const { method } = request;
   response.setHeader("Server", `ciruela/${options.version}`);
@@ -282,7 +291,7 @@ function respond(
   const document = options.document?.(url, request.headers.accept) ?? null;
   if (isCrossSite(request) && (document === null || !isNavigation(request)))
     return sendText(response, 403, "Forbidden");
-  // Health checks skip the `Host` check: load balancers send their own site's name, and the response reveals nothing.
+  // Health checks skip the `Host` check: load balancers send their own site's name, and then learn no path.
   const health = options.health?.(url) ?? null;
   if (health === null && !isOwnHost(host, options.ownNames()))
     return sendText(response, 421, UNKNOWN_HOST_MESSAGE);
@@ -291,7 +300,8 @@ function respond(
     return sendText(response, 405, "Method Not Allowed");
   }
   // Health checks bypass the page queue, because a probe delayed by large pages would get the server restarted.
-  if (health !== null) return sendHealth(response, health);
+  // Health checks ignore read access, so a closed server names paths only on loopback, where it has already responded.
+  if (health !== null) return sendHealth(response, health, !isClosed && isOwnHost(host, options.ownNames()));
   if (options.relay !== undefined) {
     response.setHeader(MACHINE_HEADER, options.relay.machine);
     if (isRelayRequest(url)) return relayRequest(options.relay.forward, userKeys, url, response);
@@ -363,8 +373,8 @@ function sendText(response: ServerResponse, status: number, body: string): void 
   response.end(body);
 }
 
-function sendHealth(response: ServerResponse, health: Health): void {
-  sendText(response, health.ok ? 200 : 503, `${health.reason}\n`);
+function sendHealth(response: ServerResponse, health: Health, mayNamePaths: boolean): void {
+  sendText(response, health.ok ? 200 : 503, formatHealth(health, mayNamePaths));
 }
 
 function isLoopback({ remoteAddress = "" }: Socket): boolean {

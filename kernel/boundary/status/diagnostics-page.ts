@@ -14,6 +14,8 @@ export type DirectoryDiagnostics = {
   readonly settings: Readonly<Record<string, string>>;
   /** The public keys that may deploy to this directory now, in hexadecimal. */
   readonly deploy_keys: readonly string[];
+  /** The retired and expired keys, whose earlier signatures are still valid. Absent if there are none. */
+  readonly retired_keys?: readonly string[];
   /** Null until the server has measured the disk. */
   readonly free_bytes: number | null;
   /** True if this disk or that of the database is below its reserve, so that the server rejects deployments. */
@@ -86,9 +88,8 @@ function parseDirectory(row: JsonPage): DirectoryDiagnostics {
   );
   return {
     settings: Object.fromEntries(settings.slice(0, ROWS_MAX)),
-    deploy_keys: asArray(row["deploy_keys"]).filter(
-      (key): key is string => typeof key === "string" && /^[0-9a-f]{64}$/.test(key),
-    ),
+    deploy_keys: keysOf(row["deploy_keys"]),
+    ...("retired_keys" in row ? { retired_keys: keysOf(row["retired_keys"]) } : {}),
     free_bytes: numberOf(row["free_bytes"]),
     is_full: row["is_full"] === true,
     directory: stringFieldOf(row, "directory") ?? "",
@@ -97,6 +98,10 @@ function parseDirectory(row: JsonPage): DirectoryDiagnostics {
       .slice(0, ROWS_MAX)
       .filter((each) => typeof each === "string"),
   };
+}
+
+function keysOf(value: unknown): readonly string[] {
+  return asArray(value).filter((key): key is string => typeof key === "string" && /^[0-9a-f]{64}$/.test(key));
 }
 
 function numberOf(value: unknown): number | null {

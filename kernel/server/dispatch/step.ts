@@ -36,6 +36,7 @@ import {
 } from "../releases/hooks/queue.ts";
 import { createAdmissionState } from "../state/replication/admission.ts";
 import { refreshDigests, setOwnDigest } from "../replication/anti-entropy/digests.ts";
+import { handlePeerKeys } from "../replication/anti-entropy/revoked-versions.ts";
 import { admitOffers } from "../replication/anti-entropy/download-queue.ts";
 import { createAntiEntropyState } from "../state/replication/anti-entropy.ts";
 import { handleKeepListChange, handleRemovalResult } from "../maintenance/retention/retention.ts";
@@ -267,6 +268,7 @@ function handle(node: NodeState, event: Event): void {
       }
       if (waiting?.kind === "page" && event.body !== null)
         readBaseDirsPage(node, waiting.address, event.body);
+      if (waiting?.kind === "peer_keys") handlePeerKeys(node, waiting.address, event.body);
       if (waiting?.kind === "identity") handleIdentityPage(node, waiting.address, event.body);
       if (waiting?.kind === "identity" || waiting?.kind === "silent")
         recordIncarnation(node, waiting.address, event.body);

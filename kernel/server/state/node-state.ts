@@ -102,7 +102,7 @@ export type PendingOperation =
   | { readonly kind: "verify" | "store"; readonly ticket: UploadTicket }
   | { readonly kind: "own_digest"; readonly base: VPath; readonly revision: number }
   | { readonly kind: "listing_digest"; readonly key: string; readonly listing: Listing }
-  | { readonly kind: "page"; readonly address: Address }
+  | { readonly kind: "page" | "peer_keys"; readonly address: Address }
   | {
       readonly kind: "restore";
       readonly path: VPath;

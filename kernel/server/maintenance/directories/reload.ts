@@ -23,6 +23,7 @@ import { resumeIndexGc } from "../../state/maintenance/gc.ts";
 import { loadRetainedVersions } from "../../releases/history/retained-versions.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
 import { evaluateNextUpload } from "../../replication/admission/admission.ts";
+import { forgetUnsignedVersions } from "../../state/replication/catch-up.ts";
 import { setInSyncMessage, scheduleRoundNow } from "../../../gossip/state.ts";
 import {
   invalidateAllReconciled,
@@ -136,6 +137,7 @@ function dropDirectory(node: NodeState, directory: DirectoryConfig): void {
 function applyNewRules(node: NodeState, { key, ...rules }: DirectoryConfig): void {
   resetRetentionDecisions(node.retention, key);
   clearExpiringProblem(node, uploadKeysSubject(key));
+  forgetUnsignedVersions(node.antiEntropy.catchUp, key);
   invalidateReconciledDirectory(node.antiEntropy, key);
   if (rules.autoClean && rules.keepListFile !== null) return;
   setProblem(node, `keep list of ${key}`, null);
@@ -351,6 +353,7 @@ export function reloadKeys(node: NodeState, keys: KeyRing): void {
   node.directories.areKeysChecked = false;
   // Signatures that were rejected as unknown may be valid with the new keys.
   for (const { key } of node.config.directories) clearExpiringProblem(node, uploadKeysSubject(key));
+  forgetUnsignedVersions(node.antiEntropy.catchUp);
   invalidateAllReconciled(node.antiEntropy);
 }
 

@@ -14,7 +14,7 @@ import { lastSeenAtAddress } from "../../../gossip/peer-table.ts";
 import { uploadersOf } from "../../cluster/auth/read-authorisation.ts";
 import { addressesOfServers } from "../../cluster/membership/failure-detector.ts";
 import { isBelowReserve } from "../../maintenance/gc/free-space-monitor.ts";
-import { authorisedKeysFor } from "../../replication/admission/admission.ts";
+import { authorisedKeysFor, everAcceptedKeysOf } from "../../replication/admission/authorised-keys.ts";
 import type { NodeState } from "../../state/node-state.ts";
 
 export function diagnosticsPage(node: NodeState): Diagnostics {
@@ -45,6 +45,8 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
   const own = settingsOf(settings, key);
   const { volumes } = node.gc.space;
   const volume = volumes.get(root);
+  const deployKeys = new Set(uploadersOf(node, directory));
+  const retiredKeys = everAcceptedKeysOf(node, directory).filter((each) => !deployKeys.has(each));
   const retention = {
     "keep-min-directories": `${keepMin}`,
     "keep-max-directories": `${keepMax}`,
@@ -62,7 +64,8 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
       // A hook's arguments may contain secrets, so the page shows only whether there is one.
       ...byHookEvent((event) => (own[event] === null ? NOT_SET : "set")),
     },
-    deploy_keys: [...new Set(uploadersOf(node, directory))].toSorted(compareText),
+    deploy_keys: [...deployKeys].toSorted(compareText),
+    ...(retiredKeys.length === 0 ? {} : { retired_keys: retiredKeys.toSorted(compareText) }),
     free_bytes: volume === undefined || volume.totalBytes === 0 ? null : volume.freeBytes,
     // `gc.fullRoots` omits a full disk while the server is still deleting kept versions from it.
     is_full: [volume, volumes.get(null)].some((each) => each !== undefined && isBelowReserve(each)),

@@ -38,7 +38,7 @@ import { compareText, toBase64 } from "../../../core/base/text.ts";
 import type { Version } from "../../../reconciliation/version.ts";
 
 export { keysAcceptedFromPeers } from "./diagnostics.ts";
-export { type Health, formatHealthSummary } from "./health.ts";
+export { type Health, formatHealth, formatHealthSummary } from "./health.ts";
 export { type HistoryPage, type HistoryRow, signedBytes } from "../../releases/history/history-endpoint.ts";
 export { type Metric, metricsOf, printMetrics } from "./metrics.ts";
 export { planRelay, type RelayPlan } from "../../cluster/membership/relay-authorisation.ts";

@@ -33,7 +33,7 @@ import {
   type Version,
 } from "../../../reconciliation/version.ts";
 import { requestCleanup } from "../../maintenance/gc/delete-queue.ts";
-import { directoryAt, type DirectoryConfig, directoryFor, type KeyRing } from "../../../boundary/config.ts";
+import { directoryAt, type DirectoryConfig, directoryFor } from "../../../boundary/config.ts";
 import {
   cancelDownload,
   cancelEarlyDownload,
@@ -42,9 +42,10 @@ import {
   startPendingDownload,
 } from "../downloads/downloads.ts";
 import { trackFailedRecord } from "../downloads/storage-failures.ts";
+import { recordUnsignedVersion } from "../../state/replication/catch-up.ts";
 import { discardPushedIndex } from "../../state/replication/downloads.ts";
 import { localVersionOf } from "../../releases/history/restore.ts";
-import type { Now, VPath } from "../../../core/model/ids.ts";
+import type { VPath } from "../../../core/model/ids.ts";
 import type { LogFieldsOf } from "../../../boundary/log-events.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
 import { requestDisk, type NodeState, logEvent } from "../../state/node-state.ts";
@@ -64,10 +65,10 @@ import { recheckUploaded } from "../../maintenance/scrub/repairs.ts";
 import { sendResponse } from "../serving/send-response.ts";
 import { hostListFor } from "../serving/host-list.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";
-import type { PublicKey } from "../../../signatures/public-key.ts";
 import type { DiskRequest, DiskResult } from "../../../storage/disk-requests.ts";
 import { fromHex } from "../../../core/base/text.ts";
 import { decideAdmission, type AdmissionRules, type AdmissionVerdict } from "./admission-rules.ts";
+import { authorisedKeysFor } from "./authorised-keys.ts";
 import { refusalFor, requestReservation, reservationBaseOf, reservationStatusOf } from "./reservation.ts";
 import { retryReverts, scheduleRevert } from "./revert-failed-writes.ts";
 import type {
@@ -138,32 +139,6 @@ export function validateUpload(
       "the version is unsigned, or no key is allowed to deploy to this path",
     );
   return { kind: "admitted", directory, keys };
-}
-
-/** Returns the distinct keys that may sign this upload to the directory. */
-export function authorisedKeysFor(
-  keys: KeyRing,
-  directory: DirectoryConfig,
-  {
-    origin,
-    version,
-  }: { readonly origin: Pick<Upload["origin"], "kind">; readonly version: Pick<Version, "timestamp"> },
-  now: Now,
-): readonly PublicKey[] {
-  const { uploadKeys } = directory;
-  const ending = keys.ending.filter(({ until, name, uploads }) => {
-    if (version.timestamp > until || (name !== null && !uploadKeys.includes(name))) return false;
-    // A client could backdate its signature, so an expired key is accepted only from a peer, which admitted the version
-    // while the key was valid.
-    return origin.kind === "peer" || (uploads && now.wall <= until);
-  });
-  return [
-    ...new Set([
-      ...keys.master,
-      ...uploadKeys.flatMap((name) => keys.named.get(name) ?? []),
-      ...ending.map(({ key }) => key),
-    ]),
-  ];
 }
 
 /**
@@ -588,7 +563,10 @@ function rejectUpload(node: NodeState, upload: Upload, { code, detail, isTempora
   const { image } = version;
   cancelEarlyDownload(node, path, version);
   logEvent(node, "upload_refused", { path, image, reason: code, detail, ...signerFieldsOf(node, upload) });
-  if (origin.kind === "peer" && code === "signature_mismatch") reportUnsignedOffer(node, upload);
+  if (origin.kind === "peer" && code === "signature_mismatch") {
+    reportUnsignedOffer(node, upload);
+    recordUnsignedVersion(node.antiEntropy.catchUp, { path, version });
+  }
   // Retry a peer's offer and report a problem only if the rejection is temporary. A permanently rejected offer may be
   // forged, since its signatures may be unverified.
   if (origin.kind === "peer" && isTemporary) {

@@ -10,22 +10,31 @@
  * Two new servers could also agree with each other, so a server without data waits for every peer. A server that has
  * data stops waiting for unreachable peers, because stale files are better than none.
  *
- * This module only observes gossip and polls. Its one request is for the digests of a peer that has too many for a packet.
+ * A version that was signed with a revoked key is skipped (`revoked-versions.ts`), unless the server would have no data.
+ *
+ * This module mostly observes gossip and polls. It requests the digests of a peer that has too many for a packet.
  */
 import { directoryAt } from "../../../boundary/config.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { utf8Length } from "../../../core/base/text.ts";
-import { type Address, type Digest, parentOf, type VPath } from "../../../core/model/ids.ts";
+import { type Address, compareVPath, type Digest, parentOf, type VPath } from "../../../core/model/ids.ts";
 import type { PeerListEntry } from "../../../gossip/peer-table.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { compareVersions } from "../../../reconciliation/version.ts";
 import { addressesOfServers, isOwnPeerEntry } from "../../cluster/membership/failure-detector.ts";
 import { awaitedServers, canaryOf } from "../../releases/canary/commit-gate.ts";
+import { isRejectedByCheck } from "../../releases/hooks/persistent-state.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { type ListingKey, listingKeyOf, type PeerOffer } from "../../state/replication/anti-entropy.ts";
-import type { MissingVersion, PeerReport } from "../../state/replication/catch-up.ts";
+import {
+  forgetUnsignedVersions,
+  isUnsigned,
+  type MissingVersion,
+  type PeerReport,
+} from "../../state/replication/catch-up.ts";
 import { ownDigest } from "./digests.ts";
 import { isBaseOf } from "./download-queue.ts";
+import { isRevoked, requestPeerKeys } from "./revoked-versions.ts";
 
 /** Number of peers to compare with. In a larger cluster, the first to report stand for those with the same directories. */
 const COMPARED_PEERS_MAX = 8;
@@ -79,6 +88,8 @@ function recordDigests(
     isComplete: false,
     seenAt: node.now.mono,
     requestedAt: null,
+    keys: null,
+    keysRequestedAt: null,
   };
   reports.set(address, report);
   report.seenAt = node.now.mono;
@@ -134,9 +145,14 @@ export function updateCatchUp(node: NodeState): void {
   if (catchUp.isDone) return;
   catchUp.waitingSince ??= node.now.mono;
   const incomplete = basesWithIncompletePaths(node);
-  for (const [address, { unmatched, seenAt }] of catchUp.reports) {
+  for (const [address, report] of catchUp.reports) {
+    const { unmatched, seenAt } = report;
     for (const [base, digest] of unmatched) {
-      if (incomplete.has(base) || !hasEverythingIn(node, base, digest)) break;
+      const missing = incomplete.has(base) ? null : missingVersionsIn(node, base, digest);
+      if (missing === null) break;
+      if (missing.some((each) => isUnsigned(catchUp, each))) requestPeerKeys(node, address, report);
+      if (!missing.every((each) => node.catalog.committed > 0 && isRevoked(node, report, each))) break;
+      for (const each of missing) catchUp.skipped.set(each.path, each);
       unmatched.delete(base);
     }
     const entry = listed.get(address);
@@ -153,6 +169,7 @@ export function updateCatchUp(node: NodeState): void {
   catchUp.listedCount = listed.size;
   catchUp.reports.clear();
   catchUp.missing.clear();
+  forgetUnsignedVersions(catchUp);
 }
 
 /** Returns the base directories with a path that is downloading or has lost its files. Our digest counts both as present. */
@@ -167,12 +184,44 @@ function basesWithIncompletePaths(node: NodeState): ReadonlySet<VPath | null> {
   return bases;
 }
 
-function hasEverythingIn(node: NodeState, base: VPath, digest: Digest): boolean {
-  if (directoryAt(node.config, base) === undefined || ownDigest(node, base) === digest) return true;
+/** Returns the versions of a peer's listing that we have not committed, or null if we cannot tell yet. */
+function missingVersionsIn(node: NodeState, base: VPath, digest: Digest): readonly MissingVersion[] | null {
+  if (directoryAt(node.config, base) === undefined || ownDigest(node, base) === digest) return [];
   const key = listingKeyOf(base, digest);
   // A finite `recheckAt` means that the listing has a version that our clock does not accept yet.
-  if (node.antiEntropy.reconciled.get(key)?.recheckAt !== Infinity) return false;
-  return (node.antiEntropy.catchUp.missing.get(key) ?? []).every((each) => hasCommitted(node, each));
+  if (node.antiEntropy.reconciled.get(key)?.recheckAt !== Infinity) return null;
+  return (node.antiEntropy.catchUp.missing.get(key) ?? []).filter((each) => !hasCommitted(node, each));
+}
+
+/** A peer's version that this server has not taken, and why. */
+export type RejectedPath = { readonly path: VPath; readonly cause: string };
+
+/** Returns the paths that the catch-up has skipped, or that block it until an operator intervenes. */
+export function rejectedPathsOf(node: NodeState): readonly RejectedPath[] {
+  const { reports, missing, skipped } = node.antiEntropy.catchUp;
+  const causes = new Map<VPath, string>();
+  for (const each of skipped.values())
+    if (!hasCommitted(node, each)) causes.set(each.path, `skipped, because ${REVOKED_CAUSE}`);
+  for (const report of reports.values())
+    for (const [base, digest] of report.unmatched)
+      for (const each of missing.get(listingKeyOf(base, digest)) ?? []) {
+        const cause = hasCommitted(node, each) ? null : causeOf(node, report, each);
+        if (cause !== null) causes.set(each.path, cause);
+      }
+  return Array.from(causes, ([path, cause]) => ({ path, cause })).toSorted((a, b) =>
+    compareVPath(a.path, b.path),
+  );
+}
+
+const REVOKED_CAUSE = "it was signed with a revoked key: deploy it again with a valid key";
+
+function causeOf(node: NodeState, report: PeerReport, missing: MissingVersion): string | null {
+  const { path, version } = missing;
+  if (isRevoked(node, report, missing)) return REVOKED_CAUSE;
+  if (isUnsigned(node.antiEntropy.catchUp, missing))
+    return "this server does not accept the key that signed it: give all servers the same deploy keys, or remove a revoked key from all of them";
+  if (isRejectedByCheck(node, path, version)) return "the `check` hook of this server rejected it";
+  return node.problems.list.has(`download ${path}`) ? "its download is failing: see `ciruela status`" : null;
 }
 
 function hasCommitted({ catalog }: NodeState, { path, version }: MissingVersion): boolean {

@@ -11,6 +11,9 @@ export type PeerReport = {
   seenAt: MonoMs;
   /** When we last requested the peer's digests because they do not fit into one gossip packet. */
   requestedAt: MonoMs | null;
+  /** By directory, the keys whose signatures the peer accepts. Requested only if we reject one of its versions. */
+  keys: ReadonlyMap<string, readonly string[]> | null;
+  keysRequestedAt: MonoMs | null;
 };
 
 export type MissingVersion = { readonly path: VPath; readonly version: VersionRank };
@@ -24,8 +27,41 @@ export type CatchUpState = {
   readonly reports: Map<Address, PeerReport>;
   /** The versions that we were missing when we compared a listing, by listing key. */
   readonly missing: Map<string, readonly MissingVersion[]>;
+  /** The peers' versions that none of our keys has signed, as `PATH IMAGE TIMESTAMP`. */
+  readonly unsigned: Set<string>;
+  /** The versions that the catch-up has skipped because their keys are revoked. */
+  readonly skipped: Map<VPath, MissingVersion>;
 };
 
 export function createCatchUpState(): CatchUpState {
-  return { isDone: false, waitingSince: null, listedCount: 0, reports: new Map(), missing: new Map() };
+  return {
+    isDone: false,
+    waitingSince: null,
+    listedCount: 0,
+    reports: new Map(),
+    missing: new Map(),
+    unsigned: new Set(),
+    skipped: new Map(),
+  };
+}
+
+/** The largest listing. */
+const UNSIGNED_MAX = 100_000;
+
+/** Records that none of our keys has signed a peer's version. */
+export function recordUnsignedVersion({ isDone, unsigned }: CatchUpState, missing: MissingVersion): void {
+  if (!isDone && unsigned.size < UNSIGNED_MAX) unsigned.add(unsignedKeyOf(missing));
+}
+
+/** Forgets the rejections in one directory, or in all, because their signatures will be verified again. */
+export function forgetUnsignedVersions({ unsigned }: CatchUpState, key: string | null = null): void {
+  for (const each of unsigned) if (key === null || each.startsWith(`/${key}/`)) unsigned.delete(each);
+}
+
+export function isUnsigned({ unsigned }: CatchUpState, missing: MissingVersion): boolean {
+  return unsigned.has(unsignedKeyOf(missing));
+}
+
+function unsignedKeyOf({ path, version }: MissingVersion): string {
+  return `${path} ${version.image} ${version.timestamp}`;
 }

@@ -3,6 +3,8 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import type { Duplex } from "node:stream";
 import { afterEach, expect, test } from "vitest";
+import type { VPath } from "../../../../../kernel/core/model/ids.ts";
+import type { Health } from "../../../../../kernel/server/monitoring/status/health.ts";
 import { splitAddress } from "../../../../../adapters/net/address.ts";
 import { type HttpServer, openHttpServer } from "../../../../../adapters/net/http/http-server.ts";
 import { TextPage } from "../../../../../adapters/net/http/page-queue.ts";
@@ -16,6 +18,11 @@ const rendered: string[] = [];
 const LARGE_PAGE = "x".repeat(17 * 1024 * 1024);
 const PEER = "127.0.0.7";
 afterEach(() => server.close());
+
+const HEALTH: Readonly<Record<string, Health>> = {
+  "/readyz": { ok: false, reason: "the server is stopping" },
+  "/caught-up": { ok: true, reason: "ok", rejected: [{ path: "/site/a" as VPath, cause: "revoked" }] },
+};
 
 async function startServer(connectionsMax?: number): Promise<void> {
   failures.length = 0;
@@ -34,7 +41,7 @@ async function startServer(connectionsMax?: number): Promise<void> {
       if (path === "/metrics") return new TextPage("text/plain; version=1", "a 1\n");
       return path === "/status/" ? { hostname: "n1", ü: 1 } : null;
     },
-    health: (path) => (path === "/readyz" ? { ok: false, reason: "the server is stopping" } : null),
+    health: (path) => HEALTH[path] ?? null,
     pageFailed: (path) => failures.push(path),
     document: (path, accept = "") =>
       path === "/" && accept.includes("text/html") ? Buffer.from("<p>people</p>") : null,
@@ -95,6 +102,16 @@ test("serves plain-text pages, and responds to a failing health probe with 503 a
   const probe = await fetchPage("/readyz");
   expect([probe.status, await probe.text()]).toEqual([503, "the server is stopping\n"]);
   expect(rendered).toEqual(["/metrics"]); // health probes bypass page rendering
+});
+
+test.each([
+  ["n1.example.org", "ok\n/site/a: revoked\n"],
+  ["www.example.com", "ok\na path: revoked\n"],
+])("a health probe for the host %s names paths only if that is the server's own name", async (host, body) => {
+  await startServer();
+  expect(await sendRaw(`GET /caught-up HTTP/1.1\r\nHost: ${host}\r\n\r\n`, /revoked\n/)).toContain(
+    `\r\n${body}`,
+  );
 });
 
 test.each([

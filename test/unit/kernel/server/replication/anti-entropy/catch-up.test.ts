@@ -5,6 +5,7 @@ import { utf8Encode } from "../../../../../../kernel/core/base/text.ts";
 import type { Digest, VPath } from "../../../../../../kernel/core/model/ids.ts";
 import { digestOfListing } from "../../../../../../kernel/core/wire/files/state-file.ts";
 import type { Listing } from "../../../../../../kernel/core/wire/signed-state.ts";
+import { caughtUp, formatHealth } from "../../../../../../kernel/server/monitoring/status/health.ts";
 import { healthOf } from "../../../../../../kernel/server/monitoring/status/status.ts";
 import {
   addressOf,
@@ -167,5 +168,59 @@ describe("a restarted server", () => {
     gossip(rig, 1, [["a", NEW]]);
     const repeat = (): void => gossip(rig, 2, [["a", OLD]]);
     expect([probeAfter(rig, 55, repeat), probeAfter(rig, 20, repeat)]).toEqual([MISSING_DATA, "ok"]);
+  });
+});
+
+describe("a peer's version that none of this server's keys has signed", () => {
+  const [OWN_KEY, OTHER_KEY] = ["11".repeat(32), "22".repeat(32)];
+  const LISTING: Listing = [
+    ["a", OLD],
+    ["extra", NEW],
+  ];
+  const REVOKED = "it was signed with a revoked key: deploy it again with a valid key";
+  const UNKNOWN = `${MISSING_DATA}\n/site/extra: this server does not accept the key that signed it: give all servers the same deploy keys, or remove a revoked key from all of them\n`;
+
+  function startRejecting(found: readonly FoundImage[], listing: Listing): Rig {
+    const rig = start(found, { peers: 1 });
+    offer(rig, 1, listing);
+    for (const op of rig.verifies.splice(0)) rig.feed({ kind: "verified", op, holds: [false] });
+    return rig;
+  }
+
+  /** Returns the probe's response after the peer has reported these keys, or has not responded. */
+  function responseWith(rig: Rig, keys: object | null, listing = LISTING): string {
+    const page = { hostname: "n1", machine_id: "1", mode: "open", now: 1, directories: { site: keys } };
+    const body = keys === null ? null : utf8Encode(JSON.stringify(page));
+    for (let second = 0; second < 10; second++) {
+      gossip(rig, 1, listing);
+      for (const each of rig.wait(1_000))
+        if (each.kind === "http_get" && each.path === "/diagnostics/")
+          rig.feed({ kind: "http_got", op: each.op, body });
+    }
+    return formatHealth(caughtUp(rig.node), true);
+  }
+
+  test.each([
+    ["accepts another key", { deploy_keys: [OWN_KEY, OTHER_KEY] }],
+    ["has retired another key", { deploy_keys: [OWN_KEY], retired_keys: [OTHER_KEY] }],
+    ["does not report its keys", null],
+  ])("blocks the probe while the peer %s, and is skipped once it has the same keys", (_, keys) => {
+    const rig = startRejecting(WITH_OLD, LISTING);
+    expect(responseWith(rig, keys)).toBe(UNKNOWN);
+    expect(responseWith(rig, { deploy_keys: [OWN_KEY] })).toBe(
+      `ok\n/site/extra: skipped, because ${REVOKED}\n`,
+    );
+    rig.open(9);
+    rig.upload(9, 1, "extra", imageOf(3));
+    rig.done("put_promise");
+    rig.prepare(imageOf(3));
+    rig.done("commit");
+    expect(formatHealth(caughtUp(rig.node), true)).toBe("ok\n");
+  });
+
+  test("blocks the probe if the server would serve nothing", () => {
+    const listing = LISTING.slice(1);
+    const response = responseWith(startRejecting([], listing), { deploy_keys: [OWN_KEY] }, listing);
+    expect(response).toBe(`${MISSING_DATA}\n/site/extra: ${REVOKED}\n`);
   });
 });
