@@ -252,7 +252,9 @@ function requestRemoval(node: NodeState, waiting: RemovalOperation): void {
  */
 export function handleRemovalResult(node: NodeState, waiting: RemovalOperation, result: DiskResult): void {
   const { path, directory, stage, tries } = waiting;
-  const hasBegun = !result.ok && result.code === "removal_begun";
+  // A retry may fail before it finds out that an earlier attempt has hidden the tree.
+  const hasBegun =
+    !result.ok && (result.code === "removal_begun" || (tries > 0 && result.code !== "state_changed"));
   // Schedule the tree's deletion even if the removal failed. The tree may already have its temporary name, and a later
   // removal would use a different one.
   if (tries === 0) deferTreeDeletion(node, { path, directory, stage });

@@ -10,6 +10,7 @@
 import { directoryAt } from "../../../boundary/config.ts";
 import { joinVPath, type MonoMs, type VPath } from "../../../core/model/ids.ts";
 import { basesOf, getEntry } from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions, type Version, type VersionRank } from "../../../reconciliation/version.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
@@ -67,7 +68,8 @@ function takeNextPaths({ presence: state, catalog }: NodeState): readonly VPath[
 /** Returns the version that should be on the disk at a path, or null if the path must be left alone for now. */
 function idleVersionAt(node: NodeState, path: VPath): Version | null {
   if (scrubbableImageAt(node, path) === null || isOnUnmountedVolume(node, path)) return null;
-  return getEntry(node.catalog, path).committed;
+  // A path that is hidden for removal may have lost its tree to a removal that failed halfway.
+  return sparseMetadataAt(node.catalog.sparse, path).isHidden ? null : getEntry(node.catalog, path).committed;
 }
 
 /** Makes one request for each directory. A disk that has not responded to the previous one is skipped. */

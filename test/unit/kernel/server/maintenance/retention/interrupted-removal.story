@@ -93,3 +93,8 @@ has a A@1 floor=A@0{removing=true}; cleaned; watch remove GetBaseDir=listing
 wait 1s; send c1 GetBaseDir
 ----
   to c1: answer GetBaseDir listing=[[a A@1]]
+
+# keeps retrying an interrupted removal when a retry fails with another error
+removing; stuck; wait 1s; fail remove io; watch remove; wait 3s
+----
+  after 2s: disk remove /site/a
