@@ -14,7 +14,6 @@ import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions, type Version, type VersionRank } from "../../../reconciliation/version.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
-import { isRejectedByCheck } from "../../releases/hooks/persistent-state.ts";
 import { PRESENCE_INTERVAL_MS, type PresenceOperation } from "../../state/maintenance/presence.ts";
 import { isKnownDamaged, rescheduleScrub } from "../../state/maintenance/scrub.ts";
 import { type NodeState, requestDisk } from "../../state/node-state.ts";
@@ -131,8 +130,7 @@ export function repairDeletedTrees(node: NodeState): void {
     if (slots <= 0) return;
     if (kind !== "reported" || !isKnownDamaged(node.scrub, path)) continue;
     deleted.set(path, { kind: "repairing" });
-    const version = idleVersionAt(node, path);
-    if (version === null || isRejectedByCheck(node, path, version)) continue;
+    if (idleVersionAt(node, path) === null) continue;
     repair(node, path);
     slots -= 1;
   }
