@@ -9,7 +9,7 @@
  */
 import { directoryAt } from "../../../boundary/config.ts";
 import { joinVPath, type MonoMs, type VPath } from "../../../core/model/ids.ts";
-import { basesOf, getEntry } from "../../../reconciliation/catalog.ts";
+import { basesOf, entriesOf, getEntry } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions, type Version, type VersionRank } from "../../../reconciliation/version.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
@@ -57,9 +57,7 @@ function takeNextPaths({ presence: state, catalog }: NodeState): readonly VPath[
     }
     const base = state.bases.pop();
     if (base === undefined) break;
-    state.paths = [...(catalog.bases.get(base)?.entries.keys() ?? [])].flatMap(
-      (name) => joinVPath(base, name) ?? [],
-    );
+    state.paths = entriesOf(catalog, base).flatMap(([name]) => joinVPath(base, name) ?? []);
   }
   return taken;
 }
