@@ -125,7 +125,7 @@ export function createCausalTracer(isKernelProtocol = true): CausalTracer {
     reader: {
       moment(moment) {
         now = moment.time;
-        add(moment.id, moment.host, { kind: "moment", moment });
+        add(moment.id, moment.host, { kind: "moment", moment: withCopiedFrames(moment) });
       },
       note(note) {
         now = note.time;
@@ -388,4 +388,16 @@ function collapseRepeats(sentences: readonly CausalTraceLine[]): readonly string
 
 function formatVerdict({ code, detail }: RunFailure): string {
   return `Invariant violated: ${code} (${INVARIANTS[code]}): ${detail.replace(/^\w+: /, "")}`;
+}
+
+/** The tracer decodes frames after the run, when the host may have given up their buffers. */
+function withCopiedFrames(moment: TraceStep): TraceStep {
+  const { event, effects } = moment;
+  return {
+    ...moment,
+    event: event.kind === "frame" ? { ...event, bytes: new Uint8Array(event.bytes) } : event,
+    effects: effects.map((each) =>
+      each.kind === "send_frame" ? { ...each, bytes: new Uint8Array(each.bytes) } : each,
+    ),
+  };
 }

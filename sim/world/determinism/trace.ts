@@ -162,12 +162,20 @@ function formatValue(value: unknown): string {
     const isText = value.length > 0 && value.every((byte) => byte >= 0x20 && byte < 0x7f);
     return isText
       ? `"${formatValue(String.fromCharCode(...value.subarray(0, 41)))}"`
-      : `<${value.length} bytes>`;
+      : formatByteCount(value);
   }
   if (typeof value === "string") return value.length > 40 ? `${value.slice(0, 40)}...` : value;
   if (typeof value !== "object" || value === null) return String(value);
   const text = JSON.stringify(value, (_key, each: unknown) =>
-    each instanceof Uint8Array ? `<${each.length} bytes>` : each,
+    each instanceof Uint8Array ? formatByteCount(each) : each,
   );
   return text.length > 160 ? `${text.slice(0, 160)}...` : text;
+}
+
+function formatByteCount(bytes: Uint8Array): string {
+  try {
+    return `<${bytes.subarray().length} bytes>`;
+  } catch {
+    return "<transferred>"; // The buffer has been detached since the step.
+  }
 }
