@@ -17,6 +17,7 @@ export const FEATURES = [
   "compression", // responses that carry indexes or blocks may be compressed with brotli
   "block-deltas", // a server rebuilds blocks from pieces of its old version, and fetches only the rest
   "votes", // a conditional change is reserved at a majority of voters before it is published
+  "disk-reports", // a client is notified of a server whose disk keeps refusing a version
 ] as const;
 
 export type Feature = (typeof FEATURES)[number];

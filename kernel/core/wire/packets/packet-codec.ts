@@ -85,7 +85,7 @@ export type GossipMessage =
     }
   /**
    * A hook or the disk rejected an image, or a hook failed on one that has since been replaced. Only sent to servers
-   * that support `hooks`.
+   * that support `hooks`, or `disk-reports` for a disk.
    */
   | {
       readonly type: "Refused";

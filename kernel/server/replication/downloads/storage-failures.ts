@@ -3,7 +3,8 @@
  * would otherwise wait until their deadline for an error that only an operator can fix.
  *
  * Clients receive the report as an abort, and a canary release fails. The server itself keeps retrying, so that it catches
- * up as soon as the disk works again.
+ * up as soon as the disk works again. A client without `disk-reports` gets no report, because any abort would fail an
+ * upload that it lets succeed early.
  */
 import { dropOldest } from "../../../core/base/bounded-map.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
@@ -63,7 +64,7 @@ export function trackDiskResult(
   const count = (before?.stage === pending.stage ? before.count : 0) + 1;
   failedAttempts.set(path, { stage: pending.stage, count });
   if (count < attemptsMax || isStored(node, path, pending)) return;
-  notifyAborted(node, path, pending.image, result.code);
+  notifyAborted(node, path, pending.image, result.code, "disk-reports");
   reportToPeers(node, path, pending, result.code);
 }
 
@@ -102,7 +103,7 @@ export function gossipStorageFailures(node: NodeState): void {
     }
     const message = { type: "Refused", path, ...refusal, hooks: EMPTY_HOOK_REPORT } as const;
     for (const peer of watchersOf(node.gossip.view, path))
-      if (supportsFeature(peer, "hooks") && packetsLeft-- > 0)
+      if (supportsFeature(peer, "disk-reports") && packetsLeft-- > 0)
         sendTo(node.gossip.view, peer, message, node.effects);
   }
 }

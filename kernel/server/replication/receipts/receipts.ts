@@ -2,6 +2,7 @@
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import type { Peer } from "../../../gossip/peer-table.ts";
 import { hasPendingHook, hookReportOf } from "../../releases/hooks/persistent-state.ts";
+import type { Feature } from "../../../core/features/feature.ts";
 import { HOOK_EVENTS } from "../../../core/model/hook-events.ts";
 import type { HookReport } from "../../../core/model/hook-report.ts";
 import type { ConnId, ImageId, VPath } from "../../../core/model/ids.ts";
@@ -46,12 +47,20 @@ const REASONS_WITH_DETAIL: readonly string[] = [
   "cant_fetch_index",
 ];
 
-export function notifyAborted(node: NodeState, path: VPath, image: ImageId, reason: string): void {
+/** @param onlyWith  a feature without which a client is not notified */
+export function notifyAborted(
+  node: NodeState,
+  path: VPath,
+  image: ImageId,
+  reason: string,
+  onlyWith?: Feature,
+): void {
   const hooks = hookReportOf(node, path, image);
   const problem = REASONS_WITH_DETAIL.includes(reason)
     ? node.problems.list.get(`download ${path}`)
     : undefined;
   for (const conn of clientsServing(node.receipts, image)) {
+    if (onlyWith !== undefined && !connSupports(node.connections, conn, onlyWith)) continue;
     const detail =
       problem !== undefined && connSupports(node.connections, conn, "hooks") ? { detail: problem } : {};
     notifyClient(
@@ -117,6 +126,7 @@ export function forwardRejection(
   const { machine, name: hostname } = peer;
   const hasRunHooks = HOOK_EVENTS.some((event) => hooks[event] !== null);
   for (const conn of clientsServing(node.receipts, image)) {
+    if (!hasRunHooks && !connSupports(node.connections, conn, "disk-reports")) continue;
     if (!recordIfUnsent(node.receipts, conn, path, image, `refused ${machine}`)) continue;
     const receipt = { image, path, machine, hostname, forwarded: true } as const;
     notifyClient(node, conn, { type: "AbortedImage", ...receipt, reason }, hasRunHooks ? hooks : null);

@@ -1,5 +1,6 @@
 // How the status page reports disk errors that interrupt a download.
 define preparing: start peers=0; upload a A@0; done put_promise load_index blocks=$*
+define reporting: start peers=0; connect c1 offer=$*; upload a A@0; done put_promise load_index blocks=20
 define writing: preparing 20; done prepare_stage missing=all; done GetBlock; watch problems=what
 
 # reports a failed block write as a problem until the download is committed
@@ -102,7 +103,7 @@ upload a A@1; done put_promise load_index; fail prepare_stage index_conflict; do
   problem over: download /site/a
 
 # notifies the client once a disk error has persisted for three attempts, and keeps retrying
-preparing 20; watch AbortedImage ReceivedImage; fail prepare_stage read_only
+reporting disk-reports; watch AbortedImage ReceivedImage; fail prepare_stage read_only
 wait 1s; done load_index; fail prepare_stage read_only
 ----
   nothing
@@ -113,9 +114,15 @@ wait 4s; done load_index prepare_stage commit
 ----
   to c1: ReceivedImage /site/a A
 
+# does not notify an older client, which may still succeed early
+define again: wait 10s until=load_index; done load_index; fail prepare_stage read_only
+reporting hooks; watch AbortedImage; fail prepare_stage read_only; repeat 3: again
+----
+  nothing
+
 # gives an I/O error six attempts
 define again: wait 10s until=load_index; done load_index; fail prepare_stage io
-preparing 20; watch AbortedImage; fail prepare_stage io; repeat 4: again
+reporting disk-reports; watch AbortedImage; fail prepare_stage io; repeat 4: again
 ----
   nothing
 again
@@ -123,7 +130,7 @@ again
   to c1: AbortedImage /site/a A io
 
 # notifies a peer whose client is waiting if the database is read-only, and fails a canary release
-has a A@-1; start; gossip n1 features=[hooks canary]; gossip n1 Downloading image=B watches=[n1]; watch Refused Canary=failed
+has a A@-1; start; gossip n1 features=[disk-reports canary]; gossip n1 Downloading image=B watches=[n1]; watch Refused Canary=failed
 upload a B@0 canary={steps=[[n0]] retreat=A@1}; fail put_promise read_only; wait 2s
 ----
   to n1: Canary /site/a B failed=null
@@ -132,13 +139,19 @@ upload a B@0 canary={steps=[[n0]] retreat=A@1}; fail put_promise read_only; wait
   after 2s: to n1: Refused /site/a B read_only
 
 # does not report a read-only database for an image that it already serves
-has a A@-1; start; gossip n1 features=[hooks]; gossip n1 Downloading image=A watches=[n1]; watch Refused
+has a A@-1; start; gossip n1 features=[disk-reports]; gossip n1 Downloading image=A watches=[n1]; watch Refused
 upload a A@0; fail put_state read_only; wait 2s
 ----
   nothing
 
 # forwards a peer's disk error to the client, without hook results
-start; connect c1 offer=hooks; gossip n1 features=[hooks]; put a A@0; watch AbortedImage=hooks
+start; connect c1 offer=all; gossip n1 features=[hooks]; put a A@0; watch AbortedImage=hooks
 gossip n1 Refused image=A reason=read_only
 ----
   to c1: AbortedImage /site/a A read_only (no hooks)
+
+# does not forward a peer's disk error to an older client
+start; connect c1 offer=hooks; gossip n1 features=[hooks]; put a A@0; watch AbortedImage
+gossip n1 Refused image=A reason=read_only
+----
+  nothing
