@@ -43,7 +43,7 @@ function normalise(text: string): readonly string[] {
     .replaceAll(FINGERPRINT, "FINGERPRINT")
     .replaceAll(/\bweb\d\b|\b127\.0\.\d+\.\d(?::\d+)?/g, "SERVER")
     .replaceAll(/SERVER(?:(?:,| and) SERVER)+/g, "SERVER")
-    .replaceAll(/(?<=reverted.*)\d of 3/g, "N of 3") // A slow server may never have received the rejected version.
+    .replaceAll(/(?<=rejected.*)\d of 3/g, "N of 3") // A slow server may never have received the rejected version.
     .replaceAll(/\d+ \w+ ago|just now|(?<= in )\d[^(]*?(?= \(|\.$)/gm, "TIME")
     .replaceAll(/\d+ B uploaded/g, "N B uploaded")
     .split("\n")

@@ -150,8 +150,16 @@ test("status counts the paths that the target hides, and --all shows them", asyn
 
 test("history does not count a host that is down and in no peers.txt", async () => {
   const retired = `${rig.addressOf(9)}:${rig.port}`;
-  const { stdout } = await run(["history", "-d", "/site/current", ...hosts, retired]);
-  expect(stdout).toContain("on 3 of 3 servers");
+  const { stdout, stderr } = await run([
+    "history",
+    "-i",
+    rig.keyFile,
+    "-d",
+    "/site/current",
+    ...hosts,
+    retired,
+  ]);
+  expect(stdout, stderr).toContain("on 3 of 3 servers");
 });
 
 test("sync succeeds and names the first host of the target when that server is down", async () => {
