@@ -8,6 +8,7 @@
  * have it, because a script must not see success while most of them serve the bad version.
  */
 import { assert } from "../../../core/base/assert.ts";
+import { ATTEMPTS_BY_DISK_ERROR } from "../../../boundary/disk-reports.ts";
 import type { Effect } from "../../../boundary/effect.ts";
 import type { Address, MachineId, Now } from "../../../core/model/ids.ts";
 import type { EarlyRule, UploadProgress, UploadEndReason } from "../../../boundary/upload-events.ts";
@@ -43,8 +44,8 @@ const UNREACHABLE_TIMEOUT_MS = 3_000;
 const SUPERSEDED_GRACE_MS = 3_000;
 
 /** Reason codes that describe one server's disk, and say nothing against the version or the other servers. */
-const BROKEN_DISK_REASONS = ["read_only", "not_permitted", "missing", "not_a_directory", "is_a_link", "io"];
-const DISK_REASONS = [...BROKEN_DISK_REASONS, "no_space"];
+const DISK_REASONS = Object.keys(ATTEMPTS_BY_DISK_ERROR);
+const BROKEN_DISK_REASONS = DISK_REASONS.filter((reason) => reason !== "no_space");
 
 /**
  * Finishes the transfer if its outcome is known, unless we are still collecting details from servers to explain that

@@ -6,6 +6,7 @@
  * up as soon as the disk works again. A client without `disk-reports` gets no report, because any abort would fail an
  * upload that it lets succeed early.
  */
+import { ATTEMPTS_BY_DISK_ERROR } from "../../../boundary/disk-reports.ts";
 import { dropOldest } from "../../../core/base/bounded-map.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
 import { EMPTY_HOOK_REPORT } from "../../../core/model/hook-report.ts";
@@ -22,19 +23,6 @@ import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { notifyAborted } from "../receipts/receipts.ts";
 
-/**
- * The number of failed attempts without progress after which a download's error is reported. With the download's backoff,
- * three take 3 seconds. Six take 25, and apply to errors that often pass by themselves.
- */
-const ATTEMPTS_MAX: Readonly<Record<string, number>> = {
-  read_only: 3,
-  not_permitted: 3,
-  missing: 3,
-  not_a_directory: 3,
-  is_a_link: 3,
-  no_space: 6,
-  io: 6,
-} satisfies { readonly [Code in FsCode]?: number };
 /** Errors in writing an upload record that are reported at once, as they are to a client that uploads directly. */
 const UNWRITABLE_CODES: readonly string[] = ["read_only", "not_permitted"] satisfies FsCode[];
 /** A report is repeated for this long, because packets are lost and we may learn of a peer's client late. */
@@ -57,7 +45,7 @@ export function trackDiskResult(
     refusals.delete(path);
     return;
   }
-  const attemptsMax = ATTEMPTS_MAX[result.code];
+  const attemptsMax = ATTEMPTS_BY_DISK_ERROR[result.code];
   // Several writes of one attempt may fail together. The first starts the backoff.
   if (attemptsMax === undefined || download.phase.kind === "resting") return;
   const before = failedAttempts.get(path);
