@@ -181,7 +181,7 @@ async function retry(
     );
   const selected = command.to === null ? null : await findVersionByPrefix(state, command.to, command);
   if (selected?.ok === false) return fail(selected.code, formatLookupError(reporter, path, selected));
-  const target = selected?.value ?? findVersionToRerelease(state);
+  const target = selected?.value ?? findVersionToRerelease(state, canary !== null);
   if (target === null && refused !== null)
     return failWithoutVersion(
       reporter,
@@ -202,7 +202,12 @@ async function retry(
     target === current && state.behind.length > 0 ? `, for ${formatServerNames(state.behind)}` : "";
   const message = `${printable(path)}: retrying ${target.image}, ${formatSignedBy(target)}${where}`;
   const plan: ResignPlan = { message, operation: { kind: "redeploy", path, target } };
-  if (canary === null && target.canarySteps.length > 0) {
+  const reverted = selected === null && target === current ? findVersionRolledBackBy(state, target) : null;
+  if (reverted !== null)
+    reporter.note(
+      `note: this completes the rollback to ${displayId(reporter, target.image)}; to deploy the reverted version again, add --to ${displayId(reporter, reverted.image)}`,
+    );
+  else if (canary === null && target.canarySteps.length > 0) {
     const option = `--canary ${shellQuote(formatCanarySteps(target.canarySteps, state.responding))}`;
     const message = `${printable(path)}: the failed rollout of ${displayId(reporter, target.image)} had canary steps, but this retry deploys to all servers at once; to repeat the steps, add ${option}`;
     reporter.note(

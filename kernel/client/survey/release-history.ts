@@ -194,13 +194,18 @@ export function findVersionSkippedForHook<Version extends VersionSummary>(
 /**
  * Returns the version that can be released again. This is the current version if some server is behind. Otherwise it is
  * the version that was last refused or rolled back, unless there has been a newer upload since.
+ *
+ * @param isRollout  true if the user repeats a canary rollout. The fault that failed it usually also fails the `after` hook
+ *   of its rollback, and the user does not mean that version.
  */
-export function findVersionToRerelease<Version extends SignedVersionSummary>({
-  versions,
-  behind,
-  refused,
-}: ReleaseView<Version>): Version | null {
+export function findVersionToRerelease<Version extends SignedVersionSummary>(
+  { versions, behind, refused }: ReleaseView<Version>,
+  isRollout = false,
+): Version | null {
   const current = versions.find(({ isPresent }) => isPresent) ?? null;
+  const reverted = isRollout && current !== null ? findVersionRolledBackBy({ versions }, current) : null;
+  if (reverted !== null && behind.every((server) => servedImageOf(server) === current?.image))
+    return reverted;
   if (behind.length > 0 && current !== null) return current;
   if (refused !== null && refused.timestamp > (current?.timestamp ?? 0))
     return versions.find(({ image }) => image === refused.image) ?? null;

@@ -93,6 +93,18 @@ test("picks the previous version by signing time, even when a server lags behind
   expect(summarise(ahead)).toEqual({ newest: "c", before: "b", again: null });
 });
 
+test("a repeated rollout retries the reverted version, although the hook of its rollback failed too", () => {
+  const others = server(2, [PRE_SIGNED_ROLLBACK, ONE]);
+  const failed = mergeReleaseHistories([
+    server(1, [{ ...PRE_SIGNED_ROLLBACK, afterFailed: true }, BAD]),
+    others,
+  ]);
+  expect(findVersionToRerelease(failed, true)?.image).toBe("c");
+  expect(findVersionToRerelease(failed)?.image).toBe("b");
+  const unfinished = mergeReleaseHistories([server(1, [BAD, TWO]), others]);
+  expect(findVersionToRerelease(unfinished, true)?.image).toBe("b");
+});
+
 test.each([
   ["a server marks it as rolled back", { ...BAD, isTakenBack: true }],
   ["only its pre-signed rollback is listed, as on older servers", BAD],
