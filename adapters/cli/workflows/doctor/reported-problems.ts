@@ -69,14 +69,18 @@ const OWN_REMEDIES = [
   /^(?:disk of|download|start:|removal of|cleanup of|directory) [^\n]*\n(.*?\([a-z_]+(?:: [^)]*)?\))[;:] (.+)$/,
   /^upload-keys of [^\n]*\n((?:missing key file|upload-keys in) .*?): (.+)$/,
 ];
-const UNKNOWN_SIGNER = /^((\/.*?): another server has a version signed .*?): if you removed the key, (.+)$/;
+const UNKNOWN_SIGNER =
+  /^((\/.*?): another server has a version signed .*?): if you removed the key, (?:and it was not stolen, )?(.+)$/;
 
 /** Separates the specific remedy in a problem's message from its cause. Falls back on the general remedy for its kind. */
 function splitRemedy({ about, what }: ReportedProblem): { readonly cause: string; readonly remedy: string } {
   const [, rejection, path, retire] = UNKNOWN_SIGNER.exec(what) ?? [];
   if (rejection !== undefined) {
     const redeploy = `if the key was revoked, deploy a trusted copy of ${path} again with a current key`;
-    return { cause: rejection, remedy: `${redeploy}; if it was replaced but not stolen, ${retire}` };
+    return {
+      cause: rejection,
+      remedy: `${redeploy}; if it was replaced but not stolen, ${retire?.replace(/; if it was stolen[^;]*/, "")}`,
+    };
   }
   const [, cause = what, own] = OWN_REMEDIES.flatMap((each) => each.exec(`${about}\n${what}`) ?? []);
   const general = remedyOfProblem(about) ?? "See the server's log.";

@@ -213,11 +213,11 @@ export function reportUnsignedOffer(node: NodeState, { path, version }: Upload):
   if (node.problems.list.has(subject) && !node.problems.expiring.has(subject)) return;
   const signed = rfc3339(version.timestamp).slice(0, 16).replace("T", " ");
   const message = `${path}: another server has a version signed on ${signed} UTC, but not by any key that was valid on this server at that time`;
-  const retired = `if you removed the key, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: ${retiredKeyLineOf(version.timestamp, node.now)}`;
+  const retired = `if you removed the key, and it was not stolen, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: ${retiredKeyLineOf(version.timestamp, node.now)}`;
   reportExpiringProblem(
     node,
     subject,
-    `${message}: ${retired}; otherwise give all servers the same keys and upload-keys`,
+    `${message}: ${retired}; if it was stolen, deploy a trusted copy with a current key; otherwise give all servers the same keys and upload-keys`,
   );
 }
 

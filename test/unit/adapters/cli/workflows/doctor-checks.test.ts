@@ -114,7 +114,7 @@ const WIPED = {
   problems: { "disk of /srv/site": "", "start: directory /srv/flags": "", "download /site/current": "" },
 };
 const UNSIGNED =
-  "/site/a: another server has a version signed on 2026-01-01 09:03 UTC, but not by any key: if you removed the key, add it";
+  "/site/a: another server has a version signed on 2026-01-01 09:03 UTC, but not by any key: if you removed the key, and it was not stolen, add it; if it was stolen, deploy a trusted copy";
 
 test.each<readonly [string, readonly Fault[], RegExp]>([
   [

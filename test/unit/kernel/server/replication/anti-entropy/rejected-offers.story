@@ -81,7 +81,7 @@ wait 2s
 offered; denies; wait 2s
 ----
   log problem
-  problem: upload-keys of site: /site/a: another server has a version signed on 2023-11-14 22:13 UTC, but not by any key that was valid on this server at that time: if you removed the key, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: expiry-time="20231115Z" ssh-ed25519 AAAA...; otherwise give all servers the same keys and upload-keys
+  problem: upload-keys of site: /site/a: another server has a version signed on 2023-11-14 22:13 UTC, but not by any key that was valid on this server at that time: if you removed the key, and it was not stolen, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: expiry-time="20231115Z" ssh-ed25519 AAAA...; if it was stolen, deploy a trusted copy with a current key; otherwise give all servers the same keys and upload-keys
 
 # names an image that a peer still has when several images have no valid signature
 start peers=1; watch problems log:problem; denies; lists n1 a=A@0 b=B@0; wait 2s; page /status/ problems.what
@@ -90,9 +90,9 @@ wait 1h step=30s; page /status/ problems.what
 ----
   log problem
   problem: upload-keys of site
-  /status/ problems.what=["/site/a: another server has a version signed on 2023-11-14 22:13 UTC, but not by any key that was valid on this server at that time: if you removed the key, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: expiry-time=\"20231115Z\" ssh-ed25519 AAAA...; otherwise give all servers the same keys and upload-keys"]
+  /status/ problems.what=["/site/a: another server has a version signed on 2023-11-14 22:13 UTC, but not by any key that was valid on this server at that time: if you removed the key, and it was not stolen, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: expiry-time=\"20231115Z\" ssh-ed25519 AAAA...; if it was stolen, deploy a trusted copy with a current key; otherwise give all servers the same keys and upload-keys"]
   after 1530s: log problem
-  /status/ problems.what=["/site/b: another server has a version signed on 2023-11-14 22:13 UTC, but not by any key that was valid on this server at that time: if you removed the key, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: expiry-time=\"20231115Z\" ssh-ed25519 AAAA...; otherwise give all servers the same keys and upload-keys"]
+  /status/ problems.what=["/site/b: another server has a version signed on 2023-11-14 22:13 UTC, but not by any key that was valid on this server at that time: if you removed the key, and it was not stolen, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: expiry-time=\"20231115Z\" ssh-ed25519 AAAA...; if it was stolen, deploy a trusted copy with a current key; otherwise give all servers the same keys and upload-keys"]
 
 # clears the problem as soon as a valid version of the path is committed
 start peers=1; watch problems; lists n1 a=A@0; fail verify; wait 2s
