@@ -20,7 +20,11 @@ import { writeFileTree, ClusterRig, type JsonRow, parseJsonRows } from "../suppo
 import { SERVER_PROGRAM } from "../support/rig/server-config.ts";
 import { findIncompatibleFields } from "./rig/json-compatibility.ts";
 
-const RELEASES = ["f5469f161d7c914e53be383f436fee202844970f", "4c84d8d2a2362cf01d0ee35d7aa6e7b73efa3860"];
+const RELEASES = [
+  "f5469f161d7c914e53be383f436fee202844970f",
+  "4c84d8d2a2362cf01d0ee35d7aa6e7b73efa3860",
+  "7ecd7d24fc5d04f7c8ad055b7e6ba5e21d655bd9",
+];
 const PATH = "/site/current";
 /**
  * Fields that are non-deterministic with two servers, because receipts can arrive in either order, directly or
