@@ -133,9 +133,11 @@ function printVersion(
   const changesText = totals === null ? "" : `  ${formatChangeTotals(totals)}`;
   const serversText = `on ${holderCount} of ${total} servers`;
   const stateSuffix = isTakenBack ? "  taken back" : afterFailed ? "  `after` failed" : "";
+  // Scripts match the words before it, so the cause comes last.
+  const cause = version.wasRejected ? "  (rejected by a `check` hook)" : "";
   const published = original === null ? "" : `  published ${formatSignature(first)}`;
   reporter.data(
-    `${image}  ${isPresent ? "present" : "kept"}  ${formatSignedBy(version)}${changesText}  ${serversText}${stateSuffix}${published}`,
+    `${image}  ${isPresent ? "present" : "kept"}  ${formatSignedBy(version)}${changesText}  ${serversText}${stateSuffix}${published}${cause}`,
     jsonObject("version of history", {
       path,
       image,

@@ -133,6 +133,9 @@ test("installs a version on no server when the canary's check hook rejects it", 
   expect(parseJsonRows(history)).toContainEqual(
     expect.objectContaining({ taken_back: true, rejected: true }),
   );
+  expect((await rig.client(["history", "-d", DEST, rig.addressOf(1)])).stdout).toMatch(
+    / kept .* taken back {2}\(rejected by a `check` hook\)\n/,
+  );
 }, 60_000);
 
 test("exits with status 3 when the canary rejects the first version of a new path", async () => {
