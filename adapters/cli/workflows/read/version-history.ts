@@ -240,7 +240,7 @@ type HistoryError = {
 };
 
 export const KEEP_VERSIONS_ADVICE =
-  "servers keep earlier versions only if `keep-versions` is set in server.yaml";
+  "a path has earlier versions only after a second deployment, and `keep-versions` in server.yaml sets how many are kept";
 
 export function formatHistoryError(path: string, { code, detail }: HistoryError): string {
   const reasonText =

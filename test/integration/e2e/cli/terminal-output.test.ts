@@ -359,7 +359,7 @@ test(
     ]);
     expect([previous.status, unknown.status, plain.status]).toEqual([3, 3, 3]);
     expect(previous.text).toBe(
-      "Error: /site/single: no previous version was kept: deploy the version that you want with `ciruela sync`; servers keep earlier versions only if `keep-versions` is set in server.yaml\n",
+      "Error: /site/single: no previous version was kept: deploy the version that you want with `ciruela sync`; a path has earlier versions only after a second deployment, and `keep-versions` in server.yaml sets how many are kept\n",
     );
     expect(unknown.text).toBe(
       'Error: /site/single: version "0000" is not in the history of this path: list the versions with `ciruela history`\n',
