@@ -4,6 +4,7 @@
  * An option takes precedence over its environment variable, and that over the target. A command line that names a host
  * never reads the project file, so the file cannot change the meaning of an existing script.
  */
+import { existsSync } from "node:fs";
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { quoted } from "../output/text-formatting.ts";
 import { PROJECT_FILE_NAME, type SelectedTarget } from "./target.ts";
@@ -70,6 +71,9 @@ export function applyTarget(
     options.some(isGiven) || (variables[variable] ?? "") !== "" ? null : value;
   const cluster = unless(["cluster"], "CIRUELA_CLUSTER", target.cluster);
   const identity = unless(["identityFiles", "identityVariables"], "CIRUELA_KEY", target.identity);
+  // A CI job that is denied a secret gets an empty variable. If there is no key file either, report both.
+  const isKeyMissing =
+    identity !== null && variables["CIRUELA_KEY"] === "" && ![identity, `${identity}.pub`].some(existsSync);
   const proxy = unless(["proxy"], "CIRUELA_PROXY", target.proxy);
   const destination = ["dir", "all"].some(isGiven) ? null : target.destination;
   // A confirmation rule disables early success, so it would silently cancel these options.
@@ -79,6 +83,7 @@ export function applyTarget(
     multiple: true,
     cluster,
     identityFiles: identity === null ? null : [identity],
+    identityVariables: isKeyMissing ? ["CIRUELA_KEY"] : null,
     confirm,
     // The last matching pattern wins, so the options follow the target's patterns.
     executable: [...target.executable, ...((values["executable"] ?? []) as readonly string[])],

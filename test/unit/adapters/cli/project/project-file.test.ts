@@ -98,6 +98,16 @@ describe("a command without a host", () => {
     expect(await parse("sync", { CIRUELA_CLUSTER: "" })).toMatchObject({ cluster: FINGERPRINT });
   });
 
+  test("reports an empty CIRUELA_KEY only if the target's key file is missing too", async () => {
+    const cwd = createProject({ key: "" });
+    const parseWith = (identity: string) => {
+      writeFileSync(join(cwd, "ciruela.yaml"), SAMPLE.replace("~/.ssh/deploy", join(cwd, identity)));
+      return parse("sync", { CIRUELA_KEY: "" }, cwd);
+    };
+    expect(await parseWith("absent")).toMatchObject({ identityVariables: ["CIRUELA_KEY"] });
+    expect(await parseWith("key")).toMatchObject({ identityVariables: [] });
+  });
+
   test("chooses a target by --target, then CIRUELA_TARGET, then the default", async () => {
     const targets = "targets:\n  a: {hosts: a}\n  b: {hosts: b}\n  c: {hosts: c}\n";
     const cwd = createProject({ "Ciruela.YML": `default: a\n${targets}` });
