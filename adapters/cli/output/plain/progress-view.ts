@@ -8,7 +8,7 @@ import {
   type ServerName,
   WAIT_CAUSES,
 } from "../../../../kernel/boundary/upload-events.ts";
-import type { UploadStatus } from "../upload-state.ts";
+import { holderCount, type UploadStatus } from "../upload-state.ts";
 import { formatUploadName, percentComplete } from "./messages.ts";
 import { formatServerName } from "../notices/server-descriptions.ts";
 import {
@@ -79,7 +79,8 @@ export function currentScreen(): Screen {
 }
 
 function drawBar(upload: UploadStatus, screen: Screen): string {
-  const { bytes, bytesTotal, held, bytesPerSecond, remainingMs } = upload;
+  const { bytes, bytesTotal, bytesPerSecond, remainingMs } = upload;
+  const held = percentOnServers(upload);
   const rate = bytesPerSecond > 0 ? ` ${formatBytes(bytesPerSecond)}/s` : "";
   const remaining = remainingMs === null ? "" : ` ${formatClock(remainingMs)}`;
   if (held === null)
@@ -92,6 +93,21 @@ function drawBar(upload: UploadStatus, screen: Screen): string {
     );
   const numbers = `${held}% on the servers, ${formatBytes(bytes)} sent${rate}${remaining}`;
   return drawLine(formatUploadName(upload), held, 100, numbers, screen);
+}
+
+/** Receipts arrive between progress reports, and show that servers have the image even if nothing had to be sent. */
+function percentOnServers(upload: UploadStatus): number | null {
+  const { held, missing, waitingFor } = upload;
+  const live = holderCount(upload);
+  if (live === 0) return held;
+  const pending =
+    missing.length === 0
+      ? waitingFor
+      : missing.filter(
+          ({ refusal, cause, isUnlisted }) =>
+            refusal === null && cause !== "unreachable" && isUnlisted !== true,
+        );
+  return Math.max(held ?? 0, Math.floor((100 * live) / (live + pending.length)));
 }
 
 function formatAmount(bytes: number, total: number): string {

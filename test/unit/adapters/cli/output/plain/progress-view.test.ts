@@ -30,10 +30,18 @@ function uploadsOf(...reports: readonly UploaderReport[]): readonly UploadStatus
 
 test("the progress view draws each upload as a bar with its transfer statistics, followed by a line of server states", () => {
   const reports = [progress(), ...received(1, ["n2", "n3"]), rejected("no_config")];
-  expect(drawUploads(uploadsOf(...reports), PLAIN_SCREEN)).toEqual([
+  expect(drawUploads(uploadsOf(progress()), PLAIN_SCREEN)[0]).toBe(
     "n1.example.org:/s~ [####------------] 25% 50.0 MiB of 200.0 MiB 10.0 MiB/s 0:15",
+  );
+  expect(drawUploads(uploadsOf(...reports), PLAIN_SCREEN)).toEqual([
+    expect.stringMatching(/ \[#+-+\] 33% on the servers, 50.0 MiB sent 10.0 MiB\/s 0:15$/),
     "  live: n1; waiting for: n2, n3; rejected: 10.0.0.1:24783",
   ]);
+});
+
+test("draws a full bar when the servers have the version before the first progress report", () => {
+  const uploads = uploadsOf(SCANNED, ACCEPTED, ...received(1, []));
+  expect(drawUploads(uploads, PLAIN_SCREEN)[0]).toMatch(/ \[#+\] 100% on the servers, 0 B sent$/);
 });
 
 test("draws an empty bar for an accepted upload that has sent nothing yet", () => {
