@@ -3,6 +3,7 @@ import { splitAddress } from "../../../net/address.ts";
 import { pluralise } from "../../../plural.ts";
 import { withProxyAdvice } from "../../output/notices/proxy-advice.ts";
 import { printable } from "../../output/text-formatting.ts";
+import { PROJECT_FILE_NAME } from "../../project/target.ts";
 import type { BrokenLink, ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import {
   type CheckResult,
@@ -16,16 +17,24 @@ import {
   warning,
 } from "./findings.ts";
 import { findBrokenLinks, identitiesOf } from "./peer-links.ts";
+import { findStrayHosts } from "./target-check.ts";
 
 /** An error that the TLS layer reported during the survey, in the form `[HOST: ]CAUSE: REMEDY`. */
 export type TrustError = { readonly reason: string; readonly message: string };
 
-export function checkNames({ unresolved, isProxied, up }: ClusterFacts): CheckResult {
+const IF_RETIRED = `if it was retired, remove it from \`hosts\` in ${PROJECT_FILE_NAME} or from the command line`;
+
+export function checkNames(cluster: ClusterFacts): CheckResult {
+  const { unresolved, isProxied, up } = cluster;
+  const strays = new Set(up.length === 0 ? [] : findStrayHosts(cluster).map(({ name }) => name));
   const local = unresolved.map((name) =>
     failure(
       [{ name }],
       `${printable(name)} does not resolve on this machine`,
-      withProxyAdvice("check its spelling, and its entry in DNS or /etc/hosts", name),
+      withProxyAdvice(
+        `check its spelling, and its entry in DNS or /etc/hosts${strays.has(name) ? `; ${IF_RETIRED}` : ""}`,
+        name,
+      ),
     ),
   );
   const failedLookups = up.flatMap((server) =>
@@ -48,7 +57,16 @@ export function checkNames({ unresolved, isProxied, up }: ClusterFacts): CheckRe
 export function checkTcp({ servers, up, isProxied, path, blockedLinks }: ClusterFacts): CheckResult {
   if (servers.length === 0) return skipped("no address to connect to");
   const down = servers.filter(({ isUp, survey }) => !isUp && survey.denial === null);
-  const causes = down.map((server) => ({ server, ...explainUnreachable(server) }));
+  const causes = down.map((server) => {
+    const { cause, remedy } = explainUnreachable(server);
+    if (server.survey.isUnlisted !== true) return { server, cause, remedy };
+    const otherwise = "otherwise check its address, or start it and add it to peers.txt";
+    return {
+      server,
+      cause: `${cause}, and it is in no server's peers.txt`,
+      remedy: `${IF_RETIRED}; ${otherwise}`,
+    };
+  });
   const findings = groupsOf(causes, ({ cause }) => cause).map(([cause, members]) => {
     const affected = members.map(({ server }) => server);
     const remedy = members[0]?.remedy ?? "";

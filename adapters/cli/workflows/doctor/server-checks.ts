@@ -122,7 +122,7 @@ export function checkData({ up, unauthorisedPaths }: ClusterFacts): CheckResult 
     findings.push(
       warning(
         [],
-        `a new server would never fetch ${listOf(unauthorisedPaths)}, because the key that signed the current version is no longer accepted`,
+        `a new server would never fetch ${listOf(unauthorisedPaths)}, because the current version was signed by a revoked key and may be forged`,
         "deploy a trusted copy again with a current key; or, only if the old key was not stolen, add it to retired-keys/ on every server",
       ),
     );

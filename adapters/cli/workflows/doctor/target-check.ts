@@ -14,11 +14,15 @@ export function checkTarget(cluster: ClusterFacts, target: TargetSettings | unde
   if (target === undefined) return skipped("this command does not use a project file");
   const strays = findStrayHosts(cluster);
   const findings = [...checkConfirm(cluster, target, strays), ...checkReplaceable(cluster, target)];
-  if (strays.length > 0)
+  // The dns and tcp checks give the same remedy for a host that is also unreachable.
+  const unreported = cluster.servers.filter(
+    (each) => strays.includes(each) && each.survey.isUnlisted !== true,
+  );
+  if (unreported.length > 0)
     findings.push(
       warning(
-        strays,
-        `${subjectOf(strays, "is", "are")} in the hosts of the target ${target.name}, but in no other server's peers.txt`,
+        unreported,
+        `${subjectOf(unreported, "is", "are")} in the hosts of the target ${target.name}, but in no other server's peers.txt`,
         `if a server was retired, remove it from \`hosts\` in ${quoted(target.file)}; otherwise add it to peers.txt`,
       ),
     );
@@ -26,7 +30,11 @@ export function checkTarget(cluster: ClusterFacts, target: TargetSettings | unde
 }
 
 /** Returns the target's hosts that no running server lists. The client waits for them as if they were members. */
-function findStrayHosts({ servers, up, unresolved }: ClusterFacts): readonly { readonly name: string }[] {
+export function findStrayHosts({
+  servers,
+  up,
+  unresolved,
+}: ClusterFacts): readonly { readonly name: string }[] {
   // A server that does not report its peers may list any of them.
   if (up.some(({ peers }) => peers === null)) return [];
   const hostOf = (name: string): string => splitHostPort(name, 0).host.toLowerCase();

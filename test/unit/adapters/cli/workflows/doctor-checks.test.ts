@@ -177,7 +177,9 @@ test("warns about a current version whose key was revoked, unless the server is 
   expect(await findUnauthorisedPaths(up, () => Promise.resolve({}))).toEqual([]);
   const unauthorisedPaths = await findUnauthorisedPaths(up, () => Promise.resolve({ is_authorised: false }));
   expect(findingsOf(up, { unauthorisedPaths })).toEqual([
-    expect.stringMatching(/^warning data a new server would never fetch \/site\/current,/),
+    expect.stringMatching(
+      /^warning data a new server would never fetch \/site\/current, .*revoked key and may be forged/,
+    ),
   ]);
 });
 
@@ -200,6 +202,21 @@ test("fails if the target's source is missing or is not a directory", () => {
 
 const DOWN = { isUp: false, peers: null, connectError: { code: "ECONNREFUSED", message: "" } };
 const RETIRED = { ...DOWN, name: "old", survey: { addresses: [addressOf(9)] } };
+
+test("advises once to remove a retired host, whether or not its name still resolves", () => {
+  const up = createServers();
+  const target = { name: "live", file: "ciruela.yaml", source: "build", confirm: null };
+  const survey = { address: addressOf(9), addresses: [addressOf(9)], denial: null, isUnlisted: true };
+  const retired = { ...up[0], ...RETIRED, isEntryPoint: true, survey } as unknown as ExaminedServer;
+  expect(findingsOf(up, { servers: [...up, retired] }, [], target)).toEqual([
+    expect.stringMatching(
+      /^failed tcp old: .* in no server's peers.txt => if it was retired, remove it from /,
+    ),
+  ]);
+  expect(findingsOf(up, { unresolved: ["old"] }, [], target)).toEqual([
+    expect.stringMatching(/^failed dns old does not resolve .*if it was retired, remove it from /),
+  ]);
+});
 
 test.each<
   readonly [string, TargetSettings["confirm"], { survey?: object; [field: string]: unknown }, RegExp[]]
