@@ -10,6 +10,7 @@ import {
 import { formatConnectivityError } from "../../../kernel/boundary/status/connectivity-errors.ts";
 import { parseVPath, type VPath } from "../../../kernel/core/model/ids.ts";
 import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { pluralise } from "../../plural.ts";
 import { defineCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
@@ -25,7 +26,8 @@ import {
   noteIncompleteServerList,
 } from "../output/notices/server-descriptions.ts";
 import { renderStatus } from "../output/terminal/status-table.ts";
-import { printable } from "../output/text-formatting.ts";
+import { formatUntrustedSigner } from "../output/notices/version-origin.ts";
+import { printable, shortId } from "../output/text-formatting.ts";
 import { describeDenial, reasonOfDenial } from "../output/notices/auth-failures.ts";
 import type { WARNING_REASONS } from "../output/reason-codes.ts";
 import type { Reporter } from "../output/reporter.ts";
@@ -63,7 +65,7 @@ export default defineCommand({
     "ciruela status -d /site --json web1",
   ],
   remarks: [
-    "The client queries every server of the cluster, and reports which version each server has, the state of that version and when the version was last signed. In a terminal, the output is a table with one row for each version. When piped or with --plain, the output has one line for each server and path, with full image IDs.",
+    "The client queries every server of the cluster, and reports which version each server has, the state of that version and when the version was last signed. In a terminal, the output is a table with one row for each version. When piped or with --plain, the output has one line for each server and path, with full image IDs, and a warning on stderr reports each live version that was signed by a revoked key.",
   ],
   statuses: { ...DEFAULT_STATUSES, [SYSEXIT.ok]: "at least one server responded" },
   parse,
@@ -84,6 +86,7 @@ export default defineCommand({
     if (reporter.terminal === undefined) {
       const newest = latestSignatureTimes(servers);
       for (const server of servers) printServer(server, newest, reporter);
+      await warnAboutRevokedVersions(servers, command.port, reporter);
     } else {
       const { fetchClusterDetails } = await import("../workflows/cluster/fetch-status-details.ts");
       const details = await fetchClusterDetails(servers, command.port);
@@ -102,6 +105,22 @@ function parse({ dir }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) 
   const checked =
     dir !== null && path === null ? invalidDirError(dir, "is not a path", "/site") : okResult(path);
   return combineResults({ entryPoints: parseEntryPoints(hosts), path: checked });
+}
+
+/** The lines on stdout do not name the signer, so a revoked one gets a warning. */
+async function warnAboutRevokedVersions(
+  servers: readonly SurveyedServer[],
+  port: number,
+  reporter: Reporter,
+): Promise<void> {
+  const { fetchRevokedVersions } = await import("../workflows/cluster/fetch-status-details.ts");
+  const reason: keyof typeof WARNING_REASONS = "revoked_live";
+  for (const { path, image, signer } of await fetchRevokedVersions(servers, port)) {
+    const message = `${printable(path)}: the live version ${shortId(image)} was signed by ${formatUntrustedSigner(signer)} and may be forged: deploy a trusted copy with \`ciruela sync\`, or use \`ciruela rollback\``;
+    const key = signer.key === null ? null : printPublicKey(signer.key);
+    const fields = { reason, message, path, image, key, key_comment: signer.comment };
+    reporter.note(`warning: ${message}`, jsonObject("warning", fields));
+  }
 }
 
 /** Counts the paths that the target's destination hides, because the user did not ask for that filter. */

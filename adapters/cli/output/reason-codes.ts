@@ -379,6 +379,10 @@ export const WARNING_REASONS = {
     "the command is signing files from a version that is not signed by a key you trust",
     "if you know the key, add the line in the message to `trusted_keys`; use `--trusted-keys` to make this an error",
   ],
+  revoked_live: [
+    "`status` found a live version that was signed by a revoked key, and may be forged",
+    "deploy a trusted copy, roll back, or retire a rotated key",
+  ],
   revoked_skipped: [
     "`rollback` skipped a version whose key the servers no longer accept",
     "to restore that version, name it with `--to`",
@@ -441,6 +445,10 @@ export const WARNING_REASONS = {
   ],
   unusable_key: [
     "a dry run found a key problem that would make the upload fail",
+    "follow the advice in the message",
+  ],
+  would_fail: [
+    "a dry run found that the upload would fail, with the reason code in `cause`",
     "follow the advice in the message",
   ],
   relayed: [

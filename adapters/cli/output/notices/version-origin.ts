@@ -23,7 +23,7 @@ export function formatSignerNames({ signers, isRevoked }: VersionSigners): strin
   return joinNames(names.toSorted());
 }
 
-function formatUntrustedSigner({ signers: [signer], isRevoked }: VersionSigners): string {
+export function formatUntrustedSigner({ signers: [signer], isRevoked }: VersionSigners): string {
   if (signer === undefined) return isRevoked ? "a revoked key" : "an unknown key";
   const name = signer.comment === null ? "" : `${keyName(signer.key, signer.comment)}, `;
   return `${isRevoked ? "a revoked key" : "an untrusted key"} (${name}${printFingerprint(signer.key)})`;

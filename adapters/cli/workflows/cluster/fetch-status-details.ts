@@ -1,9 +1,8 @@
 /**
- * Fetches the extra information in the concise output of `ciruela status`: the security mode, the signer of each
+ * Fetches the information that `ciruela status` shows besides the survey: the security mode, the signer of each
  * version, and the base directories of each server. A failed request only leaves its part empty.
  */
 import {
-  type ServerHolding,
   type ListedVersion,
   type SurveyedServer,
   parseListedVersions,
@@ -20,11 +19,13 @@ import { formatSignerNames } from "../../output/notices/version-origin.ts";
 import { groupBy } from "../../output/terminal/format.ts";
 import { type ClusterDetails, signerKey } from "../../output/terminal/status-table.ts";
 import { createStatusClient, type StatusClient } from "./status-client.ts";
-import { identifySigner } from "../trust/identify-signer.ts";
+import { mapConcurrently } from "../doctor/server-probes.ts";
+import { identifySigner, type VersionSigner } from "../trust/identify-signer.ts";
 import { NO_TRUST } from "../trust/trusted-keys.ts";
 
 /** Maximum number of versions whose signer is looked up, newest first, since each lookup costs one request. */
 const SIGNERS_MAX = 32;
+const REVOCATION_QUERIES_MAX = 500;
 const MODE_QUERIES_MAX = 8;
 const MODES_BY_EXPOSURE: readonly SecurityMode[] = ["open", "mixed", "closed"];
 
@@ -63,26 +64,46 @@ async function fetchSigners(
   servers: readonly SurveyedServer[],
   pages: StatusClient,
 ): Promise<ReadonlyMap<string, string>> {
+  const versions = await fetchLiveVersions(servers, pages, SIGNERS_MAX);
+  const nameOf = async (version: LiveVersion) =>
+    [signerKey(version), formatSignerNames(await identifySigner(version, NO_TRUST))] as const;
+  return new Map(await Promise.all(versions.map(nameOf)));
+}
+
+/** Returns the versions that are live on a server although the servers no longer accept their signatures. */
+export async function fetchRevokedVersions(
+  servers: readonly SurveyedServer[],
+  port: number,
+): Promise<readonly (LiveVersion & { readonly signer: VersionSigner })[]> {
+  const versions = await fetchLiveVersions(servers, createStatusClient(port), REVOCATION_QUERIES_MAX);
+  const revoked = versions.filter(({ isRevoked }) => isRevoked);
+  return Promise.all(
+    revoked.map(async (each) => ({ ...each, signer: await identifySigner(each, NO_TRUST) })),
+  );
+}
+
+type LiveVersion = ListedVersion & { readonly path: VPath };
+
+/** Returns the history entries of up to `limit` live versions, newest first. */
+async function fetchLiveVersions(
+  servers: readonly SurveyedServer[],
+  pages: StatusClient,
+  limit: number,
+): Promise<readonly LiveVersion[]> {
   const copies = servers.flatMap((server) =>
     server.holdings.filter(({ state }) => state === "complete").map((holding) => ({ ...holding, server })),
   );
   // Sort the newest signatures first. RFC 3339 timestamps in UTC can be compared as strings.
   const newestFirst = copies.toSorted((a, b) => Number(a.since < b.since) - Number(a.since > b.since));
-  const signers = new Map<string, string>();
-  const fetchOne = async ([key, group]: [
-    string,
-    (ServerHolding & { readonly server: SurveyedServer })[],
-  ]): Promise<void> => {
+  const groups = [...groupBy(newestFirst, signerKey).values()].slice(0, limit);
+  const versions = await mapConcurrently(groups, async (group) => {
     const newest = group.filter(({ since }) => since === group[0]?.since);
     const copy = newest.find(({ server }) => server.relayedBy === undefined) ?? newest[0];
-    if (copy === undefined) return;
+    if (copy === undefined) return [];
     const listed = (await historyAt(copy.server, copy.path, pages)).find(({ image }) => image === copy.image);
-    if (listed === undefined) return;
-    const signer = await identifySigner(listed, NO_TRUST);
-    signers.set(key, formatSignerNames(signer));
-  };
-  await Promise.all([...groupBy(newestFirst, signerKey)].slice(0, SIGNERS_MAX).map(fetchOne));
-  return signers;
+    return listed === undefined ? [] : [{ ...listed, path: copy.path }];
+  });
+  return versions.flat();
 }
 
 async function historyAt(

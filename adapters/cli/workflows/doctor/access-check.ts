@@ -50,7 +50,10 @@ export function checkAccess({ path, servers, up }: ClusterFacts, keys: readonly 
 }
 
 /** Returns the keys that may deploy to a base directory, or null if the server does not have it or does not report them. */
-function deployKeysOf({ diagnostics, survey }: ExaminedServer, directory: string): readonly string[] | null {
+export function deployKeysOf(
+  { diagnostics, survey }: Pick<ExaminedServer, "diagnostics" | "survey">,
+  directory: string,
+): readonly string[] | null {
   if (diagnostics === null) return null;
   if (Object.hasOwn(diagnostics.directories, directory))
     return diagnostics.directories[directory]?.deploy_keys ?? null;
@@ -86,7 +89,7 @@ function checkDestination(
 }
 const LEVELS_MAX = 16;
 
-function describeKeys(keys: readonly UserKey[]): string {
+export function describeKeys(keys: readonly UserKey[]): string {
   const names = keys.map(({ publicKey, comment }) => (comment ? comment : printFingerprint(publicKey)));
   return `${keys.length === 1 ? "the key" : "the keys"} ${listOf(names)}`;
 }

@@ -13,8 +13,10 @@ import {
   sizeOf,
 } from "../../../../kernel/core/index/accessors.ts";
 import { type ClusterJob, SOURCE_EMPTY, type UploadJob } from "../../../../kernel/client/upload/uploader.ts";
-import { findKeyErrors } from "../../../crypto/ssh-keys/key-discovery.ts";
+import { discoverSigningKeys, findKeyErrors } from "../../../crypto/ssh-keys/key-discovery.ts";
 import { readPipes } from "../../../crypto/ssh-keys/piped-keys.ts";
+import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
+import type { CanaryStep } from "../../args/canary-steps.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 import { pluralise } from "../../../plural.ts";
 import { EXIT } from "../../session/exit-status.ts";
@@ -38,16 +40,24 @@ import { formatBytes, quoted } from "../../output/text-formatting.ts";
 import { unreachableAdvice, describeDenial } from "../../output/notices/auth-failures.ts";
 import type { Reporter } from "../../output/reporter.ts";
 import { type ExecutableOptions, markIndex, planUploadExecutables } from "./plan-executables.ts";
+import { predictAccessFailure, predictCanaryFailure } from "./predict-failure.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
 type SyncCommand = ClusterOptions &
   ExclusionOptions &
-  ExecutableOptions & { readonly uploads: readonly UploadJob[]; readonly allowEmpty: boolean };
+  ExecutableOptions & {
+    readonly uploads: readonly UploadJob[];
+    readonly allowEmpty: boolean;
+    readonly canary: readonly CanaryStep[] | null;
+  };
+
+/** `keys` is empty unless every key could be loaded without a passphrase. */
+type UserKeys = { readonly keys: readonly SigningKey[]; readonly isUnusable: boolean };
 
 /** Previews every upload without sending it, and returns an exit status with the same meaning as for a real upload. */
 export async function previewSync(command: SyncCommand, reporter: Reporter): Promise<number> {
-  await warnAboutKeys(command, reporter);
+  const userKeys = await loadKeys(command, reporter);
   const marker = await planUploadExecutables(command.uploads, command, reporter);
   if (!marker.ok) return reporter.fail(marker.code, marker.detail, EXIT.upload);
   let status: number = EXIT.ok;
@@ -63,7 +73,7 @@ export async function previewSync(command: SyncCommand, reporter: Reporter): Pro
     if (sourceIndex === undefined) continue;
     indexes.set(job.source, sourceIndex);
     for (const cluster of command.clusters) {
-      if (await previewUpload(command, job, cluster, sourceIndex, reporter)) continue;
+      if (await previewUpload(command, job, cluster, sourceIndex, userKeys, reporter)) continue;
       const uploadName = formatUploadName({ cluster: cluster.name, path: job.path });
       const advice = unreachableAdvice("check the host and port");
       status = reporter.fail("unreachable", `${uploadName}: no server responded: ${advice}`, EXIT.upload);
@@ -73,18 +83,20 @@ export async function previewSync(command: SyncCommand, reporter: Reporter): Pro
 }
 
 /** Warns about key problems that would make the real upload fail. A dry run needs no key, so it continues. */
-async function warnAboutKeys(
+async function loadKeys(
   { identityFiles, identityVariables }: SyncCommand,
   reporter: Reporter,
-): Promise<void> {
+): Promise<UserKeys> {
   await readPipes(identityFiles);
-  for (const problem of await findKeyErrors(
-    { files: identityFiles, variables: identityVariables },
-    process.env,
-  )) {
+  const choice = { files: identityFiles, variables: identityVariables };
+  const { keys, problems } = await discoverSigningKeys(choice, process.env, () => null);
+  if (problems.length === 0) return { keys, isUnusable: false };
+  const errors = await findKeyErrors(choice, process.env);
+  for (const problem of errors) {
     const message = `the upload would fail: ${problem}`;
     reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "unusable_key", message }));
   }
+  return { keys: [], isUnusable: errors.length > 0 };
 }
 
 /** Prints the preview of one upload to one cluster. Returns false if no server responded. */
@@ -93,12 +105,16 @@ async function previewUpload(
   job: UploadJob,
   cluster: ClusterJob,
   index: PackedIndex,
+  { keys, isUnusable }: UserKeys,
   reporter: Reporter,
 ): Promise<boolean> {
   const { path, source, mode } = job;
   const { name } = cluster;
   const from = readSourceOf(command, READ_TIMEOUT_MS, cluster);
-  const servers = await surveyCluster(path, from);
+  const [servers, canaryFailure] = await Promise.all([
+    surveyCluster(path, from),
+    predictCanaryFailure(command, job, keys, reporter),
+  ]);
   const currentRead = await readImage(path, { kind: "index" }, from, NO_TRUST);
   const old = currentRead.ok ? currentRead.index : null;
   const counts = countEntries(index);
@@ -117,6 +133,14 @@ async function previewUpload(
     reporter.note(
       `warning: cannot list the files that would change: ${formatReadError(uploadName, currentRead)}`,
     );
+  const failure = (await predictAccessFailure(path, servers, keys, command.port)) ?? canaryFailure;
+  if (failure !== null) {
+    const message = `the upload would fail: ${failure.detail}`;
+    const fields = { reason: "would_fail", cause: failure.code, message, cluster: name, path };
+    reporter.note(`warning: ${message}`, jsonObject("warning", fields));
+  }
+  const failureCode = failure?.code ?? (isUnusable ? "keys" : null);
+  const failureText = failureCode === null ? null : `the upload would fail (${failureCode})`;
   const obstacle = findObstacle(job, index, old);
   const changes = !isKnown ? null : obstacle === null ? listChanges(index, old) : [];
   const changeLines = (changes ?? []).map(formatEntryChange);
@@ -126,12 +150,16 @@ async function previewUpload(
     const sizes = { files: counts.files, bytes: index.totalBytes, newBytes };
     const preview = { ...sizes, source, label, image: index.image, needsAllowEmpty, servers };
     if (hasResponded)
-      reporter.terminal.conclude(renderSyncPreview({ ...preview, obstacle, changeLines, totals }));
+      reporter.terminal.conclude(
+        renderSyncPreview({ ...preview, obstacle: failureText ?? obstacle, changeLines, totals }),
+      );
     return hasResponded;
   }
   const refusal = needsAllowEmpty
     ? "; the source has no files but the current version does, so the upload needs --allow-empty"
-    : "";
+    : failure === null
+      ? ""
+      : `; ${failureText}`;
   const files = `${pluralise(counts.files, "file")}, ${formatBytes(index.totalBytes)}, ${formatBytes(newBytes)} of it new${refusal}`;
   const line = `${uploadName}: would ${mode === "replace" ? "replace the current version with" : "deploy"} ${quoted(source)}: ${files}`;
   const object = jsonObject("dry_run of sync", {
@@ -171,7 +199,8 @@ async function previewUpload(
     );
   }
   for (const each of changeLines) reporter.data(each, null);
-  if (totals !== null) reporter.note(`${uploadName}: ${obstacle ?? totals}; nothing was changed`);
+  const outcome = failureText ?? (totals === null ? null : (obstacle ?? totals));
+  if (outcome !== null) reporter.note(`${uploadName}: ${outcome}; nothing was changed`);
   return hasResponded;
 }
 

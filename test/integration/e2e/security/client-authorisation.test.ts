@@ -136,6 +136,18 @@ test("with enforce-download-keys, an upload key cannot read and a download key c
   const changed = await runAs(reader, "sync", ...upload);
   expect(changed).toMatchObject({ status: 3 });
   expect(changed.stderr).toContain("signature_mismatch");
+  const [denied, hidden, allowed] = await Promise.all([
+    runAs(reader, "sync", "--dry-run", "--json", ...upload),
+    runAs(team, "sync", "--dry-run", "--concise", "--replace", `${rig.path("source")}:/other/a`),
+    runAs(team, "sync", "--dry-run", ...upload),
+  ]);
+  expect([denied.status, hidden.status, allowed.status]).toEqual([0, 0, 0]);
+  expect(parseJsonRows(denied)).toContainEqual(
+    expect.objectContaining({ reason: "would_fail", cause: "signature_mismatch", path: "/secret/a" }),
+  );
+  expect(hidden.stderr).toContain("the upload would fail: the key team may not deploy to /other: ");
+  expect(hidden.stdout).toMatch(/Dry run: would not deploy .*\n$/);
+  expect(allowed.stderr).not.toContain("would fail");
   // The status output for this key must not mention other base directories.
   expect((await runAs(reader, "status")).stdout).not.toMatch(/site|other/);
 }, 30_000);

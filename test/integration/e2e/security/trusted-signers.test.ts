@@ -267,7 +267,21 @@ test("no command signs the files of a revoked key again unless it names the vers
     })),
   );
   expect((await run("history")).stdout).toContain(`by mallory (${fingerprint}, revoked)`);
+  const [status, statusJson, preview] = await Promise.all([
+    rig.client(["status", rig.addressOf(1)]),
+    run("status", "--json"),
+    rig.sync("--dry-run", "--canary", "1,all", "--replace", `${source}:${PATH}`, rig.addressOf(1)),
+  ]);
+  expect(status.stdout).toMatch(/ complete {2}signed \S+\n$/);
+  expect(status.stderr).toContain(`signed by a revoked key (mallory, ${fingerprint}) and may be forged`);
+  expect(parseJsonRows(statusJson)).toContainEqual(
+    expect.objectContaining({ reason: "revoked_live", path: PATH, image: forged, key_comment: "mallory" }),
+  );
+  expect(preview.status).toBe(0);
+  expect(preview.stderr).toMatch(/warning: the upload would fail: .*revoked_signer: /);
+  expect(preview.stderr).toMatch(/: the upload would fail \(revoked_signer\); nothing was changed\n$/);
   expect(await run(PUT, "--old-image", forged)).toMatchObject({ status: 0 });
+  expect((await run("status")).stderr).not.toContain("revoked");
   await uploadBy(rig.key);
   await uploadBy(rig.key);
   expect(await run("rollback", "--to", forged)).toMatchObject({
