@@ -45,6 +45,7 @@ const SLOWEST = [
   "kernel-properties",
   "interop",
   "mutant-detection",
+  "deployments",
   "fuse-mount",
   "client-authorisation",
   "no-data-loss",
