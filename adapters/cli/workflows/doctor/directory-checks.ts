@@ -49,7 +49,7 @@ function explainWriteError(code: string, roots: readonly string[]): readonly [fa
     case "read_only":
       return [
         `cannot write to ${names}, because the file system is read-only`,
-        "add the path to ReadWritePaths= with `systemctl edit ciruela-server` and restart; if it is listed, check `dmesg` and remount the disk read-write",
+        "check `dmesg` for disk errors, and remount it read-write; if only the service cannot write there, add the path to ReadWritePaths= with `systemctl edit ciruela-server` and restart",
       ];
     default:
       return [

@@ -4,6 +4,7 @@ import { formatBytes } from "../../../format-bytes.ts";
 import { pluralise } from "../../../plural.ts";
 import { printable } from "../../output/text-formatting.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
+import { unwritableDirectoriesOf } from "./directory-checks.ts";
 import {
   type CheckResult,
   failure,
@@ -89,7 +90,7 @@ export function checkReleases({ up }: ClusterFacts, ownRelease: string): CheckRe
   return { findings, summary: `${printable(common)} on all servers${client}` };
 }
 
-/** Checks that every server has the newest version of each path. A download in progress is not a fault. */
+/** Checks that every server has the newest version of each path. A download is not a fault unless it is blocked. */
 export function checkData({ up, unauthorisedPaths }: ClusterFacts): CheckResult {
   const readable = up.filter(({ survey }) => survey.answered);
   if (readable.length === 0) return skipped("your keys may not read the deployed paths");
@@ -97,11 +98,14 @@ export function checkData({ up, unauthorisedPaths }: ClusterFacts): CheckResult 
   for (const holding of readable.flatMap(({ survey }) => survey.holdings))
     if (holding.state === "complete" && holding.since >= (newest.get(holding.path)?.since ?? ""))
       newest.set(holding.path, holding);
-  const missingOn = ({ survey, settings }: ExaminedServer): string | null => {
+  const missingOn = (server: ExaminedServer): string | null => {
+    const { survey, settings } = server;
     const held = new Set(survey.holdings.map(({ path }) => path));
     const current = new Set(
       survey.holdings.flatMap(({ path, image, state }) =>
-        state === "downloading" || image === newest.get(path)?.image ? [path] : [],
+        (state === "downloading" ? !isDownloadBlocked(server, path) : image === newest.get(path)?.image)
+          ? [path]
+          : [],
       ),
     );
     // With auto-clean, servers remove old paths at different times.
@@ -128,5 +132,18 @@ export function checkData({ up, unauthorisedPaths }: ClusterFacts): CheckResult 
     );
   const summary =
     newest.size === 0 ? "nothing is deployed yet" : `the servers agree on ${pluralise(newest.size, "path")}`;
-  return { findings, summary };
+  const downloading = readable.filter(({ survey }) =>
+    survey.holdings.some(({ state }) => state === "downloading"),
+  );
+  const progress =
+    downloading.length === 0 ? "" : `, but ${subjectOf(downloading, "is", "are")} still downloading`;
+  return { findings, summary: summary + progress };
+}
+
+/** A server retries a failing download indefinitely, so its state alone does not show whether it makes progress. */
+function isDownloadBlocked(server: ExaminedServer, path: VPath): boolean {
+  return (
+    unwritableDirectoriesOf(server).some(({ key }) => key === keyOf(path)) ||
+    (server.status?.problems ?? []).some(({ about }) => about === `download ${path}`)
+  );
 }

@@ -9,6 +9,7 @@ import {
   findBlockedTcpLinks,
   findUnauthorisedPaths,
 } from "../../../../../adapters/cli/workflows/doctor/server-probes.ts";
+import { checkData } from "../../../../../adapters/cli/workflows/doctor/server-checks.ts";
 import { checkSource } from "../../../../../adapters/cli/workflows/doctor/source-check.ts";
 import type { TargetSettings } from "../../../../../adapters/cli/workflows/doctor/target-check.ts";
 import { parseDiagnostics } from "../../../../../kernel/boundary/status/diagnostics-page.ts";
@@ -20,12 +21,16 @@ import type { PublicKey } from "../../../../../kernel/signatures/public-key.ts";
 const [OWN, OTHER] = ["a".repeat(64), "b".repeat(64)] as const;
 const addressOf = (n: number): string => `10.0.0.${n}:24783`;
 
-/** The differences from a healthy server: fields of its base directories, and its problems by subject. */
-type Fault = { readonly directory?: object; readonly problems?: Readonly<Record<string, string>> };
+/** The differences from a healthy server: fields of its base directories, its problems by subject, and its progress. */
+type Fault = {
+  readonly directory?: object;
+  readonly problems?: Readonly<Record<string, string>>;
+  readonly state?: "downloading";
+};
 
 function createServers(faults: readonly Fault[] = []): readonly ExaminedServer[] {
   return [1, 2, 3].map((n) => {
-    const { directory = {}, problems = {} } = faults[n - 1] ?? {};
+    const { directory = {}, problems = {}, state = "complete" } = faults[n - 1] ?? {};
     const [name, address] = [`web${n}`, addressOf(n)];
     const describe = (key: string) => ({ deploy_keys: [OWN], directory: `/srv/${key}`, ...directory });
     const diagnostics = parseDiagnostics({
@@ -42,7 +47,7 @@ function createServers(faults: readonly Fault[] = []): readonly ExaminedServer[]
       ...parseServerStatus({}),
       problems: Object.entries(problems).map(([about, what]) => ({ about, what })),
     };
-    const holdings = [{ path: "/site/current", image: "1", since: "", state: "complete" }];
+    const holdings = [{ path: "/site/current", image: "1", since: "", state }];
     const survey = { address, addresses: [address], machine: null, answered: true, denial: null, holdings };
     const settings = new Map([["site", {}]]);
     const unknown = { release: null, fingerprint: null, aheadMs: null };
@@ -128,6 +133,11 @@ test.each<readonly [string, readonly Fault[], RegExp]>([
     /^failed disk web1 may not write to \/srv\/a b => .*`chown ciruela: '\/srv\/a b' /,
   ],
   [
+    "a read-only disk",
+    [{ directory: { write_error: "read_only" } }],
+    /^failed disk web1 .* is read-only => check `dmesg` .*remount it read-write; if .*ReadWritePaths=/,
+  ],
+  [
     "an unwritable database",
     [
       {
@@ -170,6 +180,25 @@ test.each<readonly [string, readonly Fault[], RegExp]>([
   ],
 ])("reports %s once, with a specific remedy", (_, faults, finding) => {
   expect(findingsOf(createServers(faults))).toEqual([expect.stringMatching(finding)]);
+});
+
+test.each<readonly [string, Fault]>([
+  ["its disk is read-only", { directory: { write_error: "read_only" } }],
+  ["it reports a problem with the download", { problems: { "download /site/current": "no source" } }],
+])("warns that a downloading server is behind if %s", (_, fault) => {
+  expect(findingsOf(createServers([{}, {}, { ...fault, state: "downloading" }]))).toContainEqual(
+    expect.stringMatching(/^warning data web3 does not have the newest version of \/site\/current /),
+  );
+});
+
+test("names a server whose download is in progress, without a warning", () => {
+  const resultFor = (faults: readonly Fault[]) =>
+    checkData({ up: createServers(faults), unauthorisedPaths: [] } as unknown as ClusterFacts);
+  expect(resultFor([])).toEqual({ findings: [], summary: "the servers agree on 1 path" });
+  expect(resultFor([{}, {}, { state: "downloading", problems: { "download /site/other": "" } }])).toEqual({
+    findings: [],
+    summary: "the servers agree on 1 path, but web3 is still downloading",
+  });
 });
 
 test("warns about a current version whose key was revoked, unless the server is too old to report that", async () => {
