@@ -28,7 +28,7 @@ const RELEASES = [
 const PATH = "/site/current";
 /**
  * Fields that are non-deterministic with two servers, because receipts can arrive in either order, directly or
- * forwarded.
+ * forwarded, and the second server can fetch data from the client or from its peer.
  */
 const RACY_FIELDS = [
   "host",
@@ -40,6 +40,7 @@ const RACY_FIELDS = [
   "waiting_for",
   "servers",
   "bytes",
+  "sent_bytes",
 ];
 const TIMEOUT_MS = 1_800_000;
 
