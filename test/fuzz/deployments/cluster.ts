@@ -1,7 +1,8 @@
 /** Real servers and clients with default options, and the checks that hold after every deployment. */
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import {
+  pause,
   type ProcessResult,
   type RunningProcess,
   spawnProcess,
@@ -19,6 +20,8 @@ export type Version = { readonly id: string; readonly tree: Tree };
 
 /** A deployment that takes longer has stalled. Even on a loaded machine, one takes a few seconds. */
 const STALL_MS = 120_000;
+/** Long enough for a server to respond to the messages that arrived while it was suspended. */
+const TURN_MS = 40;
 /** Log events that no healthy disk, network or peer causes. Any line at the level `error` fails the test too. */
 const UNEXPECTED_EVENTS = [
   "disk_failed",
@@ -60,6 +63,31 @@ export class DeploymentCluster extends ServerProcesses {
     this.#clients.add(client);
     void client.ended.then(() => this.#clients.delete(client));
     return client;
+  }
+
+  /**
+   * Runs one server at a time until all have the client's index. Each server then finds the requests of all its peers
+   * waiting, and handles them in one batch, which otherwise happens only by chance.
+   */
+  async takeTurns(client: RunningProcess): Promise<void> {
+    const stalledAt = performance.now() + STALL_MS;
+    const isOver = (): boolean => {
+      const image = /"image":"(\w+)"/.exec(client.log())?.[1];
+      const hasIndex = (server: number): boolean =>
+        image !== undefined &&
+        existsSync(join(this.dbOf(server), "indexes", image.slice(0, 2), `${image}.ds1`));
+      return this.started.every(hasIndex) || client.end() !== null || performance.now() > stalledAt;
+    };
+    try {
+      for (let turn = 0; !isOver(); turn++) {
+        this.expectHealthy();
+        const next = this.started[turn % this.started.length];
+        for (const server of this.started) this.#signal(server, server === next ? "SIGCONT" : "SIGSTOP");
+        await pause(TURN_MS);
+      }
+    } finally {
+      for (const server of this.started) this.#signal(server, "SIGCONT");
+    }
   }
 
   /** Waits for a client, and returns the servers that it reports as having the version, or null if it failed. */
@@ -126,6 +154,10 @@ export class DeploymentCluster extends ServerProcesses {
     await Promise.all([...this.#clients].map((client) => client.stop("SIGKILL")));
     await Promise.all(this.started.map((server) => this.stop(server, "SIGKILL")));
     await super.close();
+  }
+
+  #signal(server: number, signal: "SIGCONT" | "SIGSTOP"): void {
+    this.processesOf(server).at(-1)?.signal(signal);
   }
 
   async #waitFor(describe: () => string, condition: () => boolean): Promise<void> {

@@ -20,6 +20,7 @@ several versions behind. A difference, an unexpected exit, an error in a log or 
   --servers N     number of servers, from ${SERVERS_MIN} to ${SERVERS_MAX} (default: ${SERVERS_MIN})
   --rounds N      number of rounds (default: 100)
   --seed N        seed of the edits and scenarios (default: a new one for each run, which is printed)
+  --turns         run one server at a time while a large index spreads, so that requests arrive in batches
   --corpus DIR    take the content of files from DIR (default: node_modules)
   --checkout DIR  test the programs of another built checkout
   --logs DIR      write the servers' logs to DIR after a failure
@@ -32,7 +33,15 @@ function parseOptions(args: readonly string[]): DeploymentOptions {
   const text = { type: "string" } as const;
   const { values } = parseArgs({
     args: [...args],
-    options: { servers: text, rounds: text, seed: text, corpus: text, checkout: text, logs: text },
+    options: {
+      servers: text,
+      rounds: text,
+      seed: text,
+      corpus: text,
+      checkout: text,
+      logs: text,
+      turns: { type: "boolean" },
+    },
   });
   const servers = parseCountOption("--servers", values.servers) ?? SERVERS_MIN;
   if (servers < SERVERS_MIN || servers > SERVERS_MAX)
@@ -45,6 +54,7 @@ function parseOptions(args: readonly string[]): DeploymentOptions {
     servers,
     rounds: parseCountOption("--rounds", values.rounds) ?? 100,
     seed: parseCountOption("--seed", values.seed) ?? randomInt(1, SEED_MAX),
+    turns: values.turns === true,
     checkout,
     corpus,
     logs: values.logs ?? null,

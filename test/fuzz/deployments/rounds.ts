@@ -17,6 +17,8 @@ export type DeploymentOptions = {
   readonly seed: number;
   readonly servers: number;
   readonly rounds: number;
+  /** Whether the servers take turns at the start of a plain upload that changes every file. */
+  readonly turns: boolean;
   /** A built checkout, whose programs are tested. */
   readonly checkout: string;
   /** A directory of real files, from which the trees take their content. */
@@ -143,7 +145,8 @@ export async function runDeployments(
       const [edit, scenario, startedAt] = [nextEdit(), nextScenario(), performance.now()];
       step = `round ${round} (${edit}; ${scenario})`;
       if (run.versions.push(live) > VERSIONS_KEPT) run.versions.shift();
-      live = await SCENARIOS[scenario](run, EDITS[edit](run, live));
+      const hasTurns = options.turns && scenario === "one upload" && edit.endsWith("every file");
+      live = await (hasTurns ? uploadInTurns : SCENARIOS[scenario])(run, EDITS[edit](run, live));
       count(run, edit, scenario);
       log(`${step}: ${live.tree.size} entries, ${((performance.now() - startedAt) / 1_000).toFixed(1)} s`);
     }
@@ -157,6 +160,12 @@ export async function runDeployments(
   } finally {
     await cluster.close();
   }
+}
+
+async function uploadInTurns(run: Run, version: Version): Promise<Version> {
+  const client = deploy(run, "build", SITE, version);
+  await run.cluster.takeTurns(client);
+  return finish(run, SITE, version, client);
 }
 
 function newVersion(run: Run, tree: Tree): Version {
