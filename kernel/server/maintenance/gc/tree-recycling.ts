@@ -22,6 +22,7 @@ import {
 } from "../../../storage/reuse/file-generations.ts";
 import type { DiskRequest, DiskResult } from "../../../storage/disk-requests.ts";
 import type { GcOperation, TreeLineage, OldTree } from "../../state/maintenance/gc.ts";
+import { mayBeDamaged } from "../../state/maintenance/scrub.ts";
 
 /**
  * Maximum number of paths tracked for tree recycling, evicted in LRU order. Each costs a spare tree and one byte of
@@ -86,7 +87,7 @@ function isRecyclingUnsafe(
   const isLiveTreeKnown = !gc.uncertainCommits.has(path) && !sparseMetadataAt(catalog.sparse, path).isMissing;
   const isRepair = present === pending.image;
   const isLineageStale = present !== gc.lineages.get(path)?.image;
-  return failures > 0 || !isLiveTreeKnown || isRepair || isLineageStale || scrub.damaged.has(path);
+  return failures > 0 || !isLiveTreeKnown || isRepair || isLineageStale || mayBeDamaged(scrub, path);
 }
 
 function liveVersionOf({ image, generations }: TreeLineage): CurrentVersionAges {

@@ -11,6 +11,7 @@ import { BLOCK_BYTES } from "../../../core/index/packed.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
 import { PAGE_BYTES } from "../../../storage/staging/stage-size.ts";
+import { mayBeDamaged } from "../../state/maintenance/scrub.ts";
 import type { NodeState } from "../../state/node-state.ts";
 
 /** Extends a download's disk request with the way in which it may use the cache. */
@@ -51,5 +52,5 @@ function isSuspect(
   { sources }: DiskRequest<"prepare_stage">,
 ): boolean {
   const isRepair = getEntry(catalog, path).committed?.image === pending.image;
-  return failures > 0 || isRepair || sources.some((source) => scrub.damaged.has(source.path));
+  return failures > 0 || isRepair || sources.some((source) => mayBeDamaged(scrub, source.path));
 }

@@ -117,6 +117,11 @@ export function isDamagedOrRechecking(state: ScrubState, path: VPath): boolean {
   return isKnownDamaged(state, path) || state.rechecks.some((each) => each.path === path);
 }
 
+/** Returns true if damage is known or a pending verification may find it, so that no file may be reused unread. */
+export function mayBeDamaged(state: ScrubState, path: VPath): boolean {
+  return state.damaged.has(path) || isDamagedOrRechecking(state, path);
+}
+
 export function isKnownDamaged(state: ScrubState, path: VPath): boolean {
   return state.damaged.get(path)?.isDamaged === true;
 }

@@ -79,6 +79,11 @@ server readAtOnceBlocks=0; two; upload a B@10; done put_state scrub_shape; next 
 ----
   disk prepare_stage /site/a C (no heritage)
 
+# does not recycle any files while the current version is being verified for an uploader
+server; two; upload a B@10; done put_state; next C@20
+----
+  disk prepare_stage /site/a C (no heritage)
+
 # recycles a tree that passed the check hook for a later version
 checked; begins A@0; check; done commit; skip 2s; begins B@10; check; done commit; skip 2s; done trim_spare
 next C@20; watch ready_stage=inherited; done prepare_stage

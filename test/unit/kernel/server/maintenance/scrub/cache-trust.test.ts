@@ -63,6 +63,14 @@ test.each(["a", "sibling"])("an update reads every linked file while /site/%s is
   expect(cacheModeOf(rig, "prepare_stage")).toBe("refresh");
 });
 
+test("an update reads every linked file while the live version is being verified for an uploader", () => {
+  const rig = startWithImages();
+  rig.upload(2, 1, "a", imageOf(1), START_WALL_MS);
+  rig.done("put_state");
+  upload(rig, 3);
+  expect(cacheModeOf(rig, "prepare_stage")).toBe("refresh");
+});
+
 test("a download reads every linked file after a disk error", () => {
   const rig = startWithImages();
   upload(rig, 3);
