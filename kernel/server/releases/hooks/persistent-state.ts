@@ -47,14 +47,17 @@ export function hookStateForCommit(node: NodeState, { path, pending }: Download)
   const { committed } = getEntry(node.catalog, path);
   const { timestamp, image } = pending;
   const stillPending = before.owed.filter((each) => isSameOrResigned(committed, each));
-  const isNew = committed?.image !== image; // a repair of the same image does not rerun the hook
+  // A repair of the same image does not rerun the hook, unless a failed commit may have shown another image meanwhile.
+  const isSameImage = committed?.image === image;
+  const replaced = isSameImage ? (node.gc.uncertainCommits.get(path) ?? image) : (committed?.image ?? null);
+  const isNew = replaced !== image;
   const needsHook = isNew && hookSettingsAt(node, path).after !== null;
   // If the previous version's `after` hook has not started, it is skipped. The new version's hook must then also be
   // given the files that the skipped version changed.
   const skipped = stillPending.find((each) => !hasStarted(node, path, each));
   // Choose the image against which changed files are listed. When rolling back a version whose hook was skipped, use
   // that version: applications have seen it, and the list would otherwise be empty.
-  const old = skipped === undefined || skipped.old === image ? (committed?.image ?? null) : skipped.old;
+  const old = skipped === undefined || skipped.old === image ? replaced : skipped.old;
   const pendingHooks = needsHook ? [...stillPending, { timestamp, image, old }] : stillPending;
   // Keep the record of the version that `check` rejected if the incoming version is older than it.
   const isOlder = before.refused !== null && compareVersions(pending, before.refused) < 0;
@@ -109,7 +112,7 @@ export function queueAfterHook(node: NodeState, download: Download): void {
   // the correct previous version.
   for (const each of hooks.queue.splice(0))
     if (each.kind !== "after" || each.path !== path || each.image === pending.image) hooks.queue.push(each);
-  const pendingHook = hookState.owed.find((each) => isSameOrResigned(pending, each));
+  const pendingHook = hookState.owed.findLast((each) => isSameOrResigned(pending, each));
   if (pendingHook !== undefined) hooks.queue.push({ kind: "after", path, ...pendingHook });
 }
 

@@ -75,7 +75,7 @@ export function handleHookStatesLoaded(
     const { failed } = hookState;
     const report = { ...EMPTY_HOOK_REPORT, after: "failed", how: failed?.why ?? "" } as const;
     if (failed !== null) storeHookReport(node, path, failed, report); // for clients that upload the version again
-    const pendingHook = hookState.owed.find((each) =>
+    const pendingHook = hookState.owed.findLast((each) =>
       isSameOrResigned(getEntry(node.catalog, path).committed, each),
     );
     if (pendingHook !== undefined) node.hooks.queue.push({ kind: "after", path, ...pendingHook });

@@ -78,6 +78,7 @@ import type {
   UploadTicket,
   Upload,
 } from "../../state/replication/admission.ts";
+import { mayBeDisplaced } from "../../state/maintenance/gc.ts";
 
 /** A rejected upload. `isTemporary` is true if a disk error or a limit caused it, so that a retry may succeed. */
 type UploadRejection = {
@@ -342,7 +343,7 @@ function decideUpload(
     decideAdmission(candidate, upload, rules, node.now.wall),
   );
   // Download the committed image again if it is missing from the disk, or a failed commit may have displaced it.
-  const mayBeMissing = entry.work === "unsure" || sparse.isMissing;
+  const mayBeMissing = mayBeDisplaced(node.gc, node.catalog, path) || sparse.isMissing;
   if (mayBeMissing && verdict !== "later" && verdict.kind === "already_here" && verdict.supersedes !== null)
     return { kind: "start", mode: "replace", supersedes: verdict.supersedes };
   return verdict;

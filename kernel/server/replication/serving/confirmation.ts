@@ -8,14 +8,19 @@ import { hasPendingHook } from "../../releases/hooks/persistent-state.ts";
 import { type ImageId, levelOf, parseVPath, type VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
+import { mayBeDisplaced } from "../../state/maintenance/gc.ts";
 import { isDamagedOrRechecking } from "../../state/maintenance/scrub.ts";
 
 /**
- * Returns true if this server may confirm the image to a client: its `after` hook is not pending, and it is not being
- * verified or repaired.
+ * Returns true if this server may confirm the image to a client: its `after` hook is not pending, it is not being
+ * verified or repaired, and no failed commit may have displaced it.
  */
 export function mayConfirm(node: NodeState, path: VPath, image: ImageId): boolean {
-  return !hasPendingHook(node, path, image) && !isDamagedOrRechecking(node.scrub, path);
+  return (
+    !hasPendingHook(node, path, image) &&
+    !isDamagedOrRechecking(node.scrub, path) &&
+    !mayBeDisplaced(node.gc, node.catalog, path)
+  );
 }
 
 export function confirmationPage(

@@ -10,11 +10,10 @@ import { hostListFor } from "./host-list.ts";
 import { BLOCKS_PER_REQUEST_MAX } from "../../../core/wire/limits.ts";
 import { connSupports } from "../../../rpc/connections.ts";
 import { RESPONSES_PER_CONN_MAX } from "../../../rpc/flow-control.ts";
-import { isDamagedOrRechecking } from "../../state/maintenance/scrub.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { sendResponse, sendErrorResponse } from "./send-response.ts";
 import type { Requester, BulkRequest, IndexQuery } from "../../state/replication/serving.ts";
-import { hasPendingHook } from "../../releases/hooks/persistent-state.ts";
+import { mayConfirm } from "./confirmation.ts";
 import { peerSupportsNonUtf8 } from "../../cluster/membership/version-detection.ts";
 
 const FOOTER_BYTES = 65;
@@ -98,8 +97,7 @@ export function handleIndexRead(node: NodeState, waiting: IndexRead, result: Dis
     return sendResponse(node, requester, { type: "GetIndex", data, ...form });
   }
   const hosts = hostListFor(node, requester.conn, query.path, { withAddresses: false });
-  const isUnready = hasPendingHook(node, query.path, image) || isDamagedOrRechecking(node.scrub, query.path);
-  const unconfirmedFlag = isUnready ? ({ isOwing: true } as const) : {};
+  const unconfirmedFlag = mayConfirm(node, query.path, image) ? {} : ({ isOwing: true } as const);
   // To send only the image ID, send the last line of the index, which holds that ID. An index delta ends with the same
   // line.
   const payload = query.idOnly === true ? { data: data?.subarray(-FOOTER_BYTES) ?? null } : { data, ...form };

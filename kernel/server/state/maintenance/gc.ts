@@ -1,4 +1,5 @@
 /** State of garbage collection: trees and indexes awaiting deletion, disk space accounting, and transfer counters. */
+import { type Catalog, getEntry } from "../../../reconciliation/catalog.ts";
 import type { VersionRank } from "../../../reconciliation/version.ts";
 import type { DirectoryConfig, Limits } from "../../../boundary/config.ts";
 import type { DiskSpace } from "../../../boundary/event.ts";
@@ -265,4 +266,10 @@ export function recordUncertainCommit(
 ): void {
   if (isReplaced) images.delete(path);
   else if (image !== null) images.set(path, image);
+}
+
+/** Returns true while a download is pending at a path where a failed commit may have displaced the committed image. */
+export function mayBeDisplaced(gc: GcState, catalog: Catalog, path: VPath): boolean {
+  const { work, pending } = getEntry(catalog, path);
+  return work === "unsure" || (pending !== null && gc.uncertainCommits.has(path));
 }

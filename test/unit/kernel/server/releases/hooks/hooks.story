@@ -125,6 +125,21 @@ put a A@0; done list_changes; put a B@1; put a A@2; done run_hook list_changes
   run after /site/a A old=null
   run after /site/a A old=B
 
+# runs the after hook again when it restores a version that a failed commit may have displaced
+has a A@0; hooked after=reload; arrive B@1; fail commit; arrive A@2; watch run_hook=old receipts
+done commit list_changes
+----
+  run after /site/a A old=B
+done run_hook put_mark
+----
+  to c1: ReceivedImage /site/a A
+
+# finishes every pending after hook of a version that was restored twice before a restart
+has a A@2; restarted after=reload; watch put_mark=mark
+done read_marks owed=[A@0{old=null} A@2{old=B}]; done list_changes run_hook
+----
+  disk put_mark /site/a mark={owed=[] refused=null failed=null}
+
 # does not record a result for a hook that is cancelled because its directory was removed
 hooked after=reload; put a A@0; done list_changes; watch put_mark log:config_changed
 config; fail run_hook failed

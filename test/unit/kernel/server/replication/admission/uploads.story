@@ -97,6 +97,20 @@ upload a A@2; open
 ----
   open: put_promise /site/a A@2{first=@0}
 
+# restores the previous image after a failed commit, even if another download has superseded that commit
+has a A@0; start; upload a B@1; done put_promise load_index prepare_stage; fail commit
+upload a C@2; done put_promise; watch put_promise put_state; upload a A@3
+----
+  disk put_promise /site/a A@3{first=@0}
+
+# does not confirm the previous image after a failed commit until it has been restored
+define confirm: send c1 GetIndexAt; done read_index bytes=1
+has a A@0; start; upload a B@1; done put_promise load_index prepare_stage; fail commit; watch GetIndexAt=isOwing
+confirm; upload a A@2; done put_promise load_index prepare_stage; confirm; done commit; confirm
+----
+  to c1: answer GetIndexAt isOwing=true (2 times)
+  to c1: answer GetIndexAt (no isOwing)
+
 # aborts a commit that can never succeed, and sends the reason to the client
 define fails: has a A@0; start; upload a B@1; done put_promise load_index prepare_stage; watch receipts; fail commit $*; open
 fails exchange_unsupported; fails already_exists
