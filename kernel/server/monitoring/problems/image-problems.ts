@@ -140,11 +140,14 @@ export function forgetDamage(
  * it separately.
  */
 export function clearDirectoryProblems(node: NodeState, key: string): void {
-  const prefixes = [`download /${key}/`, `removal of /${key}/`, `start: /${key}/`, `listing of /${key}/`];
+  const prefixes = ["download", "removal of", "start:", "listing of", "hooks of"].map(
+    (kind) => `${kind} /${key}/`,
+  );
   const subjects: readonly ProblemSubject[] = [
     startupSubject(`/${key}`),
     missingImagesSubject(key),
     `listing of /${key}`,
+    `hooks of /${key}`,
     `upload-keys of ${key}`,
     `num-levels of ${key}`,
   ];

@@ -146,6 +146,15 @@ config; fail run_hook failed
 ----
   log config_changed
 
+# clears the hook problems of a directory that is removed
+define removed: has a A@0; restarted after=reload; $*; page /status/ problems.about; config; page /status/ problems.about
+removed done read_marks failed=A@0; removed fail read_marks
+----
+  /status/ problems.about=["hooks of /site/a"]
+  /status/ problems.about=[]
+  /status/ problems.about=["hooks of /site"]
+  /status/ problems.about=[]
+
 # sends no receipt after a restart until the hook state has been read
 has a A@0; restarted after=reload; watch receipts
 upload a A@0
