@@ -102,13 +102,11 @@ export function* writeUploadRecord(db: RootName, request: UploadRecordRequest): 
 }
 type UploadRecordRequest = DiskRequest<"put_promise">;
 
-function* writeUploadRecordIn(
-  dir: Handle,
-  { place, state, stage, mode, canary }: UploadRecordRequest,
-): StorageRoutine<void> {
+function* writeUploadRecordIn(dir: Handle, request: UploadRecordRequest): StorageRoutine<void> {
+  const { place, state, stage, mode, canary } = request;
   const name = nameOf(place.path);
   yield* rejectIfContainsImages(dir, place.path);
-  if (yield* imageExists(place)) yield* rejectConflictingTree(dir, place.path, state, mode);
+  if (yield* imageExists(place)) yield* rejectConflictingTree(dir, request);
   const bytes = encodeUploadRecord(place.path, state, stage, mode, canary);
   yield* restoreOnFailure(
     dir,
@@ -150,15 +148,18 @@ function* linkBackup(dir: Handle, file: FileName, name: FileName): StorageRoutin
 /**
  * Called when a tree already exists at the upload's path. Rejects an append if that tree has no state file, and rejects
  * any upload that is older than the committed version.
+ *
+ * A new signature of the pending upload is exempt from the first rule, because a failed commit of that upload may have
+ * put the tree there. If the tree is foreign, the commit rejects it.
  */
 function* rejectConflictingTree(
   dir: Handle,
-  path: VPath,
-  state: SignedState,
-  mode: UploadMode,
+  { place: { path }, state, stage, mode }: UploadRecordRequest,
 ): StorageRoutine<void> {
   const name = nameOf(path);
-  if (mode === "append" && (yield* unless("missing", statName(dir, stateFile(name)))) === null)
+  const isUnrecorded =
+    mode === "append" && (yield* unless("missing", statName(dir, stateFile(name)))) === null;
+  if (isUnrecorded && (yield* readUploadRecord(dir, name))?.stage !== stage)
     refuse("already_exists", `${path} exists without an upload record`);
   yield* rejectOlderVersion(dir, name, state);
 }
