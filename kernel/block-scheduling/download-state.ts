@@ -203,10 +203,7 @@ export type Download = {
    */
   pendingCopies: DataAmount | null;
   failures: number;
-  /**
-   * True if a commit failed at an unknown step, so the image may already be visible. `clock_behind` does not count,
-   * because it occurs before the atomic switch.
-   */
+  /** True if a commit failed at or after its atomic switch, so the image may already be visible. */
   mayBePublished: boolean;
   /** Number of commit attempts that failed because the stage was incomplete. */
   incomplete: number;

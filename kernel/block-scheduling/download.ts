@@ -598,7 +598,7 @@ function backOff(
   if (code !== "stage_incomplete" || download.failures === 0) download.failures += 1;
   out.push(logLine("download_resting", { path: download.path, code, detail }));
   freeMemory(download);
-  if (again === "commit" && code !== "clock_behind") download.mayBePublished = true;
+  if (again === "commit" && !result.ok && result.isBeforeSwitch !== true) download.mayBePublished = true;
   if (again === "load")
     Object.assign(download, {
       stored: new Uint8Array(0),

@@ -687,7 +687,13 @@ export type FoundImage = {
  */
 export type DiskResult =
   | { readonly ok: true; readonly value: DiskValue }
-  | { readonly ok: false; readonly code: FsCode | StorageCode; readonly detail: string };
+  | {
+      readonly ok: false;
+      readonly code: FsCode | StorageCode;
+      readonly detail: string;
+      /** Set if a commit failed without having tried its atomic switch. */
+      readonly isBeforeSwitch?: true;
+    };
 
 export type StorageCode =
   | "already_exists" // A foreign tree occupies the destination of an append.

@@ -43,7 +43,7 @@ import { parseTag } from "./io/on-disk-names.ts";
 import { abortUpload, deleteReplacedTree, writeUploadRecord, putState } from "./database/state-files.ts";
 import { countReclaimable } from "./commit/reclaimable-space.ts";
 import { recoverDirectory, recoverDatabase } from "./recovery/startup-recovery.ts";
-import { StorageRefusal } from "./io/storage-error.ts";
+import { FailureBeforeSwitch, StorageRefusal } from "./io/storage-error.ts";
 import { removeImage } from "./commit/remove-image.ts";
 import { revertRecords } from "./database/revert-failed-writes.ts";
 import { copyDuplicateBlocks } from "./staging/copy-duplicate-blocks.ts";
@@ -97,7 +97,8 @@ export function* routineFor(
     };
   } catch (failure) {
     if (!(failure instanceof StorageRefusal || failure instanceof FsFailure)) throw failure;
-    return { ok: false, code: failure.code, detail: failure.message };
+    const step = failure instanceof FailureBeforeSwitch ? ({ isBeforeSwitch: true } as const) : {};
+    return { ok: false, code: failure.code, detail: failure.message, ...step };
   }
 }
 

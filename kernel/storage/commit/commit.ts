@@ -53,7 +53,7 @@ import {
   statePathOf,
 } from "../io/on-disk-names.ts";
 import { finaliseStage } from "./finalise-stage.ts";
-import { StorageRefusal, refuse } from "../io/storage-error.ts";
+import { FailureBeforeSwitch, StorageRefusal, refuse } from "../io/storage-error.ts";
 import type { DiskRequest, DiskValue } from "../disk-requests.ts";
 import { isDurableImage, isWriteLoss } from "./sync-tree.ts";
 
@@ -67,13 +67,21 @@ export function* commitStage(
   largeBytes = SYNCFS_BYTES_MIN,
 ): StorageRoutine<DiskValue> {
   const { place, image } = request;
-  const index = yield* loadIndex(db, image);
-  if (request.mark !== undefined) yield* writeHookState(db, place.path, request.mark);
-  const descent = yield* usingPath(yield* root(db), statePathOf(place.path), (states) =>
-    commitPendingUpload(states, index, request, largeBytes),
-  );
-  return descent === null ? { kind: "done" } : { kind: "committed", descent };
+  const progress: CommitProgress = { hasReachedSwitch: false };
+  try {
+    const index = yield* loadIndex(db, image);
+    if (request.mark !== undefined) yield* writeHookState(db, place.path, request.mark);
+    const descent = yield* usingPath(yield* root(db), statePathOf(place.path), (states) =>
+      commitPendingUpload(states, index, request, largeBytes, progress),
+    );
+    return descent === null ? { kind: "done" } : { kind: "committed", descent };
+  } catch (failure) {
+    const isDiskFailure = failure instanceof FsFailure || failure instanceof StorageRefusal;
+    if (!isDiskFailure || progress.hasReachedSwitch) throw failure;
+    throw new FailureBeforeSwitch(failure.code, failure.message);
+  }
 }
+type CommitProgress = { hasReachedSwitch: boolean };
 
 /**
  * Completes an interrupted first commit before a newer upload record overwrites its own. The earlier image may be at
@@ -146,6 +154,7 @@ function* commitPendingUpload(
   index: PackedIndex,
   request: CommitRequest,
   largeBytes: number,
+  progress: CommitProgress,
 ): StorageRoutine<FileGenerations | null> {
   const { place, image } = request;
   const name = nameOf(place.path);
@@ -153,11 +162,14 @@ function* commitPendingUpload(
   // An earlier attempt has already renamed the upload record to the state file.
   const isDone = pending === null && (yield* hasState(states, name, image));
   if (isDone) {
+    progress.hasReachedSwitch = true;
     yield* sync(states); // That attempt may have failed at this final sync.
     return null;
   }
   if (pending?.state.image !== image) refuse("stage_incomplete", "the version has no upload record");
-  return yield* usingBase(place, (base) => commitIn(base, states, index, request, pending.state, largeBytes));
+  return yield* usingBase(place, (base) =>
+    commitIn(base, states, index, request, pending.state, largeBytes, progress),
+  );
 }
 
 /** Computes the modification times for the stage's files, given the time of the tree that it replaces. */
@@ -181,6 +193,7 @@ function* commitIn(
   request: CommitRequest,
   state: SignedState,
   largeBytes: number,
+  progress: CommitProgress,
 ): StorageRoutine<FileGenerations | null> {
   const { place, stage, mode, again, isReady } = request;
   const name = nameOf(place.path);
@@ -189,6 +202,7 @@ function* commitIn(
   const timesAfter = yield* loadFileTimesFactory(states, name, state, request);
   const finalise = finaliseNamedStage(base, name, request, index, timesAfter, largeBytes);
   const finalised: FinalisedStage | null = isInPlace ? null : isReady === true ? {} : yield* finalise;
+  progress.hasReachedSwitch = true;
   if (finalised !== null) yield* switchIntoPlace(base, name, stage, mode, hasStateFile, index);
   // The image is already in place, but an earlier attempt may have stopped before it preserved the foreign tree that
   // the image replaced.

@@ -16,6 +16,9 @@ export class StorageRefusal {
   }
 }
 
+/** The failure of a commit that did not reach its atomic switch, and therefore left the path as it was. */
+export class FailureBeforeSwitch extends StorageRefusal {}
+
 /** Fails the current storage routine with a storage error code. */
 export function refuse(code: StorageCode, detail: string): never {
   throw new StorageRefusal(code, detail);
