@@ -82,7 +82,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: directories
-          image: &image registry.example.org/ciruela:1.0.0-alpha.1
+          image: &image registry.example.org/ciruela:1.0.0-alpha.2
           command:
             - /usr/lib/ciruela/node
             - -e
