@@ -54,7 +54,11 @@ function mountImages(options: string): string {
   return at;
 }
 
-const remount = (at: string, options: string) => execFileSync("mount", ["-o", `remount,${options}`, at]);
+function remount(at: string, options: string): void {
+  expect(mounted).toContain(at); // A test that has timed out keeps running after its teardown.
+  execFileSync("mount", ["-o", `remount,${options}`, at]);
+}
+
 const tree = (name: string, files = 1) =>
   writeFileTree(
     rig.path(name),

@@ -63,7 +63,7 @@ beforeEach(async () => {
     writeFileSync(join(home, `${name}.pub`), `${pair.public.trim()}\n`);
   }
   namespaces = spawnProcess(["unshare", "--net", "--mount", "sh", "-c", "echo ready; exec sleep 3600"]);
-  await until("the namespaces exist", () => namespaces.log() !== "");
+  await until("the namespaces exist", () => namespaces.log() === "ready\n");
   shell(`
     ip link set lo up
     printf '127.0.0.%s web%s\\n' 1 1 2 2 3 3 > hosts; mount --bind hosts /etc/hosts

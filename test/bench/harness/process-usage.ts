@@ -3,6 +3,7 @@
  */
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
+import { checkedPid } from "../../support/rig/process-ids.ts";
 
 const TICKS_PER_SECOND = 100; // USER_HZ on Linux
 const MIN_SAMPLE_INTERVAL_MS = 10; // Initial interval between samples of memory usage.
@@ -107,7 +108,7 @@ export function killChildProcesses(): void {
   for (const { pid } of running)
     if (pid !== undefined) {
       try {
-        process.kill(-pid, "SIGKILL");
+        process.kill(-checkedPid(pid), "SIGKILL");
       } catch {
         // The process has already exited.
       }

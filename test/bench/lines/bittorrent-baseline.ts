@@ -10,6 +10,7 @@ import { pause } from "../../support/rig/child-processes.ts";
 import { prefixCommand } from "../harness/cluster.ts";
 import { stopProcess, memoryMiBOf, processorSecondsOf, startBackground } from "../harness/process-usage.ts";
 import { CLIENT_HOST, type DistributionTask, waitForPaths } from "./distribution-task.ts";
+import { checkedPid } from "../../support/rig/process-ids.ts";
 
 const PIECE_BYTES = 64 * 1024;
 const TRACKER_PORT = 6969;
@@ -50,7 +51,7 @@ export async function distributeWithTorrent({ network, source, directory, server
     const client = startPeer(CLIENT_HOST, dirname(source), ["--bt-seed-unverified=true"]);
     peers.push(client);
     const seconds = await waitForPaths(completionFiles, begin);
-    const pid = client.pid ?? 0;
+    const pid = checkedPid(client.pid);
     return { seconds, processorSeconds: processorSecondsOf(pid), peakMiB: memoryMiBOf(pid, "VmHWM") };
   } finally {
     await Promise.all(peers.map((each) => stopProcess(each)));

@@ -25,6 +25,7 @@ import {
 } from "../results.ts";
 import { isInstalled } from "../harness/copy-tools.ts";
 import { expectSameTree, makeLargeFile, makeSmallFiles, flushAndWarmCache } from "../harness/source-trees.ts";
+import { checkedPid } from "../../support/rig/process-ids.ts";
 
 const LARGE_BYTES = 1024 * 1024 * 1024;
 const FILES = 20_000;
@@ -129,7 +130,7 @@ async function readAll(
   const log = openSync("/dev/null", "w");
   const mount = startBackground(command, log, environment);
   closeSync(log);
-  const pid = mount.pid ?? 0;
+  const pid = checkedPid(mount.pid);
   const deadline = performance.now() + MOUNT_TIMEOUT_MS;
   while (!readFileSync("/proc/mounts", "utf8").includes(` ${mountPoint} `)) {
     if (mount.exitCode !== null || performance.now() > deadline)

@@ -1,6 +1,7 @@
 /** Starts child processes for tests, collects their output, and polls for conditions. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { setTimeout as pause } from "node:timers/promises";
+import { checkedPid } from "./process-ids.ts";
 
 export { pause };
 
@@ -27,6 +28,7 @@ export type ProcessOptions = {
 };
 
 export type RunningProcess = {
+  /** Throws if the process could not be started. */
   readonly pid: number;
   /** Returns the combined stdout and stderr so far. */
   log(): string;
@@ -50,15 +52,18 @@ export function spawnProcess(argv: readonly string[], options: ProcessOptions = 
     stream.on("data", (bytes: Buffer) => (log += bytes.toString()));
   const exited = new Promise<void>((done) => child.once("exit", () => done()).once("error", () => done()));
   const signal = (name: NodeJS.Signals): void => {
-    if (!group || child.pid === undefined) return void child.kill(name);
+    if (child.pid === undefined) return;
+    if (!group) return void child.kill(name);
     try {
-      process.kill(-child.pid, name);
+      process.kill(-checkedPid(child.pid), name);
     } catch {
       // The process group has already exited.
     }
   };
   const running: RunningProcess = {
-    pid: child.pid ?? 0,
+    get pid() {
+      return checkedPid(child.pid);
+    },
     log: () => log,
     end: () => child.signalCode ?? child.exitCode ?? (child.pid === undefined ? "not started" : null),
     ended: collectOutput(child),

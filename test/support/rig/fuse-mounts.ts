@@ -3,6 +3,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import type { ProcessResult } from "./child-processes.ts";
 import { type ClusterRig, type JsonRow, parseJsonRows } from "./cluster-rig.ts";
+import { checkedPid } from "./process-ids.ts";
 
 /** True if tests can mount a FUSE file system, which needs `/dev/fuse` and root. */
 export const canMount = existsSync("/dev/fuse") && process.geteuid?.() === 0;
@@ -51,7 +52,7 @@ export class FuseMounts {
   async pidOf(name: string): Promise<number> {
     const row = (await this.listed()).find(({ directory }) => directory === this.at(name));
     const record = JSON.parse(readFileSync(`${String(row?.["folder"])}/mount.json`, "utf8")) as JsonRow;
-    return Number(record["pid"]);
+    return checkedPid(Number(record["pid"]));
   }
 
   /** Unmounts any mounts that a failed test has left behind. */

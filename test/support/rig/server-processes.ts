@@ -130,7 +130,10 @@ export class ServerProcesses {
   }
 
   pidOf(server: number): number {
-    return this.#runningOf(server).pid;
+    const running = this.#runningOf(server);
+    // Another process may have reused the ID of a server that has exited.
+    if (running.end() !== null) this.fail(`${this.nameOf(server)} has exited`, running.log());
+    return running.pid;
   }
 
   /** Returns a server's log output across all of its restarts. */

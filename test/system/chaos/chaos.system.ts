@@ -7,6 +7,7 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { expect, test } from "vitest";
 import { type ProcessResult, collectOutput, until } from "../../support/rig/child-processes.ts";
+import { checkedPid } from "../../support/rig/process-ids.ts";
 
 const CHAOS_ARGS = ["--import", "tsx", "test/system/chaos/main.ts"];
 const RUN_TIMEOUT_MS = 600_000;
@@ -69,7 +70,7 @@ test.each([
       RUN_TIMEOUT_MS,
     );
     expect(daemons().length).toBeGreaterThan(3);
-    process.kill(-(child.pid ?? 0), signal);
+    process.kill(-checkedPid(child.pid), signal);
     expect({ said: stderr, ...(await ended) }).toMatchObject({ status });
     expect([...namespaces(), ...chaosDirectories(), ...daemons()]).toEqual(before);
   },

@@ -2,7 +2,6 @@
  * One real server of a chaos run, with its own network namespace, file system and clock, and the operations that inject
  * faults into it.
  */
-import { spawnSync } from "node:child_process";
 import {
   appendFileSync,
   existsSync,
@@ -31,7 +30,7 @@ const DISK_MEGABYTES = 96;
 const START_TIMEOUT_MS = 60_000;
 /** Longer than the server's own shutdown timeout, even on a slow machine. */
 const STOP_TIMEOUT_MS = 60_000;
-const FILL_DISK_SCRIPT = 'head -c 1G /dev/zero >"$1"; sync -f "$1"';
+const BALLAST_FILE = "ballast";
 
 export type ChaosServerCallbacks = {
   /** Called when the server exits without having been stopped. */
@@ -130,6 +129,7 @@ export class ChaosServer {
 
   async cutPower(journal: JournalFate): Promise<void> {
     await this.stop("SIGKILL");
+    if (this.#closed) return; // Teardown may have begun while the server was stopping.
     this.#disk.cut(journal);
     this.freeDisk(); // The power cut may have undone an earlier deletion of the ballast file.
   }
@@ -147,13 +147,14 @@ export class ChaosServer {
 
   /** Fills the disk completely, including the blocks reserved for root. */
   fillDisk(): void {
+    if (this.#closed) return;
     this.#full = true;
-    spawnSync("sh", ["-c", FILL_DISK_SCRIPT, "sh", this.#ballast()]);
+    this.#disk.fill(BALLAST_FILE);
   }
 
   freeDisk(): void {
     this.#full = false;
-    rmSync(this.#ballast(), { force: true });
+    if (!this.#closed) rmSync(join(this.#disk.root, BALLAST_FILE), { force: true });
   }
 
   /** Unix time in milliseconds since which the server has run without interruption. */
@@ -166,7 +167,7 @@ export class ChaosServer {
   }
 
   setClock(offsetMs: number): void {
-    writeFileSync(join(this.#directory, "clock"), `${offsetMs}\n`);
+    if (!this.#closed) writeFileSync(join(this.#directory, "clock"), `${offsetMs}\n`);
   }
 
   /**
@@ -179,7 +180,7 @@ export class ChaosServer {
     try {
       if (running !== null)
         await until("the server is suspended", () => running.end() !== null || isSuspended(running.pid));
-      before();
+      if (!this.#closed) before();
       const at = Date.now();
       const { root } = this.#disk;
       const rootEntries = readdirSync(root);
@@ -202,7 +203,7 @@ export class ChaosServer {
   }
 
   async close(): Promise<void> {
-    this.#closed = true; // Prevents any further restart.
+    this.#closed = true; // Prevents any further restart or fault.
     await this.stop("SIGKILL");
     this.#disk.end();
   }
@@ -212,10 +213,6 @@ export class ChaosServer {
     this.#closed = true;
     await this.stop("SIGKILL");
     this.#disk.drop();
-  }
-
-  #ballast(): string {
-    return join(this.#disk.root, "ballast");
   }
 
   #memory(): number {

@@ -117,6 +117,7 @@ test("the systemd watchdog restarts a hung server", async () => {
   );
   machine.run(`systemctl daemon-reload; systemctl restart ${SERVICE}`);
   const pid = machine.run(`systemctl show --value --property MainPID ${SERVICE}`);
+  expect(Number(pid)).toBeGreaterThan(1); // systemd reports 0 for a service that is not running.
   machine.run(`kill -STOP ${pid}`);
   await until("another process is ready", () =>
     machine.succeeds(

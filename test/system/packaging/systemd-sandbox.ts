@@ -7,6 +7,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { until } from "../../support/rig/child-processes.ts";
+import { checkedPid } from "../../support/rig/process-ids.ts";
 
 const BOOT_SCRIPT = join(import.meta.dirname, "boot.sh");
 const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
@@ -14,7 +15,8 @@ const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
 export class SystemdSandbox {
   readonly #directory: string;
   readonly #boot: ChildProcess;
-  #pid = 0;
+  /** Undefined until systemd runs, and after `close`. */
+  #pid: number | undefined;
 
   private constructor() {
     this.#directory = mkdtempSync(join(tmpdir(), "ciruela-machine-"));
@@ -36,12 +38,12 @@ export class SystemdSandbox {
 
   /** The host's process ID of the sandbox's systemd, whose namespaces other programs can enter. */
   get pid(): number {
-    return this.#pid;
+    return checkedPid(this.#pid);
   }
 
   /** Runs a shell command as root in the sandbox and returns its stdout. Throws if the command fails. */
   run(line: string, input: string | Uint8Array = ""): string {
-    const args = ["-t", String(this.#pid), "-a", "sh", "-ec", line];
+    const args = ["-t", String(this.pid), "-a", "sh", "-ec", line];
     return execFileSync("nsenter", args, {
       input,
       encoding: "utf8",
@@ -57,7 +59,9 @@ export class SystemdSandbox {
 
   close(): void {
     // Killing PID 1 also kills every other process in its namespace.
-    if (this.#pid !== 0) process.kill(this.#pid, "SIGKILL");
+    const isRunning = this.#boot.exitCode === null && this.#boot.signalCode === null;
+    if (isRunning && this.#pid !== undefined) process.kill(checkedPid(this.#pid), "SIGKILL");
+    this.#pid = undefined;
     this.#boot.kill("SIGKILL");
     removeCgroups(basename(this.#directory));
     rmSync(this.#directory, { recursive: true, force: true });
@@ -67,9 +71,10 @@ export class SystemdSandbox {
   #isUp(): boolean {
     if (this.#boot.exitCode !== null)
       throw new Error(`the container did not boot: boot.sh exited with status ${this.#boot.exitCode}`);
-    const { pid = 0 } = this.#boot;
-    this.#pid = Number(readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").trim());
-    if (this.#pid === 0 || readFileSync(`/proc/${this.#pid}/comm`, "utf8") !== "systemd\n") return false;
+    const pid = checkedPid(this.#boot.pid);
+    const child = Number(readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").trim());
+    if (child === 0 || readFileSync(`/proc/${child}/comm`, "utf8") !== "systemd\n") return false;
+    this.#pid = child;
     return this.succeeds("systemctl is-active --quiet systemd-journald 2>/dev/null");
   }
 }

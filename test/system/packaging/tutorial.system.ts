@@ -47,7 +47,7 @@ beforeAll(async () => {
   const file = execFileSync("npm", ["run", "--silent", "deb", "--", home], { encoding: "utf8" }).trim();
   writeFileSync(join(home, "hosts"), hostsFileOf(null));
   workstation = spawnProcess(["unshare", "--net", "--mount", "sh", "-c", "echo ready; exec sleep 3600"]);
-  await until("the workstation's namespaces exist", () => workstation?.log() !== "");
+  await until("the workstation's namespaces exist", () => workstation?.log() === "ready\n");
   await succeed(`mount --bind ~/hosts /etc/hosts; ip link set lo up
     ip link add lan up type bridge; ip address add 10.77.0.100/24 dev lan`);
   for (const n of SERVERS) {

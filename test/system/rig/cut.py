@@ -1,19 +1,22 @@
 """
 Simulates a power cut by shutting down a mounted file system, so that no further writes reach its disk.
 
-    cut.py MOUNT_POINT lost|written
+    cut.py MOUNT_POINT IMAGE lost|written
+
+Refuses anything but the mount point of the loop device that is backed by the file IMAGE.
 
 `lost` discards everything that is only in memory, including the journal. `written` first flushes the journal, which
 preserves names and sizes but not unsynced file data. A real power cut can leave either state.
 """
 
 import fcntl
-import os
 import struct
 import sys
+
+from loop_mount import open_loop_mount
 
 FS_IOC_SHUTDOWN = 0x8004587D
 FLAGS = {"written": 1, "lost": 2}
 
-directory = os.open(sys.argv[1], os.O_RDONLY | os.O_DIRECTORY)
-fcntl.ioctl(directory, FS_IOC_SHUTDOWN, struct.pack("I", FLAGS[sys.argv[2]]))
+mount_point, image, journal = sys.argv[1:]
+fcntl.ioctl(open_loop_mount(mount_point, image), FS_IOC_SHUTDOWN, struct.pack("I", FLAGS[journal]))

@@ -2,9 +2,9 @@
  * An ext4 file system in a loopback image file, on which tests can simulate a power cut. Requires root, losetup,
  * mkfs.ext4 and python3.
  */
-import { execFileSync } from "node:child_process";
-import { copyFileSync, mkdirSync, rmSync } from "node:fs";
-import { join } from "node:path";
+import { execFileSync, spawnSync } from "node:child_process";
+import { copyFileSync, mkdirSync, rmSync, statSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 /** Delays journal commits for five minutes, so that a power cut loses everything that was not explicitly synced. */
@@ -21,6 +21,8 @@ export type LoopbackDisk = {
   readonly root: string;
   /** Simulates a power cut, then remounts the file system as after a reboot. */
   cut(journal: JournalFate): void;
+  /** Fills the disk, including the blocks reserved for root, by writing a file of this name. */
+  fill(name: string): void;
   /** Unmounts cleanly, which flushes all data to the image file. */
   end(): void;
   /** Detaches the file system immediately with a lazy unmount, even if it is in use. */
@@ -54,18 +56,32 @@ export function mountDiskImage(file: string, root: string): LoopbackDisk {
   const mount = (): void => void execFileSync("mount", ["-o", MOUNT_OPTIONS, file, root]);
   mkdirSync(root, { recursive: true });
   mount();
+  let isClosed = false;
+  // Without the mount, `root` is a directory on the host's own file system.
+  const assertMounted = (): void => {
+    if (isClosed || statSync(root).dev === statSync(dirname(root)).dev)
+      throw new Error(`refusing to inject a fault into ${root}, because the test disk is no longer mounted`);
+  };
   return {
     root,
     cut(journal) {
-      runPython("cut.py", root, journal);
+      assertMounted();
+      runPython("cut.py", root, file, journal);
       execFileSync("umount", [root]);
       mount();
     },
+    fill(name) {
+      assertMounted();
+      const script = 'head -c "$2" /dev/zero >"$1"; sync -f "$1"';
+      spawnSync("sh", ["-c", script, "sh", join(root, name), String(statSync(file).size)]);
+    },
     end() {
+      isClosed = true;
       execFileSync("umount", [root]);
       rmSync(root, { recursive: true });
     },
     drop() {
+      isClosed = true;
       execFileSync("umount", ["--lazy", root]);
     },
   };

@@ -9,6 +9,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { collectOutput, until } from "../../../support/rig/child-processes.ts";
 import { writeFileTree, ClusterRig, parseJsonRows } from "../../../support/rig/cluster-rig.ts";
+import { checkedPid } from "../../../support/rig/process-ids.ts";
 
 let rig: ClusterRig;
 let host: string;
@@ -171,9 +172,9 @@ test.each([
     // Keep the shell running, because closing the terminal would also kill the child processes.
     const shell = spawn(wrapper, [...args, `${line}; cat`], { stdio: ["pipe", "ignore", "ignore"] });
     await until("the command is running", () => linesIn(pids).length === 1);
-    const [watch = 0, sleep = 0] = (linesIn(pids)[0] ?? "").split(" ").map(Number);
-    process.kill(watch, "SIGTERM");
-    const sleeping = `/proc/${sleep}/cmdline`; // This file is empty once the process has exited.
+    const [watch, sleep] = (linesIn(pids)[0] ?? "").split(" ").map(Number);
+    process.kill(checkedPid(watch), "SIGTERM");
+    const sleeping = `/proc/${checkedPid(sleep)}/cmdline`; // This file is empty once the process has exited.
     await until(
       "the child process exits",
       () => !existsSync(sleeping) || readFileSync(sleeping, "utf8") === "",

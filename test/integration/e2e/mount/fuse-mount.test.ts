@@ -31,6 +31,7 @@ import { build } from "../../../support/ensure-built.ts";
 import { collectOutput, pause, until } from "../../../support/rig/child-processes.ts";
 import { canMount, FuseMounts } from "../../../support/rig/fuse-mounts.ts";
 import { ClusterRig } from "../../../support/rig/cluster-rig.ts";
+import { checkedPid } from "../../../support/rig/process-ids.ts";
 
 /**
  * Mounting needs FUSE and root. `test/system/fuse-mount.system.ts` tests the error messages on machines that cannot mount.
@@ -286,7 +287,7 @@ describe.runIf(canMount)("ciruela mount", () => {
       writeFileSync(at("late", "/one"), `${verb}\n`);
       execFileSync("umount", [at("late")]);
       await until("the control socket is gone", () => !existsSync(`${directory}/control`));
-      process.kill(pid, "SIGSTOP");
+      process.kill(checkedPid(pid), "SIGSTOP");
       const command = rig.spawnClient(["mount", verb, at("late")]);
       const ended = collectOutput(command);
       let output = "";
@@ -294,7 +295,7 @@ describe.runIf(canMount)("ciruela mount", () => {
       try {
         await until("the command is waiting", () => output.includes("waiting for the changes"));
       } finally {
-        process.kill(pid, "SIGCONT");
+        process.kill(checkedPid(pid), "SIGCONT");
       }
       expect((await ended).status, output).toBe(0);
       await until(
@@ -349,7 +350,8 @@ describe.runIf(canMount)("ciruela mount", () => {
     await mounts.mount("dead");
     const pid = await mounts.pidOf("dead");
     const guards = execFileSync("pgrep", ["-P", String(pid)], { encoding: "utf8" });
-    for (const each of [...guards.trim().split("\n").map(Number), pid]) process.kill(each, "SIGKILL");
+    for (const each of [...guards.trim().split("\n").map(Number), pid])
+      process.kill(checkedPid(each), "SIGKILL");
     await until("the mount point is inaccessible", () => {
       try {
         readdirSync(at("dead"));

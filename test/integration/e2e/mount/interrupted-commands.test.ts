@@ -9,6 +9,7 @@ import { build } from "../../../support/ensure-built.ts";
 import { canMount, FuseMounts } from "../../../support/rig/fuse-mounts.ts";
 import { collectOutput, until } from "../../../support/rig/child-processes.ts";
 import { writeFileTree, ClusterRig } from "../../../support/rig/cluster-rig.ts";
+import { checkedPid } from "../../../support/rig/process-ids.ts";
 
 const SERVERS = [1, 2, 3];
 
@@ -102,7 +103,7 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
       await whileFrozen(async () => {
         stderrText = runMountCommand(verb);
         await waitForUploadStart();
-        process.kill(pid, "SIGKILL");
+        process.kill(checkedPid(pid), "SIGKILL");
         await until("the mount has gone", () => !mounts.isMounted(mountName));
         expect(openStateLock(stateDirectory).isLocked()).toBe(true);
       });

@@ -19,6 +19,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../../../support/ensure-built.ts";
 import { collectOutput, until } from "../../../../support/rig/child-processes.ts";
 import { writeFileTree, ClusterRig } from "../../../../support/rig/cluster-rig.ts";
+import { checkedPid } from "../../../../support/rig/process-ids.ts";
 
 let rig: ClusterRig;
 let host: string;
@@ -140,7 +141,7 @@ test.each([
       return false;
     }
   });
-  process.kill(-(shell.pid ?? Number.NaN), "SIGHUP"); // to the whole process group, as a terminal does
+  process.kill(-checkedPid(shell.pid), "SIGHUP"); // to the whole process group, as a terminal does
   await until("the shell has exited", () => shell.signalCode === "SIGHUP");
   writeSync(writer, name);
   closeSync(writer);

@@ -12,6 +12,7 @@ import { signalIntentOf } from "../../../../../adapters/mount/fuse/interrupts.ts
 import { OPERATION, putUint64, REQUEST_HEADER_BYTES } from "../../../../../adapters/mount/fuse/protocol.ts";
 import { createFuseDispatcher } from "../../../../../adapters/mount/fuse/request-dispatcher.ts";
 import { until } from "../../../../support/rig/child-processes.ts";
+import { checkedPid } from "../../../../support/rig/process-ids.ts";
 
 const { EINTR } = constants.errno;
 const REQUEST_ID = 2;
@@ -28,7 +29,7 @@ async function spawnWithPendingSignal(signal: NodeJS.Signals): Promise<number> {
     readFileSync(`/proc/${shell.pid}/status`, "latin1").includes("(stopped)"),
   );
   shell.kill(signal);
-  return shell.pid ?? 0;
+  return checkedPid(shell.pid);
 }
 
 /** Sends a request that blocks, followed by a FUSE INTERRUPT for it. */
