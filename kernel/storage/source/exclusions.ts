@@ -6,8 +6,8 @@
  * depends only on the entry itself, and not on its parents.
  *
  * Patterns and names are compared in precomposed form (NFC), as Git does on macOS. There, a name that the Finder created
- * is decomposed, while the same name typed into a pattern is not. If no pattern matches such a name, its stored bytes
- * are tried too, so that everything that Git excludes on Linux stays excluded.
+ * is decomposed, while the same name typed into a pattern is not. Unless that form excludes such a name, the last
+ * pattern that matches either it or its stored bytes decides, so that a pattern that works in Git on Linux works here.
  */
 import ignore, { type Ignore } from "ignore";
 import { type ByteString, byteString } from "../../core/base/text.ts";
@@ -59,42 +59,29 @@ type CompiledList = PatternList & {
   readonly matchers: Map<number, Ignore>;
   /** A name that contains none of these strings matches no pattern. */
   readonly literals: readonly string[];
+  /** Returns two lists for each pattern, one in each form. The library does not report which pattern matched last. */
+  split(): readonly CompiledList[];
 };
 
 function compile(list: PatternList, precompose: Precompose): CompiledList {
   const patterns = list.patterns.map(precompose);
+  let singles: readonly CompiledList[] | undefined;
   return {
     ...list,
     patterns,
     precompose,
     matchers: new Map(),
     literals: patterns.flatMap(requiredLiteralOf),
+    split: () =>
+      (singles ??= list.patterns.flatMap((pattern) =>
+        [asStored, precompose].map((form) => compile({ ...list, patterns: [pattern] }, form)),
+      )),
   };
 }
 
-export function createExclusions(initial: ExclusionRules, precompose?: Precompose): Exclusions {
-  const bytewise = createExclusionsIn(initial, (path) => path as ByteString);
-  if (precompose === undefined) return bytewise;
-  const composed = createExclusionsIn(initial, precompose);
-  return {
-    rules: composed.rules,
-    addFile(directory, patterns) {
-      for (const each of [composed, bytewise]) each.addFile(directory, patterns);
-    },
-    filterIn(directory) {
-      const filter = composed.filterIn(directory);
-      if (filter === null) return null;
-      const isComposed = precompose(directory) === directory;
-      return (name, isDirectory) =>
-        filter(name, isDirectory) ??
-        (isComposed && precompose(name) === name
-          ? null
-          : (bytewise.filterIn(directory)?.(name, isDirectory) ?? null));
-    },
-  };
-}
+const asStored: Precompose = (path) => path as ByteString;
 
-function createExclusionsIn(initial: ExclusionRules, precompose: Precompose): Exclusions {
+export function createExclusions(initial: ExclusionRules, precompose: Precompose = asStored): Exclusions {
   const overrides = initial.overrides.map((list) => compile(list, precompose));
   const files: PatternList[] = [];
   const filesByDirectory = new Map<string, readonly CompiledList[]>();
@@ -114,17 +101,37 @@ function createExclusionsIn(initial: ExclusionRules, precompose: Precompose): Ex
       const lists: CompiledList[] = [];
       for (let end = 0; end >= 0; end = directory.indexOf("/", end + 1))
         lists.push(...(filesByDirectory.get(directory.slice(0, end + 1)) ?? []));
-      const filters = [...lists, ...overrides].toReversed().map((list) => filterOf(list, directory));
-      if (filters.length === 0) return null;
-      return (bytes, isDirectory) => {
-        const name = precompose(bytes);
-        for (const filter of filters) {
-          const verdict = filter(name, isDirectory);
-          if (verdict !== null) return verdict;
-        }
-        return null;
+      lists.push(...overrides);
+      if (lists.length === 0) return null;
+      const isComposed = precompose(directory) === directory;
+      const composed = lastMatchOf(lists, directory);
+      let either: typeof composed | undefined;
+      return (stored, isDirectory) => {
+        const name = precompose(stored);
+        const verdict = composed(stored, name, isDirectory);
+        if (verdict === "excluded" || (isComposed && name === stored)) return verdict;
+        either ??= lastMatchOf(
+          lists.flatMap((list) => list.split()),
+          directory,
+        );
+        return either(stored, name, isDirectory);
       };
     },
+  };
+}
+
+/** Returns a filter that gives the verdict of the last list that matches. Each list receives the name in its own form. */
+function lastMatchOf(
+  lists: readonly CompiledList[],
+  directory: ByteString,
+): (stored: string, composed: string, isDirectory: boolean) => Verdict {
+  const filters = lists.toReversed().map((list) => ({ list, filter: filterOf(list, directory) }));
+  return (stored, composed, isDirectory) => {
+    for (const { list, filter } of filters) {
+      const verdict = filter(list.precompose === asStored ? stored : composed, isDirectory);
+      if (verdict !== null) return verdict;
+    }
+    return null;
   };
 }
 

@@ -7,7 +7,7 @@
  */
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
-import { join } from "node:path";
+import { join, relative, sep } from "node:path";
 import { type ByteString, byteStringOfText } from "../../../../kernel/core/base/text.ts";
 import { createPatternMatcher, type PatternList } from "../../../../kernel/storage/source/exclusions.ts";
 import { textOfPath } from "../../output/text-formatting.ts";
@@ -42,9 +42,13 @@ export function createPatternCorrector(
   source: string,
   list: PatternList,
   { included, excluded }: ScannedEntries,
+  projectDirectory: string,
 ): (pattern: ByteString) => Correction | null {
   const base = baseDirectoryOf(source, list);
   const basePaths = absolutePathsOf(base).map((path) => componentsOf(byteStringOfText(path)));
+  const depth = relative(projectDirectory, base)
+    .split(sep)
+    .filter((part) => part !== "" && part !== "..").length;
   const findMatch = (pattern: string, entries: readonly ListedEntry[]): ListedEntry | undefined => {
     const matches = createPatternMatcher(pattern as ByteString, list, precompose);
     return entries.find(({ directory, name, isDirectory }) => matches(directory, name, isDirectory));
@@ -52,7 +56,7 @@ export function createPatternCorrector(
   return (line) => {
     const sign = line.startsWith("!") ? "!" : "";
     const pattern = line.slice(sign.length);
-    const relocated = (each: string): readonly string[] => relocate(each, basePaths, list.outerPath);
+    const relocated = (each: string): readonly string[] => relocate(each, basePaths, depth, list.outerPath);
     const tryReadings = (mistake: Correction["mistake"], readings: readonly string[]): Correction | null => {
       for (const reading of readings) {
         const entry = findMatch(reading, sign === "" ? included() : excluded);
@@ -85,30 +89,49 @@ export function createPatternCorrector(
  * Returns the patterns that have the effect that `pattern` would have if it were relative to another directory.
  *
  * @param basePaths the absolute paths of the directory that it is relative to, as components
+ * @param depth how many of their last components lead there from the project or working directory
  */
 function relocate(
   pattern: string,
   basePaths: readonly (readonly string[])[],
+  depth: number,
   outerPath: string,
 ): readonly string[] {
-  if (!/\/./.test(pattern) || pattern.startsWith("**/")) return []; // It already matches at any depth.
+  if (!/\/./.test(pattern)) return []; // It already matches at any depth.
   const parts = componentsOf(pattern.replace(/^~(?=\/)/, () => byteStringOfText(homedir())));
   const anchored = (components: readonly string[]): string =>
-    `/${components.join("/")}${pattern.endsWith("/") ? "/" : ""}`;
+    `${components[0] === "**" ? "" : "/"}${components.join("/")}${pattern.endsWith("/") ? "/" : ""}`;
   const fromAbove = basePaths.flatMap((path) =>
-    parts.flatMap((_, count) => {
-      const names = count === 0 || count > path.length ? null : path.slice(-count);
-      const leadsToBase = names?.every((name, at) => matchesName(parts[at] ?? "", name)) === true;
-      // Leading wildcards alone, as in `*/tmp`, lead to any directory.
-      const isNamed = parts.slice(0, count).some((part) => /[^*]/.test(part));
-      return leadsToBase && isNamed ? [anchored(parts.slice(count))] : [];
+    path.flatMap((_, at) => {
+      // Above the project, `**` would turn any pattern such as `src/**` into a mistake for a checkout in `~/src`.
+      const maySpan = at < depth || (at === path.length - 1 && /^(?:[/~]|\w:)/.test(pattern));
+      return (
+        positionsAfter(parts, path.slice(-at - 1), maySpan)
+          // Leading wildcards alone, as in `*/tmp`, lead to any directory.
+          .filter((count) => count < parts.length && parts.slice(0, count).some((part) => /[^*]/.test(part)))
+          .map((count) => anchored(parts.slice(count)))
+      );
     }),
   );
+  if (parts[0] === "**") return [...new Set(fromAbove)];
   const outer = componentsOf(outerPath);
   const towardsSource = outer.map((_, at) => anchored([...outer.slice(0, at + 1), ...parts]));
   // A leading slash states that the pattern is not meant for subdirectories.
   const fromBelow = pattern.startsWith("/") ? [] : [`**/${pattern}`];
   return [...new Set([...fromAbove, ...towardsSource, ...fromBelow])];
+}
+
+/** Returns the positions in a pattern's components at which matching can continue below the directories `names`. */
+function positionsAfter(
+  parts: readonly string[],
+  names: readonly string[],
+  maySpan: boolean,
+): readonly number[] {
+  const advance = (at: number, name: string): readonly number[] => {
+    if (parts[at] === "**") return [...(maySpan ? [at] : []), ...advance(at + 1, name)];
+    return at < parts.length && matchesName(parts[at] ?? "", name) ? [at + 1] : [];
+  };
+  return names.reduce((positions, name) => [...new Set(positions.flatMap((at) => advance(at, name)))], [0]);
 }
 
 function matchesName(pattern: string, name: string): boolean {

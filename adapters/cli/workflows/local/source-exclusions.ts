@@ -150,7 +150,8 @@ export function createExclusionReporter(
   return (report) => {
     const { source, prefix, rules, excluded, listing, suspects, hasFiles } = report;
     const localPath = (path: ByteString): string => join(source, textOfPath(path));
-    for (const message of describeMistakes(report)) warn("ignore_pattern", message);
+    for (const message of describeMistakes(report, project?.directory ?? "."))
+      warn("ignore_pattern", message);
     for (const path of dryRun ? excluded : []) {
       const line = `excluded ${printable(localPath(path))}`;
       if (isNew(line)) reporter.data(line, jsonObject("excluded", { source, path: textOfPath(path) }));
@@ -187,13 +188,16 @@ function summarise<Item>(items: readonly Item[], describe: (item: Item) => strin
 }
 
 /** Describes the patterns that probably do not match what was intended, up to a limit. */
-function describeMistakes({ source, rules, excluded, listing }: ExclusionReport): readonly string[] {
+function describeMistakes(
+  { source, rules, excluded, listing }: ExclusionReport,
+  top: string,
+): readonly string[] {
   const entries = { included: listing.entries, excluded: excluded.map(listedEntryOf) };
   const messages: string[] = [];
   for (const list of [...rules.overrides, ...rules.files]) {
     const base = baseDirectoryOf(source, list);
     const file = rules.overrides.includes(list) ? null : printable(join(base, IGNORE_FILE_NAME));
-    const correct = createPatternCorrector(source, list, entries);
+    const correct = createPatternCorrector(source, list, entries, top);
     const describeEffect = (bytes: ByteString): PatternMistake | null => {
       const correction = correct(bytes);
       if (correction === null) return null;

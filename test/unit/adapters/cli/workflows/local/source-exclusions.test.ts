@@ -152,6 +152,31 @@ const randomCase = fc.record({
 });
 
 const hasGit = spawnSync("git", ["--version"]).status === 0;
+const git = (args: readonly string[], input = "") =>
+  spawnSync("git", args, {
+    cwd: base,
+    input,
+    encoding: "utf8",
+    maxBuffer: 2 ** 28,
+    env: { PATH: process.env["PATH"], HOME: base, GIT_CONFIG_NOSYSTEM: "1" },
+  });
+
+test.skipIf(!hasGit)(
+  "excludes the decomposed names that Git excludes, in any order of negations",
+  async () => {
+    const patterns = ["!*.txt", "prive*", "**/prive*/a.txt", "!*/", "!p*", "*.txt"];
+    const lists = patterns.flatMap((first) => patterns.map((second) => `${first}\n${second}`));
+    const files = lists.flatMap((list, at) => {
+      writeFileTree(join(base, `src/${at}`), { ".gitignore": list, ".ciruelaignore": list });
+      return [`${at}/prive\u0301.txt`, `${at}/prive\u0301/a.txt`];
+    });
+    const source = writeFileTree(join(base, "src"), Object.fromEntries(files.map((path) => [path, ""])));
+    git(["init", "-q"]);
+    const kept = git(["-C", "src", "ls-files", "-z", "--others", "--exclude-standard"]).stdout.split("\0");
+    const among = (paths: readonly string[] | string) => files.filter((path) => paths.includes(path));
+    for (const select of [scanned, patched]) expect(among(await select(source))).toEqual(among(kept));
+  },
+);
 
 test.skipIf(!hasGit)(
   "sync and patch select the same files as `git check-ignore` on random trees and patterns",
@@ -182,14 +207,6 @@ test.skipIf(!hasGit)(
       };
       return { each, source, options, paths: [...directories, ...leaves].toSorted(), prefix: `${nth}/src/` };
     });
-    const git = (args: readonly string[], input = "") =>
-      spawnSync("git", args, {
-        cwd: base,
-        input,
-        encoding: "utf8",
-        maxBuffer: 2 ** 28,
-        env: { PATH: process.env["PATH"], HOME: base, GIT_CONFIG_NOSYSTEM: "1" },
-      });
     git(["init", "-q"]);
     const all = cases.flatMap(({ paths, prefix }) => paths.map((path) => `${prefix}${path}\0`));
     const ignored = new Set(git(["check-ignore", "-z", "--stdin"], all.join("")).stdout.split("\0"));
@@ -352,6 +369,15 @@ describe.each([
     ["/dist/web/js/**/*.map", "/js/**/*.map"],
     ["dist/*/dump.sql", "/dump.sql"],
     ["BASE/dist/web/private", "/private"],
+    ["dist/**/*.map", "**/*.map"],
+    ["dist/**/web/**/lib/", "**/lib/"],
+    ["dist/**/private", "**/private"],
+    ["**/web/private", "/private"],
+    ["**/dist/web/js/**", "/js/**"],
+    ["**/dist/**/*.map", "**/*.map"],
+    ["BASE/**/*.map", "**/*.map"],
+    ["**/web/absent", null],
+    ["**/dist/private", null],
     ["lib/*.map", "**/lib/*.map"],
     ["lib/*", "**/lib/*"],
     ["dist/web/j?/lib/", "/j?/lib/"],
@@ -375,6 +401,12 @@ describe.each([
     await select(source);
     const suggested = lines.map((line) => /matches nothing.* "(.*)" to match/.exec(line)?.[1]);
     expect(suggested).toEqual(suggestion === null ? [] : [suggestion, suggestion, suggestion]);
+  });
+
+  test("does not correct a pattern with ** that happens to name a directory above the project", async () => {
+    const source = writeFileTree(join(base, "src/shop/dist"), SITE);
+    await select(source, { project: projectIn(join(source, ".."), source, ["**/src/**", "src/**/*.map"]) });
+    expect(lines).toEqual([]);
   });
 
   test("corrects the patterns of ignore files above and below the source, and negated patterns", async () => {
@@ -403,6 +435,13 @@ describe.each([
   test("a pattern still excludes a decomposed name that it matches only byte by byte", async () => {
     writeFileTree(base, { "cafe\u0301/a": "", "caf\u00e9s": "" });
     expect(await select(base, { exclude: ["cafe*"] })).toEqual(["caf\u00e9s"]);
+  });
+
+  test("a precomposed negation includes a decomposed name only if it is the last match", async () => {
+    const name = "prive\u0301.txt";
+    writeFileTree(base, { [name]: "" });
+    expect(await select(base, { exclude: ["prive*", "!priv\u00e9.txt"] })).toEqual([name]);
+    expect(await select(base, { exclude: ["!priv\u00e9.txt", "prive*"] })).toEqual([]);
   });
 
   test.each([
