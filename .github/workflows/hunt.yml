@@ -17,8 +17,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 345
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
           node-version: 20
           cache: npm
@@ -36,7 +36,7 @@ jobs:
           npm run --silent sim -- hunt --first "$first" --minutes "$MINUTES" --keep-going --save hunt | tee -a hunt/summary.txt
       - name: Keep the scripts of the failures
         if: ${{ failure() || cancelled() }}
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: failures-${{ github.run_number }}-${{ github.run_attempt }}
           path: hunt

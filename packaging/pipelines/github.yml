@@ -3,6 +3,8 @@
 # The runner must be able to reach TCP port 24783 on one of the target's hosts. Behind an HTTP proxy, set CIRUELA_PROXY for `ciruela sync`.
 # Secret CIRUELA_KEY, of the environment `production`: the private deploy key. On the servers, put its public key in a file that the base
 # directory lists in `upload-keys`. A key in master.key also works, but may deploy everywhere.
+# In a private repository, environments need a paid plan. On GitHub Free, delete the line `environment: production` and make CIRUELA_KEY
+# a repository secret. The build job still does not receive it, but a workflow on any branch can then read it.
 # Variable CIRUELA_CLUSTER: the fingerprint of the cluster key (SHA256:...), or empty to use the one in ciruela.yaml. A fresh runner knows no
 # clusters, so without a fingerprint any host on the network path could impersonate the server and receive your files.
 # Variable CIRUELA_PACKAGE: the URL of the Ciruela tarball built by npm pack. curl downloads it, because npm 12 does not install URLs.
@@ -21,14 +23,14 @@ jobs:
   build:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
           node-version: 24
       - run: npm ci && npm run build # writes ./build
       # An artifact alone would lose executable bits, symbolic links and hidden files.
       - run: tar -cf build.tar -C build .
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: build
           path: build.tar
@@ -37,11 +39,12 @@ jobs:
     runs-on: ubuntu-latest
     environment: production
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
           node-version: 24
-      - uses: actions/download-artifact@v4
+          package-manager-cache: false # The build job can write to the cache.
+      - uses: actions/download-artifact@v8
         with:
           name: build
           path: ${{ runner.temp }}/artifact
