@@ -9,16 +9,14 @@
  */
 import type { ImageId } from "../core/model/ids.ts";
 import { compareBytes, compareText } from "../core/base/text.ts";
-import type { SignedState, Signing } from "../core/wire/signed-state.ts";
+import type { Provenance, SignedState } from "../core/wire/signed-state.ts";
 
-export type Version = {
+export type Version = Provenance & {
   /** Signing time, in milliseconds since the Unix epoch. */
   readonly timestamp: number;
   readonly image: ImageId;
   /** Between 1 and `VERSION_SIGNATURES_MAX` distinct signatures of 64 bytes each, in byte order. */
   readonly signatures: readonly Uint8Array[];
-  /** For a re-signed image, the earliest timestamp and signatures that this server knows. Never sent in listings. */
-  readonly first?: Signing;
 };
 
 /** The fields that determine the order of two versions. */
@@ -37,27 +35,44 @@ export function versionOf(state: SignedState): Version | null {
   if (state.signatures.length === 0) return null;
   const timestamp = state.signatures.reduce((latest, each) => Math.max(latest, each.timestamp), 0);
   const latestSignatures = state.signatures.filter((each) => each.timestamp === timestamp);
-  const version = {
+  return {
     timestamp,
     image: state.image,
     signatures: normaliseSignatures(latestSignatures.map((each) => each.bytes)),
+    ...provenanceOf(state),
   };
-  return state.first === undefined ? version : { ...version, first: state.first };
 }
 
 /** Converts a version to the form used in state files and listings. */
-export function stateOf({ image, timestamp, signatures, first }: Version): SignedState {
-  const state = { image, signatures: signatures.map((bytes) => ({ timestamp, bytes })) };
-  return first === undefined ? state : { ...state, first };
+export function stateOf(version: Version): SignedState {
+  const { image, timestamp, signatures } = version;
+  return { image, signatures: signatures.map((bytes) => ({ timestamp, bytes })), ...provenanceOf(version) };
 }
 
-/** Returns `after`, carrying over the original signing from `before` if both are versions of the same image. */
-export function withOriginalSigning(before: Version | null, after: Version): Version {
+export function provenanceOf({ first, author }: Provenance): Provenance {
+  return { ...(first && { first }), ...(author && { author }) };
+}
+
+/**
+ * Returns `after` with the earlier signatures of `before`, if both are versions of the same image.
+ *
+ * A client that signs an image without having its files does not vouch for them, so the previous author stays on record
+ * and revoking that key still revokes the version. Such a signature has an odd timestamp, or cancels `replaced`.
+ */
+export function withProvenance(
+  before: Version | null,
+  after: Version,
+  replaced: VersionRank | null,
+): Version {
   if (before?.image !== after.image) return after;
-  const { timestamp, signatures } = before.first ?? before;
-  return timestamp < (after.first ?? after).timestamp
-    ? { ...after, first: { timestamp, signatures } }
-    : after;
+  if (before.timestamp >= after.timestamp) return { ...after, ...provenanceOf(before) };
+  const signing = { timestamp: before.timestamp, signatures: before.signatures };
+  const keepsAuthor = after.timestamp % 2 === 1 || (replaced !== null && isRollbackOf(after, replaced));
+  return {
+    ...after,
+    first: before.first ?? signing,
+    ...(keepsAuthor && { author: before.author ?? signing }),
+  };
 }
 
 /**
@@ -73,10 +88,12 @@ export const ROLLBACK_OFFSET_MS = 1;
 /**
  * Chooses the timestamp for an upload: the current time, but later than the `newest` version and its possible rollback.
  * The result is even, so that two concurrent uploads are never one millisecond apart and mistaken for a rollback.
+ *
+ * @param keepsAuthor makes the result odd instead (see `withProvenance`)
  */
-export function nextUploadTimestamp(now: number, newest: number): number {
+export function nextUploadTimestamp(now: number, newest: number, keepsAuthor = false): number {
   const earliest = newest + ROLLBACK_OFFSET_MS + 1;
-  return Math.max(now - (now % 2), earliest + (earliest % 2));
+  return Math.max(now - (now % 2), earliest + (earliest % 2)) + Number(keepsAuthor);
 }
 
 /**

@@ -105,6 +105,7 @@ const KERNEL_INTERFACE = [
   "client/read/reader.ts",
   "client/survey/audit.ts",
   "client/survey/release-history.ts",
+  "client/survey/release-plan.ts",
   "client/survey/survey.ts",
   "client/update/",
   "client/upload/replace-outcome.ts",

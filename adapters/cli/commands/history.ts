@@ -133,11 +133,11 @@ function printVersion(
   const changesText = totals === null ? "" : `  ${formatChangeTotals(totals)}`;
   const serversText = `on ${holderCount} of ${total} servers`;
   const stateSuffix = isTakenBack ? "  taken back" : afterFailed ? "  `after` failed" : "";
-  // Scripts match the words before it, so the cause comes last.
+  // Scripts match the first fields, and the last ones from the number of servers onwards, so the cause goes between.
   const cause = version.wasRejected ? "  (rejected by a `check` hook)" : "";
   const published = original === null ? "" : `  published ${formatSignature(first)}`;
   reporter.data(
-    `${image}  ${isPresent ? "present" : "kept"}  ${formatSignedBy(version)}${changesText}  ${serversText}${stateSuffix}${published}${cause}`,
+    `${image}  ${isPresent ? "present" : "kept"}  ${formatSignedBy(version)}${changesText}${cause}  ${serversText}${stateSuffix}${published}`,
     jsonObject("version of history", {
       path,
       image,

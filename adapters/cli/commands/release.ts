@@ -2,13 +2,13 @@
  * `ciruela release`: cancels a version that is not yet live on every server (`stop`), or redeploys a rejected or
  * cancelled version (`retry`).
  */
+import { newestReleaseIn, rollbackTimestampOf } from "../../../kernel/client/survey/release-history.ts";
 import {
-  findVersionToRerelease,
   findFallbackVersion,
-  newestReleaseIn,
   findVersionRolledBackBy,
-  rollbackTimestampOf,
-} from "../../../kernel/client/survey/release-history.ts";
+  findVersionToRerelease,
+  isInRollout,
+} from "../../../kernel/client/survey/release-plan.ts";
 import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
@@ -129,7 +129,7 @@ async function stop(
   const { path, dryRun } = command;
   const fail = createPathFailer(reporter, path);
   const newest = newestReleaseIn(state);
-  const isInProgress = state.arriving !== null || state.behind.length > 0;
+  const isInProgress = state.arriving !== null || state.behind.length > 0 || isInRollout(state);
   if (newest === null || !isInProgress)
     return fail(
       "nothing_open",
@@ -207,7 +207,7 @@ async function retry(
     reporter.note(
       `note: this completes the rollback to ${displayId(reporter, target.image)}; to deploy the reverted version again, add --to ${displayId(reporter, reverted.image)}`,
     );
-  else if (canary === null && target.canarySteps.length > 0) {
+  else if (canary === null && target.canarySteps !== undefined) {
     const option = `--canary ${shellQuote(formatCanarySteps(target.canarySteps, state.responding))}`;
     const message = `${printable(path)}: the failed rollout of ${displayId(reporter, target.image)} had canary steps, but this retry deploys to all servers at once; to repeat the steps, add ${option}`;
     reporter.note(
@@ -232,7 +232,8 @@ async function retry(
     oldImage: current?.image ?? null,
     newest: Math.max(target.timestamp, current?.timestamp ?? 0),
   };
-  if (canary === null) return resignVersion(command, target.image, job, reporter, keys);
+  if (canary === null)
+    return resignVersion(command, target.image, { ...job, keepsAuthor: !target.isRevoked }, reporter, keys);
   const jobs = await planCanaryRollout(
     { ...command, uploads: [job] },
     canary,

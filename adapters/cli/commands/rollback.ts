@@ -3,13 +3,11 @@
  * deployed, the command rolls back from that version.
  */
 import {
-  findFallbackVersion,
   chooseRollbackTarget,
-  newestReleaseIn,
-  findVersionsSkippedAsRevoked,
-  findVersionSkippedForHook,
-  rollbackTimestampOf,
-} from "../../../kernel/client/survey/release-history.ts";
+  findSkippedVersions,
+  planRollback,
+  type SkipCause,
+} from "../../../kernel/client/survey/release-plan.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
@@ -72,6 +70,15 @@ const OPTIONS = {
 };
 type RollbackCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
 
+const SKIP_CAUSES: Readonly<Record<SkipCause, string>> = {
+  rejected: "a `check` hook rejected it",
+  cancelled: "it was cancelled or failed its canary rollout",
+  unverified: "it was replaced before it passed its canary rollout",
+  revoked: "the servers no longer accept its key",
+  after_failed: "its `after` hook failed",
+  untrusted: "no key in --trusted-keys signed it",
+};
+
 export default defineCommand({
   options: OPTIONS,
   common: ["--dir", "--to", "--identity", "--dry-run"],
@@ -82,7 +89,7 @@ export default defineCommand({
   remarks: [
     "The client signs the earlier version again with your deploy key and uploads no files. Servers that no longer have that version fetch it from those that kept it.",
     "If no majority of the directory's voters is available, the rollback is sent as an unconditional upload, with a warning. It goes live on the reachable servers, but succeeds only by the same rules as `sync`.",
-    "Without --to, the client skips versions that were signed by a key which the servers no longer accept.",
+    "Without --to, the client skips versions that were rejected or cancelled, did not pass their canary rollout or `after` hook, or were deployed by a revoked key. It names each skipped version and the cause.",
     "A second rollback without --to undoes the first. To restore a version older than the previous one, pass its image ID to --to.",
   ],
   statuses: {
@@ -119,10 +126,10 @@ async function rollback(
     chooseRollbackTarget(state, filterTrustedVersions(state.versions, state.trust), Date.now());
   if (target === null)
     return failWithoutVersion(reporter, path, state, noTargetMessage(path, state, reporter));
-  const newest = newestReleaseIn(state) ?? target;
+  const { kind, from: newest, job } = planRollback(state, target);
   const from = state.versions.find(({ image }) => image === newest.image);
   const signed = from === undefined ? "which is still being deployed" : formatSignedBy(from);
-  const isSame = newest.image === target.image;
+  const isSame = kind === "repeat";
   const isInFlight = state.arriving?.image === newest.image;
   const outdatedServers = [
     ...((isInFlight ? state.arriving?.servers : null) ?? []),
@@ -137,16 +144,13 @@ async function rollback(
   }
   const refusal = await checkTarget(command, state, target.image, reporter);
   if (refusal !== null) return refusal;
-  const skipped = selected === null ? findVersionSkippedForHook(state, newest, target) : null;
-  if (skipped !== null)
+  for (const { image, cause } of selected === null ? findSkippedVersions(state, target) : []) {
+    const id = displayId(reporter, image);
+    const message = `${printable(path)}: skipped ${id} because ${SKIP_CAUSES[cause]}; to roll back to it, use --to ${id}`;
+    const reason = cause === "revoked" ? "revoked_skipped" : "version_skipped";
     reporter.note(
-      `${printable(path)}: skipped ${displayId(reporter, skipped.image)} because its \`after\` hook failed; to roll back to it, use --to ${displayId(reporter, skipped.image)}`,
-    );
-  for (const { image } of selected === null ? findVersionsSkippedAsRevoked(state, newest, target) : []) {
-    const message = `${printable(path)}: skipped ${displayId(reporter, image)} because the servers no longer accept its key; to roll back to it, use --to ${displayId(reporter, image)}`;
-    reporter.note(
-      `warning: ${message}`,
-      jsonObject("warning", { reason: "revoked_skipped", message, path, image }),
+      cause === "revoked" ? `warning: ${message}` : message,
+      jsonObject("warning", { reason, message, path, image }),
     );
   }
   const message = isSame
@@ -156,10 +160,9 @@ async function rollback(
     reporter.note(
       `warning: ${shortId(from.image)} was deployed to ${printable(path)} both before and after ${shortId(target.image)}, so this rollback restores ${shortId(target.image)}; to go further back, use --to with an ID from \`ciruela history\``,
     );
-  const isStop = isInFlight && target === findFallbackVersion(state, newest);
   const isReversible =
     selected === null &&
-    !isStop &&
+    kind !== "cancel" &&
     from?.afterFailed === false &&
     !from.isRevoked &&
     !wasRestoredAfter(from, target);
@@ -169,19 +172,7 @@ async function rollback(
   if (dryRun)
     return printRollbackPreview(command, newest, from ?? null, target, { message, operation }, reporter);
   announcePlan(reporter, { message, operation });
-  if (isStop)
-    return resignVersion(command, target.image, { signedAt: rollbackTimestampOf(newest) }, reporter, keys);
-  // The rollback target is already being deployed. Sign it with the same timestamp, so that this command only waits for
-  // that deployment. Any version that the deployment cancels then stays cancelled.
-  if (isSame && isInFlight)
-    return resignVersion(command, target.image, { signedAt: newest.timestamp }, reporter, keys);
-  // A rollback is an emergency tool, so it does not wait for a majority of the voters.
-  const precondition = {
-    oldImage: newest.image,
-    newest: newest.timestamp,
-    withoutMajority: "unconditional",
-  } as const;
-  return resignVersion(command, target.image, precondition, reporter, keys);
+  return resignVersion(command, target.image, job, reporter, keys);
 }
 
 /**
@@ -197,27 +188,18 @@ function wasRestoredAfter(current: HistoryVersion, replaced: HistoryVersion): bo
  * `--to`.
  */
 function noTargetMessage(path: VPath, state: ReleaseState, reporter: Reporter): string {
-  const newest = newestReleaseIn(state);
-  const skipped = state.versions.filter(
-    ({ image, afterFailed, isTakenBack }) => image !== newest?.image && (afterFailed || isTakenBack),
-  );
-  const suggested = skipped.find(({ isTakenBack }) => !isTakenBack) ?? skipped[0];
+  const skipped = findSkippedVersions(state, null);
+  const suggested = skipped.find(({ cause }) => cause === "after_failed") ?? skipped[0];
   if (suggested === undefined)
     return formatLookupError(reporter, path, {
       code: "no_such_version",
       detail: "no previous version was kept",
       remedy: `deploy the version that you want with \`ciruela sync\`; ${KEEP_VERSIONS_ADVICE}`,
     });
-  const causes = new Set(
-    skipped.map((each) =>
-      each.wasRejected
-        ? "was rejected by a `check` hook"
-        : each.isTakenBack
-          ? "was cancelled"
-          : "failed its `after` hook",
-    ),
+  const causes = skipped.map(
+    ({ image, cause }) => `${displayId(reporter, image)} because ${SKIP_CAUSES[cause]}`,
   );
-  const problem = `other versions are retained, but each of them ${[...causes].join(" or ")}, so nothing was changed`;
+  const problem = `other versions are retained, but each of them was skipped (${causes.join("; ")}), so nothing was changed`;
   const remedy = `to roll back anyway, choose one from \`ciruela history\`, such as --to ${displayId(reporter, suggested.image)}`;
   const code = reporter.terminal === undefined ? "no_such_version: " : "";
   return `${printable(path)}: ${code}${problem}; ${remedy}`;

@@ -383,6 +383,18 @@ export const WARNING_REASONS = {
     "`status` found a live version that was signed by a revoked key, and may be forged",
     "deploy a trusted copy, roll back, or retire a rotated key",
   ],
+  sensitive_unchecked: [
+    "the version to restore could not be read in time, so it was not fully checked for sensitive files",
+    "review its files with `ciruela diff` or `ciruela ls`",
+  ],
+  repeated_option: [
+    "an option that takes one value was given different values, and only the last one is used",
+    "remove the others, or run the command once for each value",
+  ],
+  version_skipped: [
+    "`rollback` skipped a version for the cause that the message names, such as a failed hook or rollout",
+    "to restore that version, name it with `--to`",
+  ],
   revoked_skipped: [
     "`rollback` skipped a version whose key the servers no longer accept",
     "to restore that version, name it with `--to`",

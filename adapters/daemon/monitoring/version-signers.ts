@@ -84,6 +84,7 @@ export function withVersionSigners(
         ...row,
         signatures,
         first,
+        author: row.author && describeSignatures(path, row.image, row.author),
         key: signer?.key ?? null,
         key_comment: signer?.key_comment ?? null,
         first_key: firstSigner?.key ?? null,

@@ -15,6 +15,8 @@ export type ListedVersion = ListedSigning & {
   readonly afterFailed: boolean;
   /** Set if the `check` hook rejected the version. */
   readonly isRejected?: true;
+  /** True if the server has not seen the version pass its canary rollout. Absent on older servers. */
+  readonly isUnverified?: boolean;
   /** The machine IDs in each step of the canary rollout that was reverted. Absent if it had none, or on older servers. */
   readonly canarySteps?: readonly (readonly string[])[];
   /** The original signature, if the version has been signed again since. */
@@ -30,6 +32,8 @@ export type ListedSigning = {
   readonly signers: readonly ListedSigner[];
   /** True if the server reports that it no longer accepts any of the signatures. An older server may not report it. */
   readonly isRevoked: boolean;
+  /** The revoked deployment that these signatures only restored. `isRevoked` is then true as well. */
+  readonly revokedAuthor?: ListedSigning;
 };
 export type ListedSigner = {
   /** The key, in key file format. */
@@ -68,8 +72,9 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
         isRevoked,
       };
     };
-    const { signatures, first, taken_back, after_failed, rejected, canary_steps } = row;
+    const { signatures, first, taken_back, after_failed, rejected, unverified, canary_steps } = row;
     const canarySteps = parseCanarySteps(canary_steps);
+    const [latest, author] = [signingOf(signatures, ""), signingOf(row["author"], "author_")];
     return [
       {
         image,
@@ -79,7 +84,9 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
         ...(rejected === true ? { isRejected: true } : {}),
         ...(canarySteps.length > 0 ? { canarySteps } : {}),
         first: Array.isArray(first) ? signingOf(first, "first_") : null,
-        ...signingOf(signatures, ""),
+        ...(typeof unverified === "boolean" && { isUnverified: unverified }),
+        ...latest,
+        ...(author.isRevoked && !latest.isRevoked && { isRevoked: true, revokedAuthor: author }),
       },
     ];
   });

@@ -1,6 +1,5 @@
 /**
- * Merges the version histories that servers report for a path, and chooses the versions to roll back to or release
- * again.
+ * Merges the version histories that servers report for a path into the facts from which `release-plan.ts` decides.
  *
  * Histories differ between servers, because a server may have been down, have refused a version, or be waiting for
  * canaries. The newest version is the one with the newest signature, whichever server has it.
@@ -22,6 +21,8 @@ import type { ListedVersion, SurveyedServer } from "./survey.ts";
 export type ClusterVersion = MergedVersion & {
   /** True if the version counts as rolled back, and a `check` hook rejected it. */
   readonly wasRejected: boolean;
+  /** True if the version has not passed its canary rollout, which is still running, has failed or was superseded. */
+  readonly isUnverified: boolean;
   /** The number of servers that currently serve this version to applications. */
   readonly shownBy: number;
 };
@@ -51,9 +52,9 @@ export function mergeReleaseHistories(servers: readonly SurveyedServer[]): Clust
   const all = mergeVersions(servers);
   const current = all.find(({ isPresent }) => isPresent); // a lagging server serves an older version
   const versions = all.map((each) => {
-    const isRolledBack = isMostlyRolledBack(servers, each) || all.some((other) => isRollbackOf(other, each));
     const servingCount = servers.filter((server) => servedImageOf(server) === each.image).length;
     const reports = reportsOf(servers, each);
+    const isRolledBack = isCancelledIn(reports) || all.some((other) => isRollbackOf(other, each));
     const isTakenBack = each !== current && isRolledBack;
     // An older server reports a rejection only until it commits a later version.
     const isRejected =
@@ -64,6 +65,7 @@ export function mergeReleaseHistories(servers: readonly SurveyedServer[]): Clust
       ...each,
       ...(canarySteps === undefined ? {} : { canarySteps }),
       wasRejected: isTakenBack && isRejected,
+      isUnverified: isUnverifiedIn(reports, servers, each.image),
       shownBy: servingCount,
       isPresent: each === current,
       isTakenBack,
@@ -85,13 +87,19 @@ export function isHistoryIncomplete(reporting: number, silent: number): boolean 
   return silent > 0 && silent >= reporting;
 }
 
-type VersionSummary = Pick<
+export type VersionSummary = Pick<
   ClusterVersion,
-  "image" | "timestamp" | "isPresent" | "isTakenBack" | "afterFailed" | "holders"
->;
-type SignedVersionSummary = VersionSummary & { readonly first: { readonly timestamp: number } | null };
+  | "image"
+  | "timestamp"
+  | "isPresent"
+  | "isTakenBack"
+  | "wasRejected"
+  | "isUnverified"
+  | "afterFailed"
+  | "isRevoked"
+> & { readonly first: { readonly timestamp: number } | null };
 /** Like `ClusterReleases`, but generic in the version type, so that callers can attach more details. */
-type ReleaseView<Version extends VersionSummary> = Omit<ClusterReleases, "versions"> & {
+export type ReleaseView<Version extends VersionSummary> = Omit<ClusterReleases, "versions"> & {
   readonly versions: readonly Version[];
 };
 
@@ -103,157 +111,18 @@ export function newestReleaseIn({ versions, arriving }: ReleaseView<VersionSumma
     : current;
 }
 
-type VersionList<Version> = { readonly versions: readonly Version[] };
+export type VersionList<Version> = { readonly versions: readonly Version[] };
 
 /**
- * Returns the version that the cluster served before the given one, regardless of its hook results. Skips versions that
- * were rolled back, and versions that were superseded while on only a few canaries, which shows in an older version
- * having at least twice as many holders.
+ * Returns the version that the cluster served before the given one, regardless of its `after` hook. Skips versions that
+ * were rolled back or never passed their canary rollout.
  */
 export function findPredecessor<Version extends VersionSummary>(
   { versions }: VersionList<Version>,
   { image, timestamp }: VersionRank,
 ): Version | null {
-  const before = versions.filter(
-    (each) => !each.isTakenBack && each.image !== image && each.timestamp < timestamp,
-  );
-  const wasEverywhere = ({ holders }: Version, at: number): boolean =>
-    !before.slice(at).some((older) => older.holders.length >= 2 * holders.length);
-  return before.find(wasEverywhere) ?? null;
-}
-
-/**
- * Returns the version to fall back on when a release is stopped. One whose `after` hook failed everywhere is the last
- * resort.
- */
-export function findFallbackVersion<Version extends VersionSummary>(
-  releases: VersionList<Version>,
-  newest: VersionRank,
-): Version | null {
-  const healthy = releases.versions.filter(({ afterFailed }) => !afterFailed);
-  return findPredecessor({ versions: healthy }, newest) ?? findPredecessor(releases, newest);
-}
-
-/**
- * Returns the default target of `rollback`. A version whose `after` hook failed qualifies only if the hook also failed
- * for the current version, which suggests that the hook is broken rather than the version.
- *
- * @param candidates the versions that may be chosen
- */
-export function findRollbackTarget<Version extends VersionSummary>(
-  { versions }: VersionList<Version>,
-  newest: VersionRank,
-  candidates: readonly Version[] = versions,
-): Version | null {
-  const before = findFallbackVersion({ versions: candidates }, newest);
-  const hasCurrentFailed = versions.some(({ isPresent, afterFailed }) => isPresent && afterFailed);
-  return before?.afterFailed === true && !hasCurrentFailed ? null : before;
-}
-
-/**
- * Returns the version that `rollback` restores without `--to`. It skips versions whose key has been revoked. If no
- * eligible version remains, it returns an ineligible one, so that the caller's refusal can name that version's key.
- *
- * @param trusted the versions that `--trusted-keys` allows
- */
-export function chooseRollbackTarget<
-  Version extends SignedVersionSummary & Pick<ClusterVersion, "isRevoked">,
->(
-  releases: ReleaseView<Version> & { readonly silent: readonly SurveyedServer[] },
-  trusted: readonly Version[],
-  now: number,
-): Version | null {
-  const newest = newestReleaseIn(releases);
-  if (newest === null) return null;
-  const unfinished = findUnfinishedRollback(releases, now);
-  if (unfinished?.isRevoked === false) return unfinished;
-  const eligible = trusted.filter(({ isRevoked }) => !isRevoked);
-  return findRollbackTarget(releases, newest, eligible) ?? findRollbackTarget(releases, newest);
-}
-
-/** Returns the revoked versions that were served between a rollback's target and the newest version. */
-export function findVersionsSkippedAsRevoked<
-  Version extends VersionSummary & Pick<ClusterVersion, "isRevoked">,
->({ versions }: VersionList<Version>, newest: VersionRank, target: VersionRank): readonly Version[] {
-  return versions.filter(
-    ({ image, timestamp, isRevoked, isTakenBack }) =>
-      isRevoked && !isTakenBack && image !== newest.image && timestamp > target.timestamp,
-  );
-}
-
-/** Returns the version that `rollback` skipped because its `after` hook failed, or null if none was skipped. */
-export function findVersionSkippedForHook<Version extends VersionSummary>(
-  releases: VersionList<Version>,
-  newest: VersionRank,
-  target: VersionRank,
-): Version | null {
-  const previous = findPredecessor(releases, newest);
-  return previous?.afterFailed === true && previous.timestamp > target.timestamp ? previous : null;
-}
-
-/**
- * Returns the version that can be released again. This is the current version if some server is behind. Otherwise it is
- * the version that was last refused or rolled back, unless there has been a newer upload since.
- *
- * @param isRollout  true if the user repeats a canary rollout. The fault that failed it usually also fails the `after` hook
- *   of its rollback, and the user does not mean that version.
- */
-export function findVersionToRerelease<Version extends SignedVersionSummary>(
-  { versions, behind, refused }: ReleaseView<Version>,
-  isRollout = false,
-): Version | null {
-  const current = versions.find(({ isPresent }) => isPresent) ?? null;
-  const reverted = isRollout && current !== null ? findVersionRolledBackBy({ versions }, current) : null;
-  if (reverted !== null && behind.every((server) => servedImageOf(server) === current?.image))
-    return reverted;
-  if (behind.length > 0 && current !== null) return current;
-  if (refused !== null && refused.timestamp > (current?.timestamp ?? 0))
-    return versions.find(({ image }) => image === refused.image) ?? null;
-  const currentSince = (current?.first ?? current)?.timestamp ?? 0;
-  const isCandidate = (each: Version): boolean =>
-    each.timestamp > currentSince || (current !== null && isRollbackOf(current, each));
-  return versions.find((each) => each.isTakenBack && isCandidate(each)) ?? null;
-}
-
-/**
- * Returns the target of a recent rollback that has not reached all servers. Repeating an interrupted `rollback` must
- * complete it, not undo it. If that rollback cancelled a bad release, lagging and unresponsive servers do not make it
- * count as unfinished.
- *
- * @param now the current time in Unix milliseconds
- */
-export function findUnfinishedRollback<Version extends SignedVersionSummary>(
-  releases: ReleaseView<Version> & { readonly silent: readonly SurveyedServer[] },
-  now: number,
-): Version | null {
-  const { versions, arriving, behind, silent } = releases;
-  const newest = newestReleaseIn(releases);
-  const target = versions.find(({ image }) => image === newest?.image);
-  if (newest === null || target === undefined || now - newest.timestamp >= ROLLBACK_WINDOW_MS) return null;
-  const start = { image: target.image, timestamp: target.first?.timestamp ?? target.timestamp };
-  // Redeploying a version that was rolled back does not count as a rollback: the only version between its two
-  // deployments is its own pre-signed rollback.
-  const isRollback = versions.some(
-    (each) =>
-      each !== target &&
-      each.timestamp > start.timestamp &&
-      each.timestamp < newest.timestamp &&
-      !isRollbackOf(each, start),
-  );
-  if (!isRollback) return null;
-  if (arriving?.image === newest.image) return target;
-  return behind.length + silent.length > 0 && findVersionRolledBackBy(releases, newest) === null
-    ? target
-    : null;
-}
-const ROLLBACK_WINDOW_MS = 1_800_000; // the client's default upload deadline
-
-/** If deploying `newest` was a rollback, returns the version that it undid. Otherwise returns null. */
-export function findVersionRolledBackBy<Version extends VersionSummary>(
-  { versions }: { readonly versions: readonly Version[] },
-  newest: VersionRank,
-): Version | null {
-  return versions.find((each) => isRollbackOf(newest, each)) ?? null;
+  const released = versions.filter(({ isTakenBack, isUnverified }) => !isTakenBack && !isUnverified);
+  return released.find((each) => each.image !== image && each.timestamp < timestamp) ?? null;
 }
 
 /**
@@ -304,12 +173,31 @@ function isBetterReport(report: ListedVersion, known: ListedVersion): boolean {
 }
 
 /**
- * Returns true if at least half of a version's holders report it as rolled back. They can disagree, because a server
- * may have received the rollback too late, or its `check` hook may have refused a version that the others served.
+ * One record of a cancellation is enough, because the other servers may have missed it. If `check` hooks have
+ * contradicted each other, the prevailing verdict stands, so that one broken hook does not discard a release.
  */
-function isMostlyRolledBack(servers: readonly SurveyedServer[], version: VersionRank): boolean {
-  const reports = reportsOf(servers, version);
-  return 2 * reports.filter(({ isTakenBack }) => isTakenBack).length >= reports.length;
+function isCancelledIn(reports: readonly ListedVersion[]): boolean {
+  const [against, served] = [
+    reports.filter((each) => each.isTakenBack),
+    reports.filter((each) => !each.isTakenBack),
+  ];
+  return against.some(({ isRejected }) => isRejected !== true) || against.length >= served.length;
+}
+
+/**
+ * One server that saw the rollout finish is enough, because the others may have missed the last step. Older servers do
+ * not record this, and reveal a rollout only while they wait for its canaries.
+ */
+function isUnverifiedIn(
+  reports: readonly ListedVersion[],
+  servers: readonly SurveyedServer[],
+  image: ImageId,
+): boolean {
+  if (reports.some((each) => each.isUnverified === false && !each.isTakenBack)) return false;
+  const isAwaited = servers.some(({ holdings }) =>
+    holdings.some((each) => each.image === image && (each.hold?.waitsFor.length ?? 0) > 0),
+  );
+  return isAwaited || reports.some(({ isUnverified }) => isUnverified === true);
 }
 
 function reportsOf(

@@ -1,8 +1,8 @@
 /**
  * Prevents a command from signing the content of a revoked key again, which would make it valid on every server.
  *
- * The user overrides this by naming the version. Only a version's latest signatures count, so deploying the same files
- * with an accepted key clears it. A server that does not report revocations never causes a refusal.
+ * The user overrides this by naming the version. Deploying the same files with an accepted key clears a revocation,
+ * but an earlier rollback to them does not. A server that does not report revocations never causes a refusal.
  */
 import { historyPagePath } from "../../boundary/status/status-page-parser.ts";
 import type { VPath } from "../../core/model/ids.ts";

@@ -77,6 +77,8 @@ export type UploadJob = {
    * undoes.
    */
   readonly signedAt?: number;
+  /** True if the signature only restores a `known` image, so that revoking its author's key still revokes the version. */
+  readonly keepsAuthor?: boolean;
   /** The latest timestamp that a server has reported for the path, in Unix milliseconds. We sign with a later one. */
   readonly newest?: number;
   /**

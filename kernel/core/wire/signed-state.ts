@@ -9,14 +9,16 @@ import { utf8Length } from "../base/text.ts";
 export type Signature = { readonly timestamp: number; readonly bytes: Uint8Array };
 
 /** An image and its signatures, which are sorted by timestamp and then by bytes. */
-export type SignedState = {
+export type SignedState = Provenance & {
   readonly image: ImageId;
   readonly signatures: readonly Signature[];
-  /**
-   * For a re-signed image, its original timestamp and signatures. They are only stored locally and never sent, because
-   * other servers have not verified them.
-   */
+};
+/** The earlier signatures of a re-signed image. They are never sent in listings, because peers cannot verify their role. */
+export type Provenance = {
+  /** The earliest signatures that this server knows. */
   readonly first?: Signing;
+  /** The signatures of the last deployment, if the latest ones only restored or confirmed it. */
+  readonly author?: Signing;
 };
 export type Signing = { readonly timestamp: number; readonly signatures: readonly Uint8Array[] };
 

@@ -48,7 +48,7 @@ const TAG = "kept";
  */
 const [ROLLED_BACK, AFTER_FAILED] = ["taken_back", "after_failed"] as const;
 const RECORD_BYTES_MAX = 64 * 1024; // Sixteen signatures and the longest path take less than 8 KiB.
-/** A larger canary plan is not recorded, so that the record stays below `RECORD_BYTES_MAX`. */
+/** A larger canary plan is recorded without steps, so that the record stays below `RECORD_BYTES_MAX`. */
 const CANARY_SERVERS_MAX = 1_000;
 const FILES_PER_CHECKPOINT = 64;
 
@@ -64,10 +64,10 @@ export function* retainVersion(db: RootName, request: DiskRequest<"keep_version"
   // directory now.
   if (isTakenBack) yield* usingBase(place, sync);
   const mode = isTakenBack ? ROLLED_BACK : hasFailed === true ? AFTER_FAILED : "replace";
-  const plan =
-    canarySteps === undefined || canarySteps.flat().length > CANARY_SERVERS_MAX
-      ? undefined
-      : { steps: canarySteps, retreat: null };
+  const plan = canarySteps && {
+    steps: canarySteps.flat().length > CANARY_SERVERS_MAX ? [] : canarySteps,
+    retreat: null,
+  };
   const bytes = encodeState(path, state, { stage, mode }, plan, isRejected);
   yield* usingMadePath(yield* root(db), retainedRecordsPathOf(keyOf(path)), (records) =>
     replaceFile(records, retainedRecordFile(path, stage), bytes, TAG),

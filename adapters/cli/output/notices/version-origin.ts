@@ -11,10 +11,15 @@ export type NamedKey = {
   readonly comment: string | null;
   readonly isRevoked: boolean;
 };
-export type VersionSigners = { readonly signers: readonly NamedKey[]; readonly isRevoked: boolean };
+export type VersionSigners = {
+  readonly signers: readonly NamedKey[];
+  readonly isRevoked: boolean;
+  readonly revokedAuthor?: VersionSigners;
+};
 
 /** Names the keys that signed a version, for a table. A revoked key has its fingerprint, since its comment may be reused. */
-export function formatSignerNames({ signers, isRevoked }: VersionSigners): string {
+export function formatSignerNames({ signers, isRevoked, revokedAuthor }: VersionSigners): string {
+  if (revokedAuthor !== undefined) return formatSignerNames(revokedAuthor);
   if (signers.length === 0) return `${keyName(null, null)}${isRevoked ? " (revoked)" : ""}`;
   const names = signers.map(({ key, comment, isRevoked: isKeyRevoked }) => {
     const [name, fingerprint] = [keyName(key, comment), keyName(key, null)];
@@ -23,7 +28,9 @@ export function formatSignerNames({ signers, isRevoked }: VersionSigners): strin
   return joinNames(names.toSorted());
 }
 
-export function formatUntrustedSigner({ signers: [signer], isRevoked }: VersionSigners): string {
+export function formatUntrustedSigner(version: VersionSigners): string {
+  const { signers, isRevoked } = version.revokedAuthor ?? version;
+  const [signer] = signers;
   if (signer === undefined) return isRevoked ? "a revoked key" : "an unknown key";
   const name = signer.comment === null ? "" : `${keyName(signer.key, signer.comment)}, `;
   return `${isRevoked ? "a revoked key" : "an untrusted key"} (${name}${printFingerprint(signer.key)})`;

@@ -16,6 +16,7 @@ export type HistoryEntry = SignedVersion &
     readonly isPresent: boolean;
     readonly isTakenBack: boolean;
     readonly wasRejected: boolean;
+    readonly isUnverified: boolean;
     readonly afterFailed: boolean;
     /** The signature of the version's first deployment if it was re-signed later, and otherwise null. */
     readonly original: (Omit<SignedVersion, "image"> & VersionSigners) | null;
@@ -56,7 +57,9 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
       ? []
       : `${shortId(image, images)} was first deployed ${relativeTime(original.timestamp, nowMs)} by ${formatSignerNames(original)}.`,
   );
-  const revokedKeys = entries.flatMap(({ signers }) => signers.filter(({ isRevoked }) => isRevoked));
+  const revokedKeys = entries.flatMap((each) =>
+    (each.revokedAuthor ?? each).signers.filter(({ isRevoked }) => isRevoked),
+  );
   const revocations = [...new Set(revokedKeys.map(({ key }) => printFingerprint(key)))].map(
     (fingerprint) => `The servers no longer accept the key ${fingerprint}.`,
   );
@@ -74,9 +77,9 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
   ];
 }
 
-function stateOf({ isPresent, isTakenBack, wasRejected, afterFailed }: HistoryEntry): string {
+function stateOf({ isPresent, isTakenBack, wasRejected, isUnverified, afterFailed }: HistoryEntry): string {
   if (isTakenBack) return wasRejected ? "rejected" : "reverted";
-  const state = isPresent ? "current" : "kept";
+  const state = `${isPresent ? "current" : "kept"}${isUnverified ? ", unverified" : ""}`;
   return afterFailed ? `${state}, hook failed` : state;
 }
 

@@ -78,7 +78,10 @@ export async function fetchRevokedVersions(
   const versions = await fetchLiveVersions(servers, createStatusClient(port), REVOCATION_QUERIES_MAX);
   const revoked = versions.filter(({ isRevoked }) => isRevoked);
   return Promise.all(
-    revoked.map(async (each) => ({ ...each, signer: await identifySigner(each, NO_TRUST) })),
+    revoked.map(async (each) => ({
+      ...each,
+      signer: await identifySigner(each.revokedAuthor ?? each, NO_TRUST),
+    })),
   );
 }
 

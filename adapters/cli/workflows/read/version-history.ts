@@ -1,10 +1,11 @@
 /** Collects the version history of a path from the `/history/PATH/` endpoint of every server in a cluster. */
-import type { Address, ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
+import type { Address, VPath } from "../../../../kernel/core/model/ids.ts";
 import { type ErrorResult, type Result, okResult, errorResult } from "../../../../kernel/core/base/result.ts";
 import { type ListedSigning, readableAddressesOf } from "../../../../kernel/client/survey/survey.ts";
 import {
   isHistoryIncomplete,
   type ClusterReleases,
+  type ClusterVersion,
   mergeReleaseHistories,
 } from "../../../../kernel/client/survey/release-history.ts";
 import { printFingerprint, printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
@@ -25,31 +26,13 @@ import { NO_TRUST, type TrustPolicy, withTrustedKeysWarning } from "../trust/tru
 export type SignatureInfo = VersionSigner & { readonly timestamp: number };
 
 /** A version in a path's history, with its most recent signature. */
-export type HistoryVersion = SignatureInfo & {
-  readonly image: ImageId;
-  readonly isPresent: boolean;
-  /**
-   * True if a failed canary or a user cancelled this version. A cancelled version is skipped when looking for the
-   * previous version.
-   */
-  readonly isTakenBack: boolean;
-  /** True if the version was cancelled because a `check` hook rejected it. */
-  readonly wasRejected: boolean;
-  /** The machine IDs in each step of the canary rollout in which the version was cancelled. Empty if none is known. */
-  readonly canarySteps: readonly (readonly string[])[];
-  /** True if the `after` hook failed for this version on every server that has it. */
-  readonly afterFailed: boolean;
-  /** The original signature, if the version has been re-signed since. */
-  readonly first: SignatureInfo | null;
-  /** The addresses of the servers that have this version. */
-  readonly holders: readonly Address[];
-  /**
-   * Addresses from which to read the version's index: directly reachable servers that have it, or else their relays.
-   */
-  readonly sources: readonly Address[];
-  /** The number of servers on which this version is live. */
-  readonly shownBy: number;
-};
+export type HistoryVersion = SignatureInfo &
+  Omit<ClusterVersion, keyof ListedSigning | "first"> & {
+    /** The original signature, if the version has been re-signed since. */
+    readonly first: SignatureInfo | null;
+    /** Addresses from which to read the index: directly reachable servers that have it, or else their relays. */
+    readonly sources: readonly Address[];
+  };
 
 export type VersionHistory = Omit<ClusterReleases, "versions"> & {
   /** The versions of the path, newest first. */
@@ -87,23 +70,13 @@ export async function fetchVersionHistory(
   if (found.versions.length === 0 && found.arriving === null)
     return incompleteHistoryError({ historyServerCount, silent }) ?? errorResult("no_history", path);
   const versions: HistoryVersion[] = [];
-  for (const { image, isPresent, isTakenBack, afterFailed, holders, shownBy, ...last } of found.versions) {
-    const { first, wasRejected, canarySteps = [] } = last;
-    const signed = await resolveSignature(last, trust);
-    const firstSignature = first === null ? null : await resolveSignature(first, trust);
-    const sources = readableAddressesOf(servers.filter(({ address }) => holders.includes(address)));
+  for (const version of found.versions) {
+    const { first, revokedAuthor: _, ...facts } = version;
     versions.push({
-      image,
-      isPresent,
-      isTakenBack,
-      wasRejected,
-      canarySteps,
-      afterFailed,
-      holders,
-      sources,
-      shownBy,
-      first: firstSignature,
-      ...signed,
+      ...facts,
+      ...(await resolveSignature(version, trust)),
+      first: first === null ? null : await resolveSignature(first, trust),
+      sources: readableAddressesOf(servers.filter(({ address }) => facts.holders.includes(address))),
     });
   }
   const [newest] = versions;
@@ -175,10 +148,14 @@ async function resolveSignature(signing: ListedSigning, trust: TrustPolicy): Pro
 }
 
 /** Formats a signature's time and key, such as `2026-12-21T18:00:00.000Z by deploy@build`. */
-export function formatSignature({ timestamp, key, comment, isRevoked }: SignatureInfo): string {
-  const by = key === null ? "an unknown key" : (comment ?? printPublicKey(key));
-  const revocation = isRevoked ? ` (${key === null ? "" : `${printFingerprint(key)}, `}revoked)` : "";
-  return `${new Date(timestamp).toISOString()} by ${by}${revocation}`;
+export function formatSignature(signature: SignatureInfo): string {
+  return `${new Date(signature.timestamp).toISOString()} by ${formatKey(signature)}`;
+}
+
+function formatKey({ key, comment, isRevoked, revokedAuthor }: VersionSigner): string {
+  const name = key === null ? "an unknown key" : (comment ?? printPublicKey(key));
+  if (revokedAuthor !== undefined) return `${name}, deployed by ${formatKey(revokedAuthor)}`;
+  return isRevoked ? `${name} (${key === null ? "" : `${printFingerprint(key)}, `}revoked)` : name;
 }
 
 export function formatSignedBy(version: SignatureInfo): string {

@@ -32,8 +32,10 @@ export type VersionSigner = {
   readonly trust: "trusted" | "expired" | "none";
   /** Every key whose signature was verified, including `key`. */
   readonly signers: readonly NamedKey[];
-  /** True if the servers no longer accept any of the version's signatures. */
+  /** True if the servers no longer accept any of the version's signatures, or those of its author. */
   readonly isRevoked: boolean;
+  /** The revoked key that deployed the version, if `key` only restored it. */
+  readonly revokedAuthor?: VersionSigner;
 };
 
 /** The timestamp and signatures that a server lists for a version. */
@@ -64,7 +66,7 @@ export async function identifySigner(signing: ListedSigning, trust: TrustPolicy)
   const known = trusted.length > 0 ? trusted : expired;
   const unchecked = reported.map(({ key }) => key).filter((key) => !known.includes(key));
   const others = unchecked.length === 0 ? [] : (await verifySignatures(signing, { keys: unchecked })).signers;
-  const { isRevoked } = signing;
+  const { isRevoked, revokedAuthor } = signing;
   const signers = [...new Set([...known, ...others])].map(
     (key): NamedKey => reported.find((each) => each.key === key) ?? { key, comment: null, isRevoked },
   );
@@ -75,6 +77,7 @@ export async function identifySigner(signing: ListedSigning, trust: TrustPolicy)
     trust: trusted.length > 0 ? "trusted" : expired.length > 0 ? "expired" : "none",
     signers,
     isRevoked,
+    ...(revokedAuthor && { revokedAuthor: await identifySigner(revokedAuthor, NO_TRUST) }),
   };
 }
 
@@ -94,8 +97,8 @@ export async function lookUpSigner(
   if (known.trust === "trusted") return known;
   const entry = await findHistoryEntry(scope, (each) => each.image === image);
   if (entry === null) return known;
-  const isRevoked = entry.isRevoked && entry.timestamp === timestamp;
-  return identifySigner({ ...signing, signers: entry.signers, isRevoked }, trust);
+  const reported = entry.timestamp === timestamp ? entry : { signers: entry.signers, isRevoked: false };
+  return identifySigner({ ...reported, ...signing }, trust);
 }
 
 /** Asks the server that sent a version who signed it. Makes no request if a trusted key did. */
@@ -121,7 +124,8 @@ export async function describeCurrentSigner(scope: TrustScope, trust: TrustPolic
 }
 
 /** Describes who signed a version that has no trusted signature. */
-export function describeSigner(image: ImageId, { key, comment, trust, isRevoked }: VersionSigner): string {
+export function describeSigner(image: ImageId, signer: VersionSigner): string {
+  const { key, comment, trust, isRevoked } = signer.revokedAuthor ?? signer;
   const version = image.slice(0, 8);
   const revoked = "by a key that the servers no longer accept";
   if (key === null && isRevoked) return `${version} was signed ${revoked}`;

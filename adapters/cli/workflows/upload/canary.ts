@@ -3,10 +3,11 @@
  * canary rollouts.
  */
 import { mergeReleaseHistories } from "../../../../kernel/client/survey/release-history.ts";
+import { chooseRolloutFallback } from "../../../../kernel/client/survey/release-plan.ts";
 import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
 import { mayResign } from "../../../../kernel/client/update/revoked-base.ts";
 import type { UploadJob } from "../../../../kernel/client/upload/uploader.ts";
-import { parseMachineId, type ImageId, type MachineId } from "../../../../kernel/core/model/ids.ts";
+import { parseMachineId, type MachineId } from "../../../../kernel/core/model/ids.ts";
 import { type Result, okResult, errorResult } from "../../../../kernel/core/base/result.ts";
 import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
 import { pluralise } from "../../../plural.ts";
@@ -18,7 +19,7 @@ import { formatServerName, formatServerNames } from "../../output/notices/server
 import { createServerNames } from "../../output/terminal/server-names.ts";
 import { quoted } from "../../output/text-formatting.ts";
 import { unreachableAdvice } from "../../output/notices/auth-failures.ts";
-import type { Reporter } from "../../output/reporter.ts";
+import { displayId, type Reporter } from "../../output/reporter.ts";
 import { checkBaseSigner, formatRevokedRefusal } from "../trust/check-base-signer.ts";
 import { groupByFailureCause, isReadAccessDenied } from "../cluster/access-denials.ts";
 import { readSourceOf, READ_ACCESS_DENIED, formatReadError, surveyCluster } from "../read/read-image.ts";
@@ -83,12 +84,18 @@ export async function planCanaryRollout(
     const groups = assignCanaryGroups(responding, silent, steps);
     if (!groups.ok) return groups;
     for (const warning of describeReducedSteps(responding, silent, steps)) reporter.note(warning);
-    const before = currentImageOf(responding);
+    const before = chooseRolloutFallback(responding);
+    const { versions } = mergeReleaseHistories(responding);
+    const superseded = versions.find(({ isPresent, isUnverified }) => isPresent && isUnverified);
+    if (superseded !== undefined)
+      reporter.note(
+        `note: the canary rollout of ${displayId(reporter, superseded.image)} has not passed, and this one replaces it; if it fails, ${before === null ? "there is no verified version to return to" : `the servers return to ${displayId(reporter, before)}`}`,
+      );
     const trust = await loadTrustPolicy(command, job.path, keys);
     if (!trust.ok) return trust;
     if (before !== null) {
       // The user will pre-sign a rollback to a version that the servers reported, so check who signed that version.
-      const listed = mergeReleaseHistories(responding).versions.find(({ image }) => image === before);
+      const listed = versions.find(({ image }) => image === before);
       const signer = listed === undefined ? UNKNOWN_SIGNER : await identifySigner(listed, trust.value);
       if (listed !== undefined && !mayResign(listed, namedImageOf(job))) {
         const remedy = `a failed canary rollout would restore this version, so deploy without --canary or roll back first, or check the files and use \`ciruela sync --canary\` with --replace SRC:DEST:${before}`;
@@ -232,12 +239,4 @@ function matchesName({ hostname, addresses }: SurveyedServer, name: string): boo
 
 function machinesOf(servers: readonly SurveyedServer[]): readonly MachineId[] {
   return servers.flatMap(({ machine }) => parseMachineId(machine ?? "") ?? []);
-}
-
-/** Returns the newest image that is complete on any server, which is the rollback target if the canary fails. */
-function currentImageOf(servers: readonly SurveyedServer[]): ImageId | null {
-  const completeImages = servers.flatMap(({ holdings }) =>
-    holdings.filter(({ state }) => state === "complete"),
-  );
-  return completeImages.toSorted((a, b) => (a.since > b.since ? -1 : 1))[0]?.image ?? null;
 }

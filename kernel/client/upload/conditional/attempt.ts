@@ -320,7 +320,11 @@ function retryOn(change: Change, entry: Address, head: LocatedVersion, reserved:
     signTransfers(
       state,
       [transfer],
-      nextUploadTimestamp(now.wall, Math.min(latest, trusted + FUTURE_TOLERANCE_MS)),
+      nextUploadTimestamp(
+        now.wall,
+        Math.min(latest, trusted + FUTURE_TOLERANCE_MS),
+        transfer.job.keepsAuthor,
+      ),
       out,
     );
 }

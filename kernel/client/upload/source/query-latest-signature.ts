@@ -160,7 +160,8 @@ export function chooseSigningTime(transfers: readonly UploadTransfer[], now: Now
   const reported = [wanted ?? 0, ...transfers.flatMap(knownTimestampsOf)].filter(
     (time) => time < TIMESTAMP_MS_MAX,
   );
-  const timestamp = nextUploadTimestamp(now.wall, Math.max(0, ...reported.filter(isTrusted)));
+  const keepsAuthor = transfers.some(({ job }) => job.keepsAuthor === true);
+  const timestamp = nextUploadTimestamp(now.wall, Math.max(0, ...reported.filter(isTrusted)), keepsAuthor);
   return { timestamp, ignoredTimestamp: Math.max(0, ...reported.filter((time) => !isTrusted(time))) };
 }
 

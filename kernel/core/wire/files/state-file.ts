@@ -41,7 +41,7 @@ export type StateFile = {
 };
 
 /**
- * Encodes a state file. `path`, `check`, `first` and the fields of an upload record are our additions, and are never
+ * Encodes a state file. `path`, `check`, `first`, `author` and the fields of an upload record are our additions, and are never
  * part of a listing. Ciruela 0.6.12 ignores them, and drops them when it rewrites the file.
  */
 export function encodeState(
@@ -55,6 +55,7 @@ export function encodeState(
   if (canary !== undefined) fields.set("canary", cborOfCanaryPlan(canary));
   if (isRejected) fields.set("rejected", true);
   if (state.first !== undefined) fields.set("first", cborOfSigning(state.first));
+  if (state.author !== undefined) fields.set("author", cborOfSigning(state.author));
   return encodeCbor(fields.set("path", path).set("check", checksumOf(state, pending)));
 }
 
@@ -77,11 +78,16 @@ export function decodeStateFile(bytes: Uint8Array): Result<StateFile, "state_inv
   }
   const path = parseVPath(readText(fields?.get("path")) ?? "");
   if (path === null && fields?.has("path") === true) return errorResult("state_invalid", "damaged");
-  // The state file's checksum does not cover the `first`, `canary` and `rejected` fields, so that older releases, which do not know
-  // these fields, can still verify the file.
-  const first = readSigning(fields?.get("first"));
+  // The state file's checksum does not cover the `first`, `author`, `canary` and `rejected` fields, so that older
+  // releases, which do not know these fields, can still verify the file.
+  const [first, author] = [readSigning(fields?.get("first")), readSigning(fields?.get("author"))];
   const canary = readCanaryPlan(fields?.get("canary")) ?? null;
-  const file = { state: first === null ? state : { ...state, first }, pending, path, canary };
+  const file = {
+    state: { ...state, ...(first && { first }), ...(author && { author }) },
+    pending,
+    path,
+    canary,
+  };
   return okResult(fields?.get("rejected") === true ? { ...file, isRejected: true } : file);
 }
 

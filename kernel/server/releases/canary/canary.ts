@@ -49,7 +49,7 @@ export function advanceCanaries(node: NodeState): void {
     const isCommitted = committed?.image === version.image && committed.timestamp === version.timestamp;
     const isPending = pending?.image === version.image && pending.timestamp === version.timestamp;
     const isStoring = [...node.admission.storing.values()].some(
-      (each) => each.kind === "promised" && each.promised.image === version.image,
+      (each) => (each.kind === "promised" ? each.promised : each.version).image === version.image,
     );
     if (isCommitted) recordOwnResult(node, canary);
     if (canary.failed !== null) submitRollback(node, canary);

@@ -108,6 +108,12 @@ export function canaryOf(
   return canary.running.get(versionKey(path, version)) ?? null;
 }
 
+/** Returns true if this server has not seen the version's rollout finish. A rollout of the live image changes nothing. */
+export function isUnverified(node: NodeState, path: VPath, version: VersionRank): boolean {
+  const canary = canaryOf(node, path, version);
+  return canary !== null && canary.plan.retreat?.image !== version.image;
+}
+
 /** Returns true if a canary release at this path has failed or can still fail, and would then restore `image`. */
 export function isRollbackTarget({ canary }: NodeState, path: VPath, image: ImageId): boolean {
   for (const { path: at, plan, done, failed } of canary.running.values()) {

@@ -9,6 +9,7 @@ import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
 import { settingsOf } from "../../../boundary/config.ts";
 import { keyOf, levelOf, parseImageId, parseVPath, type VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
+import { isUnverified } from "../canary/commit-gate.ts";
 import { hasAfterHookFailed } from "../hooks/persistent-state.ts";
 import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
 import { parseRfc3339, rfc3339 } from "../../../core/base/rfc3339.ts";
@@ -34,11 +35,15 @@ export type HistoryRow = {
   readonly after_failed: boolean;
   /** True if this server's `check` hook rejected the version. `taken_back` is then true as well. */
   readonly rejected: boolean;
+  /** True if this server has not seen the version pass its canary release. */
+  readonly unverified: boolean;
   /** The machine IDs in each step of the canary release that was rolled back, or null. */
   readonly canary_steps: CanaryPlan["steps"] | null;
   readonly signatures: readonly SignatureRow[];
   /** The original signatures of an image that was later re-signed, or null. */
   readonly first: readonly SignatureRow[] | null;
+  /** The signatures of the last deployment, if `signatures` only restored or confirmed it. Otherwise null. */
+  readonly author: readonly SignatureRow[] | null;
 };
 type SignatureRow = { readonly timestamp: string; readonly signature: string };
 
@@ -64,6 +69,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
               { version: committed, isTakenBack: false },
               "present",
               hasAfterHookFailed(node, path, committed),
+              isUnverified(node, path, committed),
             ),
           ]
         : []),
@@ -92,17 +98,20 @@ function rowOf(
   { version, isTakenBack, isRejected, canarySteps }: Omit<RetainedVersion, "directory" | "stage">,
   state: HistoryRow["state"],
   afterFailed: boolean,
+  unverified = canarySteps !== undefined,
 ): HistoryRow {
-  const { image, first } = version;
+  const { image, first, author } = version;
   return {
     image,
     state,
     taken_back: isTakenBack,
     after_failed: afterFailed,
     rejected: isRejected === true,
-    canary_steps: canarySteps ?? null,
+    unverified,
+    canary_steps: isTakenBack ? (canarySteps ?? null) : null,
     signatures: signaturesOf(version),
     first: first === undefined ? null : signaturesOf(first),
+    author: author === undefined ? null : signaturesOf(author),
   };
 }
 

@@ -15,7 +15,7 @@
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { hasAfterHookFailed } from "../hooks/persistent-state.ts";
-import { canaryOf, isRollbackTarget } from "../canary/commit-gate.ts";
+import { canaryOf, isRollbackTarget, isUnverified } from "../canary/commit-gate.ts";
 import {
   compareVersions,
   type VersionRank,
@@ -95,7 +95,7 @@ export function retainAfterFailedCheck(node: NodeState, download: Download): voi
 }
 
 function retain(node: NodeState, path: VPath, replaced: RetainedVersion): void {
-  const canary = replaced.isTakenBack ? canaryOf(node, path, replaced.version) : null;
+  const canary = isUnverified(node, path, replaced.version) ? canaryOf(node, path, replaced.version) : null;
   const retained = canary === null ? replaced : { ...replaced, canarySteps: canary.plan.steps };
   const isKnown = retainedAt(node.history, path).some(
     ({ version }) => version.image === retained.version.image,

@@ -13,7 +13,8 @@ import { type ResolutionRules, resolveConflict } from "../../../reconciliation/c
 import { compareBytes } from "../../../core/base/text.ts";
 import {
   mergeVersions,
-  withOriginalSigning,
+  provenanceOf,
+  withProvenance,
   isRollbackOf,
   type Version,
   type UploadMode,
@@ -118,12 +119,13 @@ function alreadyPresent(
   offered: Version,
   supersedes: PendingUpload | null,
 ): AdmissionVerdict {
-  const { timestamp, image, signatures, first } = withOriginalSigning(local, mergeVersions(local, offered));
+  const merged = withProvenance(local, mergeVersions(local, offered), supersedes);
+  const { timestamp, image, signatures } = merged;
   const changed =
     timestamp !== local.timestamp ||
     signatures.length !== local.signatures.length ||
     signatures.some((each, position) => compareBytes(each, local.signatures[position] ?? each) !== 0);
-  const version = { timestamp, image, signatures, ...(first === undefined ? {} : { first }) };
+  const version = { timestamp, image, signatures, ...provenanceOf(merged) };
   return { kind: "already_here", at, version, changed, supersedes };
 }
 

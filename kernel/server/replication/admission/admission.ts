@@ -19,6 +19,7 @@ import {
   abortPendingUpload,
   type CatalogEntry,
   getEntry,
+  headOf,
   type PendingUpload,
   putPendingUpload,
   checkCatalogCapacity,
@@ -28,7 +29,7 @@ import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import {
   compareVersions,
   mergeVersions,
-  withOriginalSigning,
+  withProvenance,
   stateOf,
   type Version,
 } from "../../../reconciliation/version.ts";
@@ -299,7 +300,7 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
   // only lost its state file, commit it as a replace.
   const isPublished = sparseMetadataAt(node.catalog.sparse, path).published?.image === version.image;
   const stage = nextUint32(node.runtime.prng).toString(16).padStart(STAGE_TAG_LENGTH, "0");
-  const known = withOriginalSigning(localVersionOf(node, path, version.image), version);
+  const known = withProvenance(localVersionOf(node, path, version.image), version, headOf(entry));
   const promised: PendingUpload = { ...known, stage, mode: isPublished ? "replace" : verdict.mode };
   node.admission.storing.set(upload.ticket, { kind: "promised", promised, superseded: supersedes });
   storeRecord(node, upload, promised);
@@ -423,7 +424,10 @@ function storeState(
   version: Version,
   superseded: PendingUpload | null,
 ): void {
-  const { ticket, path, directory } = upload;
+  const { ticket, path, directory, canary } = upload;
+  // A canary may have the image from an earlier rollout. Listing it without the new plan would release it everywhere.
+  if (canary !== undefined && canary.retreat?.image !== version.image)
+    beginCanary(node, path, version, canary);
   const request: DiskRequest = {
     kind: "put_state",
     place: { path, root: directory.root },

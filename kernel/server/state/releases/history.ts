@@ -48,7 +48,7 @@ export type RetainedVersion = {
   readonly hasFailed?: true;
   /** Set if this server's `check` hook rejected the version, so that it was never live here. */
   readonly isRejected?: true;
-  /** The steps of the canary release in which the version was rolled back. */
+  /** The steps of the canary release that the version did not pass, because it was rolled back or superseded. */
   readonly canarySteps?: CanaryPlan["steps"];
 };
 

@@ -29,8 +29,9 @@ beforeAll(async () => {
   const check = rig.script('[ ! -e "$CIRUELA_DIR/broken" ] || { echo "line 3: unexpected }"; exit 1; }');
   // The `after` hook blocks until the test deletes the file `hold`.
   const after = rig.script(`
-    [ ! -e "$CIRUELA_DIR/awkward" ] || { echo "no such unit"; exit 3; }
+    [ -e "$CIRUELA_DIR/awkward" ] && status=3 || status=0
     while [ -e "${rig.path("hold")}" ]; do sleep 0.05; done
+    [ $status = 0 ] || { echo "no such unit"; exit 3; }
   `);
   for (const server of SERVERS) {
     rig.configure(server, SERVERS);
@@ -134,7 +135,7 @@ test("installs a version on no server when the canary's check hook rejects it", 
     expect.objectContaining({ taken_back: true, rejected: true }),
   );
   expect((await rig.client(["history", "-d", DEST, rig.addressOf(1)])).stdout).toMatch(
-    / kept .* taken back {2}\(rejected by a `check` hook\)\n/,
+    / kept .* \(rejected by a `check` hook\) {2}on \d of 4 servers {2}taken back\n/,
   );
 }, 60_000);
 
@@ -170,6 +171,28 @@ test("rolls the canary back to the previous version when its after hook fails", 
   expect(preview).toContain('would publish environment settings: "/.env"');
   expect(preview).toContain('would publish a private key: "/server.pem"');
 }, 60_000);
+
+test.each(["second", "first"])(
+  "two overlapping broken rollouts return to the last verified version (first, then %s)",
+  async (page) => {
+    const rollOut = (name: string, text: string) => {
+      const source = writeFileTree(rig.path(name), { page: text, awkward: page });
+      return rig.sync("--replace", `${source}:${DEST}`, "--canary", "1,all", rig.addressOf(1));
+    };
+    const listing = async () => JSON.stringify(await rig.page(1, "/list-dir/site"));
+    writeFileSync(rig.path("hold"), "");
+    const first = rollOut("one", "first");
+    await until("the canary has the first version", () => pageOn(1) === "first");
+    const before = await listing();
+    const second = rollOut("two", page);
+    await until("the canary has accepted the second rollout", async () => (await listing()) !== before);
+    rmSync(rig.path("hold"));
+    expect(await Promise.all([first, second])).toMatchObject([{ status: 3 }, { status: 3 }]);
+    await until("the canary has rolled back", () => pageOn(1) === `before ${baselineCount}`);
+    expect(OTHERS.map(pageOn)).toEqual(OTHERS.map(() => `before ${baselineCount}`));
+  },
+  60_000,
+);
 
 test("`release stop` rolls back a rollout that has reached the canary, and `release retry` then deploys the version everywhere", async () => {
   writeFileSync(rig.path("hold"), "");

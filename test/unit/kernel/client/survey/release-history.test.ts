@@ -4,15 +4,20 @@
  */
 import { expect, test } from "vitest";
 import {
-  chooseRollbackTarget,
-  findVersionToRerelease,
-  findFallbackVersion,
-  findUnfinishedRollback,
-  newestReleaseIn,
   findPredecessor,
   mergeReleaseHistories,
-  findRollbackTarget,
+  newestReleaseIn,
 } from "../../../../../kernel/client/survey/release-history.ts";
+import {
+  chooseRollbackTarget,
+  chooseRolloutFallback,
+  findFallbackVersion,
+  findRollbackTarget,
+  findSkippedVersions,
+  findUnfinishedRollback,
+  findVersionToRerelease,
+  planRollback,
+} from "../../../../../kernel/client/survey/release-plan.ts";
 import type { ListedVersion, SurveyedServer } from "../../../../../kernel/client/survey/survey.ts";
 import type { Address, ImageId, VPath } from "../../../../../kernel/core/model/ids.ts";
 
@@ -201,15 +206,66 @@ test("a recent rollback that has not reached every server counts as unfinished, 
   ).toBeUndefined();
 });
 
-test("the release history does not pick a version that only a canary server ever had as the previous version", () => {
-  const [now, canaryVersion] = [version("d", 9 * SECOND_MS), version("c", 4 * SECOND_MS)];
-  const others = [2, 3, 4].map((number) => server(number, [now, TWO, ONE]));
-  expect(summarise(server(1, [now, canaryVersion, TWO, ONE]), ...others).before).toBe("b");
-  // Here most servers had the version, and one missed it because it was down.
-  expect(
-    summarise(server(1, [now, TWO, ONE]), ...[2, 3].map((each) => server(each, [now, canaryVersion, TWO])))
-      .before,
-  ).toBe("c");
+const NOW = version("d", 9 * SECOND_MS);
+const [UNVERIFIED, VERIFIED] = [
+  { ...BAD, isUnverified: true },
+  { ...BAD, isUnverified: false },
+];
+
+test.each([1, 2, 9])("the recorded facts decide the previous version when %i servers missed it", (count) => {
+  const others = Array.from({ length: count }, (_, at) => server(at + 3, [NOW, TWO, ONE]));
+  const previous = (...reports: ListedVersion[]) =>
+    summarise(...reports.map((each, at) => server(at, [NOW, each, TWO])), ...others).before;
+  expect(previous(VERIFIED)).toBe("c");
+  expect(previous(UNVERIFIED)).toBe("b");
+  expect(previous(UNVERIFIED, UNVERIFIED, VERIFIED)).toBe("c");
+  expect(previous(VERIFIED, VERIFIED, { ...BAD, isTakenBack: true })).toBe("b");
+  expect(previous(VERIFIED, VERIFIED, { ...BAD, isTakenBack: true, isRejected: true })).toBe("c");
+});
+
+test("a rollout falls back to the last verified version, however many rollouts it overlaps", () => {
+  const second = { ...NOW, isUnverified: true };
+  expect(chooseRolloutFallback([server(1, [UNVERIFIED, TWO]), server(2, [TWO])])).toBe("b");
+  expect(chooseRolloutFallback([server(1, [second, UNVERIFIED, TWO])])).toBe("b");
+  expect(chooseRolloutFallback([server(1, [UNVERIFIED, TWO]), server(2, [VERIFIED, TWO])])).toBe("c");
+  expect(chooseRolloutFallback([server(1, [UNVERIFIED]), server(2, [])])).toBeNull();
+});
+
+test("a rollout skips a version whose canaries an older server is waiting for", () => {
+  const waiting = server(2, [TWO], ["c", BAD.timestamp]);
+  const hold = { waitsFor: ["n1"], step: 1, steps: 2, isChecked: false };
+  const holdings = waiting.holdings.map((each) => ({ ...each, hold }));
+  expect(chooseRolloutFallback([server(1, [BAD, TWO]), { ...waiting, holdings }])).toBe("b");
+  expect(chooseRolloutFallback([server(1, [BAD, TWO]), waiting])).toBe("c");
+});
+
+test("a rollback cancels the canary rollout of an earlier image, instead of completing it on every server", () => {
+  const again = version("a", 9 * SECOND_MS, { first: ONE, isUnverified: true });
+  const releases = { ...mergeReleaseHistories([server(1, [again, TWO])]), silent: [server(2, [])] };
+  const target = chooseRollbackTarget(releases, releases.versions, 10 * SECOND_MS);
+  expect(target?.image).toBe("b");
+  expect(target && planRollback(releases, target)).toMatchObject({
+    kind: "cancel",
+    job: { signedAt: again.timestamp + 1 },
+  });
+});
+
+test.each([
+  ["rejected", { isTakenBack: true, isRejected: true }],
+  ["cancelled", { isTakenBack: true }],
+  ["unverified", { isUnverified: true }],
+  ["revoked", { isRevoked: true }],
+  ["after_failed", { afterFailed: true }],
+  ["untrusted", {}],
+] as const)("a rollback names the version that it skips as %s", (cause, facts) => {
+  const releases = {
+    ...mergeReleaseHistories([server(1, [NOW, { ...BAD, ...facts }, TWO, ONE])]),
+    silent: [],
+  };
+  const trusted = releases.versions.filter(({ image }) => cause !== "untrusted" || image !== "c");
+  expect(findSkippedVersions(releases, chooseRollbackTarget(releases, trusted, 0))).toEqual([
+    { image: "c", cause },
+  ]);
 });
 
 test("a rolled-back version remains the candidate for releasing again until a newer upload arrives", () => {

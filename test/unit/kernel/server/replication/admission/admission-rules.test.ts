@@ -13,7 +13,7 @@ import {
 } from "../../../../../../kernel/server/replication/admission/admission-rules.ts";
 import {
   mergeVersions,
-  withOriginalSigning,
+  withProvenance,
   type Version,
 } from "../../../../../../kernel/reconciliation/version.ts";
 import type { Upload } from "../../../../../../kernel/server/state/replication/admission.ts";
@@ -147,7 +147,7 @@ test("`decideAdmission` agrees with an independent decision table for every comb
       const { timestamp, image, signatures } = here;
       const clean = { timestamp, image, signatures };
       expect(verdict.version).toEqual(
-        withOriginalSigning(clean, mergeVersions(clean, testCase.offer.version)),
+        withProvenance(clean, mergeVersions(clean, testCase.offer.version), verdict.supersedes),
       );
       expect(verdict.changed).toBe(JSON.stringify(verdict.version) !== JSON.stringify(clean));
     }
