@@ -4,6 +4,7 @@
  */
 import type { Address, ImageId, MachineId, UnixMs, VPath } from "../core/model/ids.ts";
 import type { MissingMajority, UnguardedReason } from "../core/model/votes.ts";
+import type { CanaryPlan } from "../core/model/canary-plan.ts";
 import type { HookReport } from "../core/model/hook-report.ts";
 import type { ReportedProblem, SilenceReport } from "./status/server-status.ts";
 
@@ -155,6 +156,8 @@ export type UploaderReport =
       readonly why: UploadEndReason;
       /** The outcome of a conditional change. Absent for other uploads, and after an `unguarded` report. */
       readonly outcome?: ChangeOutcome;
+      /** The version as it was signed. Absent if it was not sent to any server. */
+      readonly offer?: { readonly timestamp: number; readonly canary?: CanaryPlan };
       readonly servers: readonly string[];
       readonly known: number;
       readonly elapsedMs: number;

@@ -79,7 +79,11 @@ export default defineCommand({
     const { checkSource } = await import("../workflows/doctor/source-check.ts");
     const target = command.project;
     const client = { keys, release: context.version, source: checkSource(target), target, trustErrors };
-    const examine = async () => runChecks(await examineCluster(command.path, command), client);
+    const ownPath = command.path === null ? (target?.ownDestination ?? null) : null;
+    const examine = async () => {
+      const atDestination = ownPath === null ? undefined : await examineCluster(ownPath, command, false);
+      return runChecks(await examineCluster(command.path, command), client, atDestination);
+    };
     const first = await examine();
     const isUnsettled = TRANSIENT_CHECKS.some((check) => first[check].findings.length > 0);
     const results = isUnsettled ? await setTimeout(SETTLE_MS).then(examine) : first;

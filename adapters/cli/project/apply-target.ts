@@ -91,7 +91,7 @@ export function applyTarget(
   const applied = Object.entries(settings).filter(([name, value]) => name in values && value !== null);
   return {
     values: { ...values, ...Object.fromEntries(applied), ...(proxy === null ? {} : { proxy }) },
-    target: { ...target, destination, cluster, identity, proxy, confirm },
+    target: { ...target, ownDestination: target.destination, destination, cluster, identity, proxy, confirm },
   };
 }
 

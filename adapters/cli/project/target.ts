@@ -29,6 +29,8 @@ export type Target = {
 
 /** The target that a command uses. Its paths are relative to the working directory, or absolute. */
 export type SelectedTarget = Target & {
+  /** The destination in the file, even if `--dir` or `--all` overrides it. */
+  readonly ownDestination?: VPath | null;
   /** The project file. */
   readonly file: string;
   /** The directory that contains the project file. */

@@ -10,7 +10,13 @@ export type UserKey = Pick<SigningKey, "publicKey" | "comment">;
 
 const ADD_KEY = "append your public key to master.key there, or select another key with -i";
 
-export function checkAccess({ path, servers, up }: ClusterFacts, keys: readonly UserKey[]): CheckResult {
+export function checkAccess(
+  { path, servers, up }: ClusterFacts,
+  keys: readonly UserKey[] | null,
+): CheckResult {
+  const all = [...new Set(up.flatMap(({ settings }) => [...settings.keys()]))].toSorted();
+  const misplaced = up.length === 0 ? null : checkDestination(up, path, all);
+  if (keys === null) return { findings: misplaced === null ? [] : [misplaced], summary: "" };
   if (keys.length === 0) {
     const remedy =
       "select one with -i, or create one with `ssh-keygen -t ed25519 -f ~/.ssh/id_ciruela` and add it to master.key on the servers";
@@ -24,19 +30,17 @@ export function checkAccess({ path, servers, up }: ClusterFacts, keys: readonly 
     );
   if (up.length === 0)
     return findings.length > 0 ? { findings, summary: "" } : skipped("no server responded");
-  const all = [...new Set(up.flatMap(({ settings }) => [...settings.keys()]))].toSorted();
   const mayDeploy = (server: ExaminedServer, directory: string): readonly UserKey[] =>
     keys.filter(({ publicKey }) => deployKeysOf(server, directory)?.includes(publicKey));
   const usable = all.filter((directory) => up.some((server) => mayDeploy(server, directory).length > 0));
   const directories = path !== null ? [keyOf(path)] : usable.length > 0 ? usable : all;
-  const misplaced = checkDestination(up, path, all);
   if (misplaced !== null) return { findings: [...findings, misplaced], summary: "" };
   for (const directory of directories) {
     const denying = up.filter(
       (server) => deployKeysOf(server, directory) !== null && mayDeploy(server, directory).length === 0,
     );
     const message = `${describeKeys(keys)} may not deploy to /${printable(directory)} on ${namesOf(denying)}`;
-    if (denying.length > 0) findings.push(failure(denying, message, ADD_KEY));
+    if (denying.length > 0) findings.push(failure(denying, message, ADD_KEY, "signature_mismatch"));
   }
   const accepted = keys.filter((key) =>
     up.some((server) => directories.some((directory) => mayDeploy(server, directory).includes(key))),
@@ -50,7 +54,7 @@ export function checkAccess({ path, servers, up }: ClusterFacts, keys: readonly 
 }
 
 /** Returns the keys that may deploy to a base directory, or null if the server does not have it or does not report them. */
-export function deployKeysOf(
+function deployKeysOf(
   { diagnostics, survey }: Pick<ExaminedServer, "diagnostics" | "survey">,
   directory: string,
 ): readonly string[] | null {
@@ -75,7 +79,7 @@ function checkDestination(
   if (!up.some((server) => server.settings.has(key) || deployKeysOf(server, key) !== null)) {
     const existing = listOf(directories.map((directory) => `/${directory}`));
     const remedy = `${existing === "" ? "" : `choose a path under ${existing}, or `}${addDirectory(printable(key))}`;
-    return failure(up, `no server has the base directory /${printable(key)}`, remedy);
+    return failure(up, `no server has the base directory /${printable(key)}`, remedy, "no_config");
   }
   const levels = up.flatMap(({ settings }) => settings.get(key)?.["num-levels"] ?? []).map(Number);
   const [expected] = levels;
@@ -85,11 +89,12 @@ function checkDestination(
     up,
     `${printable(path)} has the wrong depth, because the servers set num-levels: ${expected}`,
     `deploy to a path of the form ${form}`,
+    "config_level_mismatch",
   );
 }
 const LEVELS_MAX = 16;
 
-export function describeKeys(keys: readonly UserKey[]): string {
+function describeKeys(keys: readonly UserKey[]): string {
   const names = keys.map(({ publicKey, comment }) => (comment ? comment : printFingerprint(publicKey)));
   return `${keys.length === 1 ? "the key" : "the keys"} ${listOf(names)}`;
 }

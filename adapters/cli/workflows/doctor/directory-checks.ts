@@ -76,6 +76,7 @@ export function checkHooks({ up, path }: ClusterFacts): CheckResult {
       servers,
       `${subjectOf(servers, "reports", "report")} that ${printable(error)}`,
       `${fix}, or correct server.yaml and reload ciruela-server`,
+      error.startsWith("the after ") ? "hook" : error.startsWith("the check ") ? "check_failed" : undefined,
     );
   });
   return { findings, summary: "no hook is missing or not executable" };

@@ -21,9 +21,11 @@ import { findBlockedTcpLinks, findUnauthorisedPaths, mapConcurrently } from "./s
 /** The survey has already reached these servers, so a slow response is no reason to give up on one. */
 const PAGE_TIMEOUT_MS = 10_000;
 
+/** @param probes false to skip the probes of ports, links and signatures, which a prediction does not need */
 export async function examineCluster(
   path: VPath | null,
   options: Pick<ReadOptions, "entryPoints" | "port" | "deadlineMs">,
+  probes = true,
 ): Promise<ClusterFacts> {
   const { entryPoints, port } = options;
   const pages = createStatusClient(port, { pageMs: PAGE_TIMEOUT_MS });
@@ -33,11 +35,14 @@ export async function examineCluster(
   ]);
   const entryPointOf = ({ addresses }: SurveyedServerAccess): string | undefined =>
     entryPoints.find((_, at) => resolved[at]?.some((address) => addresses.includes(address)));
-  const examined = await mapConcurrently(surveyed, (each) => examineServer(each, entryPointOf(each), pages));
+  const examined = await mapConcurrently(surveyed, (each) =>
+    examineServer(each, entryPointOf(each), pages, probes),
+  );
   const servers = withDisplayNames(examined).toSorted((a, b) =>
     a.name.localeCompare(b.name, "en", { numeric: true }),
   );
   const up = servers.filter(({ isUp }) => isUp);
+  const probed = probes ? up : [];
   return {
     path,
     entryPoints,
@@ -45,8 +50,10 @@ export async function examineCluster(
     isProxied: (currentClusterAccess()?.proxy ?? null) !== null,
     servers,
     up,
-    blockedLinks: await findBlockedTcpLinks(up, pages.get),
-    unauthorisedPaths: await findUnauthorisedPaths(up, ({ survey }, page) => fetchPage(survey, page, pages)),
+    blockedLinks: await findBlockedTcpLinks(probed, pages.get),
+    unauthorisedPaths: await findUnauthorisedPaths(probed, ({ survey }, page) =>
+      fetchPage(survey, page, pages),
+    ),
   };
 }
 
@@ -54,6 +61,7 @@ async function examineServer(
   survey: SurveyedServerAccess,
   entryPoint: string | undefined,
   pages: StatusClient,
+  probes: boolean,
 ): Promise<ExaminedServer> {
   const isReachable = survey.answered || survey.denial === "may_not_read";
   const get = async (page: string): Promise<JsonPage | null> =>
@@ -82,12 +90,12 @@ async function examineServer(
     mode: diagnostics?.mode ?? stringFieldOf(security, "mode"),
     fingerprint: diagnostics?.fingerprint ?? (typeof fingerprint === "string" ? fingerprint : null),
     aheadMs: survey.aheadMs ?? (diagnostics === null ? null : diagnostics.now - fetchedAt),
-    connectError: isUp || survey.denial !== null ? null : await tryConnection(survey.address),
+    connectError: isUp || !probes || survey.denial !== null ? null : await tryConnection(survey.address),
   };
 }
 
 /** Fetches a page directly or through the server's relay. An older relay rejects a page that it does not know. */
-export async function fetchPage(
+async function fetchPage(
   { address, relayedBy, relayRoute }: SurveyedServerAccess,
   page: string,
   pages: StatusClient,

@@ -28,6 +28,8 @@ export type Finding = {
   readonly remedy: string;
   /** The names of the affected servers. */
   readonly servers: readonly string[];
+  /** The reason code with which a deployment would fail because of this fault. */
+  readonly code?: string | undefined;
 };
 
 /** The result of a check. `summary` is printed only if there are no findings. */
@@ -41,8 +43,8 @@ type Named = { readonly name: string };
 
 const NAMES_MAX = 4;
 
-export function failure(servers: readonly Named[], message: string, remedy: string): Finding {
-  return { status: "failed", message, remedy, servers: servers.map(({ name }) => name) };
+export function failure(servers: readonly Named[], message: string, remedy: string, code?: string): Finding {
+  return { status: "failed", message, remedy, code, servers: servers.map(({ name }) => name) };
 }
 
 export function warning(servers: readonly Named[], message: string, remedy: string): Finding {

@@ -1,10 +1,11 @@
 /** Runs all checks of `ciruela doctor` on the collected facts. The checks do no I/O. */
-import { checkAccess, type UserKey } from "./access-check.ts";
+import type { UserKey } from "./access-check.ts";
 import { checkConfiguration } from "./config-drift.ts";
-import { checkDisks, checkHooks } from "./directory-checks.ts";
+import { checkDisks } from "./directory-checks.ts";
 import type { ClusterFacts } from "./cluster-facts.ts";
 import { type CheckName, type CheckResult, skipped } from "./findings.ts";
 import { checkNames, checkTcp, checkTls, checkUdp, type TrustError } from "./network-checks.ts";
+import { predictDeployment } from "./predict-deployment.ts";
 import { findReportedProblems } from "./reported-problems.ts";
 import { checkClocks, checkData, checkReleases, checkSpace } from "./server-checks.ts";
 import { checkTarget, type TargetSettings } from "./target-check.ts";
@@ -17,26 +18,35 @@ export type ClientFacts = {
   readonly trustErrors: readonly TrustError[];
 };
 
+/** @param destination the cluster as seen at the target's destination, if `cluster` covers every path */
 export function runChecks(
   cluster: ClusterFacts,
   client: ClientFacts,
+  destination = cluster,
 ): Readonly<Record<CheckName, CheckResult>> {
   const ifUp = (check: () => CheckResult): CheckResult =>
     cluster.up.length > 0 ? check() : skipped("no server could be examined");
+  const { keys, target } = client;
+  const replaces = (target?.source ?? null) !== null;
+  const plan = { keys, target, replaces, confirm: target?.confirm ?? null };
+  const [general, specific] = [predictDeployment(cluster, plan), predictDeployment(destination, plan)];
+  const access = new Map(
+    [...general.access.findings, ...specific.access.findings].map((each) => [each.message, each]),
+  );
   const results: Record<CheckName, CheckResult> = {
     source: client.source,
     dns: checkNames(cluster),
     tcp: checkTcp(cluster),
     udp: ifUp(() => checkUdp(cluster)),
     tls: checkTls(cluster, client.trustErrors),
-    access: checkAccess(cluster, client.keys),
+    access: { ...general.access, findings: [...access.values()] },
     clock: ifUp(() => checkClocks(cluster)),
     disk: ifUp(() => checkDisks(cluster)),
     space: ifUp(() => checkSpace(cluster)),
     version: ifUp(() => checkReleases(cluster, client.release)),
     config: ifUp(() => checkConfiguration(cluster, client.keys)),
-    target: ifUp(() => checkTarget(cluster, client.target)),
-    hooks: ifUp(() => checkHooks(cluster)),
+    target: ifUp(() => checkTarget(cluster, target, specific.target)),
+    hooks: ifUp(() => general.hooks),
     data: ifUp(() => checkData(cluster)),
     problems: ifUp(() =>
       cluster.up.some(({ status }) => status !== null)

@@ -23,7 +23,7 @@ import { EXIT } from "../../session/exit-status.ts";
 import { scanDirectoryIndex } from "../local/local-index.ts";
 import { excludingStorage, type ExclusionOptions } from "../local/source-exclusions.ts";
 import { jsonObject } from "../../output/json/json-schema.ts";
-import { formatReadError, readSourceOf, readImage, surveyCluster } from "../read/read-image.ts";
+import { formatReadError, readSourceOf, readImage } from "../read/read-image.ts";
 import {
   changesBetween,
   changeTotalsOf,
@@ -40,7 +40,8 @@ import { formatBytes, quoted } from "../../output/text-formatting.ts";
 import { unreachableAdvice, describeDenial } from "../../output/notices/auth-failures.ts";
 import type { Reporter } from "../../output/reporter.ts";
 import { type ExecutableOptions, markIndex, planUploadExecutables } from "./plan-executables.ts";
-import { predictAccessFailure, predictCanaryFailure } from "./predict-failure.ts";
+import { examineCluster } from "../doctor/examine-cluster.ts";
+import { predictFailure } from "./predict-failure.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
@@ -111,10 +112,8 @@ async function previewUpload(
   const { path, source, mode } = job;
   const { name } = cluster;
   const from = readSourceOf(command, READ_TIMEOUT_MS, cluster);
-  const [servers, canaryFailure] = await Promise.all([
-    surveyCluster(path, from),
-    predictCanaryFailure(command, job, keys, reporter),
-  ]);
+  const facts = await examineCluster(path, from, false);
+  const servers = facts.servers.map(({ survey }) => survey);
   const currentRead = await readImage(path, { kind: "index" }, from, NO_TRUST);
   const old = currentRead.ok ? currentRead.index : null;
   const counts = countEntries(index);
@@ -133,15 +132,22 @@ async function previewUpload(
     reporter.note(
       `warning: cannot list the files that would change: ${formatReadError(uploadName, currentRead)}`,
     );
-  const failure = (await predictAccessFailure(path, servers, keys, command.port)) ?? canaryFailure;
+  const obstacle = isKnown ? findObstacle(job, index, old) : null;
+  const code = mode === "append" ? "already_exists" : "replace_doesnt_match_index";
+  const conflict = obstacle === null || mode === "append_weak" ? null : { code, detail: obstacle };
+  const failure = (await predictFailure(command, job, facts, keys, reporter)) ?? conflict;
   if (failure !== null) {
     const message = `the upload would fail: ${failure.detail}`;
     const fields = { reason: "would_fail", cause: failure.code, message, cluster: name, path };
     reporter.note(`warning: ${message}`, jsonObject("warning", fields));
   }
   const failureCode = failure?.code ?? (isUnusable ? "keys" : null);
-  const failureText = failureCode === null ? null : `the upload would fail (${failureCode})`;
-  const obstacle = findObstacle(job, index, old);
+  const failureText =
+    failureCode === null
+      ? null
+      : failure !== null && failure === conflict
+        ? obstacle
+        : `the upload would fail (${failureCode})`;
   const changes = !isKnown ? null : obstacle === null ? listChanges(index, old) : [];
   const changeLines = (changes ?? []).map(formatEntryChange);
   const totals = changes === null ? null : formatChangeTotals(changeTotalsOf(changes));

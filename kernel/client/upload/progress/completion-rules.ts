@@ -114,6 +114,7 @@ export function reportOutcome(state: UploaderState, transfer: UploadTransfer, no
     type: "finished",
     ...finished,
     ...(condition === null ? {} : { outcome: finalOutcomeOf(condition) }),
+    ...(transfer.announced && transfer.signed !== null ? { offer: transfer.signed } : {}),
     servers: [...transfer.receipts.values()],
     known: countKnownServers(transfer),
     elapsedMs: unreportedSince - transfer.startedAt,
@@ -160,8 +161,8 @@ export function unmetRules(
   return [...unmetCounts(config, receiptCount, known), ...late];
 }
 
-function unmetCounts(
-  { earlyHosts, earlyShare }: UploaderState["config"],
+export function unmetCounts(
+  { earlyHosts, earlyShare }: Pick<UploaderState["config"], "earlyHosts" | "earlyShare">,
   receiptCount: number,
   known: number,
 ): readonly EarlyRule[] {

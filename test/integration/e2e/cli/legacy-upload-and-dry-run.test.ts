@@ -1,8 +1,9 @@
 /** Tests the `upload` command, which exists for scripts written for 0.6.12, and `sync --dry-run`. */
+import { spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { build } from "../../../support/ensure-built.ts";
-import { ClusterRig, parseJsonRows, writeFileTree } from "../../../support/rig/cluster-rig.ts";
+import { build, CLIENT_PROGRAM } from "../../../support/ensure-built.ts";
+import { ClusterRig, collectOutput, parseJsonRows, writeFileTree } from "../../../support/rig/cluster-rig.ts";
 
 let rig: ClusterRig;
 let source: string;
@@ -27,6 +28,34 @@ test("--dry-run warns about an unusable key but still succeeds", async () => {
     stderr: expect.stringMatching(/warning: the upload would fail: .*no-key: no such file/),
   });
 });
+
+test.concurrent.for([
+  ["config_level_mismatch", "/site/feature/login", "1"],
+  ["no_config", "/typo/current", "1"],
+  ["deadline", "/site/predicted", "3"],
+] as const)("--dry-run predicts a failure with %s", async ([cause, path, confirm]) => {
+  const result = await dryRun(
+    "--json",
+    "--confirm",
+    confirm,
+    "--replace",
+    `${source}:${path}`,
+    rig.addressOf(1),
+  );
+  expect(result.status).toBe(0);
+  expect(parseJsonRows(result)).toContainEqual(expect.objectContaining({ reason: "would_fail", cause }));
+});
+
+test("`doctor --all` fails for a target whose destination no server has", async () => {
+  const project = rig.path("project");
+  const yaml = `targets:\n  live:\n    hosts: [${rig.addressOf(1)}]\n    destination: /typo/current\n`;
+  writeFileTree(project, { "ciruela.yaml": yaml });
+  const argv = [CLIENT_PROGRAM, "--port", String(rig.port), ...rig.signed("doctor", "--all")];
+  const { stdout } = await collectOutput(
+    spawn(process.execPath, argv, { cwd: project, env: rig.environment({}) }),
+  );
+  expect(stdout).toMatch(/FAIL +access +no server has the base directory \/typo\n/);
+}, 30_000);
 
 test("`sync` suggests -m when it is given several hosts of the same cluster without that flag", async () => {
   const hosts = [rig.addressOf(1), rig.addressOf(2)];

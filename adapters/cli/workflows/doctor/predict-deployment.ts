@@ -1,0 +1,108 @@
+/**
+ * Predicts whether a deployment can succeed, for `ciruela doctor` and `ciruela sync --dry-run`. A finding that has a
+ * reason code would make it fail. A server that does not report a fact is assumed to accept the deployment.
+ */
+import { unmetCounts } from "../../../../kernel/client/upload/progress/completion-rules.ts";
+import { keyOf } from "../../../../kernel/core/model/ids.ts";
+import { pluralise } from "../../../plural.ts";
+import type { ClusterOptions } from "../../args/options.ts";
+import { printable, quoted } from "../../output/text-formatting.ts";
+import { checkAccess, type UserKey } from "./access-check.ts";
+import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
+import { checkHooks } from "./directory-checks.ts";
+import { type CheckResult, failure, type Finding, namesOf, subjectOf } from "./findings.ts";
+import { findStrayHosts, type TargetSettings } from "./target-check.ts";
+
+export type PlannedDeployment = Pick<ClusterOptions, "confirm"> & {
+  /** Null if the keys cannot be loaded without a prompt. */
+  readonly keys: readonly UserKey[] | null;
+  readonly replaces: boolean;
+  /** The target that supplies these settings, unless they are options. */
+  readonly target?: TargetSettings | undefined;
+  /** The success rule that applies without `confirm`. */
+  readonly early?: Pick<ClusterOptions, "earlyHosts" | "earlyShare">;
+};
+
+export type Prediction = Readonly<Record<"access" | "target" | "hooks", CheckResult>>;
+
+export function predictDeployment(cluster: ClusterFacts, plan: PlannedDeployment): Prediction {
+  const findings = [...checkReplaceable(cluster, plan), ...checkServerCount(cluster, plan)];
+  return {
+    access: checkAccess(cluster, plan.keys),
+    target: { findings, summary: "" },
+    hooks: checkHooks(cluster),
+  };
+}
+
+function checkServerCount(
+  cluster: ClusterFacts,
+  { confirm, target, early }: PlannedDeployment,
+): readonly Finding[] {
+  const { servers, path } = cluster;
+  const strays = findStrayHosts(cluster);
+  const members = servers.filter(
+    (each) => each.survey.isConfigured !== false && (each.isUp || !strays.includes(each)),
+  );
+  // The access check reports a destination that no server has.
+  if (members.length === 0) return [];
+  const diskErrorOf = ({ diagnostics }: ExaminedServer): string | null => {
+    const directory = path === null ? undefined : diagnostics?.directories[keyOf(path)];
+    return directory?.write_error ?? (directory?.is_full === true ? "disk_full" : null);
+  };
+  const unusable = members.filter((each) => !each.isUp || diskErrorOf(each) !== null);
+  const usableCount = members.length - unusable.length;
+  const diskErrors = unusable.flatMap((each) => diskErrorOf(each) ?? []);
+  const [code = "deadline"] = diskErrors;
+  const outage = `${subjectOf(unusable, "is", "are")} unavailable${diskErrors.length > 0 ? ` (${printable(code)})` : ""}`;
+  const repair = `fix the faults ${target === undefined ? "that `ciruela doctor` reports" : "above"}, or deploy with a lower --confirm`;
+  if (confirm === null)
+    return early !== undefined &&
+      (unmetCounts(early, usableCount, members.length).length > 0 || diskErrors.includes("disk_full"))
+      ? [failure(unusable, outage, repair, code)]
+      : [];
+  const setting =
+    target === undefined ? `--confirm is ${confirm}` : `the target ${target.name} has confirm: ${confirm}`;
+  const place = target === undefined ? "the command line" : quoted(target.file);
+  const needed =
+    confirm === "all" ? members.length : confirm === "majority" ? (members.length >> 1) + 1 : confirm;
+  const unreadable = members.filter(({ survey }) => survey.denial === "may_not_read");
+  // Such a user cannot discover the whole cluster either, so the number of servers is unknown.
+  if (unreadable.length > 0 && (typeof confirm !== "number" || members.length - unreadable.length < needed)) {
+    const message = `${setting}, but your keys may not read the destination on ${namesOf(unreadable)}`;
+    const remedy = `add your key to download-keys there, or remove \`confirm\` from ${place}`;
+    return [failure(unreadable, message, remedy, "may_not_read")];
+  }
+  if (needed > members.length) {
+    const scope = path === null ? "the cluster has" : `${printable(path)} is on`;
+    const message = `${setting}, but ${scope} only ${pluralise(members.length, "server")}, so every deployment would fail`;
+    const remedy = `set \`confirm\` to ${members.length}, majority or all ${target === undefined ? "on" : "in"} ${place}`;
+    return [failure([], message, remedy, "deadline")];
+  }
+  // Only a number tolerates a running server that cannot store the version.
+  if (needed <= usableCount)
+    return typeof confirm === "number" || diskErrors.length === 0
+      ? []
+      : [failure(unusable, outage, repair, code)];
+  const message = `${setting}, which needs ${pluralise(needed, "server")}, but ${outage}`;
+  return [failure(unusable, message, repair, code)];
+}
+
+function checkReplaceable(
+  { up, path }: ClusterFacts,
+  { replaces, target }: PlannedDeployment,
+): readonly Finding[] {
+  if (path === null || !replaces) return [];
+  const refusing = up.filter(({ settings }) => settings.get(keyOf(path))?.["append-only"] === "true");
+  if (refusing.length === 0) return [];
+  const key = printable(keyOf(path));
+  const [subject, command] =
+    target === undefined
+      ? ["the deployment", "use"]
+      : [
+          `the target ${target.name}`,
+          `remove \`source\` from ${quoted(target.file)} and use sync --target ${target.name}`,
+        ];
+  const message = `${subject} replaces ${printable(path)}, but /${key} is append-only on ${namesOf(refusing)}`;
+  const remedy = `set append-only: false in configs/${key}.yaml, or ${command} --append SRC:DEST`;
+  return [failure(refusing, message, remedy, "dir_is_append_only")];
+}
