@@ -126,6 +126,10 @@ async function executeCommand(invocation: CommandInvocation): Promise<number> {
   const status = await command
     .run(invocation, { reporter, exits, stop: stop.signal, behaviour, version, loadHelpModel })
     .then(async (code) => {
+      if (uploads && code !== EXIT.ok) {
+        const { surveyFailedUploads } = await import("./workflows/cluster/post-upload-queries.ts");
+        await surveyFailedUploads(reporter, invocation);
+      }
       await reporter.terminal?.prepareSummary();
       return code;
     })
@@ -171,7 +175,6 @@ function canRedraw(progressMs: number | null): boolean {
 type ConciseOptions = CommandInvocation &
   Partial<Pick<ClusterOptions, "clusters">> & {
     readonly plain?: boolean | null;
-    readonly canary?: object | null;
   };
 
 function usesConciseFormat({ plain, json }: ConciseOptions): boolean {
@@ -183,7 +186,6 @@ async function createConciseReporter({
   port,
   progressMs = null,
   clusters = [],
-  canary = null,
 }: ConciseOptions): Promise<Reporter> {
   const { createTerminalReporter } = await import("./output/terminal/terminal-reporter.ts");
   const { currentScreen } = await import("./output/plain/progress-view.ts");
@@ -195,12 +197,7 @@ async function createConciseReporter({
     progressMs: canRedraw(progressMs) ? REDRAW_INTERVAL_MS : (progressMs ?? LINE_INTERVAL_MS),
     showsScan: kind === "sync",
     hasSeveralClusters: clusters.length > 1,
-    isCanary: canary !== null,
     now: Date.now,
-    async surveyAfter(upload, awaitsRevert) {
-      const { surveyAfterFailure } = await import("./workflows/cluster/post-upload-queries.ts");
-      return surveyAfterFailure({ port, clusters }, upload, awaitsRevert);
-    },
     async lookUpNames(servers) {
       const { lookUpHostnames } = await import("./workflows/cluster/post-upload-queries.ts");
       return lookUpHostnames(servers, port);

@@ -13,6 +13,7 @@ import type { ClientErrorCode } from "../output/reason-codes.ts";
 import type { Reporter } from "../output/reporter.ts";
 import { quoted } from "../output/text-formatting.ts";
 import type { MountCommand } from "./options.ts";
+import { surveyFailedUploads } from "../workflows/cluster/post-upload-queries.ts";
 import { parseTrustedIndex } from "../workflows/local/local-index.ts";
 import type { MountLocation } from "./subcommand-setup.ts";
 import { checkMountedSigner } from "./verify-signer.ts";
@@ -104,5 +105,6 @@ export async function uploadMountChanges(
   }
   const mounted = { directory, keptMessage, version, changes, draft, uploadLog, cacheBytes };
   const result: CommitOutcome = await commitChanges(command, mounted, reporter, keys);
+  if (result.status !== SYSEXIT.ok) await surveyFailedUploads(reporter, command);
   return { status: result.status, image: result.kind === "made" ? result.image : null };
 }

@@ -9,6 +9,7 @@ import type { UploaderReport, UploadSubject } from "../../../kernel/boundary/upl
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import type { JsonObject, JsonFields } from "./json/json-schema.ts";
 import type { ClientErrorCode } from "./reason-codes.ts";
+import type { OutputState } from "./upload-state.ts";
 import { shortId } from "./text-formatting.ts";
 import type { ReleaseOperation } from "./terminal/operation-messages.ts";
 
@@ -29,16 +30,15 @@ export type TerminalReporterMethods = {
    * warnings.
    */
   conclude(lines: readonly string[]): void;
-  /**
-   * Queries the servers for details that an upload does not report, such as the live version after a failure. Call it
-   * before `result`.
-   */
+  /** Looks up the servers' host names. Call it before `result`. */
   prepareSummary(): Promise<void>;
 };
 
 export type Reporter = {
   /** Extra methods of the concise terminal reporter. Undefined for the plain and JSON reporters. */
   readonly terminal?: TerminalReporterMethods;
+  /** The uploads reported so far, to which `surveyFailedUploads` adds the final state of the servers. */
+  readonly uploads?: OutputState["uploads"];
   /** The interval between progress reports. */
   readonly progressMs: number;
   /** Prints the user's public keys, given in key file format, and any warnings about the files that they came from. */

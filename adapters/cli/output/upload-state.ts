@@ -5,14 +5,14 @@
 import type { HookReport } from "../../../kernel/core/model/hook-report.ts";
 import type { Address, ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type {
-  ChangeOutcome,
   EarlyRule,
   MajorityNotice,
   OutstandingServer,
   UploaderReport,
   ServerName,
-  UploadEndReason,
 } from "../../../kernel/boundary/upload-events.ts";
+import { describeAuthFailure } from "./notices/auth-failures.ts";
+import type { SurveyedServer } from "./terminal/server-state.ts";
 import { isOutcomeUnknown } from "./notices/voter-messages.ts";
 
 export type UploadStatus = {
@@ -61,13 +61,11 @@ export type UploadStatus = {
   readonly receipts: Map<string, "direct" | "forwarded">;
   /** True if a conditional change has ended, but may still take effect. */
   isOutcomeUnknown: boolean;
-  finished: {
-    readonly outcome?: ChangeOutcome;
-    readonly ok: boolean;
-    readonly why: UploadEndReason;
-    readonly known: number;
-    readonly elapsedMs: number;
-  } | null;
+  finished: Extract<UploaderReport, { type: "finished" }> | null;
+  /** The state of the servers after a failure. Empty if no survey was made. */
+  survey: readonly SurveyedServer[];
+  /** Why authentication with the cluster failed, if it did. */
+  denial: string | null;
 };
 
 export type OutputState = {
@@ -81,10 +79,12 @@ export type OutputState = {
    * arrives.
    */
   readonly sizes: Map<ImageId, number>;
+  /** The latest failure to connect to each host. */
+  readonly connectionFailures: Map<string, Extract<UploaderReport, { type: "unreachable" }>>;
 };
 
 export function createOutputState(): OutputState {
-  return { uploads: new Map(), printedKeys: new Set(), sizes: new Map() };
+  return { uploads: new Map(), printedKeys: new Set(), sizes: new Map(), connectionFailures: new Map() };
 }
 
 /** Returns true the first time it is called with a given key, so that the caller prints a message only once. */
@@ -97,6 +97,7 @@ export function shouldPrintOnce(state: OutputState, key: string): boolean {
 /** Applies a report to the state. Returns the upload that it concerns, or null if it does not concern an upload. */
 export function applyReport(state: OutputState, report: UploaderReport): UploadStatus | null {
   if (report.type === "scanned") state.sizes.set(report.image, report.bytes);
+  if (report.type === "unreachable") state.connectionFailures.set(`${report.cluster} ${report.host}`, report);
   if (!("cluster" in report && "image" in report)) return null;
   const upload = getOrCreateUpload(state, report);
   if ("hooks" in report && report.hooks) upload.hooks.set(report.machine, report.hooks);
@@ -157,6 +158,8 @@ export function applyReport(state: OutputState, report: UploaderReport): UploadS
       else upload.majority = report.majority;
       if (report.type === "progress") break;
       upload.finished = report;
+      for (const { cluster, host } of state.connectionFailures.values())
+        if (cluster === upload.cluster) upload.denial ??= describeAuthFailure(host);
       upload.isOutcomeUnknown = isOutcomeUnknown(report);
       break;
   }
@@ -185,7 +188,8 @@ export function holderCount({ holders, received }: UploadStatus): number {
  */
 export function serverCount(upload: UploadStatus): number {
   const members = upload.missing.filter(({ isUnlisted }) => isUnlisted !== true);
-  return Math.max(upload.finished?.known ?? 0, holderCount(upload) + members.length);
+  const surveyed = upload.survey.filter((each) => each.isConfigured !== false && each.isUnlisted !== true);
+  return Math.max(upload.finished?.known ?? 0, surveyed.length, holderCount(upload) + members.length);
 }
 
 function getOrCreateUpload(
@@ -225,6 +229,8 @@ function getOrCreateUpload(
     receipts: new Map(),
     isOutcomeUnknown: false,
     finished: null,
+    survey: [],
+    denial: null,
   };
   state.uploads.set(name, upload);
   return upload;

@@ -17,6 +17,8 @@ import {
   type JsonFields,
   type NestedJsonFields,
 } from "./json-schema.ts";
+import { deriveOutcome } from "../outcome/derive-outcome.ts";
+import { describeOutcome } from "../outcome/describe-outcome.ts";
 import type { Output } from "../sync-writer.ts";
 import { type ClientErrorCode, type WARNING_REASONS, explainUploadReason } from "../reason-codes.ts";
 import { formatRescanWarning } from "../notices/rescan-warning.ts";
@@ -54,6 +56,7 @@ export function createJsonReporter({ version, stdout, progressMs, uploads }: Jso
   };
   return withFail({
     progressMs,
+    uploads: state.uploads,
     keys(keys) {
       publicKeys = keys;
     },
@@ -83,9 +86,20 @@ export function createJsonReporter({ version, stdout, progressMs, uploads }: Jso
       // If the command succeeded, leave earlier errors out of the result object. It can succeed despite them, for
       // example when other servers accepted the upload.
       const errorFields = status === EXIT.ok ? null : failure;
+      const commits =
+        state.uploads.size > 0 ? { uploads: [...state.uploads.values()].map(uploadToJson) } : {};
       if (uploads)
         emit(jsonObject("result", { version, ...buildResult(status, elapsedMs, state), ...errorFields }));
-      else emit(jsonObject("result of reading", { version, status, elapsed_ms: elapsedMs, ...errorFields }));
+      else
+        emit(
+          jsonObject("result of reading", {
+            version,
+            status,
+            elapsed_ms: elapsedMs,
+            ...commits,
+            ...errorFields,
+          }),
+        );
     },
   });
 }
@@ -249,6 +263,7 @@ function uploadToJson(upload: UploadStatus): NestedJsonFields<"upload"> {
     ok: finished?.ok === true,
     reason: finished?.why ?? "unfinished",
     ...(finished?.outcome === undefined ? {} : { outcome: finished.outcome.kind }),
+    ...(finished === null ? {} : outcomeToJson(upload)),
     bytes,
     bytes_total: upload.bytesTotal,
     changed_bytes: upload.changedBytes,
@@ -270,4 +285,16 @@ function uploadToJson(upload: UploadStatus): NestedJsonFields<"upload"> {
     servers: finished?.known ?? received.length,
     elapsed_ms: finished?.elapsedMs ?? null,
   };
+}
+
+function outcomeToJson(upload: UploadStatus): Partial<NestedJsonFields<"upload">> {
+  const outcome = deriveOutcome(upload);
+  const live = outcome.live.map(({ server: { machine, address, hostname }, image }) => ({
+    machine_id: machine,
+    address,
+    hostname,
+    image,
+  }));
+  const summary = describeOutcome(upload, upload.path, outcome);
+  return { state: outcome.state, cause: outcome.cause, may_go_live: outcome.mayGoLive, live, summary };
 }

@@ -28,12 +28,7 @@ import {
 } from "./messages.ts";
 import { formatOutcomeLines } from "./outcome-lines.ts";
 import { authFailureAdvice } from "../notices/auth-failures.ts";
-import {
-  type CommandError,
-  type ConnectionFailure,
-  isAuthenticationError,
-  splitHostError,
-} from "../terminal/command-summary.ts";
+import { type CommandError, isAuthenticationError, splitHostError } from "../terminal/command-summary.ts";
 import { formatRescanWarning } from "../notices/rescan-warning.ts";
 import { formatVoterWarning, UNKNOWN_OUTCOME_TEXT } from "../notices/voter-messages.ts";
 import { type Reporter, withFail } from "../reporter.ts";
@@ -66,7 +61,6 @@ export function createLineReporter({
   const state = createOutputState();
   const withoutRepeats = createOutageFilter();
   const errors: CommandError[] = [];
-  const connectionFailures: ConnectionFailure[] = [];
   let publicKeys: readonly string[] | null = null;
   let isInterrupted = false;
   const print = (line: string) => stderr.write(`${escapeForTerminal(line)}\n`);
@@ -80,7 +74,9 @@ export function createLineReporter({
     const reference = authFailureAdvice();
     if (!isUploadCommand || publicKeys === null || state.uploads.size > 0 || reference === null) return false;
     const isKeyRefused = errors.some((each) => each.reason === "key_not_allowed");
-    return message.includes(reference) || (reason === "may_not_read" && isKeyRefused);
+    // `edit` and `put-file` report every read error as `remote`, with the code in the message.
+    const isReadDenied = reason === "may_not_read" || message.includes(": may_not_read: ");
+    return message.includes(reference) || (isReadDenied && isKeyRefused);
   }
 
   function printHookFailure(report: Extract<UploaderReport, { type: "received" | "aborted" }>): void {
@@ -91,6 +87,7 @@ export function createLineReporter({
 
   return withFail({
     progressMs,
+    uploads: state.uploads,
     keys(keys, warnings) {
       publicKeys = keys;
       for (const line of formatKeyLines(version, keys, warnings)) print(line);
@@ -125,7 +122,6 @@ export function createLineReporter({
           return printHookFailure(report);
         case "unreachable":
           if (!shouldPrintOnce(state, `unreachable ${report.cluster} ${report.host}`)) return;
-          connectionFailures.push(report);
           // A failed authentication has its own error message.
           if (authFailureAdvice(report.host) === null) print(formatConnectionFailure(report));
           return;
@@ -193,7 +189,6 @@ export function createLineReporter({
         status,
         uploads,
         errors,
-        connectionFailures,
         isInterrupted,
         isDeployment: isUploadCommand && publicKeys !== null,
       };

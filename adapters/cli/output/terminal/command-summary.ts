@@ -14,7 +14,7 @@ import { capitalise, compareNames, groupBy, joinNames } from "./format.ts";
 import { summariseUpload, type UploadContext, type UploadSummary } from "./upload-summary.ts";
 
 export type CommandError = { readonly reason: string; readonly message: string };
-export type ConnectionFailure = Extract<UploaderReport, { type: "unreachable" }>;
+type ConnectionFailure = Extract<UploaderReport, { type: "unreachable" }>;
 
 export type CommandOutcome = {
   readonly status: number;
@@ -50,7 +50,7 @@ export function summariseCommand(run: CommandOutcome): readonly string[] {
   // If the command succeeded, do not report failed uploads: they were earlier attempts that `--redo` retried
   // successfully.
   const failed = (status === EXIT.ok || hasConflict ? [] : unsuccessful).filter((upload) =>
-    upload.finished === null ? isInterrupted : !isAuthenticationFailure(upload, run.connectionFailures),
+    upload.finished === null ? isInterrupted : !isAuthenticationFailure(upload),
   );
   const summarise = (uploads: readonly UploadStatus[]): readonly UploadSummary[] =>
     uploads
@@ -82,13 +82,13 @@ export function summariseCommand(run: CommandOutcome): readonly string[] {
 
 /** Names what was not deployed because authentication failed, which the authentication errors themselves do not. */
 function describeDeniedUploads(run: CommandOutcome): readonly string[] {
-  const { uploads, errors, connectionFailures, contextOf } = run;
+  const { uploads, errors, contextOf } = run;
   if (uploads.length === 0)
     return run.isDeployment && !run.isInterrupted && errors.some(isAuthenticationError)
       ? ["Error: nothing was deployed."]
       : [];
   return uploads
-    .filter((upload) => isAuthenticationFailure(upload, connectionFailures))
+    .filter(isAuthenticationFailure)
     .map((upload) => `Error: nothing was deployed to ${contextOf(upload).label}.`);
 }
 
@@ -109,9 +109,8 @@ export function isAuthenticationError({ reason }: CommandError): boolean {
   return AUTHENTICATION_ERRORS.includes(reason);
 }
 
-function isAuthenticationFailure(upload: UploadStatus, failures: readonly ConnectionFailure[]): boolean {
-  if (upload.finished?.why !== "unreachable" || upload.accepted.length > 0) return false;
-  return failures.some(({ cluster, host }) => cluster === upload.cluster && authFailureAdvice(host) !== null);
+function isAuthenticationFailure({ finished, accepted, denial }: UploadStatus): boolean {
+  return finished?.why === "unreachable" && accepted.length === 0 && denial !== null;
 }
 
 /**

@@ -8,6 +8,7 @@ import {
 } from "../../../../kernel/core/model/hook-report.ts";
 import type { HookEvent } from "../../../../kernel/core/model/hook-events.ts";
 import type { Address } from "../../../../kernel/core/model/ids.ts";
+import type { VersionRank } from "../../../../kernel/reconciliation/version.ts";
 import { pluralise } from "../../../plural.ts";
 import type { UploadStatus } from "../upload-state.ts";
 import { explainUploadReason } from "../reason-codes.ts";
@@ -17,6 +18,7 @@ import type { NamedServer, ServerNames } from "./server-names.ts";
 
 export const CANARY_FAILED = "canary_failed";
 export const TAKEN_BACK = "taken_back";
+export const SUPERSEDED: readonly string[] = ["superseded_by_newer", "older_than_present"];
 /** Reason codes that merely result from a failed hook, and are omitted when the hook failure itself is reported. */
 const HOOK_CONSEQUENCES = [CHECK_REFUSED, AFTER_FAILED, CANARY_FAILED, TAKEN_BACK];
 /**
@@ -66,23 +68,36 @@ export function rejectionsOf(upload: UploadStatus): readonly ServerRejection[] {
 
 /** Returns the rejections, except for those that merely result from a reported hook failure. */
 export function unexplainedRejectionsOf(upload: UploadStatus): readonly ServerRejection[] {
-  const hasHookFailure = hookFailuresOf(upload).length > 0;
+  const failures = hookFailuresOf(upload);
   // A server that rejected the version without sending its hook's result would otherwise not be named at all.
   const isUnnamed = ({ reason, server }: ServerRejection): boolean =>
-    reason === CHECK_REFUSED && server.machine !== null && !upload.hooks.has(server.machine);
+    reason === CHECK_REFUSED &&
+    server.machine !== null &&
+    !failures.some((each) => each.server.machine === server.machine);
   return rejectionsOf(upload).filter(
-    (each) => !hasHookFailure || !HOOK_CONSEQUENCES.includes(each.reason) || isUnnamed(each),
+    (each) => failures.length === 0 || !HOOK_CONSEQUENCES.includes(each.reason) || isUnnamed(each),
   );
 }
 
 export function hookFailuresOf(upload: UploadStatus): readonly HookFailure[] {
   const servers = new Map([...upload.missing, ...upload.holders].map((server) => [server.machine, server]));
-  return [...upload.hooks].flatMap(([machine, report]) => {
+  const reported = [...upload.hooks].flatMap(([machine, report]) => {
     const event = failedEvent(report);
     const { address = null, hostname = null } = upload.abortReports.get(machine) ?? {};
     const server: NamedServer = servers.get(machine) ?? { machine, address, hostname };
     return event === null ? [] : { event, server, how: report.how, output: report.output.trimEnd() };
   });
+  // The survey finds the failures whose reports did not reach this client.
+  const isOurs = (version: VersionRank | null): boolean =>
+    version?.image === upload.image && version.timestamp === upload.finished?.offer?.timestamp;
+  const surveyed = upload.survey.flatMap((server): HookFailure[] => {
+    const version = server.versions?.find(isOurs);
+    const isRejected = isOurs(server.refused) || version?.isRejected === true;
+    const isKnown = reported.some((each) => each.server.machine === server.machine);
+    if (isKnown || !(isRejected || version?.afterFailed === true)) return [];
+    return [{ event: isRejected ? "check" : "after", server, how: "see the server's log", output: "" }];
+  });
+  return [...reported, ...surveyed];
 }
 
 /** Returns one message, of one or more lines, for each distinct hook failure and rejection reason. */

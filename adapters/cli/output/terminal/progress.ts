@@ -5,7 +5,8 @@ import { drawScan, drawUploads, truncateToWidth, type Screen } from "../plain/pr
 import { UPLOAD_IN_PROGRESS } from "../plain/messages.ts";
 import { compareNames, groupBy } from "./format.ts";
 import { describeMissingServer } from "./server-state.ts";
-import { adviseFewerServers, serverNamesOf } from "./upload-summary.ts";
+import { serverNamesOf } from "./server-names.ts";
+import { adviseFewerServers } from "./upload-summary.ts";
 
 const WAIT_REASONS_MAX = 4;
 

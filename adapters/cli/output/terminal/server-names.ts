@@ -2,6 +2,7 @@
 import { asHostname, type SilenceReport } from "../../../../kernel/client/survey/survey.ts";
 import type { ServerName } from "../../../../kernel/boundary/upload-events.ts";
 import { printable } from "../text-formatting.ts";
+import type { UploadStatus } from "../upload-state.ts";
 import { compareNames, groupBy, joinNames } from "./format.ts";
 
 export type NamedServer = ServerName & {
@@ -54,6 +55,16 @@ export function createServerNames(known: readonly NamedServer[]): ServerNames {
     list: (servers) => join(servers.map(of)),
     listEntries: (entries) => join(entries.map(ofEntry)),
   };
+}
+
+export function serverNamesOf(upload: UploadStatus, preferred: readonly NamedServer[] = []): ServerNames {
+  return createServerNames([...upload.survey, ...preferred, ...upload.holders, ...upload.missing]);
+}
+
+export function isSameServer({ machine, address, addresses = [] }: NamedServer, other: NamedServer): boolean {
+  const others = [other.address, ...(other.addresses ?? [])];
+  if (machine !== null && other.machine !== null) return machine === other.machine;
+  return [address, ...addresses].some((each) => each !== null && others.includes(each));
 }
 
 function shortNameOf(server: NamedServer): string {

@@ -15,7 +15,7 @@ import { escapeForTerminal } from "../../../process/io/terminal-escaping.ts";
 import { createOutputState, applyReport, shouldPrintOnce, type UploadStatus } from "../upload-state.ts";
 import { createLiveRegion } from "../live-region.ts";
 import type { Output } from "../sync-writer.ts";
-import { truncateToWidth, GREEN, colourise, RED, type Screen, YELLOW } from "../plain/progress-view.ts";
+import { GREEN, colourise, RED, type Screen, YELLOW } from "../plain/progress-view.ts";
 import { formatRescanWarning } from "../notices/rescan-warning.ts";
 import { formatVoterWarning, isOutcomeUnknown, UNKNOWN_OUTCOME_TEXT } from "../notices/voter-messages.ts";
 import {
@@ -32,16 +32,10 @@ import { formatMembershipChange, formatServerShortfall } from "../notices/waitin
 import { capitalise, joinNames, keyName } from "./format.ts";
 import { describeStart, type ReleaseOperation } from "./operation-messages.ts";
 import { drawProgress, type ScanProgress } from "./progress.ts";
-import { type CommandError, type ConnectionFailure, summariseCommand } from "./command-summary.ts";
+import { type CommandError, summariseCommand } from "./command-summary.ts";
 import { createServerNames } from "./server-names.ts";
-import type { SurveyedServer } from "./server-state.ts";
-import { hasFailedHook, SERVER_ROWS_MAX, type UploadContext } from "./upload-summary.ts";
+import { SERVER_ROWS_MAX, type UploadContext } from "./upload-summary.ts";
 
-/**
- * After uploads fail, the summary looks up which version is live for at most this many of them, because each lookup
- * contacts every server.
- */
-const SURVEYS_MAX = 8;
 const HIGHLIGHTS: readonly (readonly [start: RegExp, color: number])[] = [
   [/^Error:/, RED],
   [/^(?:Warning:|Interrupted:|Problem\b)/, YELLOW],
@@ -61,12 +55,7 @@ export type TerminalReporterOptions = {
    */
   readonly showsScan: boolean;
   readonly hasSeveralClusters: boolean;
-  readonly isCanary: boolean;
   readonly now: () => number;
-  /**
-   * Surveys the cluster after a failed upload. With `awaitsRevert`, it first gives canary servers time to roll back.
-   */
-  readonly surveyAfter: (upload: UploadStatus, awaitsRevert: boolean) => Promise<readonly SurveyedServer[]>;
   /** Looks up host names for the servers, and returns only the servers for which it found a better name. */
   readonly lookUpNames: (
     servers: Pick<UploadStatus, "holders" | "missing">,
@@ -74,14 +63,12 @@ export type TerminalReporterOptions = {
 };
 
 export function createTerminalReporter(options: TerminalReporterOptions): Reporter {
-  const { screen, canRedraw, isCanary, now } = options;
+  const { screen, canRedraw, now } = options;
   const state = createOutputState();
   const region = createLiveRegion(options.stderr);
   const [stdout, stderr] = [region.above(options.stdout), region.above(options.stderr)];
   const scans = new Map<string, ScanProgress>();
-  const surveys = new Map<UploadStatus, readonly SurveyedServer[]>();
   const errors: CommandError[] = [];
-  const connectionFailures: ConnectionFailure[] = [];
   let publicKeys: readonly string[] = [];
   let signedBy = "";
   let operation: ReleaseOperation | null = null;
@@ -127,8 +114,7 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
     } else if (report.type === "error") {
       scans.clear();
       errors.push({ reason: report.code, message: formatSourceError(report) });
-    } else if (report.type === "unreachable") connectionFailures.push(report);
-    else if (report.type === "rescan") note(`warning: ${formatRescanWarning(report)}`);
+    } else if (report.type === "rescan") note(`warning: ${formatRescanWarning(report)}`);
     else if (report.type === "clocks") note(formatClockSkewWarning(report));
     else if (report.type === "slow_clock" && shouldPrintOnce(state, report.type))
       note(formatSlowClockWarning(report));
@@ -159,13 +145,10 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
   }
 
   function contextOf(upload: UploadStatus): UploadContext {
-    const survey = surveys.get(upload) ?? [];
     const isBrief = state.uploads.size > 1;
     return {
       label: labelOfUpload(upload),
       operation,
-      isCanary,
-      survey,
       ownNames,
       publicKeys,
       isBrief,
@@ -175,6 +158,7 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
 
   return withFail({
     progressMs: options.progressMs,
+    uploads: state.uploads,
     terminal: {
       columns: () => screen().columns,
       labelOf: labelOfUpload,
@@ -190,15 +174,6 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
         const [first, second] = state.uploads.values();
         if (first?.finished?.ok === true && second === undefined && first.holders.length <= SERVER_ROWS_MAX)
           ownNames = await options.lookUpNames(first);
-        const failed = [...state.uploads.values()].filter(
-          ({ finished }) =>
-            finished?.ok === false && finished.why !== "unreachable" && finished.why !== "may_not_read",
-        );
-        if (failed.length === 0) return;
-        if (canRedraw) region.show([truncateToWidth("Checking which version is live...", screen().columns)]);
-        const survey = async (upload: UploadStatus): Promise<void> =>
-          void surveys.set(upload, await options.surveyAfter(upload, isCanary && hasFailedHook(upload)));
-        await Promise.all(failed.slice(0, SURVEYS_MAX).map(survey));
       },
     },
     keys(keys, warnings, signers = []) {
@@ -241,7 +216,7 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
         hasScanned,
         uploads,
         errors,
-        connectionFailures,
+        connectionFailures: [...state.connectionFailures.values()],
         contextOf,
       });
       region.erase();

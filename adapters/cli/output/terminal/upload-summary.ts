@@ -2,24 +2,19 @@
  * Renders the summary of one upload to one cluster: the state of each server, the causes of a failure, and a one-line
  * outcome. The summary is a pure function of the collected state, and must not claim more than that state shows.
  */
-import { unreachable } from "../../../../kernel/core/base/assert.ts";
-import { isConflict } from "../../../../kernel/client/upload/replace-outcome.ts";
-import type {
-  OutstandingServer,
-  ServerName,
-  UploadEndReason,
-} from "../../../../kernel/boundary/upload-events.ts";
+import type { OutstandingServer, ServerName } from "../../../../kernel/boundary/upload-events.ts";
 import { pluralise } from "../../../plural.ts";
-import { holderCount, outstandingServersOf, serverCount, type UploadStatus } from "../upload-state.ts";
+import { holderCount, outstandingServersOf, type UploadStatus } from "../upload-state.ts";
 import { describeUncheckedServers } from "../plain/messages.ts";
 import { formatBytes, printable, shellQuote, shortId } from "../text-formatting.ts";
 import { authFailureAt } from "../notices/auth-failures.ts";
 import { formatMajorityNotice } from "../notices/waiting-messages.ts";
-import { CANARY_FAILED, describeFailureCauses, rejectionsOf, TAKEN_BACK } from "./failure-causes.ts";
+import { describeFailureCauses, hookFailuresOf, rejectionsOf } from "./failure-causes.ts";
 import { alignColumns, compareNames, formatDuration, groupBy, joinNames } from "./format.ts";
-import { describeLiveVersion } from "./live-version.ts";
+import { deriveOutcome, hasEnded } from "../outcome/derive-outcome.ts";
+import { coverageOf, describeOutcome } from "../outcome/describe-outcome.ts";
 import { followUpAdvice, describeSuccess, type ReleaseOperation } from "./operation-messages.ts";
-import { createServerNames, type NamedServer, type ServerNames } from "./server-names.ts";
+import { isSameServer, serverNamesOf, type NamedServer, type ServerNames } from "./server-names.ts";
 import { describeMissingServer, type SurveyedServer, describeUnusualOutage } from "./server-state.ts";
 import { describeTraffic } from "../notices/traffic-summary.ts";
 
@@ -31,9 +26,6 @@ export type UploadContext = {
   /** The destination path, prefixed with the cluster name if the command addresses several clusters. */
   readonly label: string;
   readonly operation: ReleaseOperation | null;
-  readonly isCanary: boolean;
-  /** The state of the servers after a failed upload. Empty if no survey was made. */
-  readonly survey: readonly SurveyedServer[];
   /**
    * Host names looked up after a successful upload, because the upload itself may have identified a server only by its
    * address.
@@ -53,20 +45,23 @@ export type UploadSummary = {
 
 export function summariseUpload(upload: UploadStatus, context: UploadContext): UploadSummary {
   const { finished } = upload;
-  const { operation, survey, publicKeys } = context;
-  const names = serverNamesOf(upload, [...survey, ...context.ownNames]);
-  if (finished?.ok === true && holderCount(upload) === 0) {
-    const outcome = `Skipped ${shortId(upload.image)}: ${context.label} already has another version (--append-weak).`;
-    return { details: [], outcome };
-  }
+  const { operation, label, publicKeys } = context;
+  const names = serverNamesOf(upload, context.ownNames);
+  const outcome = deriveOutcome(upload);
+  const line = describeOutcome(upload, label, outcome);
+  if (finished?.ok === true && holderCount(upload) === 0)
+    return {
+      details: [],
+      outcome: outcome.state === "skipped" ? line.replace(/\.$/, " (--append-weak).") : line,
+    };
   const details = [serverRows(upload, context, names), ...describeFailureCauses(upload, names, publicKeys)];
   if (finished === null) return { details, outcome: describeInterruption(upload, context, names) };
   if (!finished.ok) {
     const advice =
-      finished.why === "deadline"
+      finished.why === "deadline" && !hasEnded(outcome)
         ? adviseFewerServers(upload)
-        : describeUnreportedServers(upload, context, names);
-    return { details: [...details, advice], outcome: describeFailure(upload, finished.why, context, names) };
+        : describeUnreportedServers(upload, names);
+    return { details: [...details, advice], outcome: `Error: ${line}` };
   }
   // For a rollback or redeployment, omit the note that servers did not run a `check` hook, because they ran the hook
   // when the version first arrived.
@@ -76,10 +71,6 @@ export function summariseUpload(upload: UploadStatus, context: UploadContext): U
   if (operation !== null && outstandingServersOf(upload).length === 0)
     details.push(followUpAdvice(operation));
   return { details, outcome: describeDeployment(upload, finished.elapsedMs, context) };
-}
-
-export function serverNamesOf(upload: UploadStatus, preferred: readonly NamedServer[] = []): ServerNames {
-  return createServerNames([...preferred, ...upload.holders, ...upload.missing]);
 }
 
 /** Suggests a `--confirm` value when only unreachable servers keep an upload from succeeding. */
@@ -98,20 +89,13 @@ export function adviseFewerServers(upload: UploadStatus): readonly string[] {
  * Names the reachable servers whose hook result is unknown. The client stops at the first failures, so a server that is
  * absent from the list of failures has not necessarily passed. A failed canary reverts every server regardless.
  */
-function describeUnreportedServers(
-  upload: UploadStatus,
-  { survey, isCanary }: UploadContext,
-  names: ServerNames,
-): readonly string[] {
-  if (isCanary || !hasFailedHook(upload)) return [];
-  const reported = [...upload.holders, ...rejectionsOf(upload).map(({ server }) => server)];
-  const hasReported = ({ machine, address, addresses = [] }: NamedServer): boolean =>
-    upload.hooks.has(machine ?? "") ||
-    reported.some(
-      (other) =>
-        (machine !== null && other.machine === machine) ||
-        (other.address !== null && [address, ...addresses].includes(other.address)),
-    );
+function describeUnreportedServers(upload: UploadStatus, names: ServerNames): readonly string[] {
+  const { survey, finished, holders } = upload;
+  const failures = hookFailuresOf(upload);
+  if (finished?.offer?.canary !== undefined || failures.length === 0) return [];
+  const reported = [...holders, ...[...failures, ...rejectionsOf(upload)].map(({ server }) => server)];
+  const hasReported = (server: NamedServer): boolean =>
+    upload.hooks.has(server.machine ?? "") || reported.some((other) => isSameServer(server, other));
   // The survey adds servers that the upload had not discovered when it ended.
   const unreported = [
     ...upload.missing.filter((server) => withSurvey(server, survey).cause !== "unreachable"),
@@ -123,12 +107,13 @@ function describeUnreportedServers(
 }
 
 function serverRows(upload: UploadStatus, context: UploadContext, names: ServerNames): readonly string[] {
-  const { finished, holders } = upload;
-  const { survey, isBrief, nowMs } = context;
+  const { finished, holders, survey } = upload;
+  const { isBrief, nowMs } = context;
   const isSuccess = finished?.ok === true;
   // If the upload was rejected, list only the unreachable servers in rows of their own. For the others, the final line
   // already names the live version.
-  const isRejected = finished !== null && !finished.ok && finished.why !== "deadline";
+  const isRejected =
+    finished !== null && !finished.ok && (finished.why !== "deadline" || hasEnded(deriveOutcome(upload)));
   const outstanding = outstandingServersOf(upload)
     .filter(({ refusal }) => refusal === null)
     .map((server) => withSurvey(server, survey))
@@ -177,11 +162,6 @@ function withSurvey(server: OutstandingServer, survey: readonly SurveyedServer[]
   return { ...server, cause: "unreachable", silence: surveyedServer.silence ?? server.silence };
 }
 
-/** Formats how many servers have the image, such as "2 of 3 servers". */
-export function coverageOf(upload: UploadStatus): string {
-  return `${holderCount(upload)} of ${pluralise(serverCount(upload), "server")}`;
-}
-
 function describeDeployment(upload: UploadStatus, elapsedMs: number, context: UploadContext): string {
   const { label, operation } = context;
   const id = shortId(upload.image);
@@ -189,55 +169,6 @@ function describeDeployment(upload: UploadStatus, elapsedMs: number, context: Up
   if (operation !== null) return `${describeSuccess(operation)} ${result}.`;
   const sent = upload.bytes === 0 ? "nothing new to upload" : `${formatBytes(upload.bytes)} uploaded`;
   return `Deployed ${id} to ${label} ${result} (${describeTraffic(upload) ?? sent}).`;
-}
-
-function describeFailure(
-  upload: UploadStatus,
-  why: UploadEndReason,
-  context: UploadContext,
-  names: ServerNames,
-): string {
-  const { label, survey, isCanary } = context;
-  const id = shortId(upload.image);
-  const reasons = rejectionsOf(upload).map(({ reason }) => reason);
-  const isReverted = reasons.includes(CANARY_FAILED) || reasons.includes(TAKEN_BACK);
-  const isUndisturbed = !reasons.some(isConflict) && (holderCount(upload) === 0 || isReverted || isCanary);
-  const live = describeLiveVersion({ path: label, failed: upload.image, isUndisturbed }, survey, names);
-  switch (why) {
-    case "received":
-    case "rejected":
-      if (reasons.includes(TAKEN_BACK) && !hasFailedHook(upload))
-        return `Error: the rollout of ${id} was stopped. ${live}`;
-      if (reasons.includes(CANARY_FAILED) || (isCanary && hasFailedHook(upload)))
-        return `Error: the canary rollout of ${id} failed. ${live}`;
-      if (reasons.length > 0 && reasons.every(isConflict))
-        return `Error: ${id} conflicts with another deployment. ${live}`;
-      return holderCount(upload) === 0
-        ? `Error: ${id} was rejected. ${live}`
-        : `Error: ${id} was rejected by ${pluralise(reasons.length, "server")}. ${live}`;
-    case "hook":
-      return `Error: ${id} was deployed, but its after hook failed. ${live}`;
-    case "deadline":
-      return `Error: the deadline passed before enough servers had confirmed ${id}. ${live}`;
-    case "unreachable":
-      return upload.accepted.length === 0
-        ? `Error: no server is reachable, so ${id} was not deployed to ${label}.`
-        : `Error: the connection was lost while deploying ${id} to ${label}. ${live}`;
-    case "source":
-      return `Error: the source changed before any server had all of ${id}. ${live}`;
-    case "may_not_read":
-      return `Error: cannot confirm ${id}, because none of your keys may read ${label}. Add a key with -i, or omit --confirm.`;
-    case "no_majority":
-      return `Error: no majority of the voters became available, so nothing was changed. ${live}`;
-    case "canary_left":
-      return `Error: a canary server left the cluster, so the rollout of ${id} cannot finish. Deploy again, or run \`ciruela release stop\`. ${live}`;
-    default:
-      return unreachable(why);
-  }
-}
-
-export function hasFailedHook({ hooks }: UploadStatus): boolean {
-  return [...hooks.values()].some(({ how }) => how !== "");
 }
 
 function describeInterruption(upload: UploadStatus, { label }: UploadContext, names: ServerNames): string {

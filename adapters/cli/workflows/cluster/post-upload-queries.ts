@@ -1,9 +1,7 @@
-/** Queries that the concise terminal format makes after an upload. They affect its summary, and never the exit status. */
+/** Queries that follow an upload. They affect its summary, and never the exit status. */
 import { setTimeout } from "node:timers/promises";
-import { servedImageOf } from "../../../../kernel/client/survey/release-history.ts";
 import { withTunnelTime } from "../../session/cluster-access.ts";
 import { asHostname } from "../../../../kernel/client/survey/survey.ts";
-import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import {
   isJsonObject,
   machineIdFieldOf,
@@ -11,11 +9,15 @@ import {
 } from "../../../../kernel/boundary/status/status-page-parser.ts";
 import type { ServerName } from "../../../../kernel/boundary/upload-events.ts";
 import type { ClusterOptions } from "../../args/options.ts";
-import type { SurveyedServerAccess } from "./access-denials.ts";
+import { deriveOutcome } from "../../output/outcome/derive-outcome.ts";
+import type { Reporter } from "../../output/reporter.ts";
+import type { UploadStatus } from "../../output/upload-state.ts";
 import { surveyCluster } from "../read/read-image.ts";
 import { createStatusClient } from "./status-client.ts";
 
-const SURVEY_DEADLINE_MS = 10_000;
+const SURVEY_DEADLINE_MS = 5_000;
+/** Each survey contacts every server. The outcome of further failures rests on the reports of the upload alone. */
+const SURVEYS_MAX = 8;
 /**
  * Timeout for host name lookups. It is short because names are only cosmetic, and behind a bastion these requests never
  * succeed.
@@ -24,31 +26,28 @@ const HOSTNAME_TIMEOUT_MS = 1_000;
 const REVERT_TIMEOUT_MS = 10_000;
 const REVERT_POLL_INTERVAL_MS = 250;
 
-export type FailedUpload = { readonly cluster: string; readonly path: VPath; readonly image: ImageId };
-
-/**
- * Finds out which version each server is serving.
- * @param awaitsRevert  a canary has failed, so wait briefly until the canary servers are serving the previous version again
- */
-export async function surveyAfterFailure(
-  { port, clusters }: Pick<ClusterOptions, "port" | "clusters">,
-  { cluster, path, image }: FailedUpload,
-  awaitsRevert: boolean,
-): Promise<readonly SurveyedServerAccess[]> {
-  const entryPoints = clusters.find(({ name }) => name === cluster)?.entryPoints ?? [];
+/** Records the final state of the servers in each failed upload. It waits briefly for a rollback that is in progress. */
+export async function surveyFailedUploads(
+  { uploads }: Reporter,
+  { port, clusters = [] }: Pick<ClusterOptions, "port"> & Partial<Pick<ClusterOptions, "clusters">>,
+): Promise<void> {
   const revertDeadline = performance.now() + REVERT_TIMEOUT_MS;
-  for (;;) {
-    const servers = await surveyCluster(path, {
-      port,
-      entryPoints,
-      deadlineMs: withTunnelTime(SURVEY_DEADLINE_MS),
-    });
-    const hasPrevious = servers.some(({ versions }) => versions?.some((version) => version.image !== image));
-    const isReverting =
-      awaitsRevert && hasPrevious && servers.some((server) => servedImageOf(server) === image);
-    if (!isReverting || performance.now() >= revertDeadline) return servers;
-    await setTimeout(REVERT_POLL_INTERVAL_MS);
-  }
+  const survey = async (upload: UploadStatus): Promise<void> => {
+    const entryPoints = clusters.find(({ name }) => name === upload.cluster)?.entryPoints;
+    if (entryPoints === undefined) return;
+    const deadlineMs = withTunnelTime(SURVEY_DEADLINE_MS);
+    upload.survey = await surveyCluster(upload.path, { port, entryPoints, deadlineMs });
+    if (deriveOutcome(upload).isReverting && performance.now() < revertDeadline)
+      await setTimeout(REVERT_POLL_INTERVAL_MS, upload).then(survey);
+  };
+  const failed = [...(uploads?.values() ?? [])].filter(
+    ({ finished }) =>
+      finished?.ok === false &&
+      finished.offer !== undefined &&
+      finished.why !== "unreachable" &&
+      finished.why !== "may_not_read",
+  );
+  await Promise.all(failed.slice(0, SURVEYS_MAX).map(survey));
 }
 
 /**

@@ -191,12 +191,12 @@ test(
     });
     // A dumb terminal cannot erase the progress lines that a slow run prints.
     expect(text.replace(/^\(3 hosts\).*\n(?: {2}.*\n)+/gm, "")).toMatchInlineSnapshot(`
-    "Scanned ./build: 1 file, 0 B. Signed by key.
-    The check hook failed on n1, n2 and n3 (exit code 1):
-        index.html is missing or empty
-    Error: 97840e41 was rejected. /site/current is still serving fba37d84.
-    "
-  `);
+      "Scanned ./build: 1 file, 0 B. Signed by key.
+      The check hook failed on n1, n2 and n3 (exit code 1):
+          index.html is missing or empty
+      Error: 97840e41 was not deployed to /site/current: the check hook failed on n1, n2 and n3 (exit code 1). /site/current is still serving fba37d84.
+      "
+    `);
     expect(status).toBe(3);
     expect(raw).not.toContain("\u001b");
     for (const mode of SCRIPT_MODES) {
@@ -207,7 +207,7 @@ test(
       );
       expect(plain.text.split("index.html is missing or empty")).toHaveLength(2);
       expect(plain.text).toMatch(
-        /\nerror: \w{8} was not deployed to \/site\/current: the check hook failed on n1, n2 and n3 \(exit code 1\)\n$/,
+        /\nerror: \w{8} was not deployed to \/site\/current: the check hook failed on n1, n2 and n3 \(exit code 1\)\. \/site\/current is still serving \w{8}\.\n$/,
       );
     }
   },
@@ -221,13 +221,13 @@ test(
       NO_COLOR: "1",
     });
     expect(text).toMatchInlineSnapshot(`
-    "Canary rollout of /site/current: n1 first, then all other servers.
-    Scanned ./build: 1 file, 0 B. Signed by key.
-    The after hook failed on n1 (exit code 3):
-        health check failed
-    Error: the canary rollout of 23715ce9 failed. /site/current is still serving fba37d84.
-    "
-  `);
+      "Canary rollout of /site/current: n1 first, then all other servers.
+      Scanned ./build: 1 file, 0 B. Signed by key.
+      The after hook failed on n1 (exit code 3):
+          health check failed
+      Error: the rollout of 23715ce9 to /site/current was cancelled: the after hook failed on n1 (exit code 3). /site/current is still serving fba37d84.
+      "
+    `);
     expect(status).toBe(3);
     expect(raw).not.toContain("\u001b[31m");
     const retry = (...more: readonly string[]): Promise<CommandOutput> =>

@@ -145,7 +145,7 @@ test("with enforce-download-keys, an upload key cannot read and a download key c
   expect(parseJsonRows(denied)).toContainEqual(
     expect.objectContaining({ reason: "would_fail", cause: "signature_mismatch", path: "/secret/a" }),
   );
-  expect(hidden.stderr).toContain("the upload would fail: the key team may not deploy to /other: ");
+  expect(hidden.stderr).toContain("the upload would fail: the key team may not deploy to /other on ");
   expect(hidden.stdout).toMatch(/Dry run: would not deploy .*\n$/);
   expect(allowed.stderr).not.toContain("would fail");
   // The status output for this key must not mention other base directories.
@@ -227,6 +227,13 @@ test("prints the cause once in a terminal when the key is rejected, and that not
     "REJECTED\n",
   ]);
 }, 60_000);
+
+test("put-file ends with the outcome when the key is rejected", async () => {
+  const args = ["-d", "/site/a", "-f", "/a.txt", "--source", rig.path("source/a.txt")];
+  expect((await runAs(unknownKey, "put-file", ...args)).stderr).toMatch(
+    /\nerror: nothing was deployed: a server is running, but accepts none of your keys\n$/,
+  );
+}, 30_000);
 
 test("reports a missing key once in a terminal, and that nothing was deployed", async () => {
   const args = ["sync", "--replace", `${rig.path("source")}:/site/b`, entry];

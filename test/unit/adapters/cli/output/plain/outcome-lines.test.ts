@@ -80,25 +80,25 @@ test.each<readonly [string, number, readonly UploaderReport[], string]>([
       rejected("signature_mismatch"),
       ended("rejected", { missing: [missing(1, { refusal: "signature_mismatch" })] }),
     ],
-    "error: abababab was not deployed to /site/current: none of your keys is authorised to deploy to this path (signature_mismatch from web1)",
+    "error: abababab was not deployed to /site/current: none of your keys is authorised to deploy to this path (signature_mismatch from web1).",
   ],
   [
     "an outage",
     3,
     [UNREACHABLE, ended("unreachable")],
-    "error: abababab was not deployed to /site/current: no server is reachable",
+    "error: abababab was not deployed to /site/current: no server is reachable.",
   ],
   [
     "a lost connection",
     3,
     [ACCEPTED, ended("unreachable")],
-    "error: no server has confirmed abababab for /site/current: the connection to the servers was lost",
+    "error: no server has confirmed abababab for /site/current: the connection to the servers was lost. abababab may still go live.",
   ],
   [
     "a server that is down",
     3,
     [ended("deadline", { holders: ALL.slice(0, 2), missing: [missing(3, { cause: "unreachable" })] })],
-    "error: abababab was deployed to /site/current on 2 of 3 servers (web1 and web2), but the deployment failed: the deadline passed while web3 was unreachable",
+    "error: abababab was deployed to /site/current on 2 of 3 servers (web1 and web2), but the deployment failed: the deadline passed while web3 was unreachable. The servers keep trying, so abababab may still go live on web3.",
   ],
   [
     "a failed canary",
@@ -107,13 +107,13 @@ test.each<readonly [string, number, readonly UploaderReport[], string]>([
       UNHEALTHY,
       ended("rejected", { holders: [server(1)], missing: [missing(2, { refusal: "canary_failed" })] }),
     ],
-    "error: the rollout of abababab to /site/current was cancelled: the after hook failed on web1 (exit code 3)",
+    "error: the rollout of abababab to /site/current was cancelled: the after hook failed on web1 (exit code 3).",
   ],
   [
     "one failure among several uploads",
     3,
     [ended("unreachable"), ended("received", { path: "/site/other" as VPath, holders: ALL })],
-    "error: abababab was not deployed to /site/current: no server is reachable; 1 of 2 deployments failed",
+    "error: abababab was not deployed to /site/current: no server is reachable. 1 of 2 deployments failed.",
   ],
 ])("the last line states the outcome of %s", (_, status, reports, line) => {
   expect(stderrOf(status, reports).at(-1)).toBe(line);
@@ -132,7 +132,7 @@ test("prints a hook's rejection once, however many servers report it", () => {
     "n1.example.org:/site/current: `check` on web1 (10.0.0.1:24783): exit code 1",
     "    no index",
     expect.stringMatching(/^Upload error: network error: .*, aborted by web3: check_refused in /),
-    "error: abababab was not deployed to /site/current: the check hook failed on web1, web2 and web3 (exit code 1)",
+    "error: abababab was not deployed to /site/current: the check hook failed on web1, web2 and web3 (exit code 1).",
   ]);
 });
 
@@ -158,15 +158,18 @@ test("prints a closed cluster's rejection of the key once, and does not call it 
   expect(stderrOf(3, [...failures, ended("unreachable")], refuse)).toEqual([
     expect.stringMatching(/^error: 10\.9\.0\.1:24783: the cluster is closed /),
     expect.stringMatching(/^Upload error: network error: no host can be reached/),
-    "error: abababab was not deployed to /site/current: the server is running, but accepts none of your keys",
+    "error: abababab was not deployed to /site/current: the server is running, but accepts none of your keys.",
   ]);
   // `patch` and `rollback` fail before they start an upload.
-  const failEarly = (reason: "unreachable" | "no_such_entry", message: string) =>
+  const failEarly = (reason: "unreachable" | "remote" | "no_such_entry", message: string) =>
     stderrOf(3, [], (reporter) => {
       refuse(reporter);
       reporter.error(reason, message);
     }).slice(1);
   expect(failEarly("unreachable", `no server responded: ${authFailureAdvice()}`)).toEqual([
+    "error: nothing was deployed: a server is running, but accepts none of your keys",
+  ]);
+  expect(failEarly("remote", '/site/a "/f": may_not_read: the cluster is closed')).toEqual([
     "error: nothing was deployed: a server is running, but accepts none of your keys",
   ]);
   expect(failEarly("no_such_entry", "no such file")).toEqual(["error: no such file"]);

@@ -102,7 +102,10 @@ function finishedReport(overrides: Partial<FinishedReport>): FinishedReport {
 async function screenAfter(
   status: number,
   act: (reporter: Reporter, screen: () => string) => void,
-  overrides: Partial<TerminalReporterOptions> = {},
+  {
+    survey = [],
+    ...overrides
+  }: Partial<TerminalReporterOptions> & { survey?: readonly SurveyedServer[] } = {},
 ): Promise<string> {
   const terminal = captureOutput();
   const reporter = createTerminalReporter({
@@ -113,13 +116,12 @@ async function screenAfter(
     canRedraw: true,
     showsScan: true,
     hasSeveralClusters: false,
-    isCanary: false,
     now: () => NOW,
-    surveyAfter: () => Promise.resolve([]),
     lookUpNames: () => Promise.resolve([]),
     ...overrides,
   });
   act(reporter, () => finalScreen(terminal.text));
+  for (const upload of reporter.uploads?.values() ?? []) upload.survey = survey;
   await reporter.terminal?.prepareSummary();
   reporter.result(status, 0);
   return finalScreen(terminal.text);
@@ -146,14 +148,14 @@ test("the progress display says what the upload is waiting for, and is replaced 
       );
       reporter.report(finishedReport({ ...state, why: "deadline" }));
     },
-    { surveyAfter: () => Promise.resolve(survey) },
+    { survey },
   );
   expect(screen).toMatchInlineSnapshot(`
     "  web1  live
       web2  live
       web3  unreachable (last seen 2 minutes ago)
     Use --confirm 2 to succeed with 2 servers.
-    Error: the deadline passed before enough servers had confirmed abababab. /site/current is serving abababab on 2 of 3 servers.
+    Error: abababab was deployed to /site/current on 2 of 3 servers (web1 and web2), but the deployment failed: the deadline passed while web3 was unreachable. The servers keep trying, so abababab may still go live on web3.
     "
   `);
 });
@@ -184,10 +186,10 @@ test("the terminal output names both the old and the new version as live when on
     missing: [missing(2, { refusal: "disk_full" })],
   });
   const screen = await screenAfter(3, (reporter) => reporter.report(report), {
-    surveyAfter: () => Promise.resolve(survey),
+    survey,
   });
   expect(screen).toMatch(
-    /^Rejected by web2 \(disk_full\): .+\nError: abababab was rejected by 1 server\. \/site\/current is serving abababab on web1, and cdcdcdcd on web2\.\n$/,
+    /^Rejected by web2 \(disk_full\): .+\nError: abababab was deployed to \/site\/current on 1 of 2 servers \(web1\), but the deployment failed: the server's disk is full \(disk_full from web2\)\. \/site\/current is serving abababab on web1, and cdcdcdcd on web2\. The servers keep trying, so abababab may still go live on web2\.\n$/,
   );
 });
 
@@ -213,7 +215,7 @@ test("the terminal output escapes a rejecting hook's output, and names no live v
     "The check hook failed on web1 (exit code 1):
         \\u001b[2Jbad
         Deployed ok
-    Error: abababab was rejected. Run \`ciruela status\` to see which version /site/current is serving.
+    Error: abababab was not deployed to /site/current: the check hook failed on web1 (exit code 1).
     "
   `);
 });
@@ -251,7 +253,7 @@ test("the terminal output prints a cause that several uploads share only once, a
     "  web3  unreachable (last seen 2 minutes ago); it will catch up when it returns
     Deployed abababab to web1:/site/a on 2 of 3 servers in 1.2 s (nothing new to upload).
     Deployed abababab to web1:/site/b on 2 of 3 servers in 1.2 s (nothing new to upload).
-    Error: no server is reachable, so abababab was not deployed to eu1:/site/current.
+    Error: abababab was not deployed to eu1:/site/current: no server is reachable.
     Error: 1 of 3 deployments failed.
     "
   `);
@@ -405,7 +407,7 @@ test("accounts for every server when a check hook rejects a version", async () =
       ];
       reporter.report(finishedReport({ why: "rejected", holders: [server(6)], missing: outstanding }));
     },
-    { surveyAfter: () => Promise.resolve(survey) },
+    { survey },
   );
   expect(screen).toMatch(
     /^ {2}web3 {2}unreachable .*\nThe check hook failed on web1 .*\nRejected by web4 \(check_refused\).*\nweb2 and web5 had not reported a result when the client stopped waiting\.\nError: /,
