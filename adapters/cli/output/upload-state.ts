@@ -11,8 +11,8 @@ import type {
   UploaderReport,
   ServerName,
 } from "../../../kernel/boundary/upload-events.ts";
-import { describeAuthFailure } from "./notices/auth-failures.ts";
-import type { SurveyedServer } from "./terminal/server-state.ts";
+import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
+import { type AccessDenial, describeAuthFailure } from "./notices/auth-failures.ts";
 import { isOutcomeUnknown } from "./notices/voter-messages.ts";
 
 export type UploadStatus = {
@@ -63,7 +63,8 @@ export type UploadStatus = {
   isOutcomeUnknown: boolean;
   finished: Extract<UploaderReport, { type: "finished" }> | null;
   /** The state of the servers after a failure. Empty if no survey was made. */
-  survey: readonly SurveyedServer[];
+  survey: readonly (SurveyedServer &
+    Pick<OutstandingServer, "isUnlisted"> & { readonly denial: AccessDenial | null })[];
   /** Why authentication with the cluster failed, if it did. */
   denial: string | null;
 };

@@ -99,6 +99,7 @@ import { type FrameRequestRef, decodeFrame } from "../../core/wire/messages/fram
 import { INDEX_FRAME_BYTES_MAX } from "../../core/wire/limits.ts";
 import { takeOperation } from "../../boundary/pending-operations.ts";
 
+export { unmetCounts } from "./progress/completion-rules.ts";
 export type {
   ClusterJob,
   ConfirmRequirement,

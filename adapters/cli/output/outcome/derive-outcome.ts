@@ -6,11 +6,9 @@
  * Surveyed versions are matched by timestamp, because an earlier deployment of the same image may have ended differently.
  */
 import { ATTEMPTS_BY_DISK_ERROR } from "../../../../kernel/boundary/disk-reports.ts";
-import { servedImageOf } from "../../../../kernel/client/survey/release-history.ts";
+import { rollbackTimestampOf, servedImageOf } from "../../../../kernel/client/survey/release-history.ts";
 import { isConflict } from "../../../../kernel/client/upload/replace-outcome.ts";
-import { parseRfc3339 } from "../../../../kernel/core/base/rfc3339.ts";
 import type { ImageId } from "../../../../kernel/core/model/ids.ts";
-import { isRollbackOf } from "../../../../kernel/reconciliation/version.ts";
 import {
   CANARY_FAILED,
   hookFailuresOf,
@@ -138,7 +136,7 @@ function newerVersionsOf(
     .flatMap((server) =>
       server.holdings.map((each) => ({
         image: each.image,
-        timestamp: parseRfc3339(each.since) ?? 0,
+        timestamp: Date.parse(each.since),
         isArriving: each.image !== servedImageOf(server),
       })),
     )
@@ -161,7 +159,10 @@ function findEnding(upload: UploadStatus, newer: readonly NewerVersion[]): "canc
   ];
   const isCancelled =
     hasReason(CANARY_FAILED, TAKEN_BACK) ||
-    newer.some((each) => isRollbackOf(each, { image: upload.image, timestamp: offer?.timestamp ?? 0 })) ||
+    newer.some(
+      (each) =>
+        each.timestamp === rollbackTimestampOf({ image: upload.image, timestamp: offer?.timestamp ?? 0 }),
+    ) ||
     offer?.canary?.steps.flat().some((machine) => failed.some(({ server }) => server.machine === machine)) ===
       true;
   if (isCancelled) return "cancelled";

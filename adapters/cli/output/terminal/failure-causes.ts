@@ -8,7 +8,6 @@ import {
 } from "../../../../kernel/core/model/hook-report.ts";
 import type { HookEvent } from "../../../../kernel/core/model/hook-events.ts";
 import type { Address } from "../../../../kernel/core/model/ids.ts";
-import type { VersionRank } from "../../../../kernel/reconciliation/version.ts";
 import { pluralise } from "../../../plural.ts";
 import type { UploadStatus } from "../upload-state.ts";
 import { explainUploadReason } from "../reason-codes.ts";
@@ -88,7 +87,7 @@ export function hookFailuresOf(upload: UploadStatus): readonly HookFailure[] {
     return event === null ? [] : { event, server, how: report.how, output: report.output.trimEnd() };
   });
   // The survey finds the failures whose reports did not reach this client.
-  const isOurs = (version: VersionRank | null): boolean =>
+  const isOurs = (version: { readonly image: string; readonly timestamp: number } | null): boolean =>
     version?.image === upload.image && version.timestamp === upload.finished?.offer?.timestamp;
   const surveyed = upload.survey.flatMap((server): HookFailure[] => {
     const version = server.versions?.find(isOurs);

@@ -2,7 +2,7 @@
  * Predicts whether a deployment can succeed, for `ciruela doctor` and `ciruela sync --dry-run`. A finding that has a
  * reason code would make it fail. A server that does not report a fact is assumed to accept the deployment.
  */
-import { unmetCounts } from "../../../../kernel/client/upload/progress/completion-rules.ts";
+import { unmetCounts } from "../../../../kernel/client/upload/uploader.ts";
 import { keyOf } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
 import type { ClusterOptions } from "../../args/options.ts";

@@ -2,8 +2,10 @@
 import { spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { build, CLIENT_PROGRAM } from "../../../support/ensure-built.ts";
-import { ClusterRig, collectOutput, parseJsonRows, writeFileTree } from "../../../support/rig/cluster-rig.ts";
+import { build } from "../../../support/ensure-built.ts";
+import { collectOutput } from "../../../support/rig/child-processes.ts";
+import { CLIENT_PROGRAM } from "../../../support/rig/server-config.ts";
+import { ClusterRig, parseJsonRows, writeFileTree } from "../../../support/rig/cluster-rig.ts";
 
 let rig: ClusterRig;
 let source: string;
