@@ -1,4 +1,4 @@
-/** Real servers and clients with default options, and the checks that hold after every deployment. */
+/** Real servers and clients, and the checks that hold after every deployment. */
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import {
@@ -22,28 +22,26 @@ export type Version = { readonly id: string; readonly tree: Tree };
 const STALL_MS = 120_000;
 /** Long enough for a server to respond to the messages that arrived while it was suspended. */
 const TURN_MS = 40;
+/** Log events that are expected only for a path that the test has damaged. */
+const DAMAGE_EVENTS = ["image_damaged", "image_missing"];
 /** Log events that no healthy disk, network or peer causes. Any line at the level `error` fails the test too. */
-const UNEXPECTED_EVENTS = [
-  "disk_failed",
-  "frame_refused",
-  "image_damaged",
-  "image_missing",
-  "index_refused",
-  "page_failed",
-];
+const UNEXPECTED_EVENTS = [...DAMAGE_EVENTS, "disk_failed", "frame_refused", "index_refused", "page_failed"];
 
 export class DeploymentCluster extends ServerProcesses {
   readonly servers: readonly number[];
+  /** The paths that the test has ever changed by hand. */
+  readonly damagedPaths = new Set<string>();
   readonly #checkout: string;
   readonly #clients = new Set<RunningProcess>();
   readonly #checkedBytes = new Map<RunningProcess, number>();
 
   /** @param checkout  a built checkout, whose programs are tested */
-  constructor(network: TestNetwork, count: number, checkout: string) {
+  constructor(network: TestNetwork, count: number, checkout: string, bases: readonly string[]) {
     super(network);
     this.#checkout = checkout;
     this.servers = Array.from({ length: count }, (_, at) => at + 1);
-    for (const server of this.servers) this.writeFiles(server, this.servers, { site: {} });
+    const directories = Object.fromEntries(bases.map((base) => [base, {}]));
+    for (const server of this.servers) this.writeFiles(server, this.servers, directories);
   }
 
   start(server: number): Promise<void> {
@@ -52,12 +50,24 @@ export class DeploymentCluster extends ServerProcesses {
     return this.run(server, command.with(1, join(this.#checkout, "dist/adapters/daemon/main.js")));
   }
 
-  /** Starts `ciruela sync`. */
-  deploy(source: string, name: string, entryPoint: number, options: readonly string[]): RunningProcess {
+  async shutDown(server: number, signal: "SIGKILL" | "SIGTERM"): Promise<void> {
+    this.expectHealthy();
+    const status = await this.stop(server, signal);
+    if (signal === "SIGTERM" && status !== 0)
+      this.fail(`server ${server} exited with status ${status} at SIGTERM`);
+  }
+
+  /** The running servers, in an order that does not depend on timing. */
+  get running(): readonly number[] {
+    return this.servers.filter((server) => this.started.includes(server));
+  }
+
+  /** Starts `ciruela` with the deploy key. */
+  startClient(args: readonly string[], entryPoint: number): RunningProcess {
     const program = [process.execPath, join(this.#checkout, "dist/adapters/cli/main.js")];
-    const common = ["sync", "--json", "--port", String(this.port), "-i", this.key.file];
-    const target = ["--replace", `${source}:/site/${name}`, this.addressOf(entryPoint)];
-    const client = spawnProcess([...program, ...common, ...options, ...target], {
+    const common = ["--port", String(this.port), "-i", this.key.file, this.addressOf(entryPoint)];
+    // One pipe for both streams preserves the order of their lines, as the log of a CI job does.
+    const client = spawnProcess(["/bin/sh", "-c", 'exec "$@" 2>&1', "sh", ...program, ...args, ...common], {
       env: { HOME: this.path("home") },
     });
     this.#clients.add(client);
@@ -94,7 +104,7 @@ export class DeploymentCluster extends ServerProcesses {
   async outcomeOf(
     client: RunningProcess,
   ): Promise<{ result: ProcessResult; holders: readonly number[] | null }> {
-    await this.#waitFor(
+    await this.waitFor(
       () => `sync has stalled:\n${client.log().slice(-2_000)}`,
       () => client.end() !== null,
     );
@@ -106,33 +116,37 @@ export class DeploymentCluster extends ServerProcesses {
     return { result, holders: this.servers.filter(isHolder) };
   }
 
+  directoryOf(server: number, path: string): string {
+    return this.rootOf(server, path.slice(1));
+  }
+
   /** Returns the ID of the version that a server has, or null. */
-  versionAt(server: number, name: string): string | null {
+  versionAt(server: number, path: string): string | null {
     try {
-      return readFileSync(join(this.rootOf(server), name, VERSION_FILE), "utf8");
+      return readFileSync(join(this.directoryOf(server, path), VERSION_FILE), "utf8");
     } catch {
       return null;
     }
   }
 
-  expectVersion(server: number, name: string, { id, tree }: Version): void {
-    const found = this.versionAt(server, name);
-    if (found !== id) this.fail(`server ${server} has version ${found} of ${name} instead of ${id}`);
-    const differences = compareTree(join(this.rootOf(server), name), tree);
+  expectVersion(server: number, path: string, { id, tree }: Version): void {
+    const found = this.versionAt(server, path);
+    if (found !== id) this.fail(`server ${server} has version ${found} of ${path} instead of ${id}`);
+    const differences = compareTree(this.directoryOf(server, path), tree);
     if (differences.length > 0)
       this.fail(
-        `server ${server} differs from version ${id} of ${name}:`,
+        `server ${server} differs from version ${id} of ${path}:`,
         differences.slice(0, 10).join("\n"),
       );
   }
 
   /** Waits until every running server has the version. The switch is atomic, so each is compared only once. */
-  async expectConvergence(name: string, version: Version, compared: readonly number[] = []): Promise<void> {
-    const behind = () => this.started.filter((server) => this.versionAt(server, name) !== version.id);
-    const describe = () => `servers ${behind().join(", ")} never got version ${version.id} of ${name}`;
-    await this.#waitFor(describe, () => behind().length === 0);
+  async expectConvergence(path: string, version: Version, compared: readonly number[] = []): Promise<void> {
+    const behind = () => this.started.filter((server) => this.versionAt(server, path) !== version.id);
+    const describe = () => `servers ${behind().join(", ")} never got version ${version.id} of ${path}`;
+    await this.waitFor(describe, () => behind().length === 0);
     for (const server of this.started)
-      if (!compared.includes(server)) this.expectVersion(server, name, version);
+      if (!compared.includes(server)) this.expectVersion(server, path, version);
   }
 
   /** Throws if a server has exited, or has logged an unexpected line since the last call. */
@@ -144,7 +158,7 @@ export class DeploymentCluster extends ServerProcesses {
         if (checked === log.length) continue;
         const lines = log.slice(checked).split("\n");
         this.#checkedBytes.set(process, log.length - (lines.pop() ?? "").length);
-        const unexpected = lines.find(isUnexpected);
+        const unexpected = lines.find((line) => isUnexpected(line, this.damagedPaths));
         if (unexpected !== undefined) this.fail(`server ${server} logged:`, unexpected);
       }
     this.assertAlive();
@@ -157,11 +171,12 @@ export class DeploymentCluster extends ServerProcesses {
   }
 
   #signal(server: number, signal: "SIGCONT" | "SIGSTOP"): void {
-    this.processesOf(server).at(-1)?.signal(signal);
+    const child = this.processesOf(server).at(-1);
+    if (child?.end() === null) child.signal(signal);
   }
 
-  async #waitFor(describe: () => string, condition: () => boolean): Promise<void> {
-    const stalledAt = performance.now() + STALL_MS;
+  async waitFor(describe: () => string, condition: () => boolean, timeoutMs = STALL_MS): Promise<void> {
+    const stalledAt = performance.now() + timeoutMs;
     const isOver = (): boolean => {
       this.expectHealthy();
       return condition() || (performance.now() > stalledAt && this.fail(describe()));
@@ -170,8 +185,9 @@ export class DeploymentCluster extends ServerProcesses {
   }
 }
 
-function isUnexpected(line: string): boolean {
+function isUnexpected(line: string, damagedPaths: ReadonlySet<string>): boolean {
   if (!line.startsWith("{")) return true; // A stack trace, or a warning from Node.js.
-  const { level, event } = JSON.parse(line) as { level: string; event: string };
+  const { level, event, path = "" } = JSON.parse(line) as { level: string; event: string; path?: string };
+  if (DAMAGE_EVENTS.includes(event) && damagedPaths.has(path)) return false;
   return level === "error" || UNEXPECTED_EVENTS.includes(event);
 }

@@ -7,7 +7,7 @@ import { build } from "../../support/ensure-built.ts";
 import { DECK_ROUNDS, runDeployments } from "./rounds.ts";
 import { compareTree, type Entry, writeTree } from "./tree.ts";
 
-test("four real servers match the source after every kind of edit, overlap and restart", async () => {
+test("four real servers match the source after every kind of edit, overlap and restart, and contain broken rollouts", async () => {
   await build();
   // With this seed, all four rounds that change every file are plain uploads, so the servers take turns in each.
   const options = {
@@ -15,6 +15,8 @@ test("four real servers match the source after every kind of edit, overlap and r
     turns: true,
     servers: 4,
     rounds: DECK_ROUNDS,
+    // None of these waits for a timer of the servers.
+    operations: ["overlapping rollouts of broken versions", "rollback", "damage, then a deployment"] as const,
     checkout: resolve("."),
     logs: null,
   };
@@ -25,6 +27,9 @@ test("four real servers match the source after every kind of edit, overlap and r
     "overlapping uploads to one path": 1,
     "a restart during the upload": 1,
     "servers that fall behind": 1,
+    "overlapping rollouts of broken versions": 1,
+    rollback: 1,
+    "damage, then a deployment": 1,
   });
 }, 600_000);
 

@@ -5,6 +5,7 @@ import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { build } from "../../support/ensure-built.ts";
 import { parseCountOption, parseScriptOptions, throwUsageError } from "../../support/script-arguments.ts";
+import { drawOperations, OPERATION_NAMES } from "./operator/operator.ts";
 import { type DeploymentOptions, runDeployments } from "./rounds.ts";
 
 const SEED_MAX = 1_000_000;
@@ -17,13 +18,18 @@ Edits a tree of real text and binary files at random, deploys each version to re
 compares every server with the source. Rounds include overlapping uploads, restarts, killed clients and servers that are
 several versions behind. A difference, an unexpected exit, an error in a log or a stalled deployment fails the test.
 
+Between rounds, an operator runs canary rollouts and rollbacks on other paths, and deletes, empties or replaces them. The
+test fails if a broken version spreads, the operator loses a file, or the last line of a command is false.
+
   --servers N     number of servers, from ${SERVERS_MIN} to ${SERVERS_MAX} (default: ${SERVERS_MIN})
   --rounds N      number of rounds (default: 100)
-  --seed N        seed of the edits and scenarios (default: a new one for each run, which is printed)
+  --operations N  number of operations (default: one for each round)
+  --only TEXT     use only the operations whose name contains TEXT, such as "rollback"
+  --seed N        seed of the edits, scenarios and operations (default: a new one for each run, which is printed)
   --turns         run one server at a time while a large index spreads, so that requests arrive in batches
   --corpus DIR    take the content of files from DIR (default: node_modules)
   --checkout DIR  test the programs of another built checkout
-  --logs DIR      write the servers' logs to DIR after a failure
+  --logs DIR      write the servers' logs and the operator's commands to DIR after a failure
   --help          print this help
 
 Exit status: 0 passed, 1 failed, 64 usage error.
@@ -36,6 +42,8 @@ function parseOptions(args: readonly string[]): DeploymentOptions {
     options: {
       servers: text,
       rounds: text,
+      operations: text,
+      only: text,
       seed: text,
       corpus: text,
       checkout: text,
@@ -50,10 +58,16 @@ function parseOptions(args: readonly string[]): DeploymentOptions {
   if (values.checkout !== undefined && !existsSync(join(checkout, "dist")))
     throwUsageError(`--checkout ${checkout} has no dist directory; run \`npm ci\` there`);
   if (!existsSync(corpus)) throwUsageError(`--corpus ${corpus} does not exist`);
+  const rounds = parseCountOption("--rounds", values.rounds) ?? 100;
+  const seed = parseCountOption("--seed", values.seed) ?? randomInt(1, SEED_MAX);
+  const names = OPERATION_NAMES.filter((name) => name.includes(values.only ?? ""));
+  if (names.length === 0) throwUsageError(`--only must match one of: ${OPERATION_NAMES.join("; ")}`);
+  const count = values.operations === "0" ? 0 : parseCountOption("--operations", values.operations);
   return {
     servers,
-    rounds: parseCountOption("--rounds", values.rounds) ?? 100,
-    seed: parseCountOption("--seed", values.seed) ?? randomInt(1, SEED_MAX),
+    rounds,
+    seed,
+    operations: drawOperations(seed, names, count ?? rounds),
     turns: values.turns === true,
     checkout,
     corpus,

@@ -1,22 +1,27 @@
 /**
  * The randomised deployment test. Each round edits a tree, deploys it under one of `SCENARIOS`, and compares every running
- * server with the source.
+ * server with the source. Between rounds, an operator works on other paths of the same servers.
  *
  * The seed determines the trees and the scenarios, but not the timing of real processes.
  */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { keyedPrng, type Prng, randomBelow, sample, shuffle } from "../../../kernel/core/base/prng.ts";
+import { keyedPrng, type Prng, randomBelow, sample } from "../../../kernel/core/base/prng.ts";
 import { pause, type RunningProcess } from "../../support/rig/child-processes.ts";
 import { createLoopbackNetwork } from "../../support/rig/test-network.ts";
 import { DeploymentCluster, type Version, VERSION_FILE } from "./cluster.ts";
 import { createTreeEditor, type TreeEditor } from "./edits.ts";
+import { HOOKED_BASES } from "./operator/hooks.ts";
+import { Operator, type OperationName } from "./operator/operator.ts";
+import { createDeck, namesOf, pick } from "./random.ts";
 import { type Tree, writeTree } from "./tree.ts";
 
 export type DeploymentOptions = {
   readonly seed: number;
   readonly servers: number;
   readonly rounds: number;
+  /** The operations, which are spread evenly over the rounds. */
+  readonly operations: readonly OperationName[];
   /** Whether the servers take turns at the start of a plain upload that changes every file. */
   readonly turns: boolean;
   /** A built checkout, whose programs are tested. */
@@ -27,7 +32,7 @@ export type DeploymentOptions = {
   readonly logs: string | null;
 };
 
-/** The number of rounds with each edit and each scenario. */
+/** How often each edit, scenario and operation ran. */
 export type DeploymentTally = Record<string, number>;
 
 type Run = {
@@ -42,7 +47,8 @@ type Run = {
   created: number;
 };
 
-const SITE = "current";
+const SITE = "/site/current";
+const PREVIEW = "/site/preview";
 const VERSIONS_KEPT = 5;
 const VERSIONS_BEHIND = 3;
 /** Faults are injected up to this long after the first server accepts an upload. */
@@ -68,8 +74,8 @@ const SCENARIOS = {
   async "overlapping uploads to two paths"(run, version) {
     const other = newVersion(run, run.editor.editSome(version.tree));
     writeSource(run, "build", version);
-    const clients = [deploy(run, "other", "preview", other), deploy(run, "build", SITE, version)] as const;
-    await finish(run, "preview", other, clients[0]);
+    const clients = [deploy(run, "other", PREVIEW, other), deploy(run, "build", SITE, version)] as const;
+    await finish(run, PREVIEW, other, clients[0]);
     return finish(run, SITE, version, clients[1]);
   },
   async "overlapping uploads to one path"(run, version) {
@@ -88,7 +94,7 @@ const SCENARIOS = {
     const [server, signal] = [pick(run, run.cluster.servers), pick(run, ["SIGKILL", "SIGTERM"] as const)];
     const client = deploy(run, "build", SITE, version);
     await waitUntilAccepted(run, client);
-    await stopServer(run, server, signal);
+    await run.cluster.shutDown(server, signal);
     await run.cluster.start(server);
     return finish(run, SITE, version, client);
   },
@@ -101,7 +107,7 @@ const SCENARIOS = {
   async "servers that fall behind"(run, version) {
     const { cluster, prng } = run;
     const stopped = sample(prng, cluster.servers, 1 + randomBelow(prng, (cluster.servers.length - 1) >> 1));
-    await Promise.all(stopped.map((server) => stopServer(run, server, "SIGTERM")));
+    await Promise.all(stopped.map((server) => cluster.shutDown(server, "SIGTERM")));
     let live = version;
     for (let missed = 0; missed < VERSIONS_BEHIND; missed++) {
       if (missed > 0) live = newVersion(run, run.editor.editSome(live.tree));
@@ -133,7 +139,9 @@ export async function runDeployments(
     await createLoopbackNetwork("127.0.75"),
     options.servers,
     options.checkout,
+    ["site", ...HOOKED_BASES],
   );
+  const operator = new Operator(cluster, options.seed);
   const run: Run = { prng, cluster, editor, sources: new Map(), versions: [], tally: {}, created: 0 };
   const nextEdit = createDeck(prng, [...namesOf(EDITS), ...EDIT_FILLER]);
   const nextScenario = createDeck(prng, [...namesOf(SCENARIOS), ...SCENARIO_FILLER]);
@@ -148,18 +156,36 @@ export async function runDeployments(
       const hasTurns = options.turns && scenario === "one upload" && edit.endsWith("every file");
       live = await (hasTurns ? uploadInTurns : SCENARIOS[scenario])(run, EDITS[edit](run, live));
       count(run, edit, scenario);
-      log(`${step}: ${live.tree.size} entries, ${((performance.now() - startedAt) / 1_000).toFixed(1)} s`);
+      log(`${step}: ${live.tree.size} entries, ${formatTimeSince(startedAt)}`);
+      for (const operation of operationsAfter(round, options)) {
+        const operationStartedAt = performance.now();
+        step = `round ${round} (${operation})`;
+        const path = await operator.perform(operation);
+        count(run, operation);
+        log(`${step}: ${path}, ${formatTimeSince(operationStartedAt)}`);
+      }
     }
+    step = "the remaining repairs";
+    await operator.finish();
     step = "the final shutdown";
-    await Promise.all(cluster.servers.map((server) => stopServer(run, server, "SIGTERM")));
+    await Promise.all(cluster.servers.map((server) => cluster.shutDown(server, "SIGTERM")));
     cluster.expectHealthy();
     return run.tally;
   } catch (cause) {
-    if (options.logs !== null) saveLogs(cluster, options.logs);
+    if (options.logs !== null) saveLogs(cluster, operator, options.logs);
     throw new Error(`seed ${options.seed}, ${step}: ${(cause as Error).message.trimEnd()}`, { cause });
   } finally {
     await cluster.close();
   }
+}
+
+function operationsAfter(round: number, { operations, rounds }: DeploymentOptions): readonly OperationName[] {
+  const countAfter = (finished: number): number => Math.ceil((finished * operations.length) / rounds);
+  return operations.slice(countAfter(round - 1), countAfter(round));
+}
+
+function formatTimeSince(startedAt: number): string {
+  return `${((performance.now() - startedAt) / 1_000).toFixed(1)} s`;
 }
 
 async function uploadInTurns(run: Run, version: Version): Promise<Version> {
@@ -186,29 +212,26 @@ function writeSource({ cluster, sources }: Run, source: string, { tree }: Versio
 function deploy(
   run: Run,
   source: string,
-  name: string,
+  path: string,
   version: Version,
   options: string[] = [],
 ): RunningProcess {
   const { cluster } = run;
   writeSource(run, source, version);
-  const entryPoint = pick(
-    run,
-    cluster.servers.filter((server) => cluster.started.includes(server)),
-  );
-  return cluster.deploy(cluster.path(source), name, entryPoint, options);
+  const args = ["sync", "--json", ...options, "--replace", `${cluster.path(source)}:${path}`];
+  return cluster.startClient(args, pick(run, cluster.running));
 }
 
 /** Checks that a client succeeds, that the servers it names already have the version, and that the others follow. */
-async function finish(run: Run, name: string, version: Version, client: RunningProcess): Promise<Version> {
+async function finish(run: Run, path: string, version: Version, client: RunningProcess): Promise<Version> {
   const { cluster } = run;
   const { result, holders } = await cluster.outcomeOf(client);
   if (holders === null || holders.length === 0)
     throw new Error(`sync exited with status ${result.status}:\n${client.log().slice(-2_000)}`);
-  if (cluster.started.some((server) => cluster.versionAt(server, name) !== version.id))
+  if (cluster.started.some((server) => cluster.versionAt(server, path) !== version.id))
     count(run, "sync returned before every running server had the version");
-  for (const server of holders) cluster.expectVersion(server, name, version);
-  await cluster.expectConvergence(name, version, holders);
+  for (const server of holders) cluster.expectVersion(server, path, version);
+  await cluster.expectConvergence(path, version, holders);
   return version;
 }
 
@@ -218,36 +241,13 @@ async function waitUntilAccepted({ prng }: Run, client: RunningProcess): Promise
   await pause(delayMs);
 }
 
-async function stopServer({ cluster }: Run, server: number, signal: "SIGKILL" | "SIGTERM"): Promise<void> {
-  cluster.expectHealthy();
-  const status = await cluster.stop(server, signal);
-  if (signal === "SIGTERM" && status !== 0)
-    throw new Error(`server ${server} exited with status ${status} at SIGTERM`);
-}
-
-function saveLogs(cluster: DeploymentCluster, directory: string): void {
+function saveLogs(cluster: DeploymentCluster, operator: Operator, directory: string): void {
   mkdirSync(directory, { recursive: true });
+  writeFileSync(join(directory, "operator.log"), operator.transcript());
   for (const server of cluster.servers)
     writeFileSync(join(directory, `server-${server}.log`), cluster.logOf(server));
 }
 
-/** Returns a function that draws the cards in random order, and shuffles them again when none is left. */
-function createDeck<Card>(prng: Prng, cards: readonly Card[]): () => Card {
-  let deck: Card[] = [];
-  return () => {
-    if (deck.length === 0) deck = shuffle(prng, cards);
-    return deck.pop() as Card;
-  };
-}
-
 function count({ tally }: Run, ...names: readonly string[]): void {
   for (const name of names) tally[name] = (tally[name] ?? 0) + 1;
-}
-
-function pick<Item>({ prng }: Run, items: readonly Item[]): Item {
-  return items[randomBelow(prng, items.length)] as Item;
-}
-
-function namesOf<Table extends object>(table: Table): (keyof Table & string)[] {
-  return Object.keys(table) as (keyof Table & string)[];
 }
