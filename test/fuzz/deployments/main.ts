@@ -29,7 +29,7 @@ test fails if a broken version spreads, the operator loses a file, or the last l
   --turns         run one server at a time while a large index spreads, so that requests arrive in batches
   --corpus DIR    take the content of files from DIR (default: node_modules)
   --checkout DIR  test the programs of another built checkout
-  --logs DIR      write the servers' logs and the operator's commands to DIR after a failure
+  --logs DIR      write the servers' logs and the operator's commands to DIR
   --help          print this help
 
 Exit status: 0 passed, 1 failed, 64 usage error.

@@ -28,7 +28,7 @@ export type DeploymentOptions = {
   readonly checkout: string;
   /** A directory of real files, from which the trees take their content. */
   readonly corpus: string;
-  /** A directory that receives the servers' logs after a failure. */
+  /** A directory that receives the servers' logs and the operator's commands. */
   readonly logs: string | null;
 };
 
@@ -172,10 +172,13 @@ export async function runDeployments(
     cluster.expectHealthy();
     return run.tally;
   } catch (cause) {
-    if (options.logs !== null) saveLogs(cluster, operator, options.logs);
     throw new Error(`seed ${options.seed}, ${step}: ${(cause as Error).message.trimEnd()}`, { cause });
   } finally {
-    await cluster.close();
+    try {
+      if (options.logs !== null) saveLogs(cluster, operator, options.logs);
+    } finally {
+      await cluster.close();
+    }
   }
 }
 

@@ -56,7 +56,7 @@ export const DAMAGE = {
   },
 } satisfies Record<string, (directory: string, tag: string) => readonly OwnFile[]>;
 
-/** Returns true if the file is in its place, or in a tree that the server has moved aside for good. */
+/** Returns true if the file is in its place, or in a tree that the server keeps as foreign. */
 export function hasSurvived({ directory, name, text }: OwnFile): boolean {
   const isIn = (root: string): boolean => {
     try {

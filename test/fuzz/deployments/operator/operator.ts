@@ -81,7 +81,7 @@ export class Operator {
     await this.#followUp(++this.#performed);
     const site = await this.#chooseSite();
     // The outcome of a race changes how many choices an operation makes, which must not affect later operations.
-    site.prng = keyedPrng(this.#seed, "operation", this.#performed);
+    site.prng = keyedPrng(this.#seed, `operation ${this.#performed}`);
     const operation: Operation = OPERATIONS[name];
     const followUp = await operation(site, (servers) => this.#damage(site, servers));
     if (followUp !== undefined)

@@ -132,7 +132,7 @@ async function overlap(site: Site, isFirstBroken: boolean, isSecondBroken: boole
   if (!isSecondBroken) site.previous = verified;
   else if (outcome === before && !isFirstBroken && previous.length > 0)
     site.previous = [...previous, first.release];
-  await site.expectLastLine(earlier, first.release, [before, first.release, second.release]);
+  await site.expectLastLine(earlier, first.release, [before, first.release, second.release], second.release);
   await site.expectLastLine(later, second.release);
 }
 

@@ -89,22 +89,30 @@ export class Site {
   /**
    * Compares a command's last line with the disks, as they were when it exited or as they are now.
    *
-   * @param racing  versions that another command may have replaced between this client's last request and its exit
+   * @param racing  versions that a server may have replaced between the client's last request and its exit
+   * @param successor  the version of a later command that overlapped this one
    */
-  async expectLastLine(command: Command, release: Release, racing: readonly Release[] = []): Promise<void> {
+  async expectLastLine(
+    command: Command,
+    release: Release,
+    racing: readonly Release[] = [],
+    successor: Release | null = null,
+  ): Promise<void> {
     const { cluster, hooks, path } = this;
     const [{ status }, atExit] = await Promise.all([command.client.ended, command.servedAtExit]);
     const servers = cluster.servers.map((server) => {
       const raced = racing.filter((each) => this.serversOf(each).includes(server));
       return {
         names: [`n${server}`, cluster.addressOf(server)],
-        images: [atExit.get(server), this.servedBy(server), ...raced].map((each) => each?.image ?? null),
+        settled: this.servedBy(server)?.image ?? null,
+        transient: [atExit.get(server), ...raced].map((each) => each?.image ?? null),
         failedHooks: (["check", "after"] as const).filter((event) =>
           hooks.failedOn(release.image, event).includes(server),
         ),
       };
     });
-    const claim = findFalseClaim(lastLineOf(command.client), { path, image: release.image, status, servers });
+    const facts = { path, image: release.image, successor: successor?.image ?? null, status, servers };
+    const claim = findFalseClaim(lastLineOf(command.client), facts);
     if (claim !== null) this.fail(`the last line of \`${command.text}\` is false: ${claim}`);
   }
 
@@ -174,7 +182,7 @@ export class Site {
       .map(({ text, client }) =>
         client === undefined
           ? text
-          : `${text}\n    [${client.end() ?? "running"}] ${lastLineOf(client).slice(0, 1_500)}`,
+          : `${text}\n    [${client.end() ?? "running"}] ${abridge(lastLineOf(client))}`,
       );
     const served = this.cluster.servers.map(
       (server) => `${this.servedBy(server)?.id ?? "nothing"} on n${server}`,
@@ -197,6 +205,10 @@ export class Site {
 
 export function formatServers(servers: readonly number[]): string {
   return servers.map((server) => `n${server}`).join(", ") || "no server";
+}
+
+function abridge(line: string): string {
+  return line.startsWith("{") ? (/"summary":"[^"]*"/.exec(line)?.[0] ?? `${line.slice(0, 240)}...`) : line;
 }
 
 function lastLineOf(client: RunningProcess): string {
