@@ -120,6 +120,8 @@ export type DiskSpace = {
   readonly root: RootName | null;
   readonly totalBytes: number;
   readonly freeBytes: number;
+  /** Absent if the file system has no inode limit. `countsLinks` is true if each hard link takes an inode, as on tmpfs. */
+  readonly inodes?: { readonly total: number; readonly free: number; readonly countsLinks: boolean };
   /** Device and inode of the directory. A change means that it was replaced or that something was mounted over it. */
   readonly identity?: string;
   /** Set if a test write to this location has been blocked for a minute. */

@@ -191,6 +191,7 @@ type DiskRequestFields = {
      * it.
      */
     copyBytesMax?: number;
+    copyInodesMax?: number;
     /**
      * Rejects an image with a non-UTF-8 path. Set if the cluster may contain a server that would crash on such a path.
      */
@@ -348,7 +349,11 @@ type DiskRequestFields = {
   /** Deletes the record of a retained version, so that a restart no longer finds it. `delete_old` deletes its tree. */
   forget_version: { place: ImageLocation; stage: string };
   /** Estimates the space that deleting all of these hidden trees would free. */
-  count_reclaimable: { root: RootName; trees: readonly { readonly path: VPath; readonly stage: string }[] };
+  count_reclaimable: {
+    root: RootName;
+    countsLinks?: boolean;
+    trees: readonly { readonly path: VPath; readonly stage: string }[];
+  };
   /** Deletes the tree that a commit replaced, and its retained-version record if it has one. */
   delete_old: { place: ImageLocation; stage: string };
   /**
@@ -529,7 +534,7 @@ export type DiskValue =
       readonly descent?: FileGenerations;
     }
   | { readonly kind: "committed"; readonly descent: FileGenerations }
-  | { readonly kind: "reclaimable"; readonly bytes: number }
+  | { readonly kind: "reclaimable"; readonly bytes: number; readonly inodes: number }
   | { readonly kind: "trimmed"; readonly stamps: Float64Array }
   | ({ readonly kind: "written" } & ModifiedPaths)
   | { readonly kind: "votes"; readonly state: VoterState; readonly records: readonly VoteRecord[] }
@@ -579,6 +584,11 @@ export type DiskValue =
        * `reusedBytes`.
        */
       readonly pendingCopies?: DataAmount & { readonly diskBytes: number };
+      /** The number of files in `pendingCopies`. */
+      readonly pendingInodes?: number;
+      /** The entries that the stage did not have before this preparation, split by whether they are hard links. */
+      readonly newInodes?: number;
+      readonly newLinks?: number;
       /** Disk space needed for the directories that the stage did not have before this preparation. */
       readonly directoryBytes?: number;
       /**

@@ -255,7 +255,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
     null,
     READS,
     (_, request) => countReclaimable(request),
-    (bytes) => ({ kind: "reclaimable", bytes }),
+    (space) => ({ kind: "reclaimable", ...space }),
   ),
   delete_old: row(PATH, WRITES, deleteReplacedTree, done),
   trim_spare: row(

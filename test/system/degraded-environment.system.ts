@@ -112,7 +112,7 @@ test("BF12 reports inode exhaustion, and resumes the download once inodes are av
   const at = mountImages("size=64m,nr_inodes=60");
   for (const each of SERVERS) await rig.start(each);
   await upload("many", 200);
-  await expectProblem("download /site/many", /\(no_space.*free up disk space, inodes or quota/);
+  await expectProblem("download /site/many", /needs 200 inodes.*\(no_space\): free up inodes/);
   remount(at, "nr_inodes=10000");
   await expectRecovered("many");
 });

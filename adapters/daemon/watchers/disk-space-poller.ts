@@ -3,6 +3,7 @@
  * a disk may hang.
  */
 import { constants, open, readFile, realpath, stat, statfs } from "node:fs/promises";
+import { TMPFS_MAGIC } from "../../disk/linux/file-system-types.ts";
 import type { DiskSpace } from "../../../kernel/boundary/event.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
@@ -78,7 +79,7 @@ async function measureVolume(
   table: readonly Mount[],
 ): Promise<DiskSpace> {
   try {
-    const { bsize, blocks, bavail } = await statfs(path);
+    const { bsize, blocks, bavail, files, ffree, type } = await statfs(path);
     const { dev, ino } = await stat(path, { bigint: true });
     const isStopped = stopped.has(deviceName(dev));
     const refusal = isStopped ? emergencyReadOnlyRefusal() : await checkWritable(path);
@@ -88,6 +89,10 @@ async function measureVolume(
     return {
       root,
       ...space,
+      // A file system without an inode limit reports zeros, like Btrfs, or a placeholder for the free count.
+      ...(ffree >= 0 && ffree < files
+        ? { inodes: { total: files, free: ffree, countsLinks: type === TMPFS_MAGIC } }
+        : {}),
       ...(mountPoint === undefined ? {} : { mountPoint }),
       identity: `${dev}:${ino}`,
       ...(refusal === null ? {} : { refusal }),

@@ -2,6 +2,7 @@
 
 /** Magic number of overlayfs, where a directory has the timestamps of one layer but the entries of all layers. */
 const OVERLAYFS_MAGIC = 0x794c7630;
+export const TMPFS_MAGIC = 0x01021994;
 
 /**
  * File systems whose timestamps and inode numbers are assigned locally: ext2 to ext4, XFS, Btrfs, F2FS, ZFS, bcachefs,
@@ -14,7 +15,7 @@ export const LOCAL_FILE_SYSTEM_TYPES: ReadonlySet<number> = new Set([
   0xf2f52010,
   0x2fc12fc1,
   0xca451a4e,
-  0x01021994,
+  TMPFS_MAGIC,
   OVERLAYFS_MAGIC,
 ]);
 

@@ -18,7 +18,7 @@ import { dispatchDownloadDiskResult } from "../replication/downloads/downloads.t
 import { createDownloadsState, findDownloadByStage } from "../state/replication/downloads.ts";
 import { createGossip, setSealOverhead, scheduleRoundNow } from "../../gossip/state.ts";
 import { handleReclaimEstimate } from "../releases/history/eviction.ts";
-import { freeDiskSpace, handleRetainResult } from "../releases/history/retained-versions.ts";
+import { freeUnretained, handleRetainResult } from "../releases/history/retained-versions.ts";
 import { handleLinkedImageScan, handleStageScan } from "../releases/hooks/tamper-check.ts";
 import { createMembershipState } from "../state/cluster/membership.ts";
 import { reportMounts } from "../monitoring/problems/mount-points.ts";
@@ -334,7 +334,7 @@ function recordReachable(node: NodeState, address: Address): void {
 function handleDiskResult(node: NodeState, op: OpId, result: DiskResult): void {
   const waiting = takeOperation(node.runtime.operations, op);
   if (waiting === null) return;
-  if (!result.ok && result.code === "no_space") freeDiskSpace(node, null);
+  if (!result.ok && result.code === "no_space") freeUnretained(node, null);
   switch (waiting.kind) {
     case "recover":
       handleRecoveryResult(node, result);

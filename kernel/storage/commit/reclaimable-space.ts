@@ -17,7 +17,7 @@ import {
   using,
 } from "../io/syscalls.ts";
 import type { DiskRequest } from "../disk-requests.ts";
-import { allocatedBytes, PAGE_BYTES } from "../staging/stage-size.ts";
+import { allocatedBytes, PAGE_BYTES, type Space, spaceOf } from "../staging/stage-size.ts";
 
 const NAMES_PER_CHECKPOINT = 64;
 /**
@@ -28,12 +28,15 @@ const TRACKED_FILES_MAX = 250_000;
 
 type SpaceTally = {
   bytes: number;
+  inodes: number;
+  readonly countsLinks: boolean;
   /** The number of hard links found so far for each file, keyed by device and inode. */
   readonly links: Map<string, number>;
 };
 
-export function* countReclaimable({ root, trees }: DiskRequest<"count_reclaimable">): StorageRoutine<number> {
-  const tally: SpaceTally = { bytes: 0, links: new Map() };
+export function* countReclaimable(request: DiskRequest<"count_reclaimable">): StorageRoutine<Space> {
+  const { root, trees, countsLinks = false } = request;
+  const tally: SpaceTally = { bytes: 0, inodes: 2 * trees.length, countsLinks, links: new Map() };
   for (const { path, stage } of trees) {
     tally.bytes += 2 * PAGE_BYTES; // One page for the tree's root directory, and one for its record in the database.
     yield* unless(
@@ -41,7 +44,7 @@ export function* countReclaimable({ root, trees }: DiskRequest<"count_reclaimabl
       usingTree({ root, path }, stage, (tree) => countDirectory(tree, tally)),
     );
   }
-  return Math.ceil(tally.bytes);
+  return spaceOf((resource) => Math.ceil(tally[resource]));
 }
 
 function* countDirectory(dir: Handle, tally: SpaceTally): StorageRoutine<void> {
@@ -55,18 +58,17 @@ function* countDirectory(dir: Handle, tally: SpaceTally): StorageRoutine<void> {
 function* countEntry(dir: Handle, name: FileName, tally: SpaceTally): StorageRoutine<void> {
   const entry = yield* statName(dir, name);
   if (entry.kind === "directory") {
+    tally.inodes += 1;
     tally.bytes += Math.max(PAGE_BYTES, allocatedBytes(entry.size));
     yield* using(openDirectory(dir, name, "stop"), (inner) => apart(countDirectory(inner, tally)));
   } else countLink(entry, tally);
 }
 
 function countLink({ identity, links, size }: FileStat, tally: SpaceTally): void {
-  const bytes = allocatedBytes(size);
   const found = (tally.links.get(identity) ?? 0) + 1;
-  if (links <= 1) tally.bytes += bytes;
-  else if (found === 1 && tally.links.size >= TRACKED_FILES_MAX) tally.bytes += bytes / links;
-  else {
-    tally.links.set(identity, found);
-    if (found === links) tally.bytes += bytes;
-  }
+  const isTracked = links > 1 && (found > 1 || tally.links.size < TRACKED_FILES_MAX);
+  if (isTracked) tally.links.set(identity, found);
+  const share = isTracked ? Number(found === links) : 1 / Math.max(1, links);
+  tally.bytes += share * allocatedBytes(size);
+  tally.inodes += tally.countsLinks ? 1 : share;
 }

@@ -15,6 +15,9 @@ export type PreparedStage = {
   replacedBytes?: number;
   inherited?: InheritedEntries;
   pendingCopies?: { bytes: number; blocks: number; diskBytes: number };
+  newInodes?: number;
+  newLinks?: number;
+  pendingInodes?: number;
   directoryBytes?: number;
   hasDeferredCopies?: true;
 };

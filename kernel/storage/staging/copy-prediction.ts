@@ -102,6 +102,7 @@ function* predictIn(
 function addCopy({ index, candidates, prepared }: CopyPrediction, entry: number, bytes: number): void {
   const blocks = firstBlockOf(index, entry + 1) - firstBlockOf(index, entry);
   const pending = (prepared.pendingCopies ??= { bytes: 0, blocks: 0, diskBytes: 0 });
+  prepared.pendingInodes = (prepared.pendingInodes ?? 0) + 1;
   pending.bytes += bytes;
   pending.blocks += blocks;
   pending.diskBytes += allocatedBytes(bytes);

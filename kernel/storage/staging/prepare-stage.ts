@@ -67,7 +67,7 @@ import {
   type ReuseTarget,
   type SourceImage,
 } from "../reuse/reuse-local-files.ts";
-import { missingBytes, PAGE_BYTES, remainingBytes } from "./stage-size.ts";
+import { fitsIn, missingBytes, missingFiles, PAGE_BYTES, remainingBytes, type Space } from "./stage-size.ts";
 import { recycleSpareTree } from "../reuse/recycle-tree.ts";
 import { inspectOpenFile, recordVerdicts, type VerifiedCacheMode } from "../reuse/verified-files.ts";
 import { treeMatchesImage } from "../recovery/verify-tree.ts";
@@ -103,6 +103,7 @@ export function* prepareStage(
     heritage,
     verifiedCache,
     copyBytesMax = Infinity,
+    copyInodesMax = Infinity,
   }: DiskRequest<"prepare_stage">,
 ): StorageRoutine<PreparedStage> {
   const index = yield* loadCachedIndex(db, image);
@@ -131,7 +132,7 @@ export function* prepareStage(
     cache: verifiedCache ?? null,
     shiftedTails: shiftedTails === true,
     wall: wall ?? Infinity,
-    copyBytesMax,
+    copyLimit: { bytes: copyBytesMax, inodes: copyInodesMax },
   };
   yield* usingCreatedBase(place, (base) => prepareIn(base, preparation));
   if (movedBytesMin !== undefined)
@@ -152,7 +153,7 @@ type Preparation = {
   readonly wall: number;
   readonly predecessor: PredecessorInfo | null;
   readonly cache: VerifiedCacheMode | null;
-  readonly copyBytesMax: number;
+  readonly copyLimit: Space;
   readonly shiftedTails: boolean;
 };
 
@@ -259,12 +260,17 @@ function* fillStage(
   if (directories > 0) prepared.directoryBytes = directories * PAGE_BYTES;
   const current = imageName(nameOf(place.path));
   const target: ReuseTarget = { base, stage: dir, current, index, prepared, cache, copyCandidates };
+  const absent = missingFiles(index, prepared.stored, prepared.inherited?.settled);
   const copies = yield* linkSources(target, preparation);
+  const unlinked = missingFiles(index, prepared.stored, prepared.inherited?.settled);
+  prepared.newLinks = absent - unlinked;
+  prepared.newInodes = directories + unlinked;
   // Predict which hard links the commit will have to copy. A failure here is harmless: the commit then refuses to make
   // the copies, and the stage is prepared again.
   if (hasCandidates(copyCandidates)) yield* orElse(undefined, predict(target, preparation, before === null));
   if (copies.length === 0) return;
-  if (remainingBytes(index, prepared) <= preparation.copyBytesMax)
+  const inodes = prepared.newInodes + (prepared.pendingInodes ?? 0);
+  if (fitsIn({ bytes: remainingBytes(index, prepared), inodes }, preparation.copyLimit))
     yield* copyFromSources(target, copies, preparation.shiftedTails);
   else prepared.hasDeferredCopies = true;
 }

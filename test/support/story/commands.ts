@@ -173,6 +173,7 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
       root: "/srv/site",
       totalBytes: 2 ** 36,
       freeBytes: 2 ** 35,
+      inodes: undefined,
       identity: undefined,
       isFrozen: undefined,
       refusal: undefined,

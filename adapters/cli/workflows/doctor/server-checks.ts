@@ -58,7 +58,8 @@ export function checkSpace({ up, path }: ClusterFacts): CheckResult {
   );
   const full = [...new Set(disks.flatMap(({ server, isFull }) => (isFull ? [server] : [])))];
   const message = `${subjectOf(full, "has", "have")} too little free disk space to accept deployments`;
-  const remedy = "free up space on the disks of the base directory and the database";
+  const remedy =
+    "free up space on the disks of the base directory and the database (see `df -h` and `df -i`)";
   if (full.length > 0) return { findings: [failure(full, message, remedy)], summary: "" };
   const sizes = disks.flatMap(({ freeBytes }) => freeBytes ?? []);
   if (sizes.length === 0) return skipped("the servers do not report their free space");

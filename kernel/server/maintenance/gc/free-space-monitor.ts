@@ -2,8 +2,9 @@
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import { basesOf } from "../../../reconciliation/catalog.ts";
 import type { DiskSpace } from "../../../boundary/event.ts";
+import { type Resource, RESOURCES } from "../../../storage/staging/stage-size.ts";
 import { keyOf } from "../../../core/model/ids.ts";
-import { freeDiskSpace } from "../../releases/history/retained-versions.ts";
+import { freeDiskSpace, freeUnretained } from "../../releases/history/retained-versions.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { scrubBases } from "../../state/maintenance/scrub.ts";
@@ -15,14 +16,23 @@ const RESERVE_FRACTION = 1 / 32;
  * downloads.
  */
 export const RESERVE_BYTES_MAX = 256 * 1024 * 1024;
+const RESERVE_INODES_MAX = 4_096;
 
-/** Returns true if free space is below the reserve. A file system that does not report its size has no reserve. */
-export function isBelowReserve({ totalBytes, freeBytes }: DiskSpace): boolean {
-  return freeBytes < diskReserveOf(totalBytes);
+export function isBelowReserve(volume: DiskSpace): boolean {
+  return RESOURCES.some((resource) => usageOf(volume, resource).isLow);
 }
 
-export function diskReserveOf(totalBytes: number): number {
-  return Math.min(RESERVE_BYTES_MAX, Math.floor(totalBytes * RESERVE_FRACTION));
+type Usage = Readonly<{ total: number; free: number; reserve: number; isLow: boolean }>;
+
+/** A resource is unlimited before the first measurement, and if the file system does not report it. */
+export function usageOf(volume: DiskSpace | undefined, resource: Resource): Usage {
+  const [total = 0, free = 0, reserveMax] =
+    resource === "bytes"
+      ? [volume?.totalBytes, volume?.freeBytes, RESERVE_BYTES_MAX]
+      : [volume?.inodes?.total, volume?.inodes?.free, RESERVE_INODES_MAX];
+  if (total === 0) return { total: Infinity, free: Infinity, reserve: 0, isLow: false };
+  const reserve = Math.min(reserveMax, Math.floor(total * RESERVE_FRACTION));
+  return { total, free, reserve, isLow: free < reserve };
 }
 
 /**
@@ -32,14 +42,18 @@ export function diskReserveOf(totalBytes: number): number {
 export function handleSpaceMeasurement(node: NodeState, volumes: readonly DiskSpace[]): void {
   const before = node.gc.fullRoots;
   const lowRoots = volumes.filter(isBelowReserve).map(({ root }) => root);
-  const freed = new Set(lowRoots.filter((root) => freeDiskSpace(node, root)));
+  // The shortage may be caused by a stage that is about to be refused, which must not cost any retained version.
+  const free = node.gc.space.unreserved.size > 0 ? freeUnretained : freeDiskSpace;
+  const freed = new Set(lowRoots.filter((root) => free(node, root)));
   node.gc.fullRoots = new Set(lowRoots.filter((root) => !freed.has(root)));
   for (const root of before) if (!node.gc.fullRoots.has(root)) setProblem(node, spaceSubject(root), null);
-  for (const { root, totalBytes } of volumes) {
-    if (!node.gc.fullRoots.has(root)) continue;
-    const mib = Math.ceil(diskReserveOf(totalBytes) / 2 ** 20);
-    const message = `less than ${mib} MiB of disk space is free, so deployments are rejected unless they free space: free up disk space`;
-    setProblem(node, spaceSubject(root), message);
+  for (const volume of volumes) {
+    if (!node.gc.fullRoots.has(volume.root)) continue;
+    const { isLow, reserve } = usageOf(volume, "bytes");
+    const message = isLow
+      ? `less than ${Math.ceil(reserve / 2 ** 20)} MiB of disk space is free, so deployments are rejected unless they free space: free up disk space`
+      : `fewer than ${usageOf(volume, "inodes").reserve} inodes are free, so deployments are rejected unless they free space: free up inodes`;
+    setProblem(node, spaceSubject(volume.root), message);
   }
 }
 

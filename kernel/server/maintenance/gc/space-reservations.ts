@@ -1,6 +1,6 @@
 /**
  * Space reservations: a download writes file data only into space reserved for it, and reservations leave the disk's
- * reserve free.
+ * reserve free. Space means both bytes and inodes.
  *
  *   prepare with an advance -> the remainder fits: reserved -> fetch and commit
  *      ^                   `-> does not fit: free space (`history/eviction.ts`), measure again -> still does not fit: `no_space`
@@ -23,8 +23,18 @@ import type { NodeState } from "../../state/node-state.ts";
 import { clearExpiringProblem, reportExpiringProblem } from "../../monitoring/problems/expiring-problems.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
 import type { DiskRequest, DiskResult, DiskValue } from "../../../storage/disk-requests.ts";
-import { missingBytes, remainingBytes, stageBytesMax } from "../../../storage/staging/stage-size.ts";
-import { diskReserveOf } from "./free-space-monitor.ts";
+import {
+  fitsIn,
+  missingBytes,
+  missingFiles,
+  NO_SPACE,
+  remainingBytes,
+  RESOURCES,
+  type Space,
+  spaceOf,
+  stageSpaceMax,
+} from "../../../storage/staging/stage-size.ts";
+import { usageOf } from "./free-space-monitor.ts";
 import type { SpaceReservation } from "../../state/maintenance/gc.ts";
 
 type PreparedStage = Extract<DiskValue, { kind: "stage" }>;
@@ -42,20 +52,22 @@ export function recomputeReservations(node: NodeState, volumes: readonly DiskSpa
   const running = new Map(Array.from(node.downloads.running.values(), (each) => [each.pending.stage, each]));
   space.volumes = new Map(volumes.map((volume) => [volume.root, volume]));
   space.measuredAt = node.now.mono;
-  space.chargedBytes.clear();
+  space.charged.clear();
   for (const stage of space.awaitingMeasurement.keys())
     if (!running.has(stage)) space.awaitingMeasurement.delete(stage);
-  pruneEstimates(node);
+  for (const stage of space.unreserved.keys())
+    if (!running.has(stage) && !isDeleting(node)) space.unreserved.delete(stage);
   for (const [stage, reservation] of space.reservations) {
     const download = running.get(stage);
     if (download === undefined) space.reservations.delete(stage);
     else {
       deductWritten(reservation, download);
-      chargeSpace(node, download.directory.root, reservedBytesOf(reservation));
+      chargeSpace(node, download.directory.root, totalOf(reservation));
     }
   }
-  for (const [path, { version, root, bytes, at }] of space.oversized) {
-    const fits = bytes <= availableSpaceIn(node, root).available;
+  pruneEstimates(node);
+  for (const [path, { version, root, need, at }] of space.oversized) {
+    const fits = fitsIn(need, availableSpaceIn(node, root).available);
     if (fits) {
       setRetryBackoff(node.downloads, path, version, node.now.mono);
       clearExpiringProblem(node, `download ${path}`);
@@ -72,13 +84,15 @@ export function requestMeasurement(node: NodeState): void {
   const { awaitingMeasurement, measuredAt } = node.gc.space;
   const due = [...awaitingMeasurement].filter(([, after]) => measuredAt < after && after <= node.now.mono);
   if (due.length === 0) return;
-  const isDeleting =
-    node.gc.oldTrees.some(({ at }) => at <= node.now.mono) ||
-    [...node.runtime.operations.waiting.values()].some(({ kind }) => kind === "cleanup");
-  if (isDeleting)
+  if (isDeleting(node))
     for (const [stage] of due)
       awaitingMeasurement.set(stage, (node.now.mono + MEASUREMENT_DELAY_MS) as MonoMs);
   else node.effects.push({ kind: "measure_space" });
+}
+
+function isDeleting({ gc, now, runtime }: NodeState): boolean {
+  const operations = [...runtime.operations.waiting.values()];
+  return gc.oldTrees.some(({ at }) => at <= now.mono) || operations.some(({ kind }) => kind === "cleanup");
 }
 
 /** Returns true if free space has been measured again since this download's stage failed to fit. */
@@ -88,26 +102,32 @@ export function isMeasured({ gc: { space } }: NodeState, { pending }: Download):
 
 /** Returns the disk request with a limit on the bytes that it may use for copying files. */
 export function withSpaceLimit(node: NodeState, download: Download, request: DiskRequest): DiskRequest {
-  const { reservations } = node.gc.space;
+  const { reservations, unreserved } = node.gc.space;
   const { index, pending, directory } = download;
   if (request.kind === "ready_stage" || request.kind === "commit") {
     const reservation = reservations.get(pending.stage);
-    return reservation === undefined ? request : { ...request, copyBytesMax: reservation.copyBytes };
+    return reservation === undefined ? request : { ...request, copyBytesMax: reservation.copies.bytes };
   }
   if (request.kind !== "prepare_stage" || index === null) return request;
   const { available } = availableSpaceIn(node, directory.root);
-  if (available === Infinity) return request;
-  const reservation = reservations.get(pending.stage) ?? { blockBytes: 0, copyBytes: 0, advanceBytes: 0 };
+  if (available.bytes === Infinity && available.inodes === Infinity) return request;
+  const reservation = reservations.get(pending.stage) ?? {
+    content: NO_SPACE,
+    copies: NO_SPACE,
+    advance: NO_SPACE,
+  };
+  const worst = excessOf(stageSpaceMax(index), totalOf(reservation));
+  // A disk that is already full is not this stage's doing.
+  if (!reservations.has(pending.stage) && !fitsIn(worst, available) && !isExhausted(available))
+    unreserved.set(pending.stage, excessOf(worst, available));
   reservations.set(pending.stage, reservation);
   // Provisionally reserve at most half of the available disk space. The other half is left for uploads that arrive in
   // the meantime.
-  const advance = Math.max(
-    0,
-    Math.min(stageBytesMax(index) - reservedBytesOf(reservation), Math.floor(available / 2)),
-  );
-  reservation.advanceBytes += advance;
+  const advance = spaceOf((each) => Math.min(worst[each], Math.floor(available[each] / 2)));
+  reservation.advance = sumOf(reservation.advance, advance);
   chargeSpace(node, directory.root, advance);
-  return { ...request, copyBytesMax: reservedBytesOf(reservation) };
+  const { bytes, inodes } = totalOf(reservation);
+  return { ...request, copyBytesMax: bytes, copyInodesMax: inodes };
 }
 
 /** Updates a download's space reservation after any disk result other than a successfully prepared stage. */
@@ -117,7 +137,8 @@ export function updateReservation(
   purpose: DownloadDiskPurpose,
   result: DiskResult,
 ): void {
-  const { reservations, awaitingMeasurement } = node.gc.space;
+  const { reservations, awaitingMeasurement, unreserved } = node.gc.space;
+  if (!result.ok && result.code !== "no_space") unreserved.delete(download.pending.stage);
   if (!result.ok) awaitingMeasurement.delete(download.pending.stage); // use the failure's normal backoff
   const reservation = reservations.get(download.pending.stage);
   if (reservation === undefined) return;
@@ -125,18 +146,44 @@ export function updateReservation(
   // blocks it has stored.
   if (!result.ok) deductWritten(reservation, download);
   // Preparing the stage failed, so end its provisional reservation. It may have written those bytes, so they stay in
-  // `chargedBytes` until free space is measured again.
-  if (purpose.kind === "prepare") reservation.advanceBytes = 0;
-  if (purpose.kind === "ready" && result.ok) reservation.copyBytes = 0;
+  // `charged` until free space is measured again.
+  if (purpose.kind === "prepare") reservation.advance = NO_SPACE;
+  if (purpose.kind === "ready" && result.ok) reservation.copies = NO_SPACE;
 }
 
 function deductWritten(reservation: SpaceReservation, { index, slots, stored, early }: Download): void {
   if (index === null || slots === null || early !== null) return;
-  reservation.blockBytes = Math.min(reservation.blockBytes, missingBytes(index, stored));
+  const missing = { bytes: missingBytes(index, stored), inodes: missingFiles(index, stored) };
+  reservation.content = spaceOf((each) => Math.min(reservation.content[each], missing[each]));
 }
 
-function reservedBytesOf({ blockBytes, copyBytes, advanceBytes }: SpaceReservation): number {
-  return blockBytes + copyBytes + advanceBytes;
+function totalOf({ content, copies, advance }: SpaceReservation): Space {
+  return sumOf(content, copies, advance);
+}
+
+const sumOf = (...parts: readonly Space[]): Space =>
+  spaceOf((each) => parts.reduce((sum, part) => sum + part[each], 0));
+const excessOf = (need: Space, limit: Space): Space =>
+  spaceOf((each) => Math.max(0, need[each] - limit[each]));
+const isExhausted = (available: Space): boolean => RESOURCES.some((each) => available[each] === 0);
+
+/**
+ * Handles a write that failed with `no_space`, typically because of a quota, which measurements do not show. Retained
+ * versions are evicted only if they cover everything that the stage still needs. The last attempt abandons the version.
+ */
+export function handleFailedWrite(node: NodeState, download: Download, isLastAttempt: boolean): void {
+  const { index, path, pending, directory } = download;
+  const { reservations, unreserved } = node.gc.space;
+  const reservation = reservations.get(pending.stage);
+  const known = unreserved.get(pending.stage) ?? (reservation ? totalOf(reservation) : NO_SPACE);
+  // If several downloads fail, another stage may hold the space, and will soon release it.
+  const isAlone = downloadsOn(node, directory.root).every(
+    (each) => each.path === path || each.failures === 0,
+  );
+  if (isLastAttempt)
+    reportRefusal(node, download, "the disk or a quota is full", "disk space, inodes or quota");
+  else if (isAlone && index !== null)
+    freeSpaceFor(node, pending.stage, directory.root, fitsIn(known, NO_SPACE) ? stageSpaceMax(index) : known);
 }
 
 /**
@@ -151,49 +198,69 @@ export function reserveSpace(
   const { root } = directory;
   const { space, fullRoots } = node.gc;
   const before = space.reservations.get(pending.stage);
-  const reservedBytes = before === undefined ? 0 : reservedBytesOf(before);
+  const reserved = before === undefined ? NO_SPACE : totalOf(before);
   if (index === null) return "now"; // it is prepared again once its index is reloaded
   space.reservations.delete(pending.stage);
-  chargeSpace(node, root, -reservedBytes);
-  const remaining = remainingBytes(index, stage);
-  const bytes = remaining + stage.reusedBytes;
+  chargeSpace(node, root, reserved, -1);
+  const countsLinks = space.volumes.get(root)?.inodes?.countsLinks === true;
+  const written = { bytes: stage.reusedBytes, inodes: countsLinks ? (stage.newLinks ?? 0) : 0 };
+  const copies = {
+    bytes: stage.pendingCopies?.diskBytes ?? 0,
+    inodes: countsLinks ? 0 : (stage.pendingInodes ?? 0),
+  };
+  const content = { bytes: remainingBytes(index, stage) - copies.bytes, inodes: stage.newInodes ?? 0 };
+  const need = sumOf(written, content, copies);
   const { available, urgentLimit, capacity } = availableSpaceIn(node, root);
   const isUrgent = isRepair(node, download) || index.totalBytes < (stage.replacedBytes ?? 0);
   // A version that needs space only for directories may use the reserve, so that a full disk does not block it.
-  const mayUseReserve = isUrgent || bytes === (stage.directoryBytes ?? 0);
-  chargeSpace(node, root, stage.reusedBytes);
-  if (bytes <= Math.max(reservedBytes, available) || (mayUseReserve && bytes <= urgentLimit)) {
+  const mayUseReserve = isUrgent || need.bytes === (stage.directoryBytes ?? 0);
+  const urgent = mayUseReserve ? urgentLimit : NO_SPACE;
+  const limit = spaceOf((each) => Math.max(reserved[each], available[each], urgent[each]));
+  chargeSpace(node, root, written);
+  if (fitsIn(need, limit)) {
     if (space.volumes.size === 0) return "now";
-    const copyBytes = stage.pendingCopies?.diskBytes ?? 0;
-    space.reservations.set(pending.stage, { blockBytes: remaining - copyBytes, copyBytes, advanceBytes: 0 });
+    space.reservations.set(pending.stage, { content, copies, advance: NO_SPACE });
     space.awaitingMeasurement.delete(pending.stage);
-    chargeSpace(node, root, remaining);
+    space.unreserved.delete(pending.stage);
+    chargeSpace(node, root, sumOf(content, copies));
     return "now";
   }
   const measureAfter = space.awaitingMeasurement.get(pending.stage);
   if (measureAfter !== undefined && space.measuredAt < measureAfter) return "later";
   const isConfirmedFull = measureAfter !== undefined || fullRoots.has(root) || fullRoots.has(null);
   space.awaitingMeasurement.delete(pending.stage);
-  const excessBytes = bytes - available - advancesOn(node, root);
-  if (excessBytes <= 0) return "later";
-  // Compute how many bytes to free. A download that uses the disk's reserve may take only half of the free space, so it
+  // The advances of stages that are being prepared may be released soon.
+  const advances = downloadsOn(node, root).flatMap(
+    (each) => space.reservations.get(each.pending.stage)?.advance ?? [],
+  );
+  const excess = excessOf(need, sumOf(available, ...advances));
+  if (fitsIn(excess, NO_SPACE)) return "later";
+  // Compute how much to free. A download that uses the disk's reserve may take only half of the free space, so it
   // needs twice its deficit.
-  const shortfall = mayUseReserve ? Math.min(excessBytes, 2 * (bytes - urgentLimit)) : excessBytes;
-  if (bytes <= capacity && (freeSpaceFor(node, pending.stage, root, shortfall) || !isConfirmedFull)) {
+  const shortfall = spaceOf((each) => Math.min(excess[each], 2 * (need[each] - urgent[each])));
+  if (fitsIn(need, capacity) && (freeSpaceFor(node, pending.stage, root, shortfall) || !isConfirmedFull)) {
     space.awaitingMeasurement.set(pending.stage, (node.now.mono + MEASUREMENT_DELAY_MS) as MonoMs);
     return "later";
   }
-  space.oversized.set(path, {
-    version: { image: pending.image, timestamp: pending.timestamp },
-    root,
-    bytes,
-    at: node.now.mono,
-  });
-  const needs = `the version needs ${Math.ceil(bytes / 2 ** 20)} MiB, but only ${Math.floor(available / 2 ** 20)} MiB are free above the reserve`;
-  const remedy = "free up disk space; the server then downloads the version if another server has it";
-  clearExpiringProblem(node, `download ${path}`);
-  reportExpiringProblem(node, `download ${path}`, `${needs} (no_space): ${remedy}`);
+  const version = { image: pending.image, timestamp: pending.timestamp };
+  space.oversized.set(path, { version, root, need, at: node.now.mono });
+  const [needed, free, resource] =
+    need.bytes > limit.bytes
+      ? [
+          `${Math.ceil(need.bytes / 2 ** 20)} MiB`,
+          `${Math.floor(available.bytes / 2 ** 20)} MiB`,
+          "disk space",
+        ]
+      : [`${need.inodes} inodes`, available.inodes, "inodes"];
+  const cause = `the version needs ${needed}, but only ${free} are free above the reserve`;
+  reportRefusal(node, download, cause, resource);
   return "never";
+}
+
+function reportRefusal(node: NodeState, { path }: Download, cause: string, resource: string): void {
+  const remedy = `free up ${resource}; the server then downloads the version if another server has it`;
+  clearExpiringProblem(node, `download ${path}`);
+  reportExpiringProblem(node, `download ${path}`, `${cause} (no_space): ${remedy}`);
 }
 
 function isRepair({ catalog }: NodeState, { path, pending }: Download): boolean {
@@ -203,44 +270,39 @@ function isRepair({ catalog }: NodeState, { path, pending }: Download): boolean 
   );
 }
 
-/** Returns the bytes provisionally reserved on this disk for stages being prepared. They may be released soon. */
-function advancesOn({ gc: { space }, downloads }: NodeState, root: RootName): number {
-  let bytes = 0;
-  for (const { pending, directory } of downloads.running.values())
-    if (deviceOf(space.volumes, directory.root) === deviceOf(space.volumes, root))
-      bytes += space.reservations.get(pending.stage)?.advanceBytes ?? 0;
-  return bytes;
+function downloadsOn({ gc: { space }, downloads }: NodeState, root: RootName): readonly Download[] {
+  const device = deviceOf(space.volumes, root);
+  return [...downloads.running.values()].filter(
+    ({ directory }) => deviceOf(space.volumes, directory.root) === device,
+  );
 }
 
-/**
- * Available disk space in bytes. Infinite before the first measurement, or if the file system does not report its size.
- */
 type AvailableSpace = {
-  /** Free bytes in excess of the disk's reserve. */
-  readonly available: number;
-  /** The most bytes that an urgent download may use: half of all free bytes, including the reserve. */
-  readonly urgentLimit: number;
+  /** Free space in excess of the disk's reserve. */
+  readonly available: Space;
+  /** The most that an urgent download may use: half of all free space, including the reserve. */
+  readonly urgentLimit: Space;
   /** Total size of the disk minus its reserve. */
-  readonly capacity: number;
+  readonly capacity: Space;
 };
 
 function availableSpaceIn({ gc: { space, fullRoots } }: NodeState, root: RootName): AvailableSpace {
-  const { totalBytes = 0, freeBytes = 0 } = space.volumes.get(root) ?? {};
-  const isKnown = totalBytes > 0;
-  const free = isKnown
-    ? Math.max(0, freeBytes - (space.chargedBytes.get(deviceOf(space.volumes, root)) ?? 0))
-    : Infinity;
-  const reserve = diskReserveOf(totalBytes);
+  const volume = space.volumes.get(root);
+  const database = fullRoots.has(null) ? space.volumes.get(null) : undefined;
+  const charged = space.charged.get(deviceOf(space.volumes, root)) ?? NO_SPACE;
+  const free = spaceOf((each) => Math.max(0, usageOf(volume, each).free - charged[each]));
+  const reserve = spaceOf((each) => usageOf(volume, each).reserve);
   return {
-    available: fullRoots.has(null) ? 0 : Math.max(0, free - reserve),
-    urgentLimit: Math.floor(free / 2),
-    capacity: isKnown ? totalBytes - reserve : Infinity,
+    available: spaceOf((each) => (usageOf(database, each).isLow ? 0 : excessOf(free, reserve)[each])),
+    urgentLimit: spaceOf((each) => Math.floor(free[each] / 2)),
+    capacity: spaceOf((each) => usageOf(volume, each).total - reserve[each]),
   };
 }
 
-function chargeSpace({ gc: { space } }: NodeState, root: RootName, bytes: number): void {
+function chargeSpace({ gc: { space } }: NodeState, root: RootName, amount: Space, sign: 1 | -1 = 1): void {
   const device = deviceOf(space.volumes, root);
-  space.chargedBytes.set(device, (space.chargedBytes.get(device) ?? 0) + bytes);
+  const charged = spaceOf((each) => (space.charged.get(device)?.[each] ?? 0) + sign * amount[each]);
+  space.charged.set(device, charged);
 }
 
 /** Returns the device ID for a root directory. Directories on the same device share its free space. */

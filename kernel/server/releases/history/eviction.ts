@@ -10,19 +10,15 @@
 import { requestDisk, type NodeState, logEvent } from "../../state/node-state.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
+import { fitsIn, type Space, spaceOf } from "../../../storage/staging/stage-size.ts";
 import { evictableVersions, evictOlderHalf, freeUnretained } from "./retained-versions.ts";
 import type { HistoryOperation } from "../../state/releases/history.ts";
 
 /**
- * Takes the next step towards freeing `shortfallBytes` for a stage. Returns false if nothing more can be freed.
+ * Takes the next step towards freeing `shortfall` for a stage. Returns false if nothing more can be freed.
  * Otherwise the caller measures free space and calls again.
  */
-export function freeSpaceFor(
-  node: NodeState,
-  stage: string,
-  root: RootName,
-  shortfallBytes: number,
-): boolean {
+export function freeSpaceFor(node: NodeState, stage: string, root: RootName, shortfall: Space): boolean {
   const { estimates } = node.history;
   const isFreeing = freeUnretained(node, root);
   const versions = evictableVersions(node, root);
@@ -38,15 +34,18 @@ export function freeSpaceFor(
   if (estimate === undefined || versions.some((each) => !estimate.stages.has(each.stage))) {
     const trees = versions.map((each) => ({ path: each.path, stage: each.stage }));
     const pending = { stages: new Set(trees.map((each) => each.stage)), bytes: null };
+    const countsLinks = node.gc.space.volumes.get(root)?.inodes?.countsLinks === true;
     estimates.set(stage, pending);
     requestDisk(
       node,
       { kind: "count_reclaimable", estimate: pending },
-      { kind: "count_reclaimable", root, trees },
+      { kind: "count_reclaimable", root, trees, countsLinks },
     );
     return true;
   }
-  return estimate.bytes >= shortfallBytes && evictOlderHalf(node, root);
+  return (
+    fitsIn(shortfall, { inodes: Infinity, ...estimate, bytes: estimate.bytes }) && evictOlderHalf(node, root)
+  );
 }
 
 export function handleReclaimEstimate(
@@ -55,13 +54,18 @@ export function handleReclaimEstimate(
   result: DiskResult,
 ): void {
   if (!result.ok) logEvent(node, "disk_failed", { what: kind, code: result.code, detail: result.detail });
-  estimate.bytes = result.ok && result.value.kind === "reclaimable" ? result.value.bytes : Infinity;
+  const counted = result.ok && result.value.kind === "reclaimable" ? result.value : null;
+  Object.assign(
+    estimate,
+    spaceOf((resource) => counted?.[resource] ?? Infinity),
+  );
 }
 
-/** Discards the reclaimable-space estimates of stages that are no longer waiting for space. */
+/** Discards the reclaimable-space estimates of stages that neither have a reservation nor wait for one. */
 export function pruneEstimates({ history, gc }: NodeState): void {
   for (const stage of history.estimates.keys())
-    if (!gc.space.awaitingMeasurement.has(stage)) history.estimates.delete(stage);
+    if (!gc.space.awaitingMeasurement.has(stage) && !gc.space.reservations.has(stage))
+      history.estimates.delete(stage);
 }
 
 function isDeletingIn({ runtime }: NodeState, root: RootName): boolean {

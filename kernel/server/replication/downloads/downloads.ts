@@ -269,7 +269,8 @@ export function dispatchDownloadDiskResult(
     return applyDownloadActions(node, repeatStagePreparation(download, schedulerView(node)));
   if (decision === "now") {
     reportDiskResult(node, download, purpose, result);
-    if (isRunning(node, download)) trackDiskResult(node, download, purpose, result);
+    if (isRunning(node, download) && trackDiskResult(node, download, purpose, result))
+      return applyDownloadActions(node, [{ kind: "aborted", download, reason: NO_SPACE_RESULT.code }]);
   }
   const actions = handleDownloadDiskResult(
     download,

@@ -4,7 +4,7 @@
  *
  * Clients receive the report as an abort, and a canary release fails. The server itself keeps retrying, so that it catches
  * up as soon as the disk works again. A client without `disk-reports` gets no report, because any abort would fail an
- * upload that it lets succeed early.
+ * upload that it lets succeed early. Only `no_space` ends the download, because its stage would block other uploads.
  */
 import { ATTEMPTS_BY_DISK_ERROR } from "../../../boundary/disk-reports.ts";
 import { dropOldest } from "../../../core/base/bounded-map.ts";
@@ -18,6 +18,7 @@ import type { VersionRank } from "../../../reconciliation/version.ts";
 import type { Download, DownloadDiskPurpose } from "../../../block-scheduling/download-state.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import type { FsCode } from "../../../storage/io/syscall-types.ts";
+import { handleFailedWrite } from "../../maintenance/gc/space-reservations.ts";
 import { failCanaryOnAbort } from "../../releases/canary/commit-gate.ts";
 import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -30,30 +31,34 @@ const REPEAT_MS = 10_000;
 const REPORTS_MAX = 100;
 const PACKETS_PER_ROUND_MAX = 16;
 
-/** Counts a download's disk errors, and reports one that persists. */
+/** Counts a download's disk errors, and reports one that persists. Returns true if it must be aborted. */
 export function trackDiskResult(
   node: NodeState,
   download: Download,
   { kind }: DownloadDiskPurpose,
   result: DiskResult,
-): void {
+): boolean {
   const { path, pending } = download;
   const { failedAttempts, refusals } = node.downloads;
   if (result.ok) {
-    if (kind !== "write" && kind !== "commit") return;
+    if (kind !== "write" && kind !== "commit") return false;
     failedAttempts.delete(path);
     refusals.delete(path);
-    return;
+    return false;
   }
   const attemptsMax = ATTEMPTS_BY_DISK_ERROR[result.code];
   // Several writes of one attempt may fail together. The first starts the backoff.
-  if (attemptsMax === undefined || download.phase.kind === "resting") return;
+  if (attemptsMax === undefined || download.phase.kind === "resting") return false;
   const before = failedAttempts.get(path);
   const count = (before?.stage === pending.stage ? before.count : 0) + 1;
   failedAttempts.set(path, { stage: pending.stage, count });
-  if (count < attemptsMax || isStored(node, path, pending)) return;
-  notifyAborted(node, path, pending.image, result.code, "disk-reports");
+  const mayBePublished = download.mayBePublished || (kind === "commit" && result.isBeforeSwitch !== true);
+  const mustAbort = result.code === "no_space" && count >= attemptsMax && !mayBePublished;
+  if (result.code === "no_space") handleFailedWrite(node, download, mustAbort);
+  if (count < attemptsMax || isStored(node, path, pending)) return mustAbort;
+  if (!mustAbort) notifyAborted(node, path, pending.image, result.code, "disk-reports");
   reportToPeers(node, path, pending, result.code);
+  return mustAbort;
 }
 
 /** Handles an upload whose record could not be written. Its sender receives the rejection itself. */

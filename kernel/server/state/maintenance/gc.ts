@@ -6,6 +6,7 @@ import type { DiskSpace } from "../../../boundary/event.ts";
 import type { ImageId, MonoMs, Now, VPath } from "../../../core/model/ids.ts";
 import type { PackedIndex } from "../../../core/index/packed.ts";
 import type { ImageRemoval } from "./retention.ts";
+import type { Space } from "../../../storage/staging/stage-size.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
 import type {
   FileGenerations,
@@ -138,12 +139,12 @@ export type GcOperation =
 
 /** Disk space reserved for one stage, in bytes. */
 export type SpaceReservation = {
-  /** Bytes reserved for missing blocks and for directories. */
-  blockBytes: number;
-  /** Bytes reserved for hard links that the commit replaces with copies. */
-  copyBytes: number;
-  /** Bytes provisionally reserved for copies while the stage is being prepared. They are released afterwards. */
-  advanceBytes: number;
+  /** Reserved for missing blocks and for directories. */
+  content: Space;
+  /** Reserved for hard links that the commit replaces with copies. */
+  copies: Space;
+  /** Provisionally reserved for copies while the stage is being prepared, and released afterwards. */
+  advance: Space;
 };
 
 /** Disk space accounting for downloads (see `gc/space-reservations.ts`). */
@@ -151,16 +152,18 @@ type SpaceAccounting = {
   /** The latest free-space measurement of each root directory. */
   volumes: ReadonlyMap<DiskSpace["root"], DiskSpace>;
   measuredAt: MonoMs;
-  /** Bytes per device that are reserved for downloads or were written since the last measurement. */
-  readonly chargedBytes: Map<string, number>;
+  /** Space per device that is reserved for downloads or was written since the last measurement. */
+  readonly charged: Map<string, Space>;
+  /** Stages whose links and directories are being written although they may not fit, with the worst-case shortfall. */
+  readonly unreserved: Map<string, Space>;
   /** Space reservations, keyed by stage name. */
   readonly reservations: Map<string, SpaceReservation>;
   /** Stages that did not fit on the disk. Each waits for a free-space measurement taken after the given time. */
   readonly awaitingMeasurement: Map<string, MonoMs>;
-  /** Versions aborted for lack of space, with the number of bytes that each needs. */
+  /** Versions aborted for lack of space, with the space that each needs. */
   readonly oversized: Map<
     VPath,
-    { readonly version: VersionRank; readonly root: RootName; readonly bytes: number; readonly at: MonoMs }
+    { readonly version: VersionRank; readonly root: RootName; readonly need: Space; readonly at: MonoMs }
   >;
 };
 
@@ -182,7 +185,8 @@ export function createGcState(now: Now, { indexCollectMs, indexCollectBytes }: L
     space: {
       volumes: new Map(),
       measuredAt: now.mono,
-      chargedBytes: new Map(),
+      charged: new Map(),
+      unreserved: new Map(),
       reservations: new Map(),
       awaitingMeasurement: new Map(),
       oversized: new Map(),

@@ -136,6 +136,15 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     // Each tree exclusively owns four pages: its record, two directories and the file `page`.
     expect(pagesOf("s2")).toBe(4);
     expect(pagesOf("s2", "s3")).toBe(2 * 4 + 10);
+    const trees = ["s2", "s3"].map((stage) => ({ path: PATH, stage }));
+    const inodesOf = (countsLinks: boolean): number =>
+      mustRun(world, "reclaimable", {
+        kind: "count_reclaimable",
+        root: world.roots.images,
+        trees,
+        countsLinks,
+      }).inodes;
+    expect([inodesOf(false), inodesOf(true)]).toEqual([2 * 4 + 1, 2 * 6]);
     expect(pagesOf("s9", "s2", "s3")).toBeGreaterThanOrEqual(2 * 4 + 10);
   });
 

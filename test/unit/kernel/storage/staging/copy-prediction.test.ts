@@ -80,6 +80,12 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     });
   }
 
+  test("counts an inode for each new entry and each copy, but none for an unchanged file", () => {
+    const { prepare } = begin({ ...RENAMED, empty: "", added: "x" }, [sourceOf(uploadTree(world, FIRST))]);
+    expect(mustRun(world, "stage", prepare)).toMatchObject({ newInodes: 3, newLinks: 2, pendingInodes: 1 });
+    expect(mustRun(world, "stage", prepare)).toMatchObject({ newInodes: 2, newLinks: 0, pendingInodes: 1 });
+  });
+
   test("preparing or resuming a stage reports that the commit will have to copy a renamed file", () => {
     const { prepare, commit } = begin(RENAMED, [sourceOf(uploadTree(world, FIRST))]);
     const first = mustRun(world, "stage", prepare);
