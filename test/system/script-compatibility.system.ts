@@ -20,10 +20,15 @@ import { writeFileTree, ClusterRig, type JsonRow, parseJsonRows } from "../suppo
 import { SERVER_PROGRAM } from "../support/rig/server-config.ts";
 import { findIncompatibleFields } from "./rig/json-compatibility.ts";
 
+/** This release has no closed mode, hooks or history, so it runs only the other parts of the script. */
+const FIRST_RELEASE = "635d971e40bca6bb590c5f83e07fe732714106cd";
+const NEEDS_HOOKS_OR_HISTORY = /^(?:rollback|history|diff)|refused|failing/;
 const RELEASES = [
+  FIRST_RELEASE,
   "f5469f161d7c914e53be383f436fee202844970f",
   "4c84d8d2a2362cf01d0ee35d7aa6e7b73efa3860",
   "7ecd7d24fc5d04f7c8ad055b7e6ba5e21d655bd9",
+  "e0cc90e8948f960756960e71c7a5aceeab70100c",
 ];
 const PATH = "/site/current";
 /**
@@ -132,7 +137,10 @@ function normalizeOutput(rig: ClusterRig, text: string): string {
   );
 }
 
-async function runScript({ mode, client, servers }: ReleaseMix): Promise<readonly StepOutcome[]> {
+async function runScript(
+  script: typeof SCRIPT,
+  { mode, client, servers }: ReleaseMix,
+): Promise<readonly StepOutcome[]> {
   const rig = await ClusterRig.create("127.0.231");
   const legacyServer = servers === null ? await FakeLegacyServer.listen(rig.addressOf(1), rig.port) : null;
   try {
@@ -155,7 +163,7 @@ async function runScript({ mode, client, servers }: ReleaseMix): Promise<readonl
       );
     };
     const outcomes: StepOutcome[] = [];
-    for (const [at, group] of SCRIPT.entries()) {
+    for (const [at, group] of script.entries()) {
       const usesHistory = group.some(([step]) => step.startsWith("rollback"));
       for (const version of usesHistory ? ["oldest", "before", "present"] : ["present"]) {
         rmSync(rig.path("source"), { recursive: true, force: true });
@@ -195,6 +203,10 @@ function differences(
 beforeAll(build);
 
 describe.each(RELEASES)("compatibility with release %s", (commit) => {
+  const isFirst = commit === FIRST_RELEASE;
+  const script = SCRIPT.map((group) =>
+    group.filter(([step]) => !isFirst || !NEEDS_HOOKS_OR_HISTORY.test(step)),
+  ).filter((group) => group.length > 0);
   let released: string;
   const baselines = new Map<string, readonly StepOutcome[]>();
   beforeAll(async () => {
@@ -203,23 +215,29 @@ describe.each(RELEASES)("compatibility with release %s", (commit) => {
     released = built.programs;
   }, 600_000);
 
-  test.each([
+  const mixes: readonly [mode: string, client: string, servers: readonly string[]][] = [
     ["open", "current", ["current"]],
     ["open", "current", ["released"]],
     ["open", "released", ["current"]],
     ["open", "current", ["released", "current"]],
     ["closed", "current", ["released", "current"]],
     ["closed", "current", ["current", "released"]],
-  ])(
+  ];
+
+  test.each(mixes.filter(([mode]) => !isFirst || mode === "open"))(
     "produces the same results in %s mode with a %s client and servers %j",
     async (mode, client, servers) => {
       const programsOf = (role: string): string => (role === "released" ? released : COMPILED_ADAPTERS);
       const key = `${mode} ${servers.length}`;
       const baseline =
         baselines.get(key) ??
-        (await runScript({ mode, client: released, servers: servers.map(() => released) }));
+        (await runScript(script, { mode, client: released, servers: servers.map(() => released) }));
       baselines.set(key, baseline);
-      const current = await runScript({ mode, client: programsOf(client), servers: servers.map(programsOf) });
+      const current = await runScript(script, {
+        mode,
+        client: programsOf(client),
+        servers: servers.map(programsOf),
+      });
       expect(differences(baseline, current, servers.length > 1 ? RACY_FIELDS : [])).toEqual([]);
     },
     TIMEOUT_MS,
@@ -228,7 +246,7 @@ describe.each(RELEASES)("compatibility with release %s", (commit) => {
   test(
     "produces the same results against a mock of a ciruela 0.6.12 server",
     async () => {
-      const run = (client: string) => runScript({ mode: "open", client, servers: null });
+      const run = (client: string) => runScript(script, { mode: "open", client, servers: null });
       expect(differences(await run(released), await run(COMPILED_ADAPTERS))).toEqual([]);
     },
     TIMEOUT_MS,
