@@ -25,7 +25,13 @@ const MACHINE_ID_FILE = "/etc/machine-id";
 
 async function main(args: readonly string[]): Promise<number> {
   const version = readVersion();
-  const command = parseServerOptions(args, { version, machineIdFile: MACHINE_ID_FILE });
+  const warnings: string[] = [];
+  const command = parseServerOptions(args, { version, machineIdFile: MACHINE_ID_FILE }, (each) =>
+    warnings.push(each),
+  );
+  // A running server writes them to its log instead.
+  if (command.kind !== "run" || command.options.checkConfig)
+    for (const each of warnings) print(STDERR, `warning: ${each}\n`);
   if (command.kind === "print") {
     print(STDOUT, command.text);
     return EXIT_OK;
@@ -39,11 +45,11 @@ async function main(args: readonly string[]): Promise<number> {
     return command.exit;
   }
   if (command.kind === "check_rest") {
-    await start(command.options, version, false);
+    await start(command.options, version, warnings, false);
     print(STDERR, command.text);
     return EXIT_CONFIG;
   }
-  if (command.kind === "run") return start(command.options, version);
+  if (command.kind === "run") return start(command.options, version, warnings);
   const { out, err, exit } =
     command.kind === "init"
       ? await (await import("./commands/init/init.ts")).runInit(command)
@@ -56,7 +62,12 @@ async function main(args: readonly string[]): Promise<number> {
 /**
  * Loads the configuration, then checks it or runs the server. `hasVerdict` controls the last line of `--check-config`.
  */
-async function start(options: ServerOptions, version: string, hasVerdict = true): Promise<number> {
+async function start(
+  options: ServerOptions,
+  version: string,
+  notes: readonly string[],
+  hasVerdict = true,
+): Promise<number> {
   const onHangup = installEarlySignalHandlers();
   // The other modules are imported lazily, so that `--help` and `--version` respond at once.
   const path = options.configBaseDir;
@@ -142,7 +153,7 @@ async function start(options: ServerOptions, version: string, hasVerdict = true)
     logMachineId: options.logMachineId,
     cantal: options.cantal,
     wall,
-    warnings: [...warnings.map(formatConfigProblem), ...connectionWarnings],
+    warnings: [...notes, ...warnings.map(formatConfigProblem), ...connectionWarnings],
     keyring,
     pageNames: () => live.options().pageNames,
     files: createLiveConfig({

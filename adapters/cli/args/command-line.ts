@@ -3,6 +3,7 @@ import { Argument, Command, CommanderError } from "commander";
 import { type Features, featuresWithout } from "../../../kernel/core/features/feature.ts";
 import { type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { disableFeatureOption } from "../../process/feature-option.ts";
+import { watchRepeatedOptions } from "../../process/repeated-options.ts";
 import { COMMANDS, findCommandName, loadCommand } from "../command-list.ts";
 import type { ClientCommand } from "../command.ts";
 import type { ErrorClass } from "../session/exit-status.ts";
@@ -33,6 +34,8 @@ export type CommandInvocation = GlobalOptions & {
   readonly kind: string;
   readonly json?: boolean;
   readonly progressMs?: number | null;
+  /** Warnings about option values that a later value replaced. */
+  readonly repeatedOptions?: readonly string[];
 };
 /**
  * A parsed command, or text to print before exiting with status 0. Help goes to stdout, and the "no command" hint to
@@ -55,13 +58,17 @@ export async function parseCommandLine(
   let result: Result<CommandLine, ErrorClass> = okResult({ kind: "hint", text: hint });
   let helpText = "";
   const program = describeProgram(version, (text) => (helpText += text));
+  const repeatedOptions: string[] = [];
+  watchRepeatedOptions(program, (message) => repeatedOptions.push(message));
   program.hook("preSubcommand", async (_, subcommand) => {
     const command = await loadCommand(subcommand.name());
     describeCommand(subcommand, command).action(async () => {
       const words = [...subcommand.args, ...args.slice(end)];
       const parsed = await parseSubcommand(subcommand, command, words, environment);
       result = completeInvocation(program, subcommand.name(), parsed);
+      if (result.ok && repeatedOptions.length > 0) result = okResult({ ...result.value, repeatedOptions });
     });
+    watchRepeatedOptions(subcommand, (message) => repeatedOptions.push(message));
   });
   try {
     await program.parseAsync(args.slice(0, end), { from: "user" });

@@ -7,6 +7,7 @@ import type { Features } from "../../../../kernel/core/features/feature.ts";
 import { type MachineId, parseMachineId } from "../../../../kernel/core/model/ids.ts";
 import { disableFeatureOption } from "../../../process/feature-option.ts";
 import { errnoOf } from "../../../process/io/os-error.ts";
+import { watchRepeatedOptions } from "../../../process/repeated-options.ts";
 import { addExamples } from "../help-examples.ts";
 import { DEFAULT_CONFIG_DIRECTORY, type InitCommand, registerInitCommand } from "./init-command-args.ts";
 import { registerKeyCommands, type KeyCommand } from "./key-command-args.ts";
@@ -75,6 +76,7 @@ export type ServerEnvironment = { readonly version: string; readonly machineIdFi
 export function parseServerOptions(
   args: readonly string[],
   environment: ServerEnvironment,
+  warn: (message: string) => void = () => {},
 ): ServerCommandLine {
   let output = "";
   let subcommand: Subcommand | null = null;
@@ -83,6 +85,7 @@ export function parseServerOptions(
     (text) => (output += text),
     (each) => (subcommand = each),
   );
+  for (const each of [command, ...command.commands]) watchRepeatedOptions(each, warn);
   try {
     command.parse(args, { from: "user" });
   } catch (error) {

@@ -354,3 +354,19 @@ test.each(["already_exists", "dir_is_append_only", "signature_mismatch"])(
       }
   },
 );
+
+test.each([
+  ["ls -d /k/a --dir=/k/b n1", ['--dir "/k/a"']],
+  ["--port 1 ls -d /k/a -t 1s -t 2s --port 2 n1", ['--port "1"', '--deadline "1s"']],
+  ["put-file -d /k/a -f /f --source-file a -s b n1", ['--source "a"']],
+  ["sync --replace a:/k/a --canary 1 --canary 2 n1", ['--canary "1"']],
+  ["ls -d /k/a --proxy http://me:secret@one:1 --proxy http://two:1 n1", ['--proxy "...@one:1"']],
+  ["ls -d /k/a -d /k/a --json --json -i a -i b n1", []],
+  ["patch -d /k/a --remove /a --remove /b --put c:/c --exclude d --exclude e n1", []],
+])("`%s` is accepted, and warns that it ignores %j", async (line, ignored) => {
+  const parsed = await parse(...line.split(" "));
+  if (!parsed.ok || "text" in parsed.value) throw new Error(JSON.stringify(parsed));
+  expect(parsed.value.repeatedOptions ?? []).toEqual(
+    ignored.map((each) => `ignoring ${each}: only the last ${each.split(" ")[0]} is used`),
+  );
+});

@@ -204,3 +204,12 @@ test("accepts a machine ID without a final newline, and reports a missing machin
     text: expect.stringContaining("none is not readable (ENOENT): create it"),
   });
 });
+
+test.each([
+  ["--host ::1 --host 127.0.0.1 --disable-feature hooks --disable-feature votes", "--host", "::1"],
+  ["init --name a --name b --deploy-key a --deploy-key b web1", "--name", "a"],
+])("`%s` warns only about the replaced value", (line, option, value) => {
+  const warnings: string[] = [];
+  parseServerOptions(line.split(" "), { version: "1", machineIdFile: "" }, (each) => warnings.push(each));
+  expect(warnings).toEqual([`ignoring ${option} "${value}": only the last ${option} is used`]);
+});
