@@ -4,6 +4,7 @@ import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
 import type { Storage } from "../../../runtime/ports.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 import { createStatusClient } from "../cluster/status-client.ts";
+import { withTunnelTime } from "../../session/cluster-access.ts";
 import { readImage, surveyCluster, withEntryPoints } from "../read/read-image.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
 import { runUpload } from "../upload/run-upload.ts";
@@ -38,7 +39,7 @@ export function queryPerformers(
     ...statusPerformers(port),
     read: ({ wanted, ...from }) =>
       readImage(path, wanted, { ...from, port, features, keepsIndex: true }, trust()),
-    survey: (from) => surveyCluster(path, { ...from, port }),
+    survey: (from) => surveyCluster(path, { ...from, port, deadlineMs: withTunnelTime(from.deadlineMs) }),
   };
 }
 

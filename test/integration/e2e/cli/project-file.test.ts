@@ -2,7 +2,7 @@
 import { spawn } from "node:child_process";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { collectOutput, type Environment } from "../../../support/rig/child-processes.ts";
 import { configureClosedMode, TEST_CLUSTER_KEY } from "../../../support/rig/closed-mode.ts";
@@ -29,6 +29,7 @@ beforeAll(async () => {
     configureClosedMode(rig.configOf(each));
   }
   rig.configure(OPEN_SERVER, []);
+  writeFileTree(rig.configOf(OPEN_SERVER), { "server.yaml": "keep-versions: 1\n" });
   await rig.startAll(4);
   proxy = await startConnectProxy(rig, "deploy:p@ss");
   project = writeFileTree(rig.path("project"), { "build/index.html": "one" });
@@ -86,6 +87,26 @@ test("sync deploys through a proxy that allows only one server of a cluster, or 
   expect([closed, open]).toMatchObject([{ status: 0 }, { status: 0 }]);
   expect([1, 2, 3, 4].map(deployedOn)).toEqual(["one", "one", "one", "one"]);
   expect(proxy.requested).toContain(hosts[1]); // Discovered servers are not contacted directly either.
+});
+
+test("rollback warns about sensitive files through a proxy that is slow to open tunnels", async () => {
+  const common = ["-i", rig.keyFile, `server${OPEN_SERVER}.invalid:${rig.port}`];
+  for (const name of [".env", "index.html"]) {
+    const source = writeFileTree(rig.path(`with${name}`), { [name]: "text" });
+    await run(["sync", "--replace", `${source}:/site/slow`, ...common], proxyVariable());
+  }
+  const slow = await startConnectProxy(rig, "a:b", 3_100);
+  onTestFinished(() => slow.close());
+  const ended = await run([
+    "rollback",
+    "--dry-run",
+    "-d",
+    "/site/slow",
+    "--proxy",
+    `a:b@${slow.address}`,
+    ...common,
+  ]);
+  expect(ended.stderr).toContain('would publish environment settings: "/.env"');
 });
 
 test("a failed connection names the proxy's reason, or the option if HTTPS_PROXY is set", async () => {
