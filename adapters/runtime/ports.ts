@@ -21,7 +21,7 @@ export type Clock = {
   setAlarm(at: MonoMs, callback: () => void): void;
 };
 
-/** Sends UDP datagrams. If `sealed` is true, the datagram is encrypted with a cluster key. */
+/** Sends UDP datagrams. If `sealed` is true, the datagram is encrypted with a cluster key, or else dropped. */
 export type DatagramPort = { send(to: Address, bytes: Uint8Array, sealed?: boolean): void };
 
 /**
@@ -36,6 +36,7 @@ export type ConnectionPort = {
    * closes first. `asksIndex` marks a request for an index, whose response may have the maximum message size.
    */
   send(conn: ConnId, bytes: Uint8Array, sent?: () => void, asksIndex?: boolean): void;
+  /** Closes at once, and delivers no further frames. Outgoing frames that are still queued may be lost. */
   close(conn: ConnId): void;
 };
 

@@ -282,6 +282,9 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
   function listen(link: WebSocketConnection, wire: Duplex): void {
     link.wire = wire;
     link.raw = rawSocketOf(wire);
+    wire.on("error", () => {
+      if (link.why === "closed") link.why = "broken"; // `ws` reports a reset as an ordinary close.
+    });
     const countReceived = (bytes: number): void => {
       link.lastSeenAt = performance.now();
       setPartialBytes(link, link.partialBytes + bytes);
@@ -328,6 +331,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       setPartialBytes(link, 0);
       // Our protocol has no text frames. Ignore them, as 0.6.12 does.
       if (!isBinary || !Buffer.isBuffer(data)) return;
+      if (link.why === "asked") return; // `ws` goes on parsing the data that it has already read.
       messageQueue.put(link, data);
       if (messageQueue.has(link)) socket.pause();
     });
@@ -418,13 +422,14 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
         messageQueue.resume();
         if (failure !== undefined && failure !== null) return;
         freeSentFrame(bytes);
-        sent?.();
+        if (link.why !== "asked") sent?.();
       });
       if (!socket.isPaused && !isSendQueueWithin(link, 1)) socket.pause();
     },
     close(conn) {
       const link = links.get(conn);
       if (link === undefined) return;
+      if (link.corked) link.wire?.uncork();
       terminate(link, "asked"); // Skip the closing handshake, because 0.6.12 never echoes a close frame.
     },
     upgrade(request, socket, head, onFirstMessage, proof = null) {

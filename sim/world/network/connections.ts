@@ -14,6 +14,7 @@ import type { CloseReason } from "../../../kernel/boundary/event.ts";
 import { featuresResponseHeader } from "../../../kernel/core/features/handshake-header.ts";
 import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
 import { randomBelow, chance } from "../../../kernel/core/base/prng.ts";
+import { FRAME_BYTES_MAX } from "../../../kernel/core/wire/limits.ts";
 import type { Crypto } from "../determinism/cached-crypto.ts";
 import { queueReceive, queueTransmit } from "./bandwidth-queue.ts";
 import {
@@ -262,6 +263,7 @@ export function createConnectionTable(
 
   function arrive(link: SimConnection, to: ConnectionEnd, packed: PackedMessage): void {
     if (to.state === "ended") return;
+    if (packed.length > FRAME_BYTES_MAX) return end(link, to, "broken");
     const from = otherEnd(link, to).endpoint;
     if (
       packed.length > SAFE_PACKET_BYTES &&

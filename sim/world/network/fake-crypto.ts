@@ -54,7 +54,7 @@ export function sealDatagram(
   origin: Omit<SealOrigin, "mode">,
 ): SealedEnvelope | undefined {
   const [key] = secrets.security.keys;
-  if (key === undefined) return undefined;
+  if (key === undefined || secrets.security.mode === "open") return undefined;
   secrets.count += 1;
   const seal: DatagramSeal = { key, run: secrets.run, count: secrets.count };
   origins.set(seal, { ...origin, mode: secrets.security.mode });
@@ -76,11 +76,12 @@ export type HandshakeProofs = { readonly ofDialler?: AuthProof; readonly ofAccep
 export function simulateHandshake(
   dialler: ProcessCredentials,
   acceptor: ProcessCredentials,
-  tls: boolean,
+  requestsTls: boolean,
   isClient: boolean,
 ): HandshakeProofs | null {
   const { mode, keys } = acceptor.security;
   if (isClient) return mode === "closed" ? { ofDialler: { by: "user", keys: dialler.user } } : {};
+  const tls = requestsTls || dialler.security.mode === "closed";
   if (!tls && mode !== "closed") return {};
   if (!tls && dialler.security.follows === true) return null;
   // The accepting server uses the cluster key that the connecting side requested if it has that key, and otherwise its

@@ -461,14 +461,15 @@ export function createNetwork(timeline: Timeline, draws: RandomStreams, pollMicr
     forge: deliver,
     tap: (listener) => void taps.push(listener),
     send(from, to, bytes, isSealed = false) {
-      if (bytes.length > DATAGRAM_BYTES_MAX) {
+      const length = bytes.length + (isSealed ? SEAL_BYTES : 0);
+      if (length > DATAGRAM_BYTES_MAX) {
         counts.tooLong += 1; // The send fails with EMSGSIZE, which the sender only counts, as in `adapters/net/udp/socket.ts`.
         return;
       }
-      counts.sent += 1;
       const origin = { host: from.name, address: from.sourceAddress, to, at: timeline.now() };
       const sealed = isSealed ? sealDatagram(from.secrets, origin) : undefined;
-      const length = bytes.length + (sealed === undefined ? 0 : SEAL_BYTES);
+      if (isSealed && sealed === undefined) return;
+      counts.sent += 1;
       counts.bytes += length;
       const target = byAddress.get(to);
       if (target === undefined) {
