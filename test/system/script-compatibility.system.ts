@@ -23,6 +23,10 @@ import { findIncompatibleFields } from "./rig/json-compatibility.ts";
 /** This release has no closed mode, hooks or history, so it runs only the other parts of the script. */
 const FIRST_RELEASE = "635d971e40bca6bb590c5f83e07fe732714106cd";
 const NEEDS_HOOKS_OR_HISTORY = /^(?:rollback|history|diff)|refused|failing/;
+/** The clients of all later releases print `removed`, so no client can agree with both. */
+const CHANGED_AFTER_FIRST = [
+  String.raw`patch --remove /page --dry-run: .output was "missing  /page\n", and is "removed  /page\n"`,
+];
 const RELEASES = [
   FIRST_RELEASE,
   "f5469f161d7c914e53be383f436fee202844970f",
@@ -238,7 +242,9 @@ describe.each(RELEASES)("compatibility with release %s", (commit) => {
         client: programsOf(client),
         servers: servers.map(programsOf),
       });
-      expect(differences(baseline, current, servers.length > 1 ? RACY_FIELDS : [])).toEqual([]);
+      expect(differences(baseline, current, servers.length > 1 ? RACY_FIELDS : [])).toEqual(
+        isFirst && client === "current" ? CHANGED_AFTER_FIRST : [],
+      );
     },
     TIMEOUT_MS,
   );
@@ -247,7 +253,9 @@ describe.each(RELEASES)("compatibility with release %s", (commit) => {
     "produces the same results against a mock of a ciruela 0.6.12 server",
     async () => {
       const run = (client: string) => runScript(script, { mode: "open", client, servers: null });
-      expect(differences(await run(released), await run(COMPILED_ADAPTERS))).toEqual([]);
+      expect(differences(await run(released), await run(COMPILED_ADAPTERS))).toEqual(
+        isFirst ? CHANGED_AFTER_FIRST : [],
+      );
     },
     TIMEOUT_MS,
   );
