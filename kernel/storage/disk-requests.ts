@@ -40,7 +40,18 @@ import type { Observations } from "./source/stat-fingerprints.ts";
 import type { CheckedProblem, StartCheck } from "./recovery/startup-checks.ts";
 
 /** The location of an image: its virtual path, and the configured directory that contains it. */
-export type ImageLocation = { readonly path: VPath; readonly root: RootName };
+export type ImageLocation = {
+  readonly path: VPath;
+  readonly root: RootName;
+  /** If set, the request fails unless the volume that holds the path is still mounted. */
+  readonly volume?: ExpectedVolume | "gone";
+};
+/** The root directory's last known identity, the mount point that contains it, and any between it and the path. */
+export type ExpectedVolume = {
+  readonly identity: string | null;
+  readonly outer: ByteString;
+  readonly inner: ByteString | null;
+};
 
 /**
  * Where a rollback gets its files from. `kept` is the stage ID of the retained tree, and `hidden` lists the stage IDs
@@ -522,7 +533,8 @@ export type DiskValue =
     }
   | { readonly kind: "digests"; readonly hashes: Uint8Array }
   | { readonly kind: "sealed"; readonly index: PackedIndex; readonly text: Uint8Array }
-  | { readonly kind: "done" }
+  /** `foreign` is the name under which a commit or removal has preserved the tree that was at the path. */
+  | { readonly kind: "done"; readonly foreign?: ByteString }
   /**
    * The result of finalising a stage. `isThere` is true if an earlier attempt already made the image visible. Otherwise
    * `at` is the file system time, in milliseconds, at which the tree was complete.
@@ -639,7 +651,13 @@ export type RetainedTree = {
   readonly canarySteps?: CanaryPlan["steps"];
 };
 
-export type LiveTree = { readonly path: VPath; readonly image: ImageId };
+/** A tree for the presence check. `stage` selects a retained version, and `isMissing` is the last known result. */
+export type LiveTree = {
+  readonly path: VPath;
+  readonly image: ImageId;
+  readonly stage?: string;
+  readonly isMissing?: boolean;
+};
 
 export type LeftoverTree = { readonly path: VPath; readonly stage: string };
 
