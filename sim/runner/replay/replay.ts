@@ -15,6 +15,7 @@ import {
   readItems,
   hashEffects,
 } from "../../../kernel/server/recording/recording.ts";
+import type { Space } from "../../../kernel/storage/staging/stage-size.ts";
 import { OPEN_SECURITY } from "../../../kernel/boundary/security-mode.ts";
 
 /** Returns the chunks of a recording in order. Each call starts again from the beginning. */
@@ -98,8 +99,29 @@ function upgradeSnapshot(node: NodeState, now: Now): NodeState {
   };
   const fresh = createNode(config, "", now);
   const view = { ...fresh.gossip.view, ...node.gossip.view };
-  const restored = { ...node, config, gossip: { ...node.gossip, view } };
+  const gc = { ...node.gc, space: upgradeSpace({ ...fresh.gc.space, ...node.gc.space }) };
+  const restored = { ...node, config, gc, gossip: { ...node.gossip, view } };
   return withDefaults(fresh, restored) as NodeState;
+}
+
+type SpaceAccounting = NodeState["gc"]["space"] & { readonly chargedBytes?: Map<string, number> };
+
+/** Converts the space accounting of releases that reserved only bytes. */
+function upgradeSpace({ chargedBytes, ...space }: SpaceAccounting): SpaceAccounting {
+  if (chargedBytes === undefined) return space;
+  const read = (from: object, field: string): Space => ({
+    bytes: Number(Reflect.get(from, field)),
+    inodes: 0,
+  });
+  for (const [device, bytes] of chargedBytes) space.charged.set(device, { bytes, inodes: 0 });
+  for (const [path, old] of space.oversized) space.oversized.set(path, { ...old, need: read(old, "bytes") });
+  for (const [stage, old] of space.reservations)
+    space.reservations.set(stage, {
+      content: read(old, "blockBytes"),
+      copies: read(old, "copyBytes"),
+      advance: read(old, "advanceBytes"),
+    });
+  return space;
 }
 
 /** Fills in the fields that only `fresh` has, at the top level and one level down. */
