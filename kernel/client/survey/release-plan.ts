@@ -20,6 +20,9 @@ import {
 } from "./release-history.ts";
 import type { SurveyedServer } from "./survey.ts";
 
+/** How long a client collects the reports from which it plans a canary rollout. */
+export const ROLLOUT_SURVEY_TIMEOUT_MS = 10_000;
+
 type SurveyedReleases<Version extends VersionSummary> = ReleaseView<Version> & {
   readonly silent: readonly SurveyedServer[];
 };

@@ -10,6 +10,8 @@ import { firstFaultAt, mayDelay, type Obligation } from "./expectations.ts";
 
 /** Allows for a survey that began before an outage, the pause after it, and a second survey or a relayed poll. */
 const CONFIRM_MS = 24_000;
+/** A rollout or rollback first waits this long for servers that do not respond. */
+const SURVEY_MS = 10_000;
 export const OUTAGE_VERBS = ["crash", "start", "restart", "pause", "resume"] as const;
 
 /** Returns true if every fault is an outage, so that a running server is reachable and the membership is fixed. */
@@ -24,6 +26,10 @@ export function clientObligationsOf(cluster: InspectedCluster, has: HasFault): r
   const [calmUntil, onlyOutages] = [firstFaultAt(script), hasOnlyOutages(cluster, has)];
   const onlyCuts = usesOnlyVerbs(script, ["upload", "read", "cut", "secure", "run"]);
   const isRunning = (name: string): boolean => world.host(name)?.state() === "running";
+  const mustSign = ({ name, upload }: ClientSpec): boolean =>
+    signedBy(name) === null && !has(upload.client, "slow", "hang", "freeze", "pause");
+  const isSurveying = ({ upload, canary, rollback }: ClientSpec): boolean =>
+    (upload.canary !== undefined || upload.back === "previous") && (canary ?? rollback) === undefined;
   const haveImage = (servers: readonly string[], { name, upload }: ClientSpec): boolean =>
     servers.every((each) => committedImageAt(cluster, each, upload.path) === signedBy(name)?.image);
 
@@ -46,10 +52,11 @@ export function clientObligationsOf(cluster: InspectedCluster, has: HasFault): r
   }
 
   return [
+    deadline(4_000, "it needs no server to sign", (client) => mustSign(client) && !isSurveying(client)),
     deadline(
-      4_000,
-      "it needs no server to sign",
-      ({ name, upload }) => signedBy(name) === null && !has(upload.client, "slow", "hang", "freeze", "pause"),
+      SURVEY_MS + 4_000,
+      "its survey has timed out",
+      (client) => mustSign(client) && isSurveying(client),
     ),
     deadline(
       4_000,

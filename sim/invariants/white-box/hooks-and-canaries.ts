@@ -63,17 +63,15 @@ export function createReleaseChecker(cluster: InspectedCluster, has: HasFault): 
    */
   let blamed: { readonly server: string; readonly path: string; readonly image: string }[] = [];
 
+  /** Some upload of the image must allow this server to serve it. A rollback whose target a client chose allows nothing. */
   function checkCanaryOrder({ name }: Host, path: string, image: string): void {
-    const [only, other] = signersOf(cluster, path, image);
-    const steps = only?.upload.canary ?? [];
-    // Skip images that are uploaded twice or are the rollback target of a later release, because a rollback has no
-    // canary plan.
-    const hasSingleUpload =
-      other === undefined && [...cluster.clients.values()].every((each) => each.canary?.before !== image);
-    if (!hasAfter || !hasSingleUpload) return;
-    const own = steps.findIndex((hosts) => hosts.includes(name));
-    const awaited = (own < 0 ? steps : steps.slice(0, own)).flat();
-    const unpassed = awaited.find((each) => !passed.has(`${each} ${path} ${image}`));
+    const uploads = signersOf(cluster, path, image).filter(({ rollback }) => rollback === undefined);
+    const blockers = uploads.map(({ upload: { canary: steps = [] } }) => {
+      const own = steps.findIndex((hosts) => hosts.includes(name));
+      const awaited = (own < 0 ? steps : steps.slice(0, own)).flat();
+      return awaited.find((each) => !passed.has(`${each} ${path} ${image}`));
+    });
+    const [unpassed] = hasAfter && !blockers.includes(undefined) ? blockers : [];
     if (unpassed !== undefined)
       throw new Violation(
         "taken_early",

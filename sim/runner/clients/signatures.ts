@@ -78,7 +78,12 @@ export function expectCanary(
   return id;
 }
 
-function expectSignature({ oracle, deliveries }: SimulatedCluster, spec: ClientSpec, content: Content): void {
+/** Registers the content that a client is going to sign. */
+export function expectSignature(
+  { oracle, deliveries }: SimulatedCluster,
+  spec: ClientSpec,
+  content: Content,
+): void {
   const { id, upload, oldImage } = spec;
   deliveries.expect(id, contentBlocks(content));
   oracle.ledger.expect({ id, path: upload.path, content, key: upload.key, mode: upload.mode, old: oldImage });

@@ -4,7 +4,15 @@
  */
 import { keyedPrng } from "../../../kernel/core/base/prng.ts";
 import { featuresWithout } from "../../../kernel/core/features/feature.ts";
-import type { Address } from "../../../kernel/core/model/ids.ts";
+import { historyPagePath, type JsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";
+import { mergeReleaseHistories } from "../../../kernel/client/survey/release-history.ts";
+import {
+  chooseRollbackTarget,
+  chooseRolloutFallback,
+  planRollback,
+} from "../../../kernel/client/survey/release-plan.ts";
+import { parseListedVersions, type SurveyedServer } from "../../../kernel/client/survey/survey.ts";
+import type { Address, Now, VPath } from "../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
 import { injectCacheFault } from "./cache-faults.ts";
@@ -13,7 +21,6 @@ import { installDiskErrorHook } from "../faults/disk-errors.ts";
 import {
   updateTreeInPlace,
   type Content,
-  contentBlocks,
   contentBytes,
   contentOf,
   writeStaleScanCaches,
@@ -22,11 +29,12 @@ import {
 import { type PartialUpload, buildPartialUpload } from "../../world/disk/content/partial-upload.ts";
 import type { UploadVerb } from "../../scenarios/script/script.ts";
 import type { ClientSpec } from "../protocols/protocol-interface.ts";
-import type { Host } from "../../world/hosts/host-types.ts";
+import type { Host, Process } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { type SimulatedCluster, secretOf, addClientHost } from "../cluster/cluster-state.ts";
-import { committedImageAt, holdsImage } from "../../invariants/white-box/checker.ts";
-import { expectCanary } from "./signatures.ts";
+import { readStatusPage } from "../../invariants/white-box/checker.ts";
+import { expectCanary, expectSignature } from "./signatures.ts";
+import { surveyFirst } from "./survey-first.ts";
 
 const SOURCE_ROOT = "/home/source" as RootName;
 type RollbackTarget = { readonly upload: UploadVerb; readonly image: string };
@@ -51,22 +59,38 @@ function originalUploaderOf(
   );
 }
 
-/** Builds a canary plan, with a rollback to the current image that only servers perform. */
-function canaryPlanOf(
+/** Plans a rollback or a canary rollout from the servers' reports. Returns null if the real command would fail. */
+function planRelease(
   cluster: SimulatedCluster,
-  verb: UploadVerb,
-  steps: readonly (readonly string[])[],
-  id: number,
-): NonNullable<ClientSpec["canary"]> {
-  const { path, to } = verb;
-  const candidates = [...to, ...cluster.nodes.keys()];
-  const present =
-    candidates.map((name) => committedImageAt(cluster, name, path)).find((image) => image !== null) ?? null;
-  const before = originalUploaderOf(cluster, present);
-  const content = before === undefined ? null : contentOfUpload(before.upload);
-  const retreat = expectCanary(cluster, id, verb, content);
-  const machines = steps.map((hosts) => hosts.map((name) => cluster.nodes.get(name)?.machine ?? ""));
-  return { steps: machines, before: before === undefined ? null : present, retreat };
+  spec: ClientSpec,
+  servers: readonly SurveyedServer[],
+  now: Now,
+): ClientSpec | null {
+  const { id, upload } = spec;
+  const contentOfImage = (image: string | null): Content | null =>
+    image === null ? null : cluster.oracle.ledger.contentOf(upload.path, image);
+  const configured = servers.filter(({ isConfigured }) => isConfigured !== false);
+  const responding = configured.filter(({ answered }) => answered);
+  if (responding.length === 0) return null;
+  if (upload.canary !== undefined) {
+    const before = chooseRolloutFallback(responding);
+    const steps = upload.canary.map((hosts) => hosts.map((name) => cluster.nodes.get(name)?.machine ?? ""));
+    return {
+      ...spec,
+      canary: { steps, before, retreat: expectCanary(cluster, id, upload, contentOfImage(before)) },
+    };
+  }
+  const releases = {
+    ...mergeReleaseHistories(responding),
+    silent: configured.filter(({ answered }) => !answered),
+  };
+  const target = chooseRollbackTarget(releases, releases.versions, now.wall);
+  const content = contentOfImage(target?.image ?? null);
+  if (target === null || content === null) return null;
+  const { job } = planRollback(releases, target);
+  const planned = { ...spec, known: target.image, oldImage: job.oldImage, rollback: job };
+  expectSignature(cluster, planned, content);
+  return planned;
 }
 
 /**
@@ -78,7 +102,10 @@ function rollbackTargetOf(cluster: SimulatedCluster, { path, back, to }: UploadV
   const image = cluster.signedBy(back)?.image;
   const upload = originalUploaderOf(cluster, image)?.upload;
   if (upload === undefined || image === undefined) return null;
-  const isListed = to.some((host) => holdsImage(cluster.world.host(host), path, image));
+  const isListed = to.some((host) => {
+    const page = readStatusPage(cluster.world.host(host), historyPagePath(path as VPath)) as JsonPage | null;
+    return parseListedVersions(page ?? {}, path as VPath).some((each) => each.image === image);
+  });
   return isListed ? { upload, image } : null;
 }
 
@@ -124,7 +151,7 @@ function sourceOn({ disk }: Host): Content {
 
 /** Starts an upload. Each upload runs on its own host, so a script may use one client name twice. */
 export function startUpload(cluster: SimulatedCluster, verb: UploadVerb, given?: Content): void {
-  const { world, clients, oracle, protocol } = cluster;
+  const { world, clients, protocol } = cluster;
   const rollback = protocol.speaks ? rollbackTargetOf(cluster, verb) : null;
   // Ignore the `isEmpty` option for a custom protocol, because it has no check for empty uploads.
   const content =
@@ -135,13 +162,10 @@ export function startUpload(cluster: SimulatedCluster, verb: UploadVerb, given?:
   const id = clients.size + 1;
   const name = world.host(verb.client) !== undefined ? `${verb.client}x${id}` : verb.client;
   cluster.bytes += contentBytes(content);
-  cluster.deliveries.expect(id, contentBlocks(content));
-  const { path, key, mode } = verb;
   const oldImage = verb.old === null ? null : (cluster.signedBy(verb.old)?.image ?? NO_IMAGE);
-  oracle.ledger.expect({ id, path, content, key, mode, old: oldImage });
   const stopped = verb.stops === undefined ? null : cluster.signedBy(verb.stops);
   const part = protocol.speaks && rollback === null ? partOfUpload(cluster, verb, content) : null;
-  const canary = verb.canary === undefined ? {} : { canary: canaryPlanOf(cluster, verb, verb.canary, id) };
+  const choosesTarget = protocol.speaks && verb.back === "previous" && verb.canary === undefined;
   for (const to of verb.to) {
     const target = world.host(to);
     if (target?.station.state === "up" || target?.station.state === "paused")
@@ -157,7 +181,6 @@ export function startUpload(cluster: SimulatedCluster, verb: UploadVerb, given?:
     servers: verb.to.map(addressOf),
     secret: secretOf(cluster.script, verb.key),
     oldImage,
-    ...canary,
     known: rollback?.image ?? null,
     ...(rollback === null || stopped === null ? {} : { takesBack: stopped.timestamp }),
     part,
@@ -169,9 +192,21 @@ export function startUpload(cluster: SimulatedCluster, verb: UploadVerb, given?:
       ({ upload, signer }) => upload.client === verb.client && signer === undefined,
     )?.name ?? "";
   clients.set(name, spec);
+  if (!choosesTarget) expectSignature(cluster, spec, content);
   const host = addClientHost(world, name, spec.address, (start) => {
-    const process = protocol.client(spec, start);
-    return wrap?.(process, start.crypto) ?? process;
+    const processOf = (planned: ClientSpec, now: Now): Process => {
+      const process = protocol.client(planned, { ...start, now });
+      return wrap?.(process, start.crypto) ?? process;
+    };
+    const process = processOf(spec, start.now);
+    if (!protocol.speaks || (verb.canary === undefined && !choosesTarget)) return process;
+    const survey = surveyFirst(verb, start.now, (servers, now) => {
+      const planned = planRelease(cluster, spec, servers, now);
+      if (planned === null) return null;
+      clients.set(name, planned);
+      return processOf(planned, verb.frozen ? { ...now, wall: start.now.wall } : now);
+    });
+    return { ...process, ...survey };
   });
   host.disk.makeRoot(SOURCE_ROOT);
   const before = verb.caches === true ? clients.get(previous) : undefined;
@@ -183,7 +218,7 @@ export function startUpload(cluster: SimulatedCluster, verb: UploadVerb, given?:
     host.disk.continue(disk);
     updateTreeInPlace(host.disk, SOURCE_ROOT, sourceOn(host), content);
   }
-  const isScanned = protocol.speaks && part === null && rollback === null;
+  const isScanned = protocol.speaks && part === null && rollback === null && !choosesTarget;
   const wrap = isScanned ? changingSourceOf(cluster, host, verb, content) : null;
   if (verb.stamps !== undefined) host.disk.setStampQuality(verb.stamps);
   const stream = keyedPrng(cluster.script.seed, "cache fault", name);

@@ -198,6 +198,7 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
         trusted: { keys: [crypto.publicKeyOf(spec.secret)] },
         ...(spec.known === null ? {} : { known: spec.known as ImageId }),
         ...(spec.takesBack === undefined ? {} : { signedAt: spec.takesBack + ROLLBACK_OFFSET_MS }),
+        ...spec.rollback,
         ...(spec.part === null ? {} : { prepared: preparedTreeOf(spec.part, crypto) }),
       },
     ],

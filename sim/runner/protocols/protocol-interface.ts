@@ -3,6 +3,7 @@
  *
  * The field names are part of the `--cast` API, and are frozen.
  */
+import type { RollbackPlan } from "../../../kernel/client/survey/release-plan.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import type { ServerSettings } from "../../../kernel/boundary/config.ts";
 import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
@@ -101,6 +102,8 @@ export type ClientSpec = {
   readonly known: string | null;
   /** Signature timestamp (Unix milliseconds) of the version that this upload rolls back. */
   readonly takesBack?: number;
+  /** How to sign a rollback whose target the client has chosen itself. */
+  readonly rollback?: RollbackPlan["job"];
   /**
    * For a partial upload, the blocks that the client has. The others come from `oldImage`. Null if the client has the
    * whole image.

@@ -302,7 +302,11 @@ export const ACTIONS = {
       "with `other`: disk calls before each switch, by default 10",
     ),
     flagOption("empty as isEmpty", "the source directory is empty, as after a failed build"),
-    optionalOption("back", HOST, "rollback: re-sign this client's image, without its index or files"),
+    optionalOption(
+      "back",
+      HOST,
+      "rollback: re-sign this client's image, or with `previous` the one that `ciruela rollback` chooses",
+    ),
     optionalOption(
       "stop as stops",
       HOST,

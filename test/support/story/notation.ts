@@ -106,11 +106,11 @@ export function print(value: unknown, names: ReadonlyMap<unknown, string>): stri
     image === undefined || times.length === 0
       ? ""
       : [image, ...times].map((each) => print(each, names)).join("");
-  const fields = Object.entries(
-    version === ""
-      ? value
-      : { ...rest, ...("first" in rest ? { first: (rest["first"] as Fields)["timestamp"] } : {}) },
-  ).map(([name, each]) => `${name}=${print(each, names)}`);
+  for (const name of ["first", "author"])
+    if (version !== "" && name in rest) rest[name] = (rest[name] as Fields)["timestamp"];
+  const fields = Object.entries(version === "" ? value : rest).map(
+    ([name, each]) => `${name}=${print(each, names)}`,
+  );
   return version !== "" && fields.length === 0 ? version : `${version}{${fields.join(" ")}}`;
 }
 

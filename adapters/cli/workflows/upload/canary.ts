@@ -3,7 +3,10 @@
  * canary rollouts.
  */
 import { mergeReleaseHistories } from "../../../../kernel/client/survey/release-history.ts";
-import { chooseRolloutFallback } from "../../../../kernel/client/survey/release-plan.ts";
+import {
+  chooseRolloutFallback,
+  ROLLOUT_SURVEY_TIMEOUT_MS,
+} from "../../../../kernel/client/survey/release-plan.ts";
 import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
 import { mayResign } from "../../../../kernel/client/update/revoked-base.ts";
 import type { UploadJob } from "../../../../kernel/client/upload/uploader.ts";
@@ -25,8 +28,6 @@ import { groupByFailureCause, isReadAccessDenied } from "../cluster/access-denia
 import { readSourceOf, READ_ACCESS_DENIED, formatReadError, surveyCluster } from "../read/read-image.ts";
 import { UNKNOWN_SIGNER, identifySigner } from "../trust/identify-signer.ts";
 import { trustScopeOf, loadTrustPolicy } from "../trust/trusted-keys.ts";
-
-const SURVEY_TIMEOUT_MS = 10_000;
 
 type CanaryPlanError =
   | "revoked_signer"
@@ -59,7 +60,7 @@ export async function planCanaryRollout(
   const jobs: UploadJob[] = [];
   for (const job of uploads) {
     const uploadName = formatUploadName({ cluster: cluster.name, path: job.path });
-    const all = await surveyCluster(job.path, readSourceOf(command, SURVEY_TIMEOUT_MS));
+    const all = await surveyCluster(job.path, readSourceOf(command, ROLLOUT_SURVEY_TIMEOUT_MS));
     if (isReadAccessDenied(all))
       return errorResult("may_not_read", formatReadError(`${uploadName}: --canary`, READ_ACCESS_DENIED));
     const servers = all.filter(({ isConfigured }) => isConfigured !== false);

@@ -37,7 +37,7 @@ const SPECIAL_CASES = [
 at 4001ms cut c2 n4
 at 6s upload c5 /site/a #9 back=c0 old=c2 to n4
 at 8s heal`,
-  `at 3500ms pause n1
+  `at 4s when n3 held pause n1
 at 5s upload c5 /site/a #2 files=3 bytes=200 skew=-1s clock=frozen key=second to n3
 at 6s restart n3
 at 9s resume n1`,
@@ -53,5 +53,21 @@ ${pick(...SPECIAL_CASES, `at 4s when ${pick(...TRIGGERS)} ${pick(...DISRUPTIONS)
 at 4s upload c2 /site/a #2 files=3 bytes=200 clock=frozen${canary} to n2
 ${at(10_000)} start n3
 ${upTo(2) === 0 ? "" : `${at(11_000)} upload c4 /site/a #2 back=c2 to ${pick("n1", "n3")}\n`}${at(14_000)} restart ${pick("n1", "n2", "n3")}
+run until 16s`;
+}
+
+/** Rollouts of good and broken versions that start before the previous one has ended, sometimes followed by a rollback. */
+export function overlappingRolloutsTemplate({ at, below: upTo, pick }: TemplateRandom): string {
+  const host = (): string => pick("n1", "n2", "n3", "n4");
+  const rollout = (client: number, content: number): string =>
+    `upload c${client} /site/a #${content} files=2 bytes=200 canary=${pick("n3", "n3", "n3/n1", "n1")} to ${host()}`;
+  const rollback = `upload c5 /site/a #1 files=2 bytes=200 back=previous to ${host()}`;
+  return `cluster 4 versions=${upTo(5)} after=${pick("2,3,4", "2,3", "2", "3")} hook-takes=1500ms
+at 1s upload c0 /site/a #9 files=1 bytes=200 to n1
+${at(2_000)} upload c1 /site/a #1 files=2 bytes=200 to n1
+at 6s ${rollout(2, 2)}
+${at(6_100 + upTo(900))} ${rollout(3, pick(3, 3, 2))}
+${at(6_500 + upTo(2_000))} ${pick(rollout(4, 4), rollback, `restart ${host()}`)}
+${at(14_000)} ${pick(rollback, `restart ${host()}`)}
 run until 16s`;
 }

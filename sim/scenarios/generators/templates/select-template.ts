@@ -8,7 +8,7 @@ import { parseScript } from "../../script/parse-script.ts";
 import type { Script } from "../../script/script.ts";
 import { type TemplateRandom, pickOne } from "../generator-context.ts";
 import { blockDeltasTemplate } from "./block-deltas.ts";
-import { canaryReleaseTemplate } from "./canary-release.ts";
+import { canaryReleaseTemplate, overlappingRolloutsTemplate } from "./canary-release.ts";
 import * as singleFeature from "./single-feature.ts";
 import { featureMixTemplate } from "./feature-mix.ts";
 import { faultPairsTemplate } from "./fault-pairs.ts";
@@ -50,11 +50,12 @@ const LOSSLESS_TEMPLATES = [singleFeature.brokenConnectionsTemplate, singleFeatu
 const SLOTS_PER_ROUND = 12;
 const WEIGHTED_SLOTS = [0, 2, 3, 6];
 const RARE_EVENT_SLOT = 4;
+const CANARY_SLOT = 8;
 const CHANGE_SLOT = 7; // in every second round
 /** In every other round, this slot goes to the template for block deltas. */
 const BLOCK_DELTAS_SLOT = 10;
 const DEDICATED_SLOTS: Readonly<Record<number, ScenarioTemplate>> = {
-  8: canaryReleaseTemplate,
+  [CANARY_SLOT]: canaryReleaseTemplate,
   9: featureMixTemplate,
   10: featureMixTemplate,
   11: incrementalUpdatesTemplate,
@@ -68,6 +69,7 @@ function templateAt(round: number, slot: number): ScenarioTemplate | undefined {
   if (slot === RARE_EVENT_SLOT) return RARE_EVENT_TEMPLATES[round % RARE_EVENT_TEMPLATES.length];
   if (slot === BLOCK_DELTAS_SLOT && round % 2 === 1) return blockDeltasTemplate;
   if (slot === CHANGE_SLOT && round % 2 === 1) return concurrentChangesTemplate;
+  if (slot === CANARY_SLOT && round % 3 === 2) return overlappingRolloutsTemplate;
   if (!WEIGHTED_SLOTS.includes(slot)) return DEDICATED_SLOTS[slot];
   const spread = Math.imul(round * WEIGHTED_SLOTS.length + WEIGHTED_SLOTS.indexOf(slot), GOLDEN_RATIO) >>> 0;
   return TEMPLATES_BY_SHARE[Math.floor((spread * TEMPLATES_BY_SHARE.length) / 2 ** 32)];

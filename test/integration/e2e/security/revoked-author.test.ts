@@ -7,7 +7,7 @@ import { ClusterRig, parseJsonRows, writeFileTree } from "../../../support/rig/c
 
 test("a revocation covers versions that a failed canary or a rollback restored, but not files that were deployed again", async () => {
   await build();
-  const rig = await ClusterRig.create("127.0.230");
+  const rig = await ClusterRig.create("127.0.229");
   onTestFinished(() => rig.close());
   const leaked = rig.newKey("leaked");
   rig.writeFiles(1, [1], { site: {} }, { masterKeys: [rig.publicKey, leaked.publicLine] });

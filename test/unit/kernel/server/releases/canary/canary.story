@@ -42,7 +42,7 @@ hear // A late query from a server that is still waiting.
 behind; complete; watch put_state=supersedes commit
 hear failed=n1; done verify put_state; page /list-dir/site a.image; page /downloading/
 ----
-  disk put_state /site/a A@1{first=@-1} supersedes=stage-B
+  disk put_state /site/a A@1{first=@-1 author=@-1} supersedes=stage-B
   /list-dir/site a.image=A
   /downloading/ {}
 
@@ -100,7 +100,7 @@ complete; done commit list_changes; watch Canary=failed put_promise; fail run_ho
 ----
   to n2: Canary /site/a B failed=n0
   to n1: Canary /site/a B failed=n0
-  disk put_promise /site/a A@1{first=@-1}
+  disk put_promise /site/a A@1{first=@-1 author=@-1}
 
 # retains the rollback target beyond the grace period, on a full disk and with keep-versions 0, until the release ends
 tried steps=[[n0] [n1]] retreat=A@1; complete; watch keep_version forget_version; done commit keep_version
@@ -126,4 +126,4 @@ behind; complete; watch keep_version; hear done=[3]; done commit
 has a A@-1; start peers=0 after=reload; wait 1s; done read_marks; upload a B@0 canary={steps=[[n0]] retreat=A@1}
 complete; done commit list_changes; watch put_promise; fail run_hook; done put_mark verify
 ----
-  disk put_promise /site/a A@1{first=@-1}
+  disk put_promise /site/a A@1{first=@-1 author=@-1}

@@ -46,7 +46,7 @@ offered; offered appendOnly=true
 has a A@0; start; upload a B@1; done put_promise; watch put_state=supersedes answer
 upload a A@2; done put_state; page /downloading/
 ----
-  disk put_state /site/a A@2{first=@0} supersedes=stage-B
+  disk put_state /site/a A@2{first=@0 author=@0} supersedes=stage-B
   to c1: accepted /site/a A
   /downloading/ {}
 
@@ -95,13 +95,13 @@ done commit
 has a A@0; start; upload a B@1; done put_promise load_index prepare_stage; fail commit
 upload a A@2; open
 ----
-  open: put_promise /site/a A@2{first=@0}
+  open: put_promise /site/a A@2{first=@0 author=@0}
 
 # restores the previous image after a failed commit, even if another download has superseded that commit
 has a A@0; start; upload a B@1; done put_promise load_index prepare_stage; fail commit
 upload a C@2; done put_promise; watch put_promise put_state; upload a A@3
 ----
-  disk put_promise /site/a A@3{first=@0}
+  disk put_promise /site/a A@3{first=@0 author=@0}
 
 # does not confirm the previous image after a failed commit until it has been restored
 define confirm: send c1 GetIndexAt; done read_index bytes=1
