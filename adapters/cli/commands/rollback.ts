@@ -95,7 +95,7 @@ export default defineCommand({
   statuses: {
     ...LEGACY_STATUSES,
     [EXIT.ok]:
-      "enough servers have the earlier version, by the same rules as `sync`; with `--dry-run`, the differences were printed",
+      "enough servers have the earlier version: as for `sync` or, without `--confirm` and once the voters have decided it, every running server if that is more than half; with `--dry-run`, the differences were printed",
     [EXIT.destination]: "the `--dir` path is invalid",
     [EXIT.upload]:
       "no server has the version to restore, that version is signed by a revoked key or not by a key in `--trusted-keys`, another version was deployed first, a server rejected the rollback, no server responded, or the deadline passed",

@@ -293,7 +293,11 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
   // On a full disk, reject only new paths. A replacement may free space, which we will know once we have its index.
   const { fullRoots } = node.gc;
   if ((fullRoots.has(directory.root) || fullRoots.has(null)) && entry.committed === null)
-    return finish(node, upload, temporaryRejection("no_space", "free disk space is below the reserve"));
+    return finish(
+      node,
+      upload,
+      temporaryRejection("no_space", "free disk space or inodes are below the reserve"),
+    );
   const full = checkCapacityFor(node, path, version, pendingUploadsMax);
   if (full !== null) return finish(node, upload, full);
   // An append would fail on an existing tree that has no state file. If we published this same image here before and

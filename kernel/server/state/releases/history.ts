@@ -26,6 +26,7 @@ type ReclaimEstimate = {
    * it failed.
    */
   bytes: number | null;
+  inodes?: number;
 };
 
 const LIMIT_DECREASE_DELAY_MS = 60_000;

@@ -134,14 +134,14 @@ test("does not treat a repair of the current version as a new release", () => {
 });
 
 test("the merged release history lists each image once, with the time and key of its earliest signature on any server", () => {
-  const first = { timestamp: SECOND_MS, signatures: [], payload: new Uint8Array(), key: "k", comment: "ann" };
+  const first = { ...ONE, signers: [{ key: "k", comment: "ann", isRevoked: false }] };
   const rollback = version("a", 4 * SECOND_MS, { first });
   const { versions } = mergeReleaseHistories([
     server(1, [version("a", 4 * SECOND_MS), TWO, TWO]),
     server(2, [rollback, TWO]),
   ]);
   expect(versions).toMatchObject([
-    { image: "a", first: { comment: "ann" }, holders: { length: 2 } },
+    { image: "a", first: { signers: [{ comment: "ann" }] }, holders: { length: 2 } },
     { image: "b", holders: { length: 2 } },
   ]);
 });
