@@ -82,7 +82,7 @@ export type Catalog = {
   revision: number;
   /** Number of paths in the catalog, including new paths whose first version is still downloading. */
   images: number;
-  /** Number of entries that have a committed version. */
+  /** Number of entries whose committed version is on the disk. */
   committed: number;
   pendingUploads: number;
   readonly sparse: SparseMetadataTable;
@@ -117,16 +117,30 @@ export function readableImageOf({ committed, work }: CatalogEntry): ImageId | nu
   return work === "committing" || work === "unsure" ? null : (committed?.image ?? null);
 }
 
-/** Returns the committed image if peers can rely on it, that is, if it is not being replaced or removed. */
-export function stableImageOf({ committed, pending, work }: CatalogEntry): ImageId | null {
-  return pending !== null || work === "removing" ? null : (committed?.image ?? null);
+/** Returns the version that this server holds at a path: the committed one, unless its files are missing. */
+export function heldVersionAt(catalog: Catalog, path: VPath): Version | null {
+  return isMissingAt(catalog, path) ? null : getEntry(catalog, path).committed;
+}
+
+export function isMissingAt(catalog: Catalog, path: VPath): boolean {
+  return sparseMetadataAt(catalog.sparse, path).isMissing;
+}
+
+/** Returns the head of a path, unless it is a version whose files are missing. A restore is not advertised. */
+export function advertisedHeadAt(catalog: Catalog, path: VPath): Version | null {
+  const entry = getEntry(catalog, path);
+  return isMissingAt(catalog, path) && headOf(entry)?.image === entry.committed?.image ? null : headOf(entry);
+}
+
+/** Returns the held image if peers can rely on it, that is, if it is not being replaced or removed. */
+export function stableImageAt(catalog: Catalog, path: VPath): ImageId | null {
+  const { pending, work } = getEntry(catalog, path);
+  return pending !== null || work === "removing" ? null : (heldVersionAt(catalog, path)?.image ?? null);
 }
 
 /** Returns the committed image if it is on disk and no upload or other operation is in progress at its path. */
 export function idleImageAt(catalog: Catalog, path: VPath): ImageId | null {
-  const { committed, pending, work } = getEntry(catalog, path);
-  const isFree = pending === null && work === "none" && !sparseMetadataAt(catalog.sparse, path).isMissing;
-  return isFree ? (committed?.image ?? null) : null;
+  return getEntry(catalog, path).work === "none" ? stableImageAt(catalog, path) : null;
 }
 
 /**
@@ -249,13 +263,13 @@ export function setHidden(catalog: Catalog, path: VPath, isHidden: boolean): voi
   markChanged(catalog, baseOf(path), nameOf(path));
 }
 
-/**
- * Clears the flag that marks a committed image as missing from disk, after the image has been restored or abandoned.
- * Returns false if the flag was not set.
- */
-export function clearMissing(catalog: Catalog, path: VPath): boolean {
-  if (!sparseMetadataAt(catalog.sparse, path).isMissing) return false;
-  updateSparseMetadata(catalog.sparse, path, { isMissing: false });
+/** Records whether the files of the committed version are missing. Returns false if nothing has changed. */
+export function setMissing(catalog: Catalog, path: VPath, isMissing: boolean): boolean {
+  if (isMissingAt(catalog, path) === isMissing || getEntry(catalog, path).committed === null) return false;
+  updateSparseMetadata(catalog.sparse, path, { isMissing });
+  catalog.committed += isMissing ? -1 : 1;
+  if (isMissing) catalog.regressed.add(baseOf(path));
+  markChanged(catalog, baseOf(path), nameOf(path));
   return true;
 }
 
@@ -269,9 +283,12 @@ export function listingOf(catalog: Catalog, base: VPath): Listing {
   return out.toSorted((a, b) => compareText(a[0], b[0]));
 }
 
-/** Returns the version that the listing advertises for an entry, or null if the entry is hidden. */
+/** Returns the version that the listing advertises for an entry, or null if the entry is hidden or missing. */
 export function listedHead(catalog: Catalog, base: VPath, name: string, entry: CatalogEntry): Version | null {
-  return entry.pending === null && isHidden(catalog, base, name) ? null : headOf(entry);
+  const path = catalog.sparse.size === 0 ? null : joinVPath(base, name);
+  if (path === null || !catalog.sparse.has(path)) return headOf(entry);
+  const isHidden = entry.pending === null && sparseMetadataAt(catalog.sparse, path).isHidden;
+  return isHidden ? null : advertisedHeadAt(catalog, path);
 }
 
 /**
@@ -302,12 +319,6 @@ export function newestEntriesIn(
   return takeNewest(found);
 }
 const SORT_BATCH_ENTRIES = 256;
-
-function isHidden(catalog: Catalog, base: VPath, name: string): boolean {
-  if (catalog.sparse.size === 0) return false;
-  const path = joinVPath(base, name);
-  return path !== null && sparseMetadataAt(catalog.sparse, path).isHidden;
-}
 
 /** Returns the names and entries of a base directory, sorted by name. */
 export function entriesOf(
@@ -412,6 +423,7 @@ function store(catalog: Catalog, path: VPath, entry: CatalogEntry): void {
     encoded: null,
   };
   const before = found.entries.get(name);
+  if (entry.committed === null) setMissing(catalog, path, false);
   if (
     !sparseMetadataAt(catalog.sparse, path).isHidden &&
     isRegression(headOf(entry), headOf(before ?? EMPTY_CATALOG_ENTRY))

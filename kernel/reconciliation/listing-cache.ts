@@ -8,14 +8,14 @@
 import {
   BASE_ENTRIES_MAX,
   type Catalog,
-  headOf,
+  advertisedHeadAt,
   listedHead,
   listingOf,
   newestEntriesIn,
   EMPTY_CATALOG_ENTRY,
   revisionOf,
 } from "./catalog.ts";
-import type { VPath } from "../core/model/ids.ts";
+import { joinVPath, type VPath } from "../core/model/ids.ts";
 import { compareText } from "../core/base/text.ts";
 import {
   incrementalListingBytes,
@@ -78,7 +78,8 @@ export function listingBytes(catalog: Catalog, base: VPath, longListingEntries: 
  */
 export function partOfListing(catalog: Catalog, base: VPath, part: ListingPart): Listing {
   if ("name" in part) {
-    const head = headOf(catalog.bases.get(base)?.entries.get(part.name) ?? EMPTY_CATALOG_ENTRY);
+    const path = joinVPath(base, part.name);
+    const head = path === null ? null : advertisedHeadAt(catalog, path);
     return head === null ? [] : [[part.name, stateOf(head)]];
   }
   const count = Math.min(part.newest, NEWEST_MAX);

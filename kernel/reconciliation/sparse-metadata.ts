@@ -8,8 +8,8 @@ export type SparseMetadata = {
   /** True if the committed image is about to be removed and is therefore left out of listings. */
   readonly isHidden: boolean;
   /**
-   * True if the committed image was missing from the disk at start-up. It stays listed only while it is being
-   * downloaded again.
+   * True if the files of the committed version are not on the disk. The server then does not hold that version, which
+   * stays in the catalog only so that it can be restored and older versions are still rejected.
    */
   readonly isMissing: boolean;
   /** The tombstone: this removed version and all older ones are rejected. */

@@ -8,7 +8,7 @@ import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 export function probeHealth(node: NodeState, path: string): Health | null {
   const health = healthOf(node, path);
   const isBlank = node.gossip.view.listed.size === 0 && node.catalog.committed === 0;
-  return path === "/caught-up" && health?.ok === true && isBlank
+  return path.startsWith("/caught-up") && health?.ok === true && isBlank
     ? { ok: false, reason: "not configured: peers.txt lists no servers, and nothing has been deployed" }
     : health;
 }

@@ -117,8 +117,8 @@ export const PROBLEMS = {
     "Look up the disk code in the message. The server retries automatically.",
   ],
   "cleanup of PATH": [
-    "Some files of a replaced version or an aborted download cannot be deleted. The message lists them. All the other files have been deleted.",
-    "Unmount or delete the listed files, or look up the disk code. The server retries automatically.",
+    "Some files of a replaced version or an aborted download cannot be deleted. The message lists them. All the other files have been deleted. If PATH ends in `.tmp.foreign.*`, the server has kept files that it did not write.",
+    "Unmount or delete the listed files, or look up the disk code. The server retries automatically, but never deletes a foreign tree.",
   ],
   "mount in PATH": [
     "A volume is mounted inside the current or a replaced version. The server does not touch its files, but the mount does not move to the next version.",

@@ -3,7 +3,7 @@
  * modules.
  */
 import { unreachable } from "../../core/base/assert.ts";
-import { basesOf, getEntry, stableImageOf } from "../../reconciliation/catalog.ts";
+import { basesOf, stableImageAt } from "../../reconciliation/catalog.ts";
 import type { Event } from "../../boundary/event.ts";
 import { type Features, supportsFeature } from "../../core/features/feature.ts";
 import { progressMask } from "../../block-scheduling/download-state.ts";
@@ -69,6 +69,7 @@ import { isStalled } from "../monitoring/stalls/stalled-downloads.ts";
 import { notePeerRestart } from "../replication/votes/votes.ts";
 import { authenticateDatagram } from "../cluster/auth/incoming-datagrams.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
+import { forgetHolder } from "../maintenance/scrub/missing-paths.ts";
 
 /** Maximum number of replies to one packet. This limits amplification, since the sender address may be spoofed. */
 const REPLIES_PER_PACKET_MAX = 8;
@@ -76,7 +77,7 @@ const NO_FEATURES: Features = [];
 
 /** Returns the image to advertise as complete at a path. Null if there is none, or if its hook is still pending. */
 function completeImageAt(node: NodeState, path: VPath): ImageId | null {
-  const image = stableImageOf(getEntry(node.catalog, path));
+  const image = stableImageAt(node.catalog, path);
   return image === null || hasPendingHook(node, path, image) ? null : image;
 }
 
@@ -205,9 +206,12 @@ function handleGossipMessage(
       // Fast path for an idle cluster: the message is identical to the last one that matched our own state, so there is
       // nothing to do.
       if (peer !== null && message === node.gossip.lastMatchingMessage && hasNoGossipState(peer)) return;
-      let agrees = isIdleMessage(message);
+      let agrees = isIdleMessage(message) && node.presence.restores.size === 0;
       for (const [base, digest] of message.baseDirs) {
-        if (ownDigest(node, base) === digest) continue;
+        if (ownDigest(node, base) === digest) {
+          forgetHolder(node, base, from);
+          continue;
+        }
         agrees = false;
         handlePeerDigest(node, base, digest, from);
       }
@@ -307,7 +311,7 @@ function advertiseCompleteImage(node: NodeState, peer: Peer, path: VPath, image:
     return sendTo(node.gossip.view, peer, completeMessageOf(node, path, image), node.effects);
   const download = node.downloads.running.get(path);
   const isWhole = download?.pending.image === image && progressMask(download) === MASK_WHOLE;
-  if (!isWhole && stableImageOf(getEntry(node.catalog, path)) !== image) return;
+  if (!isWhole && stableImageAt(node.catalog, path) !== image) return;
   const source = clientsServing(node.receipts, image).length > 0;
   sendTo(
     node.gossip.view,

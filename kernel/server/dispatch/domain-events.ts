@@ -67,7 +67,6 @@ import { setProblem } from "../state/monitoring/problems.ts";
 import {
   clearRootProblem,
   clearDirectoryProblems,
-  resolveMissingImage,
   clearStartupProblem,
   clearUnsignedOfferProblem,
 } from "../monitoring/problems/image-problems.ts";
@@ -79,6 +78,7 @@ import { clearDownloadStall } from "../monitoring/stalls/stalled-downloads.ts";
 import { countCommitted } from "../replication/votes/register.ts";
 import { refreshMounts } from "../monitoring/problems/mount-points.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
+import { reportIfMissing, resolveMissing } from "../maintenance/scrub/missing-paths.ts";
 
 export type DomainEvent =
   /** A download was committed, and its image is now live. */
@@ -144,6 +144,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateHistory,
     updateIndexCache,
     updateCatalog,
+    updateMissing,
     updateProblems,
     updateGc,
     updateGossip,
@@ -157,6 +158,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateGc,
     updateDownloads,
     updateCatalog,
+    updateMissing,
     updateAntiEntropy,
     updateRetention,
     updateProblems,
@@ -297,23 +299,15 @@ function updateCatalog(
   }
 }
 
-/**
- * Updates an image that was missing from the disk at startup. Either it was restored, or its download was aborted. In
- * that case it is removed from the catalog, because its entry would block the versions that peers have.
- */
 function updateMissing(
   node: NodeState,
-  { kind, download: { path } }: EventOfKind<"committed" | "given_up">,
+  event: EventOfKind<"committed" | "given_up" | "removed" | "directory_gone">,
 ): void {
-  if (kind === "committed") resolveMissingImage(node, path);
-  else forgetMissingImage(node, path);
-}
-
-export function forgetMissingImage(node: NodeState, path: VPath): void {
-  const { committed } = getEntry(node.catalog, path);
-  if (!resolveMissingImage(node, path) || committed === null) return;
-  removeCommitted(node.catalog, path, committed);
-  updateSparseMetadata(node.catalog.sparse, path, { published: null });
+  if (event.kind === "given_up") return reportIfMissing(node, event.download.path);
+  if (event.kind === "committed") return resolveMissing(node, event.download.path);
+  if (event.kind === "removed") return resolveMissing(node, event.removal.path);
+  for (const path of node.presence.restores.keys())
+    if (keyOf(path) === event.directory.key) resolveMissing(node, path);
 }
 
 function updateProblems(

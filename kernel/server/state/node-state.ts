@@ -25,7 +25,7 @@ import type { AntiEntropyState } from "./replication/anti-entropy.ts";
 import type { RetentionState } from "./maintenance/retention.ts";
 import type { ConnectionTable } from "../../rpc/connections.ts";
 import type { RecheckOperation } from "./maintenance/scrub-rechecks.ts";
-import type { PresenceOperation, PresenceState } from "./maintenance/presence.ts";
+import { type PresenceOperation, type PresenceState, withExpectedVolume } from "./maintenance/presence.ts";
 import type { ScrubState } from "./maintenance/scrub.ts";
 import type { ServingState, ServingOperation } from "./replication/serving.ts";
 import { trackDiskRequest } from "./monitoring/stalls-disk.ts";
@@ -144,7 +144,7 @@ export function enterPhase(runtime: RuntimeState, phase: RuntimeState["phase"]):
 export function requestDisk(node: NodeState, waiting: PendingOperation, request: DiskRequest): void {
   const op = registerOperation(node.runtime.operations, waiting);
   trackDiskRequest(node.stalls.disks, op, request);
-  node.effects.push({ kind: "disk", op, request });
+  node.effects.push({ kind: "disk", op, request: withExpectedVolume(node.presence, request) });
 }
 
 /** Emits a structured log event. */

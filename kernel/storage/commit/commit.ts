@@ -14,15 +14,20 @@
  * replaced tree has the stage's name. A failed sync clears the dirty flags of the affected pages, so such a stage must
  * never be reused. `docs/dev/architecture.md` explains the design.
  */
-import { type ImageId, nameOf } from "../../core/model/ids.ts";
+import { nameOf } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { versionOf, type UploadMode } from "../../reconciliation/version.ts";
 import type { VersionRef } from "../../core/wire/files/floor-file.ts";
 import type { SignedState } from "../../core/wire/signed-state.ts";
-import { decodeState } from "../../core/wire/files/state-file.ts";
 import { usingBase } from "../io/base-directory.ts";
-import { discardTree, readBoundedFile } from "../io/atomic-file.ts";
-import { FsFailure, type Handle, type RootName, type StorageRoutine } from "../io/syscall-types.ts";
+import { discardTree } from "../io/atomic-file.ts";
+import {
+  FsFailure,
+  type Handle,
+  type RootName,
+  type StorageRoutine,
+  type FileName,
+} from "../io/syscall-types.ts";
 import {
   apart,
   close,
@@ -43,7 +48,7 @@ import { type FileTimes, openPreviousDirectory, computeFileTimes } from "./file-
 import { raiseFloor, readFloor } from "../database/replay-protection.ts";
 import { writeHookState } from "../database/hook-state.ts";
 import { loadIndex } from "../database/index-file.ts";
-import { STATE_BYTES_MAX, readUploadRecord } from "../database/state-files.ts";
+import { readUploadRecord } from "../database/state-files.ts";
 import {
   foreignName,
   imageName,
@@ -56,6 +61,7 @@ import { finaliseStage } from "./finalise-stage.ts";
 import { FailureBeforeSwitch, StorageRefusal, refuse } from "../io/storage-error.ts";
 import type { DiskRequest, DiskValue } from "../disk-requests.ts";
 import { isDurableImage, isWriteLoss } from "./sync-tree.ts";
+import { committedImageOf, foreignNameFor } from "./foreign-content.ts";
 
 export type CommitRequest = DiskRequest<"commit">;
 type FinaliseRequest = DiskRequest<"ready_stage">;
@@ -67,13 +73,14 @@ export function* commitStage(
   largeBytes = SYNCFS_BYTES_MIN,
 ): StorageRoutine<DiskValue> {
   const { place, image } = request;
-  const progress: CommitProgress = { hasReachedSwitch: false };
+  const progress: CommitProgress = { db, hasReachedSwitch: false, foreign: null };
   try {
     const index = yield* loadIndex(db, image);
     if (request.mark !== undefined) yield* writeHookState(db, place.path, request.mark);
     const descent = yield* usingPath(yield* root(db), statePathOf(place.path), (states) =>
       commitPendingUpload(states, index, request, largeBytes, progress),
     );
+    if (progress.foreign !== null) return { kind: "done", foreign: progress.foreign };
     return descent === null ? { kind: "done" } : { kind: "committed", descent };
   } catch (failure) {
     const isDiskFailure = failure instanceof FsFailure || failure instanceof StorageRefusal;
@@ -81,7 +88,7 @@ export function* commitStage(
     throw new FailureBeforeSwitch(failure.code, failure.message);
   }
 }
-type CommitProgress = { hasReachedSwitch: boolean };
+type CommitProgress = { readonly db: RootName; hasReachedSwitch: boolean; foreign: FileName | null };
 
 /**
  * Completes an interrupted first commit before a newer upload record overwrites its own. The earlier image may be at
@@ -160,7 +167,7 @@ function* commitPendingUpload(
   const name = nameOf(place.path);
   const pending = yield* readUploadRecord(states, name);
   // An earlier attempt has already renamed the upload record to the state file.
-  const isDone = pending === null && (yield* hasState(states, name, image));
+  const isDone = pending === null && (yield* committedImageOf(states, name)) === image;
   if (isDone) {
     progress.hasReachedSwitch = true;
     yield* sync(states); // That attempt may have failed at this final sync.
@@ -202,11 +209,16 @@ function* commitIn(
   const timesAfter = yield* loadFileTimesFactory(states, name, state, request);
   const finalise = finaliseNamedStage(base, name, request, index, timesAfter, largeBytes);
   const finalised: FinalisedStage | null = isInPlace ? null : isReady === true ? {} : yield* finalise;
+  if (finalised !== null && hasStateFile)
+    progress.foreign = yield* foreignNameFor(progress.db, base, states, name, stage, index.image);
   progress.hasReachedSwitch = true;
-  if (finalised !== null) yield* switchIntoPlace(base, name, stage, mode, hasStateFile, index);
+  if (progress.foreign !== null) yield* switchAndPreserve(base, name, stage, progress.foreign);
+  else if (finalised !== null) yield* switchIntoPlace(base, name, stage, mode, hasStateFile, index);
   // The image is already in place, but an earlier attempt may have stopped before it preserved the foreign tree that
   // the image replaced.
   else if (!hasStateFile) yield* preserveForeignTree(base, name, stage);
+  if (!hasStateFile && (yield* orElse(null, statName(base, foreignName(name, stage)))) !== null)
+    progress.foreign = foreignName(name, stage);
   yield* recordCommit(base, states, name, state);
   return finalised?.descent ?? null;
 }
@@ -228,12 +240,6 @@ export function* recordCommit(
   yield* rename(states, uploadRecordFile(name), states, stateFile(name), "replace");
   yield* sync(states);
   return floor;
-}
-
-function* hasState(states: Handle, name: string, image: ImageId): StorageRoutine<boolean> {
-  const file = yield* readBoundedFile(states, stateFile(name), STATE_BYTES_MAX);
-  const state = file.kind === "bytes" ? decodeState(file.bytes) : null;
-  return state !== null && state.ok && state.value.image === image;
 }
 
 type FinalisedStage = { readonly descent?: FileGenerations };
@@ -311,6 +317,24 @@ function* switchIntoPlace(
     // The replaced foreign tree could not be preserved, so swap it back into place. If it stayed under the stage's
     // name, it would be deleted as soon as a newer upload replaces this one.
     yield* orElse(undefined, rename(base, stageDirectory, base, to, "exchange"));
+    throw failure;
+  }
+}
+
+/** The stage takes the foreign name before the exchange, so the replaced tree never has a name that recovery deletes. */
+function* switchAndPreserve(
+  base: Handle,
+  name: string,
+  stage: string,
+  foreign: FileName,
+): StorageRoutine<void> {
+  yield* rename(base, stageName(name, stage), base, foreign, "keep");
+  try {
+    yield* sync(base);
+    const swapped = yield* unless("unsupported", rename(base, foreign, base, imageName(name), "exchange"));
+    if (swapped === null) refuse("exchange_unsupported", name);
+  } catch (failure) {
+    yield* orElse(undefined, rename(base, foreign, base, stageName(name, stage), "keep"));
     throw failure;
   }
 }

@@ -21,7 +21,8 @@ import { STATE_BYTES_MAX, readUploadRecord } from "../database/state-files.ts";
 import { imageName, stageName, stateFile, statePathOf } from "../io/on-disk-names.ts";
 import { rejectIfContainsImages } from "../database/num-levels-conflicts.ts";
 import { refuse } from "../io/storage-error.ts";
-import type { DiskRequest } from "../disk-requests.ts";
+import type { DiskRequest, DiskValue } from "../disk-requests.ts";
+import { foreignNameFor } from "./foreign-content.ts";
 
 /**
  * Removes the image at a path, and leaves its tree under the name of `stage`.
@@ -32,21 +33,24 @@ import type { DiskRequest } from "../disk-requests.ts";
 export function* removeImage(
   db: RootName,
   { place, floor, stage }: DiskRequest<"remove">,
-): StorageRoutine<void> {
+): StorageRoutine<DiskValue> {
   const { path } = place;
-  yield* usingPath(yield* root(db), statePathOf(path), (states) =>
-    usingBase(place, (base) => removeFrom(base, states, path, floor, stage)),
+  return yield* usingPath(yield* root(db), statePathOf(path), (states) =>
+    usingBase(place, (base) => removeFrom(db, base, states, path, floor, stage)),
   );
 }
 
 function* removeFrom(
+  db: RootName,
   base: Handle,
   states: Handle,
   path: VPath,
   floor: VersionRef,
   stage: string,
-): StorageRoutine<void> {
+): StorageRoutine<DiskValue> {
   yield* recheckRemoval(states, path, floor);
+  const foreign = yield* foreignNameFor(db, base, states, nameOf(path), stage, null);
+  if (foreign !== null) yield* rename(base, imageName(nameOf(path)), base, foreign, "keep");
   const before = yield* readFloor(states, nameOf(path));
   // The tree is renamed only after its tombstone is written, by this attempt or an earlier one.
   let mayBeHidden = before.removed?.image === floor.image && before.removed.timestamp === floor.timestamp;
@@ -66,6 +70,7 @@ function* removeFrom(
     }
     refuse("removal_begun", `${failure.code} (${failure.message})`);
   }
+  return foreign === null ? { kind: "done" } : { kind: "done", foreign };
 }
 
 /**

@@ -6,16 +6,51 @@
  * including the open of a tree itself.
  */
 import { nameOf } from "../../core/model/ids.ts";
-import type { Handle, StorageRoutine } from "./syscall-types.ts";
-import { imagesRoot, unless, usingMadePath, usingPath } from "./syscalls.ts";
-import { basePathOf, imageName, stageName } from "./on-disk-names.ts";
+import {
+  FsFailure,
+  type Handle,
+  type RootName,
+  type StorageRoutine,
+  type FileStat,
+} from "./syscall-types.ts";
+import { imagesRoot, unless, usingMadePath, usingPath, listMounts, orElse, stat } from "./syscalls.ts";
+import { basePathOf, imageName, stageName, partsOfPath } from "./on-disk-names.ts";
 import type { ImageLocation } from "../disk-requests.ts";
+import type { ByteString } from "../../core/base/text.ts";
 
 type DirectoryRoutine<T> = (dir: Handle) => StorageRoutine<T>;
 
+/** Opens the configured directory. Fails with `missing` if it is the one underneath an unmounted volume. */
+function* rootOf({ root, volume }: ImageLocation): StorageRoutine<Handle> {
+  const top = yield* imagesRoot(root);
+  const isGone =
+    volume === "gone" ||
+    (volume?.inner != null && !(yield* listMounts(top)).includes(volume.inner)) ||
+    (volume !== undefined &&
+      measuredIdentityOf(yield* stat(top)) !== volume.identity &&
+      !(yield* mayBeMounted(volume.outer)));
+  if (isGone) throw new FsFailure("missing", "root", `the volume of ${root} was unmounted`);
+  return top;
+}
+
+/** Converts `MAJOR:MINOR:LOW:HIGH` from statx(2) to the `DEVICE:INODE` of a disk measurement, as makedev(3) does. */
+function measuredIdentityOf({ identity }: FileStat): string {
+  const [major = 0n, minor = 0n, low = 0n, high = 0n] = (identity.match(/\d+/g) ?? []).map(BigInt);
+  return `${(major << 8n) | (minor & 0xffn) | ((minor >> 8n) << 20n)}:${(high << 32n) | low}`;
+}
+
+function* mayBeMounted(mountPoint: ByteString): StorageRoutine<boolean> {
+  if (mountPoint === "/") return true;
+  const names = partsOfPath(mountPoint);
+  // Opening the last component fails with `other_device` if it is a mount point.
+  const enter: DirectoryRoutine<unknown> = (parent) => usingPath(parent, names.slice(-1), stat, "stop");
+  const entered = usingPath(yield* imagesRoot("/" as RootName), names.slice(0, -1), enter, "cross");
+  return (yield* orElse(true, unless("missing", entered))) === true;
+}
+
 /** Opens the base directory of an image, runs `use` on it, and closes it. */
-export function* usingBase<T>({ root, path }: ImageLocation, use: DirectoryRoutine<T>): StorageRoutine<T> {
-  return yield* usingPath(yield* imagesRoot(root), basePathOf(path), use, "cross");
+export function* usingBase<T>(place: ImageLocation, use: DirectoryRoutine<T>): StorageRoutine<T> {
+  return yield* usingPath(yield* rootOf(place), basePathOf(place.path), use, "cross");
 }
 
 /**
@@ -23,19 +58,16 @@ export function* usingBase<T>({ root, path }: ImageLocation, use: DirectoryRouti
  * configured directory still fails: its file system may not be mounted, so nothing is known about the trees in it.
  */
 export function* usingBaseIfPresent<T>(
-  { root, path }: ImageLocation,
+  place: ImageLocation,
   use: DirectoryRoutine<T>,
 ): StorageRoutine<T | null> {
-  const top = yield* imagesRoot(root);
-  return yield* unless("missing", usingPath(top, basePathOf(path), use, "cross"));
+  const top = yield* rootOf(place);
+  return yield* unless("missing", usingPath(top, basePathOf(place.path), use, "cross"));
 }
 
 /** Like `usingBase`, but first creates any missing directories durably. */
-export function* usingCreatedBase<T>(
-  { root, path }: ImageLocation,
-  use: DirectoryRoutine<T>,
-): StorageRoutine<T> {
-  return yield* usingMadePath(yield* imagesRoot(root), basePathOf(path), use, "cross");
+export function* usingCreatedBase<T>(place: ImageLocation, use: DirectoryRoutine<T>): StorageRoutine<T> {
+  return yield* usingMadePath(yield* rootOf(place), basePathOf(place.path), use, "cross");
 }
 
 /** Runs `use` on the directory tree of a stage, or on the committed tree if `stage` is null. */

@@ -1,5 +1,5 @@
 /**
- * Finds live trees that another program has deleted, renamed or emptied. An untouched tree costs one stat call.
+ * Finds live and retained trees that another program has deleted, renamed or emptied. An untouched tree costs one stat call.
  *
  * The request takes no lock, so the caller must discard the result for a path that has changed meanwhile.
  */
@@ -8,17 +8,33 @@ import { loadCachedIndex } from "../database/index-file.ts";
 import type { DiskRequest, LiveTree } from "../disk-requests.ts";
 import { usingBaseIfPresent } from "../io/base-directory.ts";
 import { entryNames, rootDirectoryOf, subdirectoriesIn } from "../io/index-directories.ts";
-import { imageName } from "../io/on-disk-names.ts";
+import { imageName, stageName, statePathOf } from "../io/on-disk-names.ts";
 import { StorageRefusal } from "../io/storage-error.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import { checkpoint, list, openDirectory, orElse, statName, unless, using } from "../io/syscalls.ts";
+import {
+  checkpoint,
+  list,
+  openDirectory,
+  orElse,
+  statName,
+  unless,
+  using,
+  root,
+  usingPath,
+} from "../io/syscalls.ts";
+import { isTreeTouched } from "../commit/foreign-content.ts";
 
 const TREES_PER_CHECKPOINT = 64;
 
-/** Returns the paths of the deleted trees. A tree that cannot be examined is left to the scrub. */
+/** Identifies a tree in the result: a live one by its path, and a retained one as `PATH/STAGE`. */
+export function treeIdOf(path: VPath, stage?: string): VPath {
+  return stage === undefined ? path : (`${path}/${stage}` as VPath);
+}
+
+/** Returns the deleted trees. A tree that cannot be examined keeps its last result, and is left to the scrub. */
 export function* findDeletedTrees(
   db: RootName,
-  { root, trees, changedSince }: DiskRequest<"find_deleted">,
+  { root: images, trees, changedSince }: DiskRequest<"find_deleted">,
 ): StorageRoutine<readonly VPath[]> {
   const deleted: VPath[] = [];
   const byBase = new Map<VPath | null, LiveTree[]>();
@@ -32,13 +48,15 @@ export function* findDeletedTrees(
     const examine = function* (base: Handle): StorageRoutine<true> {
       for (const tree of siblings) {
         if (++examined % TREES_PER_CHECKPOINT === 0) yield* checkpoint();
-        if (yield* orElse(false, isDeleted(db, base, tree, changedSince))) deleted.push(tree.path);
+        if (yield* orElse(tree.isMissing === true, isDeleted(db, base, tree, changedSince)))
+          deleted.push(treeIdOf(tree.path, tree.stage));
       }
       return true;
     };
     const { path } = siblings[0] as LiveTree;
-    const hasBase = yield* orElse(true, usingBaseIfPresent({ root, path }, examine));
-    if (hasBase === null) for (const tree of siblings) deleted.push(tree.path);
+    const hasBase = yield* orElse(false, usingBaseIfPresent({ root: images, path }, examine));
+    for (const tree of hasBase === true ? [] : siblings)
+      if (hasBase === null || tree.isMissing === true) deleted.push(treeIdOf(tree.path, tree.stage));
   }
   return deleted;
 }
@@ -46,17 +64,23 @@ export function* findDeletedTrees(
 function* isDeleted(
   db: RootName,
   base: Handle,
-  { path, image }: LiveTree,
+  { path, image, stage, isMissing }: LiveTree,
   changedSince: number | null,
 ): StorageRoutine<boolean> {
-  const status = yield* unless("missing", statName(base, imageName(nameOf(path))));
+  const tree = stage === undefined ? imageName(nameOf(path)) : stageName(nameOf(path), stage);
+  const status = yield* unless("missing", statName(base, tree));
   if (status?.kind !== "directory") return true;
-  // Removing an entry sets the directory's mtime and ctime to the same instant, whereas a commit backdates the mtime.
-  const { modifiedMs, changedMs } = status;
-  const isTouched =
-    changedSince === null || (changedMs >= changedSince && Math.abs(changedMs - modifiedMs) < 1);
-  if (!isTouched) return false;
-  const present = new Set(yield* using(openDirectory(base, imageName(nameOf(path))), list));
+  // Only the ctime reveals every change, because programs such as rsync set the mtime.
+  const isRoutine = changedSince !== null && isMissing !== true;
+  if (isRoutine && status.changedMs < changedSince) return false;
+  const present = new Set(yield* using(openDirectory(base, tree), list));
+  if ([...present].some((name) => !name.startsWith("."))) {
+    if (stage !== undefined) return false; // a rollback can use a tree that has lost only some files
+    // A commit also sets the ctime, and an index is expensive to load.
+    const isTouched = (states: Handle): StorageRoutine<boolean> =>
+      isTreeTouched(states, nameOf(path), status);
+    if (isRoutine && !(yield* usingPath(yield* root(db), statePathOf(path), isTouched))) return false;
+  }
   return (yield* topLevelNamesOf(db, image)).some((name) => !present.has(name));
 }
 

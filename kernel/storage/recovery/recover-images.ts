@@ -6,11 +6,18 @@ import { type VPath, nameOf, parentOf } from "../../core/model/ids.ts";
 import { compareVersions, versionOf } from "../../reconciliation/version.ts";
 import type { Tombstone } from "../../core/wire/files/floor-file.ts";
 import type { FileName, FileStat, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import { checkpoint, imagesRoot, statName, sync, unless, usingPath } from "../io/syscalls.ts";
+import { checkpoint, imagesRoot, statName, sync, unless, usingPath, list, orElse } from "../io/syscalls.ts";
 import { recordCommit, preserveForeignTree } from "../commit/commit.ts";
 import { loadIndex } from "../database/index-file.ts";
 import type { StoredUploadRecord } from "../database/state-files.ts";
-import { directoriesBelowRoot, imageName, stageName, stateFile, statePathOf } from "../io/on-disk-names.ts";
+import {
+  directoriesBelowRoot,
+  imageName,
+  stageName,
+  stateFile,
+  statePathOf,
+  FOREIGN_PREFIX,
+} from "../io/on-disk-names.ts";
 import { finishRemoval } from "../commit/remove-image.ts";
 import { StorageRefusal } from "../io/storage-error.ts";
 import type { ImageLocation } from "../disk-requests.ts";
@@ -18,6 +25,7 @@ import { isDurableImage } from "../commit/sync-tree.ts";
 import { treeMatchesImage } from "./verify-tree.ts";
 import { type RecoveryContext, attempt, reportUnusable, attemptSweep } from "./recovery-context.ts";
 import { type PathRecords, type BaseDirectoryRecords, readRecords } from "./read-path-records.ts";
+import { foreignTreeProblem } from "./startup-checks.ts";
 
 const DOT_NAME_MESSAGE =
   "this state file has no version and is under a name with a leading dot, which is no longer allowed: the server ignores it, and you can delete it";
@@ -69,6 +77,8 @@ function* recoverImages(
   const preserved = new Set([...live, ...otherDepthNames]);
   if (!unreadable && !isInsideImage)
     yield* attemptSweep(recovery, path, directory, base, preserved, deferral);
+  for (const name of isInsideImage ? [] : yield* orElse([], list(base)))
+    if (name.startsWith(FOREIGN_PREFIX)) recovery.checks.push(foreignTreeProblem(images, path, name));
   return true;
 }
 

@@ -2,9 +2,10 @@
  * Recovery attaches a check to each problem that it reports. The server repeats the check with backoff
  * (`directories/clear-startup-problems.ts`), and resolves the problem when the check succeeds (`run-startup-check.ts`).
  */
-import type { VPath } from "../../core/model/ids.ts";
-import type { FileName, RootName } from "../io/syscall-types.ts";
+import { keyOf, type VPath } from "../../core/model/ids.ts";
+import { describePath, type FileName, type RootName } from "../io/syscall-types.ts";
 import { describeDiskError } from "../io/error-messages.ts";
+import { directoriesBelowRoot } from "../io/on-disk-names.ts";
 
 /** The path of a directory below the configured image directory `root`, or below the database if `root` is null. */
 export type DirectoryPath = { readonly root: RootName | null; readonly names: readonly FileName[] };
@@ -32,6 +33,21 @@ export type StartCheck =
 
 /** Pairs the message of a startup problem (`what`) with the check that detects when it is resolved. */
 export type CheckedProblem = { readonly what: string; readonly check: StartCheck };
+
+export function foreignTreeProblem(
+  root: RootName,
+  base: VPath,
+  name: FileName,
+): CheckedProblem & { readonly label: string } {
+  const label = `${base}/${describePath(name)}`;
+  const location = `${root}${label.slice(keyOf(base).length + 1)}`;
+  const what = `${label}: files that the server did not write were moved to ${location}: copy what you need, then delete it`;
+  return {
+    label,
+    what,
+    check: { kind: "removed", directory: { root, names: directoriesBelowRoot(base) }, name },
+  };
+}
 
 export function describeLeftover(failure: { readonly code: string; readonly detail: string }): string {
   return `cannot delete a leftover file or directory: ${describeDiskError(failure)}; the server keeps trying to delete it`;

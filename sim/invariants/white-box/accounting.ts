@@ -85,7 +85,10 @@ const STEP_RULES: AccountingRules = {
   },
   "images in the catalog": ({ catalog, entries }) =>
     catalog.images === entries.length &&
-    catalog.committed === sum(entries, ({ committed }) => Number(committed !== null)) &&
+    catalog.committed ===
+      sum(entries, ({ path, committed }) =>
+        Number(committed !== null && !catalog.sparse.get(path)?.isMissing),
+      ) &&
     catalog.pendingUploads === sum(entries, ({ pending }) => Number(pending !== null)) &&
     matchesCounts(
       catalog.refCounts,
@@ -197,7 +200,14 @@ const IDLE_RULES: AccountingRules = {
   "queued scrubs": ({ scrub }) =>
     scrub.rechecks.length === 0 && (scrub.postponed.size === 0 || scrub.current !== null),
   removals: ({ retention }) => retention.running.size + retention.waiting.length === 0,
-  "missing images": ({ catalog }) => all(catalog.sparse.values(), ({ isMissing }) => !isMissing),
+  // A missing path remains only as a reported problem, and only if no peer lists it.
+  "missing images": ({ catalog, presence, problems }) =>
+    all(
+      catalog.sparse,
+      ([path, { isMissing }]) =>
+        !isMissing ||
+        (presence.restores.get(path)?.holder === null && problems.list.has(`damage of ${path}`)),
+    ),
   "canary releases": ({ canary }) => canary.running.size === 0,
   "queued offers": ({ antiEntropy }) => antiEntropy.backlog.length + antiEntropy.inFlight.size === 0,
   "trees to be deleted": ({ gc }) => gc.oldTrees.length + gc.failedCleanups.length === 0,

@@ -194,7 +194,10 @@ function problemRulesOf(cluster: InspectedCluster, has: HasFault): Readonly<Reco
       isAllowed: causedBy(...DISK_DAMAGE_CAUSES),
       required: [2 * SECOND, ({ life: process }) => hasFound(process, "image_damaged")],
       // The problem may persist after a read error, because the server retries the read only after an hour.
-      mayPersist: ({ host, life: process }) => has(host.name, "fail") || hasFound(process, "image_damaged"),
+      mayPersist: ({ host, life: process }, about) =>
+        has(host.name, "fail") ||
+        hasFound(process, "image_damaged") ||
+        process.detected.has(about.replace("damage of", "lost")),
     },
     "images of ": {
       isAllowed: causedBy(...DISK_DAMAGE_CAUSES),
@@ -219,7 +222,11 @@ function problemRulesOf(cluster: InspectedCluster, has: HasFault): Readonly<Reco
       mayPersist: () => hasNonUtf8Names || hasForgottenTrees(script) || has("*", ...DIVERGENCE_CAUSES),
     },
     "mount in ": { isAllowed: causedBy("mount") },
-    "cleanup of ": { isAllowed: causedBy(...DISK_FAULT_CAUSES, "reload") },
+    "cleanup of ": {
+      isAllowed: causedBy(...DISK_FAULT_CAUSES, "reload"),
+      // Only an operator deletes a foreign tree. The quiescence checker decides whether it may exist.
+      mayPersist: (_, about) => about.includes("/.tmp.foreign."),
+    },
     "removal of ": { isAllowed: causedBy(...DISK_FAULT_CAUSES, "reload") },
     "start: ": {
       isAllowed: causedBy(...DISK_FAULT_CAUSES, "reload", "keep"),
@@ -262,7 +269,7 @@ export function createProblemCauseChecker(cluster: InspectedCluster, has: HasFau
       const detected = process?.detected;
       if (mark === "recovered" && process !== undefined) process.isUp = true;
       const isRepair = mark === "download_started" && committedImageAt(cluster, name, path) === image;
-      const isLogged = ["image_damaged", "image_missing"].some((each) => detected?.has(`${each} ${path}`));
+      const isLogged = ["image_damaged", "lost"].some((each) => detected?.has(`${each} ${path}`));
       // After lost disk writes, a failed commit may already have moved the current image away, so a rollback has to
       // download it again.
       const mayBeDisplaced = has(name, "lose") && process?.failing.has(path) === true;
@@ -275,6 +282,8 @@ export function createProblemCauseChecker(cluster: InspectedCluster, has: HasFau
       )
         throw new Violation("problem_untold", `${name} downloads ${path} again without logging a reason`);
       if (mark === "image_damaged" || mark === "image_missing") detected?.add(`${mark} ${path}`);
+      if (mark === "image_missing") detected?.add(`lost ${path}`);
+      if (REPAIR_EVENTS.includes(mark)) detected?.delete(`lost ${path}`);
       if (mark === "download_resting" && fields["code"] === "io") process?.failing.add(path);
       if (["download_started", "download_done", "download_aborted"].includes(mark))
         process?.failing.delete(path);

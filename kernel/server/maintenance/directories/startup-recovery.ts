@@ -3,7 +3,6 @@
  * resumes interrupted downloads and removals.
  */
 import {
-  type PendingUpload,
   abortPendingUpload,
   getEntry,
   putCommitted,
@@ -11,10 +10,9 @@ import {
   putFirstSignedAt,
   checkCatalogCapacity,
 } from "../../../reconciliation/catalog.ts";
-import { beginCanary, canaryFieldOf } from "../../releases/canary/commit-gate.ts";
+import { beginCanary } from "../../releases/canary/commit-gate.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import { type VPath, keyOf, levelOf, nameOf } from "../../../core/model/ids.ts";
-import { nextUint32 } from "../../../core/base/prng.ts";
 import { resumeRemoval } from "../retention/retention.ts";
 import { inheritProtectedPaths, isInKeepList, markKeepListUsed } from "../../state/maintenance/retention.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
@@ -23,26 +21,21 @@ import { isDowngrade, isTombstoned } from "../../../reconciliation/conflict-reso
 import { updateSparseMetadata, sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { startScrubNow, scrubUnidentified } from "../../state/maintenance/scrub.ts";
 import { basePathOf, imageName } from "../../../storage/io/on-disk-names.ts";
-import type { DiskRequest, DiskResult, FoundImage } from "../../../storage/disk-requests.ts";
-import { compareVersions, type VersionRank, stateOf, versionOf } from "../../../reconciliation/version.ts";
+import type { DiskResult, FoundImage } from "../../../storage/disk-requests.ts";
+import { compareVersions, type VersionRank, versionOf } from "../../../reconciliation/version.ts";
 import { requestCleanup } from "../gc/delete-queue.ts";
 import { restoreTransferCounters } from "../gc/transfer-counters.ts";
 import { startPendingDownload } from "../../replication/downloads/downloads.ts";
-import { forgetMissingImage } from "../../dispatch/domain-events.ts";
 import { reportScanProblems } from "./retry-scan.ts";
 import type { ScanFailure } from "../../state/maintenance/directories.ts";
 import { missingImagesSubject, reportStartupFinding } from "../../monitoring/problems/image-problems.ts";
 import { scheduleRevert } from "../../replication/admission/revert-failed-writes.ts";
 import { notifyAborted } from "../../replication/receipts/receipts.ts";
-import {
-  type NodeState,
-  type PendingOperation,
-  requestDisk,
-  enterPhase,
-  logEvent,
-} from "../../state/node-state.ts";
+import { type NodeState, type PendingOperation, enterPhase, logEvent } from "../../state/node-state.ts";
 import { openDirectoryVotes } from "../../state/replication/votes.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
+import { markMissing, reportIfMissing } from "../scrub/missing-paths.ts";
+import { repair } from "../scrub/repairs.ts";
 
 export function handleRecoveryResult(node: NodeState, result: DiskResult): void {
   if (node.runtime.phase !== "starting") return; // the server is shutting down
@@ -158,28 +151,11 @@ function loadFoundImage(node: NodeState, found: FoundImage): void {
     }
   }
   if (committed !== null && found.missing) {
-    updateSparseMetadata(node.catalog.sparse, found.path, { isMissing: true });
+    markMissing(node, found.path, true);
     logEvent(node, "image_missing", { path: found.path, image: committed.image });
   }
-  if (committed !== null && found.missing && found.promised === null) {
-    // The state file exists but the tree is missing, so download the same version again.
-    const promised: PendingUpload = {
-      ...committed,
-      stage: nextUint32(node.runtime.prng).toString(16),
-      mode: "append",
-    };
-    const location = { path: found.path, root: directory.root };
-    const request: DiskRequest = {
-      kind: "put_promise",
-      place: location,
-      state: stateOf(promised),
-      stage: promised.stage,
-      mode: promised.mode,
-      ...canaryFieldOf(node, found.path, promised),
-    };
-    putPendingUpload(node.catalog, found.path, promised);
-    return requestDisk(node, { kind: "restore", path: found.path, directory, promised }, request);
-  }
+  if (committed !== null && found.missing && found.promised === null)
+    return repair(node, found.path, "append");
   const version = found.promised === null ? null : versionOf(found.promised.state);
   if (found.promised === null || version === null) return;
   if (committed !== null && compareVersions(version, committed) < 0) {
@@ -217,10 +193,7 @@ function loadHighWaterMark(
   if (shouldReport) reportStartupFinding(node, path, message);
 }
 
-/**
- * Starts downloading a missing image once its upload record is written. On failure the image is forgotten, so
- * anti-entropy can fetch it.
- */
+/** Starts downloading a missing or damaged image once its upload record is written. */
 export function handleRestoreResult(
   node: NodeState,
   { path, directory, promised }: Extract<PendingOperation, { kind: "restore" }>,
@@ -230,7 +203,7 @@ export function handleRestoreResult(
   if (result.ok) return startPendingDownload(node, path, directory);
   logEvent(node, "disk_failed", { what: "restore", path, code: result.code, detail: result.detail });
   abortPendingUpload(node.catalog, path, promised.stage);
-  forgetMissingImage(node, path);
+  reportIfMissing(node, path);
   scheduleRevert(node, path, { stage: promised.stage }, result);
   notifyAborted(node, path, promised.image, result.code);
 }

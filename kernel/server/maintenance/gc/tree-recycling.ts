@@ -23,6 +23,7 @@ import {
 import type { DiskRequest, DiskResult } from "../../../storage/disk-requests.ts";
 import type { GcOperation, TreeLineage, OldTree } from "../../state/maintenance/gc.ts";
 import { mayBeDamaged } from "../../state/maintenance/scrub.ts";
+import { reportForeignTree } from "../../monitoring/problems/image-problems.ts";
 
 /**
  * Maximum number of paths tracked for tree recycling, evicted in LRU order. Each costs a spare tree and one byte of
@@ -123,13 +124,14 @@ function takeReplacedTree({ replaced }: TreeLineage, stage: string): SpareTree |
 
 /**
  * Records, from the result of a disk request, which files a download took from a spare tree and for how many versions
- * each file has been unchanged.
+ * each file has been unchanged. A tree that the commit has preserved can be neither recycled nor retained.
  */
-export function recordRecyclingResult(
-  { gc: { successors } }: NodeState,
-  download: Download,
-  result: DiskResult,
-): void {
+export function recordRecyclingResult(node: NodeState, download: Download, result: DiskResult): void {
+  const { successors } = node.gc;
+  if (reportForeignTree(node, { path: download.path, root: download.directory.root }, result)) {
+    node.scrub.unidentified.add(download.path);
+    successors.delete(download.path);
+  }
   const successor = successors.get(download.path);
   if (successor?.stage !== download.pending.stage || !result.ok) return;
   const { value } = result;

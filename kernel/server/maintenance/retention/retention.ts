@@ -18,6 +18,7 @@ import {
   headOf,
   setHidden,
   setPathActivity,
+  isMissingAt,
 } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions } from "../../../reconciliation/version.ts";
@@ -28,14 +29,14 @@ import {
   type RemovalOperation,
   takeFailedRemovals,
 } from "../../state/maintenance/gc.ts";
-import { directoryAt } from "../../../boundary/config.ts";
+import { directoryAt, type DirectoryConfig } from "../../../boundary/config.ts";
 import { joinVPath, keyOf, levelOf, type MonoMs, type VPath } from "../../../core/model/ids.ts";
 import type { ImageLookup, KeepFile, KeepListDirectory } from "../../../core/model/keep-list.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
 import { requestDisk, type NodeState, logEvent } from "../../state/node-state.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
-import { clearObsoleteRemovalProblems } from "../../monitoring/problems/image-problems.ts";
+import { clearObsoleteRemovalProblems, reportForeignTree } from "../../monitoring/problems/image-problems.ts";
 import { evaluateNextUpload } from "../../replication/admission/admission.ts";
 import { invalidateReconciledDirectory } from "../../state/replication/anti-entropy.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
@@ -59,6 +60,7 @@ import {
   type RetentionState,
   applyRetentionPolicy,
 } from "../../state/maintenance/retention.ts";
+import { isOnUnmountedVolume } from "../scrub/unmounted-volumes.ts";
 
 /**
  * Maximum number of images evaluated per retention pass. A base directory is always evaluated whole, even if it is
@@ -177,14 +179,12 @@ function isClockSteady(node: NodeState): boolean {
 }
 
 function evaluateBase(node: NodeState, base: VPath): void {
-  const { retention: state, catalog, now } = node;
+  const { retention: state, catalog } = node;
   const directory = directoryAt(node.config, base);
   if (directory === undefined || levelOf(base) !== directory.numLevels - 1) return;
   // While the keep list has an error, nothing is removed: images that were hidden for removal reappear in listings.
-  const mayClean = keepListProblemOf(state, directory) === null;
-  const survivors = mayClean
-    ? applyRetentionPolicy(state, base, committedImageAges(catalog, base), directory, now)
-    : null;
+  const mayClean = keepListProblemOf(state, directory) === null && !isOnUnmountedVolume(node, base);
+  const survivors = mayClean ? survivorsOf(node, base, directory) : null;
   for (const [name, { committed }] of entriesOf(catalog, base)) {
     const path = joinVPath(base, name);
     if (path === null || committed === null) continue;
@@ -196,9 +196,26 @@ function evaluateBase(node: NodeState, base: VPath): void {
     const before = state.markedForRemoval.get(path);
     if (shouldRemove && before !== undefined && compareVersions(before, committed) === 0)
       state.waiting.push({ path, directory, version: committed });
+    // Before the next pass removes this image, check that the ones that displace it still exist.
+    if (shouldRemove && before === undefined && node.presence.bases.at(-1) !== base)
+      node.presence.bases.push(base);
     if (shouldRemove) state.markedForRemoval.set(path, committed);
     else state.markedForRemoval.delete(path);
   }
+}
+
+/** A path without its files displaces no other. Its own record stays for as long as its files would have. */
+function survivorsOf(node: NodeState, base: VPath, directory: DirectoryConfig): ReadonlySet<string> {
+  const { retention, catalog, presence, now } = node;
+  const all = committedImageAges(catalog, base);
+  const held = all.filter(({ name }) => {
+    const path = `${base}/${name}` as VPath;
+    return !isMissingAt(catalog, path) && !presence.suspected.has(path);
+  });
+  const views = held.length === all.length ? [all] : [all, held];
+  return new Set(
+    views.flatMap((images) => [...applyRetentionPolicy(retention, base, images, directory, now)]),
+  );
 }
 
 function startRemovals(node: NodeState): void {
@@ -269,6 +286,7 @@ export function handleRemovalResult(node: NodeState, waiting: RemovalOperation, 
     if (node.retention.stuck.size < REMOVALS_STUCK_MAX) node.retention.stuck.add(path);
     return startRemovals(node);
   }
+  reportForeignTree(node, { path, root: directory.root }, result);
   if (result.ok) emitDomainEvent(node, { kind: "removed", removal: waiting });
   finishRemoval(node, path);
 }

@@ -1,25 +1,30 @@
 /**
  * Presence check: finds live trees that another program has deleted, renamed or emptied, long before a scrub would.
  *
- *   pass, twice a minute -> suspected -> second look -> reported as damage -> repaired
+ *   pass, twice a minute -> suspected -> second look -> missing (`missing-paths.ts`)
  *
  * The delay before the second look lets an operator finish swapping directories, and lets us learn of an unmounted volume
- * first. A path with an upload or removal in progress is skipped, and so is a result for a path that has changed since
+ * first. A path with a commit or removal in progress is skipped, and so is a result for a path that has changed since
  * the request. Added or edited files are left to the scrub, because we must not fight an application that writes there.
  */
 import { directoryAt } from "../../../boundary/config.ts";
-import { joinVPath, type MonoMs, type VPath } from "../../../core/model/ids.ts";
-import { basesOf, entriesOf, getEntry } from "../../../reconciliation/catalog.ts";
+import { joinVPath, type MonoMs, type VPath, parentOf } from "../../../core/model/ids.ts";
+import { basesOf, entriesOf, getEntry, isMissingAt } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions, type Version, type VersionRank } from "../../../reconciliation/version.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
+import type { DiskResult, LiveTree } from "../../../storage/disk-requests.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
 import { PRESENCE_INTERVAL_MS, type PresenceOperation } from "../../state/maintenance/presence.ts";
-import { isKnownDamaged, rescheduleScrub } from "../../state/maintenance/scrub.ts";
 import { type NodeState, requestDisk } from "../../state/node-state.ts";
-import { freeRepairSlots, repair, reportDeletedTree } from "./repairs.ts";
-import { scrubbableImageAt, SUSPECTS_MAX } from "./scrub-scheduler.ts";
+import { hasRepairSlot, repair } from "./repairs.ts";
+import { SUSPECTS_MAX } from "./scrub-scheduler.ts";
 import { isOnUnmountedVolume } from "./unmounted-volumes.ts";
+import { treeIdOf } from "../../../storage/recovery/find-deleted-trees.ts";
+import { retainedAt, type RetainedVersion } from "../../state/releases/history.ts";
+import { dropRetainedVersions } from "../../releases/history/retained-versions.ts";
+import { invalidateReconciledBase } from "../../state/replication/anti-entropy.ts";
+import { markDeleted, markReturned } from "./missing-paths.ts";
+import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
 
 /** Limits the cost on a large server. A pass over more than 60,000 paths takes longer than its interval. */
 const PATHS_PER_ROUND_MAX = 2_000;
@@ -32,11 +37,9 @@ const MODIFIED_WINDOW_MS = 900_000;
 export function checkPresence(node: NodeState): void {
   const { presence: state, now } = node;
   const due: VPath[] = [];
-  for (const [path, tree] of state.deleted) {
-    const isResolved =
-      tree.kind === "suspected" ? idleVersionAt(node, path) === null : !isKnownDamaged(node.scrub, path);
-    if (isResolved) state.deleted.delete(path);
-    else if (tree.kind === "suspected" && tree.at <= now.mono) due.push(path);
+  for (const [path, at] of state.suspected) {
+    if (expectedVersionAt(node, path) === null) state.suspected.delete(path);
+    else if (at <= now.mono) due.push(path);
   }
   examine(node, due, true);
   repairDeletedTrees(node);
@@ -63,10 +66,12 @@ function takeNextPaths({ presence: state, catalog }: NodeState): readonly VPath[
 }
 
 /** Returns the version that should be on the disk at a path, or null if the path must be left alone for now. */
-function idleVersionAt(node: NodeState, path: VPath): Version | null {
-  if (scrubbableImageAt(node, path) === null || isOnUnmountedVolume(node, path)) return null;
+function expectedVersionAt(node: NodeState, path: VPath): Version | null {
+  const { committed, pending, work } = getEntry(node.catalog, path);
   // A path that is hidden for removal may have lost its tree to a removal that failed halfway.
-  return sparseMetadataAt(node.catalog.sparse, path).isHidden ? null : getEntry(node.catalog, path).committed;
+  if (sparseMetadataAt(node.catalog.sparse, path).isHidden || isOnUnmountedVolume(node, path)) return null;
+  const isStable = work === "fetching" || (work === "none" && pending === null);
+  return isStable && !node.admission.queues.has(path) ? committed : null;
 }
 
 /** Makes one request for each directory. A disk that has not responded to the previous one is skipped. */
@@ -74,14 +79,17 @@ function examine(node: NodeState, paths: readonly VPath[], isSecondLook: boolean
   const { busyRoots } = node.presence;
   const byRoot = new Map<RootName, Map<VPath, VersionRank>>();
   for (const path of paths) {
-    const [version, root] = [idleVersionAt(node, path), directoryAt(node.config, path)?.root];
+    const [version, root] = [expectedVersionAt(node, path), directoryAt(node.config, path)?.root];
     if (version === null || root === undefined || busyRoots.has(root)) continue;
     byRoot.set(root, (byRoot.get(root) ?? new Map<VPath, VersionRank>()).set(path, version));
   }
   const changedSince = isSecondLook ? null : node.now.wall - MODIFIED_WINDOW_MS;
   for (const [root, versions] of byRoot) {
     busyRoots.add(root);
-    const trees = Array.from(versions, ([path, { image }]) => ({ path, image }));
+    const trees = [...versions].flatMap(([path, { image }]): LiveTree[] => [
+      { path, image, ...(isMissingAt(node.catalog, path) ? { isMissing: true } : {}) },
+      ...retainedAt(node.history, path).map(({ version, stage }) => ({ path, image: version.image, stage })),
+    ]);
     requestDisk(
       node,
       { kind: "find_deleted", root, versions, isSecondLook },
@@ -99,37 +107,50 @@ export function handlePresenceResult(
   state.busyRoots.delete(root);
   if (!result.ok || result.value.kind !== "deleted" || node.runtime.phase !== "running") return;
   const found = new Set(result.value.paths);
+  const incomplete = new Set<VPath>();
   for (const [path, examined] of versions) {
-    if (!found.has(path) && !state.deleted.has(path)) continue;
-    const version = idleVersionAt(node, path);
+    const version = expectedVersionAt(node, path);
     if (version === null || compareVersions(version, examined) !== 0) continue;
-    if (!isSecondLook) {
-      // A reported tree that seems to be back also gets a second look, which always compares its entries.
-      const isKnown = state.deleted.get(path)?.kind;
-      if (isKnown === "repairing" || (isKnown === undefined && state.deleted.size < SUSPECTS_MAX))
-        state.deleted.set(path, { kind: "suspected", at: (now.mono + SECOND_LOOK_MS) as MonoMs });
-    } else if (found.has(path)) {
-      reportDeletedTree(node, path, version.image);
-      state.deleted.set(path, { kind: "reported" });
-    } else {
-      state.deleted.delete(path);
-      rescheduleScrub(node.scrub, path, now.mono); // if it was reported, only a scrub clears the problem
+    const isGone = ({ stage }: RetainedVersion): boolean => found.has(treeIdOf(path, stage));
+    const isNewlyDeleted = found.has(path) && !state.restores.has(path);
+    if (isSecondLook && state.suspected.delete(path)) {
+      dropRetainedVersions(node, path, isGone);
+      if (isNewlyDeleted) markDeleted(node, path, version.image);
+    } else if (
+      isNewlyDeleted ||
+      (isKnownDamaged(node.scrub, path) && !found.has(path)) ||
+      retainedAt(node.history, path).some(isGone)
+    ) {
+      if (!state.suspected.has(path) && state.suspected.size < SUSPECTS_MAX)
+        state.suspected.set(path, (now.mono + SECOND_LOOK_MS) as MonoMs);
+    }
+    if (isMissingAt(node.catalog, path)) {
+      if (found.has(path)) incomplete.add(parentOf(path) ?? path);
+      else markReturned(node, path);
     }
   }
+  // Compare the listings again, to learn whether a peer still has these paths.
+  for (const base of incomplete) invalidateReconciledBase(node.antiEntropy, base);
   repairDeletedTrees(node);
 }
 
-/** Starts the repairs that are waiting for a slot. */
+/** Starts the restores that are waiting for a slot. A path that no peer lists never takes the slot of one that is listed. */
 export function repairDeletedTrees(node: NodeState): void {
-  const { deleted } = node.presence;
-  if (deleted.size === 0 || node.runtime.phase !== "running") return;
-  let slots = freeRepairSlots(node);
-  for (const [path, { kind }] of deleted) {
-    if (slots <= 0) return;
-    if (kind !== "reported" || !isKnownDamaged(node.scrub, path)) continue;
-    deleted.set(path, { kind: "repairing" });
-    if (idleVersionAt(node, path) === null) continue;
-    repair(node, path);
-    slots -= 1;
+  const { offered, untried, restores } = node.presence;
+  if (offered.length + untried.size === 0 || node.runtime.phase !== "running") return;
+  const start = (path: VPath): void => {
+    untried.delete(path);
+    const isIdle = getEntry(node.catalog, path).pending === null && expectedVersionAt(node, path) !== null;
+    if (isIdle && isMissingAt(node.catalog, path)) repair(node, path);
+  };
+  while (offered.length > 0 && hasRepairSlot(node, "active")) {
+    const path = offered.pop() as VPath;
+    const restore = restores.get(path);
+    if (restore !== undefined) restore.isQueued = false;
+    if (restore?.holder != null) start(path);
+  }
+  for (const path of untried) {
+    if (!hasRepairSlot(node, "all")) return;
+    start(path);
   }
 }

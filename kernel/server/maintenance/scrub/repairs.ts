@@ -5,7 +5,12 @@
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import { assert } from "../../../core/base/assert.ts";
 import { canaryFieldOf } from "../../releases/canary/commit-gate.ts";
-import { getEntry, type PendingUpload, putPendingUpload } from "../../../reconciliation/catalog.ts";
+import {
+  getEntry,
+  type PendingUpload,
+  putPendingUpload,
+  isMissingAt,
+} from "../../../reconciliation/catalog.ts";
 import { directoryAt, directoryFor } from "../../../boundary/config.ts";
 import type { ImageId, MonoMs, VPath } from "../../../core/model/ids.ts";
 import { fileRangesOf } from "../../../core/index/blocks/file-ranges.ts";
@@ -35,9 +40,12 @@ import { sendReceipts, notifyAborted } from "../../replication/receipts/receipts
 import { type NodeState, requestDisk, logEvent } from "../../state/node-state.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { isKnownDamaged, rescheduleScrub } from "../../state/maintenance/scrub.ts";
+import { isDownloadIdle } from "../../../block-scheduling/download-state.ts";
 
 /** Maximum number of concurrent repairs, so that a failing disk leaves download slots for new versions. */
 const REPAIRS_MAX = 5;
+/** A repair that has received nothing for this long gives up its slot, because it may never find a source. */
+const REPAIR_IDLE_MS = 5_000;
 /** Delay before a damaged image is scrubbed again if its repair could not start. */
 const REPAIR_RETRY_MS = 60_000;
 
@@ -84,7 +92,7 @@ export function handleScrubResult(node: NodeState, requestedPath: VPath, result:
 }
 
 function repairOrDefer(node: NodeState, path: VPath): void {
-  if (freeRepairSlots(node) > 0) repair(node, path);
+  if (hasRepairSlot(node, "active")) repair(node, path);
   else rescheduleScrub(node.scrub, path, (node.now.mono + REPAIR_RETRY_MS) as MonoMs);
 }
 
@@ -105,14 +113,6 @@ export function reportHookDamage(
   else rescheduleScrub(node.scrub, path, (node.now.mono + REPAIR_RETRY_MS) as MonoMs);
 }
 
-/** Reports a live tree that the presence check found to be deleted. */
-export function reportDeletedTree(node: NodeState, path: VPath, image: ImageId): void {
-  const what = "its directory or an entry in it was deleted or renamed";
-  if (!markDamaged(node, path, what).isNew) return;
-  logEvent(node, "image_damaged", { path, image, what, detail: "" });
-  setDamageProblem(node, path, what, "if no other server has it, deploy it again");
-}
-
 function scrubResultOf(result: DiskResult): ScrubReadResult {
   if (!result.ok) return { kind: result.code === "index_missing" ? "no_index" : "failed" };
   const { value } = result;
@@ -120,20 +120,20 @@ function scrubResultOf(result: DiskResult): ScrubReadResult {
   return value.kind === "scrubbed" ? { kind: "blocks", wrong: value.wrong } : { kind: "failed" };
 }
 
-export function freeRepairSlots(node: NodeState): number {
-  return REPAIRS_MAX - [...node.scrub.damaged.keys()].filter((path) => isBeingRepaired(node, path)).length;
-}
-
-/**
- * Returns true if a damaged image is being downloaded again. Downloading a different image does not count as a repair.
- */
-function isBeingRepaired(node: NodeState, path: VPath): boolean {
-  const { committed, pending } = getEntry(node.catalog, path);
-  return isKnownDamaged(node.scrub, path) && pending !== null && pending.image === committed?.image;
+/** Downloading a different image does not count as a repair. */
+export function hasRepairSlot(node: NodeState, counted: "active" | "all"): boolean {
+  let repairs = 0;
+  for (const { kind } of node.runtime.operations.waiting.values()) if (kind === "restore") repairs += 1;
+  for (const download of node.downloads.running.values()) {
+    const isRepair = download.pending.image === getEntry(node.catalog, download.path).committed?.image;
+    if (isRepair && (counted === "all" || !isDownloadIdle(download, node.now.mono - REPAIR_IDLE_MS)))
+      repairs += 1;
+  }
+  return repairs < REPAIRS_MAX;
 }
 
 /** Starts a repair by downloading the committed version of a path again. */
-export function repair(node: NodeState, path: VPath): void {
+export function repair(node: NodeState, path: VPath, mode: PendingUpload["mode"] = "replace"): void {
   const { committed } = getEntry(node.catalog, path);
   assert(committed !== null, "only a committed image is repaired");
   const directory = directoryAt(node.config, path);
@@ -141,10 +141,10 @@ export function repair(node: NodeState, path: VPath): void {
   const promised: PendingUpload = {
     ...committed,
     stage: nextUint32(node.runtime.prng).toString(16),
-    mode: "replace",
+    mode,
   };
   const location = { path, root: directory.root };
-  const { stage, mode } = promised;
+  const { stage } = promised;
   const state = stateOf(promised);
   const plan = canaryFieldOf(node, path, promised);
   const request: DiskRequest = { kind: "put_promise", place: location, state, stage, mode, ...plan };
@@ -159,8 +159,8 @@ export function repair(node: NodeState, path: VPath): void {
  */
 export function recheckUploaded(node: NodeState, path: VPath, image: ImageId): void {
   const { committed, pending } = getEntry(node.catalog, path);
-  if (isKnownDamaged(node.scrub, path) && committed?.image === image && pending === null)
-    return repair(node, path);
+  const needsRepair = isKnownDamaged(node.scrub, path) || isMissingAt(node.catalog, path);
+  if (needsRepair && committed?.image === image && pending === null) return repair(node, path);
   const directory = directoryAt(node.config, path);
   if (directory === undefined) return;
   const recheck = { path, root: directory.root, image };
@@ -252,7 +252,7 @@ function reportNewDamage(
   setDamageProblem(node, path, what, "look for a program that writes there, or check the disk");
 }
 
-function setDamageProblem(node: NodeState, path: VPath, what: string, remedy: string): void {
+export function setDamageProblem(node: NodeState, path: VPath, what: string, remedy: string): void {
   const next = `the server downloads it again as soon as a peer has it; ${remedy}`;
   setProblem(node, damageSubject(path), `the stored version is damaged, ${what}: ${next}`);
 }

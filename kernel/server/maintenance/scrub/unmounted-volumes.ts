@@ -1,16 +1,17 @@
 /**
  * Detects a volume that was unmounted while the server was running. Its trees then look deleted, but restoring them would
- * fill the file system underneath, so they are neither scrubbed nor repaired until the volume returns.
+ * fill the file system underneath, so they count as missing and nothing is written there until the volume returns.
  */
 import { directoryAt, type DirectoryConfig } from "../../../boundary/config.ts";
 import type { DiskSpace } from "../../../boundary/event.ts";
-import { type ByteString, byteStringOfText } from "../../../core/base/text.ts";
+import type { ByteString } from "../../../core/base/text.ts";
 import { keyOf, type VPath } from "../../../core/model/ids.ts";
-import { basesOf } from "../../../reconciliation/catalog.ts";
+import { basesOf, entriesOf, setMissing } from "../../../reconciliation/catalog.ts";
 import { describePath } from "../../../storage/io/syscall-types.ts";
 import { missingImagesSubject } from "../../monitoring/problems/image-problems.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import type { NodeState } from "../../state/node-state.ts";
+import { isBelowMount } from "../../state/maintenance/presence.ts";
 
 const WHOLE_DIRECTORY = "" as ByteString;
 
@@ -21,18 +22,32 @@ export function trackVolumes(node: NodeState, measured: readonly DiskSpace[]): v
     if (!directories.some((each) => each.root === root)) volumes.delete(root);
   for (const directory of directories) {
     const { key, root, numLevels } = directory;
-    const { mountPoint, mounts = [] } = measured.find((each) => each.root === root) ?? {};
-    if (mountPoint === undefined) continue;
+    const {
+      mountPoint,
+      mounts = [],
+      identity = null,
+      refusal,
+    } = measured.find((each) => each.root === root) ?? {};
     const before = volumes.get(root);
+    if (mountPoint === undefined) {
+      if (refusal?.code !== "missing" || before?.identity == null) continue;
+      // The directory was deleted, or has gone with a volume above it.
+      volumes.set(root, { ...before, identity: null });
+      markPathsMissing(node, key, WHOLE_DIRECTORY);
+      continue;
+    }
     const isOuterGone =
       before !== undefined && before.outer !== mountPoint && isWithin(before.outer, mountPoint);
     const outer = isOuterGone ? before.outer : mountPoint;
     const inner = new Set(mounts.filter((each) => each.split("/").length <= numLevels));
     const goneInner = [...(before?.inner ?? [])].filter(
-      (each) => !inner.has(each) && hasImagesIn(node, key, each),
+      (each) => !inner.has(each) && basesIn(node, key, each).length > 0,
     );
     const unmounted = isOuterGone ? [WHOLE_DIRECTORY] : goneInner;
-    volumes.set(root, { outer, inner: new Set([...inner, ...goneInner]), unmounted });
+    volumes.set(root, { outer, inner: new Set([...inner, ...goneInner]), unmounted, identity });
+    for (const each of unmounted) if (!before?.unmounted.includes(each)) markPathsMissing(node, key, each);
+    if (before !== undefined && (before.identity !== identity || before.unmounted.length > unmounted.length))
+      node.presence.nextPassAt = node.now.mono;
     const [first] = unmounted;
     if (first !== undefined)
       report(node, directory, isOuterGone ? describePath(outer) : `${root}${describePath(first)}`);
@@ -43,15 +58,25 @@ export function trackVolumes(node: NodeState, measured: readonly DiskSpace[]): v
 export function isOnUnmountedVolume({ config, presence }: NodeState, path: VPath): boolean {
   const root = directoryAt(config, path)?.root;
   const unmounted = root === undefined ? [] : (presence.volumes.get(root)?.unmounted ?? []);
-  return unmounted.some((each) => isWithin(belowRoot(path), each));
+  return unmounted.some((each) => isBelowMount(path, each));
 }
 
-function hasImagesIn({ catalog }: NodeState, key: string, mount: ByteString): boolean {
-  return basesOf(catalog).some((base) => keyOf(base) === key && isWithin(belowRoot(base), mount));
+/** Returns the virtual paths of the directories that were deleted or have lost their volume. */
+export function unavailableDirectories({ config, presence }: NodeState): readonly string[] {
+  return config.directories.flatMap(({ key, root }) => {
+    const { identity, unmounted = [] } = presence.volumes.get(root) ?? {};
+    return (identity === null ? [WHOLE_DIRECTORY] : unmounted).map((each) => `/${key}${describePath(each)}`);
+  });
 }
 
-function belowRoot(path: VPath): ByteString {
-  return byteStringOfText(path.slice(keyOf(path).length + 1));
+function basesIn({ catalog }: NodeState, key: string, mount: ByteString): readonly VPath[] {
+  return basesOf(catalog).filter((base) => keyOf(base) === key && isBelowMount(base, mount));
+}
+
+function markPathsMissing(node: NodeState, key: string, mount: ByteString): void {
+  for (const base of basesIn(node, key, mount))
+    for (const [name] of entriesOf(node.catalog, base))
+      setMissing(node.catalog, `${base}/${name}` as VPath, true);
 }
 
 function isWithin(path: ByteString, directory: ByteString): boolean {

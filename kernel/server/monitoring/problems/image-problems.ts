@@ -3,14 +3,22 @@
  * removed, or the directory is no longer served.
  */
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
-import { clearMissing, getEntry, headOf } from "../../../reconciliation/catalog.ts";
+import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
-import { type Address, type MonoMs, type Now, type VPath, keyOf, levelOf } from "../../../core/model/ids.ts";
+import {
+  type Address,
+  type MonoMs,
+  type Now,
+  type VPath,
+  keyOf,
+  levelOf,
+  parentOf,
+} from "../../../core/model/ids.ts";
 import type { Upload } from "../../state/replication/admission.ts";
 import { clearScrubState } from "../../state/maintenance/scrub.ts";
-import type { RootName } from "../../../storage/io/syscall-types.ts";
-import type { StartCheck } from "../../../storage/recovery/startup-checks.ts";
+import type { FileName, RootName } from "../../../storage/io/syscall-types.ts";
+import { foreignTreeProblem, type StartCheck } from "../../../storage/recovery/startup-checks.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import { type DISK_ERROR_EXPLANATIONS, describeDiskError } from "../../../storage/io/error-messages.ts";
 import { setRetryBackoff } from "../../replication/downloads/retry-backoff.ts";
@@ -18,18 +26,22 @@ import { invalidateReconciledDirectory } from "../../state/replication/anti-entr
 import { clearExpiringProblem, reportExpiringProblem } from "./expiring-problems.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { setProblem, type StartFinding } from "../../state/monitoring/problems.ts";
+import { FOREIGN_PREFIX } from "../../../storage/io/on-disk-names.ts";
+import type { DiskResult, ImageLocation } from "../../../storage/disk-requests.ts";
 
 export function missingImagesSubject(key: string): ProblemSubject {
   return `images of ${key}`;
 }
 
-/** Records that an image missing at startup was restored or abandoned. Returns false if the image was not missing. */
-export function resolveMissingImage(node: NodeState, path: VPath): boolean {
-  if (!clearMissing(node.catalog, path)) return false;
-  const key = keyOf(path);
-  for (const [other, { isMissing }] of node.catalog.sparse)
-    if (isMissing && keyOf(other) === key) return true;
-  setProblem(node, missingImagesSubject(key), null);
+/** Reports the tree that a commit or removal has preserved, if any, until the operator deletes it. */
+export function reportForeignTree(node: NodeState, place: ImageLocation, result: DiskResult): boolean {
+  if (!result.ok || result.value.kind !== "done" || result.value.foreign === undefined) return false;
+  const { label, what, check } = foreignTreeProblem(
+    place.root,
+    parentOf(place.path) ?? place.path,
+    result.value.foreign as FileName,
+  );
+  reportStartupFinding(node, label, what, check);
   return true;
 }
 
@@ -40,7 +52,8 @@ export function reportStartupFinding(
   finding: string,
   check: StartCheck | null = null,
 ): void {
-  const subject = startupSubject(label);
+  const isForeignTree = check?.kind === "removed" && check.name.startsWith(FOREIGN_PREFIX);
+  const subject: ProblemSubject = isForeignTree ? `cleanup of ${label}` : startupSubject(label);
   const text = finding.startsWith(`${label}: `) ? finding.slice(label.length + 2) : finding;
   const before = node.problems.list.has(subject) ? (node.problems.startFindings.get(subject) ?? []) : [];
   if (before.length >= START_FINDINGS_MAX) return;

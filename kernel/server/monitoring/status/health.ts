@@ -5,6 +5,12 @@ import {
   rejectedPathsOf,
 } from "../../replication/anti-entropy/catch-up.ts";
 import type { NodeState } from "../../state/node-state.ts";
+import { directoryAt, directoryFor } from "../../../boundary/config.ts";
+import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
+import { levelOf, parseVPath, type VPath } from "../../../core/model/ids.ts";
+import { heldVersionAt } from "../../../reconciliation/catalog.ts";
+import { pathsServedElsewhere } from "../../maintenance/scrub/missing-paths.ts";
+import { unavailableDirectories } from "../../maintenance/scrub/unmounted-volumes.ts";
 
 export type Health = {
   readonly ok: boolean;
@@ -33,13 +39,47 @@ export function readiness({ runtime: { phase } }: NodeState): Health {
   return { ok: phase === "running", reason: REASONS[phase] };
 }
 
-/** Reports whether the server is ready and has obtained its peers' data since it started. */
-export function caughtUp(node: NodeState): Health {
+/** Responds to `/caught-up?path=PATH&path=...`. A mistyped query fails, because it would otherwise check nothing. */
+export function caughtUpWith(node: NodeState, query: string): Health {
+  const scope: VPath[] = [];
+  for (const field of query.split("&")) {
+    const path = field.startsWith("path=")
+      ? parseVPath(percentDecode(field.slice(5)).replace(/\/$/, ""))
+      : null;
+    const levels = path === null ? undefined : directoryAt(node.config, path)?.numLevels;
+    if (path === null || levels === undefined || levelOf(path) > levels)
+      return {
+        ok: false,
+        reason: "not configured: each parameter must be path=PATH, with a path of this server",
+      };
+    scope.push(path);
+  }
+  const health = caughtUp(node, scope);
+  const isAbsent = (path: VPath): boolean =>
+    typeof directoryFor(node.config, path) !== "string" && heldVersionAt(node.catalog, path) === null;
+  return health.ok && scope.some(isAbsent)
+    ? { ok: false, reason: "missing files: this server has no version of a requested path" }
+    : health;
+}
+
+/** Reports whether the server has obtained its peers' data since it started, and still has it. `scope` limits the paths. */
+export function caughtUp(node: NodeState, scope: readonly VPath[] | null = null): Health {
   const ready = readiness(node);
   if (!ready.ok) return ready;
-  const rejected = rejectedPathsOf(node);
+  const matters = (path: string): boolean =>
+    scope?.some((each) => `${path}/`.startsWith(`${each}/`) || each.startsWith(`${path}/`)) ?? true;
+  if (unavailableDirectories(node).some(matters))
+    return { ok: false, reason: "missing files: a base directory or its volume has gone" };
+  const lacking = pathsServedElsewhere(node)
+    .filter(matters)
+    .map((path) => ({ path, cause: "its files are missing" }));
+  const rejected = [...lacking, ...rejectedPathsOf(node).filter(({ path }) => matters(path))];
   const details = rejected.length === 0 ? {} : { rejected };
-  if (node.antiEntropy.catchUp.isDone) return { ...ready, ...details };
+  const { isDone, awaited } = node.antiEntropy.catchUp;
+  if (isDone || (scope !== null && awaited !== null && ![...awaited].some(matters))) {
+    const reason = "missing files: other servers have paths that this server has lost";
+    return { ...(lacking.length === 0 ? ready : { ok: false, reason }), ...details };
+  }
   return {
     ok: false,
     reason: `catching up: ${catchUpObstacleOf(node) ?? "comparing with the other servers"}`,

@@ -6,13 +6,13 @@
  * `docs/reference/compatibility.md` lists the differences.
  */
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
-import { entriesOf, getEntry, headOf } from "../../../reconciliation/catalog.ts";
+import { entriesOf, getEntry, headOf, advertisedHeadAt } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { awaitedServers, canaryOf, canaryStepOf } from "../../releases/canary/commit-gate.ts";
 import { countSlots } from "../../../block-scheduling/blocks/block-states.ts";
 import { DIAGNOSTICS_ROUTE } from "../../../boundary/status/diagnostics-page.ts";
 import { diagnosticsPage } from "./diagnostics.ts";
-import { caughtUp, type Health, liveness, readiness } from "./health.ts";
+import { caughtUp, caughtUpWith, type Health, liveness, readiness } from "./health.ts";
 import { metricsOf } from "./metrics.ts";
 import { type Download, progressMask } from "../../../block-scheduling/download-state.ts";
 import { recentUnlistedSenders } from "../../../gossip/address-aliases.ts";
@@ -62,6 +62,7 @@ function unfilteredPage(node: NodeState, path: string): Json | null {
 
 /** Returns the result of the health probe at this URL path, or null if the path is not a probe. */
 export function healthOf(node: NodeState, path: string): Health | null {
+  if (path.startsWith("/caught-up?")) return caughtUpWith(node, path.slice(path.indexOf("?") + 1));
   return PROBES.get(path)?.(node) ?? null;
 }
 
@@ -329,8 +330,8 @@ function listDirPage(node: NodeState, text: string): Json | null {
     .find((each) => each !== null && node.catalog.bases.has(each));
   if (path === undefined || path === null) return null;
   const page: [string, Json][] = [];
-  for (const [name, entry] of entriesOf(node.catalog, path)) {
-    const head = headOf(entry);
+  for (const [name] of entriesOf(node.catalog, path)) {
+    const head = advertisedHeadAt(node.catalog, `${path}/${name}` as VPath);
     if (head !== null) page.push([name, versionToJson(head)]);
   }
   return Object.fromEntries(page);

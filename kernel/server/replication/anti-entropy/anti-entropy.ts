@@ -12,7 +12,7 @@
  * download.
  */
 import { hasOverdueCanary, recordListedPlans } from "../../releases/canary/commit-gate.ts";
-import type { CatalogEntry } from "../../../reconciliation/catalog.ts";
+import { advertisedHeadAt, type CatalogEntry } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
@@ -21,7 +21,6 @@ import { peersOf, unresponsiveAddressesOf } from "../../../gossip/peer-table.ts"
 import {
   type Address,
   type Digest,
-  joinVPath,
   type MonoMs,
   parseDigest,
   parseVPath,
@@ -57,6 +56,7 @@ import {
   listingKeyOf,
   LAG_NOTICE_INTERVAL_MS,
 } from "../../state/replication/anti-entropy.ts";
+import { forgetHolder, recordHolder } from "../../maintenance/scrub/missing-paths.ts";
 
 const RECONCILIATIONS_MAX = 64;
 /** Number of entries requested in a partial listing, as a fraction of the limit `longListingEntries`. */
@@ -248,9 +248,11 @@ export function processListing(node: NodeState, key: ListingKey, listing: Listin
   const { base } = reconciliation;
   const entries = entriesIn(node, base);
   const isWhole = reconciliation.newest === null || reconciliation.exact;
+  if (isWhole) forgetHolder(node, base, address);
+  const restorable = recordHolder(node, base, address, listing);
   const local = isWhole ? [...entries] : listing.flatMap(([name]) => entryOf(entries, name));
   const { decisions, offers } = offersOf(node, { base, directory, listing, address, key }, local);
-  recordComparedListing(node, key, offers);
+  recordComparedListing(node, key, offers, restorable);
   const validFrom = ({ theirs }: Extract<ListingDecision, { kind: "future" }>): number =>
     theirs.timestamp - node.config.limits.futureSkewMs;
   // If an entry's timestamp is too far in the future, fetch the listing again once it becomes acceptable. This uses the
@@ -259,7 +261,7 @@ export function processListing(node: NodeState, key: ListingKey, listing: Listin
     if (decision.kind === "future")
       reconciliation.recheckAt = Math.min(reconciliation.recheckAt, validFrom(decision));
   const behind = decisions.some(
-    ({ kind, name }) => kind === "yield" && !isHidden(node, reconciliation.base, name),
+    ({ kind, name }) => kind === "yield" && isListed(node, reconciliation.base, name),
   );
   // If the peer's digest still differs after we have pulled its versions, the peer is behind, unless we only skipped
   // entries with future timestamps.
@@ -292,7 +294,7 @@ function entryOf(
   return entry === undefined ? [] : [[name, entry]];
 }
 
-function isHidden({ catalog }: NodeState, base: VPath, name: string): boolean {
-  const path = joinVPath(base, name);
-  return path !== null && sparseMetadataAt(catalog.sparse, path).isHidden;
+function isListed({ catalog }: NodeState, base: VPath, name: string): boolean {
+  const path = `${base}/${name}` as VPath;
+  return !sparseMetadataAt(catalog.sparse, path).isHidden && advertisedHeadAt(catalog, path) !== null;
 }

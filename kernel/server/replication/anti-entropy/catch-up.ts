@@ -10,7 +10,7 @@
  * Two new servers could also agree with each other, so a server without data waits for every peer. A server that has
  * data stops waiting for unreachable peers, because stale files are better than none.
  *
- * A version that was signed with a revoked key is skipped (`revoked-versions.ts`), unless the server would have no data.
+ * A version that was signed with a revoked key is skipped (`revoked-versions.ts`), if the server holds an older one.
  *
  * This module mostly observes gossip and polls. It requests the digests of a peer that has too many for a packet.
  */
@@ -19,7 +19,7 @@ import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { utf8Length } from "../../../core/base/text.ts";
 import { type Address, compareVPath, type Digest, parentOf, type VPath } from "../../../core/model/ids.ts";
 import type { PeerListEntry } from "../../../gossip/peer-table.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
+import { advertisedHeadAt, heldVersionAt } from "../../../reconciliation/catalog.ts";
 import { compareVersions } from "../../../reconciliation/version.ts";
 import { addressesOfServers, isOwnPeerEntry } from "../../cluster/membership/failure-detector.ts";
 import { awaitedServers, canaryOf } from "../../releases/canary/commit-gate.ts";
@@ -123,14 +123,19 @@ function hasAnyOf(entry: PeerListEntry | undefined, directories: readonly VPath[
 }
 
 /** Records which versions of a peer's listing this server is missing. */
-export function recordComparedListing(node: NodeState, key: ListingKey, offers: readonly PeerOffer[]): void {
+export function recordComparedListing(
+  node: NodeState,
+  key: ListingKey,
+  offers: readonly PeerOffer[],
+  restorable: readonly MissingVersion[],
+): void {
   const { catchUp } = node.antiEntropy;
   if (catchUp.isDone) return;
   const missing = offers.flatMap(({ path, version, isSignatureOnly }) =>
     isSignatureOnly ? [] : [{ path, version: { image: version.image, timestamp: version.timestamp } }],
   );
-  if (missing.length === 0) catchUp.missing.delete(key);
-  else catchUp.missing.set(key, missing);
+  if (missing.length + restorable.length === 0) catchUp.missing.delete(key);
+  else catchUp.missing.set(key, [...missing, ...restorable]);
 }
 
 /** Ends the catch-up once nothing is left to wait for. Called once per gossip round. */
@@ -140,19 +145,25 @@ export function updateCatchUp(node: NodeState): void {
   // A package starts the server before the operator has listed its peers, so an empty server starts again when they appear.
   if (catchUp.isDone && node.catalog.committed === 0 && listed.size > catchUp.listedCount) {
     catchUp.isDone = false;
+    catchUp.awaited = null;
     catchUp.waitingSince = null;
   }
   if (catchUp.isDone) return;
   catchUp.waitingSince ??= node.now.mono;
-  const incomplete = basesWithIncompletePaths(node);
+  const downloading = downloadingPaths(node);
+  const incomplete = new Set(downloading.map(parentOf));
+  const awaited = new Set(downloading);
   for (const [address, report] of catchUp.reports) {
     const { unmatched, seenAt } = report;
     for (const [base, digest] of unmatched) {
-      const missing = incomplete.has(base) ? null : missingVersionsIn(node, base, digest);
-      if (missing === null) break;
-      if (missing.some((each) => isUnsigned(catchUp, each))) requestPeerKeys(node, address, report);
-      if (!missing.every((each) => node.catalog.committed > 0 && isRevoked(node, report, each))) break;
-      for (const each of missing) catchUp.skipped.set(each.path, each);
+      const missing = missingVersionsIn(node, base, digest);
+      if (missing?.some((each) => isUnsigned(catchUp, each))) requestPeerKeys(node, address, report);
+      const blocking = missing?.filter(
+        (each) => heldVersionAt(node.catalog, each.path) === null || !isRevoked(node, report, each),
+      );
+      for (const { path } of blocking ?? [{ path: base }]) awaited.add(path);
+      if (blocking?.length !== 0 || incomplete.has(base)) continue;
+      for (const each of missing ?? []) catchUp.skipped.set(each.path, each);
       unmatched.delete(base);
     }
     const entry = listed.get(address);
@@ -164,7 +175,10 @@ export function updateCatchUp(node: NodeState): void {
   }
   for (const key of catchUp.missing.keys())
     if (!reconciled.has(key) && !inFlight.has(key)) catchUp.missing.delete(key);
+  if (catchUpObstacleOf(node, false) === null)
+    catchUp.awaited = intersect(catchUp.awaited ?? awaited, awaited);
   if (catchUpObstacleOf(node) !== null) return;
+  catchUp.awaited = new Set();
   catchUp.isDone = true;
   catchUp.listedCount = listed.size;
   catchUp.reports.clear();
@@ -172,16 +186,21 @@ export function updateCatchUp(node: NodeState): void {
   forgetUnsignedVersions(catchUp);
 }
 
-/** Returns the base directories with a path that is downloading or has lost its files. Our digest counts both as present. */
-function basesWithIncompletePaths(node: NodeState): ReadonlySet<VPath | null> {
-  const bases = new Set<VPath | null>();
-  for (const { path, pending } of node.downloads.running.values()) {
+/** Intersects two sets in which a base directory stands for all of its paths. */
+function intersect(a: ReadonlySet<VPath>, b: ReadonlySet<VPath>): ReadonlySet<VPath> {
+  const isInBoth = (path: VPath): boolean =>
+    [a, b].every((set) => set.has(path) || set.has(parentOf(path) ?? path));
+  return new Set([...a, ...b].filter(isInBoth));
+}
+
+/** Returns the paths that our digests count as present, although they are still downloading. */
+function downloadingPaths(node: NodeState): readonly VPath[] {
+  return [...node.downloads.running.values()].flatMap(({ path, pending }) => {
     const canary = canaryOf(node, path, pending);
     const isHeldBack = canary !== null && awaitedServers(node, canary).length > 0;
-    if (!isHeldBack || getEntry(node.catalog, path).committed === null) bases.add(parentOf(path));
-  }
-  for (const [path, { isMissing }] of node.catalog.sparse) if (isMissing) bases.add(parentOf(path));
-  return bases;
+    const isServed = isHeldBack && heldVersionAt(node.catalog, path) !== null;
+    return isServed || advertisedHeadAt(node.catalog, path) === null ? [] : [path];
+  });
 }
 
 /** Returns the versions of a peer's listing that we have not committed, or null if we cannot tell yet. */
@@ -225,16 +244,16 @@ function causeOf(node: NodeState, report: PeerReport, missing: MissingVersion): 
 }
 
 function hasCommitted({ catalog }: NodeState, { path, version }: MissingVersion): boolean {
-  const { committed } = getEntry(catalog, path);
+  const committed = heldVersionAt(catalog, path);
   return committed !== null && (committed.image === version.image || compareVersions(committed, version) > 0);
 }
 
 /** Describes what the catch-up is waiting for, or returns null. The text names no path or server, because it is public. */
-export function catchUpObstacleOf(node: NodeState): string | null {
+export function catchUpObstacleOf(node: NodeState, needsAllPaths = true): string | null {
   const { reports, waitingSince } = node.antiEntropy.catchUp;
   if (node.directories.wanted !== null || node.directories.partlyRead.size > 0)
     return "a base directory cannot be read yet";
-  if ([...reports.values()].some(({ unmatched }) => unmatched.size > 0))
+  if (needsAllPaths && [...reports.values()].some(({ unmatched }) => unmatched.size > 0))
     return "other servers have versions that this server does not have yet";
   const identityOf = (entry: PeerListEntry | undefined) => entry?.lastMachine ?? entry?.address;
   const reporters = new Set(
@@ -253,7 +272,7 @@ export function catchUpObstacleOf(node: NodeState): string | null {
   if (reported >= expected || hasFullSample) return null;
   const hasMajority = 2 * (reported + 1) > expected + 1;
   const waitedMs = node.runtime.clock.mono - (waitingSince ?? node.runtime.clock.mono);
-  const hasData = node.catalog.committed > 0 && basesWithIncompletePaths(node).size === 0;
+  const hasData = node.catalog.committed > 0 && (!needsAllPaths || downloadingPaths(node).length === 0);
   if (hasData && waitedMs >= (hasMajority ? MINORITY_TIMEOUT_MS : MAJORITY_TIMEOUT_MS)) return null;
   return `${expected - reported} of the other servers have not reported their versions yet`;
 }

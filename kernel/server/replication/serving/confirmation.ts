@@ -2,8 +2,7 @@
  * Decides whether a server may confirm an image to a client, either directly in `GetIndexAt` or through a relay at
  * `/confirmation/PATH/`.
  */
-import { getEntry } from "../../../reconciliation/catalog.ts";
-import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { heldVersionAt } from "../../../reconciliation/catalog.ts";
 import { hasPendingHook } from "../../releases/hooks/persistent-state.ts";
 import { type ImageId, levelOf, parseVPath, type VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -29,7 +28,6 @@ export function confirmationPage(
 ): { readonly path: VPath; readonly image: ImageId | null } | null {
   const path = parseVPath(percentDecode(encodedPath.replace(/\/$/, "")));
   if (path === null || levelOf(path) === 0) return null;
-  const { committed } = getEntry(node.catalog, path);
-  const isOnDisk = committed !== null && !sparseMetadataAt(node.catalog.sparse, path).isMissing;
-  return { path, image: isOnDisk && mayConfirm(node, path, committed.image) ? committed.image : null };
+  const held = heldVersionAt(node.catalog, path);
+  return { path, image: held !== null && mayConfirm(node, path, held.image) ? held.image : null };
 }

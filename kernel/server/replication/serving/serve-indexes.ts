@@ -2,9 +2,8 @@
  * Serves an image's index in one of three forms: the full text, a delta against an index that the requester has, or
  * only its ID.
  */
-import { getEntry } from "../../../reconciliation/catalog.ts";
-import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
-import { type ConnId, type ImageId, levelOf } from "../../../core/model/ids.ts";
+import { getEntry, heldVersionAt, isMissingAt } from "../../../reconciliation/catalog.ts";
+import type { ConnId, ImageId } from "../../../core/model/ids.ts";
 import { requestDisk, type NodeState } from "../../state/node-state.ts";
 import { hostListFor } from "./host-list.ts";
 import { BLOCKS_PER_REQUEST_MAX } from "../../../core/wire/limits.ts";
@@ -55,11 +54,11 @@ export function serveIndex(node: NodeState, requester: Requester, query: IndexQu
     return requestDisk(node, waiting, { kind: "cut_index", text, sums });
   }
   const { path } = query;
-  // Respond with an error while the image's tree is missing from the disk. Returning the index would claim that we have
+  // Respond with an error while the image's missing tree is being restored. Returning the index would claim that we have
   // the image, and returning null would claim that the path is empty.
-  if (sparseMetadataAt(node.catalog.sparse, path).isMissing)
+  if (isMissingAt(node.catalog, path) && getEntry(node.catalog, path).pending !== null)
     return sendErrorResponse(node, requester, "image not on the disk");
-  const committed = levelOf(path) > 0 ? getEntry(node.catalog, path).committed : null;
+  const committed = heldVersionAt(node.catalog, path);
   if (committed !== null)
     return readIndex(node, { kind: "serve_index", requester, image: committed.image, query }, false);
   const hosts = hostListFor(node, requester.conn, path, { withAddresses: false });

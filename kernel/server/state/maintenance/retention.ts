@@ -1,7 +1,13 @@
 /**
  * State of retention (`auto-clean`): the keep lists and pending removals, with helpers that select the images to keep.
  */
-import { type Catalog, entriesOf, firstSignedTimeOf, getEntry } from "../../../reconciliation/catalog.ts";
+import {
+  type Catalog,
+  entriesOf,
+  firstSignedTimeOf,
+  getEntry,
+  isMissingAt,
+} from "../../../reconciliation/catalog.ts";
 import type { Version } from "../../../reconciliation/version.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import { joinVPath, keyOf, type MonoMs, type Now, type VPath } from "../../../core/model/ids.ts";
@@ -175,7 +181,8 @@ export function namesKeptWithOffers(
 ): ReadonlySet<string> {
   const images = new Map(offered.map((each) => [each.name, each]));
   for (const each of committedImageAges(catalog, base))
-    if (!images.has(each.name)) images.set(each.name, each);
+    if (!images.has(each.name) && !isMissingAt(catalog, `${base}/${each.name}` as VPath))
+      images.set(each.name, each);
   const survivors = applyRetentionPolicy(state, base, [...images.values()], directory, now);
   const listed = state.keepLists.get(keyOf(base));
   const exempt = offered.filter(({ name }) => {

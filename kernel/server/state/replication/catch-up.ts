@@ -20,6 +20,8 @@ export type MissingVersion = { readonly path: VPath; readonly version: VersionRa
 
 export type CatchUpState = {
   isDone: boolean;
+  /** The paths and uncompared base directories that we still wait for. Null until the peers have reported; then it only shrinks. */
+  awaited: ReadonlySet<VPath> | null;
   /** When we began to wait for the peers that have not reported. Null before the first gossip round. */
   waitingSince: MonoMs | null;
   /** The size of the peer list when the catch-up ended. */
@@ -36,6 +38,7 @@ export type CatchUpState = {
 export function createCatchUpState(): CatchUpState {
   return {
     isDone: false,
+    awaited: null,
     waitingSince: null,
     listedCount: 0,
     reports: new Map(),

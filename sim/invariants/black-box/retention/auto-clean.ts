@@ -123,6 +123,8 @@ export function createAutoCleanChecker(ledger: UploadLedger): AutoCleanChecker {
   const tombstones = new Map<string, LedgerVersion>();
   const everRemoved = new Map<string, LedgerVersion>();
   const deletedExternally = new Set<string>();
+  /** By host and path: the image whose tree was missing at start-up. Its record expires like the image itself. */
+  const foundMissing = new Map<string, string>();
   /** By server: the paths that had a tree but no state file when one of its disks was last replaced. */
   const restoredWithoutState = new Map<string, ReadonlySet<string>>();
 
@@ -236,7 +238,7 @@ export function createAutoCleanChecker(ledger: UploadLedger): AutoCleanChecker {
     if (latest > wall - clean.recent / 1000 - 1_000) return false;
     let newer = 0;
     for (const [other, served] of siblingsOf(host, path, time)) {
-      if (isUnmanaged(server, other)) continue;
+      if (isUnmanaged(server, other) || deletedExternally.has(locationKey(host, other))) continue;
       const images = ledger.imagesOf(served);
       if (Math.min(...images.flatMap((each) => ledger.timestampsOf(other, each))) > latest) newer += 1;
     }
@@ -321,7 +323,9 @@ export function createAutoCleanChecker(ledger: UploadLedger): AutoCleanChecker {
     if (mustRetain(server, path, image, time, wall)) return fail("the retention rules keep it");
     const steady = (steps.get(host) ?? []).every((step) => time - step.time > TWO_PASSES_MICROS);
     const before = servedAt(host, time - ONE_PASS_MICROS).get(path) ?? [];
-    if (!ledger.imagesOf(before).includes(image)) return fail("it was absent in the previous retention pass");
+    const isRecordOnly = foundMissing.get(locationKey(host, path)) === image;
+    if (!isRecordOnly && !ledger.imagesOf(before).includes(image))
+      return fail("it was absent in the previous retention pass");
     if (clean.list && isOnKeepList(host, path, time - ONE_PASS_MICROS))
       return fail("the keep list included it in the previous retention pass");
     if (steady && mustRetain(server, path, image, time - ONE_PASS_MICROS, wall - ONE_PASS_MICROS / 1000))
@@ -410,6 +414,8 @@ export function createAutoCleanChecker(ledger: UploadLedger): AutoCleanChecker {
       if (mark === "directory_added") ages.invalidate(host); // the server rescans the directory, as it does at startup
     },
     onTraceEvent({ host, mark, path, image, time }) {
+      if (mark === "image_missing") foundMissing.set(locationKey(host, path), image);
+      if (mark === "download_done") foundMissing.delete(locationKey(host, path));
       if (mark === "download_done") ages.committed(host, path, image, time);
     },
     onDiskFault(host) {

@@ -52,6 +52,14 @@ describe.each(STORAGE_WORLDS)("$world", ({ make, world: name }) => {
     expect(findAfter("group/app", (dir) => removeTree(dir, fileName("sub")), 0)).toBe(true);
   });
 
+  test("finds an emptied tree whose modification time was set, as by rsync", () => {
+    const empty: Change = function* (dir) {
+      yield* removeTree(dir, fileName("sub"));
+      yield* calls.setTimes(dir, 1_000_000);
+    };
+    expect(findAfter("group/app", empty, 0)).toBe(true);
+  });
+
   test("ignores a tree to which a program has added a directory", () => {
     expect(findAfter("group/app", (dir) => calls.makeDirectory(dir, fileName("cache")))).toBe(false);
   });
@@ -59,7 +67,7 @@ describe.each(STORAGE_WORLDS)("$world", ({ make, world: name }) => {
   test("does not open an untouched tree", () => {
     const seen: string[] = [];
     const observed = withCallObserver(world, ({ call }) => void seen.push(call));
-    expect(findAfter("", () => calls.checkpoint(), 0, observed)).toBe(false);
+    expect(findAfter("", () => calls.checkpoint(), Infinity, observed)).toBe(false);
     expect(seen).toEqual(["root", "open_directory", "stat_name", "close"]);
   });
 });

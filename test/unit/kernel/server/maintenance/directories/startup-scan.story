@@ -114,13 +114,13 @@ has a A@0 missing=true; has b A@0 missing=true; start; watch problems=what
 ----
   problem: images of site: 2 of 2 paths are missing from /srv/site: the server downloads them again from its peers; if the file system is not mounted, stop the server, mount it and start the server again
 
-# reports only the count when some images are missing, and clears the problem when none is left
+# reports only the count when some images are missing, and then each one that cannot be restored
 has a A@0 missing=true; has b A@0; has c A@0 missing=true; start; page /status/ problems.what
-repeat 2: fail put_promise; problems // The server then forgets that it had the image.
+repeat 2: fail put_promise; problems
 ----
   /status/ problems.what=["2 of 3 paths are missing from /srv/site: the server downloads them again from its peers"]
-  /status/ problems.about=["images of site"]
-  /status/ problems.about=[]
+  /status/ problems.about=["images of site" "damage of /site/a"]
+  /status/ problems.about=["damage of /site/a" "damage of /site/c"]
 
 # does not serve the index of a missing image until the image is restored
 has a A@0 missing=true; start; watch Error=text read_index; send c1 GetIndexAt

@@ -1,7 +1,7 @@
 /** Tests when a server looks for deleted trees, and what it does about them. */
 import { expect, test } from "vitest";
 import type { DiskSpace } from "../../../../../../kernel/boundary/event.ts";
-import type { VPath } from "../../../../../../kernel/core/model/ids.ts";
+import type { MonoMs, VPath } from "../../../../../../kernel/core/model/ids.ts";
 import {
   createRig,
   foundImage,
@@ -11,6 +11,9 @@ import {
   START_WALL_MS,
   stateOf,
 } from "../../../node-rig.ts";
+import { healthOf, statusPage } from "../../../../../../kernel/server/monitoring/status/status.ts";
+import { listingOf } from "../../../../../../kernel/reconciliation/catalog.ts";
+import { setRetainedVersions } from "../../../../../../kernel/server/state/releases/history.ts";
 
 const A = pathOf("a");
 
@@ -56,6 +59,55 @@ test("reports and repairs a deleted tree within 40 seconds", () => {
   expect(problemsOf(rig)).toEqual([]);
 });
 
+test("neither lists, confirms nor counts a deleted tree while restoring it", () => {
+  const rig = start();
+  advance(rig, 40, [A]);
+  expect(listingOf(rig.node.catalog, "/site" as VPath)).toEqual([]);
+  expect(statusPage(rig.node, "/list-dir/site")).toEqual({});
+  const pages = ["/history/site/a/", "/confirmation/site/a/", "/status/"].map((each) =>
+    statusPage(rig.node, each),
+  );
+  expect(pages).toMatchObject([{ versions: [] }, { image: null }, { images: 0 }]);
+});
+
+test("does not count deleted trees towards keep-min-directories, even before the first pass", () => {
+  const rig = createRig({
+    background: ["save_time", "save_protected"],
+    peers: 0,
+    settings: { autoClean: true, keepRecentMs: 1 },
+  });
+  const paths = namesOf(5);
+  rig.start(paths.map((path, at) => foundImage(path, stateOf(imageOf(1), START_WALL_MS - 9 + at))));
+  advance(rig, 90, paths.slice(3));
+  expect(
+    rig.pending.flatMap(({ request }) => (request.kind === "remove" ? [request.place.path] : [])),
+  ).toEqual([paths[0]]);
+});
+
+test("drops a retained version whose tree was deleted", () => {
+  const rig = start();
+  rig.node.history.enforceLimitsFrom = Infinity as MonoMs;
+  const version = { image: imageOf(2), timestamp: 1, signatures: [] };
+  setRetainedVersions(rig.node.history, A, [
+    { version, directory: rig.node.config.directories[0]!, stage: "s1", isTakenBack: false },
+  ]);
+  advance(rig, 40, []);
+  expect(pendingOf(rig)).toEqual([]);
+  advance(rig, 40, [`${A}/s1` as VPath]);
+  expect(pendingOf(rig)).toContain("forget_version");
+});
+
+test("makes the disk check the volume before it accepts an upload", () => {
+  const rig = start();
+  measure(rig, "/srv");
+  rig.open(2);
+  rig.upload(2, 1, "a", imageOf(2));
+  expect(rig.pending[0]?.request).toMatchObject({
+    kind: "put_promise",
+    place: { volume: { outer: "/srv" } },
+  });
+});
+
 test("ignores a tree that is back at the second look", () => {
   const rig = start();
   advance(rig, 32, [A]);
@@ -76,13 +128,12 @@ test("ignores a result that a commit has made obsolete", () => {
   expect(problemsOf(rig)).toEqual([]);
 });
 
-test("keeps the problem after a failed repair, tries again, and scrubs a tree that was put back", () => {
+test("keeps the problem after a failed repair, does not repeat it without a source, and scrubs a tree that was put back", () => {
   const rig = start();
-  for (const seconds of [40, 30]) {
-    advance(rig, seconds, [A]);
-    rig.disk("put_promise", { ok: false, code: "already_exists", detail: "" });
-    expect(problemsOf(rig)).toEqual(["damage of /site/a"]);
-  }
+  advance(rig, 40, [A]);
+  rig.disk("put_promise", { ok: false, code: "already_exists", detail: "" });
+  advance(rig, 90, [A]);
+  expect([problemsOf(rig), pendingOf(rig)]).toEqual([["damage of /site/a"], []]);
   advance(rig, 31, []);
   expect(pendingOf(rig)).toEqual(["scrub_shape"]);
 });
@@ -112,7 +163,8 @@ test.each([
   measure(rig, "/");
   advance(rig, 120, [path]);
   expect([problemsOf(rig), pendingOf(rig)]).toEqual([["images of site"], []]);
+  expect([rig.node.catalog.committed, healthOf(rig.node, "/caught-up")?.ok]).toEqual([0, false]);
   measure(rig, outer, inner);
-  advance(rig, 1, []);
+  advance(rig, 2, []);
   expect([problemsOf(rig), pendingOf(rig)]).toEqual([[], ["scrub_shape"]]);
 });

@@ -171,6 +171,46 @@ describe("a restarted server", () => {
   });
 });
 
+describe("a path whose files are missing", () => {
+  test("delays a restarted server only if a peer lists it", () => {
+    const found = [...WITH_OLD, { ...foundImage(pathOf("b"), OLD), missing: true }];
+    const [lost, served] = [start(found, { peers: 1 }), start(found, { peers: 1 })];
+    gossip(lost, 1, [["a", OLD]]);
+    offer(served, 1, [
+      ["a", OLD],
+      ["b", OLD],
+    ]);
+    expect([probeAfter(lost), probeAfter(served)]).toEqual(["ok", MISSING_DATA]);
+  });
+
+  test("fails the probe while a peer serves it, and is restored ahead of lost paths", () => {
+    const paths = [..."abcdefghijklmnopqrstuvwxyz"].map((name) => pathOf(name));
+    const rig = start(
+      paths.map((path) => foundImage(path, OLD)),
+      { peers: 1, background: ["save_time"] },
+    );
+    const answerDisk = (): void => {
+      for (const { request } of rig.pending.slice())
+        if (request.kind === "find_deleted") rig.done("find_deleted", { kind: "deleted", paths });
+    };
+    probeAfter(rig, 12);
+    gossip(
+      rig,
+      1,
+      paths.map((path) => [path.slice(-1), OLD]),
+    );
+    expect(probeAfter(rig, 30, answerDisk)).toBe("ok");
+    offer(rig, 1, [["m", OLD]]);
+    expect(probeAfter(rig)).toBe("missing files: other servers have paths that this server has lost");
+    rig.done("put_promise");
+    rig.disk("load_index", { ok: false, code: "index_missing", detail: "" });
+    probeAfter(rig, 7);
+    expect(rig.pending.at(-1)?.request).toMatchObject({ kind: "put_promise", place: { path: "/site/m" } });
+    rig.gossip(1, { ...EMPTY_GOSSIP, baseDirs: new Map([[SITE, digestOfListing([])]]) });
+    expect(probeAfter(rig)).toBe("ok");
+  });
+});
+
 describe("a peer's version that none of this server's keys has signed", () => {
   const [OWN_KEY, OTHER_KEY] = ["11".repeat(32), "22".repeat(32)];
   const LISTING: Listing = [
@@ -205,7 +245,7 @@ describe("a peer's version that none of this server's keys has signed", () => {
     ["has retired another key", { deploy_keys: [OWN_KEY], retired_keys: [OTHER_KEY] }],
     ["does not report its keys", null],
   ])("blocks the probe while the peer %s, and is skipped once it has the same keys", (_, keys) => {
-    const rig = startRejecting(WITH_OLD, LISTING);
+    const rig = startRejecting([...WITH_OLD, foundImage(pathOf("extra"), OLD)], LISTING);
     expect(responseWith(rig, keys)).toBe(UNKNOWN);
     expect(responseWith(rig, { deploy_keys: [OWN_KEY] })).toBe(
       `ok\n/site/extra: skipped, because ${REVOKED}\n`,
@@ -216,6 +256,27 @@ describe("a peer's version that none of this server's keys has signed", () => {
     rig.prepare(imageOf(3));
     rig.done("commit");
     expect(formatHealth(caughtUp(rig.node), true)).toBe("ok\n");
+  });
+
+  test("blocks the probe if the server has no version of that path, but not a probe for another path", () => {
+    const rig = startRejecting(WITH_OLD, LISTING);
+    expect(responseWith(rig, { deploy_keys: [OWN_KEY] })).toBe(`${MISSING_DATA}\n/site/extra: ${REVOKED}\n`);
+    const passes = (query: string) => healthOf(rig.node, `/caught-up?${query}`)?.ok;
+    const passing = ["path=/site/a", "path=%2Fsite%2Fa%2F"];
+    const failing = [
+      "path=/site",
+      "path=/site/a&path=/site/extra",
+      "path=/site/typo",
+      "path=/other",
+      "path=",
+      "paht=/site/a",
+    ];
+    expect([...passing, ...failing].filter(passes)).toEqual(passing);
+    rig.open(9);
+    rig.upload(9, 1, "a", imageOf(3));
+    rig.done("put_promise");
+    probeAfter(rig, 2, () => gossip(rig, 1, [["a", NEW]]));
+    expect(passes("path=/site/a")).toBe(true);
   });
 
   test("blocks the probe if the server would serve nothing", () => {
