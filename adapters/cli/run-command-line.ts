@@ -99,6 +99,10 @@ async function executeCommand(invocation: CommandInvocation): Promise<number> {
   const reporter = usesConciseFormat(invocation)
     ? await createConciseReporter(invocation)
     : await createReporter(invocation, uploads);
+  for (const message of invocation.repeatedOptions ?? []) {
+    const { jsonObject } = await import("./output/json/json-schema.ts");
+    reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "repeated_option", message }));
+  }
   behaviour.reportsUploads = uploads;
   let signalStatus: number | null = null;
   onTerminationSignal((signal, status) => {
