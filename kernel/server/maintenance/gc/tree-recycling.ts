@@ -22,7 +22,7 @@ import {
 } from "../../../storage/reuse/file-generations.ts";
 import type { DiskRequest, DiskResult } from "../../../storage/disk-requests.ts";
 import type { GcOperation, TreeLineage, OldTree } from "../../state/maintenance/gc.ts";
-import { mayBeDamaged } from "../../state/maintenance/scrub.ts";
+import { mayBeDamaged, markUnidentified } from "../../state/maintenance/scrub.ts";
 import { reportForeignTree } from "../../monitoring/problems/image-problems.ts";
 
 /**
@@ -129,7 +129,7 @@ function takeReplacedTree({ replaced }: TreeLineage, stage: string): SpareTree |
 export function recordRecyclingResult(node: NodeState, download: Download, result: DiskResult): void {
   const { successors } = node.gc;
   if (reportForeignTree(node, { path: download.path, root: download.directory.root }, result)) {
-    node.scrub.unidentified.add(download.path);
+    markUnidentified(node.scrub, download.path);
     successors.delete(download.path);
   }
   const successor = successors.get(download.path);

@@ -61,6 +61,7 @@ import {
   applyRetentionPolicy,
 } from "../../state/maintenance/retention.ts";
 import { isOnUnmountedVolume } from "../scrub/unmounted-volumes.ts";
+import { checkPresenceSoon } from "../../state/maintenance/presence.ts";
 
 /**
  * Maximum number of images evaluated per retention pass. A base directory is always evaluated whole, even if it is
@@ -197,8 +198,7 @@ function evaluateBase(node: NodeState, base: VPath): void {
     if (shouldRemove && before !== undefined && compareVersions(before, committed) === 0)
       state.waiting.push({ path, directory, version: committed });
     // Before the next pass removes this image, check that the ones that displace it still exist.
-    if (shouldRemove && before === undefined && node.presence.bases.at(-1) !== base)
-      node.presence.bases.push(base);
+    if (shouldRemove && before === undefined) checkPresenceSoon(node.presence, base);
     if (shouldRemove) state.markedForRemoval.set(path, committed);
     else state.markedForRemoval.delete(path);
   }

@@ -79,6 +79,10 @@ export function isBelowMount(path: VPath, mount: ByteString): boolean {
   return byteStringOfText(`${path.slice(keyOf(path).length + 1)}/`).startsWith(`${mount}/`);
 }
 
+export function checkPresenceSoon({ bases }: PresenceState, base: VPath): void {
+  if (bases.at(-1) !== base) bases.push(base);
+}
+
 export function createPresenceState({ mono }: Now): PresenceState {
   return {
     bases: [],

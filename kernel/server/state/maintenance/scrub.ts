@@ -96,6 +96,10 @@ export function scrubUnidentified(state: ScrubState, paths: readonly VPath[]): v
   scrubFirst(state, paths);
 }
 
+export function markUnidentified(state: ScrubState, path: VPath): void {
+  state.unidentified.add(path);
+}
+
 /** Scrubs these base directories before the others, because their content may have changed or disappeared. */
 export function scrubBases(state: ScrubState, bases: readonly VPath[]): void {
   const prioritised = new Set(bases);

@@ -184,7 +184,7 @@ describe("a path whose files are missing", () => {
   });
 
   test("fails the probe while a peer serves it, and is restored ahead of lost paths", () => {
-    const paths = [..."abcdefghijklmnopqrstuvwxyz"].map((name) => pathOf(name));
+    const paths = Array.from("abcdefghijklmnopqrstuvwxyz", (name) => pathOf(name));
     const rig = start(
       paths.map((path) => foundImage(path, OLD)),
       { peers: 1, background: ["save_time"] },
