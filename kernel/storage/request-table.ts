@@ -265,7 +265,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
     (stamps) => ({ kind: "trimmed", stamps }),
     ({ present }) => [present.image],
   ),
-  remove: row(PATH, WRITES, removeImage, done),
+  remove: row(PATH, WRITES, removeImage, identity),
   // Reading and scrubbing local images.
   read_block: row(SHARED_PATH, SERVES_BLOCKS, (_, read) => readBlock(read.place, read.stage, read), bytes),
   read_blocks: row(SHARED_PATH, SERVES_BLOCKS, (_, request) => readBlocks(request), bytes),

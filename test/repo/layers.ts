@@ -67,7 +67,6 @@ const SERVER = "kernel/server/";
 const UPWARD: Readonly<Record<string, readonly string[]>> = {
   "dispatch/domain-events.ts": [
     "maintenance/directories/reload.ts",
-    "maintenance/directories/startup-recovery.ts",
     "maintenance/retention/retention.ts",
     "releases/canary/canary.ts",
     "releases/hooks/check-hook.ts",
@@ -75,7 +74,10 @@ const UPWARD: Readonly<Record<string, readonly string[]>> = {
     "replication/downloads/downloads.ts",
   ],
   "releases/history/eviction.ts": ["maintenance/gc/space-reservations.ts"],
-  "releases/history/retained-versions.ts": ["maintenance/gc/free-space-monitor.ts"],
+  "releases/history/retained-versions.ts": [
+    "maintenance/gc/free-space-monitor.ts",
+    "maintenance/scrub/presence-check.ts",
+  ],
   "releases/hooks/persistent-state.ts": ["releases/canary/canary.ts", "replication/receipts/receipts.ts"],
   "replication/admission/admission.ts": [
     "releases/canary/canary.ts",

@@ -80,6 +80,7 @@ import type {
   Upload,
 } from "../../state/replication/admission.ts";
 import { mayBeDisplaced } from "../../state/maintenance/gc.ts";
+import { yieldLostVersion } from "../../maintenance/scrub/missing-paths.ts";
 
 /** A rejected upload. `isTemporary` is true if a disk error or a limit caused it, so that a retry may succeed. */
 type UploadRejection = {
@@ -264,6 +265,7 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
   if (typeof directory === "string") return finish(node, upload, permanentRejection(directory));
   const version = withValidSignatures(node, upload, directory);
   if (version === null) return finish(node, upload, permanentRejection("signature_mismatch"));
+  yieldLostVersion(node, path, version.image);
   const verdict = decideUpload(node, { ...upload, version }, directory);
   if (verdict === "later") return;
   if (verdict.kind === "refuse")

@@ -13,7 +13,7 @@ import { EMPTY_HOOK_REPORT } from "../../../core/model/hook-report.ts";
 import type { MonoMs, VPath } from "../../../core/model/ids.ts";
 import { watchersOf } from "../../../gossip/peer-activity.ts";
 import { sendTo } from "../../../gossip/rounds.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
+import { heldVersionAt } from "../../../reconciliation/catalog.ts";
 import type { VersionRank } from "../../../reconciliation/version.ts";
 import type { Download, DownloadDiskPurpose } from "../../../block-scheduling/download-state.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
@@ -81,7 +81,7 @@ function reportToPeers(
 
 /** Returns true if the server serves an intact copy of the image, so that only an additional signature failed. */
 function isStored({ catalog, scrub }: NodeState, path: VPath, { image }: VersionRank): boolean {
-  return getEntry(catalog, path).committed?.image === image && !isKnownDamaged(scrub, path);
+  return heldVersionAt(catalog, path)?.image === image && !isKnownDamaged(scrub, path);
 }
 
 /** Sends the current reports to the peers that have waiting clients. Called once per gossip round. */
