@@ -127,7 +127,7 @@ async function rollback(
   if (target === null)
     return failWithoutVersion(reporter, path, state, noTargetMessage(path, state, reporter));
   const { kind, from: newest, job } = planRollback(state, target);
-  const from = state.versions.find(({ image }) => image === newest.image);
+  const from = kind === "restore" ? undefined : state.versions.find(({ image }) => image === newest.image);
   const signed = from === undefined ? "which is still being deployed" : formatSignedBy(from);
   const isSame = kind === "repeat";
   const isInFlight = state.arriving?.image === newest.image;
@@ -153,9 +153,10 @@ async function rollback(
       jsonObject("warning", { reason, message, path, image }),
     );
   }
+  const origin = kind === "restore" ? "no version is live, so going" : `from ${newest.image}, ${signed},`;
   const message = isSame
     ? `${printable(path)}: deploying ${target.image} again for ${formatServerNames(outdatedServers)}; to roll back to another version, use --to`
-    : `${printable(path)}: from ${newest.image}, ${signed}, back to ${target.image}, ${formatSignedBy(target)}`;
+    : `${printable(path)}: ${origin} back to ${target.image}, ${formatSignedBy(target)}`;
   if (selected === null && !isSame && from !== undefined && wasRestoredAfter(from, target))
     reporter.note(
       `warning: ${shortId(from.image)} was deployed to ${printable(path)} both before and after ${shortId(target.image)}, so this rollback restores ${shortId(target.image)}; to go further back, use --to with an ID from \`ciruela history\``,
@@ -166,9 +167,10 @@ async function rollback(
     from?.afterFailed === false &&
     !from.isRevoked &&
     !wasRestoredAfter(from, target);
-  const operation: ReleaseOperation = isSame
-    ? { kind: "redeploy", path, target }
-    : { kind: "rollback", path, target, from: newest.image, isReversible };
+  const operation: ReleaseOperation =
+    isSame || kind === "restore"
+      ? { kind: "redeploy", path, target }
+      : { kind: "rollback", path, target, from: newest.image, isReversible };
   if (dryRun)
     return printRollbackPreview(command, newest, from ?? null, target, { message, operation }, reporter);
   announcePlan(reporter, { message, operation });

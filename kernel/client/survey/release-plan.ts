@@ -23,6 +23,9 @@ import type { SurveyedServer } from "./survey.ts";
 /** How long a client collects the reports from which it plans a canary rollout. */
 export const ROLLOUT_SURVEY_TIMEOUT_MS = 10_000;
 
+/** Stands in for a live version whose files no server has, so that every kept version precedes it. */
+const LOST_VERSION: VersionRank = { image: "" as ImageId, timestamp: Infinity };
+
 type SurveyedReleases<Version extends VersionSummary> = ReleaseView<Version> & {
   readonly silent: readonly SurveyedServer[];
 };
@@ -46,8 +49,8 @@ export function chooseRolloutFallback(servers: readonly SurveyedServer[]): Image
 }
 
 export type RollbackPlan = {
-  /** `cancel` stops a version that is still being deployed, and `repeat` completes the deployment of the target. */
-  readonly kind: "replace" | "cancel" | "repeat";
+  /** `cancel` stops a running deployment, `repeat` completes that of the target, and `restore` fills a path that is lost. */
+  readonly kind: "replace" | "cancel" | "repeat" | "restore";
   readonly from: VersionRank;
   readonly job: Pick<UploadJob, "oldImage" | "signedAt" | "newest" | "withoutMajority" | "keepsAuthor">;
 };
@@ -57,11 +60,12 @@ export function planRollback<Version extends VersionSummary>(
   releases: ReleaseView<Version>,
   target: Version,
 ): RollbackPlan {
-  const from = newestReleaseIn(releases) ?? target;
-  const kind = from.image === target.image ? "repeat" : "replace";
-  const isInFlight = releases.arriving?.image === from.image;
+  const from = newestReleaseIn(releases);
   // A revoked target has been named by the user, who becomes its author. That needs a timestamp of its own.
   const keepsAuthor = !target.isRevoked;
+  if (from === null) return { kind: "restore", from: target, job: { oldImage: null, keepsAuthor } };
+  const kind = from.image === target.image ? "repeat" : "replace";
+  const isInFlight = releases.arriving?.image === from.image;
   if (keepsAuthor && (isInFlight || isInRollout(releases)) && target === findFallbackVersion(releases, from))
     return { kind: "cancel", from, job: { oldImage: null, signedAt: rollbackTimestampOf(from) } };
   // The same timestamp only waits for the running deployment, so that any version that it cancels stays cancelled.
@@ -93,8 +97,7 @@ export function chooseRollbackTarget<Version extends VersionSummary>(
   trusted: readonly Version[],
   now: number,
 ): Version | null {
-  const newest = newestReleaseIn(releases);
-  if (newest === null) return null;
+  const newest = newestReleaseIn(releases) ?? LOST_VERSION;
   const unfinished = findUnfinishedRollback(releases, now);
   if (unfinished?.isRevoked === false) return unfinished;
   const eligible = trusted.filter(({ isRevoked }) => !isRevoked);
@@ -108,8 +111,8 @@ export function findSkippedVersions(
   releases: ReleaseView<VersionSummary>,
   target: VersionRank | null,
 ): readonly { readonly image: ImageId; readonly cause: SkipCause }[] {
-  const from = newestReleaseIn(releases);
-  if (from === null || from.image === target?.image) return [];
+  const from = newestReleaseIn(releases) ?? LOST_VERSION;
+  if (from.image === target?.image) return [];
   return releases.versions
     .filter(({ image, timestamp }) => image !== from.image && timestamp > (target?.timestamp ?? 0))
     .filter(({ timestamp, isTakenBack }) => timestamp < from.timestamp || isTakenBack)

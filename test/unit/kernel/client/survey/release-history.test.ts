@@ -307,3 +307,14 @@ test("a rollback skips a version that one server reports as revoked, unless it h
   expect(targetOf([BAD, version("b", TWO.timestamp + 10), ONE], [BAD, revoked, ONE])).toEqual(["b", false]);
   expect(targetOf([BAD, revoked])).toEqual(["b", true]);
 });
+
+test("a rollback restores the newest good version unconditionally if no server has the live one", () => {
+  const lost = { ...server(1, []), versions: [{ ...BAD, isTakenBack: true }, TWO, ONE] };
+  const releases = { ...mergeReleaseHistories([lost]), silent: [] };
+  const target = chooseRollbackTarget(releases, releases.versions, 0);
+  expect(target?.image).toBe("b");
+  expect(target && planRollback(releases, target)).toMatchObject({
+    kind: "restore",
+    job: { oldImage: null },
+  });
+});
