@@ -93,7 +93,8 @@ export const ROLLBACK_OFFSET_MS = 1;
  */
 export function nextUploadTimestamp(now: number, newest: number, keepsAuthor = false): number {
   const earliest = newest + ROLLBACK_OFFSET_MS + 1;
-  return Math.max(now - (now % 2), earliest + (earliest % 2)) + Number(keepsAuthor);
+  const parity = Number(keepsAuthor);
+  return Math.max(now - ((now + parity) % 2), earliest + ((earliest + parity) % 2));
 }
 
 /**

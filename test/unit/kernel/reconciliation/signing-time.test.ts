@@ -1,0 +1,15 @@
+/** The parity of a timestamp distinguishes a deployment from a signature that only restores an image. */
+import { expect, test } from "vitest";
+import { nextUploadTimestamp } from "../../../../kernel/reconciliation/version.ts";
+
+test.each([
+  [100, 0, 100, 99],
+  [101, 0, 100, 101],
+  [100, 200, 202, 203],
+  [100, 201, 204, 203],
+])(
+  "at %i after a version of %i, signs a deployment for %i and a rollback for %i",
+  (now, newest, ...times) => {
+    expect([nextUploadTimestamp(now, newest), nextUploadTimestamp(now, newest, true)]).toEqual(times);
+  },
+);
