@@ -1,35 +1,27 @@
 /** CBOR encoding of a canary plan, as embedded in messages and state files. */
 import { SIGNATURES_MAX } from "./limits.ts";
-import type { Cbor } from "./cbor/codec.ts";
+import { type Cbor, cborMap } from "./cbor/codec.ts";
 import type { CanaryPlan, PresignedRollback } from "../model/canary-plan.ts";
 import type { MachineId } from "../model/ids.ts";
 import { fromHex, toHex } from "../base/text.ts";
-import {
-  cborOfSignatures,
-  readImageId,
-  readCborFields,
-  readSignatureBytes,
-  readUnsigned,
-} from "./cbor/decoders.ts";
+import { readImageId, readCborFields, readUnsigned } from "./cbor/decoders.ts";
+import { hexBytes, listOf, scalar, signature, struct } from "./cbor/schema.ts";
 
 /** Limits on the number of steps in a canary plan, and on the total number of servers in them. */
 export const STEPS_MAX = 16;
 export const CANARIES_MAX = 10_000;
 
+const ROLLBACK = struct<PresignedRollback>({
+  image: hexBytes(readImageId),
+  timestamp: scalar(readUnsigned),
+  signatures: listOf(signature, SIGNATURES_MAX),
+});
+
 export function cborOfCanaryPlan({ steps, retreat: rollback }: CanaryPlan): Cbor {
-  return new Map<string, Cbor>([
-    ["steps", steps.map((machines) => fromHex(machines.join("")))],
-    [
-      "retreat",
-      rollback === null
-        ? null
-        : new Map<string, Cbor>([
-            ["image", fromHex(rollback.image)],
-            ["timestamp", rollback.timestamp],
-            ["signatures", cborOfSignatures(rollback.signatures)],
-          ]),
-    ],
-  ]);
+  return cborMap({
+    steps: steps.map((machines) => fromHex(machines.join(""))),
+    retreat: rollback === null ? null : ROLLBACK.encode(rollback),
+  });
 }
 
 /** Decodes a canary plan. Returns null if the field is absent, and undefined if it is malformed. */
@@ -37,7 +29,8 @@ export function readCanaryPlan(value: unknown): CanaryPlan | null | undefined {
   if (value === undefined || value === null) return null;
   const fields = readCborFields(value);
   const steps = fields?.get("steps");
-  const rollback = readRollback(fields?.get("retreat"));
+  const retreat = fields?.get("retreat");
+  const rollback = retreat === null ? null : ROLLBACK.decode(retreat);
   if (!Array.isArray(steps) || steps.length > STEPS_MAX || rollback === undefined) return undefined;
   const machines = steps.map(readMachines);
   const isValid = machines.every((step) => step !== null);
@@ -54,14 +47,3 @@ function readMachines(value: unknown): readonly MachineId[] | null {
   ) as readonly string[] as readonly MachineId[];
 }
 const MACHINE_BYTES = 16;
-
-function readRollback(value: unknown): PresignedRollback | null | undefined {
-  if (value === null) return null;
-  const fields = readCborFields(value);
-  const [image, timestamp] = [readImageId(fields?.get("image")), readUnsigned(fields?.get("timestamp"))];
-  const list = fields?.get("signatures");
-  if (image === null || timestamp === null || !Array.isArray(list) || list.length > SIGNATURES_MAX)
-    return undefined;
-  const signatures = list.map(readSignatureBytes);
-  return signatures.every((each) => each !== null) ? { image, timestamp, signatures } : undefined;
-}

@@ -22,12 +22,21 @@ import {
   readImageId,
   readMachineId,
   readPath,
-  readSignatureBytes,
   readText,
   readUnsigned,
   truncateText,
 } from "./cbor/decoders.ts";
-import { type Codec, hexBytes, listOf, nullable, oneOf, scalar, struct, union } from "./cbor/schema.ts";
+import {
+  type Codec,
+  hexBytes,
+  listOf,
+  nullable,
+  oneOf,
+  scalar,
+  signature,
+  struct,
+  union,
+} from "./cbor/schema.ts";
 import { ENTRIES_MAX } from "./limits.ts";
 import {
   CHANGE_VERDICTS,
@@ -70,10 +79,6 @@ const address = scalar((value) =>
     : null,
 );
 const name = scalar((value) => (readText(value) === null ? null : truncateText(value as string)));
-const signature: Codec<Uint8Array> = {
-  encode: (bytes) => ["ssh-ed25519", bytes],
-  decode: (value) => readSignatureBytes(value) ?? undefined,
-};
 
 const version = struct<VersionId>({ timestamp: unsigned, image });
 const grant = struct<Grant>({ version, base: version, attempt: nullable(id) });

@@ -2,12 +2,13 @@
  * Persists the transfer counters across restarts, as a CBOR map of [bytes, blocks] pairs. They are only statistics, so
  * lost counters restart at zero.
  */
-import { type Cbor, decodeCbor, encodeCbor } from "../../core/wire/cbor/codec.ts";
-import { type CborFields, readCborFields, readUnsigned } from "../../core/wire/cbor/decoders.ts";
+import { decodeCbor, encodeCbor } from "../../core/wire/cbor/codec.ts";
+import { readUnsigned } from "../../core/wire/cbor/decoders.ts";
 import { readBoundedFile, replaceFile, moveToBackup } from "../io/atomic-file.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { root } from "../io/syscalls.ts";
 import type { DataAmount, DiskRequest, TransferCounters } from "../disk-requests.ts";
+import { type Codec, listOf, scalar, struct } from "../../core/wire/cbor/schema.ts";
 
 export const TRANSFER_FILE = "transfer" as FileName;
 const BYTES_MAX = 4096;
@@ -20,18 +21,25 @@ export const NO_TRANSFER: TransferCounters = {
   served: ZERO_AMOUNT,
 };
 
+const AMOUNT: Codec<DataAmount> = {
+  encode: ({ bytes, blocks }) => [bytes, blocks],
+  decode(value) {
+    const [bytes, blocks] = listOf(scalar(readUnsigned), 2).decode(value) ?? [];
+    return bytes === undefined || blocks === undefined ? undefined : { bytes, blocks };
+  },
+};
+const COUNTERS = struct<TransferCounters>({
+  fetched: AMOUNT,
+  reused: AMOUNT,
+  linked: AMOUNT,
+  served: AMOUNT,
+});
+
 export function* saveTransfer(
   db: RootName,
   { transfer }: DiskRequest<"save_transfer">,
 ): StorageRoutine<void> {
-  const { fetched, reused, linked, served } = transfer;
-  const cbor = new Map<string, Cbor>(
-    Object.entries({ fetched, reused, linked, served }).map(([name, { bytes, blocks }]) => [
-      name,
-      [bytes, blocks],
-    ]),
-  );
-  yield* replaceFile(yield* root(db), TRANSFER_FILE, encodeCbor(cbor), TAG);
+  yield* replaceFile(yield* root(db), TRANSFER_FILE, encodeCbor(COUNTERS.encode(transfer)), TAG);
 }
 
 export function* loadTransfer(
@@ -51,17 +59,5 @@ export function* loadTransfer(
 
 function decodeTransfer(bytes: Uint8Array): TransferCounters | null {
   const decoded = decodeCbor(bytes, "refuse");
-  const fields = decoded.ok ? readCborFields(decoded.value) : null;
-  if (fields === null) return null;
-  const [fetched, reused, linked, served] = ["fetched", "reused", "linked", "served"].map((name) =>
-    readAmount(fields, name),
-  );
-  return fetched && reused && linked && served ? { fetched, reused, linked, served } : null;
-}
-
-function readAmount(fields: CborFields, name: string): DataAmount | null {
-  const value = fields.get(name);
-  if (!Array.isArray(value) || value.length !== 2) return null;
-  const [bytes, blocks] = value.map(readUnsigned);
-  return typeof bytes === "number" && typeof blocks === "number" ? { bytes, blocks } : null;
+  return decoded.ok ? (COUNTERS.decode(decoded.value) ?? null) : null;
 }

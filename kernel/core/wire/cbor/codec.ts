@@ -30,6 +30,16 @@ export type Cbor =
   | readonly Cbor[]
   | ReadonlyMap<string | Uint8Array, Cbor>;
 
+/** Builds a map with the fields in the order in which they are written. Undefined fields are omitted. */
+export function cborMap(fields: Readonly<Record<string, Cbor | undefined>>): Map<string, Cbor> {
+  const map = new Map<string, Cbor>();
+  for (const name in fields) {
+    const value = fields[name];
+    if (value !== undefined) map.set(name, value);
+  }
+  return map;
+}
+
 export function encodeCbor(value: Cbor): Uint8Array<ArrayBuffer> {
   return new Uint8Array(codec.encode(hasLargeInteger(value) ? withBigInts(value) : value));
 }

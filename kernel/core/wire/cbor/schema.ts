@@ -6,7 +6,7 @@
  */
 import { fromHex } from "../../base/text.ts";
 import type { Cbor } from "./codec.ts";
-import { readCborFields } from "./decoders.ts";
+import { readCborFields, readSignatureBytes } from "./decoders.ts";
 
 /** `decode` returns undefined for a malformed value. */
 export type Codec<T> = {
@@ -24,6 +24,11 @@ export function scalar<T extends Cbor>(read: (value: unknown) => T | null): Code
 export function hexBytes<T extends string>(read: (value: unknown) => T | null): Codec<T> {
   return { encode: fromHex, decode: (value) => read(value) ?? undefined };
 }
+
+export const signature: Codec<Uint8Array> = {
+  encode: (bytes) => ["ssh-ed25519", bytes],
+  decode: (value) => readSignatureBytes(value) ?? undefined,
+};
 
 export function oneOf<T extends string>(names: readonly T[]): Codec<T> {
   return scalar((value) => names.find((name) => name === value) ?? null);

@@ -70,7 +70,7 @@ export function decodeFloor(bytes: Uint8Array): Result<FloorFile, "floor_invalid
   return okResult({ removed, published, treeTime: readUnsigned(fields?.get("tree_time")) });
 }
 
-function readVersionRef(time: unknown, id: unknown): VersionRef | null {
+export function readVersionRef(time: unknown, id: unknown): VersionRef | null {
   const [timestamp, image] = [readUnsigned(time), readImageId(id)];
   return timestamp === null || image === null ? null : { timestamp, image };
 }

@@ -5,10 +5,10 @@
  * The file is written before the version becomes visible, and deleted when it becomes empty.
  */
 import type { ImageId, VPath } from "../../model/ids.ts";
-import { type Cbor, decodeCbor, encodeCbor } from "../cbor/codec.ts";
-import type { VersionRef } from "./floor-file.ts";
+import { type Cbor, decodeCbor, encodeCbor, cborMap } from "../cbor/codec.ts";
+import { type VersionRef, readVersionRef } from "./floor-file.ts";
 import { fromHex } from "../../base/text.ts";
-import { readImageId, readCborFields, readText, readUnsigned } from "../cbor/decoders.ts";
+import { readImageId, readCborFields, readText } from "../cbor/decoders.ts";
 
 export type PersistedHookState = {
   /** Versions whose `after` hook is still pending, oldest first. The file format calls them `owed`. */
@@ -33,32 +33,18 @@ export function isEmptyHookState({ owed: pending, refused, failed }: PersistedHo
   return pending.length === 0 && refused === null && failed === null;
 }
 
-export function encodeHookState({
-  owed: pending,
-  refused,
-  failed,
-}: PersistedHookState): Uint8Array<ArrayBuffer> {
-  const versionFields = ({
-    timestamp,
-    image,
-    why,
-  }: HookFailureRecord): readonly (readonly [string, Cbor])[] => [
-    ["timestamp", timestamp],
-    ["image", fromHex(image)],
-    ...(why === undefined ? [] : [["why", why] as const]),
-  ];
+export function encodeHookState({ owed, refused, failed }: PersistedHookState): Uint8Array<ArrayBuffer> {
   return encodeCbor(
-    new Map<string, Cbor>([
-      [
-        "owed",
-        pending.map(
-          (each) => new Map([...versionFields(each), ["old", each.old === null ? null : fromHex(each.old)]]),
-        ),
-      ],
-      ["refused", refused === null ? null : new Map(versionFields(refused))],
-      ["failed", failed === null ? null : new Map(versionFields(failed))],
-    ]),
+    cborMap({
+      owed: owed.map((each) => cborOfVersion(each).set("old", each.old === null ? null : fromHex(each.old))),
+      refused: refused && cborOfVersion(refused),
+      failed: failed && cborOfVersion(failed),
+    }),
   );
+}
+
+function cborOfVersion({ timestamp, image, why }: HookFailureRecord): Map<string, Cbor> {
+  return cborMap({ timestamp, image: fromHex(image), why });
 }
 
 /** Decodes a hook state file. Anything unreadable is treated as absent. */
@@ -86,6 +72,5 @@ function readFailure(value: unknown): HookFailureRecord | null {
 
 function readVersion(value: unknown): VersionRef | null {
   const fields = readCborFields(value);
-  const [timestamp, image] = [readUnsigned(fields?.get("timestamp")), readImageId(fields?.get("image"))];
-  return timestamp === null || image === null ? null : { timestamp, image };
+  return readVersionRef(fields?.get("timestamp"), fields?.get("image"));
 }

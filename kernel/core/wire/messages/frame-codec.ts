@@ -5,7 +5,7 @@
  * still respond to an invalid request, or fail our own request whose response is invalid.
  */
 import { unreachable } from "../../base/assert.ts";
-import { parseVPath } from "../../model/ids.ts";
+import { parseVPath, type ImageId, type VPath } from "../../model/ids.ts";
 import { fromHex } from "../../base/text.ts";
 import type { CanaryPlan } from "../../model/canary-plan.ts";
 import { cborOfCanaryPlan, readCanaryPlan } from "../canary-plan.ts";
@@ -15,10 +15,10 @@ import {
   encodeCbor,
   encodeCborEndingIn,
   encodeCborEndingInMap,
+  cborMap,
 } from "../cbor/codec.ts";
 import { readDataEncoding, withDataEncoding } from "../compression.ts";
 import type { CborError } from "../cbor/validator.ts";
-import { cborOfDeltaRequest, readDeltaRequest } from "./delta-codec.ts";
 import { cborOfHostDetails, cborOfHosts, readHostDetails } from "./host-details.ts";
 import { BLOCKS_MAX, ENTRIES_MAX as INDEX_ENTRIES_MAX } from "../../index/limits.ts";
 import { WEAK_CHECKSUM_BYTES, MTIME_BYTES } from "../../index/packed.ts";
@@ -70,6 +70,7 @@ import {
 import { nullable } from "../cbor/schema.ts";
 import type { Listing } from "../signed-state.ts";
 import { encodeListingCached } from "../files/state-file.ts";
+import { decodeRanges, encodeRanges, isPieceSize } from "../../delta/ranges.ts";
 
 export type FrameError =
   | CborError
@@ -210,33 +211,26 @@ function readRequest(type: string, fields: CborFields): Request | FrameError {
       return file === null || offset === null ? "bad_field" : { type, hash, hint: { path, file, offset } };
     }
     case "GetBlocks": {
-      const image = readImageId(fields.get("image"));
-      const path = readPath(fields.get("path"));
       const blocks = readBlockNumbers(fields.get("blocks"));
-      if (path === null) return "bad_path";
-      return image === null || blocks === null ? "bad_field" : { type, image, path, blocks };
+      return withImageAndPath(fields, blocks === null ? null : { type, blocks });
     }
     case "GetSums": {
-      const image = readImageId(fields.get("image"));
-      const path = readPath(fields.get("path"));
       const block = readUnsigned(fields.get("block"));
-      if (path === null) return "bad_path";
-      return image === null || block === null || block >= BLOCKS_MAX
-        ? "bad_field"
-        : { type, image, path, block };
+      return withImageAndPath(fields, block === null || block >= BLOCKS_MAX ? null : { type, block });
     }
     case "GetAnchors":
     case "GetPieceSums":
-    case "GetPieces":
-      return readDeltaRequest(type, fields);
+    case "GetPieces": {
+      const encoded = readData(fields.get("ranges"));
+      const ranges = encoded === null ? null : decodeRanges(encoded);
+      if (type === "GetPieces") return withImageAndPath(fields, ranges && { type, ranges });
+      const size = readUnsigned(fields.get("size"));
+      const isValid = ranges !== null && size !== null && isPieceSize(size);
+      return withImageAndPath(fields, isValid ? { type, ranges, size } : null);
+    }
     case "GetTimes": {
-      const image = readImageId(fields.get("image"));
-      const path = readPath(fields.get("path"));
       const from = readUnsigned(fields.get("from"));
-      if (path === null) return "bad_path";
-      return image === null || from === null || from >= INDEX_ENTRIES_MAX
-        ? "bad_field"
-        : { type, image, path, from };
+      return withImageAndPath(fields, from === null || from >= INDEX_ENTRIES_MAX ? null : { type, from });
     }
     default:
       return "unknown_message";
@@ -263,6 +257,17 @@ function readUploadWithPlan(fields: CborFields): Upload | FrameError {
   if (typeof upload === "string") return upload;
   if (canary === undefined) return "bad_field";
   return canary === null ? upload : { ...upload, canary };
+}
+
+/** Completes a request for a part of an image. `rest` holds its other fields, or is null if one is malformed. */
+function withImageAndPath<const Rest extends object>(
+  fields: CborFields,
+  rest: Rest | null,
+): ({ image: ImageId; path: VPath } & Rest) | FrameError {
+  const image = readImageId(fields.get("image"));
+  const path = readPath(fields.get("path"));
+  if (path === null) return "bad_path";
+  return image === null || rest === null ? "bad_field" : { image, path, ...rest };
 }
 
 function withType<Type extends string, Fields>(
@@ -337,13 +342,12 @@ function readResponse(type: string, body: unknown): Response | FrameError {
       return data !== null && data.length > MTIMES_PER_RESPONSE * MTIME_BYTES ? "bad_field" : { type, data };
     }
     case "GetIndexAt": {
-      const data = fields.get("data") ?? null;
-      const bytes = data === null ? null : readData(data);
+      const data = readOptional(fields, "data", readData);
       const hosts = readHosts(fields.get("hosts"));
-      if (hosts === null || (data !== null && bytes === null)) return "bad_field";
+      if (hosts === null || data === undefined) return "bad_field";
       const pendingFlag = fields.get("owing") === true ? ({ isOwing: true } as const) : {};
       const details = readHostDetails(fields.get("details"));
-      return { type, data: bytes, hosts, ...details, ...pendingFlag, ...readIsDifference(fields) };
+      return { type, data, hosts, ...details, ...pendingFlag, ...readIsDifference(fields) };
     }
     case "GetBaseDir": {
       const configHash = readDigest(fields.get("config_hash"));
@@ -422,71 +426,64 @@ function isBulk(response: Response): response is Extract<Response, { readonly da
 function cborOfRequest(request: Request): Cbor {
   switch (request.type) {
     case "AppendDir":
-      return struct([
-        ["path", request.path],
-        ["image", fromHex(request.image)],
-        ["timestamp", request.timestamp],
-        ["signatures", cborOfSignatures(request.signatures)],
-        ...canaryFieldOf(request),
-      ]);
+      return cborMap({
+        path: request.path,
+        image: fromHex(request.image),
+        timestamp: request.timestamp,
+        signatures: cborOfSignatures(request.signatures),
+        canary: request.canary && cborOfCanaryPlan(request.canary),
+      });
     case "ReplaceDir":
-      return struct([
-        ["path", request.path],
-        ["image", fromHex(request.image)],
-        ["old_image", request.oldImage === null ? null : fromHex(request.oldImage)],
-        ["timestamp", request.timestamp],
-        ["signatures", cborOfSignatures(request.signatures)],
-        ...canaryFieldOf(request),
-        ...optional("change", request.change && CHANGE_OPTIONS.encode(request.change)),
-      ]);
+      return cborMap({
+        path: request.path,
+        image: fromHex(request.image),
+        old_image: request.oldImage === null ? null : fromHex(request.oldImage),
+        timestamp: request.timestamp,
+        signatures: cborOfSignatures(request.signatures),
+        canary: request.canary && cborOfCanaryPlan(request.canary),
+        change: request.change && CHANGE_OPTIONS.encode(request.change),
+      });
     case "Vote":
       return VOTE_REQUEST.encode(request);
     case "Outcome":
       return OUTCOME_REQUEST.encode(request);
     case "GetIndex":
-      return struct([
-        ["id", fromHex(request.image)],
-        ["hint", request.hint],
-        ...optional("sums", request.sums),
-        ...optional("limit", request.limit),
-      ]);
+      return cborMap({
+        id: fromHex(request.image),
+        hint: request.hint,
+        sums: request.sums,
+        limit: request.limit,
+      });
     case "GetIndexAt":
-      return struct([
-        ["path", request.path],
-        ...optional("sums", request.sums),
-        ...optional("id_only", request.idOnly),
-      ]);
+      return cborMap({ path: request.path, sums: request.sums, id_only: request.idOnly });
     case "GetBaseDir":
-      return struct([["path", request.path], ...Object.entries<Cbor>(request.part ?? {})]);
+      return cborMap({ path: request.path, ...request.part });
     case "GetBlock": {
       const { hint } = request;
-      return struct([
-        ["hash", fromHex(request.hash)],
-        ["hint", hint === null ? null : [hint.path, hint.file, hint.offset]],
-      ]);
+      return cborMap({
+        hash: fromHex(request.hash),
+        hint: hint === null ? null : [hint.path, hint.file, hint.offset],
+      });
     }
     case "GetBlocks":
-      return struct([
-        ["image", fromHex(request.image)],
-        ["path", request.path],
-        ["blocks", bytesOfBlockNumbers(request.blocks)],
-      ]);
+      return cborMap({
+        image: fromHex(request.image),
+        path: request.path,
+        blocks: bytesOfBlockNumbers(request.blocks),
+      });
     case "GetSums":
-      return struct([
-        ["image", fromHex(request.image)],
-        ["path", request.path],
-        ["block", request.block],
-      ]);
+      return cborMap({ image: fromHex(request.image), path: request.path, block: request.block });
     case "GetAnchors":
     case "GetPieceSums":
     case "GetPieces":
-      return cborOfDeltaRequest(request);
+      return cborMap({
+        image: fromHex(request.image),
+        path: request.path,
+        ranges: encodeRanges(request.ranges),
+        size: request.type === "GetPieces" ? undefined : request.size,
+      });
     case "GetTimes":
-      return struct([
-        ["image", fromHex(request.image)],
-        ["path", request.path],
-        ["from", request.from],
-      ]);
+      return cborMap({ image: fromHex(request.image), path: request.path, from: request.from });
     default:
       return unreachable(request);
   }
@@ -496,58 +493,47 @@ function cborOfResponse(response: Response): Cbor {
   switch (response.type) {
     case "AppendDir":
     case "ReplaceDir":
-      return struct([
-        ["accepted", response.accepted],
-        ["reject_reason", response.reason],
-        ["hosts", cborOfHosts(response.hosts)],
-        ...optional("details", cborOfHostDetails(response.details)),
-        ...optional("vote", response.vote && RESERVATION_STATUS.encode(response.vote)),
-      ]);
+      return cborMap({
+        accepted: response.accepted,
+        reject_reason: response.reason,
+        hosts: cborOfHosts(response.hosts),
+        details: cborOfHostDetails(response.details),
+        vote: response.vote && RESERVATION_STATUS.encode(response.vote),
+      });
     case "Vote":
       return VOTE_RESPONSE.encode(response);
     case "Outcome":
       return OUTCOME_RESPONSE.encode(response.outcome);
     case "GetIndex":
-      return struct([...optional("difference", response.isDifference), ["data", NO_BYTES]]);
+      return cborMap({ difference: response.isDifference, data: NO_BYTES });
     case "GetBlock":
-      return struct([["data", NO_BYTES]]); // placeholder; `encodeResponse` appends the real bytes
+      return cborMap({ data: NO_BYTES }); // placeholder; `encodeResponse` appends the real bytes
     case "GetBlocks":
-      return struct([
-        ["given", response.given],
-        ["data", NO_BYTES],
-      ]);
+      return cborMap({ given: response.given, data: NO_BYTES });
     case "GetSums":
-      return struct([
-        ["coming", response.isComing],
-        ["data", response.data],
-      ]);
+      return cborMap({ coming: response.isComing, data: response.data });
     case "GetAnchors":
     case "GetPieceSums":
     case "GetPieces":
     case "GetTimes":
-      return struct([["data", response.data]]);
+      return cborMap({ data: response.data });
     case "GetIndexAt":
-      return struct([
-        ["data", response.data],
-        ["hosts", cborOfHosts(response.hosts)],
-        ...optional("details", cborOfHostDetails(response.details)),
-        ...optional("owing", response.isOwing),
-        ...optional("difference", response.isDifference),
-      ]);
+      return cborMap({
+        data: response.data,
+        hosts: cborOfHosts(response.hosts),
+        details: cborOfHostDetails(response.details),
+        owing: response.isOwing,
+        difference: response.isDifference,
+      });
     case "GetBaseDir":
-      return struct([
-        ["config_hash", fromHex(response.configHash)],
-        ["keep_list_hash", fromHex(response.keepListHash)],
-        ...(response.canaries === undefined
-          ? []
-          : [
-              [
-                "canaries",
-                new Map(Array.from(response.canaries, ([name, plan]) => [name, cborOfCanaryPlan(plan)])),
-              ] as const,
-            ]),
-        ["dirs", new Map()], // placeholder; `encodeResponse` appends the encoded listing
-      ]);
+      return cborMap({
+        config_hash: fromHex(response.configHash),
+        keep_list_hash: fromHex(response.keepListHash),
+        canaries:
+          response.canaries &&
+          new Map(Array.from(response.canaries, ([name, plan]) => [name, cborOfCanaryPlan(plan)])),
+        dirs: new Map(), // placeholder; `encodeResponse` appends the encoded listing
+      });
     case "Error":
       return response.text;
     default:
@@ -556,15 +542,3 @@ function cborOfResponse(response: Response): Cbor {
 }
 
 const NO_BYTES = new Uint8Array();
-
-function canaryFieldOf({ canary }: Upload): readonly (readonly [string, Cbor])[] {
-  return canary === undefined ? [] : [["canary", cborOfCanaryPlan(canary)]];
-}
-
-function optional(name: string, value: Cbor | undefined): readonly (readonly [string, Cbor])[] {
-  return value === undefined ? [] : [[name, value]];
-}
-
-function struct(fields: readonly (readonly [string, Cbor])[]): Cbor {
-  return new Map(fields);
-}

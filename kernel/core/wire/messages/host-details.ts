@@ -6,7 +6,7 @@
  */
 import type { MachineId } from "../../model/ids.ts";
 import { fromHex } from "../../base/text.ts";
-import type { Cbor } from "../cbor/codec.ts";
+import { type Cbor, cborMap } from "../cbor/codec.ts";
 import type { HostDetails } from "./message-types.ts";
 import { readHosts, readMachineId, readCborFields, readUnsigned } from "../cbor/decoders.ts";
 
@@ -25,11 +25,11 @@ export function readHostDetails(value: unknown): { readonly details?: HostDetail
 
 export function cborOfHostDetails(details: HostDetails | undefined): Cbor | undefined {
   if (details === undefined) return undefined;
-  return new Map<string, Cbor>([
-    ["machine_id", fromHex(details.machine)],
-    ["port", details.port],
-    ["addresses", cborOfHosts(details.addresses)],
-  ]);
+  return cborMap({
+    machine_id: fromHex(details.machine),
+    port: details.port,
+    addresses: cborOfHosts(details.addresses),
+  });
 }
 
 export function cborOfHosts(hosts: ReadonlyMap<MachineId, string>): Cbor {

@@ -6,7 +6,7 @@ import { unreachable } from "../../base/assert.ts";
 import { BLOCKS_MAX } from "../../index/limits.ts";
 import { fromHex } from "../../base/text.ts";
 import { cborOfCanaryPlan, readCanaryPlan } from "../canary-plan.ts";
-import type { Cbor } from "../cbor/codec.ts";
+import { type Cbor, cborMap } from "../cbor/codec.ts";
 import { cborOfHookReport, readHookReport } from "../hook-report.ts";
 import { DETAIL_LENGTH_MAX, PUSHED_INDEX_BYTES_MAX, PARTS_MAX } from "../limits.ts";
 import type { BlockAvailability, Notification, UploadShare, Receipt } from "./message-types.ts";
@@ -109,51 +109,38 @@ export function cborOfNotification(notification: Notification): Cbor {
   switch (notification.type) {
     case "PublishImage": {
       const { image, part } = notification;
-      if (part === undefined) return new Map<string, Cbor>([["id", fromHex(image)]]);
-      return new Map<string, Cbor>([
-        ["id", fromHex(image)],
-        ["part", part.part],
-        ["parts", part.parts],
-      ]);
+      return cborMap({ id: fromHex(image), part: part?.part, parts: part?.parts });
     }
     case "Index":
-      return new Map<string, Cbor>([
-        ["id", fromHex(notification.image)],
-        ["data", notification.text],
-      ]);
+      return cborMap({ id: fromHex(notification.image), data: notification.text });
     case "Follow":
-      return new Map<string, Cbor>([
-        ["number", notification.number],
-        ["path", notification.path],
-        ["id", fromHex(notification.image)],
-        ["timestamp", notification.timestamp],
-        ["signatures", cborOfSignatures(notification.signatures)],
-        ...(notification.canary === undefined
-          ? []
-          : [["canary", cborOfCanaryPlan(notification.canary)] as const]),
-      ]);
+      return cborMap({
+        number: notification.number,
+        path: notification.path,
+        id: fromHex(notification.image),
+        timestamp: notification.timestamp,
+        signatures: cborOfSignatures(notification.signatures),
+        canary: notification.canary && cborOfCanaryPlan(notification.canary),
+      });
     case "Compression":
-      return new Map<string, Cbor>([["level", notification.level]]);
+      return cborMap({ level: notification.level });
     case "Unfollow":
-      return new Map<string, Cbor>([["number", notification.number]]);
+      return cborMap({ number: notification.number });
     case "Have":
-      return new Map<string, Cbor>([["number", notification.number], ...fieldsOfHave(notification.have)]);
+      return cborOfHave(notification.number, notification.have);
     default:
       return cborOfReceipt(notification);
   }
 }
 
-function fieldsOfHave(have: BlockAvailability): readonly (readonly [string, Cbor])[] {
+function cborOfHave(number: number, have: BlockAvailability): Cbor {
   switch (have.kind) {
     case "whole":
-      return [["whole", true]];
+      return cborMap({ number, whole: true });
     case "bits":
-      return [
-        ["first", have.from],
-        ["bits", have.bits],
-      ];
+      return cborMap({ number, first: have.from, bits: have.bits });
     case "blocks":
-      return [["blocks", bytesOfBlockNumbers(have.blocks)]];
+      return cborMap({ number, blocks: bytesOfBlockNumbers(have.blocks) });
     default:
       return unreachable(have);
   }
@@ -162,16 +149,14 @@ function fieldsOfHave(have: BlockAvailability): readonly (readonly [string, Cbor
 function cborOfReceipt(
   notification: Extract<Notification, { type: "ReceivedImage" | "AbortedImage" }>,
 ): Cbor {
-  return new Map<string, Cbor>([
-    ["id", fromHex(notification.image)],
-    ["path", notification.path],
-    ["machine_id", fromHex(notification.machine)],
-    ["hostname", notification.hostname],
-    ["forwarded", notification.forwarded],
-    ...(notification.hooks === undefined ? [] : [["hooks", cborOfHookReport(notification.hooks)] as const]),
-    ...(notification.type === "AbortedImage" ? ([["reason", notification.reason]] as const) : []),
-    ...("detail" in notification && notification.detail !== undefined
-      ? [["detail", notification.detail] as const]
-      : []),
-  ]);
+  return cborMap({
+    id: fromHex(notification.image),
+    path: notification.path,
+    machine_id: fromHex(notification.machine),
+    hostname: notification.hostname,
+    forwarded: notification.forwarded,
+    hooks: notification.hooks && cborOfHookReport(notification.hooks),
+    reason: notification.type === "AbortedImage" ? notification.reason : undefined,
+    detail: "detail" in notification ? notification.detail : undefined,
+  });
 }

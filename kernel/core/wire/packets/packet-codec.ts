@@ -8,19 +8,12 @@
 import { unreachable } from "../../base/assert.ts";
 import type { Features } from "../../features/feature.ts";
 import { parseFeaturesHeader, formatFeaturesHeader } from "../../features/handshake-header.ts";
-import {
-  type Digest,
-  type ImageId,
-  type MachineId,
-  type VPath,
-  compareVPath,
-  parseVPath,
-} from "../../model/ids.ts";
+import { type Digest, type ImageId, type MachineId, type VPath, compareVPath } from "../../model/ids.ts";
 import { type Result, okResult, errorResult } from "../../base/result.ts";
 import { fromHex, toHex } from "../../base/text.ts";
 import { CHECK_REFUSED, type HookReport } from "../../model/hook-report.ts";
 import { isZone } from "../../model/zone.ts";
-import { type Cbor, decodeCbor, encodeCbor } from "../cbor/codec.ts";
+import { type Cbor, decodeCbor, encodeCbor, cborMap } from "../cbor/codec.ts";
 import type { CborError } from "../cbor/validator.ts";
 import { cborOfHookReport, readHookReport } from "../hook-report.ts";
 import { PACKET_ITEMS_MAX, PACKET_RECEIVE_BYTES_MAX } from "../limits.ts";
@@ -33,6 +26,7 @@ import {
   readText,
   readUnsigned,
   truncateText,
+  readPath,
 } from "../cbor/decoders.ts";
 
 /**
@@ -189,46 +183,30 @@ function readNonce(value: unknown): string | null {
 }
 
 function readMessage(type: string, body: CborFields): GossipMessage | PacketError {
+  const path = readPath(body.get("path"));
+  const image = readImageId(body.get("image"));
   switch (type) {
     case "BaseDirs":
       return readBaseDirs(body) ?? "bad_field";
     case "Downloading": {
-      const path = readPath(body.get("path"));
-      const image = readImageId(body.get("image"));
       const mask = readMask(body.get("mask"));
       const source = body.get("source");
       if (path === null || image === null || mask === null || typeof source !== "boolean") return "bad_field";
       return { type, path, image, mask, source, watches: readMachines(body.get("watches")) };
     }
     case "Reconcile": {
-      const path = readPath(body.get("path"));
       const digest = readDigest(body.get("hash"));
       if (path === null || digest === null) return "bad_field";
-      const watches = new Map<VPath, readonly MachineId[]>();
-      for (const [key, list] of readCborFields(body.get("watches")) ?? []) {
-        const watched = readPath(key);
-        if (watched !== null) watches.set(watched, readMachines(list));
-      }
+      const watches = readPathMap(readCborFields(body.get("watches")) ?? new Map(), readMachines);
       return { type, path, digest, watches };
     }
     case "Complete": {
-      const path = readPath(body.get("path"));
-      const image = readImageId(body.get("image"));
       const hooks = readHookReport(body.get("hooks"));
       const timestamp = readUnsigned(body.get("timestamp"));
-      return path === null || image === null
-        ? "bad_field"
-        : {
-            type,
-            path,
-            image,
-            ...(hooks === null ? {} : { hooks }),
-            ...(timestamp === null ? {} : { timestamp }),
-          };
+      if (path === null || image === null) return "bad_field";
+      return { type, path, image, ...(hooks && { hooks }), ...(timestamp === null ? {} : { timestamp }) };
     }
     case "Refused": {
-      const path = readPath(body.get("path"));
-      const image = readImageId(body.get("image"));
       const hooks = readHookReport(body.get("hooks"));
       if (path === null || image === null || hooks === null) return "bad_field";
       const timestamp = readUnsigned(body.get("timestamp"));
@@ -236,8 +214,6 @@ function readMessage(type: string, body: CborFields): GossipMessage | PacketErro
       return { type, path, image, timestamp, reason, hooks };
     }
     case "Canary": {
-      const path = readPath(body.get("path"));
-      const image = readImageId(body.get("image"));
       const timestamp = readUnsigned(body.get("timestamp"));
       const [done, over] = [body.get("done"), body.get("over")];
       if (path === null || image === null || timestamp === null) return "bad_field";
@@ -245,10 +221,8 @@ function readMessage(type: string, body: CborFields): GossipMessage | PacketErro
       const failed = readMachineId(body.get("failed"));
       return { type, path, image, timestamp, done: done.slice(), over, failed };
     }
-    case "CompleteAck": {
-      const path = readPath(body.get("path"));
+    case "CompleteAck":
       return path === null ? "bad_field" : { type, path };
-    }
     case "ConfigSync": {
       const paths = readPaths(body.get("paths"));
       return paths === null ? "bad_field" : { type, paths };
@@ -267,12 +241,6 @@ function readBaseDirs(body: CborFields): BaseDirs | null {
   const done = readCborFields(body.get("complete"));
   if (downloads === null || watching === null || !Array.isArray(rawDeleted) || dirs === null || done === null)
     return null;
-  const inProgress = new Map<VPath, GossipedProgress>();
-  for (const [key, value] of downloads) {
-    const path = readPath(key);
-    const progress = readProgress(value);
-    if (path !== null && progress !== null) inProgress.set(path, progress);
-  }
   const deleted: (readonly [VPath, ImageId])[] = [];
   for (const value of rawDeleted as readonly unknown[]) {
     if (!Array.isArray(value) || value.length !== 2) continue;
@@ -282,7 +250,7 @@ function readBaseDirs(body: CborFields): BaseDirs | null {
   }
   return {
     type: "BaseDirs",
-    inProgress,
+    inProgress: readPathMap(downloads, readProgress),
     watching,
     deleted,
     baseDirs: readPathMap(dirs, readDigest),
@@ -310,10 +278,6 @@ function readPathMap<T>(fields: CborFields, read: (value: unknown) => T | null):
   return map;
 }
 
-function readPath(value: unknown): VPath | null {
-  return typeof value === "string" ? parseVPath(value) : null;
-}
-
 function readPaths(value: unknown): readonly VPath[] | null {
   return Array.isArray(value) ? value.map(readPath).filter((path) => path !== null) : null;
 }
@@ -329,83 +293,76 @@ function readMask(value: unknown): number | null {
 
 export function encodePacket(packet: Packet): Uint8Array<ArrayBuffer> {
   return encodeCbor(
-    new Map<string, Cbor>([
-      ["machine_id", fromHex(packet.machine)],
-      ["your_config", packet.yourConfig === null ? null : fromHex(packet.yourConfig)],
-      ["message", [packet.message.type, new Map(fieldsOf(packet.message))]],
-      ...(packet.ask === undefined ? [] : [["ask", fromHex(packet.ask)] as const]),
-      ...(packet.answers === undefined ? [] : [["answers", packet.answers.map(fromHex)] as const]),
-      ...(packet.config === undefined ? [] : [["config", fromHex(packet.config)] as const]),
-      ...(packet.features === undefined
-        ? []
-        : [["features", formatFeaturesHeader(packet.features)] as const]),
-      ...(packet.zone === undefined ? [] : [["zone", packet.zone] as const]),
-    ]),
+    cborMap({
+      machine_id: fromHex(packet.machine),
+      your_config: packet.yourConfig === null ? null : fromHex(packet.yourConfig),
+      message: [packet.message.type, cborOfMessage(packet.message)],
+      ask: packet.ask === undefined ? undefined : fromHex(packet.ask),
+      answers: packet.answers?.map(fromHex),
+      config: packet.config && fromHex(packet.config),
+      features: packet.features && formatFeaturesHeader(packet.features),
+      zone: packet.zone,
+    }),
   );
 }
 
-function fieldsOf(message: GossipMessage): readonly (readonly [string, Cbor])[] {
+function cborOfMessage(message: GossipMessage): Cbor {
   switch (message.type) {
     case "BaseDirs":
-      return [
-        [
-          "in_progress",
-          sortedMap(message.inProgress, (each) => [
-            fromHex(each.image),
-            each.mask,
-            each.source,
-            each.stalled,
-          ]),
-        ],
-        ["watching", message.watching.toSorted(compareVPath)],
-        ["deleted", message.deleted.map(([path, image]) => [path, fromHex(image)])],
-        ["base_dirs", sortedMap(message.baseDirs, fromHex)],
-        ["complete", sortedMap(message.complete, fromHex)],
-      ];
+      return cborMap({
+        in_progress: sortedMap(message.inProgress, (each) => [
+          fromHex(each.image),
+          each.mask,
+          each.source,
+          each.stalled,
+        ]),
+        watching: message.watching.toSorted(compareVPath),
+        deleted: message.deleted.map(([path, image]) => [path, fromHex(image)]),
+        base_dirs: sortedMap(message.baseDirs, fromHex),
+        complete: sortedMap(message.complete, fromHex),
+      });
     case "Downloading":
-      return [
-        ["path", message.path],
-        ["image", fromHex(message.image)],
-        ["mask", message.mask],
-        ["source", message.source],
-        ...(message.watches.length > 0 ? ([["watches", message.watches.map(fromHex)]] as const) : []),
-      ];
+      return cborMap({
+        path: message.path,
+        image: fromHex(message.image),
+        mask: message.mask,
+        source: message.source,
+        watches: message.watches.length > 0 ? message.watches.map(fromHex) : undefined,
+      });
     case "Reconcile":
-      return [
-        ["path", message.path],
-        ["hash", fromHex(message.digest)],
-        ...(message.watches.size > 0
-          ? ([["watches", sortedMap(message.watches, (ids) => ids.map(fromHex))]] as const)
-          : []),
-      ];
+      return cborMap({
+        path: message.path,
+        hash: fromHex(message.digest),
+        watches: message.watches.size > 0 ? sortedMap(message.watches, (ids) => ids.map(fromHex)) : undefined,
+      });
     case "Complete":
-      return [
-        ["path", message.path],
-        ["image", fromHex(message.image)],
-        ...(message.hooks === undefined ? [] : [["hooks", cborOfHookReport(message.hooks)] as const]),
-        ...(message.timestamp === undefined ? [] : [["timestamp", message.timestamp] as const]),
-      ];
+      return cborMap({
+        path: message.path,
+        image: fromHex(message.image),
+        hooks: message.hooks && cborOfHookReport(message.hooks),
+        timestamp: message.timestamp,
+      });
     case "Refused":
-      return [
-        ["path", message.path],
-        ["image", fromHex(message.image)],
-        ["timestamp", message.timestamp],
-        ["reason", message.reason],
-        ["hooks", cborOfHookReport(message.hooks)],
-      ];
+      return cborMap({
+        path: message.path,
+        image: fromHex(message.image),
+        timestamp: message.timestamp,
+        reason: message.reason,
+        hooks: cborOfHookReport(message.hooks),
+      });
     case "Canary":
-      return [
-        ["path", message.path],
-        ["image", fromHex(message.image)],
-        ["timestamp", message.timestamp],
-        ["done", message.done],
-        ["over", message.over],
-        ["failed", message.failed === null ? null : fromHex(message.failed)],
-      ];
+      return cborMap({
+        path: message.path,
+        image: fromHex(message.image),
+        timestamp: message.timestamp,
+        done: message.done,
+        over: message.over,
+        failed: message.failed === null ? null : fromHex(message.failed),
+      });
     case "CompleteAck":
-      return [["path", message.path]];
+      return cborMap({ path: message.path });
     case "ConfigSync":
-      return [["paths", message.paths.toSorted(compareVPath)]];
+      return cborMap({ paths: message.paths.toSorted(compareVPath) });
     default:
       return unreachable(message);
   }
