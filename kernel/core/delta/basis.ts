@@ -4,6 +4,7 @@
  */
 import type { ByteString } from "../base/text.ts";
 import { findSegment, SEGMENT_BYTES } from "./anchors.ts";
+import { partitionPoint } from "../base/binary-search.ts";
 
 /** The basis consists of extents of old files. The extents of one file are adjacent in these arrays, and ascending. */
 export type Basis = {
@@ -57,11 +58,5 @@ export function findAnchor(
 
 /** Finds, by binary search, the end of the run of extents after `first` that satisfy `holds`. */
 function lastExtentWhere({ files }: Basis, first: number, holds: (extent: number) => boolean): number {
-  let low = first;
-  for (let high = files.length - 1; low < high; ) {
-    const middle = (low + high + 1) >> 1;
-    if (holds(middle)) low = middle;
-    else high = middle - 1;
-  }
-  return low;
+  return partitionPoint(first + 1, files.length, holds) - 1;
 }

@@ -4,6 +4,7 @@ import { type ByteString, byteString, equalBytes, toHex } from "../base/text.ts"
 import type { BlockHash } from "../model/ids.ts";
 import { type IndexEntry, type EntryKind, KIND_DIRECTORY, KIND_EXECUTABLE, KIND_LINK } from "./packed.ts";
 import type { IndexBody } from "./builder.ts";
+import { partitionPoint } from "../base/binary-search.ts";
 
 const SLASH = 0x2f;
 
@@ -162,13 +163,7 @@ export function findDirectory(index: IndexBody, path: string): number {
  * `entryCount`.
  */
 export function entryOfDirectory({ directoryOf, entryCount }: IndexBody, directory: number): number {
-  let [low, high] = [0, entryCount];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if ((directoryOf[middle] ?? 0) < directory) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return partitionPoint(0, entryCount, (at) => (directoryOf[at] ?? 0) < directory);
 }
 
 /**

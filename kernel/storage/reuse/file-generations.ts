@@ -23,6 +23,7 @@ import {
   rootDirectoryOf,
 } from "../io/index-directories.ts";
 import { runsBetween } from "../database/parsed-index-cache.ts";
+import { partitionPoint } from "../../core/base/binary-search.ts";
 
 /**
  * Directory fingerprints in ascending order. A typed array is used because an image may have one directory per file,
@@ -171,13 +172,8 @@ export function mergeFingerprints(
 }
 
 export function containsFingerprint(stamps: DirectoryFingerprints, fingerprint: number): boolean {
-  let [low, high] = [0, stamps.length];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if ((stamps[middle] ?? 0) < fingerprint) low = middle + 1;
-    else high = middle;
-  }
-  return stamps[low] === fingerprint;
+  const first = partitionPoint(0, stamps.length, (at) => (stamps[at] ?? 0) < fingerprint);
+  return stamps[first] === fingerprint;
 }
 
 /** Placeholder for a directory without a usable fingerprint. It is never stored, so it matches nothing. */

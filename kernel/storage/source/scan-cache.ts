@@ -19,6 +19,7 @@ import {
 import { checkpoint, orElse } from "../io/syscalls.ts";
 import type { CachedScan } from "./scan-cache-file.ts";
 import { RACY, REMOTE, UNCACHEABLE } from "./stat-fingerprints.ts";
+import { partitionPoint } from "../../core/base/binary-search.ts";
 
 /**
  * A directory of the cached tree: its own entry number, the end of its files and symbolic links, and the names of its
@@ -162,12 +163,8 @@ export function queueUnchangedBefore(
   name: FileName | null,
 ): void {
   const { tree, entry, same } = compared;
-  let [low, high] = [name === null ? same.length : compared.processed, same.length];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if (compareName(tree, entry + middle, name ?? "") < 0) low = middle + 1;
-    else high = middle;
-  }
+  const from = name === null ? same.length : compared.processed;
+  const low = partitionPoint(from, same.length, (at) => compareName(tree, entry + at, name ?? "") < 0);
   const some = same.subarray(0, low);
   for (let first = some.indexOf(1, compared.processed); first >= 0; ) {
     const gap = some.indexOf(0, first);

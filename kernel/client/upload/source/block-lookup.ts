@@ -14,6 +14,7 @@ import { findFile, firstBlockOf, pathOf, locateBlock } from "../../../core/index
 import type { ByteString } from "../../../core/base/text.ts";
 import type { BlockHint } from "../../../core/wire/messages/message-types.ts";
 import type { SourceBlockRange, UploadSource } from "../state.ts";
+import { partitionPoint } from "../../../core/base/binary-search.ts";
 
 /** Returns the number of the source's block with this hash, or -1 if the source does not have it. */
 export function findSourceBlock(
@@ -72,13 +73,6 @@ export function locateInSource(
 }
 
 function findRange(ranges: readonly SourceBlockRange[], block: number): SourceBlockRange | null {
-  let low = 0;
-  let high = ranges.length - 1;
-  while (low < high) {
-    const middle = (low + high + 1) >> 1;
-    if ((ranges[middle]?.block ?? 0) <= block) low = middle;
-    else high = middle - 1;
-  }
-  const range = ranges[low];
-  return range !== undefined && block >= range.block && block < range.block + range.count ? range : null;
+  const range = ranges[partitionPoint(0, ranges.length, (at) => (ranges[at]?.block ?? 0) <= block) - 1];
+  return range !== undefined && block < range.block + range.count ? range : null;
 }

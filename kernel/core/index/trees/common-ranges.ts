@@ -91,19 +91,6 @@ export function uncoveredRanges(
   return gaps;
 }
 
-/** Maps an entry of the newer index to its number in the older one. Returns -1 if the entry is new or changed. */
-export function previousEntryOf(ranges: readonly CommonRange[], entry: number): number {
-  let [low, high] = [0, ranges.length - 1];
-  while (low <= high) {
-    const middle = (low + high) >> 1;
-    const range = ranges[middle] as CommonRange;
-    if (entry < range.after) high = middle - 1;
-    else if (entry >= range.after + range.count) low = middle + 1;
-    else return range.before + entry - range.after;
-  }
-  return -1;
-}
-
 /** Compares two entries in index order. */
 export function compareEntries(a: IndexBody, entry: number, b: IndexBody, other: number): number {
   const order = compareDirectories(a, a.directoryOf[entry] ?? 0, b, b.directoryOf[other] ?? 0);

@@ -8,6 +8,7 @@ import { build, copyEntries, createBuilder, type IndexBody } from "../builder.ts
 import { KIND_DIRECTORY, KIND_LINK } from "../packed.ts";
 import { compareEntries, type DerivedTree, type CommonRange } from "./common-ranges.ts";
 import { findDirectory, findLeaf, kindOf, pathOf } from "../accessors.ts";
+import { partitionPoint } from "../../base/binary-search.ts";
 
 /**
  * Returns the union of two trees. A file or link in `upper` replaces the entry at the same path in `lower`. A path must
@@ -40,7 +41,11 @@ export function overlayWithRanges(lower: IndexBody, upper: IndexBody): DerivedTr
     if (kindOf(upper, entry) === KIND_DIRECTORY)
       assert(findLeaf(lower, path) < 0, "a directory does not replace a file");
     else assert(findDirectory(lower, path) < 0, "a file does not replace a directory");
-    const position = lowerBound(lower, copied, upper, entry);
+    const position = partitionPoint(
+      copied,
+      lower.entryCount,
+      (at) => compareEntries(lower, at, upper, entry) < 0,
+    );
     copyUpTo(position);
     copyEntries(builder, upper, entry, entry + 1);
     const isReplaced = position < lower.entryCount && compareEntries(lower, position, upper, entry) === 0;
@@ -48,20 +53,6 @@ export function overlayWithRanges(lower: IndexBody, upper: IndexBody): DerivedTr
   }
   copyUpTo(lower.entryCount);
   return { tree: build(builder), runs: ranges };
-}
-
-/**
- * Binary search in `index`, starting at `from`. Returns the first entry that sorts at or after entry number `entry` of
- * the `other` tree.
- */
-function lowerBound(index: IndexBody, from: number, other: IndexBody, entry: number): number {
-  let [low, high] = [from, index.entryCount];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if (compareEntries(index, middle, other, entry) < 0) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }
 
 /** Returns the reason why a file cannot be created or overwritten at `path`, or null if it can. */

@@ -9,6 +9,7 @@
 import { compareText, equalBytes } from "../../base/text.ts";
 import type { Listing, SignedState } from "../signed-state.ts";
 import { encodeListing, HEAD_BYTES_MAX, headOfListing } from "../files/state-file.ts";
+import { partitionPoint } from "../../base/binary-search.ts";
 
 export type IncrementalListing = {
   bytes: Uint8Array;
@@ -42,7 +43,7 @@ export function updateListingEntry(
   state: SignedState | null,
 ): boolean {
   const { names, starts } = listing;
-  const at = lowerBound(names, name);
+  const at = partitionPoint(0, names.length, (each) => compareText(names[each] ?? "", name) < 0);
   const exists = names[at] === name;
   const [from = 0, to = 0, end = 0] = [starts[at], starts[exists ? at + 1 : at], starts.at(-1)];
   const entry = state === null ? new Uint8Array() : encodeListing([[name, state]]).subarray(1);
@@ -78,15 +79,4 @@ export function incrementalListingBytes({ bytes, names, starts }: IncrementalLis
 
 function allocateWithSpare(length: number): Uint8Array {
   return new Uint8Array(Math.ceil(length * (1 + SPARE_CAPACITY_FRACTION)));
-}
-
-/** Binary search: returns the position of the first name that does not sort before `name`. */
-function lowerBound(names: readonly string[], name: string): number {
-  let [low, high] = [0, names.length];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if (compareText(names[middle] ?? "", name) < 0) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }

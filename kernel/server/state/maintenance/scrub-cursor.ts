@@ -4,6 +4,7 @@
  */
 import { KIND_DIRECTORY, type PackedIndex } from "../../../core/index/packed.ts";
 import { firstBlockOf, kindOf, pathOf, locateBlock } from "../../../core/index/accessors.ts";
+import { partitionPoint } from "../../../core/base/binary-search.ts";
 
 /** A scrub position: a file's sort key and a block number within that file. */
 export type ScrubCursor = { readonly file: string; readonly block: number };
@@ -18,12 +19,7 @@ export function scrubCursorAt(index: PackedIndex, block: number): ScrubCursor {
  * at the end.
  */
 export function blockAtCursor(index: PackedIndex, { file, block }: ScrubCursor): number {
-  let [low, high] = [0, index.entryCount];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if (sortKeyOf(index, middle) < file) low = middle + 1;
-    else high = middle;
-  }
+  const low = partitionPoint(0, index.entryCount, (at) => sortKeyOf(index, at) < file);
   const exists = low < index.entryCount && sortKeyOf(index, low) === file;
   return exists
     ? Math.min(firstBlockOf(index, low) + block, firstBlockOf(index, low + 1))

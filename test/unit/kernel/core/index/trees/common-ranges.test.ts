@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import type { IndexBody } from "../../../../../../kernel/core/index/builder.ts";
 import {
   composeRanges,
-  previousEntryOf,
+  type CommonRange,
   findCommonRanges,
   uncoveredRanges,
 } from "../../../../../../kernel/core/index/trees/common-ranges.ts";
@@ -15,6 +15,11 @@ function linesOf(index: IndexBody): readonly string[] {
   return Array.from({ length: index.entryCount }, (_, at) =>
     JSON.stringify([entryOf(index, at), [...hashesOf(index, at)]]),
   );
+}
+
+function previousEntryOf(ranges: readonly CommonRange[], entry: number): number {
+  const range = ranges.find(({ after, count }) => after <= entry && entry < after + count);
+  return range === undefined ? -1 : range.before + entry - range.after;
 }
 
 test("`findCommonRanges` covers exactly the entries that are identical in two indexes", () => {
