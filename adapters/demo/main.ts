@@ -17,6 +17,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { type DemoCluster, createDemoCluster } from "./local-cluster.ts";
 import { digestTree } from "./tree-digest.ts";
+import { tryOr } from "../process/io/os-error.ts";
 
 const CATCH_UP_MS_MAX = 60_000;
 const DEFAULT_SOURCE = fileURLToPath(new URL("../../../docs", import.meta.url)); // This package's own documentation.
@@ -142,11 +143,8 @@ function fail(what: string): false {
 
 function hasTree(cluster: DemoCluster, number: number, digest: string): boolean {
   const path = join(cluster.siteOf(number), "current");
-  try {
-    return existsSync(path) && digestTree(path).digest === digest;
-  } catch {
-    return false; // The tree was replaced while we read it; the caller retries.
-  }
+  // The tree may be replaced while we read it; the caller retries.
+  return tryOr(false, () => existsSync(path) && digestTree(path).digest === digest);
 }
 
 function equalEverywhere(cluster: DemoCluster, numbers: readonly number[], digest: string): boolean {

@@ -8,6 +8,7 @@
 import { readdirSync } from "node:fs";
 import { availableParallelism, cpus } from "node:os";
 import { readUtf8 } from "./io/utf8-file.ts";
+import { tryOr } from "./io/os-error.ts";
 
 const SAMPLE_MS = 2_000;
 const IDLE_AFTER_SAMPLES = 5; // After this many intervals without a request, only every fifth sample is taken.
@@ -137,12 +138,7 @@ function readProcNumbers(file: string, factor: number): ReadonlyMap<string, numb
 
 function threadTicks(): Sample["threads"] {
   const out = new Map<string, { user: number; system: number }>();
-  let ids: readonly string[];
-  try {
-    ids = readdirSync("/proc/self/task");
-  } catch {
-    return out;
-  }
+  const ids = tryOr([], () => readdirSync("/proc/self/task"));
   for (const id of ids.slice(0, THREADS_MAX)) {
     // The thread name is in parentheses and may contain any character, including parentheses.
     const match = /^[0-9]+ \(([\s\S]*)\) (.*)/.exec(readText(`/proc/self/task/${id}/stat`));
@@ -155,11 +151,7 @@ function threadTicks(): Sample["threads"] {
 }
 
 function readText(file: string): string {
-  try {
-    return readUtf8(file);
-  } catch {
-    return "";
-  }
+  return tryOr("", () => readUtf8(file));
 }
 
 function percent(part: number, whole: number): number {

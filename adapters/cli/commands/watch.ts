@@ -10,7 +10,7 @@ import { READ_RESPONSE_TIMEOUT_MS } from "../../../kernel/client/read/reader.ts"
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { okResult, errorResult, type Result } from "../../../kernel/core/base/result.ts";
 import { type Version, watchVersions } from "../../../readers/ciruela-reader.js";
-import { errnoOf } from "../../process/io/os-error.ts";
+import { errnoOf, tryOr } from "../../process/io/os-error.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT, type ErrorClass } from "../session/exit-status.ts";
 import { withClusterAccess } from "../session/load-credentials.ts";
@@ -205,11 +205,7 @@ function watchDirectory(
  * watch.
  */
 function modifiedAt({ path }: Version): Date {
-  try {
-    return statSync(path).mtime;
-  } catch {
-    return new Date();
-  }
+  return tryOr(new Date(), () => statSync(path).mtime);
 }
 
 /** Returns the reason why a local directory cannot be watched, or null if it can be. */

@@ -6,6 +6,7 @@ import { createHash, createPublicKey, type KeyObject, verify } from "node:crypto
 import type { SignatureCheck } from "../../../kernel/signatures/payload.ts";
 import { BoundedMap } from "../../net/bounded-map.ts";
 import type { Verifier } from "../../runtime/ports.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 
 const RESULT_CACHE_MAX = 65_536; // Result cache size. At 64 characters per entry, it uses at most 10 MiB.
 const KEY_CACHE_MAX = 1_024; // Key cache size. Each directory uses only a few keys.
@@ -64,9 +65,5 @@ export function createVerifier(): Verifier {
  * files were read.
  */
 function loadKey(x: string): KeyObject | null {
-  try {
-    return createPublicKey({ key: { kty: "OKP", crv: "Ed25519", x }, format: "jwk" });
-  } catch {
-    return null;
-  }
+  return tryOr(null, () => createPublicKey({ key: { kty: "OKP", crv: "Ed25519", x }, format: "jwk" }));
 }

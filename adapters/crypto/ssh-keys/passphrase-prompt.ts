@@ -9,7 +9,7 @@
  */
 import { spawnSync, type SpawnSyncReturns } from "node:child_process";
 import { openSync } from "node:fs";
-import { closeQuietly } from "../../process/io/os-error.ts";
+import { closeQuietly, tryOr } from "../../process/io/os-error.ts";
 import { escapeForTerminal } from "../../process/io/terminal-escaping.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
 import { hasConsoleUser, promptAtConsole } from "./windows-console.ts";
@@ -50,7 +50,7 @@ export function promptForPassphrase(
   if (preferred && askpass !== "") return runAskpass(askpass, prompt);
   if (rule === "force") return null;
   if (IS_WINDOWS && hasConsoleUser()) return promptAtConsole(prompt);
-  const terminal = IS_WINDOWS ? null : openTerminal();
+  const terminal = IS_WINDOWS ? null : tryOr(null, () => openSync(TERMINAL, "r+")); // A process may have none.
   if (terminal === null) return askpass === "" || rule === "never" ? null : runAskpass(askpass, prompt);
   try {
     const shell = spawnSync("/bin/sh", ["-c", PROMPT_SCRIPT, "sh", prompt], {
@@ -75,13 +75,4 @@ function runAskpass(askpass: string, prompt: string): string | null {
 function outputOf({ status, signal, stdout }: SpawnSyncReturns<string>): string | null {
   if (signal !== null) process.emit(signal, signal);
   return status === 0 ? stdout : null;
-}
-
-/** Opens the controlling terminal. Returns null if the process has none. */
-function openTerminal(): number | null {
-  try {
-    return openSync(TERMINAL, "r+");
-  } catch {
-    return null;
-  }
 }

@@ -9,7 +9,7 @@ import {
   type TextFileResult,
   readTextFile,
 } from "../../daemon/config/values/text-file.ts";
-import { errnoOf } from "../../process/io/os-error.ts";
+import { errnoOf, tryOr } from "../../process/io/os-error.ts";
 
 const pipeContents = new Map<string, TextFileResult>();
 
@@ -25,11 +25,8 @@ export function readKeyFile(file: string): TextFileResult {
 }
 
 export function isPipe(file: string): boolean {
-  try {
-    return statSync(file).isFIFO();
-  } catch {
-    return false; // The later attempt to read the file reports the error.
-  }
+  // If this fails, the later attempt to read the file reports the error.
+  return tryOr(false, () => statSync(file).isFIFO());
 }
 
 async function readPipe(file: string): Promise<TextFileResult> {

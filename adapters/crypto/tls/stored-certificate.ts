@@ -7,6 +7,7 @@ import { X509Certificate } from "node:crypto";
 import { readDatabaseFile, replaceDatabaseFile } from "../../disk/database-file.ts";
 import { type TlsCertificate, generateCertificate, attachPrivateKey } from "./self-signed-certificate.ts";
 import type { ClusterKey } from "../auth/cluster-key.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 
 const FILE_NAME = "certificate.pem";
 /** The certificate is renewed this long before it expires, in case a browser's clock is ahead. */
@@ -38,7 +39,8 @@ type DatedCertificate = {
  * @param wall  returns milliseconds since the Unix epoch
  */
 export function createCertificateStore(db: string | null, wall: () => number): CertificateStore {
-  let saved = db === null ? "" : readSaved(db);
+  // If the file is unreadable, a new certificate is generated.
+  let saved = db === null ? "" : tryOr("", () => readDatabaseFile(db, FILE_NAME));
   let last: Promise<DatedCertificate | null> = Promise.resolve(null);
   let currentPem: string | null = null;
   let saving = Promise.resolve();
@@ -87,13 +89,5 @@ function parseSavedCertificate(text: string, key: ClusterKey): DatedCertificate 
       : null;
   } catch {
     return null;
-  }
-}
-
-function readSaved(db: string): string {
-  try {
-    return readDatabaseFile(db, FILE_NAME);
-  } catch {
-    return ""; // A new certificate will be generated.
   }
 }

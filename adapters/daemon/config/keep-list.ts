@@ -18,6 +18,7 @@ import { isMarkdownFence, MARKDOWN_FENCE } from "../../../kernel/core/base/text.
 import { resolveRealPath } from "./warnings/directory-overlap.ts";
 import { type ConfigProblem, quoteForMessage, fileProblem } from "./values/config-problem.ts";
 import { decodeText, readTextFile } from "./values/text-file.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 
 /** Returns the context that is needed to resolve the paths in a directory's keep list. */
 export function keepListContext({
@@ -80,18 +81,11 @@ function imagesOnDisk(root: string): ImageLookup {
   const diskPathOf = (path: VPath): string => join(root, ...suffixOf(path));
   return {
     has(path) {
-      try {
-        return statSync(diskPathOf(path), { throwIfNoEntry: false })?.isDirectory() === true;
-      } catch {
-        return false;
-      }
+      const stats = tryOr(null, () => statSync(diskPathOf(path), { throwIfNoEntry: false }));
+      return stats?.isDirectory() === true;
     },
     in(base) {
-      try {
-        return readdirSync(diskPathOf(base)).map((name) => `${base}/${name}` as VPath);
-      } catch {
-        return [];
-      }
+      return tryOr([], () => readdirSync(diskPathOf(base)).map((name) => `${base}/${name}` as VPath));
     },
   };
 }

@@ -5,6 +5,7 @@
  */
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { HttpPort } from "../../runtime/ports.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 
 export const LONG_PAGE_BYTES_MAX = 8 * 1024 * 1024;
 const CACHED_MAX = 4;
@@ -45,7 +46,7 @@ export function createPeerListingCache(options: {
       const page = cached.get(key);
       if (page?.isInFlight === true) return pending;
       if (page !== undefined && options.mono() - page.at < FRESH_MS)
-        return page.text === null ? null : parseJson(page.text);
+        return tryOr(null, (): unknown => (page.text === null ? null : JSON.parse(page.text)));
       // If the cache is full, make the browser retry later. Expiring entries will free up space.
       if (page === undefined && cached.size >= CACHED_MAX) return pending;
       if (page?.timer != null) clearTimeout(page.timer);
@@ -53,12 +54,4 @@ export function createPeerListingCache(options: {
       return pending;
     },
   };
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return null;
-  }
 }

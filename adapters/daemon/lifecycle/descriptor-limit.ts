@@ -1,5 +1,6 @@
 /** Limits the number of connections so that enough file descriptors remain for disk I/O. */
 import { readUtf8 } from "../../process/io/utf8-file.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 
 /**
  * Descriptors for the runtime, its threads and listening sockets, and for each storage thread to hold the deepest path
@@ -17,11 +18,7 @@ export function connectionLimitFor(requested: number, files: number | null): num
 
 /** Returns the descriptor limit, or null if there is no limit or /proc is not mounted. */
 export function readOpenFilesLimit(): number | null {
-  try {
-    return parseOpenFilesLimit(readUtf8("/proc/self/limits"));
-  } catch {
-    return null;
-  }
+  return tryOr(null, () => parseOpenFilesLimit(readUtf8("/proc/self/limits")));
 }
 
 /** Extracts the soft limit on open files from the text of `/proc/self/limits`. */

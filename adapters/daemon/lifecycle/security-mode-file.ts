@@ -9,7 +9,7 @@ import { accessSync, constants, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { type ConfigProblem, fileProblem } from "../config/values/config-problem.ts";
 import { listDatabaseDirectory, readDatabaseFile, storeDatabaseFile } from "../../disk/database-file.ts";
-import { errnoOf } from "../../process/io/os-error.ts";
+import { errnoOf, tryOr } from "../../process/io/os-error.ts";
 import type { PreviousMode, SavedMode } from "./security-mode.ts";
 
 const MODE_FILE = "mode";
@@ -44,11 +44,7 @@ function isAccessDenied(db: string): boolean {
  * its peers' mode.
  */
 export function hasNoImages(db: string): boolean {
-  try {
-    return listDatabaseDirectory(db, "indexes").length === 0;
-  } catch {
-    return true;
-  }
+  return tryOr(true, () => listDatabaseDirectory(db, "indexes").length === 0);
 }
 
 /** Saves the mode. Returns the problem that prevented it, or null on success. */

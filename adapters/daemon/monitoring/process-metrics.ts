@@ -4,6 +4,7 @@ import { type Metric, printMetrics } from "../../../kernel/server/monitoring/sta
 import { TextPage } from "../../net/http/page-queue.ts";
 import { memoryBytes } from "../../process/process-stats.ts";
 import { readOpenFilesLimit } from "../lifecycle/descriptor-limit.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 
 const TEXT_FORMAT = "text/plain; version=0.0.4; charset=utf-8";
 const PROC_SELF_FD = "/proc/self/fd";
@@ -54,9 +55,5 @@ function metric(
 }
 
 function countOpenFiles(): number | null {
-  try {
-    return readdirSync(PROC_SELF_FD).length;
-  } catch {
-    return null;
-  }
+  return tryOr(null, () => readdirSync(PROC_SELF_FD).length);
 }

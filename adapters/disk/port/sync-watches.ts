@@ -7,7 +7,7 @@
  */
 import { constants, fstatSync } from "node:fs";
 import type { Handle } from "../../../kernel/storage/io/syscall-types.ts";
-import { closeQuietly } from "../../process/io/os-error.ts";
+import { closeQuietly, tryOr } from "../../process/io/os-error.ts";
 import { openat } from "../linux/libc.ts";
 
 /** Flags for opening a directory. 0o2000000 is O_CLOEXEC, which Node's `fs.constants` does not include. */
@@ -81,9 +81,5 @@ function isRemoved(fd: number): boolean {
 
 /** Returns the descriptor's status, or null if another thread has closed it in the meantime. */
 function tryFstat(fd: number): { readonly dev: bigint; readonly ino: bigint; readonly nlink: bigint } | null {
-  try {
-    return fstatSync(fd, { bigint: true });
-  } catch {
-    return null;
-  }
+  return tryOr(null, () => fstatSync(fd, { bigint: true }));
 }

@@ -1,5 +1,6 @@
 /** Explains how to fix the problem when this host does not permit FUSE mounts. */
 import { readFileSync } from "node:fs";
+import { tryOr } from "../../process/io/os-error.ts";
 
 export type HostSecurity = {
   readonly isRoot: boolean;
@@ -46,9 +47,5 @@ export function hintForMissingHelper({ isRoot, restrictsNamespaces }: HostSecuri
 }
 
 function readSetting(file: string): string | null {
-  try {
-    return readFileSync(file, "latin1").trim();
-  } catch {
-    return null; // This Linux kernel has no such setting.
-  }
+  return tryOr(null, () => readFileSync(file, "latin1").trim()); // Not every Linux kernel has the setting.
 }

@@ -8,7 +8,7 @@
 import { openSync, writeSync } from "node:fs";
 import koffi from "koffi";
 import { okResult, type Result } from "../../../kernel/core/base/result.ts";
-import { closeQuietly } from "../../process/io/os-error.ts";
+import { closeQuietly, tryOr } from "../../process/io/os-error.ts";
 import { startProgram } from "../../process/spawn.ts";
 
 const BACKGROUND_VARIABLE = "MOUNT_READY";
@@ -49,7 +49,7 @@ export async function runInBackground(): Promise<Result<number, string>> {
  */
 export function detachFromTerminal(log: string): void {
   const devNull = openSync("/dev/null", "r+");
-  const file = openLog(log);
+  const file = tryOr(null, () => openSync(log, "a", 0o600)); // The mount works without a log.
   writeSync(READY_FD, "ready");
   closeQuietly(READY_FD);
   dup2(devNull, 0);
@@ -58,13 +58,4 @@ export function detachFromTerminal(log: string): void {
   if (file !== null) closeQuietly(file);
   setsid();
   process.chdir("/"); // Avoid keeping another file system busy.
-}
-
-/** Opens the log file, or returns null if that fails. The mount works without a log. */
-function openLog(log: string): number | null {
-  try {
-    return openSync(log, "a", 0o600);
-  } catch {
-    return null;
-  }
 }

@@ -20,7 +20,7 @@ import { homedir } from "node:os";
 import { basename, dirname, isAbsolute, join, resolve } from "node:path";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { removeRecursively } from "../../disk/remove-directory.ts";
-import { removeQuietly } from "../../process/io/os-error.ts";
+import { removeQuietly, tryOr } from "../../process/io/os-error.ts";
 import { readUtf8, writeUtf8 } from "../../process/io/utf8-file.ts";
 import { CONTROL_SOCKET_NAME } from "./control-socket.ts";
 import { type StateDirectoryLock, openStateLock } from "./state-lock.ts";
@@ -210,11 +210,7 @@ function openStateDirectory(path: string): MountStateDirectory {
       }
     },
     readKeepReason() {
-      try {
-        return JSON.parse(readUtf8(join(path, KEEP_REASON_FILE))) as KeepReason;
-      } catch {
-        return null;
-      }
+      return tryOr(null, () => JSON.parse(readUtf8(join(path, KEEP_REASON_FILE))) as KeepReason);
     },
     remove: () => removeAtomically(path),
     isMounted: () => exists(CONTROL_SOCKET_NAME),
@@ -237,9 +233,5 @@ function removeAtomically(path: string): void {
 }
 
 function imageOfJournal(changes: string): ImageId | null {
-  try {
-    return readJournal(changes)?.image ?? null;
-  } catch {
-    return null; // The journal may be from a newer release.
-  }
+  return tryOr(null, () => readJournal(changes)?.image ?? null); // The journal may be from a newer release.
 }

@@ -11,6 +11,7 @@ import { formatAddress, isIPv6, splitAddress } from "../address.ts";
 import { plainBytes } from "../../process/io/buffer-to-uint8array.ts";
 import type { DatagramPort } from "../../runtime/ports.ts";
 import { limitUnlistedDatagrams } from "./datagram-rate-limit.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 
 /**
  * The requested receive buffer, sized for a burst of a few thousand packets during one kernel step. Linux caps it at
@@ -62,11 +63,7 @@ export async function openUdp(options: UdpOptions): Promise<UdpPort> {
 }
 
 function systemIsIPv6Only(): boolean {
-  try {
-    return readFileSync(BINDV6ONLY_FILE, "latin1").trim() === "1";
-  } catch {
-    return false;
-  }
+  return tryOr(false, () => readFileSync(BINDV6ONLY_FILE, "latin1").trim() === "1");
 }
 
 async function openSocket(options: UdpOptions): Promise<UdpPort> {

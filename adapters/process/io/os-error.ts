@@ -92,6 +92,15 @@ export function isDiskFull(error: unknown): boolean {
   return name === "ENOSPC" || name === "EDQUOT";
 }
 
+/** Returns the result of a best-effort operation, or `fallback` if it throws anything. */
+export function tryOr<Value, Fallback>(fallback: Fallback, run: () => Value): Value | Fallback {
+  try {
+    return run();
+  } catch {
+    return fallback;
+  }
+}
+
 /** Removes a temporary file or directory, ignoring I/O errors so that they do not mask the result of the operation. */
 export function removeQuietly(path: string): void {
   try {

@@ -12,6 +12,7 @@ import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import type { FileName, RootName } from "../../../../kernel/storage/io/syscall-types.ts";
 import { type ScanCacheLocation, SCAN_CACHE_SUFFIX } from "../../../../kernel/storage/source/digest-cache.ts";
 import { cacheDirectoryOf } from "../../../process/user-directories.ts";
+import { tryOr } from "../../../process/io/os-error.ts";
 
 /** Returns ciruela's cache directory, or null if the user has no cache directory. */
 export function clientCacheDirectory(): string | null {
@@ -26,11 +27,7 @@ export function clientCacheDirectory(): string | null {
 
 /** Returns the cache file for a source directory, or null if the user has no cache directory. */
 export function scanCacheFileOf(source: RootName): ScanCacheLocation | null {
-  try {
-    return cacheFileFor(resolve(source));
-  } catch {
-    return null; // The working directory was removed.
-  }
+  return tryOr(null, () => cacheFileFor(resolve(source))); // The working directory may have been removed.
 }
 
 /**

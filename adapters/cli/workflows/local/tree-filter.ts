@@ -19,6 +19,7 @@ import {
   readIgnoreFile,
 } from "./source-exclusions.ts";
 import type { ListedEntry } from "./source-listing.ts";
+import { tryOr } from "../../../process/io/os-error.ts";
 
 export class IgnoreFileError extends Error {}
 
@@ -101,9 +102,6 @@ export function createTreeFilters(options: ExclusionOptions, reporter: Reporter)
 }
 
 function readTarget(link: Buffer): string {
-  try {
-    return imageLinkTarget(readlinkSync(link, "latin1") as ByteString);
-  } catch {
-    return ""; // The link has just changed, which causes a rescan.
-  }
+  // This fails if the link has just changed, which causes a rescan.
+  return tryOr("", () => imageLinkTarget(readlinkSync(link, "latin1") as ByteString));
 }

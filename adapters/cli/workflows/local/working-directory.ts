@@ -3,7 +3,7 @@
  * can be created in it.
  */
 import { isAbsolute } from "node:path";
-import { errnoOf } from "../../../process/io/os-error.ts";
+import { errnoOf, tryOr } from "../../../process/io/os-error.ts";
 
 /** Returns true if the path is relative and the working directory has been removed. */
 export function isInRemovedWorkingDirectory(path: string): boolean {
@@ -18,9 +18,5 @@ export function isInRemovedWorkingDirectory(path: string): boolean {
 
 /** Returns the working directory, or null if it has been removed or cannot be determined. */
 export function workingDirectory(): string | null {
-  try {
-    return process.cwd();
-  } catch {
-    return null;
-  }
+  return tryOr(null, () => process.cwd());
 }

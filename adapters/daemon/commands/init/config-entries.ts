@@ -14,6 +14,7 @@ import {
 import { PAGE_TOKENS_FILE } from "../../config/credentials/tokens-file.ts";
 import { readTextFile } from "../../config/values/text-file.ts";
 import type { FileOwner } from "./inputs.ts";
+import { tryOr } from "../../../process/io/os-error.ts";
 
 /** `name` is relative to the configuration directory. `isPublic` is true if every user can read the entry. */
 export type ConfigEntry = { readonly name: string; readonly isPublic: boolean };
@@ -30,15 +31,16 @@ const SUFFIX_BY_DIRECTORY = {
 
 /** A directory precedes its files. */
 export function listConfigEntries(base: string): readonly ConfigEntry[] {
+  // An unreadable entry is optional, or loading the configuration has already reported it.
   const nested = Object.entries(SUFFIX_BY_DIRECTORY).flatMap(([directory, suffix]) => {
-    const files = (orNull(() => readdirSync(join(base, directory))) ?? [])
+    const files = tryOr([], () => readdirSync(join(base, directory)))
       .filter((name) => name.endsWith(suffix) && !name.startsWith("."))
       .map((name) => `${directory}/${name}`)
       .filter((name) => !isPrivateKey(join(base, name)));
     return files.length === 0 ? [] : [directory, ...files.toSorted()];
   });
   return [...FILES, ...nested].flatMap((name) => {
-    const stats = orNull(() => statSync(join(base, name)));
+    const stats = tryOr(null, () => statSync(join(base, name)));
     return stats === null ? [] : [{ name, isPublic: allows(stats, READ, null) }];
   });
 }
@@ -48,7 +50,7 @@ export function listConfigEntries(base: string): readonly ConfigEntry[] {
  * enter. Only the mode bits are examined, so an access control list can still grant access.
  */
 export function findObstacle(path: string, access: number, user: FileOwner): string | null {
-  const real = orNull(() => realpathSync(path));
+  const real = tryOr(null, () => realpathSync(path));
   if (real === null || user.uid === 0) return null;
   const chain = [real];
   for (let at = real; dirname(at) !== at; at = dirname(at)) chain.unshift(dirname(at));
@@ -65,12 +67,4 @@ function allows(stats: Stats, access: number, user: FileOwner | null): boolean {
 function isPrivateKey(path: string): boolean {
   const read = readTextFile(path);
   return read.kind === "read" && read.bytes.includes("PRIVATE KEY-----");
-}
-
-function orNull<Value>(read: () => Value): Value | null {
-  try {
-    return read();
-  } catch {
-    return null; // The entry is optional, or loading the configuration has already reported it.
-  }
 }

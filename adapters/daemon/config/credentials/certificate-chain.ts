@@ -3,6 +3,7 @@
  * unrelated certificates, such as the system trust store, or both the old and the new CA during a rotation.
  */
 import type { X509Certificate } from "node:crypto";
+import { tryOr } from "../../../process/io/os-error.ts";
 
 export type CertificateChain = {
   /** The certificate followed by all its issuers. We send them all because a client may trust any of them. */
@@ -52,9 +53,6 @@ function expiryOf(path: readonly X509Certificate[]): number {
 }
 
 function isIssuer(issuer: X509Certificate, each: X509Certificate): boolean {
-  try {
-    return each.checkIssued(issuer) && each.verify(issuer.publicKey);
-  } catch {
-    return false; // This build of Node does not support the key type.
-  }
+  // This build of Node may not support the key type.
+  return tryOr(false, () => each.checkIssued(issuer) && each.verify(issuer.publicKey));
 }

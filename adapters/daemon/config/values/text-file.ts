@@ -11,7 +11,7 @@ import {
   MARKDOWN_FENCE,
   utf8Decode,
 } from "../../../../kernel/core/base/text.ts";
-import { closeQuietly, errnoOf } from "../../../process/io/os-error.ts";
+import { closeQuietly, errnoOf, tryOr } from "../../../process/io/os-error.ts";
 import { type ConfigProblem, fileProblem } from "./config-problem.ts";
 
 export type TextFileResult =
@@ -200,9 +200,5 @@ function resultFromErrno(error: unknown, path: string): TextFileResult {
 }
 
 function isLink(path: string): boolean {
-  try {
-    return lstatSync(path).isSymbolicLink();
-  } catch {
-    return false;
-  }
+  return tryOr(false, () => lstatSync(path).isSymbolicLink());
 }

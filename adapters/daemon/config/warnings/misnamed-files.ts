@@ -11,6 +11,7 @@ import { KEY_FILE_SUFFIX, MASTER_KEY_FILE, RETIRED_KEYS_DIRECTORY } from "../cre
 import { type ConfigProblem, quoteForMessage, fileProblem } from "../values/config-problem.ts";
 import { listSortedNames } from "../values/text-file.ts";
 import { PAGE_TOKENS_FILE } from "../credentials/tokens-file.ts";
+import { tryOr } from "../../../process/io/os-error.ts";
 
 const SETTINGS_EXTENSIONS = "ya?ml|conf|cfg|config|ini|json|toml";
 
@@ -81,7 +82,7 @@ function ignoredFileWarnings(
 function adviceAtTop(path: string, name: string): string | null {
   if ([...EXPECTED_FILES, ...EXPECTED_DIRECTORIES].some(([each]) => each === name)) return null;
   const normalised = normaliseFileName(name);
-  const isDirectory = isDirectoryAt(join(path, name));
+  const isDirectory = tryOr(false, () => statSync(join(path, name)).isDirectory());
   // If `cluster.key` exists, `cluster.pem` or `cluster.pub` is probably a certificate or fingerprint, not a misnamed
   // key.
   const isKey =
@@ -170,12 +171,4 @@ function normaliseFileName(name: string): string {
 
 function stemOf(name: string): string {
   return name.replace(new RegExp(`(\\.(${SETTINGS_EXTENSIONS}|keys?|pub|txt|rtf)|[\\s.])+$`, "i"), "");
-}
-
-function isDirectoryAt(path: string): boolean {
-  try {
-    return statSync(path).isDirectory();
-  } catch {
-    return false;
-  }
 }
