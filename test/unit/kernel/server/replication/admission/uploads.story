@@ -62,7 +62,7 @@ define again: watch answer receipts put_promise; done put_promise; done put_prom
 has a A@0 missing=true; start; upload a A@1; fail put_promise no_space
 watch answer receipts put_promise; done put_promise put_state put_promise; page /status/ downloads
 ----
-  disk put_promise /site/a A@1{first=@0}
+  disk put_promise /site/a A@1{first=@0 author=@0}
   to c1: accepted /site/a A
   /status/ downloads=1
 start; upload a A@0; done put_promise load_index; upload a A@1; fail prepare_stage index_conflict; again
