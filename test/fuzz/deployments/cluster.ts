@@ -187,7 +187,10 @@ export class DeploymentCluster extends ServerProcesses {
 
 function isUnexpected(line: string, damagedPaths: ReadonlySet<string>): boolean {
   if (!line.startsWith("{")) return true; // A stack trace, or a warning from Node.js.
-  const { level, event, path = "" } = JSON.parse(line) as { level: string; event: string; path?: string };
-  if (DAMAGE_EVENTS.includes(event) && damagedPaths.has(path)) return false;
+  const { level = "", event = "", path = "", what, code } = JSON.parse(line) as Record<string, string>;
+  // A server that replaces a deleted tree before it has noticed the deletion logs that it cannot keep that version.
+  const isAboutDamage =
+    DAMAGE_EVENTS.includes(event) || (what === "keep_version" && code === "stage_incomplete");
+  if (isAboutDamage && damagedPaths.has(path)) return false;
   return level === "error" || UNEXPECTED_EVENTS.includes(event);
 }

@@ -9,12 +9,15 @@ import type { DeploymentCluster } from "../cluster.ts";
 import { createDeck, namesOf, pick } from "../random.ts";
 import { DAMAGE, hasSurvived, type OwnFile } from "./damage.ts";
 import { HOOKED_BASES, type HookedBase, Hooks } from "./hooks.ts";
-import { ROLLOUTS } from "./rollouts.ts";
+import { planRollout, rollBack, ROLLOUTS } from "./rollouts.ts";
 import { formatServers, Site } from "./site.ts";
 
 /** The rest of an operation, which runs after `delay` further operations or at the end of the test. */
 type FollowUp = { readonly delay: number; readonly run: () => Promise<void> };
-type Operation = (site: Site, damage: (servers: readonly number[]) => void) => Promise<void> | FollowUp;
+type Operation = (
+  site: Site,
+  damage: (servers: readonly number[]) => void,
+) => Promise<FollowUp | void> | FollowUp;
 
 const POOL_SIZE_MIN = 2;
 const MOVE_MS_MAX = 20_000;
@@ -37,9 +40,25 @@ const OPERATIONS = {
     return { delay: pick(site, [REPAIR_DELAY_OPERATIONS, Infinity]), run: () => redeploy(site) };
   },
   "damage, then a deployment"(site, damage) {
-    const { servers } = site.cluster;
-    damage(pick(site, [servers, [pick(site, servers)]]));
+    damage(pickOneOrAll(site));
     return redeploy(site);
+  },
+  async "damage, then a rollback"(site, damage) {
+    if (site.previous.length === 0) await site.deploy();
+    damage(pickOneOrAll(site));
+    await rollBack(site, site.previous);
+    site.previous = [];
+  },
+  async "damage, then a broken rollout"(site, damage) {
+    damage([pick(site, site.cluster.servers)]);
+    const { release, options } = planRollout(site, true);
+    const command = site.sync(release, options);
+    await site.expectExit(command, [3]);
+    async function run(): Promise<void> {
+      await site.expectLive(site.live);
+      await site.expectLastLine(command, release, [null]);
+    }
+    return { delay: REPAIR_DELAY_OPERATIONS, run };
   },
 } satisfies Record<string, Operation>;
 
@@ -146,6 +165,11 @@ export class Operator {
           MOVE_MS_MAX,
         );
   }
+}
+
+function pickOneOrAll(site: Site): readonly number[] {
+  const { servers } = site.cluster;
+  return pick(site, [servers, [pick(site, servers)]]);
 }
 
 /** Deploys the same version again, or a new one. */

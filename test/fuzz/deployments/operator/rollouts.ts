@@ -60,7 +60,7 @@ export const ROLLOUTS = {
 } satisfies Record<string, (site: Site) => Promise<void>>;
 
 /** Chooses up to two canary steps. A broken version may pass the first, as if only some servers could not run it. */
-function planRollout(site: Site, isBroken: boolean): Rollout {
+export function planRollout(site: Site, isBroken: boolean): Rollout {
   const { cluster, prng } = site;
   const count = Math.min(cluster.running.length, pick(site, [1, 1, 2]));
   const isNamed = chance(prng, 1, 2);
@@ -136,7 +136,7 @@ async function overlap(site: Site, isFirstBroken: boolean, isSecondBroken: boole
   await site.expectLastLine(later, second.release);
 }
 
-async function rollBack(site: Site, targets: readonly Release[]): Promise<void> {
+export async function rollBack(site: Site, targets: readonly Release[]): Promise<void> {
   const command = site.rollback();
   await site.expectExit(command, [0]);
   const served = [...(await command.servedAtExit).values()];

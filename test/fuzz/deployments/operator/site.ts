@@ -89,19 +89,20 @@ export class Site {
   /**
    * Compares a command's last line with the disks, as they were when it exited or as they are now.
    *
-   * @param racing  versions that a server may have replaced between the client's last request and its exit
+   * @param racing  versions that a server may have replaced between the client's last request and its exit, with null
+   *   for a damaged tree
    * @param successor  the version of a later command that overlapped this one
    */
   async expectLastLine(
     command: Command,
     release: Release,
-    racing: readonly Release[] = [],
+    racing: readonly (Release | null)[] = [],
     successor: Release | null = null,
   ): Promise<void> {
     const { cluster, hooks, path } = this;
     const [{ status }, atExit] = await Promise.all([command.client.ended, command.servedAtExit]);
     const servers = cluster.servers.map((server) => {
-      const raced = racing.filter((each) => this.serversOf(each).includes(server));
+      const raced = racing.filter((each) => each === null || this.serversOf(each).includes(server));
       return {
         names: [`n${server}`, cluster.addressOf(server)],
         settled: this.servedBy(server)?.image ?? null,
