@@ -4,19 +4,10 @@
  * No function here follows a symbolic link. Otherwise the owner of the database directory could make a server that runs
  * as root write to any path.
  */
-import {
-  closeSync,
-  constants,
-  fsyncSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from "node:fs";
+import { constants, fsyncSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { appendFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { syncDirectory, withOpenFile } from "../process/io/open-file.ts";
 
 const FILE_MODE = 0o600;
 const SAFE_OPEN_FLAGS = constants.O_NOFOLLOW | constants.O_NONBLOCK; // O_NONBLOCK prevents a FIFO from blocking the call.
@@ -61,14 +52,5 @@ export function storeDatabaseFile(db: string, name: string, text: string | null)
     });
     renameSync(temporary, file);
   }
-  withOpenFile(db, constants.O_RDONLY, fsyncSync);
-}
-
-function withOpenFile<Value>(path: string, flags: number, use: (fd: number) => Value): Value {
-  const fd = openSync(path, flags, FILE_MODE);
-  try {
-    return use(fd);
-  } finally {
-    closeSync(fd);
-  }
+  syncDirectory(db);
 }

@@ -7,6 +7,7 @@
 import { readFileSync } from "node:fs";
 import { escapeBytes } from "../../../kernel/core/index/format/escape.ts";
 import { type ByteString, textOfByteString } from "../../../kernel/core/base/text.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 
 const REPLACEMENT_CHARACTER = "\ufffd";
 
@@ -22,10 +23,6 @@ export function checkArgumentEncoding(args: readonly string[]): string | null {
 
 /** Returns the raw bytes of this process's last `count` arguments, or an empty list if `/proc` is unavailable. */
 function readRawArguments(count: number): readonly ByteString[] {
-  try {
-    const rawArgs = readFileSync("/proc/self/cmdline", "latin1").split("\0").slice(0, -1);
-    return rawArgs.slice(-count) as ByteString[];
-  } catch {
-    return [];
-  }
+  const commandLine = tryOr("", () => readFileSync("/proc/self/cmdline", "latin1"));
+  return commandLine.split("\0").slice(0, -1).slice(-count) as ByteString[];
 }

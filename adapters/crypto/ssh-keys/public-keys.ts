@@ -20,6 +20,7 @@ import {
   unusualWhitespaceProblem,
 } from "../../daemon/config/values/text-file.ts";
 import { pluralise } from "../../plural.ts";
+import { encodeSshString } from "./ssh-encoding.ts";
 
 export type PublicKeys = {
   /** Keys that never expire, without duplicates, in file order. */
@@ -301,15 +302,7 @@ export function fingerprintOf(key: string): string {
 }
 
 function blobOf(key: PublicKey): Buffer {
-  const type = Buffer.from(ED25519);
-  const bytes = Buffer.from(key, "hex");
-  return Buffer.concat([lengthPrefix(type), type, lengthPrefix(bytes), bytes]);
-}
-
-function lengthPrefix(bytes: Buffer): Buffer {
-  const word = Buffer.alloc(4);
-  word.writeUInt32BE(bytes.length);
-  return word;
+  return Buffer.concat([encodeSshString(ED25519), encodeSshString(Buffer.from(key, "hex"))]);
 }
 
 function fieldAt(line: string, offset: number): string {

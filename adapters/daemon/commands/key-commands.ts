@@ -2,9 +2,7 @@
 import {
   chmodSync,
   chownSync,
-  closeSync,
   fsyncSync,
-  openSync,
   realpathSync,
   renameSync,
   rmSync,
@@ -21,6 +19,7 @@ import { PAGE_TOKENS_FILE, formatTokenLine, readTokens } from "../config/credent
 import { errnoOf } from "../../process/io/os-error.ts";
 import { CLUSTER_KEYS_MAX, newClusterKey, parseClusterKeys } from "../../crypto/auth/cluster-key.ts";
 import { digestOfToken, newToken, derivePageToken } from "../../crypto/auth/page-token.ts";
+import { syncDirectory, withOpenFile } from "../../process/io/open-file.ts";
 
 export type KeyCommandResult = {
   readonly out: string;
@@ -29,7 +28,6 @@ export type KeyCommandResult = {
   readonly exit: 0 | 74 | 78;
 };
 
-const KEY_MODE = 0o600;
 const TOKENS_MODE = 0o644; // Root creates the file and the server must read it. It holds no secrets.
 const NEWLINE = 0x0a;
 
@@ -140,19 +138,11 @@ function addKey(link: string): KeyCommandResult {
 }
 
 function writeDurably(file: string, text: string, flag: "wx" | "a"): void {
-  const fd = openSync(file, flag, KEY_MODE);
-  try {
+  withOpenFile(file, flag, (fd) => {
     writeFileSync(fd, text);
     fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
-  const directory = openSync(dirname(file), "r");
-  try {
-    fsyncSync(directory);
-  } finally {
-    closeSync(directory);
-  }
+  });
+  syncDirectory(dirname(file));
 }
 
 function writeFailure(file: string, code: string): ConfigProblem {

@@ -13,6 +13,7 @@ import {
   type ChangeLog,
   parseChange,
 } from "./change-log.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 
 const FILE_NAME = "changes.jsonl";
 const SAVE_INTERVAL_MS = 10_000;
@@ -70,10 +71,6 @@ function serialiseChanges(changes: readonly ChangeLogEntry[]): string {
 }
 
 function readChanges(db: string): readonly ChangeLogEntry[] {
-  try {
-    const lines = readDatabaseFile(db, FILE_NAME).split("\n");
-    return lines.map(parseChange).filter((change) => change !== null);
-  } catch {
-    return []; // The file does not exist yet.
-  }
+  const lines = tryOr([], () => readDatabaseFile(db, FILE_NAME).split("\n")); // The file may not exist yet.
+  return lines.map(parseChange).filter((change) => change !== null);
 }

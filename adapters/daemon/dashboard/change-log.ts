@@ -9,6 +9,7 @@ import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
 import { BoundedMap } from "../../net/bounded-map.ts";
 import { fingerprintOf } from "../../crypto/ssh-keys/public-keys.ts";
 import type { Tracer } from "../../runtime/ports.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 
 export const CHANGES_MAX = 10_000;
 
@@ -127,14 +128,10 @@ function originFromTrace(fields: TraceFields): VersionOrigin {
 
 /** Parses one line of the change log file. Returns null if the line is torn or invalid. */
 export function parseChange(line: string): ChangeLogEntry | null {
-  try {
-    const change = JSON.parse(line) as Partial<ChangeLogEntry> | null;
-    const isValid =
-      Number.isSafeInteger(change?.number) &&
-      Number.isFinite(change?.at) &&
-      [change?.path, change?.what, change?.image].every((text) => typeof text === "string");
-    return isValid ? (change as ChangeLogEntry) : null;
-  } catch {
-    return null;
-  }
+  const change = tryOr(null, () => JSON.parse(line) as Partial<ChangeLogEntry> | null);
+  const isValid =
+    Number.isSafeInteger(change?.number) &&
+    Number.isFinite(change?.at) &&
+    [change?.path, change?.what, change?.image].every((text) => typeof text === "string");
+  return isValid ? (change as ChangeLogEntry) : null;
 }

@@ -3,6 +3,7 @@
  * wrong clock, because Linux time namespaces do not virtualise the wall clock.
  */
 import { readFileSync } from "node:fs";
+import { tryOr } from "../../process/io/os-error.ts";
 
 const POLL_INTERVAL_MS = 200;
 
@@ -22,10 +23,6 @@ export function createOffsetClock(file: string): () => number {
 
 /** Returns the offset in milliseconds, or null if the file is missing or does not hold an integer. */
 export function readClockOffset(file: string): number | null {
-  try {
-    const found = /^(-?\d{1,14})\n?$/.exec(readFileSync(file, "latin1"))?.[1];
-    return found === undefined ? null : Number(found);
-  } catch {
-    return null;
-  }
+  const found = /^(-?\d{1,14})\n?$/.exec(tryOr("", () => readFileSync(file, "latin1")))?.[1];
+  return found === undefined ? null : Number(found);
 }

@@ -97,9 +97,9 @@ function procPathOf(directory: number): string {
   return `/proc/self/fd/${directory}`;
 }
 
-function isAccessDenied(path: string): boolean {
+export function isAccessDenied(path: string, mode = constants.R_OK | constants.W_OK): boolean {
   try {
-    accessSync(path, constants.R_OK | constants.W_OK);
+    accessSync(path, mode);
     return false;
   } catch (error) {
     return errnoOf(error) === "EACCES";

@@ -5,12 +5,13 @@
  * ignore it. An empty file `follows` next to it marks a new server in mixed mode that has not yet learnt the mode of
  * its peers.
  */
-import { accessSync, constants, readdirSync } from "node:fs";
+import { constants, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { type ConfigProblem, fileProblem } from "../config/values/config-problem.ts";
 import { listDatabaseDirectory, readDatabaseFile, storeDatabaseFile } from "../../disk/database-file.ts";
 import { errnoOf, tryOr } from "../../process/io/os-error.ts";
 import type { PreviousMode, SavedMode } from "./security-mode.ts";
+import { isAccessDenied } from "./database-directory.ts";
 
 const MODE_FILE = "mode";
 const FOLLOWS_FILE = "follows";
@@ -22,20 +23,8 @@ export function readSavedMode(db: string): PreviousMode {
     return word === "mixed" || word === "closed" ? word : "unreadable";
   } catch (error) {
     if (errnoOf(error) === "ENOENT") return hasNoImages(db) ? "new" : "open";
-    return isAccessDenied(db) ? "open" : "unreadable";
-  }
-}
-
-/**
- * Returns true if we may not enter the database. No server can start then, but `--check-config` reports it and carries
- * on.
- */
-function isAccessDenied(db: string): boolean {
-  try {
-    accessSync(db, constants.X_OK);
-    return false;
-  } catch (error) {
-    return errnoOf(error) === "EACCES";
+    // No server can start if it may not enter the database, but `--check-config` reports that and carries on.
+    return isAccessDenied(db, constants.X_OK) ? "open" : "unreadable";
   }
 }
 

@@ -5,16 +5,7 @@
  * A server in a crash loop may hit the same bug on every restart. The first recording of a bug shows how it began, so
  * repetitions replace only each other and never that first one.
  */
-import {
-  closeSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  readSync,
-  renameSync,
-  rmSync,
-  writevSync,
-} from "node:fs";
+import { closeSync, mkdirSync, openSync, readdirSync, renameSync, rmSync, writevSync } from "node:fs";
 import { join } from "node:path";
 import { removeQuietly } from "../../process/io/os-error.ts";
 import {
@@ -23,6 +14,7 @@ import {
   frameRecordingPart,
   type RecordingHeader,
 } from "./file-format.ts";
+import { readHead } from "../../process/io/open-file.ts";
 
 const RECORDINGS_MAX = 3;
 const SUFFIX = ".recording";
@@ -92,17 +84,10 @@ function removeOld(directory: string): void {
  * release.
  */
 function crashSignatureOf(file: string): string | null {
-  const head = Buffer.alloc(HEAD_BYTES_MAX);
   try {
-    const fd = openSync(file, "r");
-    try {
-      const length = readSync(fd, head, 0, head.length, 0);
-      const [, header = ""] = head.toString("utf8", 0, length).split("\n", 2);
-      const { version, failure } = JSON.parse(header) as RecordingHeader;
-      return failure === undefined ? null : `${version} ${failure}`;
-    } finally {
-      closeSync(fd);
-    }
+    const [, header = ""] = readHead(file, HEAD_BYTES_MAX).toString().split("\n", 2);
+    const { version, failure } = JSON.parse(header) as RecordingHeader;
+    return failure === undefined ? null : `${version} ${failure}`;
   } catch {
     return null;
   }

@@ -11,7 +11,7 @@ import type { CommitLog, EarlierCommit, LoggedAttempt } from "../../../kernel/cl
 import type { ImageId } from "../../../kernel/core/model/ids.ts";
 import { parseTrustedIndex, type SerialisedIndex } from "../../cli/workflows/local/local-index.ts";
 import { removeRecursively } from "../../disk/remove-directory.ts";
-import { osErrorName } from "../../process/io/os-error.ts";
+import { osErrorName, ignoreOsError } from "../../process/io/os-error.ts";
 import { readUtf8, writeUtf8 } from "../../process/io/utf8-file.ts";
 import { fsyncDirectory } from "../tree/journal/journal.ts";
 
@@ -115,12 +115,8 @@ export function openUploadLog(directory: string): UploadLog {
             attemptsWithout(image),
           ),
         dropAttempts(image) {
-          try {
-            save(record.images, attemptsWithout(image));
-          } catch (error) {
-            // The upload is already running. At worst, the next commit applies the changes again.
-            if (osErrorName(error) === null) throw error;
-          }
+          // The upload is already running. At worst, the next commit applies the changes again.
+          ignoreOsError(() => save(record.images, attemptsWithout(image)));
         },
       };
     },

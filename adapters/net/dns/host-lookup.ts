@@ -23,6 +23,7 @@ import {
 import type { NameResolver } from "../../runtime/ports.ts";
 import { createDnsClient } from "./resolver.ts";
 import { IS_LINUX } from "../../process/platform.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 
 const CONCURRENT_DNS_QUERIES_MAX = 32; // Limits the number of open sockets.
 const CONCURRENT_SYSTEM_LOOKUPS_MAX = 2; // Half of Node's thread pool; the rest verifies signatures.
@@ -155,13 +156,7 @@ async function lookUpWithSystem(host: string): Promise<readonly string[]> {
  * edited.
  */
 function lookUpInHostsFile(file: string, host: string): readonly string[] {
-  let text: string;
-  try {
-    if (statSync(file).size > HOSTS_BYTES_MAX) return [];
-    text = readUtf8(file);
-  } catch {
-    return [];
-  }
+  const text = tryOr("", () => (statSync(file).size > HOSTS_BYTES_MAX ? "" : readUtf8(file)));
   const wanted = normaliseDnsName(host);
   return text.split("\n").flatMap((line) => {
     const [address = "", ...names] = line.replace(/#.*/, "").trim().split(/\s+/);

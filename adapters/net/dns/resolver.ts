@@ -4,7 +4,7 @@
  */
 import { Resolver } from "node:dns/promises";
 import { statSync } from "node:fs";
-import { osErrorName } from "../../process/io/os-error.ts";
+import { osErrorName, tryOr } from "../../process/io/os-error.ts";
 
 const QUERY_TIMEOUT_MS = 2_000; // Timeout of one query to one DNS server.
 const SERVER_TRIES = 2;
@@ -49,10 +49,6 @@ export function createDnsClient(overrideServers?: () => readonly string[], file 
 }
 
 function versionOf(file: string): string {
-  try {
-    const { mtimeNs, size, ino } = statSync(file, { bigint: true });
-    return `${mtimeNs} ${size} ${ino}`;
-  } catch {
-    return "";
-  }
+  const stats = tryOr(null, () => statSync(file, { bigint: true }));
+  return stats === null ? "" : `${stats.mtimeNs} ${stats.size} ${stats.ino}`;
 }

@@ -101,13 +101,17 @@ export function tryOr<Value, Fallback>(fallback: Fallback, run: () => Value): Va
   }
 }
 
-/** Removes a temporary file or directory, ignoring I/O errors so that they do not mask the result of the operation. */
-export function removeQuietly(path: string): void {
+export function ignoreOsError(run: () => void): void {
   try {
-    removeRecursively(path);
+    run();
   } catch (error) {
     if (osErrorName(error) === null) throw error;
   }
+}
+
+/** Removes a temporary file or directory, ignoring I/O errors so that they do not mask the result of the operation. */
+export function removeQuietly(path: string): void {
+  ignoreOsError(() => removeRecursively(path));
 }
 
 /**
@@ -115,9 +119,5 @@ export function removeQuietly(path: string): void {
  * Linux releases the descriptor even when close(2) reports an error.
  */
 export function closeQuietly(fd: number): void {
-  try {
-    closeSync(fd);
-  } catch (error) {
-    if (osErrorName(error) === null) throw error;
-  }
+  ignoreOsError(() => closeSync(fd));
 }

@@ -2,6 +2,7 @@
 import { closeSync, openSync, readFileSync } from "node:fs";
 import { sendSignal, startProgramWithRetry } from "../../../process/spawn.ts";
 import { IS_WINDOWS } from "../../../process/platform.ts";
+import { tryOr } from "../../../process/io/os-error.ts";
 
 export type UserCommandResult =
   | { readonly kind: "ended"; readonly status: number | null; readonly signal: string | null }
@@ -64,10 +65,7 @@ function hasTerminal(): boolean {
 
 /** Returns the IDs of a process and all of its descendants. */
 function processTreeOf(pid: number): readonly number[] {
-  try {
-    const children = readFileSync(`/proc/${pid}/task/${pid}/children`, "latin1").match(/\d+/g) ?? [];
-    return [pid, ...children.map(Number).flatMap(processTreeOf)];
-  } catch {
-    return [pid]; // The process has just exited, or this system has no /proc.
-  }
+  // The read fails if the process has just exited, or this system has no /proc.
+  const children = tryOr("", () => readFileSync(`/proc/${pid}/task/${pid}/children`, "latin1"));
+  return [pid, ...(children.match(/\d+/g) ?? []).map(Number).flatMap(processTreeOf)];
 }

@@ -4,13 +4,14 @@
  * This is a heuristic behind a warning. Keys are recognised by their content, but only a limited number of plausible
  * files is read, so that a large source does not become slower to deploy.
  */
-import { closeSync, constants, openSync, readSync } from "node:fs";
+import { constants } from "node:fs";
 import { type ByteString, bytesOf } from "../../../../kernel/core/base/text.ts";
 import { kindOf, pathOf, sizeOf } from "../../../../kernel/core/index/accessors.ts";
 import type { IndexBody } from "../../../../kernel/core/index/builder.ts";
 import { KIND_DIRECTORY, KIND_LINK } from "../../../../kernel/core/index/packed.ts";
 import type { ExclusionRules } from "../../../../kernel/storage/source/exclusions.ts";
 import { createConsentTest } from "./named-entries.ts";
+import { readHead } from "../../../process/io/open-file.ts";
 
 /** A file or directory, by its path within the source. `size` is null for a directory. */
 export type SourceEntry = { readonly path: ByteString; readonly size: number | null };
@@ -108,13 +109,8 @@ export function findSensitiveEntries(
 
 function containsKey(file: Buffer): boolean {
   try {
-    const fd = openSync(file, constants.O_RDONLY | constants.O_NONBLOCK);
-    try {
-      const bytes = Buffer.allocUnsafe(KEY_BYTES_MAX);
-      return KEY_PATTERN.test(bytes.toString("latin1", 0, readSync(fd, bytes)));
-    } finally {
-      closeSync(fd);
-    }
+    const head = readHead(file, KEY_BYTES_MAX, constants.O_RDONLY | constants.O_NONBLOCK);
+    return KEY_PATTERN.test(head.toString("latin1"));
   } catch {
     return false; // The scan reports an unreadable file.
   }

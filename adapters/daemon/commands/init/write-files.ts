@@ -24,6 +24,7 @@ import { errnoOf } from "../../../process/io/os-error.ts";
 import { type ConfigProblem, fileProblem } from "../../config/values/config-problem.ts";
 import type { FileOwner } from "./inputs.ts";
 import type { PlannedFile } from "./plan.ts";
+import { syncDirectory } from "../../../process/io/open-file.ts";
 
 /** A directory that the server writes to. */
 export type DataDirectory = { readonly path: string; readonly mode: number };
@@ -88,15 +89,6 @@ function createDirectory(path: string, mode: number, created: string[]): boolean
   chmodSync(path, mode);
   syncDirectory(dirname(path));
   return true;
-}
-
-function syncDirectory(path: string): void {
-  const fd = openSync(path, "r");
-  try {
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
 }
 
 function removeIfEmpty(path: string): void {

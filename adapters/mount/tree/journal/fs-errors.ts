@@ -1,7 +1,7 @@
 /** Runs calls of `node:fs` and converts their operating-system errors to `ErrnoError`. */
 import { ftruncateSync, writeSync } from "node:fs";
 import { ErrnoError } from "../../../disk/linux/libc.ts";
-import { osErrorName } from "../../../process/io/os-error.ts";
+import { osErrorName, ignoreOsError } from "../../../process/io/os-error.ts";
 
 export function syscall<T>(run: () => T): T {
   try {
@@ -17,11 +17,7 @@ export function syscall<T>(run: () => T): T {
  * reported.
  */
 export function shrinkQuietly(file: number, size: number): void {
-  try {
-    ftruncateSync(file, size);
-  } catch (error) {
-    if (osErrorName(error) === null) throw error;
-  }
+  ignoreOsError(() => ftruncateSync(file, size));
 }
 
 /** Writes all bytes, continuing after short writes. If the disk fills up, it throws after a partial write. */

@@ -8,7 +8,13 @@ import { join } from "node:path";
 import { assert } from "../../../../kernel/core/base/assert.ts";
 import type { ImageId } from "../../../../kernel/core/model/ids.ts";
 import { ErrnoError } from "../../../disk/linux/libc.ts";
-import { closeQuietly, isDiskFull, osErrorName, removeQuietly } from "../../../process/io/os-error.ts";
+import {
+  closeQuietly,
+  isDiskFull,
+  osErrorName,
+  removeQuietly,
+  ignoreOsError,
+} from "../../../process/io/os-error.ts";
 import {
   type JournalRecord,
   encodeJournalHeader,
@@ -120,11 +126,7 @@ export function openJournal(directory: string, bytes: number): Journal {
     closeQuietly(file);
     [file, end] = [newFile, written];
     isRenameDurable = false;
-    try {
-      syncRename();
-    } catch (error) {
-      if (osErrorName(error) === null) throw error; // After an I/O error, the next `sync` retries and reports it.
-    }
+    ignoreOsError(() => syncRename()); // After an I/O error, the next `sync` retries and reports it.
   }
 
   function syncRename(): void {
