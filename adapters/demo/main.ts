@@ -18,6 +18,8 @@ import { fileURLToPath } from "node:url";
 import { type DemoCluster, createDemoCluster } from "./local-cluster.ts";
 import { digestTree } from "./tree-digest.ts";
 import { tryOr } from "../process/io/os-error.ts";
+import { asObject } from "../../kernel/boundary/status/json-values.ts";
+import { stringFieldOf } from "../../kernel/boundary/status/status-page-parser.ts";
 
 const CATCH_UP_MS_MAX = 60_000;
 const DEFAULT_SOURCE = fileURLToPath(new URL("../../../docs", import.meta.url)); // This package's own documentation.
@@ -210,12 +212,7 @@ async function printServers(cluster: DemoCluster): Promise<void> {
   printLine("");
   for (const number of [1, 2, 3, 4]) {
     const response = await fetch(`http://${cluster.addressOf(number)}:${cluster.port}/list-dir/site`);
-    const page: unknown = await response.json();
-    const current = typeof page === "object" && page !== null && "current" in page ? page.current : null;
-    const image =
-      typeof current === "object" && current !== null && "image" in current
-        ? String(current.image)
-        : "nothing";
+    const image = stringFieldOf(asObject(await response.json())["current"], "image") ?? "nothing";
     printLine(`${cluster.addressOf(number)}  /site/current  ${image}`);
   }
 }

@@ -8,29 +8,22 @@
 import { isIP } from "node:net";
 import type { ListedPeer } from "../../../kernel/boundary/event.ts";
 import { type Address, parseMachineId } from "../../../kernel/core/model/ids.ts";
-import { utf8Decode } from "../../../kernel/core/base/text.ts";
 import { splitAddress, normaliseAddress } from "../../net/address.ts";
 import { PEER_ENTRIES_MAX } from "./peers-file.ts";
+import { parseJsonPage, stringFieldOf } from "../../../kernel/boundary/status/status-page-parser.ts";
 
 /**
  * Parses the peer list from the cantal monitoring agent. Returns null if it is malformed, and the caller then keeps its
  * previous list.
  */
 export function parseCantalPeers(body: Uint8Array, port: number): readonly ListedPeer[] | null {
-  const text = utf8Decode(body);
-  let response: unknown = null;
-  try {
-    response = text === null ? null : JSON.parse(text);
-  } catch {
-    return null;
-  }
-  const peers = fieldOf(response, "peers");
+  const peers = parseJsonPage(body)?.["peers"];
   if (!Array.isArray(peers)) return null;
   const found = new Map<Address, ListedPeer>();
   for (const each of peers.slice(0, PEER_ENTRIES_MAX) as readonly unknown[]) {
-    const id = fieldOf(each, "id");
-    const address = fieldOf(each, "primary_addr");
-    if (typeof id !== "string" || parseMachineId(id) === null || typeof address !== "string") continue;
+    const id = stringFieldOf(each, "id");
+    const address = stringFieldOf(each, "primary_addr");
+    if (id === null || parseMachineId(id) === null || address === null) continue;
     const { host } = splitAddress(address as Address);
     if (isIP(host) === 0 || !/:\d{1,5}$/.test(address)) continue;
     const peerAddress = normaliseAddress(host, port);
@@ -42,14 +35,8 @@ export function parseCantalPeers(body: Uint8Array, port: number): readonly Liste
 /** Returns the host name that we give to clients so that they can connect to this peer. */
 function hostNameOf(peer: unknown): string | null {
   for (const field of ["name", "hostname"]) {
-    const name = fieldOf(peer, field);
-    if (typeof name === "string" && /^[A-Za-z0-9._-]{1,253}$/.test(name)) return name;
+    const name = stringFieldOf(peer, field);
+    if (name !== null && /^[A-Za-z0-9._-]{1,253}$/.test(name)) return name;
   }
   return null;
-}
-
-function fieldOf(value: unknown, name: string): unknown {
-  return typeof value === "object" && value !== null && Object.hasOwn(value, name)
-    ? (value as Record<string, unknown>)[name]
-    : null;
 }

@@ -11,6 +11,7 @@
 import { setNewest } from "../../../kernel/core/base/bounded-map.ts";
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { HttpPort } from "../../runtime/ports.ts";
+import { isJsonObject, stringFieldOf } from "../../../kernel/boundary/status/status-page-parser.ts";
 
 /** Interval between requests to peers. Four per second cost less than 1% of a CPU. */
 const REQUEST_INTERVAL_MS = 250;
@@ -376,10 +377,9 @@ type PeerResponse = { readonly run: string | null; readonly text: string };
 function parsePeerResponse(body: Uint8Array): PeerResponse | null {
   try {
     const page: unknown = JSON.parse(Buffer.from(body).toString());
-    if (typeof page !== "object" || page === null || Array.isArray(page)) return null;
-    const known = page as Readonly<Record<string, unknown>>;
-    const text = JSON.stringify(Object.fromEntries(OVERVIEW_FIELDS.map((name) => [name, known[name]])));
-    return { run: typeof known["run"] === "string" ? known["run"] : null, text };
+    if (!isJsonObject(page)) return null;
+    const text = JSON.stringify(Object.fromEntries(OVERVIEW_FIELDS.map((name) => [name, page[name]])));
+    return { run: stringFieldOf(page, "run"), text };
   } catch {
     return null;
   }

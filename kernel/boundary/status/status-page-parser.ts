@@ -53,14 +53,15 @@ export function machineIdFieldOf(page: JsonPage): MachineId | null {
   return parseMachineId((stringFieldOf(page, "machine_id") ?? "").toLowerCase());
 }
 
-export function stringFieldOf(page: JsonPage, name: string): string | null {
-  const value = page[name];
+/** Returns null unless `page` is an object in which this field is a string. */
+export function stringFieldOf(page: unknown, name: string): string | null {
+  const value = asObject(page)[name];
   return typeof value === "string" ? value : null;
 }
 
 /** Returns the RFC 3339 timestamp of each entry in a list of signatures, or an empty string where it has none. */
 export function signatureTimesOf(signatures: unknown): readonly string[] {
-  return asArray(signatures).map((each) => stringFieldOf(asObject(each), "timestamp") ?? "");
+  return asArray(signatures).map((each) => stringFieldOf(each, "timestamp") ?? "");
 }
 
 /**

@@ -76,8 +76,8 @@ export function parseSignedStateEntry(entry: JsonPage): SignedState | null {
 }
 
 function parseSignature(entry: unknown): readonly Signature[] {
-  const text = isJsonObject(entry) ? stringFieldOf(entry, "signature") : null;
-  const timestamp = isJsonObject(entry) ? parseRfc3339(stringFieldOf(entry, "timestamp") ?? "") : null;
+  const text = stringFieldOf(entry, "signature");
+  const timestamp = parseRfc3339(stringFieldOf(entry, "timestamp") ?? "");
   const bytes =
     text?.startsWith(SIGNATURE_PREFIX) === true ? fromBase64(text.slice(SIGNATURE_PREFIX.length)) : null;
   return timestamp === null || bytes?.length !== SIGNATURE_BYTES ? [] : [{ timestamp, bytes }];

@@ -27,10 +27,12 @@ import type { PeerSighting, ServerHolding, SurveyTarget, SurveyedServer, SurveyS
 const DAY_MS = 86_400_000;
 
 /**
- * Returns the machines in discovery order, with those that responded first. Omits load balancers, and servers that are
- * down and known not to be configured for the path.
+ * Returns one result per machine, even if it has several addresses, in discovery order with those that responded first.
+ * Omits load balancers, and servers that are down and known not to be configured for the path.
+ *
+ * @param path the path to report on, if it differs from the path of the survey
  */
-export function buildSurveyResults(state: SurveyState, path: VPath | null): readonly SurveyedServer[] {
+export function surveyResults(state: SurveyState, path = state.config.path): readonly SurveyedServer[] {
   const all = [...state.servers.values()];
   // Behind a proxy, an entry point stays `NAME:PORT`. If it is down, it cannot be matched with the address under which its
   // peers report it, and would count twice.

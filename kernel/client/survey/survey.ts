@@ -38,7 +38,6 @@ import {
   parseServerStatus,
   type SilentPeer,
 } from "../../boundary/status/server-status.ts";
-import { buildSurveyResults } from "./merge-results.ts";
 import { advanceSurveyRequests, createRoute, isPastFirstAttempts, refetchPage } from "./routing.ts";
 import { type HttpResponseEvent, receiveSurveyResponse } from "./record-responses.ts";
 import { parseRefusedVersion, parseListedVersions } from "./history-page.ts";
@@ -63,7 +62,8 @@ export {
   type SilenceReport,
 } from "../../boundary/status/server-status.ts";
 export { unlistedEntryPointsOf } from "./unlisted-entry-points.ts";
-export type { ServerHolding, RelayRoute, SurveyedServer, SurveyConfig, SurveyState } from "./state.ts";
+export { surveyResults } from "./merge-results.ts";
+export type { ServerHolding, SurveyedServer, SurveyConfig, SurveyState } from "./state.ts";
 
 /** Maximum number of servers to query. A cluster has at most a few thousand. */
 const SERVERS_MAX = 10_000;
@@ -120,18 +120,6 @@ export function createSurvey(config: SurveyConfig, now: Now): SurveyState {
 
 export function wakeAt(state: SurveyState): MonoMs {
   return state.tickAt;
-}
-
-/**
- * Returns one result per machine, even if it has several addresses. Servers that responded come first.
- *
- * @param path the path to report on, if it differs from the path of the survey
- */
-export function surveyResults(
-  state: SurveyState,
-  path: VPath | null = state.config.path,
-): readonly SurveyedServer[] {
-  return buildSurveyResults(state, path);
 }
 
 /**
@@ -273,8 +261,8 @@ function applyPage(
       return;
     case "/peers/":
       for (const [id, peer] of Object.entries(body)) {
-        const addr = isJsonObject(peer) ? stringFieldOf(peer, "addr") : null;
-        if (!isJsonObject(peer) || addr === null || !discoverAddress(state, addr, out)) continue;
+        const addr = stringFieldOf(peer, "addr");
+        if (addr === null || !discoverAddress(state, addr, out)) continue;
         const machine = parseMachineId(id.toLowerCase());
         if (machine !== null) server.peers.add(machine);
         const hostname = asHostname(stringFieldOf(peer, "hostname"));

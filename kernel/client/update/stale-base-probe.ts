@@ -4,7 +4,7 @@
  * A server is behind if it was down or its check hook rejected a version. A change based on its copy would undo the
  * newer version on all other servers.
  */
-import { isJsonObject, type JsonPage, stringFieldOf } from "../../boundary/status/status-page-parser.ts";
+import { type JsonPage, stringFieldOf } from "../../boundary/status/status-page-parser.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
 import { type Address, parseImageId, type VPath } from "../../core/model/ids.ts";
 import { compareVersions, type VersionRank } from "../../reconciliation/version.ts";
@@ -17,6 +17,7 @@ import {
   type UpdateRoutine,
   waitUntil,
 } from "./routine.ts";
+import { asObject } from "../../boundary/status/json-values.ts";
 
 /** Maximum number of peers to query. A small sample is enough, because few servers are behind at the same time. */
 const QUERIED_PEERS_MAX = 8;
@@ -70,15 +71,11 @@ function isSettled({ lookup, page }: PeerQuery): boolean {
 }
 
 function addressesIn(peers: JsonPage | null): readonly string[] {
-  return Object.values(peers ?? {}).flatMap((peer) =>
-    isJsonObject(peer) ? (stringFieldOf(peer, "addr") ?? []) : [],
-  );
+  return Object.values(peers ?? {}).flatMap((peer) => stringFieldOf(peer, "addr") ?? []);
 }
 
 function versionIn(page: JsonPage | null, path: VPath): VersionRank | null {
-  const paths = page?.["paths"];
-  const version = isJsonObject(paths) ? paths[path] : null;
-  if (!isJsonObject(version)) return null;
+  const version = asObject(page?.["paths"])[path];
   const image = parseImageId(stringFieldOf(version, "image") ?? "");
   const timestamp = parseRfc3339(stringFieldOf(version, "timestamp") ?? "");
   return image === null || timestamp === null ? null : { image, timestamp };

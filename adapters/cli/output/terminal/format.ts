@@ -11,8 +11,8 @@ const SHORT_FINGERPRINT_LENGTH = 15;
 const COLUMN_GAP = "  ";
 
 /** Joins names into a phrase such as "web1 and web2" or "web1, web2, web3, web4 and 12 more". */
-export function joinNames(names: readonly string[]): string {
-  const listed = names.length > LISTED_NAMES_MAX ? names.slice(0, LISTED_NAMES_MAX - 1) : names;
+export function joinNames(names: readonly string[], max = LISTED_NAMES_MAX): string {
+  const listed = names.length > max ? names.slice(0, max - 1) : names;
   return joinWithAnd(listed === names ? names : [...listed, `${names.length - listed.length} more`]);
 }
 

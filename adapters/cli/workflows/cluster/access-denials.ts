@@ -15,6 +15,7 @@ import {
   authFailureAt,
 } from "../../output/notices/auth-failures.ts";
 import { createStatusClient } from "./status-client.ts";
+import { groupBy } from "../../output/terminal/format.ts";
 
 /**
  * A surveyed server, annotated with the reason why access failed, if it did. Such a server counts as not having
@@ -93,12 +94,5 @@ export function isReadAccessDenied(servers: readonly SurveyedServerAccess[]): bo
 export function groupByFailureCause(
   silent: readonly SurveyedServerAccess[],
 ): ReadonlyMap<string, readonly SurveyedServerAccess[]> {
-  const causes = new Map<string, SurveyedServerAccess[]>();
-  for (const server of silent) {
-    const cause = server.denial === null ? "does not respond" : describeDenial(server.denial);
-    const same = causes.get(cause) ?? [];
-    same.push(server);
-    causes.set(cause, same);
-  }
-  return causes;
+  return groupBy(silent, ({ denial }) => (denial === null ? "does not respond" : describeDenial(denial)));
 }

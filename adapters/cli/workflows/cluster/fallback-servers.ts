@@ -6,11 +6,7 @@ import { isIP } from "node:net";
 import { setTimeout } from "node:timers/promises";
 import type { IndexOrigin } from "../../../../kernel/client/read/reader.ts";
 import type { Address } from "../../../../kernel/core/model/ids.ts";
-import {
-  isJsonObject,
-  type JsonPage,
-  stringFieldOf,
-} from "../../../../kernel/boundary/status/status-page-parser.ts";
+import { type JsonPage, stringFieldOf } from "../../../../kernel/boundary/status/status-page-parser.ts";
 import { splitAddress } from "../../../net/address.ts";
 import { createStatusClient } from "./status-client.ts";
 
@@ -34,7 +30,7 @@ export function selectPeerAddresses(
 ): readonly Address[] {
   return Object.entries(peers ?? {})
     .flatMap(([machine, peer]) => {
-      const address = isJsonObject(peer) ? stringFieldOf(peer, "addr") : null;
+      const address = stringFieldOf(peer, "addr");
       return isAddress(address) && matches(machine, address) ? [address] : [];
     })
     .slice(0, FALLBACK_SERVERS_MAX);

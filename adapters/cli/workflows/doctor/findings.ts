@@ -1,5 +1,6 @@
 /** The checks of `ciruela doctor`, and the types of their results. */
 import { printable } from "../../output/text-formatting.ts";
+import { groupBy, joinNames } from "../../output/terminal/format.ts";
 
 /** The names of the checks, in the order in which they are printed. They are also the `check` values of `--json`. */
 export const CHECKS = [
@@ -57,13 +58,7 @@ export function skipped(summary: string): CheckResult {
 
 /** Formats a list such as "web1, web2 and web3". A long list ends with the number of the others. */
 export function listOf(items: readonly string[]): string {
-  const shown =
-    items.length > NAMES_MAX
-      ? [...items.slice(0, NAMES_MAX - 1), `${items.length - NAMES_MAX + 1} more`]
-      : items;
-  return printable(
-    shown.length < 2 ? shown.join("") : `${shown.slice(0, -1).join(", ")} and ${shown.at(-1)}`,
-  );
+  return printable(joinNames(items, NAMES_MAX));
 }
 
 export function namesOf(servers: readonly Named[]): string {
@@ -80,13 +75,6 @@ export function groupsOf<Item>(
   items: readonly Item[],
   keyOf: (item: Item) => string | null,
 ): readonly (readonly [key: string, members: readonly Item[]])[] {
-  const groups = new Map<string, Item[]>();
-  for (const item of items) {
-    const key = keyOf(item);
-    if (key === null) continue;
-    const members = groups.get(key) ?? [];
-    members.push(item);
-    groups.set(key, members);
-  }
-  return [...groups].toSorted(([, a], [, b]) => b.length - a.length);
+  const groups = [...groupBy(items, keyOf)].filter((group): group is [string, Item[]] => group[0] !== null);
+  return groups.toSorted(([, a], [, b]) => b.length - a.length);
 }

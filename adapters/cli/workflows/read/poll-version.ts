@@ -130,7 +130,7 @@ export function createVersionPoller(
     if (!isLocalAddress(address)) return null;
     const configs = await get(address, "/configs/");
     const config = configs !== null && Object.hasOwn(configs, keyOf(path)) ? configs[keyOf(path)] : null;
-    const root = isJsonObject(config) ? stringFieldOf(config, "directory") : null;
+    const root = stringFieldOf(config, "directory");
     const directory = root === null ? null : join(root, ...suffixOf(path));
     // The server reported its local directory. Check that it also exists for this process, because a server in a
     // container sees a different file system.

@@ -9,7 +9,6 @@ import type { Effect } from "../../../boundary/effect.ts";
 import { type Address, type MachineId, type MonoMs, type Now, parentOf } from "../../../core/model/ids.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import {
-  isJsonObject,
   listPagePath,
   machineIdFieldOf,
   parseJsonPage,
@@ -143,5 +142,5 @@ function listedImage(
   if (!poll.hadReceipt || machineIdFieldOf(status) !== server.machine || Object.hasOwn(downloading, path))
     return null;
   const entry = listing[path.slice(path.lastIndexOf("/") + 1)];
-  return isJsonObject(entry) ? stringFieldOf(entry, "image") : null;
+  return stringFieldOf(entry, "image");
 }
