@@ -13,7 +13,7 @@
 import { assert } from "../core/base/assert.ts";
 import { duplicateBlockRings } from "../core/index/blocks/duplicate-blocks.ts";
 import type { PackedIndex } from "../core/index/packed.ts";
-import type { DataAmount, DiskRequest, DeltaCandidate } from "../storage/disk-requests.ts";
+import type { DiskRequest, DiskValue } from "../storage/disk-requests.ts";
 import type { MonoMs } from "../core/model/ids.ts";
 import { randomBelow } from "../core/base/prng.ts";
 import { CREDIT_UNIT_BYTES } from "../core/wire/limits.ts";
@@ -82,16 +82,7 @@ export const SOURCES_FRESH_MS = 1_000;
  */
 const EARLY_BLOCKS_MAX = 8_192;
 
-type PreparedStageSummary = {
-  readonly stored: Uint8Array;
-  readonly rings?: Uint32Array;
-  readonly movable?: readonly DeltaCandidate[];
-  readonly linkedBlocks: number;
-  readonly linkedBytes: number;
-  readonly reusedBlocks: number;
-  readonly reusedBytes: number;
-  readonly pendingCopies?: DataAmount;
-};
+type PreparedStageSummary = Extract<DiskValue, { kind: "stage" }>;
 
 /** Examines the whole state of a download and issues every request that is possible now. */
 export function planDownload(download: Download, view: DownloadContext, out: DownloadOutput[]): void {

@@ -275,5 +275,3 @@ export type UploadEndReason =
   | "no_majority" // the deadline passed without a majority of the voters, and nothing was stored
   | "canary_left" // the release is waiting for a canary server that has left the cluster
   | "source"; // the source no longer has all blocks, and no server has the missing ones
-
-export type UploadVerdict = "ok" | "failed";

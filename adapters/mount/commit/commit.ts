@@ -26,7 +26,6 @@ import { detectEmptiedTree, emptiedTreeMessage } from "./empty-tree-guard.ts";
 import { type CommitOutcome, failCommit, type CommitSource, runCommit } from "./run-commit.ts";
 import { type CommitOptions, createCommitCluster, DOWNLOADED_BLOCKS_FILE } from "./cluster-operations.ts";
 
-export type { CommitOptions } from "./cluster-operations.ts";
 export type { CommitOutcome } from "./run-commit.ts";
 
 const REPORTED_NAMES_MAX = 100; // Maximum number of private files to name in a report, as for an ordinary upload.

@@ -8,7 +8,7 @@ import { setNewest } from "../../core/base/bounded-map.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { hashOfBlock } from "../../core/index/accessors.ts";
 import type { DiskRequest } from "../../storage/disk-requests.ts";
-import { toHex } from "../../core/base/text.ts";
+import { toHex, concatChunks } from "../../core/base/text.ts";
 import { CREDIT_UNIT_BYTES } from "../../core/wire/limits.ts";
 import { estimateMissingBytes } from "../download-priority.ts";
 import type { Download } from "../download-state.ts";
@@ -60,11 +60,5 @@ export function readCachedBlocks(
     found.push(bytes);
   }
   if (found.length <= 1) return found[0] ?? null;
-  const all = new Uint8Array(found.reduce((sum, { length }) => sum + length, 0));
-  let end = 0;
-  for (const each of found) {
-    all.set(each, end);
-    end += each.length;
-  }
-  return all;
+  return concatChunks(found);
 }

@@ -3,14 +3,8 @@
  * way. Startup must remove it before changing anything else.
  */
 import { replaceFile } from "../io/atomic-file.ts";
-import {
-  type FileName,
-  FsFailure,
-  type Handle,
-  type RootName,
-  type StorageRoutine,
-} from "../io/syscall-types.ts";
-import { root, sync, unlink } from "../io/syscalls.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
+import { root, sync, unlink, unless } from "../io/syscalls.ts";
 import { saveVerifiedFiles } from "./saved-verified-files.ts";
 
 const FILE = "clean" as FileName;
@@ -21,12 +15,7 @@ const TAG = "end";
  * counts as having crashed.
  */
 export function* takeCleanShutdownMarker(db: Handle): StorageRoutine<boolean> {
-  try {
-    yield* unlink(db, FILE);
-  } catch (failure) {
-    if (failure instanceof FsFailure && failure.code === "missing") return false;
-    throw failure;
-  }
+  if ((yield* unless("missing", unlink(db, FILE))) === null) return false;
   yield* sync(db);
   return true;
 }

@@ -1,10 +1,10 @@
 /** Computes the anchors or checksums of block ranges for a receiver, from a server's tree or from a client's source. */
 import { summarise, type SummaryFormat } from "../../core/delta/summaries.ts";
 import type { BlockRanges, DiskRequest } from "../disk-requests.ts";
-import { concatChunks } from "../io/batch-syscalls.ts";
 import { FsFailure, type StorageRoutine } from "../io/syscall-types.ts";
 import { checkpoint } from "../io/syscalls.ts";
 import { readBlocks, readSources } from "../staging/batch-read.ts";
+import { concatChunks } from "../../core/base/text.ts";
 
 /** Ranges are read in slices of about this size, which bounds the memory and the time between checkpoints. */
 const SLICE_BYTES = 256 * 1024;

@@ -171,16 +171,6 @@ export function* createSmallFiles(
   return created instanceof Uint8Array ? parts.filter((_, nth) => created[nth] !== 1) : parts;
 }
 
-export function concatChunks(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
-  const all = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
-  let end = 0;
-  for (const part of parts) {
-    all.set(part, end);
-    end += part.length;
-  }
-  return all;
-}
-
 function parentPrefixOf(file: ByteString | undefined): ByteString {
   return (file ?? "").slice(0, (file ?? "").lastIndexOf("/") + 1) as ByteString;
 }
@@ -195,7 +185,7 @@ function* tryInDirectory(
   return result;
 }
 
-function* perform(call: FsCall): StorageRoutine<FsValue> {
+export function* perform(call: FsCall): StorageRoutine<FsValue> {
   return yield call;
 }
 

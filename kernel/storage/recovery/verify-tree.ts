@@ -227,19 +227,14 @@ export function* entryDiffersFromIndex(
   name: FileName,
   index: PackedIndex,
   at: number,
+  compare = fileDiffers,
 ): StorageRoutine<boolean> {
   if (kindOf(index, at) === KIND_LINK) return yield* symlinkDiffers(dir, name, index, at);
-  return yield* using(openFile(dir, name), (file) => fileDiffers(file, index, at));
+  return yield* using(openFile(dir, name), (file) => compare(file, index, at));
 }
 
-function* differsOnDisk(
-  dir: Handle,
-  name: FileName,
-  index: PackedIndex,
-  at: number,
-): StorageRoutine<boolean> {
-  if (kindOf(index, at) === KIND_LINK) return yield* symlinkDiffers(dir, name, index, at);
-  return yield* using(openFile(dir, name), (file) => syncedFileDiffers(file, index, at));
+function differsOnDisk(dir: Handle, name: FileName, index: PackedIndex, at: number): StorageRoutine<boolean> {
+  return entryDiffersFromIndex(dir, name, index, at, syncedFileDiffers);
 }
 
 function* differsSince(

@@ -8,17 +8,12 @@
 import { assert } from "../../core/base/assert.ts";
 import { KIND_LINK } from "../../core/index/packed.ts";
 import { hasSubdirectories, type IndexDirectory, modeOf, subdirectoriesIn } from "../io/index-directories.ts";
-import {
-  type FileName,
-  type FsCall,
-  FsFailure,
-  type Handle,
-  type StorageRoutine,
-} from "../io/syscall-types.ts";
-import { apart, checkpoint, close } from "../io/syscalls.ts";
+import type { FileName, FsCall, Handle, StorageRoutine } from "../io/syscall-types.ts";
+import { apart, checkpoint, close, orElse } from "../io/syscalls.ts";
 import { openPreviousDirectory } from "../commit/file-times.ts";
 import { resetAge } from "./file-generations.ts";
 import { contentKeysOf } from "./verified-files.ts";
+import { perform } from "../io/batch-syscalls.ts";
 
 /** Number of files, or of directories, examined between checkpoints. */
 const NAMES_PER_CHECKPOINT = 256;
@@ -74,14 +69,8 @@ function* checkFiles(
       modes: entries.map((at) => modeOf(index, at)),
       keys: contentKeysOf(index, entries),
     };
-    let modified: readonly number[] = entries;
-    try {
-      const found = yield call;
-      assert(found instanceof Uint32Array, "find_modified returns entry numbers");
-      modified = [...found];
-    } catch (failure) {
-      if (!(failure instanceof FsFailure)) throw failure;
-    }
-    for (const entry of modified) resetAge(index, ages, entry);
+    const found = yield* orElse(null, perform(call));
+    assert(found === null || found instanceof Uint32Array, "find_modified returns entry numbers");
+    for (const entry of found ?? entries) resetAge(index, ages, entry);
   }
 }

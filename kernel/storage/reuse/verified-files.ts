@@ -18,13 +18,12 @@ import {
   CONTENT_KEY_WORDS,
   type FileInspection,
   type FileName,
-  type FsCall,
-  type FsValue,
   type Handle,
   type InspectedFile,
   type StorageRoutine,
 } from "../io/syscall-types.ts";
 import { orElse } from "../io/syscalls.ts";
+import { perform } from "../io/batch-syscalls.ts";
 
 /**
  * How a request uses the cache. With `trust`, a file with a matching record is not read. With `refresh`, every file is
@@ -154,8 +153,4 @@ function wordAt(bytes: Uint8Array, at: number): number {
     ((bytes[at + 2] as number) << 16) |
     ((bytes[at + 3] as number) << 24)
   );
-}
-
-function* perform(call: FsCall): StorageRoutine<FsValue> {
-  return yield call;
 }

@@ -23,7 +23,7 @@ import {
 import { BLOCKS_MAX, DEPTH_MAX, ENTRIES_MAX, PATH_BYTES_MAX } from "../../core/index/limits.ts";
 import { BLOCK_BYTES, KIND_EXECUTABLE } from "../../core/index/packed.ts";
 import { entryOf, baseNameOf, pathOf, sizeOf } from "../../core/index/accessors.ts";
-import type { ByteString } from "../../core/base/text.ts";
+import { type ByteString, concatChunks } from "../../core/base/text.ts";
 import {
   type FileName,
   BATCH_FILES_MAX,
@@ -75,7 +75,6 @@ import {
 import {
   digestSmallFiles,
   tryStatNames,
-  concatChunks,
   entryStatAt,
   selectSmallFiles,
   statNames,

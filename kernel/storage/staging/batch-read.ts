@@ -1,22 +1,16 @@
 /** Reads many blocks of one tree in a single request, batching the reads by directory. */
 import type { BlockHash } from "../../core/model/ids.ts";
-import { type ByteString, toHex } from "../../core/base/text.ts";
+import { toHex, concatChunks } from "../../core/base/text.ts";
 import { usingTree } from "../io/base-directory.ts";
 import { readBlock } from "./block-io.ts";
 import { FsFailure, type Handle, type StorageRoutine } from "../io/syscall-types.ts";
 import { orElse, root } from "../io/syscalls.ts";
-import { takeDirectoryBatch, concatChunks, readSmallFiles } from "../io/batch-syscalls.ts";
+import { takeDirectoryBatch, readSmallFiles } from "../io/batch-syscalls.ts";
 import { StorageRefusal } from "../io/storage-error.ts";
-import type { BlockRanges, DiskRequest } from "../disk-requests.ts";
+import type { BlockRanges, DiskRequest, BlockData } from "../disk-requests.ts";
 import { readSource } from "../source/source-walk.ts";
 
-type BlockToRead = {
-  readonly file: ByteString;
-  readonly offset: number;
-  readonly length: number;
-  readonly hash: BlockHash;
-  readonly bytes: Uint8Array;
-};
+type BlockToRead = Omit<BlockData, "bytes"> & { readonly length: number };
 
 export function* readBlocks(request: DiskRequest<"read_blocks">): StorageRoutine<Uint8Array> {
   const { place, stage } = request;
@@ -66,7 +60,7 @@ function* readUntilFailure(
   const all = new Uint8Array(sum(blocks.lengths));
   let end = 0;
   try {
-    for (const part of splitBlocks(blocks, hashes, NO_BYTES)) {
+    for (const part of splitBlocks(blocks, hashes)) {
       all.set(yield* read(part), end);
       end += part.length;
     }
@@ -82,21 +76,11 @@ function sum(lengths: readonly number[]): number {
   return lengths.reduce((all, length) => all + length, 0);
 }
 
-function splitBlocks(
-  { files, offsets, lengths }: BlockRanges,
-  hashes: Uint8Array,
-  bytes: Uint8Array,
-): readonly BlockToRead[] {
-  let end = 0;
-  return files.map((file, at) => {
-    const length = lengths[at] ?? 0;
-    end += length;
-    return {
-      file,
-      offset: offsets[at] ?? 0,
-      length,
-      hash: toHex(hashes.subarray(at * 32, at * 32 + 32)) as BlockHash,
-      bytes: bytes.subarray(end - length, end),
-    };
-  });
+function splitBlocks({ files, offsets, lengths }: BlockRanges, hashes: Uint8Array): readonly BlockToRead[] {
+  return files.map((file, at) => ({
+    file,
+    offset: offsets[at] ?? 0,
+    length: lengths[at] ?? 0,
+    hash: toHex(hashes.subarray(at * 32, at * 32 + 32)) as BlockHash,
+  }));
 }

@@ -12,7 +12,6 @@
  * With `blocks` and `index`, half of the compressed responses carry an invalid stream instead.
  */
 import { chance, type Prng, randomBelow } from "../../../kernel/core/base/prng.ts";
-import { concatChunks } from "../../../kernel/storage/io/batch-syscalls.ts";
 import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
 import { cborFieldOf, readFrame } from "../../invariants/black-box/network/frame-decoder.ts";
 import { DELTA_MESSAGE_TYPES } from "../../invariants/black-box/network/delta-responses.ts";
@@ -21,6 +20,7 @@ import { SECOND } from "../../world/hosts/timeline.ts";
 import type { World } from "../../world/hosts/world.ts";
 import type { ByzantineBehaviour } from "../../scenarios/script/action-verbs.ts";
 import { withFlippedBit } from "../../world/network/network.ts";
+import { concatChunks } from "../../../kernel/core/base/text.ts";
 
 const SLOW_DELAY_MICROS = 9 * SECOND;
 /** Offset of the machine ID in a packet, after the CBOR map header, the key `machine_id` and the byte string header. */

@@ -29,10 +29,9 @@ import {
   using,
   write,
 } from "../../../../kernel/storage/io/syscalls.ts";
-import { concatChunks } from "../../../../kernel/storage/io/batch-syscalls.ts";
 import { runRoutine } from "../../../../kernel/storage/io/interpreter.ts";
 import { isSameExceptCtime } from "../../../../kernel/storage/source/stat-fingerprints.ts";
-import { byteString, equalBytes } from "../../../../kernel/core/base/text.ts";
+import { byteString, equalBytes, concatChunks } from "../../../../kernel/core/base/text.ts";
 import { hashString } from "../../determinism/string-hash.ts";
 
 const EXECUTABLE_BIT = 0o100;

@@ -5,9 +5,8 @@
  * of a variant differ by a few edits, in either direction. Names and link targets are built from a few short fragments,
  * so that many are prefixes of each other, and sort next to `/` or need escaping in an index.
  */
-import { concatChunks } from "../../../../kernel/storage/io/batch-syscalls.ts";
 import { keyedPrng, nextUint32, type Prng, randomBelow } from "../../../../kernel/core/base/prng.ts";
-import { type ByteString, byteStringOfText } from "../../../../kernel/core/base/text.ts";
+import { type ByteString, byteStringOfText, concatChunks } from "../../../../kernel/core/base/text.ts";
 import type { Content, ContentEntry } from "./content-types.ts";
 
 /** No name of a fixed tree consists of these fragments, even on a file system that ignores case. */

@@ -4,9 +4,9 @@
  * Every tree derives from the same base files. Its content number determines the edits, which files have a new name
  * (like bundles with a hash in their name), and which are entirely new. Half of the files are compressible.
  */
-import { concatChunks } from "../../../../kernel/storage/io/batch-syscalls.ts";
 import { keyedPrng, nextUint32, type Prng, randomBelow } from "../../../../kernel/core/base/prng.ts";
 import type { Content, ContentEntry } from "./content-types.ts";
+import { concatChunks } from "../../../../kernel/core/base/text.ts";
 
 /** The range of content numbers of these trees. */
 export const EDITED_CONTENTS = { from: 540, count: 60 } as const;

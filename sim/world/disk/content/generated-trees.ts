@@ -4,7 +4,6 @@
  * A tree is a pure function of its content number, file count and maximum file size. Each file is the common variant in
  * about half of the trees, so that a replacement finds files to hard-link.
  */
-import { concatChunks } from "../../../../kernel/storage/io/batch-syscalls.ts";
 import { randomBelow, chance, keyedPrng, nextUint32, type Prng } from "../../../../kernel/core/base/prng.ts";
 import type {
   FileName,
@@ -21,6 +20,7 @@ import {
   type ByteString,
   equalBytes,
   textOfByteString,
+  concatChunks,
 } from "../../../../kernel/core/base/text.ts";
 import type { SimDisk } from "../disk.ts";
 import type { Content, ContentEntry } from "./content-types.ts";

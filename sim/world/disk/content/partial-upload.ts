@@ -4,7 +4,6 @@
  *
  * The result consists of an index without hashes, and data files that contain only the new blocks.
  */
-import { concatChunks } from "../../../../kernel/storage/io/batch-syscalls.ts";
 import {
   addDirectory,
   addFile,
@@ -15,7 +14,7 @@ import {
 } from "../../../../kernel/core/index/builder.ts";
 import { BLOCK_BYTES } from "../../../../kernel/core/index/packed.ts";
 import type { PreparedTree, SourceBlockRange } from "../../../../kernel/client/upload/uploader.ts";
-import { byteString, type ByteString } from "../../../../kernel/core/base/text.ts";
+import { byteString, type ByteString, concatChunks } from "../../../../kernel/core/base/text.ts";
 import type { Crypto } from "../../determinism/cached-crypto.ts";
 import type { Content, ContentEntry } from "./generated-trees.ts";
 
