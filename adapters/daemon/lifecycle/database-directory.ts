@@ -2,11 +2,11 @@
  * Checks the permissions of the database directory before start-up. If the server once ran as root, root owns some of
  * its subdirectories. Other users must also be kept away from the lock file.
  */
-import { accessSync, constants, fchmodSync, fstatSync, openSync, readdirSync } from "node:fs";
+import { constants, fchmodSync, fstatSync, openSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { type ConfigProblem, fileProblem } from "../config/values/config-problem.ts";
 import { openat } from "../../disk/linux/libc.ts";
-import { closeQuietly, errnoOf, osErrorName } from "../../process/io/os-error.ts";
+import { closeQuietly, osErrorName, isAccessDenied } from "../../process/io/os-error.ts";
 
 /**
  * The database subdirectories whose permissions we check. They are named explicitly so that we skip `lost+found` on a
@@ -95,13 +95,4 @@ function withDescriptor(open: () => number, use: (directory: number) => string |
 
 function procPathOf(directory: number): string {
   return `/proc/self/fd/${directory}`;
-}
-
-export function isAccessDenied(path: string, mode = constants.R_OK | constants.W_OK): boolean {
-  try {
-    accessSync(path, mode);
-    return false;
-  } catch (error) {
-    return errnoOf(error) === "EACCES";
-  }
 }

@@ -9,9 +9,8 @@ import { constants, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { type ConfigProblem, fileProblem } from "../config/values/config-problem.ts";
 import { listDatabaseDirectory, readDatabaseFile, storeDatabaseFile } from "../../disk/database-file.ts";
-import { errnoOf, tryOr } from "../../process/io/os-error.ts";
+import { errnoOf, tryOr, isAccessDenied } from "../../process/io/os-error.ts";
 import type { PreviousMode, SavedMode } from "./security-mode.ts";
-import { isAccessDenied } from "./database-directory.ts";
 
 const MODE_FILE = "mode";
 const FOLLOWS_FILE = "follows";

@@ -13,7 +13,7 @@ export function withOpenFile<Value>(path: PathLike, flags: OpenMode, use: (fd: n
 
 /** Reads at most `length` bytes from the start of a file. */
 export function readHead(path: PathLike, length: number, flags: OpenMode = "r"): Buffer {
-  const bytes = Buffer.alloc(length);
+  const bytes = Buffer.allocUnsafe(length);
   return withOpenFile(path, flags, (fd) => bytes.subarray(0, readSync(fd, bytes)));
 }
 

@@ -6,7 +6,7 @@
  * An error that `osErrorName` recognises is a failure of the environment. It fails one operation and is never reported
  * as a bug.
  */
-import { closeSync } from "node:fs";
+import { accessSync, closeSync, constants as fsConstants } from "node:fs";
 import { constants } from "node:os";
 import { removeRecursively } from "../../disk/remove-directory.ts";
 import { IS_LINUX } from "../platform.ts";
@@ -90,6 +90,15 @@ export function describeOsError(error: unknown): string | null {
 export function isDiskFull(error: unknown): boolean {
   const name = osErrorName(error);
   return name === "ENOSPC" || name === "EDQUOT";
+}
+
+export function isAccessDenied(path: string, mode = fsConstants.R_OK | fsConstants.W_OK): boolean {
+  try {
+    accessSync(path, mode);
+    return false;
+  } catch (error) {
+    return errnoOf(error) === "EACCES";
+  }
 }
 
 /** Returns the result of a best-effort operation, or `fallback` if it throws anything. */
