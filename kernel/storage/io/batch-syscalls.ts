@@ -13,7 +13,6 @@ import {
   type FileName,
   type FilePart,
   type FileStat,
-  type FsCall,
   BATCH_FILES_MAX,
   type FsValue,
   type Handle,
@@ -21,7 +20,7 @@ import {
   SMALL_FILE_BYTES_MAX,
   type StorageRoutine,
 } from "./syscall-types.ts";
-import { orElse, usingPath } from "./syscalls.ts";
+import { orElse, usingPath, perform } from "./syscalls.ts";
 import { partsOfPath } from "./on-disk-names.ts";
 import type { BlockRanges } from "../disk-requests.ts";
 
@@ -183,10 +182,6 @@ function* tryInDirectory(
   const result = yield* orElse(null, usingPath(top, partsOfPath(directory), use));
   assert(result === null || result instanceof Uint8Array, "a batched hash or read call returns bytes");
   return result;
-}
-
-export function* perform(call: FsCall): StorageRoutine<FsValue> {
-  return yield call;
 }
 
 function isBatchStat(value: FsValue): value is BatchStat {

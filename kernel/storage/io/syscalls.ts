@@ -34,6 +34,10 @@ function isStat(value: FsValue): value is FileStat {
   return typeof value === "object" && "identity" in value;
 }
 
+export function* perform(call: FsCall): StorageRoutine<FsValue> {
+  return yield call;
+}
+
 function* handleOf(call: FsCall): StorageRoutine<Handle> {
   const value = yield call;
   assert(isHandle(value), `${call.call} returns a handle`);

@@ -9,11 +9,10 @@ import { assert } from "../../core/base/assert.ts";
 import { KIND_LINK } from "../../core/index/packed.ts";
 import { hasSubdirectories, type IndexDirectory, modeOf, subdirectoriesIn } from "../io/index-directories.ts";
 import type { FileName, FsCall, Handle, StorageRoutine } from "../io/syscall-types.ts";
-import { apart, checkpoint, close, orElse } from "../io/syscalls.ts";
+import { apart, checkpoint, close, orElse, perform } from "../io/syscalls.ts";
 import { openPreviousDirectory } from "../commit/file-times.ts";
 import { resetAge } from "./file-generations.ts";
 import { contentKeysOf } from "./verified-files.ts";
-import { perform } from "../io/batch-syscalls.ts";
 
 /** Number of files, or of directories, examined between checkpoints. */
 const NAMES_PER_CHECKPOINT = 256;

@@ -22,8 +22,7 @@ import {
   type InspectedFile,
   type StorageRoutine,
 } from "../io/syscall-types.ts";
-import { orElse } from "../io/syscalls.ts";
-import { perform } from "../io/batch-syscalls.ts";
+import { orElse, perform } from "../io/syscalls.ts";
 
 /**
  * How a request uses the cache. With `trust`, a file with a matching record is not read. With `refresh`, every file is
