@@ -7,6 +7,7 @@
 import type { KeyRing } from "../../../kernel/boundary/config.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import { readDatabaseFile, storeDatabaseFile } from "../../disk/database-file.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 
 const FILE_NAME = "known-keys.json";
 /** Limits the keys that are tried for a signature which no current key has made. */
@@ -43,14 +44,10 @@ function serialise(keys: KeyComments): string {
 }
 
 function readKnownKeys(db: string): KeyComments {
-  try {
-    const entries = Object.entries(JSON.parse(readDatabaseFile(db, FILE_NAME)) as Record<string, unknown>);
-    return new Map(
-      entries
-        .filter(([key]) => /^[0-9a-f]{64}$/.test(key))
-        .map(([key, comment]) => [key as PublicKey, typeof comment === "string" ? comment : null]),
-    );
-  } catch {
-    return new Map();
-  }
+  const entries = tryOr([], () => Object.entries(JSON.parse(readDatabaseFile(db, FILE_NAME)) as object));
+  return new Map(
+    entries
+      .filter(([key]) => /^[0-9a-f]{64}$/.test(key))
+      .map(([key, comment]) => [key as PublicKey, typeof comment === "string" ? comment : null]),
+  );
 }

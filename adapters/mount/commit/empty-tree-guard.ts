@@ -2,8 +2,7 @@
  * Detects a commit that would delete every file. That is often an accident: the user ran `rm -rf ./site`, taking the
  * mount for a disposable copy. As with an empty source directory, the user must explicitly allow such an upload.
  */
-import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
-import { KIND_DIRECTORY } from "../../../kernel/core/index/packed.ts";
+import { KIND_DIRECTORY, type PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { kindOf, pathOf } from "../../../kernel/core/index/accessors.ts";
 import { printable, quoted } from "../../cli/output/text-formatting.ts";
 import { pluralise } from "../../plural.ts";

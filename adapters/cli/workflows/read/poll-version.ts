@@ -31,6 +31,7 @@ import { authFailureAt } from "../../output/notices/auth-failures.ts";
 import { createStatusClient } from "../cluster/status-client.ts";
 import { selectPeerAddresses } from "../cluster/fallback-servers.ts";
 import { type ServedVersion, servedVersionOf } from "./served-version.ts";
+import { tryOr } from "../../../process/io/os-error.ts";
 
 /** How often to refresh the list of fallback servers, or to retry the user's hosts while a fallback is in use. */
 const REDISCOVERY_INTERVAL_MS = 10_000;
@@ -221,11 +222,7 @@ export function createVersionPoller(
 function isLocalAddress(address: Address): boolean {
   const { host } = splitAddress(address);
   if (isIPv4(host) && host.startsWith("127.")) return true; // Loopback range (RFC 1122, section 3.2.1.3).
-  try {
-    return Object.values(networkInterfaces())
-      .flat()
-      .some((each) => each !== undefined && normaliseHost(each.address) === host);
-  } catch {
-    return false; // A sandbox may forbid the netlink sockets that this needs.
-  }
+  // A sandbox may forbid the netlink sockets that this needs.
+  const interfaces = tryOr([], () => Object.values(networkInterfaces()).flat());
+  return interfaces.some((each) => each !== undefined && normaliseHost(each.address) === host);
 }

@@ -2,8 +2,7 @@
  * Applies reloaded server settings. A changed `check` hook clears earlier rejections, since those versions may now
  * pass. A lower limit on retained versions takes effect after a delay, since it may be a mistake.
  */
-import type { ServerSettings } from "../../../boundary/config.ts";
-import { settingsOf } from "../../../boundary/config.ts";
+import { type ServerSettings, settingsOf } from "../../../boundary/config.ts";
 import { clearRetryBackoffs } from "../../replication/downloads/retry-backoff.ts";
 import { delayVersionLimits } from "../../state/releases/history.ts";
 import { keyOf, parentOf, type VPath } from "../../../core/model/ids.ts";
