@@ -14,13 +14,12 @@ import {
   FALSE_MESSAGE_CAUSES,
   type InspectedCluster,
   type WhiteBoxChecker,
+  readStatusPage,
   versionsAt,
 } from "./checker.ts";
 import { Violation } from "../black-box/violation.ts";
 import type { ConnectionFrame } from "../dispatch.ts";
 import { locationKey } from "../tables.ts";
-import { listingOf } from "../../../kernel/reconciliation/catalog.ts";
-import { parentOf, type VPath } from "../../../kernel/core/model/ids.ts";
 
 /** State tracked for one server process. */
 type ProcessState = {
@@ -115,13 +114,14 @@ export function createConfirmationChecker(
         state.indexRequests.set(`${received.conn} ${received.id}`, path);
       for (const frame of sent) checkSentFrame(host, state, frame);
     },
-    onPoll(host, { catalog }) {
+    onPoll(host) {
       const { name } = host;
       for (const path of states.get(name)?.emptyPaths ?? []) {
         const { committed, promised } = versionsAt(host, path);
         if (committed === null || promised !== null || !isEmptyPath(name, path)) continue;
-        const base = parentOf(path as VPath) as VPath;
-        if (listingOf(catalog, base).some(([each]) => `${base}/${each}` === path))
+        const at = path.lastIndexOf("/");
+        const listing = readStatusPage(host, `/list-dir${path.slice(0, at)}`) ?? {};
+        if (Object.hasOwn(listing as object, path.slice(at + 1)))
           throw new Violation(
             "wrong_page",
             `${name} lists ${path}, but neither has it nor is downloading it`,
