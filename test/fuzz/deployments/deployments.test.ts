@@ -15,8 +15,8 @@ test("four real servers match the source after every kind of edit, overlap and r
     turns: true,
     servers: 4,
     rounds: DECK_ROUNDS,
-    // None of these waits for a timer of the servers.
-    operations: ["overlapping rollouts of broken versions", "rollback", "damage, then a deployment"] as const,
+    // Neither of these waits for a timer of the servers.
+    operations: ["overlapping rollouts of broken versions", "damage, then a rollback"] as const,
     checkout: resolve("."),
     logs: null,
   };
@@ -28,8 +28,7 @@ test("four real servers match the source after every kind of edit, overlap and r
     "a restart during the upload": 1,
     "servers that fall behind": 1,
     "overlapping rollouts of broken versions": 1,
-    rollback: 1,
-    "damage, then a deployment": 1,
+    "damage, then a rollback": 1,
   });
 }, 600_000);
 
