@@ -49,7 +49,7 @@ import {
   WITHOUT_MAJORITY_OPTION,
 } from "../args/options.ts";
 import { parseDestination } from "../args/upload-argument.ts";
-import { checkSignerOfRead, formatRevokedBase } from "../workflows/trust/check-base-signer.ts";
+import { checkSignerOfRead, describeRefusedBase } from "../workflows/trust/check-base-signer.ts";
 import { printDifferences } from "../workflows/read/version-diff.ts";
 import { scanDirectoryIndex, buildIndex } from "../workflows/local/local-index.ts";
 import { awaitRescan } from "../workflows/update/local-snapshot.ts";
@@ -241,8 +241,10 @@ async function applyPatch(run: PatchRun, keys: readonly SigningKey[]): Promise<n
   );
   if (change.kind === "exit") return change.exit;
   if (change.kind === "unreadable") return failRead(reporter, path, change.error);
-  if (change.kind === "revoked")
-    return reporter.fail("revoked_signer", await formatRevokedBase(path, change.base), SYSEXIT.data);
+  if (change.kind === "revoked") {
+    const { code, message } = await describeRefusedBase(path, change.base);
+    return reporter.fail(code, message, SYSEXIT.data);
+  }
   if (change.kind === "mismatch") {
     const winner = change.current;
     return reporter.fail("superseded", formatOldImageMismatch(command, winner), SYSEXIT.again, { winner });

@@ -309,6 +309,10 @@ export const COMMAND_REASONS = {
     "the requested version is not in the history of the path, or no earlier version was kept",
     "list the versions with `ciruela history`; `keep-versions` in server.yaml sets how many are kept, as does `keep-max-directories` with `auto-clean`",
   ],
+  unverified_base: [
+    "the version to change has not passed its canary rollout, and there is no earlier one to return to",
+    "deploy a corrected version with `sync`, or name this one with `--old-image`",
+  ],
   revoked_signer: [
     "the command would sign the files of a version whose key the servers no longer accept",
     "deploy a trusted copy, name the version as the message shows, or retire a rotated key",

@@ -7,7 +7,7 @@ import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import type { ImageId } from "../../../kernel/core/model/ids.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import { type SerialisedIndex, serialiseTree } from "../../cli/workflows/local/local-index.ts";
-import { formatRevokedBase } from "../../cli/workflows/trust/check-base-signer.ts";
+import { describeRefusedBase } from "../../cli/workflows/trust/check-base-signer.ts";
 import { entryPointsOf } from "../../cli/workflows/update/cluster-tasks.ts";
 import { replaceExitStatusOf } from "../../cli/workflows/update/conditional-replace.ts";
 import { locally, runUpdateRoutine } from "../../cli/workflows/update/run-routine.ts";
@@ -118,8 +118,8 @@ async function reportResult(
       return failCommit(reporter, "superseded", message, SYSEXIT.again, { winner: result.current });
     }
     case "revoked": {
-      const message = await formatRevokedBase(path, result.base, "run `ciruela mount commit`");
-      return failCommit(reporter, "revoked_signer", `${message}; ${keptMessage}`, SYSEXIT.data);
+      const { code, message } = await describeRefusedBase(path, result.base, "run `ciruela mount commit`");
+      return failCommit(reporter, code, `${message}; ${keptMessage}`, SYSEXIT.data);
     }
     case "conflict":
       return reportConflict(reporter, path, keptMessage, result.paths);

@@ -92,6 +92,11 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
   });
 }
 
+/** Returns true if the server first received the version with a signature that only restored it (see `withProvenance`). */
+export function isAuthorUnknown({ first, timestamp }: ListedVersion): boolean {
+  return timestamp % 2 === 1 && (first?.timestamp ?? timestamp) % 2 === 1;
+}
+
 function parseCanarySteps(value: unknown): readonly (readonly string[])[] {
   const isStep = (step: unknown): step is string[] =>
     Array.isArray(step) && step.length > 0 && step.every((machine) => typeof machine === "string");

@@ -39,12 +39,12 @@ type SurveyedReleases<Version extends VersionSummary> = ReleaseView<Version> & {
 export function chooseRolloutFallback(servers: readonly SurveyedServer[]): ImageId | null {
   const { versions, arriving } = mergeReleaseHistories(servers);
   // Without a history, a version that another server is still downloading may be in a rollout.
-  if (!versions.some(({ isPresent }) => isPresent)) {
-    const served = servers.flatMap(({ holdings }) =>
+  const [listed] = servers
+    .flatMap(({ holdings }) =>
       holdings.filter(({ state, image }) => state === "complete" && image !== arriving?.image),
-    );
-    return served.toSorted((a, b) => (a.since > b.since ? -1 : 1))[0]?.image ?? null;
-  }
+    )
+    .toSorted((a, b) => (a.since > b.since ? -1 : 1));
+  if (listed !== undefined && !versions.some(({ isPresent }) => isPresent)) return listed.image;
   return versions.find(({ isTakenBack, isUnverified }) => !isTakenBack && !isUnverified)?.image ?? null;
 }
 

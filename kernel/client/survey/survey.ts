@@ -52,7 +52,12 @@ import type {
 } from "./state.ts";
 
 export type { CommitHold } from "./download-status.ts";
-export { type ListedSigning, type ListedVersion, parseListedVersions } from "./history-page.ts";
+export {
+  isAuthorUnknown,
+  type ListedSigning,
+  type ListedVersion,
+  parseListedVersions,
+} from "./history-page.ts";
 export {
   affectsCurrentVersion,
   asHostname,

@@ -264,10 +264,12 @@ export function createVersionQueries({
     *surveyMounted(image) {
       const servers = yield* survey();
       const { versions } = mergeReleaseHistories(servers.filter(({ answered }) => answered));
-      const isRevoked = versions.some((each) => each.image === image && each.isRevoked);
+      const isSuspect = versions.some(
+        (each) => each.image === image && (each.isRevoked || each.isUnverified),
+      );
       return {
         aheadServers: serversThatReplaced(servers, image),
-        needsCheck: isRevoked || isRollingOut(servers, image),
+        needsCheck: isSuspect || isRollingOut(servers, image),
       };
     },
     findRevoked: (base, named) => findRevokedBase(path, base, named),

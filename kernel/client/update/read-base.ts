@@ -1,6 +1,8 @@
 /** Reads the version on which a change will be based: the newest one, even if the entry point is behind. */
 import type { ImageId, VPath } from "../../core/model/ids.ts";
 import type { IndexOrigin, ReadResult, ReadTarget } from "../read/reader.ts";
+import { mergeReleaseHistories } from "../survey/release-history.ts";
+import { chooseRolloutFallback } from "../survey/release-plan.ts";
 import type { SurveyedServer } from "../survey/survey.ts";
 import { currentTime, notify, runTask, sleep, type UpdateNotice, type UpdateRoutine } from "./routine.ts";
 import { findServerWithNewerVersion } from "./stale-base-probe.ts";
@@ -8,7 +10,7 @@ import { findServerWithNewerVersion } from "./stale-base-probe.ts";
 const READ_TIMEOUT_MS = 60_000;
 /** How long to wait for a newer version before telling the user why the command is waiting. */
 const WAIT_NOTICE_DELAY_MS = 3_000;
-const ROLLOUT_SURVEY_MS = 3_000;
+export const ROLLOUT_SURVEY_MS = 3_000;
 const RETRY_DELAY_MS = 100;
 const RETRY_DELAY_MAX_MS = 5_000; // Maximum delay between reads. The delay grows because an index can be several megabytes.
 
@@ -103,6 +105,10 @@ export function* readBaseVersion(
  * for another reason does not block changes.
  */
 export function isRollingOut(servers: readonly SurveyedServer[], image: ImageId): boolean {
+  const listed = mergeReleaseHistories(servers).versions.find((each) => each.image === image);
+  // A failed rollout that has no fallback never ends, so `findRevokedBase` refuses its version instead.
+  if (listed?.isUnverified === true && listed.shownBy > 0 && chooseRolloutFallback(servers) !== null)
+    return true;
   const copies = servers.flatMap(({ holdings }) => holdings.filter((each) => each.image === image));
   const pending = copies.filter(({ state }) => state === "downloading");
   return pending.some(({ hold }) => (hold?.waitsFor.length ?? 0) > 0) || 2 * pending.length > copies.length;

@@ -1,13 +1,15 @@
 /**
- * Prevents a command from signing the content of a revoked key again, which would make it valid on every server.
+ * Prevents a command from signing the content of a revoked key or of a failed rollout again, which would put it on every
+ * server.
  *
  * The user overrides this by naming the version. Deploying the same files with an accepted key clears a revocation,
  * but an earlier rollback to them does not. A server that does not report revocations never causes a refusal.
  */
 import { historyPagePath } from "../../boundary/status/status-page-parser.ts";
 import type { VPath } from "../../core/model/ids.ts";
-import { type ListedVersion, parseListedVersions } from "../survey/history-page.ts";
-import type { BaseVersion } from "./read-base.ts";
+import { isAuthorUnknown, type ListedVersion, parseListedVersions } from "../survey/history-page.ts";
+import { mergeReleaseHistories } from "../survey/release-history.ts";
+import { type BaseVersion, ROLLOUT_SURVEY_MS } from "./read-base.ts";
 import { runTask, type UpdateRoutine } from "./routine.ts";
 
 /** @param named the image ID or prefix that the user gave, if any */
@@ -18,14 +20,18 @@ export function mayResign(
   return !isRevoked || (named !== null && image.startsWith(named));
 }
 
-/** Asks the server that sent the base of a change. Returns its history entry if the change must be refused. */
+/** Queries the server that sent the base of a change, and the others if needed. Returns its history entry if the change must be refused. */
 export function* findRevokedBase(
   path: VPath,
-  { index, origin }: BaseVersion,
+  { index, origin, entryPoints }: BaseVersion,
   named: string | null,
 ): UpdateRoutine<ListedVersion | null> {
   if (mayResign({ image: index.image, isRevoked: true }, named)) return null;
   const page = yield* runTask("page", { address: origin.address, target: historyPagePath(path) });
   const listed = parseListedVersions(page ?? {}, path).find(({ image }) => image === index.image);
-  return listed === undefined || mayResign(listed, named) ? null : listed;
+  if (listed === undefined || listed.isRevoked) return listed ?? null;
+  if (listed.isUnverified !== true && !isAuthorUnknown(listed)) return null;
+  const servers = yield* runTask("survey", { entryPoints, deadlineMs: ROLLOUT_SURVEY_MS });
+  const merged = mergeReleaseHistories(servers).versions.find(({ image }) => image === index.image) ?? listed;
+  return merged.isRevoked || merged.isUnverified === true ? merged : null;
 }

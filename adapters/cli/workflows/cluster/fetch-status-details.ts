@@ -3,6 +3,7 @@
  * version, and the base directories of each server. A failed request only leaves its part empty.
  */
 import {
+  isAuthorUnknown,
   type ListedVersion,
   type SurveyedServer,
   parseListedVersions,
@@ -26,6 +27,7 @@ import { NO_TRUST } from "../trust/trusted-keys.ts";
 /** Maximum number of versions whose signer is looked up, newest first, since each lookup costs one request. */
 const SIGNERS_MAX = 32;
 const REVOCATION_QUERIES_MAX = 500;
+const AUTHOR_QUERIES_MAX = 4;
 const MODE_QUERIES_MAX = 8;
 const MODES_BY_EXPOSURE: readonly SecurityMode[] = ["open", "mixed", "closed"];
 
@@ -101,10 +103,17 @@ async function fetchLiveVersions(
   const groups = [...groupBy(newestFirst, signerKey).values()].slice(0, limit);
   const versions = await mapConcurrently(groups, async (group) => {
     const newest = group.filter(({ since }) => since === group[0]?.since);
-    const copy = newest.find(({ server }) => server.relayedBy === undefined) ?? newest[0];
-    if (copy === undefined) return [];
-    const listed = (await historyAt(copy.server, copy.path, pages)).find(({ image }) => image === copy.image);
-    return listed === undefined ? [] : [{ ...listed, path: copy.path }];
+    const direct = newest.filter(({ server }) => server.relayedBy === undefined);
+    let found: readonly LiveVersion[] = [];
+    for (const { server, path, image } of (direct.length > 0 ? direct : newest).slice(
+      0,
+      AUTHOR_QUERIES_MAX,
+    )) {
+      const listed = (await historyAt(server, path, pages)).find((each) => each.image === image);
+      if (listed !== undefined) found = [{ ...listed, path }];
+      if (listed === undefined || listed.isRevoked || !isAuthorUnknown(listed)) break;
+    }
+    return found;
   });
   return versions.flat();
 }

@@ -20,7 +20,7 @@ import {
 } from "../../../crypto/auth/trusted-keys.ts";
 import { jsonObject } from "../../output/json/json-schema.ts";
 import { READ_REASONS, formatReasonText } from "../../output/reason-codes.ts";
-import { printable, quoted } from "../../output/text-formatting.ts";
+import { printable, quoted, shortId } from "../../output/text-formatting.ts";
 import type { Reporter } from "../../output/reporter.ts";
 import { promptYesNo } from "../local/editor-and-prompts.ts";
 import { type VersionSigner, identifySigner, lookUpSigner, describeSigner } from "./identify-signer.ts";
@@ -113,14 +113,18 @@ export function formatRevokedRefusal(
   return `${printable(path)}: revoked_signer: ${describeSigner(image, signer)}. Nothing was changed, because your signature would cover its files: ${remedy}. ${rotation}`;
 }
 
-/** Formats that refusal for the base of a change. */
-export async function formatRevokedBase(
+/** Describes the refusal to change a version that is revoked or has not passed its rollout. */
+export async function describeRefusedBase(
   path: string,
   base: ListedVersion,
   command = "repeat the command",
-): Promise<string> {
+): Promise<{ readonly code: "revoked_signer" | "unverified_base"; readonly message: string }> {
   const remedy = `deploy a trusted copy with \`ciruela sync\`, or check the files and ${command} with --old-image ${base.image}`;
-  return formatRevokedRefusal(path, base.image, await identifySigner(base, NO_TRUST), remedy);
+  const signer = await identifySigner(base, NO_TRUST);
+  if (base.isRevoked)
+    return { code: "revoked_signer", message: formatRevokedRefusal(path, base.image, signer, remedy) };
+  const message = `${printable(path)}: unverified_base: ${shortId(base.image)} has not passed its canary rollout. Nothing was changed, because its files would go to every server: ${remedy}`;
+  return { code: "unverified_base", message };
 }
 
 function warnAboutTrustedKeysFile(trust: TrustPolicy, reporter: Reporter): void {

@@ -26,7 +26,7 @@ import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
 import { errnoOf, removeQuietly } from "../../../process/io/os-error.ts";
 import { EXIT, EXIT_BY_ERROR } from "../../session/exit-status.ts";
 import { combineResults, parseFileOption } from "../../args/path-arguments.ts";
-import { promptToTrustSigner, checkBaseSigner, formatRevokedBase } from "../trust/check-base-signer.ts";
+import { promptToTrustSigner, checkBaseSigner, describeRefusedBase } from "../trust/check-base-signer.ts";
 import { parseRequiredClusters } from "../../args/hosts.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 import { parseDestination } from "../../args/upload-argument.ts";
@@ -232,11 +232,7 @@ async function applyAndUpload(context: FileChangeContext): Promise<FileChangeRes
       });
       return { kind: "uploaded", ended: { succeeded: false, sourceFailed: false } };
     case "revoked":
-      return {
-        kind: "failed",
-        code: "revoked_signer",
-        message: await formatRevokedBase(command.path, change.base),
-      };
+      return { kind: "failed", ...(await describeRefusedBase(command.path, change.base)) };
     case "uploaded":
       return reportUpload(context, session, change.result);
     default:

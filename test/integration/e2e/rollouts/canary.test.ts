@@ -147,6 +147,18 @@ test("exits with status 3 when the canary rejects the first version of a new pat
   expect(SERVERS.some((server) => existsSync(join(rig.rootOf(server), "first")))).toBe(false);
 }, 60_000);
 
+test("put-file refuses to spread the first version of a path after it failed on the canary", async () => {
+  const source = writeFileTree(rig.path("lonely"), { awkward: "x" });
+  const ended = await rig.sync("--replace", `${source}:/site/lonely`, "--canary", "1,all", rig.addressOf(1));
+  expect(ended.status, ended.stderr).toBe(3);
+  const args = ["-d", "/site/lonely", "-s", join(source, "awkward"), "-f", "/copy", rig.addressOf(1)];
+  expect(await rig.client(rig.signed("put-file", ...args))).toMatchObject({
+    status: 3,
+    stderr: expect.stringContaining("unverified_base"),
+  });
+  expect(OTHERS.some((server) => existsSync(join(rig.rootOf(server), "lonely")))).toBe(false);
+}, 60_000);
+
 test("rolls the canary back to the previous version when its after hook fails", async () => {
   const ended = await rig.sync(
     ...syncArgs(

@@ -310,6 +310,7 @@ test("a rollback skips a version that one server reports as revoked, unless it h
 
 test("a rollback restores the newest good version unconditionally if no server has the live one", () => {
   const lost = { ...server(1, []), versions: [{ ...BAD, isTakenBack: true }, TWO, ONE] };
+  expect(chooseRolloutFallback([lost])).toBe("b");
   const releases = { ...mergeReleaseHistories([lost]), silent: [] };
   const target = chooseRollbackTarget(releases, releases.versions, 0);
   expect(target?.image).toBe("b");
