@@ -97,7 +97,7 @@ export function* isTreeTouched(states: Handle, name: string, status: FileStat): 
 }
 
 /** A commit assigns whole milliseconds, which a write almost never does. */
-function hasAssignedTime({ modifiedMs }: FileStat): boolean {
+export function hasAssignedTime({ modifiedMs }: FileStat): boolean {
   return Number.isInteger(modifiedMs);
 }
 

@@ -61,7 +61,7 @@ export function* findDeletedTrees(
   return deleted;
 }
 
-function* isDeleted(
+export function* isDeleted(
   db: RootName,
   base: Handle,
   { path, image, stage, isMissing }: LiveTree,

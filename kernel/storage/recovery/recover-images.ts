@@ -26,6 +26,8 @@ import { treeMatchesImage } from "./verify-tree.ts";
 import { type RecoveryContext, attempt, reportUnusable, attemptSweep } from "./recovery-context.ts";
 import { type PathRecords, type BaseDirectoryRecords, readRecords } from "./read-path-records.ts";
 import { foreignTreeProblem } from "./startup-checks.ts";
+import { isDeleted } from "./find-deleted-trees.ts";
+import { hasAssignedTime } from "../commit/foreign-content.ts";
 
 const DOT_NAME_MESSAGE =
   "this state file has no version and is under a name with a leading dot, which is no longer allowed: the server ignores it, and you can delete it";
@@ -126,6 +128,13 @@ function* recoverImage(
     const status = yield* unless("missing", statName(base, imageName(name)));
     missing = record.committed !== null && status?.kind !== "directory";
     isOther = isOtherTree(record, status);
+    // Loading an index is expensive, so only a modified tree or an interrupted repair is examined.
+    const isModified = isOther || (record.treeTime !== null && status !== null && !hasAssignedTime(status));
+    const image = record.committed?.image;
+    if (!missing && image !== undefined && (isModified || record.pending?.state.image === image)) {
+      missing = yield* orElse(false, isDeleted(recovery.db, base, { path, image }, null));
+      isOther ||= missing;
+    }
   } finally {
     addToInventory(recovery, record, missing, isOther);
   }

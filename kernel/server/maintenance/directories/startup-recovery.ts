@@ -34,7 +34,7 @@ import { notifyAborted } from "../../replication/receipts/receipts.ts";
 import { type NodeState, type PendingOperation, enterPhase, logEvent } from "../../state/node-state.ts";
 import { openDirectoryVotes } from "../../state/replication/votes.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
-import { markMissing, reportIfMissing } from "../scrub/missing-paths.ts";
+import { markMissing, reportIfMissing, markDeleted } from "../scrub/missing-paths.ts";
 import { repair } from "../scrub/repairs.ts";
 
 export function handleRecoveryResult(node: NodeState, result: DiskResult): void {
@@ -74,7 +74,7 @@ export function loadFoundImages(node: NodeState, all: readonly FoundImage[]): vo
     const { images, gone } = counts.get(key) ?? { images: 0, gone: 0 };
     counts.set(key, {
       images: images + 1,
-      gone: gone + (sparseMetadataAt(node.catalog.sparse, path).isMissing ? 1 : 0),
+      gone: gone + (node.presence.restores.get(path)?.isFromStartup === true ? 1 : 0),
     });
   }
   for (const { key, root } of node.config.directories) {
@@ -150,12 +150,12 @@ function loadFoundImage(node: NodeState, found: FoundImage): void {
       });
     }
   }
-  if (committed !== null && found.missing) {
+  if (committed !== null && found.missing && found.isOther) markDeleted(node, found.path, committed.image);
+  else if (committed !== null && found.missing) {
     markMissing(node, found.path, true);
     logEvent(node, "image_missing", { path: found.path, image: committed.image });
+    if (found.promised === null) return repair(node, found.path, "append");
   }
-  if (committed !== null && found.missing && found.promised === null)
-    return repair(node, found.path, "append");
   const version = found.promised === null ? null : versionOf(found.promised.state);
   if (found.promised === null || version === null) return;
   if (committed !== null && compareVersions(version, committed) < 0) {

@@ -6,6 +6,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import * as calls from "../../../../../kernel/storage/io/syscalls.ts";
 import { putFloor, readFloor } from "../../../../../kernel/storage/database/replay-protection.ts";
 import {
+  fileName,
   useFreshWorld,
   inDirectory,
   locationAt,
@@ -50,6 +51,14 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect([isSubstituted(), isSubstituted()]).toEqual([true, true]);
     runUpload(world, { sealed, stage: "s2" });
     expect(isSubstituted()).toBe(false);
+  });
+
+  test("startup reports a tree whose files were replaced as missing", () => {
+    inDirectory(world, world.roots.images, "group/app", (tree) =>
+      calls.rename(tree, fileName("file"), tree, fileName("maintenance"), "keep"),
+    );
+    simulateRestore();
+    expect(restartAndRecover(world, "r0").found).toMatchObject([{ missing: true, isOther: true }]);
   });
 
   test("startup cannot detect a substituted tree, and reports none, when the floor file does not record the tree's mtime", () => {

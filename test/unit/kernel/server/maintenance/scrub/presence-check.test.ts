@@ -70,6 +70,17 @@ test("neither lists, confirms nor counts a deleted tree while restoring it", () 
   expect(pages).toMatchObject([{ versions: [] }, { image: null }, { images: 0 }]);
 });
 
+test("reports, unlists and replaces a tree that start-up found to be emptied", () => {
+  const rig = createRig({ background: ["save_time"], peers: 0 });
+  rig.start([{ ...foundImage(A, stateOf(imageOf(1), START_WALL_MS - 1)), missing: true, isOther: true }]);
+  expect([problemsOf(rig), listingOf(rig.node.catalog, "/site" as VPath)]).toEqual([
+    ["damage of /site/a"],
+    [],
+  ]);
+  advance(rig, 2, [A]);
+  expect(rig.pending).toMatchObject([{ request: { kind: "put_promise", mode: "replace" } }]);
+});
+
 test("does not count deleted trees towards keep-min-directories, even before the first pass", () => {
   const rig = createRig({
     background: ["save_time", "save_protected"],
