@@ -72,7 +72,7 @@ export type FileChangeResult =
   | { readonly kind: "unchanged"; readonly message: string }
   | {
       readonly kind: "failed";
-      readonly code: "remote" | "source" | "keys" | "not_signed" | "revoked_signer";
+      readonly code: "remote" | "source" | "keys" | "not_signed" | "revoked_signer" | "unverified_base";
       readonly message: string;
     }
   | { readonly kind: "uploaded"; readonly ended: UploadRunResult };
@@ -173,7 +173,7 @@ export async function changeFile(
     return reporter.fail(
       result.code,
       result.message,
-      result.code === "not_signed" || result.code === "revoked_signer"
+      result.code === "not_signed" || result.code === "revoked_signer" || result.code === "unverified_base"
         ? EXIT.upload
         : EXIT_BY_ERROR[result.code],
     );

@@ -23,16 +23,20 @@ const SETTINGS = {
   hasOtherClusters: false,
 };
 
-type Cluster = { readonly history: JsonPage | null; readonly rolloutEndsAt?: number };
+type Cluster = {
+  readonly history: JsonPage | null;
+  readonly entryHistory?: JsonPage;
+  readonly rolloutEndsAt?: number;
+};
 
 /** Runs a routine on two canaries and a third server, and returns its result or the time of its first upload. */
 function run(
   routine: UpdateRoutine<{ readonly kind: string }>,
-  { history, rolloutEndsAt = 0 }: Cluster,
+  { history, entryHistory, rolloutEndsAt = 0 }: Cluster,
 ): string {
   let now = 0;
   const resultOf = (kind: TaskKind): unknown => {
-    if (kind === "page") return history;
+    if (kind === "page") return entryHistory ?? history;
     const origin = {
       address: "n1",
       timestamp: 1,
@@ -125,4 +129,11 @@ test.each<[string, JsonPage | null, string | null, string]>([
 test("a mount that was started on a canary version commits only after the rollout", () => {
   expect(run(commit(null), { history: null, rolloutEndsAt: 10_000 })).toBe("uploaded");
   expect(run(commit(null), { history: null, rolloutEndsAt: Infinity })).toBe("unreadable");
+});
+
+test("a change finds a revoked author that only other servers know", () => {
+  const signatures = [{ ...ACCEPTED, timestamp: "2026-01-01T00:00:00.001Z" }];
+  const history = { versions: [{ image: IMAGE, state: "present", signatures, author: [REVOKED] }] };
+  const cluster = { history, entryHistory: historyOf(signatures) };
+  expect([run(change(null), cluster), run(commit(null), cluster)]).toEqual(["revoked", "revoked"]);
 });
