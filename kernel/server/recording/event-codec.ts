@@ -56,7 +56,7 @@ export function writeEvent(writer: RecordingEncoder, event: Event, bytesMax: num
       return writer.varint(event.bytes.length);
     case "disk_done": {
       const value = event.result.ok ? event.result.value : null;
-      if (value?.kind === "done") {
+      if (value?.kind === "done" && value.foreign === undefined) {
         writer.byte(EVENT_FORMAT.done);
         return writer.varint(event.op);
       }
