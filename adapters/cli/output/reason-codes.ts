@@ -129,7 +129,7 @@ export const UPLOAD_REASONS: Readonly<Record<string, ReasonText>> = {
   ],
   canary_failed: [
     "the version failed on a canary server, so the servers returned to the previous version, if there was one",
-    "read the canary's hook output, fix the files and deploy again",
+    "fix the fault that the canary reports, and deploy again",
   ],
   check_refused: [
     "the server's `check` hook rejected this version",
@@ -348,7 +348,7 @@ export const COMMAND_REASONS = {
   ],
   arriving: [
     "the change was rejected because the servers are downloading a newer version",
-    "run the command again when `ciruela status` shows it as complete",
+    "run the command again when `ciruela status` shows it as complete, or cancel a waiting rollout with `ciruela release stop`",
     "yes",
   ],
   unsupported_platform: ["`mount` needs Linux with glibc, and the npm package koffi", "use `ciruela get`"],
@@ -428,7 +428,7 @@ export const WARNING_REASONS = {
     "add the `--canary` option in the message",
   ],
   way_back_valid: [
-    "a canary rollout finished, but its pre-signed rollback is still valid",
+    "a canary rollout finished, but its pre-signed rollback may still be valid",
     "deploy the same version again without `--canary`",
   ],
   key_skipped: [

@@ -61,7 +61,7 @@ export type UploadStatus = {
   readonly receipts: Map<string, "direct" | "forwarded">;
   /** True if a conditional change has ended, but may still take effect. */
   isOutcomeUnknown: boolean;
-  finished: Extract<UploaderReport, { type: "finished" }> | null;
+  finished: (Extract<UploaderReport, { type: "finished" }> & { readonly isSignedAgain?: true }) | null;
   /** The state of the servers after a failure. Empty if no survey was made. */
   survey: readonly (SurveyedServer &
     Pick<OutstandingServer, "isUnlisted"> & { readonly denial: AccessDenial | null })[];

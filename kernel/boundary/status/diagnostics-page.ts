@@ -24,6 +24,8 @@ export type DirectoryDiagnostics = {
   readonly directory: string;
   /** The disk code of the error that prevents the server from writing there, or null. */
   readonly write_error: string | null;
+  /** The virtual paths, at or below this directory, that were deleted or have lost their volume. */
+  readonly unavailable: readonly string[];
   /** Why the directory's hooks cannot be started. The daemon adds this field, because it requires file-system calls. */
   readonly hook_errors?: readonly string[];
 };
@@ -94,10 +96,13 @@ function parseDirectory(row: JsonPage): DirectoryDiagnostics {
     is_full: row["is_full"] === true,
     directory: stringFieldOf(row, "directory") ?? "",
     write_error: stringFieldOf(row, "write_error"),
-    hook_errors: asArray(row["hook_errors"])
-      .slice(0, ROWS_MAX)
-      .filter((each) => typeof each === "string"),
+    unavailable: stringsOf(row["unavailable"]),
+    hook_errors: stringsOf(row["hook_errors"]),
   };
+}
+
+function stringsOf(value: unknown): readonly string[] {
+  return asArray(value).flatMap((each, at) => (at < ROWS_MAX && typeof each === "string" ? each : []));
 }
 
 function keysOf(value: unknown): readonly string[] {

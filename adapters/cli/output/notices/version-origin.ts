@@ -84,5 +84,5 @@ export function formatWaitingForRollout(path: string, image: string): string {
 
 /** Formats the error for a change that was rejected because the servers are still downloading a newer version. */
 export function formatNewerVersionConflict(path: string, image: string): string {
-  return `${printable(path)}: not changed: the servers are downloading a newer version, ${image}: run the command again when \`ciruela status\` shows it as complete`;
+  return `${printable(path)}: not changed: the servers are downloading a newer version, ${image}: run the command again when \`ciruela status\` shows it as complete; if it is a rollout that is waiting for a canary server, \`ciruela release stop\` cancels it`;
 }

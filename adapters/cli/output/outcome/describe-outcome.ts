@@ -19,8 +19,11 @@ export function describeOutcome(upload: UploadStatus, path: string, outcome = de
     serving.length === 0
       ? coverageOf(upload)
       : `${coverageOf(upload, serving.length)} (${names.list(serving)})`;
+  const { isSignedAgain = false, why } = upload.finished ?? {};
+  const hasWorked =
+    isSignedAgain && why === "deadline" && upload.survey.length > 0 && serving.length === live.length;
   const headline = {
-    partial: `${id} was deployed to ${path} on ${where}, but the deployment failed`,
+    partial: `${id} was deployed to ${path} on ${where}, ${hasWorked ? "so the command took effect on every reachable server, but it is incomplete" : "but the deployment failed"}`,
     pending: `no server has confirmed ${id} for ${path}`,
     cancelled: `the rollout of ${id} to ${path} was cancelled`,
     superseded: `${id} was superseded at ${path}`,

@@ -2,6 +2,7 @@
 import type { CommitHold, ServerHolding } from "../../../../kernel/client/survey/survey.ts";
 import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
+import { problemsRelevantTo } from "../../../../kernel/boundary/status/server-status.ts";
 import { pluralise } from "../../../plural.ts";
 import { printable, shortId } from "../text-formatting.ts";
 import { compareNames, groupBy, joinNames, relativeTime, renderTable } from "./format.ts";
@@ -81,14 +82,10 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
   ];
   const summary =
     rows.length === 0
-      ? [describeEmpty(path, configured.length > 0)]
+      ? [describeEmpty(path, configured)]
       : findings.length > 0
         ? []
-        : [
-            servers.length === 1
-              ? "The server is up to date."
-              : `All ${servers.length} servers are up to date.`,
-          ];
+        : [`${servers.length === 1 ? "The server is" : `All ${servers.length} servers are`} up to date.`];
   const reachable = `${responding.length} of ${pluralise(servers.length, "server")} reachable`;
   return [
     `Cluster: ${reachable}${mode === null ? "" : `, ${ENCRYPTION[mode]}`}`,
@@ -100,10 +97,13 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
   ];
 }
 
-function describeEmpty(path: VPath | null, isConfigured: boolean): string {
-  if (path !== null && !isConfigured)
+function describeEmpty(path: VPath | null, configured: readonly SurveyedServer[]): string {
+  if (path !== null && configured.length === 0)
     return `No server that responded is configured for ${printable(`/${keyOf(path)}`)}.`;
   const where = path === null ? "" : ` to ${printable(path)}`;
+  const problems = configured.flatMap((server) => problemsRelevantTo(server.problems, path));
+  if (problems.some(({ about }) => /^(?:damage|images) of /.test(about)))
+    return `No reachable server has the files that were deployed${where}. Use \`ciruela sync\` to deploy them again, or \`ciruela rollback\` to restore an earlier version.`;
   return `Nothing has been deployed${where} yet. Use \`ciruela sync\` to deploy a directory.`;
 }
 

@@ -21,6 +21,7 @@ export type PlannedDeployment = Pick<ClusterOptions, "confirm"> & {
   readonly target?: TargetSettings | undefined;
   /** The success rule that applies without `confirm`. */
   readonly early?: Pick<ClusterOptions, "earlyHosts" | "earlyShare">;
+  readonly canaryMachines?: readonly (string | null)[];
 };
 
 export type Prediction = Readonly<Record<"access" | "target" | "hooks", CheckResult>>;
@@ -36,7 +37,7 @@ export function predictDeployment(cluster: ClusterFacts, plan: PlannedDeployment
 
 function checkServerCount(
   cluster: ClusterFacts,
-  { confirm, target, early }: PlannedDeployment,
+  { confirm, target, early, canaryMachines = [] }: PlannedDeployment,
 ): readonly Finding[] {
   const { servers, path } = cluster;
   const strays = findStrayHosts(cluster);
@@ -47,6 +48,7 @@ function checkServerCount(
   if (members.length === 0) return [];
   const diskErrorOf = ({ diagnostics }: ExaminedServer): string | null => {
     const directory = path === null ? undefined : diagnostics?.directories[keyOf(path)];
+    if (directory?.unavailable.some((each) => `${path}/`.startsWith(`${each}/`)) === true) return "missing";
     return directory?.write_error ?? (directory?.is_full === true ? "disk_full" : null);
   };
   const unusable = members.filter((each) => !each.isUp || diskErrorOf(each) !== null);
@@ -55,11 +57,12 @@ function checkServerCount(
   const [code = "deadline"] = diskErrors;
   const outage = `${subjectOf(unusable, "is", "are")} unavailable${diskErrors.length > 0 ? ` (${printable(code)})` : ""}`;
   const repair = `fix the faults ${target === undefined ? "that `ciruela doctor` reports" : "above"}, or deploy with a lower --confirm`;
-  if (confirm === null)
-    return early !== undefined &&
-      (unmetCounts(early, usableCount, members.length).length > 0 || diskErrors.includes("disk_full"))
-      ? [failure(unusable, outage, repair, code)]
-      : [];
+  const failed = [failure(unusable, outage, repair, code)];
+  if (unusable.some(({ survey }) => canaryMachines.includes(survey.machine)))
+    return [failure(unusable, outage, "repair the canary server, or choose another with --canary", code)];
+  const isShort =
+    early && (unmetCounts(early, usableCount, members.length).length > 0 || diskErrors.includes("disk_full"));
+  if (confirm === null) return isShort === true ? failed : [];
   const setting =
     target === undefined ? `--confirm is ${confirm}` : `the target ${target.name} has confirm: ${confirm}`;
   const place = target === undefined ? "the command line" : quoted(target.file);
@@ -79,10 +82,7 @@ function checkServerCount(
     return [failure([], message, remedy, "deadline")];
   }
   // Only a number tolerates a running server that cannot store the version.
-  if (needed <= usableCount)
-    return typeof confirm === "number" || diskErrors.length === 0
-      ? []
-      : [failure(unusable, outage, repair, code)];
+  if (needed <= usableCount) return typeof confirm === "number" || diskErrors.length === 0 ? [] : failed;
   const message = `${setting}, which needs ${pluralise(needed, "server")}, but ${outage}`;
   return [failure(unusable, message, repair, code)];
 }

@@ -18,7 +18,7 @@ const ASSIGNMENTS: readonly (readonly [RegExp, CheckName, readonly CheckName[]])
   [/^clocks of peers$/, "clock", ["clock"]],
   [/^clock$/, "clock", []],
   [/^space in /, "space", ["space"]],
-  [/^(?:disk of|frozen disk|start: directory) /, "disk", []],
+  [/^(?:disk of|images of|frozen disk|start: directory) /, "disk", []],
   [/^voters of /, "config", ["tcp", "udp", "config"]],
   [/^(?:machine id$|num-levels of )/, "config", ["config"]],
   [/^(?:(?:configuration|keys|peers)$|(?:upload-keys of|keep list of|directory) )/, "config", []],

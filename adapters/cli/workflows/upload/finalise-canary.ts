@@ -9,10 +9,7 @@ import { entryPointsOf, uploadPerformer } from "../update/cluster-tasks.ts";
 import { runUpdateRoutine } from "../update/run-routine.ts";
 import type { UploadRunResult } from "./run-upload.ts";
 
-/**
- * Timeout for re-signing the version after a canary rollout. It equals the default time that an upload waits for all
- * servers.
- */
+/** Timeout for re-signing. It equals the default time that an upload waits for all servers. */
 const DEADLINE_MS = 30_000;
 
 /**
@@ -37,8 +34,8 @@ export async function finaliseCanaryRollouts(
       return false;
     });
     if (isFinalised) continue;
-    const problem = `${printable(job.path)}: the rollout finished, but the version could not be re-signed, so its pre-signed rollback is still valid`;
-    const message = `warning: ${problem}; deploy the same version again without --canary`;
+    const problem = `${printable(job.path)}: the rollout finished, but the version could not be re-signed, so its pre-signed rollback may still be valid`;
+    const message = `warning: ${problem}; unless the path was deployed again meanwhile, deploy the same version again without --canary`;
     reporter.note(message, jsonObject("warning", { reason: "way_back_valid", message, path: job.path }));
   }
 }

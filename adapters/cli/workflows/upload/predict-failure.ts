@@ -19,18 +19,19 @@ export async function predictFailure(
   keys: readonly SigningKey[],
   reporter: Reporter,
 ): Promise<PredictedFailure | null> {
+  // The planner's notes describe a rollout that is starting.
+  const silent = { ...reporter, note() {} };
+  const plan =
+    command.canary && (await planCanaryRollout({ ...command, uploads: [job] }, command.canary, keys, silent));
   const prediction = predictDeployment(cluster, {
     keys: keys.length > 0 ? keys : null,
     replaces: job.mode === "replace",
     confirm: command.confirm,
+    canaryMachines: plan?.ok === true ? plan.value.flatMap(({ canary }) => canary?.steps.flat() ?? []) : [],
     // A conditional change and `--append-weak` do not wait for servers that are down.
     early: job.oldImage === null && job.mode !== "append_weak" ? command : { earlyHosts: 1, earlyShare: 0 },
   });
   for (const { code, message, remedy } of Object.values(prediction).flatMap(({ findings }) => findings))
     if (code !== undefined && cluster.up.length > 0) return { code, detail: `${message}: ${remedy}` };
-  if (command.canary === null) return null;
-  // The planner's notes describe a rollout that is starting.
-  const silent = { ...reporter, note() {} };
-  const plan = await planCanaryRollout({ ...command, uploads: [job] }, command.canary, keys, silent);
-  return plan.ok || plan.code === "unreachable" ? null : plan;
+  return plan === null || plan.ok || plan.code === "unreachable" ? null : plan;
 }

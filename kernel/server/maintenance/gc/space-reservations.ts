@@ -258,7 +258,7 @@ export function reserveSpace(
 }
 
 function reportRefusal(node: NodeState, { path }: Download, cause: string, resource: string): void {
-  const remedy = `free up ${resource}; the server then downloads the version if another server has it`;
+  const remedy = `free up ${resource}, and deploy again unless another server is serving the version`;
   clearExpiringProblem(node, `download ${path}`);
   reportExpiringProblem(node, `download ${path}`, `${cause} (no_space): ${remedy}`);
 }

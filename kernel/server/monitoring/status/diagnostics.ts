@@ -14,6 +14,7 @@ import { lastSeenAtAddress } from "../../../gossip/peer-table.ts";
 import { uploadersOf } from "../../cluster/auth/read-authorisation.ts";
 import { addressesOfServers } from "../../cluster/membership/failure-detector.ts";
 import { isBelowReserve } from "../../maintenance/gc/free-space-monitor.ts";
+import { unavailableDirectories } from "../../maintenance/scrub/unmounted-volumes.ts";
 import { authorisedKeysFor, everAcceptedKeysOf } from "../../replication/admission/authorised-keys.ts";
 import type { NodeState } from "../../state/node-state.ts";
 
@@ -71,6 +72,7 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
     is_full: [volume, volumes.get(null)].some((each) => each !== undefined && isBelowReserve(each)),
     directory: root,
     write_error: volume?.refusal?.code ?? null,
+    unavailable: unavailableDirectories(node).filter((each) => `${each}/`.startsWith(`/${key}/`)),
   };
 }
 

@@ -4,6 +4,7 @@ import type {
   ClusterFacts,
   ExaminedServer,
 } from "../../../../../adapters/cli/workflows/doctor/cluster-facts.ts";
+import { predictDeployment } from "../../../../../adapters/cli/workflows/doctor/predict-deployment.ts";
 import { runChecks } from "../../../../../adapters/cli/workflows/doctor/run-checks.ts";
 import {
   findBlockedTcpLinks,
@@ -190,6 +191,36 @@ test.each<readonly [string, Fault]>([
     expect.stringMatching(/^warning data web3 does not have the newest version of \/site\/current /),
   );
 });
+
+test("assigns an unmounted volume to the disk check", () => {
+  const up = createServers([{ problems: { "images of site": "the volume was unmounted" } }]);
+  expect(findingsOf(up)).toEqual([expect.stringMatching(/^failed disk web1 .* was unmounted/)]);
+});
+
+test.each([
+  [{ unavailable: ["/site"] }, "all", [], ["missing"]],
+  [{ unavailable: ["/site/ab"] }, "all", [], ["missing"]],
+  [{ unavailable: ["/site/a"] }, "all", [], []],
+  [{ write_error: "read_only" }, 2, ["web1"], ["read_only"]],
+  [{ write_error: "read_only" }, 2, ["web2"], []],
+] as const)(
+  "predicts the effect of %j with --confirm %s and the canaries %j",
+  (directory, confirm, canaryMachines, codes) => {
+    const up = createServers([{ directory }]).map((each) => ({
+      ...each,
+      survey: { ...each.survey, machine: each.name },
+    }));
+    const cluster = {
+      path: "/site/ab/c",
+      servers: up,
+      up,
+      entryPoints: [],
+      unresolved: [],
+    } as unknown as ClusterFacts;
+    const { target } = predictDeployment(cluster, { keys: null, replaces: true, confirm, canaryMachines });
+    expect(target.findings.map(({ code }) => code)).toEqual(codes);
+  },
+);
 
 test("names a server whose download is in progress, without a warning", () => {
   const resultFor = (faults: readonly Fault[]) =>

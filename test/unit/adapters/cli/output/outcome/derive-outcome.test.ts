@@ -71,6 +71,18 @@ test.each([
     line: "abababab was deployed to /site/current on 2 of 2 servers (web1 and web2), but the deployment failed: the after hook failed on web2 (see the server's log).",
   },
   {
+    name: "a stop or rollback that only an unreachable server has missed",
+    report: {
+      why: "deadline",
+      isSignedAgain: true,
+      holders: [server(1)],
+      missing: [{ ...server(2), cause: "unreachable" }],
+    },
+    survey: [surveyed(1, [OURS]), surveyed(2, [], DOWN)],
+    state: "partial",
+    line: "abababab was deployed to /site/current on 1 of 2 servers (web1), so the command took effect on every reachable server, but it is incomplete: the deadline passed while web2 was unreachable. The servers keep trying, so abababab may still go live on web2.",
+  },
+  {
     name: "a rollout that another one has overtaken",
     report: { offer: ROLLOUT, holders: [server(1)] },
     survey: [surveyed(1, [NEWER]), surveyed(2, [OLD, NEWER])],
@@ -132,6 +144,6 @@ test.each([
   );
   expect([plain, concise]).toEqual([`error: ${line}`, `Error: ${line}`]);
   expect(JSON.parse(json ?? "")).toMatchObject({
-    uploads: [{ state, summary: line, may_go_live: state === "pending" }],
+    uploads: [{ state, summary: line, may_go_live: line.includes("may still go live") }],
   });
 });

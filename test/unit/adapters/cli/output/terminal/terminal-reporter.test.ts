@@ -315,6 +315,15 @@ test("`status` output shows a canary rollout in progress and prints a problem th
   `);
 });
 
+test.each([
+  ["damage of /site/current", /^No reachable server has the files .*ciruela sync.*ciruela rollback/],
+  ["damage of /site/other", /^Nothing has been deployed/],
+])("status distinguishes a lost path from a new one, given the problem %s", (about, line) => {
+  const servers = [surveyedServer(1, [], { problems: [{ about, what: "deleted" }] })];
+  const view = { mode: null, signers: new Map(), configured: new Map(), servers, nowMs: NOW };
+  expect(renderStatus({ ...view, path: REPORT_SUBJECT.path }, 80).at(-1)).toMatch(line);
+});
+
 test("status reports a reverted rollout, and does not show the revert as a deployment", () => {
   const signing = (timestamp: number) => ({
     timestamp,

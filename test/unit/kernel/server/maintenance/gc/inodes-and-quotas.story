@@ -13,7 +13,7 @@ uploading 300; watch receipts abort problems=what; prepare newInodes=1000; versi
 ----
   disk abort /site/b
   to c1: AbortedImage /site/b D no_space
-  problem: download /site/b: the version needs 1000 inodes, but only 290 are free above the reserve (no_space): free up inodes; the server then downloads the version if another server has it
+  problem: download /site/b: the version needs 1000 inodes, but only 290 are free above the reserve (no_space): free up inodes, and deploy again unless another server is serving the version
   /history/site/a versions.image=[C B A]
 
 # keeps the retained versions when they hold too few inodes

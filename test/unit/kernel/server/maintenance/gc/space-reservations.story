@@ -13,7 +13,7 @@ server 9MiB; watch receipts problems=what; upload b B@0; done put_promise; index
 wait 1s; free 9MiB; index 256; empty
 ----
   to c1: AbortedImage /site/b B no_space
-  problem: download /site/b: the version needs 8 MiB, but only 7 MiB are free above the reserve (no_space): free up disk space; the server then downloads the version if another server has it
+  problem: download /site/b: the version needs 8 MiB, but only 7 MiB are free above the reserve (no_space): free up disk space, and deploy again unless another server is serving the version
 watch verify problems; done abort; free 9MiB; lists n1 b=B@0
 ----
   nothing
