@@ -3,7 +3,7 @@
  * modules.
  */
 import { unreachable } from "../../core/base/assert.ts";
-import { basesOf, stableImageAt } from "../../reconciliation/catalog.ts";
+import { basesOf, stableImageAt, getEntry, headOf } from "../../reconciliation/catalog.ts";
 import type { Event } from "../../boundary/event.ts";
 import { type Features, supportsFeature } from "../../core/features/feature.ts";
 import { progressMask } from "../../block-scheduling/download-state.ts";
@@ -42,6 +42,7 @@ import {
   type VPath,
   compareVPath,
   levelOf,
+  parentOf,
 } from "../../core/model/ids.ts";
 import { mayBeAwaited, clientsServing } from "../state/replication/receipts.ts";
 import { ownDigest } from "../replication/anti-entropy/digests.ts";
@@ -70,14 +71,15 @@ import { notePeerRestart } from "../replication/votes/votes.ts";
 import { authenticateDatagram } from "../cluster/auth/incoming-datagrams.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
 import { forgetHolder } from "../maintenance/scrub/missing-paths.ts";
+import { isDamagedOrRechecking } from "../state/maintenance/scrub.ts";
 
 /** Maximum number of replies to one packet. This limits amplification, since the sender address may be spoofed. */
 const REPLIES_PER_PACKET_MAX = 8;
 const NO_FEATURES: Features = [];
 
-/** Returns the image to advertise as complete at a path. Null if there is none, or if its hook is still pending. */
+/** Returns the image to advertise as complete at a path. Null if there is none, or if a hook, check or repair is pending. */
 function completeImageAt(node: NodeState, path: VPath): ImageId | null {
-  const image = stableImageAt(node.catalog, path);
+  const image = isDamagedOrRechecking(node.scrub, path) ? null : stableImageAt(node.catalog, path);
   return image === null || hasPendingHook(node, path, image) ? null : image;
 }
 
@@ -230,11 +232,16 @@ function handleGossipMessage(
         // no hooks ran.
         const isEarly = known.get(path) !== image && supportsFeature(peer, "hooks");
         if (isEarly && !isLargeCluster(node.gossip.view)) continue;
+        // This list has no timestamps, so only an equal digest shows that the peer has our latest signature.
+        const [head, base] = [headOf(getEntry(node.catalog, path)), parentOf(path) ?? path];
+        const signed = message.baseDirs.get(base) === ownDigest(node, base) ? head : (head?.first ?? head);
+        const isDated = signed !== null && head?.image === image && supportsFeature(peer, "hooks");
+        const results = isDated ? { timestamp: signed.timestamp } : {};
         // Peers repeat their completed images in every gossip round. In a large cluster, send an acknowledgement only
         // if the peer may think that a client is waiting here.
         if (!isLargeCluster(node.gossip.view) || mayBeAwaited(node.receipts, path, node.now.mono))
-          handleComplete(node, peer, path, image, {});
-        else forwardReceipt(node, peer, path, image, {});
+          handleComplete(node, peer, path, image, results);
+        else forwardReceipt(node, peer, path, image, results);
       }
       announceWatchedImages(node, peer);
       for (const [path, { image, mask }] of [...peer.inProgress].slice(0, REPLIES_PER_PACKET_MAX))
@@ -330,7 +337,7 @@ function handleComplete(
 ): void {
   if (levelOf(path) < 1) return;
   // Acknowledge the peer's `Complete` message only if we forwarded it as a receipt. Without an acknowledgement the peer
-  // sends it again, by which time it has rerun its hook.
+  // sends it again, by which time it has checked its files or rerun its hook.
   if (!forwardReceipt(node, peer, path, image, hookResults)) return;
   sendTo(node.gossip.view, peer, { type: "CompleteAck", path }, node.effects);
 }

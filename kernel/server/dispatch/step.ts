@@ -131,6 +131,7 @@ import {
 import { createVotesState } from "../state/replication/votes.ts";
 import { handleWake } from "./timers.ts";
 import { handleConnectionClosed, handleFrame, routeResponse } from "./connections.ts";
+import { announceHookResults } from "../releases/hooks/report-results.ts";
 
 export type { NodeState } from "../state/node-state.ts";
 export { requiresTls } from "../cluster/auth/authenticated-peers.ts";
@@ -394,7 +395,7 @@ function handleDiskResult(node: NodeState, op: OpId, result: DiskResult): void {
     case "find_deleted":
       return handlePresenceResult(node, waiting, result);
     case "recheck":
-      return handleRecheckResult(node, waiting, result);
+      return handleRecheckResult(node, waiting, result, announceHookResults);
     case "list_index_folders":
     case "list_indexes":
     case "drop_index":

@@ -84,7 +84,7 @@ const WATCHABLE_FIELDS = {
   BaseDirs: ["complete"],
   Downloading: ["mask"],
   Reconcile: ["digest"],
-  Complete: [],
+  Complete: ["timestamp"],
   CompleteAck: [],
   Refused: [],
   Canary: ["done", "over", "failed"],

@@ -74,7 +74,7 @@ export type GossipMessage =
       readonly image: ImageId;
       /** The sender's hook results. Absent if it has no hooks or runs an older release. */
       readonly hooks?: HookReport;
-      /** The timestamp of the version, if its `after` hook failed. Older releases never send it. */
+      /** The timestamp of the version. Older releases send it only if its `after` hook failed, or never. */
       readonly timestamp?: number;
     }
   /**

@@ -36,7 +36,7 @@ import type { DiskRequest, DiskResult } from "../../../storage/disk-requests.ts"
 import { formatFileList, describeDiskError } from "../../../storage/io/error-messages.ts";
 import type { ByteString } from "../../../core/base/text.ts";
 import { stateOf } from "../../../reconciliation/version.ts";
-import { sendReceipts, notifyAborted } from "../../replication/receipts/receipts.ts";
+import { notifyAborted } from "../../replication/receipts/receipts.ts";
 import { type NodeState, requestDisk, logEvent } from "../../state/node-state.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { isKnownDamaged, rescheduleScrub } from "../../state/maintenance/scrub.ts";
@@ -205,13 +205,14 @@ function nextBlocks(
 }
 
 /**
- * Handles a verification result for a re-uploaded image. At the end, it sends the receipt or repairs the image from the
+ * Handles a verification result for a re-uploaded image. At the end, it calls `confirm` or repairs the image from the
  * uploader.
  */
 export function handleRecheckResult(
   node: NodeState,
   { recheck, reading }: { readonly recheck: Recheck; readonly reading: RecheckBlockRange | null },
   result: DiskResult,
+  confirm: (node: NodeState, path: VPath, image: ImageId) => void,
 ): void {
   const { path, image } = recheck;
   const { committed, pending } = getEntry(node.catalog, path);
@@ -233,7 +234,7 @@ export function handleRecheckResult(
     return notifyAborted(node, path, image, code);
   }
   const damage = damageIn(outcome);
-  if (damage === null) return sendReceipts(node, path, image);
+  if (damage === null) return confirm(node, path, image);
   reportNewDamage(node, path, image, markDamaged(node, path, damage), result);
   // Repair the image only if no upload or removal is in progress at its path. If that work is aborted, the image is
   // scrubbed again later.

@@ -33,10 +33,9 @@ export function announceHookResults(node: NodeState, path: VPath, image: ImageId
 
 export function completeMessageOf(node: NodeState, path: VPath, image: ImageId): GossipMessage {
   const report = hookReportOf(node, path, image);
-  if (report === null) return { type: "Complete", path, image };
   const { committed } = getEntry(node.catalog, path);
-  const failed = report.after === "failed" && committed !== null ? { timestamp: committed.timestamp } : {};
-  return { type: "Complete", path, image, hooks: truncateReport(report), ...failed };
+  const hooks = report && { hooks: truncateReport(report) };
+  return { type: "Complete", path, image, ...hooks, ...(committed && { timestamp: committed.timestamp }) };
 }
 
 /**

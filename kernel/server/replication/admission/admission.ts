@@ -565,7 +565,9 @@ function acceptSignatures(
     }
   }
   // If the image is damaged, check it again now, because this uploader may have the only intact copy.
-  if (at === "committed" && upload.origin.kind === "client") recheckUploaded(node, path, version.image);
+  // A newer signature from a peer means that a client is waiting there for our receipt.
+  const isAwaited = upload.origin.kind === "client" || version.timestamp > (committed?.timestamp ?? 0);
+  if (at === "committed" && isAwaited) recheckUploaded(node, path, version.image);
   respondToUpload(node, upload, null);
 }
 

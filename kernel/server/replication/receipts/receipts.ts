@@ -85,7 +85,7 @@ export type PeerHookResults = Pick<Extract<GossipMessage, { type: "Complete" }>,
 
 /**
  * Forwards a peer's receipt to the waiting clients. Returns false if it is stale for one of them: the client re-signed
- * the image after a hook failed on the peer, and the peer has not yet reported the rerun.
+ * the image, and the peer has not yet checked its files or rerun a failed hook.
  */
 export function forwardReceipt(
   node: NodeState,
@@ -97,7 +97,8 @@ export function forwardReceipt(
   const { machine, name: hostname } = peer;
   let isCurrentForAll = true;
   for (const conn of receiptRecipients(node.receipts, path, image)) {
-    if (timestamp !== undefined && timestamp < lastUploadTimestamp(node.receipts, conn, path)) {
+    const isAwaited = clientsServing(node.receipts, image).includes(conn);
+    if (isAwaited && timestamp !== undefined && timestamp < lastUploadTimestamp(node.receipts, conn, path)) {
       isCurrentForAll = false;
       continue;
     }

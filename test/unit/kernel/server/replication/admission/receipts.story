@@ -33,3 +33,22 @@ uploaded; says n1; gossip n1 Complete image=B
 ----
   to c1: ReceivedImage /site/a A machine=n1
   to c1: ReceivedImage /site/a B machine=n1
+
+# forwards no receipt from a peer that does not have the client's signature yet
+define round: gossip n1 complete={/site/a=A} features=all
+has a A@-1; start; upload a A@0; done put_state; watch ReceivedImage=machine
+gossip n1 Complete image=A timestamp=@-1; round; round
+----
+  nothing
+gossip n1 Complete image=A timestamp=@0
+----
+  to c1: ReceivedImage /site/a A machine=n1
+
+# checks its files before it confirms a newer signature from a peer
+has a A@-1; start peers=1; lists n1 a=A@0; done verify; watch scrub_shape Complete=timestamp
+done put_state; gossip n1 watching=[/site/a]
+----
+  disk scrub_shape /site/a A
+done scrub_shape; done scrub_blocks
+----
+  to n1: Complete /site/a A timestamp=@0
