@@ -128,6 +128,8 @@ export type DiskSpace = {
   readonly isFrozen?: true;
   /** The absolute path of the mount point that contains an image directory. */
   readonly mountPoint?: ByteString;
+  /** The number of mounts that are stacked at `mountPoint`, if there are several. */
+  readonly layers?: number;
   /** The mount points inside an image directory, as paths such as `/a/b`. */
   readonly mounts?: readonly ByteString[];
   /** The error that prevents the server from writing to this location. */

@@ -50,6 +50,8 @@ export type ImageLocation = {
 export type ExpectedVolume = {
   readonly identity: string | null;
   readonly outer: ByteString;
+  /** True if `outer` stays a mount point after an unmount, so that only the identity reveals it. */
+  readonly isStacked?: boolean;
   readonly inner: ByteString | null;
 };
 

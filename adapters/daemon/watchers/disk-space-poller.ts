@@ -86,6 +86,7 @@ async function measureVolume(
     const space = { totalBytes: blocks * bsize, freeBytes: bavail * bsize };
     const mounts = root === null ? [] : await mountPointsAt(path, table).catch(() => []);
     const mountPoint = root === null ? undefined : await mountPointOf(path, table);
+    const layers = table.filter((mount) => mount.path === mountPoint).length;
     return {
       root,
       ...space,
@@ -94,6 +95,7 @@ async function measureVolume(
         ? { inodes: { total: files, free: ffree, countsLinks: type === TMPFS_MAGIC } }
         : {}),
       ...(mountPoint === undefined ? {} : { mountPoint }),
+      ...(layers > 1 ? { layers } : {}),
       identity: `${dev}:${ino}`,
       ...(refusal === null ? {} : { refusal }),
       ...(mounts.length === 0 ? {} : { mounts }),

@@ -28,7 +28,7 @@ function* rootOf({ root, volume }: ImageLocation): StorageRoutine<Handle> {
     (volume?.inner != null && !(yield* listMounts(top)).includes(volume.inner)) ||
     (volume !== undefined &&
       measuredIdentityOf(yield* stat(top)) !== volume.identity &&
-      !(yield* mayBeMounted(volume.outer)));
+      (volume.isStacked === true || !(yield* mayBeMounted(volume.outer))));
   if (isGone) throw new FsFailure("missing", "root", `the volume of ${root} was unmounted`);
   return top;
 }

@@ -24,6 +24,7 @@ export function trackVolumes(node: NodeState, measured: readonly DiskSpace[]): v
     const { key, root, numLevels } = directory;
     const {
       mountPoint,
+      layers: stacked = 1,
       mounts = [],
       identity = null,
       refusal,
@@ -36,15 +37,20 @@ export function trackVolumes(node: NodeState, measured: readonly DiskSpace[]): v
       markPathsMissing(node, key, WHOLE_DIRECTORY);
       continue;
     }
+    // Removing a duplicate mount of the same volume leaves the directory as it was.
+    const hasChanged = before?.identity !== identity || before.unmounted.includes(WHOLE_DIRECTORY);
     const isOuterGone =
-      before !== undefined && before.outer !== mountPoint && isWithin(before.outer, mountPoint);
-    const outer = isOuterGone ? before.outer : mountPoint;
+      before !== undefined &&
+      (before.outer === mountPoint
+        ? stacked < before.layers && hasChanged
+        : isWithin(before.outer, mountPoint));
+    const { outer, layers } = isOuterGone ? before : { outer: mountPoint, layers: stacked };
     const inner = new Set(mounts.filter((each) => each.split("/").length <= numLevels));
     const goneInner = [...(before?.inner ?? [])].filter(
       (each) => !inner.has(each) && basesIn(node, key, each).length > 0,
     );
     const unmounted = isOuterGone ? [WHOLE_DIRECTORY] : goneInner;
-    volumes.set(root, { outer, inner: new Set([...inner, ...goneInner]), unmounted, identity });
+    volumes.set(root, { outer, layers, inner: new Set([...inner, ...goneInner]), unmounted, identity });
     for (const each of unmounted) if (!before?.unmounted.includes(each)) markPathsMissing(node, key, each);
     if (before !== undefined && (before.identity !== identity || before.unmounted.length > unmounted.length))
       node.presence.nextPassAt = node.now.mono;

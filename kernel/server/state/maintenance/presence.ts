@@ -33,6 +33,8 @@ export type Restore = {
 export type VolumeHistory = {
   /** The absolute path of the innermost mount point that has contained the directory. */
   readonly outer: ByteString;
+  /** The number of mounts at `outer` while it held the trees. */
+  readonly layers: number;
   /** The mount points that have been seen between the directory and its images, as paths such as `/a`. */
   readonly inner: ReadonlySet<ByteString>;
   /** The parts of the directory whose volume is gone: members of `inner`, or the empty path for all of it. */
@@ -69,6 +71,7 @@ export function withExpectedVolume({ volumes }: PresenceState, request: DiskRequ
   const expected = {
     identity: known.identity,
     outer: known.outer,
+    isStacked: known.layers > 1,
     inner: [...known.inner].find(holdsPath) ?? null,
   };
   return { ...request, place: { ...place, volume: known.unmounted.some(holdsPath) ? "gone" : expected } };

@@ -119,6 +119,25 @@ test("makes the disk check the volume before it accepts an upload", () => {
   });
 });
 
+test.each([
+  ["another volume", "lower", ["images of site"]],
+  ["the same volume", "upper", []],
+])("handles an unmount that uncovers %s", (_, uncovered, problems) => {
+  const rig = start();
+  const place = {
+    root: rig.node.config.directories[0]!.root,
+    totalBytes: 0,
+    freeBytes: 0,
+    mountPoint: "/srv",
+  };
+  const seen = [2, 1, 1, 2].map((layers) => {
+    const identity = layers === 2 ? "upper" : uncovered;
+    rig.feed({ kind: "space", places: [{ ...place, identity, layers } as DiskSpace] });
+    return problemsOf(rig);
+  });
+  expect(seen).toEqual([[], problems, problems, []]);
+});
+
 test("ignores a tree that is back at the second look", () => {
   const rig = start();
   advance(rig, 32, [A]);
