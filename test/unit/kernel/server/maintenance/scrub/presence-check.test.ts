@@ -1,5 +1,6 @@
 /** Tests when a server looks for deleted trees, and what it does about them. */
 import { expect, test } from "vitest";
+import { diagnosticsPage } from "../../../../../../kernel/server/monitoring/status/diagnostics.ts";
 import type { DiskSpace } from "../../../../../../kernel/boundary/event.ts";
 import type { MonoMs, VPath } from "../../../../../../kernel/core/model/ids.ts";
 import {
@@ -194,6 +195,7 @@ test.each([
   advance(rig, 120, [path]);
   expect([problemsOf(rig), pendingOf(rig)]).toEqual([["images of site"], []]);
   expect([rig.node.catalog.committed, healthOf(rig.node, "/caught-up")?.ok]).toEqual([0, false]);
+  expect(diagnosticsPage(rig.node).directories["site"]?.unavailable).toEqual([`/site${inner.join("")}`]);
   measure(rig, outer, inner);
   advance(rig, 2, []);
   expect([problemsOf(rig), pendingOf(rig)]).toEqual([[], ["scrub_shape"]]);
