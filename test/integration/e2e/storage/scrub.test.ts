@@ -2,6 +2,7 @@
  * Corrupts files on a running server, and checks that the scrub detects the damage, reports it and repairs it from a
  * peer.
  */
+import { execFileSync } from "node:child_process";
 import { closeSync, openSync, readdirSync, readFileSync, readSync, statSync, writeSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
@@ -38,13 +39,15 @@ const problemsOf = async (server: number): Promise<readonly Problem[]> =>
 const fileOf = (server: number, path: string): string => `${rig.rootOf(server)}/${path}`;
 const inodeOf = (server: number, path: string): number => statSync(fileOf(server, path)).ino;
 
-/** Silently flips one bit of a file. */
+/** Flips one bit of a file and keeps its mtime, as a faulty disk does. A repair would preserve an edited file. */
 function flipBit(path: string, offset: number): void {
+  execFileSync("touch", ["-r", path, rig.path("mtime")]);
   const file = openSync(path, "r+");
   const byte = new Uint8Array(1);
   readSync(file, byte, 0, 1, offset);
   writeSync(file, Uint8Array.of((byte[0] ?? 0) ^ 1), 0, 1, offset);
   closeSync(file);
+  execFileSync("touch", ["-r", rig.path("mtime"), path]);
 }
 
 /** Returns the path of the server's index file that contains `word`. */
