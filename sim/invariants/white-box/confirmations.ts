@@ -121,7 +121,7 @@ export function createConfirmationChecker(
         if (committed === null || promised !== null || !isEmptyPath(name, path)) continue;
         const at = path.lastIndexOf("/");
         const listing = readStatusPage(host, `/list-dir${path.slice(0, at)}`) ?? {};
-        if (Object.hasOwn(listing as object, path.slice(at + 1)))
+        if (Object.hasOwn(listing, path.slice(at + 1)))
           throw new Violation(
             "wrong_page",
             `${name} lists ${path}, but neither has it nor is downloading it`,

@@ -100,7 +100,9 @@ export function print(value: unknown, names: ReadonlyMap<unknown, string>): stri
     return `<${value.length} bytes, the last ${value.at(-1)}>`;
   if (Symbol.iterator in value)
     return `[${Array.from(value as unknown[], (each) => print(each, names)).join(" ")}]`;
-  const { image, timestamp, signatures, ...rest } = value as Fields & { signatures?: readonly Fields[] };
+  const { image, timestamp, signatures, ...rest } = value as Record<string, unknown> & {
+    signatures?: readonly Fields[];
+  };
   const times = timestamp === undefined ? (signatures ?? []).map((each) => each["timestamp"]) : [timestamp];
   const version =
     image === undefined || times.length === 0
