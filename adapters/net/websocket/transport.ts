@@ -331,7 +331,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       setPartialBytes(link, 0);
       // Our protocol has no text frames. Ignore them, as 0.6.12 does.
       if (!isBinary || !Buffer.isBuffer(data)) return;
-      if (link.why === "asked") return; // `ws` goes on parsing the data that it has already read.
+      if (link.why === "asked") return; // `ws` continues to parse the data that it has already read.
       messageQueue.put(link, data);
       if (messageQueue.has(link)) socket.pause();
     });

@@ -106,7 +106,7 @@ export function chooseRollbackTarget<Version extends VersionSummary>(
 
 export type SkipCause = "rejected" | "cancelled" | "unverified" | "revoked" | "after_failed" | "untrusted";
 
-/** Returns the versions that `chooseRollbackTarget` passed over to reach `target`, newest first, each with the cause. */
+/** Returns the versions that `chooseRollbackTarget` skipped to reach `target`, newest first, each with the cause. */
 export function findSkippedVersions(
   releases: ReleaseView<VersionSummary>,
   target: VersionRank | null,

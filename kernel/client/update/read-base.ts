@@ -101,7 +101,7 @@ export function* readBaseVersion(
 }
 
 /**
- * Returns true if a server waits for the canaries, or if most are still downloading the image. A minority that is stuck
+ * Returns true if the canaries have not passed the image, or if most servers are downloading it. A minority that is stuck
  * for another reason does not block changes.
  */
 export function isRollingOut(servers: readonly SurveyedServer[], image: ImageId): boolean {

@@ -1,7 +1,7 @@
 /**
  * Decides whether the tree at a path must be preserved as a foreign tree when a commit or removal displaces it.
  *
- * Nobody has requested a repair, so it preserves any tree in which another program has added or edited something. A new
+ * A repair is automatic, so it preserves any tree in which another program has added or edited something. A new
  * version or a removal discards such changes, as it must for applications that write caches, unless the tree no longer
  * is the deployed one: it has lost a top-level entry, or has none of its files. A tree that cannot be read is preserved.
  */

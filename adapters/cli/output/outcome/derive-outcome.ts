@@ -30,7 +30,7 @@ export type Outcome = {
     | "cancelled"
     | "superseded"
     | "not_deployed";
-  /** What each server serves. Servers whose state is unknown are absent. */
+  /** The live image of each server. Servers whose state is unknown are absent. */
   readonly live: readonly { readonly server: NamedServer; readonly image: ImageId | null }[];
   readonly cause: string | null;
   /** True if a server that does not serve the version yet may activate it without another command. */

@@ -160,7 +160,7 @@ type SpaceAccounting = {
   readonly reservations: Map<string, SpaceReservation>;
   /** Stages that did not fit on the disk. Each waits for a free-space measurement taken after the given time. */
   readonly awaitingMeasurement: Map<string, MonoMs>;
-  /** Versions aborted for lack of space, with the space that each needs. */
+  /** Versions aborted because they did not fit, with the space that each needs. */
   readonly oversized: Map<
     VPath,
     { readonly version: VersionRank; readonly root: RootName; readonly need: Space; readonly at: MonoMs }
