@@ -15,7 +15,7 @@ import {
   replacedVersionOf,
   replaceVersion,
 } from "./replace.ts";
-import { findRevokedBase } from "./revoked-base.ts";
+import { findRefusedBase } from "./revoked-base.ts";
 import type { UpdateRoutine } from "./routine.ts";
 
 export type ChangeSettings = ReplaceSettings &
@@ -78,7 +78,7 @@ export function* applyChange<Exit>(
     if (!base.ok) return { kind: "unreadable", error: base };
     const { image } = base.index;
     if (!image.startsWith(settings.oldImage ?? "")) return { kind: "mismatch", current: image };
-    const revoked = yield* findRevokedBase(settings.path, base, settings.oldImage);
+    const revoked = yield* findRefusedBase(settings.path, base, settings.oldImage);
     if (revoked !== null) return { kind: "revoked", base: revoked };
     const prepared: PreparedChange<Exit> = yield* strategy.prepare(base, previous);
     if (prepared.kind === "exit") return prepared;

@@ -23,7 +23,7 @@ import {
   type ReplaceOptions,
   type ReplaceResult,
 } from "./replace.ts";
-import { findRevokedBase } from "./revoked-base.ts";
+import { findRefusedBase } from "./revoked-base.ts";
 import { SURVEY_TIMEOUT_MS } from "./unguarded-race.ts";
 import { notify, runTask, sleep, type UpdateRoutine } from "./routine.ts";
 
@@ -90,8 +90,8 @@ export type VersionQueries = {
   /** Returns whether the voters have decided an attempt in its favour, or null if they no longer know. */
   wasMade(attempt: LoggedAttempt): UpdateRoutine<boolean | null>;
   surveyMounted(image: ImageId): UpdateRoutine<MountedStanding>;
-  /** See `findRevokedBase`. */
-  findRevoked(base: BaseVersion, named: string | null): UpdateRoutine<ListedVersion | null>;
+  /** See `findRefusedBase`. */
+  findRefused(base: BaseVersion, named: string | null): UpdateRoutine<ListedVersion | null>;
   /** Returns true if one of these images reached enough servers and was not rolled back. */
   wasCommitted(images: readonly ImageId[]): UpdateRoutine<boolean>;
   /**
@@ -171,7 +171,7 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
       if (!index.image.startsWith(oldImage ?? "")) return { kind: "mismatch", current: index.image };
       const isRival = !ownImages.has(index.image);
       if (isRival && redosLeft <= 0) return { kind: "superseded", by: index.image };
-      const revoked = yield* cluster.findRevoked(current, oldImage);
+      const revoked = yield* cluster.findRefused(current, oldImage);
       if (revoked !== null) return { kind: "revoked", base: revoked };
       if (isRival && redosLeft === redo) yield* notify({ kind: "merging", winner: index.image });
       if (index.hashName !== changed.tree.hashName || index.blockBytes !== changed.tree.blockBytes)
@@ -272,7 +272,7 @@ export function createVersionQueries({
         needsCheck: isSuspect || isRollingOut(servers, image),
       };
     },
-    findRevoked: (base, named) => findRevokedBase(path, base, named),
+    findRefused: (base, named) => findRefusedBase(path, base, named),
     *wasCommitted(images) {
       const servers = yield* survey();
       const { versions } = mergeReleaseHistories(servers.filter(({ answered }) => answered));

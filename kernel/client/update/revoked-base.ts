@@ -21,7 +21,7 @@ export function mayResign(
 }
 
 /** Queries the server that sent the base of a change, and the others if needed. Returns its history entry if the change must be refused. */
-export function* findRevokedBase(
+export function* findRefusedBase(
   path: VPath,
   { index, origin, entryPoints }: BaseVersion,
   named: string | null,

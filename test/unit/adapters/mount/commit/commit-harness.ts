@@ -459,7 +459,7 @@ export class TestMount {
       standingOf: () => locally(async () => "committed" as const),
       // `replace` detects a newer version instead.
       surveyMounted: () => locally(async () => ({ aheadServers: [], needsCheck: false })),
-      findRevoked: () => locally(async () => null),
+      findRefused: () => locally(async () => null),
       wasCommitted: (images) =>
         locally(async () => {
           this.#faultPoint();
