@@ -8,7 +8,7 @@ import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests
 import type { Effect } from "../../kernel/boundary/effect.ts";
 import type { Event } from "../../kernel/boundary/event.ts";
 import type { TraceFields } from "../../kernel/boundary/log-events.ts";
-import { type DecodedFrame, readFrame } from "./black-box/network/frame-decoder.ts";
+import { type DecodedFrame, readFrame } from "./frame-decoder.ts";
 
 /** Returns a function that calls the named handler of every checker that has one, in order and without `this`. */
 export function combineHandlers<Handlers, Name extends keyof Handlers>(

@@ -45,7 +45,7 @@ import {
   type ConvergenceResult,
   transferMicros,
 } from "../invariants/black-box/replication/convergence.ts";
-import { Violation, type ViolationCode } from "../invariants/black-box/violation.ts";
+import { Violation, type ViolationCode } from "../invariants/violation.ts";
 import { isRejectedByCheckHook } from "../invariants/black-box/releases/hook-execution.ts";
 
 export type RunOutcome = {
@@ -426,20 +426,19 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
   };
 }
 
-function failureOf(error: unknown, { world, nodes, clients }: SimulatedCluster): RunFailure {
+function failureOf(error: unknown, { world, clients }: SimulatedCluster): RunFailure {
   const where = { step: world.trace.steps(), time: world.timeline.now() };
   // Keep a custom protocol's message unchanged, and name no host, so that the causal trace covers all servers.
   if (error instanceof Violation && error.code.startsWith("own_"))
     return { code: error.code, detail: error.message, host: null, ...where };
   if (error instanceof MachineFailure && error.cause instanceof ProtocolApiError) throw error.cause;
   if (error instanceof Violation) {
-    const named = [...nodes.keys()].find((name) => new RegExp(`\\b${name}\\b`).test(error.message)) ?? null;
     // Replace the oracle's upload IDs with client names, because `#7` denotes a content number in a script.
     const detail = error.message.replace(/#(\d+)\b/g, (number, id: string) => {
       const client = [...clients.values()].find((spec) => spec.id === Number(id));
       return client === undefined ? number : `the upload of ${client.signer ?? client.name}`;
     });
-    return { code: error.code, detail, host: named, ...where };
+    return { code: error.code, detail, host: error.host, ...where };
   }
   if (error instanceof MachineFailure) {
     return { code: "machine_failed", detail: error.message, host: error.host, ...where };

@@ -5,7 +5,7 @@ import { countOccurrences, formatCounts, sumCounts, sumBy } from "../../runner/c
 import type { CoverageCounts } from "../../runner/faults/fault-coverage.ts";
 import { countScriptLines } from "./failure-code.ts";
 import { createHistogram } from "../../experiments/performance/histogram.ts";
-import { INVARIANTS } from "../../invariants/black-box/violation.ts";
+import { INVARIANTS } from "../../invariants/violation.ts";
 import { ALWAYS_DUE } from "../../runner/protocols/custom-invariants.ts";
 import { printTime } from "../../scenarios/script/print-time.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";

@@ -3,7 +3,7 @@
  */
 import type { ConnId } from "../../../kernel/core/model/ids.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
-import { type ViolationCode, Violation } from "../black-box/violation.ts";
+import { type ViolationCode, Violation } from "../violation.ts";
 import { actionOfVerb, type Script, type UploadVerb, type Verb } from "../../scenarios/script/script.ts";
 
 const WORKLOAD_VERBS: readonly Verb["kind"][] = ["upload", "change", "read", "look", "record", "run"];

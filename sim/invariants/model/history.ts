@@ -12,7 +12,7 @@ import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { HistoryPage } from "../../../kernel/server/monitoring/status/status.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { directoryKeyOf, baseOf } from "../black-box/upload-ledger.ts";
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 import {
   afterHookFails,
   DISK_FAULT_CAUSES,

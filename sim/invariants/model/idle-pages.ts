@@ -4,7 +4,7 @@ import { sumBy } from "../../runner/checking/counters.ts";
 import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 import {
   DISK_FAULT_CAUSES,
   FALSE_MESSAGE_CAUSES,

@@ -9,7 +9,7 @@
  */
 import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 import {
   FALSE_MESSAGE_CAUSES,
   type HasFault,

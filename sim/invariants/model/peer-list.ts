@@ -2,7 +2,7 @@
  * The reference model of name resolution. A name stands for the addresses of its last successful lookup. An address
  * that such a lookup omits has left, and stays listed for ten more minutes. A failed lookup changes nothing.
  */
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 
 const GRACE_MS = 600_000;
 

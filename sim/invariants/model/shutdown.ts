@@ -2,7 +2,7 @@
  * The reference model of a shutdown. A server that was stopped while idle knows at its next start that it shut down
  * cleanly, and one that was killed or lost power knows that it did not, because it must then verify its images.
  */
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 import { DISK_FAULT_CAUSES, type HasFault, type WhiteBoxChecker } from "../white-box/checker.ts";
 
 type ProcessRecord = {

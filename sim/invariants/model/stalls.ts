@@ -8,7 +8,7 @@ import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { Line } from "../../scenarios/script/script.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 import { type InspectedCluster, problemsAt, versionsAt, type WhiteBoxChecker } from "../white-box/checker.ts";
 import type { Obligation } from "./expectations.ts";
 

@@ -7,7 +7,7 @@ import { UPLOADER_DEFAULTS } from "../../../kernel/client/upload/uploader.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 import { type Content, contentBytes, hasOnlyUtf8Names } from "../../world/disk/content/generated-trees.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
-import { cborFieldOf } from "../black-box/network/frame-decoder.ts";
+import { cborFieldOf } from "../frame-decoder.ts";
 import {
   contentAt,
   FALSE_MESSAGE_CAUSES,

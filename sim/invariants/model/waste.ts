@@ -4,7 +4,7 @@
  */
 import { byteString } from "../../../kernel/core/base/text.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 import { type InspectedCluster, versionsAt, type WhiteBoxChecker } from "../white-box/checker.ts";
 import { firstFaultAt } from "./expectations.ts";
 import type { DecodedStep } from "../dispatch.ts";

@@ -8,7 +8,7 @@ import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { bytesOfIndex } from "../../../kernel/core/index/cache.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { runningStateOf, type WhiteBoxChecker } from "./checker.ts";
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 
 type ValueOf<Table> = Table extends ReadonlyMap<unknown, infer Value> ? Value : never;
 type PendingOperation = ValueOf<NodeState["runtime"]["operations"]["waiting"]>;

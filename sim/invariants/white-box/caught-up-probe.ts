@@ -18,7 +18,7 @@ import {
   type WhiteBoxChecker,
   committedImageAt,
 } from "./checker.ts";
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 
 /** After a minute, a server that has data may stop waiting for peers that it cannot reach. */
 const TIMEOUT_MICROS = 59 * SECOND;

@@ -21,7 +21,7 @@ import { actionOfVerb, type Script, type Verb, actionsOf } from "../../scenarios
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { World } from "../../world/hosts/world.ts";
 import type { CheckedServer } from "../black-box/storage/published-trees.ts";
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 import { contentNumberOf } from "../black-box/releases/hook-execution.ts";
 
 /**

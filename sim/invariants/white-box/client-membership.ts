@@ -14,7 +14,7 @@ import {
   type InspectedCluster,
   type WhiteBoxChecker,
 } from "./checker.ts";
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 import { getOrCreate } from "../tables.ts";
 
 /**

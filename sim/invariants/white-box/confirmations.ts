@@ -5,7 +5,7 @@
 import { parseJsonPage, stringFieldOf } from "../../../kernel/boundary/status/status-page-parser.ts";
 import { CONFIRMATION_ROUTE } from "../../../kernel/boundary/status/relay.ts";
 import { byteString } from "../../../kernel/core/base/text.ts";
-import { cborFieldOf, ownReceiptIn } from "../black-box/network/frame-decoder.ts";
+import { cborFieldOf, ownReceiptIn } from "../frame-decoder.ts";
 import { decompressedBodyOf } from "../black-box/network/message-limits.ts";
 import { treeAt } from "../black-box/storage/published-trees.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
@@ -17,7 +17,7 @@ import {
   readStatusPage,
   versionsAt,
 } from "./checker.ts";
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 import type { ConnectionFrame } from "../dispatch.ts";
 import { locationKey } from "../tables.ts";
 

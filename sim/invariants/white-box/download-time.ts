@@ -9,7 +9,7 @@ import { contentBytes } from "../../world/disk/content/generated-trees.ts";
 import { type Verb, actionsOf } from "../../scenarios/script/script.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import { contentAt, usesOnlyVerbs, type InspectedCluster, type WhiteBoxChecker } from "./checker.ts";
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 
 /**
  * Time allowed per fault: the reconnect delay for `reset`, a request timeout as well for `halve`, and the supervisor

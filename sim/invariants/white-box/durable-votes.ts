@@ -5,8 +5,8 @@
 import type { DiskRequest, DiskResult } from "../../../kernel/storage/disk-requests.ts";
 import type { VoteRecord } from "../../../kernel/core/model/votes.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
-import { cborFieldOf, type DecodedCbor, hexFieldOf } from "../black-box/network/frame-decoder.ts";
-import { Violation } from "../black-box/violation.ts";
+import { cborFieldOf, type DecodedCbor, hexFieldOf } from "../frame-decoder.ts";
+import { Violation } from "../violation.ts";
 import {
   DISK_DAMAGE_CAUSES,
   FALSE_MESSAGE_CAUSES,

@@ -21,7 +21,7 @@ import {
   holdsImage,
   versionsAt,
 } from "./checker.ts";
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 import { hasOnlyOutages, OUTAGE_VERBS } from "../model/client-obligations.ts";
 import { getOrCreate } from "../tables.ts";
 

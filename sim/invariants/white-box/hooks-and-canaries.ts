@@ -18,7 +18,7 @@ import {
   type WhiteBoxChecker,
   committedImageAt,
 } from "./checker.ts";
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 import { deleteHost } from "../tables.ts";
 
 const FAILURE_EVENTS = ["hook_failed", "download_aborted", "upload_refused"];

@@ -4,7 +4,7 @@
  */
 import { hasOnlyOutages, OUTAGE_VERBS } from "../model/client-obligations.ts";
 import { type HasFault, type InspectedCluster, type WhiteBoxChecker, committedImageAt } from "./checker.ts";
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 
 export function createMajorityChecker(cluster: InspectedCluster, has: HasFault): WhiteBoxChecker {
   const { nodes } = cluster;

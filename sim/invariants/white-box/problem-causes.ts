@@ -21,7 +21,7 @@ import {
   type WhiteBoxChecker,
   committedImageAt,
 } from "./checker.ts";
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 import { RESERVE_BYTES } from "./disk-reserve.ts";
 
 /** State tracked for one server process. */

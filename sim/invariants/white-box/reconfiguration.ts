@@ -16,7 +16,7 @@ import {
   type InspectedCluster,
   type WhiteBoxChecker,
 } from "./checker.ts";
-import { Violation } from "../black-box/violation.ts";
+import { Violation } from "../violation.ts";
 import type { DecodedStep } from "../dispatch.ts";
 
 /** The configuration and wall clock of every server at the time that a client started. */

@@ -14,7 +14,7 @@ import { createSnapshotLog, snapshotDisk, escapeControlCharacters } from "./chan
 import { runScript } from "../../runner/run.ts";
 import { printScript, type Script } from "../../scenarios/script/script.ts";
 import type { ProtocolUnderTest } from "../../runner/protocols/protocol-interface.ts";
-import { INVARIANTS } from "../../invariants/black-box/violation.ts";
+import { INVARIANTS } from "../../invariants/violation.ts";
 import { createCausalTracer, type CausalTracer } from "../trace/causal-trace.ts";
 import type { TraceStep, TraceNote } from "../../world/determinism/trace.ts";
 import { blockDataIn, messageLabelOf } from "./message-labels.ts";

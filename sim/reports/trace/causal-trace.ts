@@ -8,7 +8,7 @@
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Crypto } from "../../world/determinism/cached-crypto.ts";
 import type { NetworkFault } from "../../world/network/network.ts";
-import { INVARIANTS } from "../../invariants/black-box/violation.ts";
+import { INVARIANTS } from "../../invariants/violation.ts";
 import { type RunFailure, runScript } from "../../runner/run.ts";
 import { printRoundedTime, type Script } from "../../scenarios/script/script.ts";
 import type { ProtocolUnderTest } from "../../runner/protocols/protocol-interface.ts";

@@ -4,7 +4,7 @@ import { historiesOf } from "../../invariants/model/history.ts";
 import { problemsAt } from "../../invariants/white-box/checker.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { CheckedServer } from "../../invariants/black-box/storage/published-trees.ts";
-import { Violation } from "../../invariants/black-box/violation.ts";
+import { Violation } from "../../invariants/violation.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 import { hasAction } from "../../scenarios/script/script.ts";
 

@@ -2,7 +2,7 @@
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 import type { CheckedServer } from "../../invariants/black-box/storage/published-trees.ts";
-import { Violation } from "../../invariants/black-box/violation.ts";
+import { Violation } from "../../invariants/violation.ts";
 
 /** Longest wait for a scrub pass. Slower schedules, such as the weekly default, are not checked. */
 const WAIT_MAX_MICROS = 200 * SECOND;

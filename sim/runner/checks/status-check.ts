@@ -6,7 +6,7 @@ import { readStatusPage } from "../../invariants/white-box/checker.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
-import { Violation } from "../../invariants/black-box/violation.ts";
+import { Violation } from "../../invariants/violation.ts";
 import { directoriesInUse } from "../../invariants/black-box/storage/published-trees.ts";
 import { findStatusError } from "../../invariants/black-box/reporting/status-accuracy.ts";
 

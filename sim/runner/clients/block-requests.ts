@@ -9,7 +9,7 @@ import { BLOCK_BYTES, type PackedIndex } from "../../../kernel/core/index/packed
 import { pathOf, locateBlock } from "../../../kernel/core/index/accessors.ts";
 import type { Content } from "../../world/disk/content/generated-trees.ts";
 import { equalBytesFast } from "../../world/determinism/byte-interning.ts";
-import { Violation } from "../../invariants/black-box/violation.ts";
+import { Violation } from "../../invariants/violation.ts";
 
 export type BlockRequestChecker = {
   onRequest(block: number, time: number): void;

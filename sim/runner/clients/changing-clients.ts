@@ -11,7 +11,7 @@ import {
   type ChangeEnding,
   checkConditionalChanges,
 } from "../../invariants/black-box/clients/conditional-changes.ts";
-import { Violation } from "../../invariants/black-box/violation.ts";
+import { Violation } from "../../invariants/violation.ts";
 import { parseVerbText } from "../../scenarios/generators/generator-context.ts";
 import type { ChangeVerb, UploadVerb } from "../../scenarios/script/script.ts";
 import { contentBytes } from "../../world/disk/content/generated-trees.ts";

@@ -15,7 +15,7 @@ import { SCANS_MAX } from "../../../kernel/storage/source/source-scan.ts";
 import { toHex } from "../../../kernel/core/base/text.ts";
 import type { Crypto } from "../../world/determinism/cached-crypto.ts";
 import type { Content } from "../../world/disk/content/generated-trees.ts";
-import { Violation } from "../../invariants/black-box/violation.ts";
+import { Violation } from "../../invariants/violation.ts";
 import type { Process } from "../../world/hosts/host-types.ts";
 
 export type ChangingSource = {

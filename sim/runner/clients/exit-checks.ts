@@ -10,7 +10,7 @@ import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import type { ClientSpec } from "../protocols/protocol-interface.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
-import { Violation } from "../../invariants/black-box/violation.ts";
+import { Violation } from "../../invariants/violation.ts";
 import { committedImageAt } from "../../invariants/white-box/checker.ts";
 import { DOWNLOAD_END_EVENTS } from "../../invariants/dispatch.ts";
 

@@ -24,7 +24,7 @@ import { checkStatusEndpoints } from "../../invariants/black-box/reporting/statu
 import { createBlockRequestChecker, containsBlock, type BlockRequestChecker } from "./block-requests.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import { type SimulatedCluster, type ReadingClients, addClientHost } from "../cluster/cluster-state.ts";
-import { Violation } from "../../invariants/black-box/violation.ts";
+import { Violation } from "../../invariants/violation.ts";
 
 const TARGET_ROOT = "/home/target" as RootName;
 /** Time allowed after the deadline for the client to delete its partial copy. */

@@ -18,7 +18,7 @@ import type {
 import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
 import { addSignatureEntry, renewSignatureEntry } from "../clients/signatures.ts";
 import type { SimulatedCluster } from "./cluster-state.ts";
-import { Violation } from "../../invariants/black-box/violation.ts";
+import { Violation } from "../../invariants/violation.ts";
 
 export type LogObserver = {
   /** The version that each client has signed, by client name. */

@@ -5,7 +5,7 @@
 import type { Machine } from "../../../adapters/runtime/ports.ts";
 import type { Now } from "../../../kernel/core/model/ids.ts";
 import { FsFailure } from "../../../kernel/storage/io/syscall-types.ts";
-import { Violation } from "../../invariants/black-box/violation.ts";
+import { Violation } from "../../invariants/violation.ts";
 import { printRoundedTime } from "../../scenarios/script/script.ts";
 import { WALL_ZERO_MS } from "../../world/hosts/clock.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";

@@ -6,7 +6,7 @@ import type { Machine } from "../../../adapters/runtime/ports.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { payloadBuffersOf, createItemWriter } from "../../../kernel/server/recording/recording.ts";
-import { Violation } from "../../invariants/black-box/violation.ts";
+import { Violation } from "../../invariants/violation.ts";
 import { type InspectableState, stateDigest } from "../../world/determinism/state-digest.ts";
 import { replay } from "./replay.ts";
 

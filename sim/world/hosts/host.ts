@@ -27,7 +27,7 @@ import { MachineFailure } from "./machine-failure.ts";
 import type { CpuModel } from "./cpu-model.ts";
 import type { ConnectionTable } from "../network/connections.ts";
 import type { Network } from "../network/network.ts";
-import { Violation } from "../../invariants/black-box/violation.ts";
+import { Violation } from "../../invariants/violation.ts";
 import { shuffleUnorderedCollections, type InspectableState } from "../determinism/state-digest.ts";
 import { createSimStorage, type SimStorage } from "../disk/storage-threads.ts";
 import { transferBytes } from "../disk/thread-boundary.ts";

@@ -5,7 +5,7 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { mutantNames } from "../../../sim/cli/mutation/mutant-file.ts";
-import { INVARIANTS } from "../../../sim/invariants/black-box/violation.ts";
+import { INVARIANTS } from "../../../sim/invariants/violation.ts";
 
 function read(path: string): string {
   return readFileSync(new URL(`../../../docs/${path}`, import.meta.url), "utf8");

@@ -6,7 +6,7 @@
  */
 import { countChangeFiles } from "../../../world/disk/content/change-files.ts";
 import { changedEntries, type Content } from "../../../world/disk/content/generated-trees.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 
 /** What a client told its user. `refused` means that the change is not in the result, and `unknown` that it may be. */
 export type ChangeEnding = "made" | "refused" | "unknown";

@@ -17,7 +17,7 @@ import {
   type CheckedServer,
   type PublishedTreeChecker,
 } from "../storage/published-trees.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { locationKey } from "../../tables.ts";
 import type { Checker } from "../checker.ts";
 

@@ -1,7 +1,7 @@
 /** Checks that the mtimes that a server sends to a client match the files on its disk. */
 import type { PackedIndex } from "../../../../kernel/core/index/packed.ts";
 import { pathOf } from "../../../../kernel/core/index/accessors.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { type CheckedServer, relativeDiskPath, treeAt } from "../storage/published-trees.ts";
 
 /** @param wasClockStepped true if the server's clock was stepped, so a directory's mtime may be older than its files */

@@ -2,7 +2,7 @@
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
 import { isOlderVersion, type UploadLedger, formatUploadIds } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import type { AutoCleanChecker } from "../retention/auto-clean.ts";
 
 export type UploadResultChecker = {

@@ -5,8 +5,8 @@
  * Peers are identified by the machine ID in their packets, because one machine may send from several addresses.
  */
 import { SECOND } from "../../../world/hosts/timeline.ts";
-import { cborFieldOf, readCborItem, machineIdOf } from "../network/frame-decoder.ts";
-import { Violation } from "../violation.ts";
+import { cborFieldOf, readCborItem, machineIdOf } from "../../frame-decoder.ts";
+import { Violation } from "../../violation.ts";
 import { getOrCreate } from "../../tables.ts";
 import type { Checker } from "../checker.ts";
 

@@ -6,7 +6,7 @@ import { type LiveServer, findPeerViewError } from "./peer-views.ts";
 import { SECOND } from "../../../world/hosts/timeline.ts";
 import type { SimulatedCluster } from "../../../runner/cluster/cluster-state.ts";
 import type { CheckedServer } from "../storage/published-trees.ts";
-import { Violation, type ViolationCode } from "../violation.ts";
+import { Violation, type ViolationCode } from "../../violation.ts";
 import type { World } from "../../../world/hosts/world.ts";
 import { pathDepthOf } from "../upload-ledger.ts";
 import { problemsAt, readStatusPage } from "../../white-box/checker.ts";

@@ -5,9 +5,9 @@
  * A change of machine ID must be logged only once, unless a packet with the former ID arrives again.
  */
 import type { Checker, ObservedStep } from "../checker.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { getOrCreate } from "../../tables.ts";
-import { machineIdOf } from "../network/frame-decoder.ts";
+import { machineIdOf } from "../../frame-decoder.ts";
 
 /** A live server, with the addresses in its peer file. */
 export type LiveServer = {

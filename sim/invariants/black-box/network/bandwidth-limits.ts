@@ -5,9 +5,9 @@
 import type { ServerSettings } from "../../../../kernel/boundary/config.ts";
 import { SECOND } from "../../../world/hosts/timeline.ts";
 import { DELTA_MESSAGE_TYPES } from "./delta-responses.ts";
-import { type DecodedFrame, cborFieldOf } from "./frame-decoder.ts";
+import { type DecodedFrame, cborFieldOf } from "../../frame-decoder.ts";
 import type { Checker } from "../checker.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { getOrCreate } from "../../tables.ts";
 
 type Transfer = { readonly time: number; readonly bytes: number };

@@ -3,9 +3,9 @@
  * stored block again.
  */
 import type { DiskRequest, DiskResult } from "../../../../kernel/storage/disk-requests.ts";
-import { cborFieldOf, blockNumbersOf, hexFieldOf } from "./frame-decoder.ts";
+import { cborFieldOf, blockNumbersOf, hexFieldOf } from "../../frame-decoder.ts";
 import type { Checker } from "../checker.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import type { ConnectionFrame } from "../../dispatch.ts";
 import { getOrCreate } from "../../tables.ts";
 

@@ -5,9 +5,9 @@
  * It may request one position from several peers, to find out whether any of them has a missing block.
  */
 import { expectedBlocksOf, requestedImageOf } from "./expected-blocks.ts";
-import { cborFieldOf, type DecodedCbor, blockNumbersOf, hexFieldOf } from "./frame-decoder.ts";
+import { cborFieldOf, type DecodedCbor, blockNumbersOf, hexFieldOf } from "../../frame-decoder.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import type { ConnectionFrame } from "../../dispatch.ts";
 import { getOrCreate } from "../../tables.ts";
 

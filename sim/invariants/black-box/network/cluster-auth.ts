@@ -11,7 +11,7 @@ import type { Event } from "../../../../kernel/boundary/event.ts";
 import type { Address, ConnId } from "../../../../kernel/core/model/ids.ts";
 import type { AuthProof, DatagramSeal, Security } from "../../../../kernel/boundary/security-mode.ts";
 import { originOfSeal } from "../../../world/network/fake-crypto.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 
 /** The number of datagrams that a server has rejected so far, and whether it is accepting datagrams at all. */
 export type RejectionCount = { readonly count: number; readonly isRunning: boolean };

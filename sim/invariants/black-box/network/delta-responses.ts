@@ -4,7 +4,7 @@
  * otherwise only show as extra traffic.
  */
 import { equalBytesFast } from "../../../world/determinism/byte-interning.ts";
-import { cborFieldOf, type DecodedCbor } from "./frame-decoder.ts";
+import { cborFieldOf, type DecodedCbor } from "../../frame-decoder.ts";
 
 export const DELTA_MESSAGE_TYPES: readonly string[] = ["GetAnchors", "GetPieceSums", "GetPieces"];
 

@@ -4,7 +4,7 @@
  */
 import type { Content } from "../../../world/disk/content/generated-trees.ts";
 import { equalBytesFast } from "../../../world/determinism/byte-interning.ts";
-import { type DecodedCbor, cborFieldOf, hexFieldOf } from "./frame-decoder.ts";
+import { type DecodedCbor, cborFieldOf, hexFieldOf } from "../../frame-decoder.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
 import { getOrCreate } from "../../tables.ts";
 

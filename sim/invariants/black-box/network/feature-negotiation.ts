@@ -3,8 +3,8 @@
  * offered its feature.
  */
 import { DELTA_MESSAGE_TYPES } from "./delta-responses.ts";
-import { type DecodedFrame, blockNumbersOf } from "./frame-decoder.ts";
-import { Violation } from "../violation.ts";
+import { type DecodedFrame, blockNumbersOf } from "../../frame-decoder.ts";
+import { Violation } from "../../violation.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
 import { expectedBlocksOf, requestedImageOf } from "./expected-blocks.ts";
 import { sumBy } from "../../../runner/checking/counters.ts";

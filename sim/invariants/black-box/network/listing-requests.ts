@@ -6,7 +6,7 @@
  * request.
  */
 import type { Effect } from "../../../../kernel/boundary/effect.ts";
-import { cborFieldOf, type DecodedCbor, readCborItem, hexFieldOf } from "./frame-decoder.ts";
+import { cborFieldOf, type DecodedCbor, readCborItem, hexFieldOf } from "../../frame-decoder.ts";
 import type { Checker } from "../checker.ts";
 
 export type ListingRequestChecker = Checker<"onStart" | "onStep"> & {

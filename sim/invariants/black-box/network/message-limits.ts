@@ -23,11 +23,11 @@ import {
   type DecodedCbor,
   blockNumbersOf,
   hexFieldOf,
-} from "./frame-decoder.ts";
+} from "../../frame-decoder.ts";
 import type { Checker, ObservedStep } from "../checker.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
 import { checkDuplicateBlockRequests } from "./block-deduplication.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import type { ConnectionFrame } from "../../dispatch.ts";
 import type { Crypto } from "../../../world/determinism/cached-crypto.ts";
 import type { PublishedTreeChecker } from "../storage/published-trees.ts";

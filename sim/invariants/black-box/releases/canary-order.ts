@@ -2,7 +2,7 @@
 import type { Checker } from "../checker.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
 import type { PublishedTreeChecker } from "../storage/published-trees.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 
 export type CanaryOrderChecker = Checker<"onTraceEvent"> & {
   /** Registers the canary plan of an upload. `steps` lists the server names of each step. */

@@ -19,7 +19,7 @@ import {
   type PublishedTreeChecker,
   hiddenTreePath,
 } from "../storage/published-trees.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { locationKey, deleteHost, getOrCreate } from "../../tables.ts";
 import type { CheckerHandlers } from "../checker.ts";
 

@@ -4,7 +4,7 @@
  */
 import { CHECK_REFUSED } from "../../../../kernel/core/model/hook-report.ts";
 import type { Checker } from "../checker.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { locationKey, deleteHost } from "../../tables.ts";
 
 export function createRejectedVersionChecker(): Checker<"onTraceEvent" | "onDataLoss"> {

@@ -15,7 +15,7 @@ import {
   type LedgerUpload,
 } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { locationKey, deleteHost } from "../../tables.ts";
 import { DOWNLOAD_END_EVENTS } from "../../dispatch.ts";
 

@@ -5,7 +5,7 @@
  */
 import { MILLISECOND } from "../../../world/hosts/timeline.ts";
 import type { Checker } from "../checker.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { DOWNLOAD_END_EVENTS } from "../../dispatch.ts";
 import { baseOf } from "../upload-ledger.ts";
 import { getOrCreate } from "../../tables.ts";

@@ -5,7 +5,7 @@
 import type { Checker } from "../checker.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
 import type { ListingRequestChecker } from "../network/listing-requests.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 
 export type FaultFreeChecker = Checker<"onTraceEvent"> & {
   /** Runs the checks at the end of a run. `servers` lists every server. */

@@ -2,11 +2,11 @@
  * Checks that a server that is catching up fetches the newest image first: among the new paths in one listing, it
  * verifies the most recently signed version before the others.
  */
-import { cborFieldOf, type DecodedCbor, readCborItem } from "../network/frame-decoder.ts";
+import { cborFieldOf, type DecodedCbor, readCborItem } from "../../frame-decoder.ts";
 import type { Checker } from "../checker.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { locationKey, getOrCreate } from "../../tables.ts";
 
 /** A version that a server first learnt of from a listing. `listing` is the sequence number of that listing. */

@@ -11,7 +11,7 @@ import type { SpareTreeChecker } from "../storage/spare-trees.ts";
 import type { MessageChecker } from "../network/message-limits.ts";
 import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
 import { checkRetainedTrees } from "../retention/retained-versions.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { locationKey, deleteHost } from "../../tables.ts";
 import { DB_ROOT } from "../../../world/network/addresses.ts";
 

@@ -9,7 +9,7 @@ import { OLDER_INDEX_UNREADABLE } from "../../../../kernel/storage/database/inde
 import { hasOnlyUtf8Names } from "../../../world/disk/content/generated-trees.ts";
 import type { Checker } from "../checker.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { locationKey } from "../../tables.ts";
 
 const CORRUPTION_EVENTS = ["block_refused", "index_refused"];

@@ -3,7 +3,7 @@
  * message, and again only after it has been resolved. The exception is a failed reload, which is logged every time.
  */
 import type { Checker } from "../checker.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 
 export type ProblemLogChecker = Checker<"onStart" | "onTraceEvent"> & {
   /**

@@ -5,7 +5,7 @@
 import type { NodeState } from "../../../../kernel/server/dispatch/step.ts";
 import { utf8Decode } from "../../../../kernel/core/base/text.ts";
 import type { Host } from "../../../world/hosts/host-types.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
 
 type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json };

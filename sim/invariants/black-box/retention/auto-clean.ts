@@ -32,8 +32,8 @@ import {
   mustRetainByKeepList,
   type KeepListSnapshot,
 } from "./keep-list.ts";
-import { cborFieldOf, hexFieldOf, readCborItem } from "../network/frame-decoder.ts";
-import { Violation } from "../violation.ts";
+import { cborFieldOf, hexFieldOf, readCborItem } from "../../frame-decoder.ts";
+import { Violation } from "../../violation.ts";
 import { locationKey, copyHost, deleteHost, getOrCreate } from "../../tables.ts";
 import type { CheckerHandlers } from "../checker.ts";
 import { createImageAgeTracker } from "./image-ages.ts";

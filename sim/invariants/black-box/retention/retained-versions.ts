@@ -14,7 +14,7 @@ import {
   type PublishedTreeChecker,
   hiddenTreePath,
 } from "../storage/published-trees.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { DB_ROOT } from "../../../world/network/addresses.ts";
 
 /** Returns true if the server's database records the image as a retained version of the path. */

@@ -6,7 +6,7 @@ import type { HistoryPage } from "../../../../kernel/server/monitoring/status/st
 import type { Checker } from "../checker.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "../storage/published-trees.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { locationKey, deleteHost } from "../../tables.ts";
 
 export type VersionHistoryChecker = Checker<"onTreeChange" | "onTraceEvent" | "onDataLoss"> & {

@@ -10,10 +10,10 @@ import { expectedBlocksOf } from "../network/expected-blocks.ts";
 import type { Checker } from "../checker.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "./published-trees.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { locationKey, deleteHost } from "../../tables.ts";
 import { DOWNLOAD_END_EVENTS } from "../../dispatch.ts";
-import { ownReceiptIn } from "../network/frame-decoder.ts";
+import { ownReceiptIn } from "../../frame-decoder.ts";
 
 export type DamageDetectionChecker = Checker<"onStart" | "onTraceEvent" | "onStep"> & {
   /** Records that a fault has modified a server's files or replaced its disk. An edit also changes the file's times. */

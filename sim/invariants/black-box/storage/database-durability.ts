@@ -18,7 +18,7 @@ import {
   type LedgerVersion,
 } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "./published-trees.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { locationKey, copyHost, deleteHost, getOrCreate } from "../../tables.ts";
 import { DB_ROOT } from "../../../world/network/addresses.ts";
 

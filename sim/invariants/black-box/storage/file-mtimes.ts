@@ -4,7 +4,7 @@
  */
 import type { Subtree } from "../../../world/disk/state/subtree-cache.ts";
 import { equalFileBytes, type FileBytes } from "../../../world/disk/state/file-bytes.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { locationKey, getOrCreate } from "../../tables.ts";
 
 const AHEAD_SECONDS_MAX = 60;

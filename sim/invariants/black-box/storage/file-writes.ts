@@ -7,7 +7,7 @@ import { equalBytesFast } from "../../../world/determinism/byte-interning.ts";
 import type { Checker } from "../checker.ts";
 import type { UploadLedger } from "../upload-ledger.ts";
 import type { CheckedServer, PublishedTreeChecker } from "./published-trees.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 
 export type FileWriteChecker = Checker<"onFsCall"> & {
   /** Records that a fault has corrupted an image file on this host. */

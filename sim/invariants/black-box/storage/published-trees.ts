@@ -31,7 +31,7 @@ import {
   type LedgerVersion,
   baseOf,
 } from "../upload-ledger.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { locationKey, deleteHost, getOrCreate } from "../../tables.ts";
 
 /** The checkers' view of one configured directory (`key`) on one server: its disk, configuration and clock. */

@@ -16,7 +16,7 @@ import {
   type PublishedTreeChecker,
   treeAt,
 } from "./published-trees.ts";
-import { Violation } from "../violation.ts";
+import { Violation } from "../../violation.ts";
 import { locationKey, deleteHost, getOrCreate } from "../../tables.ts";
 
 export type SpareTreeChecker = Checker<"onTreeChange" | "onDataLoss"> & {

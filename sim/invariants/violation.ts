@@ -107,9 +107,12 @@ export type ViolationCode = keyof typeof INVARIANTS;
 
 export class Violation extends Error {
   readonly code: ViolationCode;
+  /** The host that violated the invariant. By default, this is the first one that the detail names. */
+  readonly host: string | null;
 
-  constructor(code: ViolationCode, detail: string) {
+  constructor(code: ViolationCode, detail: string, host?: string) {
     super(`${code}: ${detail}`);
     this.code = code;
+    this.host = host ?? /(?<![\w/])[nc]\d+\w*/.exec(detail)?.[0] ?? null;
   }
 }

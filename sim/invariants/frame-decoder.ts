@@ -3,7 +3,7 @@
  *
  * It supports only definite lengths, which is all that Ciruela sends. Decoded byte strings are views of the input.
  */
-import { utf8Decode, toHex } from "../../../../kernel/core/base/text.ts";
+import { utf8Decode, toHex } from "../../kernel/core/base/text.ts";
 
 /** A decoded CBOR value. Byte strings are `Uint8Array`, maps are `Map`, and both null and undefined are null. */
 export type DecodedCbor =
