@@ -1,0 +1,120 @@
+/**
+ * The vocabulary of the reference model: versions, signatures, trees, and the facts that make up a run.
+ *
+ * Read this file first, then `model.ts` for the state that the facts change, and `rules.ts` for the documented rules.
+ * Times are simulated microseconds. Timestamps and wall clocks are Unix milliseconds.
+ */
+import type { HookEvent } from "../../kernel/core/model/hook-events.ts";
+import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
+import type { SigningKey } from "../scenarios/script/operator-verbs.ts";
+import type { Content } from "../world/disk/content/generated-trees.ts";
+
+/** A version of a path. Two uploads of the same files at different times are different versions. */
+export type Version = { readonly image: string; readonly timestamp: number };
+
+export type Signature = Version & {
+  readonly path: string;
+  readonly client: string;
+  readonly key: SigningKey;
+  readonly content: Content;
+  readonly signedAt: number;
+  readonly mode: "append" | "replace";
+  /** The only image that a conditional upload may replace. */
+  readonly condition: string | null;
+  /** The machine IDs of each step of a canary rollout. */
+  readonly steps: readonly (readonly string[])[];
+  /** True if the client chose the image, as for the rollback of a rollout, and false if its user did. */
+  readonly isAutomatic: boolean;
+};
+
+/** What an application finds at a path. */
+export type Tree =
+  | { readonly kind: "absent" }
+  /** The operator's own directory, or a parent of deeper paths. */
+  | { readonly kind: "foreign" }
+  /** A signed image. It is damaged if it differs from that image in files that a fault has modified. */
+  | { readonly kind: "image"; readonly image: string; readonly isDamaged: boolean }
+  | { readonly kind: "mixed"; readonly difference: string };
+
+/** The versions that a server's database names for a path. */
+export type Records = Readonly<Record<"committed" | "pending" | "published" | "removed", Version | null>>;
+
+/** A fault after which a host cannot trust a part of its environment. */
+export type Impairment =
+  | "disk_error" // a call failed, written data was lost, or a volume hides files
+  | "disk_full"
+  | "disk_replaced"
+  | "index_damaged"
+  | "corrupt_message" // a message from or to the host was altered in transit
+  | "byzantine";
+
+type AtHost = { readonly host: string };
+type AtPath = AtHost & { readonly path: string };
+
+/** The fields of each kind of fact. */
+type FactFields = {
+  // What clients do.
+  signed: { signature: Signature };
+  /** `kept` lists the versions that servers have reported to the client. */
+  rollback_planned: AtPath & { from: Version; target: Version; kept: readonly Version[] };
+
+  // What servers do.
+  started: AtHost;
+  exited: AtHost;
+  /** The server has read from its database when it last ran, and which paths its keep list protected then. */
+  recovered: AtHost & { ranUntil: number | null; hadKeepList: boolean; protectedPaths: readonly string[] };
+  /** The running process has received its latest configuration. */
+  reloaded: AtHost;
+  verifying: AtPath & { version: Version };
+  /** The server has admitted a version, and starts to write it to its database. */
+  recording: AtPath & { version: Version };
+  /** The server has told a client that the upload is durably recorded. */
+  accepted: AtPath & { version: Version };
+  rejected: AtPath & { image: string; reason: string };
+  downloading: AtPath & { version: Version };
+  superseded: AtPath & { image: string };
+  aborted: AtPath & { image: string; reason: string };
+  /** `version` is null if the database does not name the tree's image. A power cut also reports unchanged trees. */
+  tree_changed: AtPath & { tree: Tree; version: Version | null; by: "server" | "power_cut" | "fault" };
+  /** The server has finished a download, or has stored a newer signature of its current image. */
+  committed: AtPath & { version: Version; isDownload: boolean };
+  receipt_sent: AtPath & { image: string };
+  hook_started: AtPath & { hook: HookEvent; image: string; tree: Tree };
+  hook_ended: AtPath & { hook: HookEvent; image: string; result: "ok" | "refused" | "failed" };
+  damage_reported: AtPath;
+  removing: AtPath & { version: Version };
+  removed: AtPath & { version: Version };
+
+  // What operators and faults do.
+  configured: AtHost & { config: NodeSpec };
+  /** `text` is null if the file is unreadable. */
+  keep_list_read: AtHost & { text: string | null };
+  clock_stepped: AtHost & { ms: number };
+  impaired: AtHost & { impairment: Impairment };
+  /** A file of the path's live or hidden trees was modified. An edit also changes its timestamps, unlike bit rot. */
+  file_damaged: AtPath & { inode: number; isEdit: boolean };
+  /** `origin` names the server whose disk was cloned. */
+  disk_replaced: AtHost & { origin: string | null };
+};
+
+export type Fact<Kind extends keyof FactFields = keyof FactFields> = {
+  [Each in Kind]: { readonly kind: Each } & Readonly<FactFields[Each]>;
+}[Kind];
+
+/** Orders versions by timestamp, then by image ID. Null is older than every version. */
+export function isOlder(a: Version | null, b: Version | null): boolean {
+  if (a === null || b === null) return b !== null;
+  return a.timestamp < b.timestamp || (a.timestamp === b.timestamp && a.image < b.image);
+}
+
+export function isSame(a: Version | null, b: Version | null): boolean {
+  return a?.timestamp === b?.timestamp && a?.image === b?.image;
+}
+
+export function newestOf(...versions: readonly (Version | null)[]): Version | null {
+  return versions.reduce((a, b) => (isOlder(a, b) ? b : a), null);
+}
+
+export function imageOf(tree: Tree): string | null {
+  return tree.kind === "image" ? tree.image : null;
+}

@@ -1,0 +1,266 @@
+/**
+ * The state of the reference model, and how each fact changes it.
+ *
+ * The model records what clients have signed and what each server has promised. It predicts nothing, and shares no
+ * decision with the kernel. A fault changes this state: a replaced disk voids its server's promises, and a deleted
+ * directory is no longer confirmed. The invariants see each fact just before it is applied.
+ */
+import { unreachable } from "../../kernel/core/base/assert.ts";
+import type { HookEvent } from "../../kernel/core/model/hook-events.ts";
+import { getOrCreate } from "../invariants/tables.ts";
+import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
+import type { Content } from "../world/disk/content/generated-trees.ts";
+import { imageOf, isOlder, isSame, newestOf } from "./facts.ts";
+import type { Fact, Impairment, Records, Signature, Tree, Version } from "./facts.ts";
+import { trusts } from "./rules.ts";
+
+/** One path on one server. */
+export class Replica {
+  tree: Tree = { kind: "absent" };
+  /** The version under which the tree is served, or null if the server has no record of the tree. */
+  version: Version | null = null;
+  /** Every tree that the path has had, oldest first. */
+  readonly history: { readonly at: number; readonly tree: Tree }[] = [];
+  /** The versions whose signature the server has verified while it trusted the key. */
+  readonly authorised: Version[] = [];
+  /** The versions that the server has admitted, each with the time of its first admission. */
+  readonly admitted: (Version & { readonly at: number })[] = [];
+  /** The newest accepted upload. Its record must survive a power cut. */
+  accepted: Version | null = null;
+  download: Version | null = null;
+  /** The version whose files must survive a power cut. */
+  confirmed: Version | null = null;
+  /** The newest version that was ever confirmed. Unlike `confirmed`, it outlives the files. */
+  floor: Version | null = null;
+  /** The version that auto-clean has started to remove, and the newest that it has removed. */
+  removing: Version | null = null;
+  removed: Version | null = null;
+  /** By image, the latest result of each hook, and the images that have ever passed it. */
+  readonly results: Record<HookEvent, Map<string, Fact<"hook_ended">["result"]>> = { check: new Map(), after: new Map() };
+  readonly passed: Record<HookEvent, Set<string>> = { check: new Set(), after: new Set() };
+  /** By image, the reason for which the latest download was aborted. */
+  readonly aborts: Map<string, string> = new Map();
+  /** By inode, the files that a fault has modified. */
+  readonly damage: Map<number, { readonly at: number; readonly isEdit: boolean }> = new Map();
+  /** True if the running process has reported that the tree is damaged or missing. */
+  isDamageKnown = false;
+
+  hasServed(image: string): boolean {
+    return this.history.some(({ tree }) => imageOf(tree) === image);
+  }
+}
+
+/** A server or a client. Only `impairments` has a meaning for a client. */
+export class HostState {
+  readonly replicas: Map<string, Replica> = new Map();
+  /** Every configuration, oldest first, with the time at which the server received a later one. */
+  readonly configs: { readonly config: NodeSpec; until: number }[] = [];
+  readonly impairments: Set<Impairment> = new Set();
+  readonly clockSteps: { readonly at: number; readonly ms: number; readonly wallBefore: number }[] = [];
+  startedAt = 0;
+  /** What the running process found in its database, and its wall clock at that time. */
+  recovery: (Fact<"recovered"> & { readonly at: number; readonly wall: number }) | null = null;
+  /** Every keep list that the server has read, oldest first. */
+  readonly keepLists: { readonly at: number; readonly text: string | null }[] = [];
+}
+
+/** The parts of the simulated world that the model can read. */
+export type Environment = {
+  readonly now: () => number;
+  readonly wall: (host: string) => number;
+  readonly records: (host: string, path: string) => Records;
+};
+
+export class Model {
+  /** By path, every signature in the order of signing. */
+  readonly signatures: Map<string, Signature[]> = new Map();
+  /** By server, the latest configuration. */
+  readonly servers: Map<string, NodeSpec> = new Map();
+  readonly env: Environment;
+  private readonly hosts = new Map<string, HostState>();
+
+  constructor(env: Environment) {
+    this.env = env;
+  }
+
+  host(name: string): HostState {
+    return getOrCreate(this.hosts, name, () => new HostState());
+  }
+
+  replica(host: string, path: string): Replica {
+    return getOrCreate(this.host(host).replicas, path, () => new Replica());
+  }
+
+  /** Returns the signatures of one version, or of all versions of an image. */
+  signaturesOf(path: string, of: Version | string): readonly Signature[] {
+    const all = this.signatures.get(path) ?? [];
+    return all.filter((each) => (typeof of === "string" ? each.image === of : isSame(each, of)));
+  }
+
+  contentOf(path: string, image: string): Content | null {
+    return this.signatures.get(path)?.find((each) => each.image === image)?.content ?? null;
+  }
+
+  /** Returns the configurations that a server has used since `time`. An operation may follow any that it overlaps. */
+  configsSince(host: string, time: number): readonly NodeSpec[] {
+    return this.host(host).configs.flatMap(({ config, until }) => (until >= time ? [config] : []));
+  }
+
+  /** Returns the highest reading of a server's wall clock since `time`. */
+  highestWallSince(host: string, time: number): number {
+    const steps = this.host(host).clockSteps.filter(({ at }) => at >= time);
+    return Math.max(this.env.wall(host), ...steps.map(({ wallBefore }) => wallBefore));
+  }
+
+  isImpaired(host: string, ...impairments: readonly Impairment[]): boolean {
+    return impairments.some((each) => this.host(host).impairments.has(each));
+  }
+
+  isAnyImpaired(...impairments: readonly Impairment[]): boolean {
+    return [...this.hosts.keys()].some((host) => this.isImpaired(host, ...impairments));
+  }
+
+  /** Names a version or an image in a message. */
+  describe(path: string, of: Version | string | null): string {
+    if (of === null) return "nothing";
+    const [signature] = this.signaturesOf(path, of);
+    if (signature === undefined) return "a version that no client signed";
+    return `the ${signature.isAutomatic ? "rollback" : "upload"} of ${signature.client}`;
+  }
+
+  apply(fact: Fact): void {
+    if (fact.kind === "signed") getOrCreate(this.signatures, fact.signature.path, () => []).push(fact.signature);
+    else if ("path" in fact) this.applyToReplica(this.replica(fact.host, fact.path), fact);
+    else this.applyToHost(this.host(fact.host), fact);
+  }
+
+  private applyToReplica(replica: Replica, fact: Extract<Fact, { path: string }>): void {
+    const [{ host, path }, at] = [fact, this.env.now()];
+    switch (fact.kind) {
+      case "verifying": {
+        const signatures = this.signaturesOf(path, fact.version);
+        const isTrusted = this.configsSince(host, at).some((config) => signatures.some((each) => trusts(config, each)));
+        if (isTrusted) addVersion(replica.authorised, fact.version);
+        return;
+      }
+      case "recording":
+        return addVersion(replica.admitted, { ...fact.version, at });
+      case "accepted":
+        replica.accepted = newestOf(replica.accepted, fact.version);
+        return;
+      case "downloading":
+        replica.download = fact.version;
+        replica.aborts.delete(fact.version.image);
+        return;
+      case "superseded":
+        if (replica.download?.image === fact.image) replica.download = null;
+        return;
+      case "aborted":
+        replica.aborts.set(fact.image, fact.reason);
+        replica.download = replica.accepted = null;
+        return;
+      case "tree_changed":
+        replica.tree = fact.tree;
+        replica.version = fact.version;
+        replica.history.push({ at, tree: fact.tree });
+        if (fact.tree.kind !== "image") replica.confirmed = null;
+        if (fact.by === "server") replica.isDamageKnown = false;
+        return;
+      case "committed":
+        if (fact.isDownload) replica.download = replica.removing = null;
+        if (imageOf(replica.tree) === fact.version.image) replica.version = newestOf(replica.version, fact.version);
+        return confirm(replica, fact.version.image);
+      case "receipt_sent":
+        return confirm(replica, fact.image);
+      case "hook_ended":
+        replica.results[fact.hook].set(fact.image, fact.result);
+        if (fact.result === "ok") replica.passed[fact.hook].add(fact.image);
+        return;
+      case "damage_reported":
+        replica.isDamageKnown = true;
+        return;
+      case "removing":
+        replica.removing = fact.version;
+        replica.accepted = replica.confirmed = null;
+        return;
+      case "removed":
+        replica.removed = newestOf(replica.removed, fact.version);
+        return;
+      case "file_damaged":
+        replica.damage.set(fact.inode, { at, isEdit: fact.isEdit });
+        return;
+      case "rejected":
+      case "hook_started":
+      case "rollback_planned":
+        return;
+      default:
+        return unreachable(fact);
+    }
+  }
+
+  private applyToHost(state: HostState, fact: Exclude<Fact, { path: string } | { kind: "signed" }>): void {
+    const [{ host }, at] = [fact, this.env.now()];
+    switch (fact.kind) {
+      case "configured":
+        this.servers.set(host, fact.config);
+        state.configs.push({ config: fact.config, until: Infinity });
+        return;
+      case "reloaded":
+        for (const each of state.configs.slice(0, -1)) each.until = Math.min(each.until, at);
+        return;
+      case "started":
+        state.startedAt = at;
+        return;
+      case "recovered":
+        state.recovery = { ...fact, at, wall: this.env.wall(host) };
+        return;
+      case "exited":
+        state.recovery = null;
+        for (const replica of state.replicas.values()) [replica.download, replica.isDamageKnown] = [null, false];
+        return;
+      case "keep_list_read":
+        state.keepLists.push({ at, text: fact.text });
+        return;
+      case "clock_stepped":
+        state.clockSteps.push({ at, ms: fact.ms, wallBefore: this.env.wall(host) });
+        return;
+      case "impaired":
+        state.impairments.add(fact.impairment);
+        return;
+      case "disk_replaced":
+        return this.replaceDisk(host, fact.origin ?? host);
+      default:
+        return unreachable(fact);
+    }
+  }
+
+  /** The server has promised only what the new disk records, and it inherits that disk's damage and hook results. */
+  private replaceDisk(host: string, origin: string): void {
+    const { impairments } = this.host(host);
+    impairments.add("disk_replaced");
+    for (const each of ["index_damaged", "disk_error"] as const) if (this.isImpaired(origin, each)) impairments.add(each);
+    for (const path of this.signatures.keys()) {
+      const [replica, source] = [this.replica(host, path), this.replica(origin, path)];
+      const { committed, removed } = this.env.records(host, path);
+      replica.accepted = replica.confirmed = null;
+      replica.floor = committed;
+      replica.removing = removed;
+      replica.removed = isOlder(removed, replica.removed) ? null : replica.removed;
+      for (const version of source.authorised) addVersion(replica.authorised, version);
+      for (const version of source.admitted) addVersion(replica.admitted, version);
+      for (const [inode, damage] of source.damage) replica.damage.set(inode, damage);
+      for (const image of source.passed.after) replica.passed.after.add(image);
+      for (const [image, reason] of source.aborts) replica.aborts.set(image, reason);
+    }
+  }
+}
+
+function confirm(replica: Replica, image: string): void {
+  if (replica.version?.image !== image) return;
+  if (!isSame(replica.removing, replica.version)) replica.confirmed = replica.version;
+  replica.floor = newestOf(replica.floor, replica.version);
+}
+
+function addVersion<Each extends Version>(versions: Each[], version: Each): void {
+  if (!versions.some((each) => isSame(each, version))) versions.push(version);
+}

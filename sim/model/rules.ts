@@ -1,0 +1,79 @@
+/** The documented rules on keys, directories and canary rollouts, as functions of the model's state. */
+import { byteString } from "../../kernel/core/base/text.ts";
+import type { HookEvent } from "../../kernel/core/model/hook-events.ts";
+import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
+import type { Content } from "../world/disk/content/generated-trees.ts";
+import type { Signature, Version } from "./facts.ts";
+import type { Model } from "./model.ts";
+
+/** A server rejects a signature that is further ahead of its clock than this. */
+export const FUTURE_SIGNATURE_MAX_MS = 300_000;
+
+/** Returns the first component of a virtual path, which names a configured directory. */
+export function directoryKeyOf(path: string): string {
+  return path.split("/")[1] ?? "";
+}
+
+export function baseOf(path: string): string {
+  return path.slice(0, path.lastIndexOf("/"));
+}
+
+function isInMainDirectory({ directories }: NodeSpec, path: string): boolean {
+  return directories[0]?.key === directoryKeyOf(path);
+}
+
+/** Returns true if the path is in a configured directory, and has the depth that `num-levels` requires. */
+export function serves(config: NodeSpec, path: string): boolean {
+  if (path.split("/").length !== config.levels + 2) return false;
+  if (isInMainDirectory(config, path)) return config.isServing;
+  return config.beside?.some(({ key }) => key === directoryKeyOf(path)) === true;
+}
+
+/**
+ * Returns true if the signing key may write to the path. The key `second` is limited to the main directory. A retired key
+ * stays valid for earlier signatures that come from a peer.
+ */
+export function trusts(config: NodeSpec, { path, key, timestamp }: Signature, from: "peer" | "client" = "peer"): boolean {
+  const rule = config.keys.find((each) => each.key === key);
+  if (rule === undefined || (key === "second" && !isInMainDirectory(config, path))) return false;
+  return timestamp <= (rule.until ?? Infinity) && (from === "peer" || rule.uploads);
+}
+
+/** Returns the configurations under which a server may have handled a version: those since it was signed. */
+export function configsFor(model: Model, host: string, path: string, version: Version | string): readonly NodeSpec[] {
+  return model.configsSince(host, model.signaturesOf(path, version)[0]?.signedAt ?? 0);
+}
+
+/** Returns true if a server has had the hook ever since the image was first signed. */
+export function mustRunHook(model: Model, host: string, path: string, image: string, hook: HookEvent): boolean {
+  return configsFor(model, host, path, image).every(({ hooks }) => (hooks?.[hook] ?? null) !== null);
+}
+
+/** Returns true if the hook fails for this content. The simulated hooks decide by the file `number`. */
+export function failsHook({ hooks }: NodeSpec, hook: HookEvent, content: Content): boolean {
+  const entry = content.get("number");
+  return entry?.kind === "file" && hooks?.[hook]?.includes(Number(byteString(entry.bytes))) === true;
+}
+
+/** Returns the servers that have had a machine ID. There are several if a machine was cloned. */
+export function serversWithId(model: Model, machine: string): readonly string[] {
+  return [...model.servers.keys()].filter((host) => model.host(host).configs.some(({ config }) => config.machine === machine));
+}
+
+/** Returns the machine IDs of the canaries that must pass a version before `machine` may serve it. */
+export function canariesBefore({ steps }: Signature, machine: string): readonly string[] {
+  const own = steps.findIndex((step) => step.includes(machine));
+  return (own < 0 ? steps : steps.slice(0, own)).flat();
+}
+
+/** Returns true if a canary has served the image, and its `after` hook has succeeded. */
+export function hasPassed(model: Model, host: string, { path, image }: Signature): boolean {
+  const replica = model.replica(host, path);
+  return replica.hasServed(image) && (replica.passed.after.has(image) || !mustRunHook(model, host, path, image, "after"));
+}
+
+/** A rollout's plan and progress are not signed, so they hold only if every server relays them faithfully. */
+export function relaysRollouts(model: Model): boolean {
+  const configs = [...model.servers.keys()].flatMap((host) => model.configsSince(host, 0));
+  return configs.every(({ features }) => features.includes("canary")) && !model.isAnyImpaired("byzantine", "corrupt_message");
+}
