@@ -100,6 +100,7 @@ export const INVARIANTS = {
     "a download takes no longer than its links require, plus a fixed allowance per broken connection",
   problem_unfounded: "a server reports a problem only while its cause exists",
   books_differ: "a server's counters match its state, and nothing waits for an operation that has finished",
+  expectation_failed: "a fixed script has the results that its `expect` lines state",
   machine_failed: "no input makes a state machine throw",
 } as const;
 

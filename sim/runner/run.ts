@@ -12,6 +12,7 @@ import { addNode } from "./cluster/create-server.ts";
 import { createCluster } from "./cluster/cluster.ts";
 import { MachineFailure } from "../world/hosts/machine-failure.ts";
 import { performAction } from "./faults/perform-action.ts";
+import { checkFinalExpectations, scheduleExpectations } from "./expectations/expectations.ts";
 import { healCluster } from "./faults/heal.ts";
 import { checkVersionHistories } from "./checks/collect-version-history.ts";
 import type { Host } from "../world/hosts/host-types.ts";
@@ -166,7 +167,8 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
     sortByName(cluster.checkedServers, names);
     for (const name of names) world.host(name)?.start();
     for (const line of script.lines) world.timeline.at(line.at, () => scheduleLine(line));
-    const last = script.lines.reduce((latest, { at }) => Math.max(latest, at), 0);
+    const timed = [...script.lines, ...scheduleExpectations(cluster)];
+    const last = timed.reduce((latest, { at }) => Math.max(latest, at), 0);
     world.runUntil(last);
     let healAt = last;
     const triggerWait =
@@ -401,6 +403,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
   let failure: RunFailure | null = null;
   try {
     result = run();
+    checkFinalExpectations(cluster);
     cluster.customChecker?.checkAtEnd();
   } catch (error) {
     failure = failureOf(error, cluster);
@@ -432,6 +435,8 @@ function failureOf(error: unknown, { world, clients }: SimulatedCluster): RunFai
   if (error instanceof Violation && error.code.startsWith("own_"))
     return { code: error.code, detail: error.message, host: null, ...where };
   if (error instanceof MachineFailure && error.cause instanceof ProtocolApiError) throw error.cause;
+  if (error instanceof Violation && error.code === "expectation_failed")
+    return { code: error.code, detail: error.message, host: error.host, ...where };
   if (error instanceof Violation) {
     // Replace the oracle's upload IDs with client names, because `#7` denotes a content number in a script.
     const detail = error.message.replace(/#(\d+)\b/g, (number, id: string) => {

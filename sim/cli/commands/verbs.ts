@@ -4,6 +4,7 @@ import { VERBS } from "../../scenarios/script/script.ts";
 import { defineCommand, EXIT, printLine, SimUsageError } from "../command-spec.ts";
 import { CLUSTER_GRAMMAR } from "../../scenarios/script/cluster-grammar.ts";
 import { FAILING_CALLS } from "../../scenarios/script/action-verbs.ts";
+import { EXPECTATION_HELP } from "../../scenarios/script/expectation-grammar.ts";
 
 const VERB_SYNTAX: ReadonlyMap<string, LineGrammar<object>> = new Map(
   Object.entries({ cluster: CLUSTER_GRAMMAR, ...VERBS }),
@@ -17,6 +18,7 @@ export const verbs = defineCommand({
   options: {},
   run({ words: [verb] }) {
     const texts = [...VERB_SYNTAX].filter(([name]) => (verb ?? name) === name).map(formatVerbHelp);
+    if ((verb ?? "expect") === "expect") texts.push(EXPECTATION_HELP);
     if (texts.length === 0)
       throw new SimUsageError(`unknown verb ${verb}; the verbs are ${[...VERB_SYNTAX.keys()].join(", ")}`);
     printLine([...texts, ...(verb === undefined ? [NOTES] : [])].join("\n\n"));

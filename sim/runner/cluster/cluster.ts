@@ -32,6 +32,7 @@ import { type SimulatedCluster, secretOf } from "./cluster-state.ts";
 import { createChangingClients } from "../clients/changing-clients.ts";
 import type { CheckedServer } from "../../invariants/black-box/storage/published-trees.ts";
 import { createStepDecoder } from "../../invariants/dispatch.ts";
+import { createHostHistory, type HostHistory } from "../expectations/host-history.ts";
 import { sumBy } from "../checking/counters.ts";
 import { initialSecureActions } from "../faults/security-changes.ts";
 
@@ -41,7 +42,7 @@ export function createCluster(
   script: Script,
   protocol: ProtocolUnderTest,
   options: RunOptions,
-): SimulatedCluster {
+): SimulatedCluster & { readonly hostHistory: HostHistory | null } {
   const crypto = options.crypto ?? createCrypto();
   const hostile = new Set<string>();
   const limits = { ...DEFAULT_LIMITS, ...script.cluster.limits };
@@ -88,6 +89,8 @@ export function createCluster(
   const logObserver = createLogObserver(protocol, nodes);
   const customChecker =
     protocol.own === undefined ? null : createCustomInvariantChecker(protocol.own, () => world, nodes);
+  const hostHistory =
+    script.expectations === undefined ? null : createHostHistory(script, () => world.timeline.now());
 
   const world = createWorld({
     ...options,
@@ -96,6 +99,7 @@ export function createCluster(
     ...(script.cluster.turn === undefined ? {} : { turn: script.cluster.turn }),
     observer: {
       performed(host, call, request, op) {
+        hostHistory?.performed(host, call, request, op);
         coverage.performed(host.name, call, request, op);
         triggers.performed(host.name, call.call, request);
         const checkedServer = checkedServers.get(host.name);
@@ -109,6 +113,7 @@ export function createCluster(
         oracle.onStart(host.name, world.timeline.now(), checkedServers.get(host.name));
       },
       stepped(host, rawEvent, rawEffects) {
+        hostHistory?.stepped(host, rawEvent, rawEffects);
         const { event, effects } = unwrapEncrypted(host, { event: rawEvent, effects: rawEffects });
         if (protocol.speaks) {
           const step = decodeStep(host.name, event, effects);
@@ -255,5 +260,5 @@ export function createCluster(
     unreadableSince: Infinity,
     bytes: 0,
   };
-  return cluster;
+  return Object.assign(cluster, { hostHistory });
 }

@@ -26,11 +26,14 @@ import { isLikelyTypo } from "./typo-match.ts";
 import { printTime } from "./print-time.ts";
 import { CALL, ACTIONS, NTH } from "./action-verbs.ts";
 import { type ClusterSettings, CLUSTER_GRAMMAR } from "./cluster-grammar.ts";
+import { type Expectation, printExpectation } from "./expectation-grammar.ts";
 
 export type Script = {
   readonly seed: number;
   readonly cluster: ClusterSettings;
   readonly lines: readonly Line[];
+  /** The known results of a fixed script. A generated script has none. */
+  readonly expectations?: readonly Expectation[];
 };
 export type Line = { readonly at: number; readonly verb: Verb };
 
@@ -129,9 +132,9 @@ export function parseVerb(words: WordCursor, table: Readonly<Record<string, Line
   );
 }
 
-export function printScript({ seed, cluster, lines }: Script): string {
+export function printScript({ seed, cluster, lines, expectations = [] }: Script): string {
   const head = [`seed ${seed}`, `cluster ${CLUSTER_GRAMMAR.print(cluster).join(" ")}`];
-  return `${[...head, ...lines.map(printLine)].join("\n")}\n`;
+  return `${[...head, ...lines.map(printLine), ...expectations.map(printExpectation)].join("\n")}\n`;
 }
 
 export function printLine({ at, verb }: Line): string {
