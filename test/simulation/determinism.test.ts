@@ -90,8 +90,7 @@ const BUGS = {
 } as const;
 
 describe("detection of nondeterminism", { timeout: 240_000 }, () => {
-  const singleMutants = Object.values(BUGS).map((bug) => [bug]);
-  aroundAll((tests) => withWarmWorkers(singleMutants, tests));
+  aroundAll((tests) => withWarmWorkers(Object.values(BUGS), tests));
   const runWithBug = (bug: SourceChange): Promise<RunReport> =>
     runTask({ mutant: [bug] }, { of: { script: SCRIPT }, twice: true });
 

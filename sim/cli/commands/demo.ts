@@ -18,7 +18,7 @@ export const demo = defineCommand({
   options: JOBS_OPTION,
   run({ jobs }) {
     const bug = readMutant(DEMO_MUTANT);
-    return withWarmWorkers([[bug]], () => runDemo(bug, jobs));
+    return withWarmWorkers([bug], () => runDemo(bug, jobs));
   },
 });
 

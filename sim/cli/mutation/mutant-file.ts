@@ -25,15 +25,22 @@ export type MutantOrigin = (typeof MUTANT_ORIGINS)[number];
 /** Identifies a test by its file and its title as written in the source, including placeholders. */
 export type NamedTest = { readonly file: string; readonly title: string };
 
+/** A script that passes without a mutant, and fails with one of the oracle codes when it is applied. */
+export type RecordedScript = {
+  readonly oracles: readonly string[];
+  /** The path of a `.sim` file in the project, whose lines precede `text`. */
+  readonly file: string | null;
+  readonly text: string;
+};
+
 export type Mutant = SourceChange & {
   readonly name: string;
   readonly why: string;
   readonly origin: MutantOrigin;
   /** A pattern that a script must match to reach the mutated code, or null if any script may reach it. */
   readonly needs: RegExp | null;
-  /** Scripts that pass without the mutant, and fail with one of the listed oracle codes when it is applied. */
-  readonly scripts: readonly { readonly oracles: readonly string[]; readonly text: string }[];
-  /** The test that catches the mutant, or null if seeds are used to search for it. */
+  /** The recorded detection is either a script or a test. A mutant that is still being written may have neither. */
+  readonly script: RecordedScript | null;
   readonly test: NamedTest | null;
 };
 
@@ -113,15 +120,10 @@ export function parseMutant(name: string, fileText: string): Mutant {
   const test = testReference === null ? null : parseNamedTest(testReference);
   if (test === null && (testReference !== null || origin === "0.6.12"))
     throw formatError("needs a line `test FILE > title`");
-  const scripts = Array.from(
-    text.matchAll(/^script (.+)\n((?:> .*\n)+)/gm),
-    ([, oracles = "", lines = ""]) => ({
-      oracles: oracles.split(" "),
-      text: `${linesWithPrefix(lines, ">").join("\n")}\n`,
-    }),
-  );
-  if (scripts.length !== linesWithPrefix(text, "script").length)
-    throw formatError("needs `>` lines after each `script` line");
+  const script = parseRecordedScript(singleValue("script"), linesWithPrefix(text, ">"));
+  if (script?.file === null && script.text === "")
+    throw formatError("needs `>` lines or `in FILE` after the oracle codes of its `script` line");
+  if (script !== null && test !== null) throw formatError("has both a `script` and a `test` line; keep one");
   const after = linesWithPrefix(text, "+").join("\n");
   return {
     name,
@@ -131,9 +133,30 @@ export function parseMutant(name: string, fileText: string): Mutant {
     before,
     after,
     needs: needs === null ? null : new RegExp(needs),
-    scripts,
+    script,
     test,
   };
+}
+
+function parseRecordedScript(header: string | null, lines: readonly string[]): RecordedScript | null {
+  if (header === null) return null;
+  const [oracles = "", file = null] = header.split(" in ");
+  return { oracles: oracles.split(" "), file, text: lines.map((line) => `${line}\n`).join("") };
+}
+
+/**
+ * Returns one script for each number of a range such as `seed {1..9}` or `call=*:{20..30}`, and for each combination of
+ * several ranges. A range lets a detection outlast changes to the kernel's timing.
+ */
+export function scriptVariantsOf({ file, text }: RecordedScript): readonly string[] {
+  return expandRanges((file === null ? "" : readProjectSource(file)) + text);
+}
+
+function expandRanges(text: string): readonly string[] {
+  const [range, from, to] = /\{(\d+)\.\.(\d+)\}/.exec(text) ?? [];
+  if (range === undefined) return [text];
+  const numbers = Array.from({ length: Number(to) - Number(from) + 1 }, (_, at) => Number(from) + at);
+  return numbers.flatMap((each) => expandRanges(text.replace(range, String(each))));
 }
 
 /** Returns the remainder of each line that starts with the given prefix and a space. */

@@ -1,12 +1,13 @@
-/**
- * The `mutants` and `gaps` commands. A mutant whose file names a test is checked with that test; seeds search for all
- * others.
- */
+/** The `mutants` and `gaps` commands, which check that planted bugs are detected. */
 import { defineCommand, EXIT, flag, optional, printLine, SimUsageError } from "../command-spec.ts";
-import { allMutants, type Mutant, MUTANT_ORIGINS, readMutant } from "./mutant-file.ts";
+import { allMutants, type Mutant, MUTANT_ORIGINS, readMutant, requireApplicable } from "./mutant-file.ts";
 import { asOneOf, asSeed, asText, asInteger, JOBS_OPTION, POSITIONALS_MAX } from "../options.ts";
-import { type MutantSearchOptions, findMutantsBySeeds } from "./seed-search.ts";
-import { withSourceCopy, hasNamedTest, type MutantWithTest, testMutants } from "./test-runner.ts";
+import { forEachInParallel } from "../workers/parallel.ts";
+import { withWarmWorkers } from "../workers/task-runner.ts";
+import { detectByScript, hasScript, type MutantWithScript } from "./script-detection.ts";
+import { findMutantBySeeds, type SearchLimits } from "./seed-search.ts";
+import { testMutantsWithSwitches } from "./switched-tests.ts";
+import { withSourceCopy, hasNamedTest, type MutantWithTest } from "./test-runner.ts";
 import { readLegacyBugs } from "./legacy-bugs.ts";
 import {
   formatLegacyBug,
@@ -17,38 +18,54 @@ import {
 
 const SEEDS_MAX = 1e9;
 const MINUTES_MAX = 100_000;
+const DEFAULT_SEEDS = 2_000;
 
 export const mutants = defineCommand({
-  summary: "Measure how many seeds it takes to find planted bugs",
-  examples: ["reported_early"],
-  about: `Plants bugs from test/simulation/mutants/ and reports how many seeds it takes to find each one. By default, each bug of
-origin "simulator" is tried alone for up to 2,000 seeds, and its failing script is reduced.`,
+  summary: "Check that planted bugs are detected, or search for them with seeds",
+  examples: ["reported_early", "reported_early --seeds 100"],
+  about: `Plants each bug from test/simulation/mutants/, and runs the script or the test that its file records.
+With --first, --seeds or --minutes, seeds take the place of the scripts, and the first one that finds each bug is reported.
+Seeds also search for a bug that has no recorded detection yet.`,
   words: ["[NAME...]", 0, POSITIONALS_MAX],
   options: {
-    "--others": flag(
-      "plant the bugs of all other origins together for 1,000 seeds, without reducing scripts",
-    ),
+    "--others": flag("select the origins planted, unseen and fix, and do not reduce the scripts of seeds"),
     "--origin": optional("NAME", asOneOf(MUTANT_ORIGINS), "select bugs by the `origin` line of their file"),
     "--first": optional("SEED", asSeed, "the first seed (default: 1)"),
-    "--seeds": optional("N", asInteger(1, SEEDS_MAX), "maximum number of seeds to try"),
-    "--minutes": optional(
-      "N",
-      asInteger(1, MINUTES_MAX),
-      "CPU time limit for each bug, or for all bugs that are planted together",
-    ),
+    "--seeds": optional("N", asInteger(1, SEEDS_MAX), `maximum number of seeds (default: ${DEFAULT_SEEDS})`),
+    "--minutes": optional("N", asInteger(1, MINUTES_MAX), "CPU time limit of the search for each bug"),
     ...JOBS_OPTION,
   },
   async run({ words: names, others, origin, first, seeds, minutes, jobs }) {
-    const origins = origin === null ? (others ? ["planted", "unseen", "fix"] : ["simulator"]) : [origin];
+    const origins: readonly string[] =
+      origin === null ? (others ? ["planted", "unseen", "fix"] : MUTANT_ORIGINS) : [origin];
     const bugs =
       names.length > 0
         ? [...new Set(names)].map(readMutant)
-        : allMutants().filter((bug) => origins.includes(bug.origin));
-    const [tested, seeded] = [bugs.filter(hasNamedTest), bugs.filter(({ test }) => test === null)];
-    const limits = { first: first ?? 1, seeds, minutes: minutes ?? Infinity, jobs };
-    const killed = tested.length === 0 || (await areKilledByTests(tested, false));
-    const found = seeded.length === 0 || (await areFoundBySeeds(seeded, limits));
-    return killed && found ? EXIT.ok : EXIT.violation;
+        : allMutants()
+            .filter((bug) => origins.includes(bug.origin))
+            .map(requireApplicable);
+    const isSearch = (first ?? seeds ?? minutes) !== null;
+    const scripted = isSearch ? [] : bugs.filter(hasScript);
+    const seeded = bugs.filter(({ script, test }) => test === null && (isSearch || script === null));
+    const tested = bugs.filter(hasNamedTest);
+    const limits = {
+      first: first ?? 1,
+      seeds: seeds ?? DEFAULT_SEEDS,
+      minutes: minutes ?? Infinity,
+      jobs,
+      shrinks: !others,
+    };
+    const results = await withWarmWorkers([...scripted, ...seeded], async () => [
+      scripted.length === 0 || (await areDetectedByScripts(scripted, jobs)),
+      seeded.length === 0 || (await areFoundBySeeds(seeded, limits)),
+    ]);
+    results.push(tested.length === 0 || (await areKilledByTests(tested, false)));
+    const hasPassed = results.every(Boolean);
+    if (tested.length > 0 && tested.length < bugs.length)
+      printLine(
+        hasPassed ? `All ${bugs.length} planted bugs were detected.` : "Some checks failed; see above.",
+      );
+    return hasPassed ? EXIT.ok : EXIT.violation;
   },
 });
 
@@ -69,42 +86,58 @@ should catch it. Exits with status 1 if such a test passes, is missing or times 
       return EXIT.ok;
     }
     const bugs = allMutants().filter(hasNamedTest);
-    const chosen = bugs.filter(({ name }) => only === null || name.startsWith(`${only}-`));
+    const chosen = bugs.filter(({ name, origin }) =>
+      only === null ? origin === "0.6.12" : name.startsWith(`${only}-`),
+    );
     if (chosen.length === 0)
       throw new SimUsageError(`no bug in test/simulation/mutants/ has a name that starts with ${only}-`);
     return (await areKilledByTests(chosen, json)) ? EXIT.ok : EXIT.violation;
   },
 });
 
-type SearchLimits = Omit<MutantSearchOptions, "ended" | "failsAnyway">;
+async function areDetectedByScripts(
+  bugs: readonly MutantWithScript[],
+  jobs: number | null,
+): Promise<boolean> {
+  let detected = 0;
+  await forEachInParallel(bugs, jobs, async (bug) => {
+    const { isDetected, description } = await detectByScript(bug);
+    if (isDetected) detected += 1;
+    printLine(`${bug.name}: ${description}`);
+  });
+  printLine(`${detected} of ${bugs.length} detected by their scripts`);
+  return detected === bugs.length;
+}
 
 async function areFoundBySeeds(bugs: readonly Mutant[], limits: SearchLimits): Promise<boolean> {
-  const results = new Map<string, MutantSearchResult>();
+  const results: MutantSearchResult[] = [];
   let baselinePasses = true;
-  await findMutantsBySeeds(bugs, {
-    ...limits,
-    ended({ name }, result) {
-      results.set(name, result);
-      printLine(`${name}: ${formatMutantResult(result)}`);
-    },
-    failsAnyway(runName, oracle) {
+  const jobs = bugs.length === 1 ? limits.jobs : 1;
+  await forEachInParallel(bugs, limits.jobs, async (bug) => {
+    const result = await findMutantBySeeds(bug, { ...limits, jobs }, (seed, oracle) => {
       baselinePasses = false;
-      printLine(`${runName} fails without a planted bug: ${oracle}`);
-    },
+      printLine(`seed ${seed} fails without a planted bug: ${oracle}`);
+    });
+    results.push(result);
+    printLine(`${bug.name}: ${formatMutantResult(result)}`);
   });
-  printLine(summariseMutantSearch(bugs, results));
-  return baselinePasses && [...results.values()].every(({ seed }) => seed !== null);
+  printLine(summariseMutantSearch(results));
+  return baselinePasses && results.every(({ seed }) => seed !== null);
 }
 
 async function areKilledByTests(bugs: readonly MutantWithTest[], json: boolean): Promise<boolean> {
   let killed = 0;
   await withSourceCopy(async (directory, abortSignal) => {
-    for await (const [{ name: mutant, test }, verdict] of testMutants(directory, bugs, abortSignal)) {
+    for await (const [{ name: mutant, test }, verdict] of testMutantsWithSwitches(
+      directory,
+      bugs,
+      abortSignal,
+    )) {
       if (verdict === "killed") killed += 1;
       const [id = ""] = mutant.split("-");
       const row = json
         ? JSON.stringify({ id, mutant, file: test.file, test: test.title, verdict })
-        : `${id.padEnd(4)} ${mutant.padEnd(40)} ${test.file} > ${test.title} ${verdict}`;
+        : `${(id === mutant ? "" : id).padEnd(4)} ${mutant.padEnd(40)} ${test.file} > ${test.title} ${verdict}`;
       printLine(row);
     }
   });

@@ -8,32 +8,24 @@ export type MutantSearchResult = {
   readonly seed: number | null;
   /** Number of seeds tried. */
   readonly tried: number;
-  /** The regression script that found the mutant, if no seed did. */
-  readonly kept: string | null;
   /** Code of the violated invariant, or null if the mutant was not found. */
   readonly oracle: string | null;
   /** Number of lines in the failing script after shrinking, or null if it was not shrunk. */
   readonly lines: number | null;
 };
 
-export function formatMutantResult({ seed, tried, kept, oracle, lines }: MutantSearchResult): string {
+export function formatMutantResult({ seed, tried, oracle, lines }: MutantSearchResult): string {
   if (seed !== null) return `seed ${seed}, ${oracle}${lines === null ? "" : `, ${lines} lines`}`;
-  return `not found in ${tried} seeds${kept === null ? "" : `, but found by the script ${kept} (${oracle})`}`;
+  return `not found in ${tried} seeds`;
 }
 
-export function summariseMutantSearch(
-  bugs: readonly Mutant[],
-  results: ReadonlyMap<string, MutantSearchResult>,
-): string {
-  const searched = bugs.flatMap(({ name }) => results.get(name) ?? []);
+export function summariseMutantSearch(searched: readonly MutantSearchResult[]): string {
   const seeds = searched.flatMap(({ seed }) => seed ?? []).toSorted((a, b) => a - b);
-  const foundByScripts = searched.filter((result) => result.kept !== null).length;
   const lines = searched.flatMap((result) => result.lines ?? []);
   return [
-    `Found: ${seeds.length} of ${searched.length} by seeds${foundByScripts === 0 ? "" : `, and ${foundByScripts} more by regression scripts`}.`,
+    `Found: ${seeds.length} of ${searched.length} by seeds.`,
     ...(seeds.length === 0 ? [] : [`Median first failing seed: ${seeds[(seeds.length - 1) >> 1]}.`]),
     ...(lines.length === 0 ? [] : [`Longest reduced script: ${Math.max(...lines)} lines.`]),
-    ...(searched.length === bugs.length ? [] : [`Not searched for: ${bugs.length - searched.length}.`]),
   ].join(" ");
 }
 

@@ -25,6 +25,8 @@ const SOURCES = [
   "tsconfig.base.json",
   "vitest.config.ts",
 ];
+/** The script that Vitest runs before every test file. */
+export const SETUP_FILE = "test/support/typescript.setup.ts";
 /** Timeout for one run of a test file, because a mutant may cause an infinite loop. */
 const TEST_TIMEOUT_MS = 120_000;
 
@@ -125,7 +127,7 @@ async function testMutant(
   }
 }
 
-function isNamedTestOf(result: TestCaseResult, { test: { file, title } }: MutantWithTest): boolean {
+export function isNamedTestOf(result: TestCaseResult, { test: { file, title } }: MutantWithTest): boolean {
   return result.file === file && new RegExp(titlePattern(title)).test(result.fullName);
 }
 
@@ -139,7 +141,7 @@ export function titlePattern(title: string): string {
  * Returns the results of the tests that ran, or the reason why the run did not finish. A file that fails to load has no
  * results.
  */
-async function runTests(
+export async function runTests(
   directory: string,
   mutants: readonly MutantWithTest[],
   timeoutMs: number,

@@ -54,16 +54,16 @@ let warm: { readonly switches: MutantSwitches; readonly pools: Map<string, Promi
   null;
 
 /**
- * Runs `work` with worker processes that are reused for any selection of mutants from `groups`. Nested calls use the
+ * Runs `work` with worker processes that are reused for any selection of `mutants`. Nested calls use the
  * outer pools.
  */
 export async function withWarmWorkers<Value>(
-  groups: readonly (readonly SourceChange[])[],
+  mutants: readonly SourceChange[],
   work: () => Promise<Value>,
 ): Promise<Value> {
   if (warm !== null) return await work();
   const pools = new Map<string, Promise<SimWorkerPool>>();
-  warm = { switches: createMutantSwitches(groups), pools };
+  warm = { switches: createMutantSwitches(mutants), pools };
   try {
     return await work();
   } finally {

@@ -8,61 +8,46 @@
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { aroundAll, describe, expect, test } from "vitest";
-import { failureCodeOf } from "../../../sim/cli/output/failure-code.ts";
-import { runTask, withWarmWorkers } from "../../../sim/cli/workers/task-runner.ts";
-import { allMutants } from "../../../sim/cli/mutation/mutant-file.ts";
+import { aroundAll, expect, test } from "vitest";
+import { detectByScript, hasScript } from "../../../sim/cli/mutation/script-detection.ts";
+import { withWarmWorkers } from "../../../sim/cli/workers/task-runner.ts";
+import { allMutants, readMutant } from "../../../sim/cli/mutation/mutant-file.ts";
 import { runSimulatorInProcess, setUpSimulator } from "../cli/run-simulator.ts";
 
 const { simWithInput } = setUpSimulator();
 
-/**
- * Mutants that are detected by a seed search, each with the oracle that it violates. Each range starts at a seed that
- * fails in a short run, and includes further seeds in case the scenario generator changes.
- */
-const BY_SEEDS: Readonly<Record<string, readonly [oracle: RegExp, seeds: string]>> = {
-  files_not_synced: [/mixed_tree/, "209..268"],
-  moved_bytes_not_owed: [/too_fast/, "243..302"],
-  reported_early: [/acked_lost|false_success/, "4..23"],
-};
-const BUGS = allMutants().filter(({ name, scripts }) => scripts.length > 0 || name in BY_SEEDS);
-const SCRIPTS = BUGS.flatMap(({ name, scripts }) => scripts.map((script) => ({ name, ...script })));
+const BUGS = allMutants().filter(hasScript);
 
-const singleMutantGroups = BUGS.map((bug) => [bug]);
-aroundAll((tests) => withWarmWorkers(singleMutantGroups, tests));
+aroundAll((tests) => withWarmWorkers(BUGS, tests));
 
-describe("mutant detection", { timeout: 240_000 }, () => {
-  test.each(SCRIPTS)(
-    "the simulator detects the mutant $name when it runs the script saved with that mutant",
-    async ({ name, oracles, text }) => {
-      expect(failureCodeOf(await runTask({}, { of: { script: text }, hashed: false }))).toBeNull();
-      expect(oracles).toContain(failureCodeOf(await runTask({ mutant: name }, { of: { script: text } })));
-    },
-  );
+test.each(BUGS)("the recorded script detects the mutant $name", async (bug) => {
+  const { isDetected, description } = await detectByScript(bug);
+  expect(isDetected, description).toBe(true);
+});
 
-  test.each(Object.entries(BY_SEEDS))(
-    "the simulator detects the mutant %s within a given range of seeds",
-    async (name, [broken, seeds]) => {
-      const { code, out, err } = await runSimulatorInProcess(
-        "--seeds",
-        seeds,
-        "--mutant",
-        name,
-        "--no-shrink",
-        "--jobs",
-        "1",
-      );
-      expect(code, err).toBe(1);
-      expect(out).toMatch(broken);
-      const [, command = ""] = /^to replay: npm run sim -- (.*)$/m.exec(out) ?? [];
-      expect(command).toMatch(new RegExp(`^--seed \\d+ --mutant ${name}$`));
-      // Without the mutant, the same seed passes and prints the run's digest.
-      const seed = command.split(" ")[1] ?? "";
-      const healthy = await runSimulatorInProcess("--seed", seed);
-      expect(healthy.code, healthy.out).toBe(0);
-      expect(healthy.out).toMatch(/\ndigest [0-9a-f]{32}\n$/);
-    },
-  );
+test.each([
+  ["SURVIVED", "seed 1\ncluster 1\n"],
+  ["INSTEAD OF too_fast", "seed 1\ncluster 1\nat 1s upload c1 /site/a #1 files=1 to n1\n"],
+])("a script that does not fail as recorded is reported with %s", async (words, text) => {
+  const bug = { ...readMutant("reported_early"), script: { oracles: ["too_fast"], file: null, text } };
+  expect(await detectByScript(bug)).toEqual({
+    isDetected: false,
+    description: expect.stringContaining(words),
+  });
+});
+
+test("`mutants` runs the recorded script or test of each bug", { timeout: 120_000 }, async () => {
+  const { code, out } = await runSimulatorInProcess("mutants", "reported_early", "B16-mask-before-write");
+  expect(out).toMatch(/^reported_early: script, false_success\n[^]*\nB16 .* killed\n/);
+  expect(out).toMatch(/\nAll 2 planted bugs were detected.\n$/);
+  expect(code).toBe(0);
+});
+
+test("`mutants --seeds` reports the first seed that finds a bug, and exits with status 1 if there is none", async () => {
+  const args = ["reported_early", "far_time_believed", "--seeds", "3", "--jobs", "1"];
+  const { code, out } = await runSimulatorInProcess("mutants", ...args);
+  expect(out).toMatch(/^reported_early: seed \d, \w+, \d lines\nfar_time_believed: not found in 3 seeds\n/);
+  expect(code).toBe(1);
 });
 
 test("hunt --keep-going runs every seed after a failure and exits with status 1", {

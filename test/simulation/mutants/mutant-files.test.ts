@@ -15,6 +15,7 @@ import {
   MUTANT_ORIGINS,
   parseMutant,
   readProjectSource,
+  scriptVariantsOf,
 } from "../../../sim/cli/mutation/mutant-file.ts";
 
 const bugs = allMutants();
@@ -73,12 +74,11 @@ test("mistakes.txt lists every known 0.6.12 bug once, with a safeguard against i
   }
 });
 
-test("mistakes.txt names every mutant that recreates a 0.6.12 bug, and any other mutant that it names is one that the simulator detects", () => {
+test("mistakes.txt names every mutant that recreates a 0.6.12 bug, and only mutants that exist", () => {
   const named = new Set(mistakes.flatMap((mistake) => mistake.bugs));
   const old = bugs.filter(({ origin }) => origin === "0.6.12").map(({ name }) => name);
   expect(old.filter((name) => !named.has(name))).toEqual([]);
-  const simulated = bugs.filter((bug) => bug.test === null).map(({ name }) => name);
-  expect([...named].filter((name) => !old.includes(name) && !simulated.includes(name))).toEqual([]);
+  expect([...named].filter((name) => !bugs.some((bug) => bug.name === name))).toEqual([]);
 });
 
 test("prints a known 0.6.12 bug with the mutants and tests that guard against it", () => {
@@ -93,27 +93,27 @@ test("prints a known 0.6.12 bug with the mutants and tests that guard against it
 const TEXT = "// why\nfile a.ts\n- one\n+ two\n";
 
 test("the mutant report shows how each mutant was detected, followed by a summary", () => {
-  const some = ["a", "b", "c", "d"].map((name) => parseMutant(name, `${TEXT}origin fix: 635d971\n`));
-  const unfound = { seed: null, tried: 90, kept: null, oracle: null, lines: null };
-  const results = new Map<string, MutantSearchResult>([
-    ["a", { seed: 7, tried: 7, kept: null, oracle: "went_back", lines: 2 }],
-    ["b", unfound],
-    ["c", { ...unfound, kept: "client-dies", oracle: "went_back" }],
-  ]);
-  expect(Array.from(results.values(), formatMutantResult)).toEqual([
-    "seed 7, went_back, 2 lines",
-    "not found in 90 seeds",
-    "not found in 90 seeds, but found by the script client-dies (went_back)",
-  ]);
-  expect(summariseMutantSearch(some, results)).toBe(
-    "Found: 1 of 3 by seeds, and 1 more by regression scripts. Median first failing seed: 7. Longest reduced script: 2 lines. Not searched for: 1.",
+  const results: MutantSearchResult[] = [
+    { seed: 7, tried: 7, oracle: "went_back", lines: 2 },
+    { seed: null, tried: 90, oracle: null, lines: null },
+  ];
+  expect(results.map(formatMutantResult)).toEqual(["seed 7, went_back, 2 lines", "not found in 90 seeds"]);
+  expect(summariseMutantSearch(results)).toBe(
+    "Found: 1 of 2 by seeds. Median first failing seed: 7. Longest reduced script: 2 lines.",
   );
 });
 
-test("parseMutant reads the `test` and `script` entries of a .mutant file", () => {
-  const bug = parseMutant("x", `${TEXT}test b.test.ts > a > b\nscript x y\n> seed 1\n> run until 1s\n`);
+test("parseMutant reads the `test` line of a .mutant file", () => {
+  const bug = parseMutant("x", `${TEXT}test b.test.ts > a > b\n`);
   expect(bug).toMatchObject({ why: "why", origin: "simulator", test: { file: "b.test.ts", title: "a > b" } });
-  expect(bug.scripts).toEqual([{ oracles: ["x", "y"], text: "seed 1\nrun until 1s\n" }]);
+});
+
+test("a recorded script continues the file that it names, and has a variant for each combination of its ranges", () => {
+  const file = "test/simulation/regressions/torn-stage.sim";
+  const { script } = parseMutant("x", `${TEXT}script x y in ${file}\n> at {9..10}s start n{1..2}\n`);
+  expect(script?.oracles).toEqual(["x", "y"]);
+  const lines = ["at 9s start n1", "at 9s start n2", "at 10s start n1", "at 10s start n2"];
+  expect(scriptVariantsOf(script!)).toEqual(lines.map((line) => `${readProjectSource(file)}${line}\n`));
 });
 
 test.each([
@@ -123,6 +123,7 @@ test.each([
   [`${TEXT}origin elsewhere\n`, "not one of simulator, planted"],
   [`${TEXT}origin 0.6.12\n`, "test FILE > title"],
   [`${TEXT}script went_back\n`, "`>` lines"],
+  [`${TEXT}script went_back in a.sim\ntest b.story > c\n`, "keep one"],
   [`${TEXT}+three\n`, "unrecognised line: +three"],
 ])(
   "parseMutant rejects a malformed .mutant file with an error that includes the file name: %j",

@@ -1,6 +1,5 @@
 /** The worker process of `mutate`: runs one seed at a time, with a given set of sampled mutants active. */
 import { Worker } from "node:worker_threads";
-import { firstFaultAt } from "../../../invariants/model/expectations.ts";
 import { castOf } from "../../../runner/protocols/active-protocol.ts";
 import { runScript } from "../../../runner/run.ts";
 import { scriptOfSeed } from "../../../scenarios/fast-check/seed-range.ts";
@@ -51,24 +50,17 @@ async function runSeed({ seed, active, cpuSecondsMax }: SeedTask): Promise<SeedO
   const before = process.cpuUsage();
   try {
     const script = await scriptOfSeed(seed);
-    const calmUntil = firstFaultAt(script);
-    let now = (): number => 0;
     const { failure, steps, faults } = runScript(script, castOf({}), {
       crypto: createCrypto(primitives),
       counted: true,
-      built: ({ timeline }) => void (now = () => timeline.now()),
       marked(_, mark, { reason, code, about }) {
-        const kind = `${mark} ${String(reason ?? code ?? about ?? "").split(" ")[0]}`;
-        // Stricter invariants apply before the first fault.
-        features.add(now() < calmUntil ? `calm ${kind}` : kind);
+        features.add(`${mark} ${String(reason ?? code ?? about ?? "").split(" ")[0]}`);
       },
     });
     const { limits, constants: _, ...settings } = script.cluster;
     for (const name of Object.keys({ ...faults, ...limits, ...settings })) features.add(name);
-    for (const { at, verb } of script.lines) {
-      const options = at < calmUntil ? Object.keys(verb) : [];
-      for (const option of ["", ...options]) features.add(`${verb.kind} ${option}`);
-    }
+    for (const { verb } of script.lines)
+      for (const option of Object.keys(verb)) features.add(`${verb.kind} ${option}`);
     Object.assign(outcome, { failure: failure?.code ?? null, steps });
   } catch {
     // The simulator calls kernel functions too, so a mutant can make it throw outside of any simulated host.

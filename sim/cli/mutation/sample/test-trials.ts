@@ -9,7 +9,7 @@ import { appendFile, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { startProgress } from "../../output/progress.ts";
 import { forEachInParallel } from "../../workers/parallel.ts";
-import { runVitest, withSourceCopy } from "../test-runner.ts";
+import { runVitest, SETUP_FILE, withSourceCopy } from "../test-runner.ts";
 import type { Sample, SampledMutant } from "./draw-sample.ts";
 import type { Memoise } from "./journal.ts";
 import { ACTIVE_VARIABLE, type Hits } from "./switches.ts";
@@ -32,8 +32,6 @@ const BASELINE_TIMEOUT_MS = 1_800_000;
 const HANG_FACTOR = 10;
 const HANG_ALLOWANCE_MS = 90_000;
 
-/** The script that Vitest runs before every test file. */
-const SETUP_FILE = "test/support/typescript.setup.ts";
 const RECORD_HITS = '(await import("./mutant-hits.setup.ts")).recordMutantHits();';
 
 /** Returns a verdict for each of the survivors, and the test files that are unusable because they fail without mutants. */
