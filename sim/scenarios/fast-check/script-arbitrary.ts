@@ -7,9 +7,8 @@
 import * as fc from "fast-check";
 import { CONTENT_VARIANTS } from "../../world/disk/content/generated-trees.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
-import { parseVerbText } from "../generators/generator-context.ts";
-import { withContentVariant } from "../generators/variations.ts";
-import { FIRST_UPLOAD_MICROS } from "../generators/workload/uploads.ts";
+import { FIRST_UPLOAD_MS, parseVerbText } from "../generators/generator-context.ts";
+import { withContentVariant } from "../generators/content-variants.ts";
 import { actionOfVerb, type Line, printScript, type Script, VERBS, serverNames } from "../script/script.ts";
 import { ScriptSyntaxError, WordCursor } from "../script/word-parsers.ts";
 import { fitToFaultModel, isMeaningfulCluster } from "./fault-model.ts";
@@ -45,14 +44,14 @@ export function arbitraryScript(bounds: ScriptBounds = DEFAULT_BOUNDS): fc.Arbit
   const { verbs = Object.keys(VERBS) as VerbKind[] } = bounds;
   const time = fc
     .tuple(fc.nat(Math.floor(lengthMs / WAVE_MS)), fc.oneof(fc.nat(100), fc.nat(500), fc.nat(WAVE_MS)))
-    .map(([wave, delayMs]) => FIRST_UPLOAD_MICROS + (wave * WAVE_MS + delayMs) * MILLISECOND);
+    .map(([wave, delayMs]) => (FIRST_UPLOAD_MS + wave * WAVE_MS + delayMs) * MILLISECOND);
   const timed = (kinds: readonly VerbKind[], at = time): fc.Arbitrary<TimedTemplate> =>
     fc.record({ at, template: arbitraryLine(kinds) });
   return fc
     .record({
       lines: fc.array(timed(verbs), { maxLength: linesMax, size: "max" }),
       required: fc.tuple(
-        timed(["upload"], fc.constant(FIRST_UPLOAD_MICROS)),
+        timed(["upload"], fc.constant(FIRST_UPLOAD_MS * MILLISECOND)),
         ...including.map((kind) => timed([kind])),
       ),
       nodes: fc.integer({ min: nodesMin, max: nodesMax }),

@@ -1,119 +1,122 @@
-/**
- * The context that all fault generators share: the scenario so far, and random helpers that draw from one stream.
- * Generators add faults as lines of script text.
- */
-import { randomBelow, chance, type Prng, sample, shuffle } from "../../../kernel/core/base/prng.ts";
+/** The vocabulary of the generator's two tables, of features and of faults. Their entries return lines of script text. */
+import { randomBelow, chance, type Prng, shuffle } from "../../../kernel/core/base/prng.ts";
 import { WordCursor } from "../script/word-parsers.ts";
-import { type Line, parseVerb, type UploadVerb, type Verb, VERBS } from "../script/script.ts";
-import { MILLISECOND } from "../../world/hosts/timeline.ts";
+import { parseVerb, type Verb, VERBS, type WhenPhase } from "../script/script.ts";
 
-/** The scenario that is being generated. `draw` returns the random stream for a named decision. */
-export type ScenarioContext = {
-  readonly draw: (...identity: readonly string[]) => Prng;
-  readonly servers: readonly string[];
-  /**
-   * The only server whose data is lost or corrupted. If every copy were destroyed, there would be nothing left to
-   * check.
-   */
-  readonly victim: string;
-  /** The initial uploads, which are generated before any fault. */
-  readonly uploads: readonly { readonly at: number; readonly verb: UploadVerb }[];
-  readonly paths: readonly string[];
-  /** Start times of the initial uploads, in microseconds. */
-  readonly uploadTimes: readonly number[];
-  readonly levels: number;
-  readonly append: boolean;
-  /** True if the cluster has auto-clean enabled. */
-  readonly hasAutoClean: boolean;
-  /** True if the scenario must contain no faults. */
-  readonly isFaultFree: boolean;
-  /** Adds lines to the script at the time `at`, in microseconds. */
-  readonly add: (at: number, ...lines: readonly (Verb | string)[]) => void;
-  readonly randomTime: (stream: Prng) => number;
-  readonly randomDuration: (stream: Prng) => number;
-};
+/** Time of the first upload. Faults start no earlier, so that the servers can first discover each other. */
+export const FIRST_UPLOAD_MS = 1_500;
 
-export type RandomHelpers = {
+export type Random = {
   readonly below: (bound: number) => number;
-  readonly chance: (hits: number, outOf: number) => boolean;
-  readonly pick: <const T>(items: readonly T[]) => T;
-  readonly pickMany: <T>(items: readonly T[], count: number) => readonly T[];
+  readonly oneIn: (count: number) => boolean;
+  readonly pick: <T>(...items: readonly T[]) => T;
   readonly shuffled: <T>(items: readonly T[]) => readonly T[];
-  /** Returns a random duration in microseconds: at least `minMs` milliseconds, and less than `minMs + spreadMs`. */
-  readonly ms: (minMs: number, spreadMs: number) => number;
+  /** Returns the duration of a fault in milliseconds. Most are short, but some outlast the timeout of a request. */
+  readonly duration: () => number;
 };
 
-/** The part of a scenario that the common faults need. The script of a template provides it too. */
-export type BasicScenario = Pick<ScenarioContext, "draw" | "servers" | "uploadTimes" | "add" | RandomTimes>;
-type RandomTimes = "randomTime" | "randomDuration";
+/** Script lines without times. A number waits that many milliseconds, and an empty string is ignored. */
+export type Sequence = readonly (string | number)[];
 
-/** `randomTime` and `randomDuration` return a random start time and a random duration for a fault, in microseconds. */
-export type GeneratorContext<Scenario = ScenarioContext> = Omit<Scenario, RandomTimes> &
-  RandomHelpers &
-  Readonly<Record<RandomTimes, () => number>>;
-
-/** The random helpers that a scenario template can use. */
-export type TemplateRandom = {
-  /** Returns the prefix `at TIME` of a script line, with a small random delay added to `ms`. */
-  readonly at: (ms: number) => string;
-  readonly below: (bound: number) => number;
-  readonly pick: <T = string>(...items: readonly T[]) => T;
+/** Returns an `upload` line for a new client. By default, it uploads to the path and the server of the step. */
+export type UploadLine = (options?: string, target?: UploadTarget) => string;
+export type UploadTarget = {
+  readonly path?: string;
+  readonly to?: string;
+  readonly content?: number;
+  readonly client?: string;
 };
 
-/** Generates one kind of fault in one of every `oneIn` runs, on a random `host` and at a random time `at`. */
-export type FaultGenerator<Extra = object> = {
-  readonly oneIn: number;
-  readonly lines: (dice: GeneratorContext & Extra & { readonly host: string; readonly at: number }) => void;
+/** The functions that start clients. They remember each line that they return, so every line must be used. */
+export type ClientLines = {
+  /** Uploads a new version. */
+  readonly next: UploadLine;
+  /** Uploads a new version, for which the `after` hook fails. */
+  readonly broken: UploadLine;
+  /** Uploads the latest version again. */
+  readonly again: UploadLine;
+  /** Rolls back to one of the two versions before the latest. */
+  readonly back: UploadLine;
+  readonly read: (options?: string, from?: string) => string;
+  readonly change: (options: string, to: string, content?: number) => string;
+  /** Returns the client of the latest line. */
+  readonly client: () => string;
+  /** Returns the client that uploaded the latest version of the path. */
+  readonly uploader: () => string;
 };
 
-export function defineFault<Extra>(
-  oneIn: number,
-  lines: FaultGenerator<Extra>["lines"],
-): FaultGenerator<Extra> {
-  return { oneIn, lines };
-}
-
-export function generatorFor<Scenario extends BasicScenario>(
-  scenario: Scenario,
-  ...identity: readonly string[]
-): GeneratorContext<Scenario> {
-  const stream = scenario.draw(...identity);
-  return {
-    ...scenario,
-    ...randomHelpersOf(stream),
-    randomTime: () => scenario.randomTime(stream),
-    randomDuration: () => scenario.randomDuration(stream),
+/** What an operation or a fault can refer to. It acts on `server` and `path`. */
+export type Step = Random &
+  ClientLines & {
+    readonly timeMs: number;
+    readonly servers: readonly string[];
+    readonly server: string;
+    readonly others: readonly string[];
+    /** One of `others`, or the server itself in a cluster of one. */
+    readonly other: string;
+    readonly newServer: () => string;
+    readonly path: string;
+    readonly paths: readonly string[];
+    readonly pathOf: (name: string) => string;
+    readonly levels: number;
+    readonly hasFeature: (name: string) => boolean;
   };
-}
 
-export function randomHelpersOf(stream: Prng): RandomHelpers {
+export type Operation = (step: Step) => Sequence;
+
+/** The trees of a world: their size as options of `upload`, and the content number that follows each one. */
+export type TreeFamily = {
+  readonly size: string;
+  readonly first: number;
+  readonly after?: (content: number) => number;
+};
+
+export type Feature = {
+  /** The relative share of the worlds that focus on this feature. */
+  readonly weight: number;
+  /** Features that are enabled with it: always, in a third of the worlds, and never. `excludes` may also name faults. */
+  readonly needs?: readonly string[];
+  readonly likes?: readonly string[];
+  readonly excludes?: readonly string[];
+  /** Kinds of fault that are more likely in its worlds, and further phases at which faults aim. */
+  readonly faults?: readonly string[];
+  readonly phases?: readonly WhenPhase[];
+  /** The cluster sizes of the small worlds that focus on it. */
+  readonly nodes?: readonly number[];
+  readonly trees?: (random: Random) => TreeFamily;
+  /** Options of the `cluster` line. */
+  readonly settings?: (random: Random) => string;
+  /** Lines that apply before the servers start. */
+  readonly setup?: Operation;
+  /** Runs once, before any operation. */
+  readonly opening?: Operation;
+  readonly operations?: readonly Operation[];
+  /** The least duration of the script, if the feature depends on a timer. */
+  readonly lastsMs?: number;
+};
+
+export type FeatureTable = Readonly<Record<string, Feature>>;
+
+export function randomOf(stream: Prng): Random {
+  const below = (bound: number): number => randomBelow(stream, bound);
+  const pick = <T>(...items: readonly T[]): T => items[below(items.length)] as T;
   return {
-    below: (bound) => randomBelow(stream, bound),
-    chance: (hits, outOf) => chance(stream, hits, outOf),
-    pick: (items) => pickOne(stream, items),
-    pickMany: (items, count) => sample(stream, items, count),
+    below,
+    pick,
+    oneIn: (count) => chance(stream, 1, count),
     shuffled: (items) => shuffle(stream, items),
-    ms: (minMs, spreadMs) => (minMs + randomBelow(stream, spreadMs)) * MILLISECOND,
+    duration: () => 50 + below(pick(400, 1_500, 1_500, 4_000, 12_000)),
   };
 }
 
-export function pickOne<T>(stream: Prng, items: readonly T[]): T {
-  return items[randomBelow(stream, items.length)] as T;
+export function repeated(count: number, sequenceOf: (nth: number) => Sequence): Sequence {
+  return Array.from({ length: count }, (_, nth) => sequenceOf(nth)).flat();
 }
 
-/** Returns a random time within two seconds after one of `times`. */
-export function randomTimeNear(stream: Prng, times: readonly number[]): number {
-  return pickOne(stream, times) + randomBelow(stream, 2_000) * MILLISECOND;
-}
-
-export function randomDuration(stream: Prng): number {
-  return (100 + randomBelow(stream, chance(stream, 1, 2) ? 900 : 12_000)) * MILLISECOND;
-}
-
-export function linesAdder(lines: Line[]): ScenarioContext["add"] {
-  return (at, ...added) => {
-    for (const line of added) lines.push({ at, verb: typeof line === "string" ? parseVerbText(line) : line });
-  };
+/** Merges lists of `name=value` options. The last value of a name wins. */
+export function mergeOptions(...lists: readonly string[]): string {
+  const words = lists.flatMap((list) => list.split(" ")).filter((word) => word !== "");
+  return [...new Map(words.map((word) => [word.split("=")[0], word])).values()].join(" ");
 }
 
 /** Parses one verb. Throws on a syntax error, which indicates a bug in a generator. */
@@ -122,8 +125,4 @@ export function parseVerbText(text: string): Verb {
   const verb = parseVerb(words, VERBS);
   words.end();
   return verb;
-}
-
-export function yesNo(value: boolean): string {
-  return value ? "yes" : "no";
 }

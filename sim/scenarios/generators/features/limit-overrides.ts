@@ -1,5 +1,5 @@
 /**
- * Randomly overrides kernel limits with small or large values, like FoundationDB's knobs. Behaviour that normally needs
+ * The small or large values with which seeds override kernel limits, like FoundationDB's knobs. Behaviour that normally needs
  * a large load or several minutes then occurs within seconds. The overrides are part of the script, so shrinking and
  * replay preserve them.
  *
@@ -7,7 +7,6 @@
  * assumptions.
  */
 import { DEFAULT_LIMITS, type Limits } from "../../../../kernel/boundary/config.ts";
-import { randomBelow, chance, type Prng } from "../../../../kernel/core/base/prng.ts";
 
 export type LimitOverrides = Readonly<Partial<Record<keyof Limits, number>>>;
 
@@ -75,14 +74,3 @@ export const OVERRIDE_VALUES: Readonly<Record<keyof Limits, readonly number[]>> 
   peersMax: [32], // A lower value drops peers, which the membership checkers would report.
   futureSkewMs: [DEFAULT_LIMITS.futureSkewMs], // Clients rely on this value, so it is part of the protocol.
 };
-
-const OVERRIDE_ONE_IN = 5; // In a run with overrides, each limit is overridden with a probability of one in this many.
-
-export function randomLimitOverrides(stream: Prng): LimitOverrides {
-  const overrides: Partial<Record<keyof Limits, number>> = {};
-  for (const name of LIMIT_NAMES) {
-    const values = OVERRIDE_VALUES[name];
-    if (chance(stream, 1, OVERRIDE_ONE_IN)) overrides[name] = values[randomBelow(stream, values.length)] ?? 0;
-  }
-  return overrides;
-}

@@ -1,0 +1,84 @@
+/** Names the clients of a generated script, and remembers their uploads so that later lines can refer to them. */
+import {
+  type ClientLines,
+  mergeOptions,
+  type Random,
+  type TreeFamily,
+  type UploadLine,
+} from "./generator-context.ts";
+
+type Version = {
+  readonly client: string;
+  readonly path: string;
+  readonly content: number;
+  readonly size: string;
+};
+
+export class ClientHistory {
+  /** The versions that clients upload from their own files. */
+  readonly versions: Version[] = [];
+  /** The content numbers for which the `after` hook must fail. */
+  readonly broken: number[] = [];
+  readonly #trees: TreeFamily;
+  readonly #isAppendOnly: boolean;
+  #content: number;
+  #clients = 0;
+
+  constructor(trees: TreeFamily, isAppendOnly: boolean) {
+    this.#trees = trees;
+    this.#isAppendOnly = isAppendOnly;
+    this.#content = trees.first;
+  }
+
+  linesFor({ pick }: Random, server: string, stepPath: string): ClientLines {
+    const newClient = (): string => `c${++this.#clients}`;
+    const versionsOf = (path = stepPath): readonly Version[] =>
+      this.versions.filter((each) => each.path === path);
+    const next: UploadLine = (
+      options = "",
+      { path = stepPath, to = server, content = this.#nextContent(), client = newClient() } = {},
+    ) => {
+      const size = mergeOptions(this.#trees.size, ...(options.match(/\b(files|bytes)=\d+/g) ?? []));
+      const version = { client, path, content, size };
+      this.versions.push(version);
+      return this.#uploadLine(version, options, to);
+    };
+    return {
+      next,
+      broken: (options, target) => {
+        const content = this.#nextContent();
+        this.broken.push(content);
+        return next(options, { ...target, content });
+      },
+      again: (options = "", target = {}) => {
+        const version = versionsOf(target.path).at(-1) ?? versionsOf().at(-1);
+        return version === undefined
+          ? next(options, target)
+          : next(`${version.size} ${options}`, { ...target, content: version.content });
+      },
+      back: (options = "", { to = server } = {}) => {
+        const version = versionsOf().at(pick(-2, -2, -3)) ?? versionsOf()[0];
+        return version === undefined
+          ? next()
+          : this.#uploadLine({ ...version, client: newClient() }, `back=${version.client} ${options}`, to);
+      },
+      read: (options = "", from = server) => `read ${newClient()} ${stepPath} ${options} from ${from}`,
+      change: (options, to, content) =>
+        `change ${newClient()} ${stepPath} #${content ?? this.#clients} ${options} to ${to}`,
+      client: () => `c${this.#clients}`,
+      uploader: () => versionsOf().at(-1)?.client ?? "c1",
+    };
+  }
+
+  #nextContent(): number {
+    const content = this.#content;
+    this.#content = this.#trees.after?.(content) ?? content + 1;
+    return content;
+  }
+
+  #uploadLine({ client, path, content, size }: Version, options: string, to: string): string {
+    // The client accepts a condition or a rollback only with a replacement.
+    const mode = this.#isAppendOnly && !/\b(old|back)=/.test(options) ? "mode=append" : "";
+    return `upload ${client} ${path} #${content} ${mergeOptions(size, mode, options)} to ${to}`;
+  }
+}

@@ -1,0 +1,31 @@
+/** Gives every tree of a script the random names, link targets and files of one variant. */
+import { byHookEvent } from "../../../kernel/core/model/hook-events.ts";
+import { CONTENT_VARIANTS } from "../../world/disk/content/generated-trees.ts";
+import { actionOfVerb, type Script, type UploadVerb } from "../script/script.ts";
+
+function mapUploads(script: Script, change: (verb: UploadVerb) => UploadVerb): Script {
+  const lines = script.lines.map(({ at, verb }) => {
+    const action = actionOfVerb(verb);
+    if (action.kind !== "upload") return { at, verb };
+    return { at, verb: verb.kind === "when" ? { ...verb, deed: change(action) } : change(action) };
+  });
+  return { ...script, lines };
+}
+
+/** Moves every content number of the script, including those that hooks reject, to a variant with drawn entries. */
+export function withContentVariant(script: Script, variant: number): Script {
+  const moved = (content: number): number => content + variant * CONTENT_VARIANTS.step;
+  const { hooks } = script.cluster;
+  const cluster =
+    hooks === undefined
+      ? script.cluster
+      : {
+          ...script.cluster,
+          hooks: { ...hooks, ...byHookEvent((event) => hooks[event]?.map(moved) ?? null) },
+        };
+  return mapUploads({ ...script, cluster }, (verb) => ({
+    ...verb,
+    content: moved(verb.content),
+    ...(verb.other === undefined ? {} : { other: moved(verb.other) }),
+  }));
+}

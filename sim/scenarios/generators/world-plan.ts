@@ -1,0 +1,167 @@
+/**
+ * Decides what a seed's world consists of: its size, its features and its kinds of fault.
+ *
+ * This is swarm testing. A world enables only a few features and faults, so that none always masks another, and the
+ * enabled ones meet often. One feature is the focus: it decides the trees, and supplies most of the operations.
+ */
+import { assert } from "../../../kernel/core/base/assert.ts";
+import { keyedPrng } from "../../../kernel/core/base/prng.ts";
+import { CONTENT_VARIANTS } from "../../world/disk/content/generated-trees.ts";
+import { CONSTANT_BOUNDS } from "../script/kernel-constants.ts";
+import { FAULTS, TRANSIENT_FAULTS } from "./faults/fault-table.ts";
+import { CLIENT_FEATURES } from "./features/clients.ts";
+import { CLUSTER_FEATURES } from "./features/cluster.ts";
+import { OVERRIDE_VALUES } from "./features/limit-overrides.ts";
+import { RELEASE_FEATURES } from "./features/releases.ts";
+import { STORAGE_FEATURES } from "./features/storage.ts";
+import { TRANSFER_FEATURES } from "./features/transfers.ts";
+import { type Feature, type FeatureTable, mergeOptions, type Random, randomOf } from "./generator-context.ts";
+
+export type WorldPlan = {
+  readonly nodes: number;
+  /** The enabled features by name. The first is the focus. */
+  readonly features: ReadonlyMap<string, Feature>;
+  readonly faults: readonly string[];
+  /** Options of the `cluster` line. */
+  readonly settings: string;
+  readonly contentVariant: number;
+  readonly operations: number;
+  /** No further operation starts once the script has this many lines. */
+  readonly linesMax: number;
+  /** The least time between two operations. */
+  readonly pauseMs: number;
+};
+
+export const WORLD_FEATURES: FeatureTable = {
+  ...CLIENT_FEATURES,
+  ...RELEASE_FEATURES,
+  ...TRANSFER_FEATURES,
+  ...STORAGE_FEATURES,
+  ...CLUSTER_FEATURES,
+};
+
+/** The interval is prime, so that every shard of a range gets its share. */
+const LARGE_WORLD_INTERVAL = 19;
+/** More servers than one server tracks or considers as block sources. */
+const CROWDED_NODES = 18;
+/** Clusters of at least this size batch their input, which saves a third of the CPU time. */
+const BATCHED_NODES_MIN = 200;
+/** Every seed in this range focuses on conditional changes. */
+const CHANGE_SEEDS = { from: 63_000_000, count: 1_000_000 };
+/** The golden ratio in 32-bit fixed point. Its multiples are evenly distributed over any range of seeds. */
+const GOLDEN_RATIO = 0x9e3779b9;
+/** These settings make small trees take the code paths of large ones. */
+const LOW_THRESHOLDS = [
+  "movedBytesMin=1",
+  "differenceBytesMin=1",
+  "followBlocksMin=0",
+  "verifiedCacheBytesMin=1",
+];
+
+const FEATURES_BY_WEIGHT = Object.entries(WORLD_FEATURES).flatMap(([name, { weight }]) =>
+  Array<string>(weight).fill(name),
+);
+const FAULTS_BY_WEIGHT = Object.entries(FAULTS).flatMap(([kind, [weight]]) =>
+  Array<string>(weight).fill(kind),
+);
+/** A feature without operations is one fixed situation, which only a world with that focus contains. */
+const SECONDARY_FEATURES = FEATURES_BY_WEIGHT.filter((name) => featureOf(name).operations !== undefined);
+
+/** Returns true if the generator gives this seed at least five servers and a long script. */
+export function isLargeWorld(seed: number): boolean {
+  return seed % LARGE_WORLD_INTERVAL === 0;
+}
+
+export function planWorld(seed: number): WorldPlan {
+  const random = randomOf(keyedPrng(seed, "world"));
+  const { pick, below, oneIn } = random;
+  const [isLarge, focus] = [isLargeWorld(seed), focusOf(seed)];
+  const { likes = [], nodes: sizes = [2, 3, 3, 3, 3, 3, 3, 3, 3, 4] } = featureOf(focus);
+  const nodes = isLarge ? (oneIn(25) ? CROWDED_NODES : pick(5, 5, 5, 6, 7)) : pick(...sizes);
+  const features = compatibleFeatures([
+    focus,
+    ...likes.filter(() => oneIn(3)),
+    ...Array.from({ length: isLarge ? 3 : below(2) }, () => pick(...SECONDARY_FEATURES)),
+    ...(oneIn(7) ? ["minority"] : []),
+    ...(isLarge ? ["uploads"] : []),
+  ]);
+  const enabled = [...features.values()];
+  const favoured = enabled.flatMap(({ faults = [] }) => faults);
+  const faults = Array.from({ length: isLarge ? 8 : pick(0, 1, 2, 2, 3, 3, 4, 4) }, () =>
+    pick(...(favoured.length > 0 && oneIn(2) ? favoured : FAULTS_BY_WEIGHT)),
+  );
+  return {
+    nodes,
+    features,
+    faults: faults.filter((kind) => !enabled.some(({ excludes }) => excludes?.includes(kind))),
+    settings: mergeOptions(
+      ...randomSettings(seed),
+      ...enabled.toReversed().map(({ settings }) => settings?.(random) ?? ""),
+    ),
+    contentVariant: oneIn(5) ? 1 + below(CONTENT_VARIANTS.max) : 0,
+    operations: isLarge ? 30 : 2 + below(2),
+    linesMax: isLarge ? 30 : 10,
+    pauseMs: 0,
+  };
+}
+
+/** Plans about 25 seconds of uploads and transient faults with the default limits, which are the same for any size. */
+export function planMeasurement(seed: number, nodes: number): WorldPlan {
+  const { oneIn } = randomOf(keyedPrng(seed, "world"));
+  return {
+    nodes,
+    features: compatibleFeatures(["uploads"]),
+    faults: [...Object.keys(TRANSIENT_FAULTS), "join"].filter(() => oneIn(2)),
+    settings: nodes >= BATCHED_NODES_MIN ? "turn=1ms" : "",
+    contentVariant: 0,
+    operations: 5,
+    linesMax: Infinity,
+    pauseMs: 3_000,
+  };
+}
+
+function featureOf(name: string): Feature {
+  const feature = WORLD_FEATURES[name];
+  assert(feature !== undefined, "a feature names only features that exist");
+  return feature;
+}
+
+function focusOf(seed: number): string {
+  if (seed >= CHANGE_SEEDS.from && seed < CHANGE_SEEDS.from + CHANGE_SEEDS.count) return "changes";
+  const spread = (Math.imul(seed - 1, GOLDEN_RATIO) >>> 0) / 2 ** 32;
+  return FEATURES_BY_WEIGHT[Math.floor(spread * FEATURES_BY_WEIGHT.length)] as string;
+}
+
+/** Enables each feature together with those that it needs, unless one of them conflicts with an earlier feature. */
+function compatibleFeatures(names: readonly string[]): ReadonlyMap<string, Feature> {
+  const enabled: string[] = [];
+  for (const name of names) {
+    const group = [name, ...(featureOf(name).needs ?? [])];
+    const all = [...enabled, ...group];
+    if (!all.some((each) => featureOf(each).excludes?.some((other) => all.includes(other))))
+      enabled.push(...group);
+  }
+  return new Map(enabled.map((name) => [name, featureOf(name)]));
+}
+
+function randomSettings(seed: number): readonly string[] {
+  const { pick, oneIn } = randomOf(keyedPrng(seed, "settings"));
+  // Each limit and constant has its own stream, so that a new one changes few seeds.
+  const randomFor = (name: string): Random => randomOf(keyedPrng(seed, "settings", name));
+  const override = ([name, values]: readonly [string, number | readonly number[]]): string => {
+    const random = randomFor(name);
+    return random.oneIn(4) ? `${name}=${random.pick(...[values].flat())}` : "";
+  };
+  return [
+    ...[
+      "levels=2",
+      "disk=ordered",
+      `zones=${pick(2, 3)}`,
+      `turn=${pick("100us", "1ms", "5ms")}`,
+      "versions=2",
+    ].filter(() => oneIn(6)),
+    ...LOW_THRESHOLDS.filter(() => oneIn(3)),
+    ...(oneIn(4) ? Object.entries(OVERRIDE_VALUES).map(override) : []),
+    ...(oneIn(3) ? Object.entries(CONSTANT_BOUNDS).map(override) : []),
+  ];
+}
