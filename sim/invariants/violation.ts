@@ -114,6 +114,6 @@ export class Violation extends Error {
   constructor(code: ViolationCode, detail: string, host?: string) {
     super(`${code}: ${detail}`);
     this.code = code;
-    this.host = host ?? /(?<![\w/])[nc]\d+\w*/.exec(detail)?.[0] ?? null;
+    this.host = host ?? /(?<![\w/.-])(?![0-9a-f]{8})[nc]\d+\w*/.exec(detail)?.[0] ?? null;
   }
 }

@@ -176,7 +176,10 @@ function repeatsScriptLine(each: TraceItem | undefined, before: TraceItem | unde
   return action !== undefined && `${before.note.text} `.startsWith(`${action} `);
 }
 
-/** Returns the causal past of the host's last event, or of all hosts' last events if `host` is null. */
+/**
+ * Returns the causal past of the host's last event, or of all hosts' last events if `host` is null. It includes every
+ * script line that names the host or `*`, because a line such as `cut n1 n2` affects `n2` by preventing events.
+ */
 function causalPastOf(
   host: string | null,
   lastAt: ReadonlyMap<string, number>,
@@ -195,6 +198,9 @@ function causalPastOf(
     if (cause > 0) open.push(cause);
     if (previous !== undefined) open.push(previous);
   }
+  const namesHost = ({ text }: TraceNote): boolean =>
+    text.split(/[ ,>=/]/).some((word) => word === host || word === "*");
+  for (const [id, each] of itemsById) if (each.kind === "note" && namesHost(each.note)) past.add(id);
   return past;
 }
 
