@@ -97,8 +97,8 @@ status is 1 if the current code fails, and 2 if it behaves differently from the 
 export const shrink = defineCommand({
   summary: "Reduce a failure to a minimal script",
   examples: ["--seed 1 --mutant reported_early"],
-  about: `Reduces a failing seed or script until every remaining line is needed to violate the same invariant.
-Prints the reduced script to standard output.`,
+  about: `Reduces a failing seed or script until every remaining line is needed for the same violation.
+Prints the reduced script to standard output. A script whose \`expect\` line fails is printed unchanged.`,
   words: FILE_ARGUMENT,
   options: { ...SINGLE_RUN_OPTIONS, ...PROTOCOL_OPTIONS, ...HTML_OPTION },
   derive: (values) => ({ what: parseRunTarget(values) }),

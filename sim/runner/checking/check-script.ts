@@ -11,6 +11,8 @@ import { type RunFailure, type RunOutcome, runScript } from "../run.ts";
 import type { ProtocolUnderTest } from "../protocols/protocol-interface.ts";
 import type { CoverageCounts } from "../faults/fault-coverage.ts";
 import { printScript, type Script } from "../../scenarios/script/script.ts";
+import type { RunOptions } from "../run-options.ts";
+import { isSameViolation } from "./same-violation.ts";
 import { shrinkScript } from "./shrink.ts";
 import { formatTraceStep, type TraceListener, type TraceStep } from "../../world/determinism/trace.ts";
 import type { RunRecording } from "../../reports/recording/run-recording.ts";
@@ -31,7 +33,6 @@ export type RunReport = Omit<RunOutcome, "excused" | "failure" | "servers" | "si
   readonly sent?: SentTotals;
   /** Hash of the events before the simulated time given in `CheckOptions.past`. */
   readonly past?: string;
-  readonly trace?: readonly string[];
   readonly story?: readonly string[];
   readonly recording?: RunRecording;
   /** The invariant violation or nondeterminism that was found, or null if the run passed. */
@@ -52,7 +53,7 @@ export type CheckFailure =
       readonly failure: RunFailure;
       /** The last events before the violation, formatted for display. */
       readonly events: readonly string[];
-      /** A smaller script that violates the same invariant, or null if none was found. */
+      /** A smaller script with the same violation, or null if none was found. */
       readonly shrunk: string | null;
     }
   /**
@@ -74,6 +75,8 @@ export type CheckOptions = {
   readonly shrinkRunsMax: number;
   /** Called after each run that is spent on shrinking. */
   readonly onShrinkRun?: (progress: ShrinkProgress) => void;
+  /** Receives the events and faults of the first run. It needs `hashed`, and excludes `sent`. */
+  readonly observer?: Pick<RunOptions, "reader" | "onNetworkFault">;
   readonly sent?: boolean;
   /** If set, the report includes a hash of all events before this simulated time, in microseconds. */
   readonly past?: number;
@@ -103,7 +106,12 @@ export function checkScript(script: Script, cast: ProtocolUnderTest, options: Ch
   const outcome = runScript(script, cast, {
     crypto,
     counted,
-    reader: { ...(twice ? states.reader : {}), ...(options.sent === true ? { moment: countSent } : {}) },
+    ...options.observer,
+    reader: {
+      ...options.observer?.reader,
+      ...(twice ? states.reader : {}),
+      ...(options.sent === true ? { moment: countSent } : {}),
+    },
     built(world) {
       if (options.past !== undefined) world.timeline.at(options.past, () => (past = world.digest()));
     },
@@ -132,14 +140,17 @@ export function checkScript(script: Script, cast: ProtocolUnderTest, options: Ch
   function reportViolation(): CheckFailure | null {
     if (failure === null) return null;
     const events = world.trace.recent().slice(-EVENTS_SHOWN).map(formatTraceStep);
+    // Most expectations also fail once the lines that should satisfy them are removed.
+    if (failure.code === "expectation_failed") return { kind: "violation", failure, events, shrunk: null };
     const progress = { runs: 0, from: script.lines.length, to: script.lines.length };
-    const fails = (smaller: Script): boolean => {
-      const isSame = runScript(smaller, cast, { crypto, counted: true }).failure?.code === failure.code;
+    const fails = (smaller: Script, host: string | null): boolean => {
+      const found = runScript(smaller, cast, { crypto, counted: true }).failure;
+      const isSame = found !== null && isSameViolation({ ...failure, host }, found);
       if (isSame) progress.to = smaller.lines.length;
       options.onShrinkRun?.({ ...progress, runs: (progress.runs += 1) });
       return isSame;
     };
-    const smaller = shrinkScript(script, fails, shrinkRunsMax);
+    const smaller = shrinkScript(script, fails, shrinkRunsMax, failure.host);
     const shrunk = smaller === script ? null : printScript(smaller);
     return { kind: "violation", failure, events, shrunk };
   }

@@ -3,32 +3,47 @@
  * then individually, then removes servers, then simplifies each line. It repeats these steps until none succeeds.
  */
 import {
-  printScript,
+  serverNames,
   type ScriptAction,
   type Line,
   type Script,
   type Verb,
 } from "../../scenarios/script/script.ts";
-import { parseScript } from "../../scenarios/script/parse-script.ts";
+import { missingServers, namedServers, withoutServers, withRenamedServer } from "./server-references.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { DEFAULT_DEADLINE_MICROS, CHANGE_DEFAULTS } from "../../scenarios/script/action-verbs.ts";
 
 const REMOVABLE_SETTINGS = ["turn", "zones", "beside", "versions", "uploadRate", "downloadRate"] as const;
+/** Number of servers that the shrinker tries to remove before it accepts the size of the cluster. */
+const SERVER_ATTEMPTS_MAX = 4;
 
 /**
- * @param fails returns true if a candidate script still fails in the same way; called at most `runsMax` times
+ * @param fails returns true if a candidate script still fails in the same way, at the host that has this name in the
+ *   candidate; called at most `runsMax` times
+ * @param failedHost the host at which `script` fails
  * @returns a failing script from which no single line can be removed, unless `runsMax` was reached first
  */
-export function shrinkScript(script: Script, fails: (smaller: Script) => boolean, runsMax: number): Script {
+export function shrinkScript(
+  script: Script,
+  fails: (smaller: Script, host: string | null) => boolean,
+  runsMax: number,
+  failedHost: string | null = null,
+): Script {
   let best = script;
+  let host = failedHost;
   let runs = 0;
-  const acceptIfFailing = (smaller: Script): boolean => {
-    if (runs >= runsMax) return false;
+
+  function acceptIfFailing(candidate: Script | null, hostInCandidate = host): boolean {
+    if (candidate === null || runs >= runsMax) return false;
+    // The references to a server are removed together with its `join` line.
+    const alreadyMissing = missingServers(best);
+    const removed = missingServers(candidate).filter((name) => !alreadyMissing.includes(name));
+    if (removed.length > 0) return acceptIfFailing(withoutServers(candidate, removed), hostInCandidate);
     runs += 1;
-    if (!fails(smaller)) return false;
-    best = smaller;
+    if (!fails(candidate, hostInCandidate)) return false;
+    [best, host] = [candidate, hostInCandidate];
     return true;
-  };
+  }
 
   /** Tries to remove each chunk of `size` lines. Returns true if any chunk was removed. */
   function removeChunks(size: number): boolean {
@@ -42,9 +57,19 @@ export function shrinkScript(script: Script, fails: (smaller: Script) => boolean
     return hasShrunk;
   }
 
+  /** Tries to remove a server, whose name passes to the last one. */
+  function removeServer(name: string): boolean {
+    const { nodes } = best.cluster;
+    const without = withoutServers(best, [name]);
+    const renamed = without && withRenamedServer(without, `n${nodes}`, name);
+    const smaller = renamed && { ...renamed, cluster: { ...renamed.cluster, nodes: nodes - 1 } };
+    return acceptIfFailing(smaller, host === `n${nodes}` ? name : host);
+  }
+
   function removeServers(): boolean {
     const before = best;
-    while (best.cluster.nodes > 1 && withOneServerFewer(best).some(acceptIfFailing));
+    for (const name of missingServers(best)) acceptIfFailing(withoutServers(best, [name]));
+    while (best.cluster.nodes > 1 && removableServers(best, host).some(removeServer));
     return best !== before;
   }
 
@@ -75,13 +100,17 @@ export function shrinkScript(script: Script, fails: (smaller: Script) => boolean
         ...best,
         lines: best.lines.with(at, form).toSorted((a, b) => a.at - b.at),
       });
-      simplerVariants(best.lines[at] as Line)
+      simplerVariants(
+        best.lines[at] as Line,
+        serverNames(best.cluster.nodes).find((name) => name === host),
+      )
         .map(withLine)
-        .some(acceptIfFailing);
+        .some((each) => acceptIfFailing(each));
     }
     return best !== before;
   }
 
+  if (script.expectations !== undefined) acceptIfFailing(withoutExpectations(script));
   for (let size = Math.ceil(best.lines.length / 2); size > 1; size = Math.ceil(size / 2)) removeChunks(size);
   // The settings come after the large chunks, because each attempt is then much cheaper.
   restoreDefaults("constants");
@@ -96,22 +125,27 @@ export function shrinkScript(script: Script, fails: (smaller: Script) => boolean
   return best;
 }
 
-/** Removes the last server. If the script names it, first tries to give its role to a server that has none. */
-function withOneServerFewer(script: Script): readonly Script[] {
-  const { nodes } = script.cluster;
-  const smaller = { ...script, cluster: { ...script.cluster, nodes: nodes - 1 } };
-  const text = printScript(smaller);
-  const patternOf = (number: number): RegExp => new RegExp(`\\bn${number}\\b`, "g");
-  const unnamed = Array.from({ length: nodes - 1 }, (_, at) => at + 1).find(
-    (each) => !patternOf(each).test(text),
-  );
-  if (unnamed === undefined || !patternOf(nodes).test(text)) return [smaller];
-  const renamed = parseScript(text.replace(patternOf(nodes), `n${unnamed}`));
-  return renamed.ok ? [renamed.script, smaller] : [smaller];
+/** Removes the expectations, which would fail first in most candidates, but preserves the duration of the faults. */
+function withoutExpectations({ expectations = [], ...script }: Script): Script {
+  const at = Math.max(0, ...expectations.map((each) => (each.isFinal ? 0 : each.at)));
+  return { ...script, lines: [...script.lines, { at, verb: { kind: "run" } }] };
 }
 
-function simplerVariants({ at, verb }: Line): readonly Line[] {
+/** Returns the servers that the failure is least likely to need, starting with those that no line names. */
+function removableServers(script: Script, failedHost: string | null): readonly string[] {
+  const named = namedServers(script);
+  return serverNames(script.cluster.nodes)
+    .filter((name) => name !== failedHost)
+    .toReversed()
+    .toSorted((a, b) => Number(named.has(a)) - Number(named.has(b)))
+    .slice(0, SERVER_ATTEMPTS_MAX);
+}
+
+function simplerVariants({ at, verb }: Line, failedServer: string | undefined): readonly Line[] {
   const forms: Line[] = simplerVerbs(verb).map((each) => ({ at, verb: each }));
+  // A direct upload to the failed server can make the other servers unnecessary.
+  if (verb.kind === "upload" && failedServer !== undefined && !verb.to.includes(failedServer))
+    forms.unshift({ at, verb: { ...verb, to: [failedServer] } });
   const rounded = Math.floor(at / (100 * MILLISECOND)) * 100 * MILLISECOND;
   if (rounded !== at) forms.push({ at: rounded, verb });
   return forms;

@@ -65,12 +65,13 @@ test("reports an invariant violation with its step, a shrunk script and a replay
   const { defect } = finding;
   if (defect?.kind !== "violation") throw new Error("the bug was not found");
   expect(defect.failure.code).toBe("not_converged");
-  expect(defect.shrunk?.split("\n").filter((line) => line.startsWith("at "))).toHaveLength(1);
+  // Both uploads stay, because a server with an outdated version is another violation than one with none.
+  expect(defect.shrunk?.split("\n").filter((line) => line.startsWith("at "))).toHaveLength(2);
   const text = describeRunFailure("seed 1", finding, { what: "--seed 1", mutant: "x" });
   expect(text).toMatch(/^seed 1: not_converged: n\d has /);
   expect(text).toMatch(/at step \d+, /);
   expect(text).toContain("to replay: npm run sim -- --seed 1 --mutant x");
   expect(text).toContain("npm run sim -- --script - --mutant x <<'END'");
   expect(text.indexOf("<<'END'")).toBeLessThan(text.indexOf("last events:"));
-  expect(text).toMatch(/reduced to 1 line; to run the reduced script/);
+  expect(text).toMatch(/reduced to 2 lines; to run the reduced script/);
 });
