@@ -110,8 +110,9 @@ test("the NDJSON trace lists the same entries as the recording, and links each n
   const script = scriptOf(
     "seed 3\ncluster 2 levels=1 append=no disk=weak\nlink *>* loss=1/4\nat 3s crash n1 disk=weak\n",
   );
-  const lines = traceAsJsonLines(script, kernelCast, crypto).map(
-    (line) => JSON.parse(line) as Record<string, unknown>,
+  const lines: Record<string, unknown>[] = [];
+  traceAsJsonLines(script, kernelCast, crypto, (line) =>
+    lines.push(JSON.parse(line) as Record<string, unknown>),
   );
   const { entries, steps, digest } = record(script);
   const kinds = { message: "event", local: "event", fault: "fault", mishap: "mishap", end: "end" } as const;

@@ -2,7 +2,8 @@
 import { createHash } from "node:crypto";
 import type { RunReport } from "../../runner/checking/check-script.ts";
 import { exitStatusOfRun } from "../output/failure-code.ts";
-import { defineCommand, flag, optional, printLine, SimUsageError } from "../command-spec.ts";
+import { defineCommand, EXIT, flag, optional, printLine, SimUsageError } from "../command-spec.ts";
+import { ClosedPipeError } from "../workers/pool.ts";
 import { runTask, runTasks } from "../workers/task-runner.ts";
 import {
   asOneOf,
@@ -55,9 +56,12 @@ runs twice to check determinism. You can omit the word \`run\` before an option.
     const { what, check, shrink, out } = args;
     const work = await createWorkload(what, args.shard);
     if (args.trace !== null) {
-      const report = await runTask(args, { of: work.of(0), trace: true });
-      for (const line of report.trace ?? []) printLine(line);
-      return exitStatusOfRun(report);
+      try {
+        return exitStatusOfRun(await runTask(args, { of: work.of(0), trace: true }));
+      } catch (error) {
+        if (error instanceof ClosedPipeError) return EXIT.closedPipe;
+        throw error;
+      }
     }
     if (args.diagram) {
       const report = await showViews(args, work.of(0), work.nameOf(0));

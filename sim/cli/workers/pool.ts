@@ -4,7 +4,7 @@
  */
 import { type ChildProcess, fork } from "node:child_process";
 import type { ShrinkProgress } from "../../runner/checking/check-script.ts";
-import { SimUsageError } from "../command-spec.ts";
+import { EXIT, SimUsageError } from "../command-spec.ts";
 import { COVERAGE_REQUEST, type WorkerCoverage } from "../coverage/worker-protocol.ts";
 import { type BundleFile, BUNDLE_V8_FLAGS } from "./bundle.ts";
 import type { SimTaskResponse, SimTask } from "./worker.ts";
@@ -22,6 +22,9 @@ export type SimWorkerPool<Task = SimTask, Result = SimTaskResult> = {
   /** Kills all workers and deletes the bundle. */
   end(): void;
 };
+
+/** A worker has exited because the reader of its output closed the pipe. */
+export class ClosedPipeError extends Error {}
 
 export class WorkerExitedError extends Error {
   /** The worker's exit status, or the name of the signal that ended it. */
@@ -76,7 +79,11 @@ function sendRequest(
 ): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const onExit = (code: number | null, signal: string | null): void =>
-      reject(new WorkerExitedError(code ?? signal ?? "a signal"));
+      reject(
+        code === EXIT.closedPipe
+          ? new ClosedPipeError()
+          : new WorkerExitedError(code ?? signal ?? "a signal"),
+      );
     const onMessage = (message: { readonly shrinking?: ShrinkProgress }): void => {
       if (message.shrinking !== undefined) return onShrinkRun?.(message.shrinking);
       child.off("exit", onExit).off("message", onMessage);

@@ -6,6 +6,7 @@ import type { Limits } from "../../../kernel/boundary/config.ts";
 import { setActiveMutants } from "../mutation/active-mutants.ts";
 import { COVERAGE_REQUEST } from "../coverage/worker-protocol.ts";
 import { createCrypto } from "../../world/determinism/cached-crypto.ts";
+import { printLineBlocking } from "./blocking-output.ts";
 import { createFastCrypto } from "./fast-crypto.ts";
 import { scriptOfSeed } from "../../scenarios/fast-check/seed-range.ts";
 import { traceAsJsonLines } from "../../reports/trace/ndjson.ts";
@@ -37,11 +38,9 @@ export type SimTask = {
   readonly nodes?: number | null;
   readonly sent?: boolean;
   readonly past?: number;
-  /**
-   * If true, the run's report includes every event as a JSON line. If `story` is true, it includes the causal trace of
-   * a failure.
-   */
+  /** If true, the worker prints every event to standard output as a JSON line. */
   readonly trace?: boolean;
+  /** If true, the report includes the causal trace of a failure. */
   readonly story?: boolean;
   /** Requests a recording for display: `all` includes the state of each host, and `events` omits it. */
   readonly record?: "all" | "events";
@@ -87,15 +86,17 @@ async function handleTask({
         : "seed" in of
           ? suited(await scriptOfSeed(of.seed, nodes ?? null))
           : parseScriptOrThrow(of.script);
-    const finding = checkScript(script, cast, {
-      crypto,
-      twice: false,
-      shrinkRunsMax: 0,
-      onShrinkRun: (shrinking) => process.send?.({ shrinking }),
-      ...checkOptions,
-    });
+    const finding =
+      trace === true
+        ? traceAsJsonLines(script, cast, crypto, printLineBlocking)
+        : checkScript(script, cast, {
+            crypto,
+            twice: false,
+            shrinkRunsMax: 0,
+            onShrinkRun: (shrinking) => process.send?.({ shrinking }),
+            ...checkOptions,
+          });
     const extras = {
-      ...(trace === true ? { trace: traceAsJsonLines(script, cast, crypto) } : {}),
       ...(story === true ? { story: explainFailure(script, cast, crypto) } : {}),
       ...(record === undefined
         ? {}

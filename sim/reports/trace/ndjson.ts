@@ -9,29 +9,30 @@
  */
 import { toHex } from "../../../kernel/core/base/text.ts";
 import type { Crypto } from "../../world/determinism/cached-crypto.ts";
-import { runScript } from "../../runner/run.ts";
+import { checkScript, type CheckOptions, type RunReport } from "../../runner/checking/check-script.ts";
 import type { Script } from "../../scenarios/script/script.ts";
 import type { ProtocolUnderTest } from "../../runner/protocols/protocol-interface.ts";
 
+/** Runs the script, and passes each line to `print` as soon as its event has happened. */
 export function traceAsJsonLines(
   script: Script,
   protocol: ProtocolUnderTest,
   crypto: Crypto,
-): readonly string[] {
-  const lines: string[] = [];
-  const { failure, digest } = runScript(script, protocol, {
-    crypto,
+  print: (line: string) => void,
+): RunReport {
+  const emit = (record: object): void => print(JSON.stringify(record, jsonReplacer));
+  const observer: CheckOptions["observer"] = {
     reader: {
-      moment: (moment) => void lines.push(JSON.stringify({ type: "event", ...moment }, jsonReplacer)),
-      note: (note) => void lines.push(JSON.stringify({ type: "fault", ...note }, jsonReplacer)),
+      moment: (moment) => emit({ type: "event", ...moment }),
+      note: (note) => emit({ type: "fault", ...note }),
     },
-    onNetworkFault({ kind, what, from, to, bytes }, cause) {
-      const endpoints = { from: from.name, to: to.name };
-      lines.push(JSON.stringify({ type: "mishap", kind, what, ...endpoints, bytes, cause }, jsonReplacer));
-    },
-  });
-  lines.push(JSON.stringify({ type: "end", failure, digest }));
-  return lines;
+    onNetworkFault: ({ kind, what, from, to, bytes }, cause) =>
+      emit({ type: "mishap", kind, what, from: from.name, to: to.name, bytes, cause }),
+  };
+  const report = checkScript(script, protocol, { crypto, twice: false, shrinkRunsMax: 0, observer });
+  const { defect, digest } = report;
+  emit({ type: "end", failure: defect?.kind === "violation" ? defect.failure : null, digest });
+  return report;
 }
 
 /** A JSON replacer that encodes bytes as hex, and maps and sets as arrays. */
