@@ -24,6 +24,7 @@ export type DecodedFrame = {
 };
 
 const FRAME_KINDS = ["notification", "request", "response"] as const;
+export const DELTA_MESSAGE_TYPES: readonly string[] = ["GetAnchors", "GetPieceSums", "GetPieces"];
 
 /** Decodes a protocol frame. Returns null if the bytes are not a valid frame. */
 export function readFrame(bytes: Uint8Array): DecodedFrame | null {

@@ -13,8 +13,7 @@
  */
 import { chance, type Prng, randomBelow } from "../../../kernel/core/base/prng.ts";
 import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
-import { cborFieldOf, readFrame } from "../../invariants/frame-decoder.ts";
-import { DELTA_MESSAGE_TYPES } from "../../invariants/black-box/network/delta-responses.ts";
+import { cborFieldOf, DELTA_MESSAGE_TYPES, readFrame } from "../../invariants/frame-decoder.ts";
 import type { Host, TrafficInterceptor } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import type { World } from "../../world/hosts/world.ts";

@@ -6,7 +6,7 @@
  */
 import { randomBelow, type Prng } from "../../../kernel/core/base/prng.ts";
 import type { CapturedDatagram, NetworkEndpoint } from "../../world/network/network.ts";
-import { packetInEnvelope } from "../../invariants/black-box/network/cluster-auth.ts";
+import { packetInEnvelope } from "../../invariants/protocol/cluster-auth.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import type { World } from "../../world/hosts/world.ts";

@@ -4,14 +4,14 @@
  *
  * This module also unwraps encrypted datagrams, so that the other checkers see them as plaintext.
  */
-import { assert } from "../../../../kernel/core/base/assert.ts";
-import type { KeyRing } from "../../../../kernel/boundary/config.ts";
-import type { Effect } from "../../../../kernel/boundary/effect.ts";
-import type { Event } from "../../../../kernel/boundary/event.ts";
-import type { Address, ConnId } from "../../../../kernel/core/model/ids.ts";
-import type { AuthProof, DatagramSeal, Security } from "../../../../kernel/boundary/security-mode.ts";
-import { originOfSeal } from "../../../world/network/fake-crypto.ts";
-import { Violation } from "../../violation.ts";
+import { assert } from "../../../kernel/core/base/assert.ts";
+import type { KeyRing } from "../../../kernel/boundary/config.ts";
+import type { Effect } from "../../../kernel/boundary/effect.ts";
+import type { Event } from "../../../kernel/boundary/event.ts";
+import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
+import type { AuthProof, DatagramSeal, Security } from "../../../kernel/boundary/security-mode.ts";
+import { originOfSeal } from "../../world/network/fake-crypto.ts";
+import { Violation } from "../violation.ts";
 
 /** The number of datagrams that a server has rejected so far, and whether it is accepting datagrams at all. */
 export type RejectionCount = { readonly count: number; readonly isRunning: boolean };
