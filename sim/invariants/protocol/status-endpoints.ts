@@ -49,6 +49,9 @@ function checkReadAccess(host: Host, pages: readonly string[]): void {
       const text = utf8Decode(host.station.handler.page(page, { by: "user", keys }) ?? new Uint8Array());
       for (const name of text?.match(/beside-\d+-(long)+/g) ?? [])
         if (keys !== auth.keys.master || !own.includes(name))
-          throw new Violation("read_by_stranger", `${page} of ${host.name} reveals ${name} to a user without access`);
+          throw new Violation(
+            "read_by_stranger",
+            `${page} of ${host.name} reveals ${name} to a user without access`,
+          );
     }
 }

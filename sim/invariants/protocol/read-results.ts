@@ -1,0 +1,158 @@
+/** A read or a survey returns only what servers had, and nothing older than they had confirmed when it began. */
+import type { OpenedIndex, ReadResult } from "../../../kernel/client/read/reader.ts";
+import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
+import { byteStringOfText, equalBytes } from "../../../kernel/core/base/text.ts";
+import { locateBlock, pathOf } from "../../../kernel/core/index/accessors.ts";
+import { isOlder } from "../../model/facts.ts";
+import { COPY_DIRECTORY } from "../../runner/clients/reader-process.ts";
+import { subtreeAt } from "../../runner/observation/inspect-server.ts";
+import { describeTreeDifference } from "../../runner/observation/tree-difference.ts";
+import type { ReaderNotification, ReaderSpec } from "../../runner/protocols/protocol-interface.ts";
+import type { Content } from "../../world/disk/content/generated-trees.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import type { CheckedRun } from "../invariant.ts";
+import { Violation, type ViolationCode } from "../violation.ts";
+
+export type ReadChecker = {
+  readonly onNotification: (notification: ReaderNotification) => void;
+  readonly onExit: () => void;
+};
+
+const LOOKUP_ERRORS: readonly string[] = ["no_such_file", "is_a_directory", "not_a_directory", "is_a_link"];
+
+export function createReadChecker(
+  { model, world }: Pick<CheckedRun, "model" | "world">,
+  client: Host,
+  spec: ReaderSpec,
+): ReadChecker {
+  const { path, wanted, key, isSigned } = spec.read;
+  const since = model.env.now();
+  const servers = [...model.servers.keys()];
+  const before = new Map(servers.map((host) => [host, { ...model.replica(host, path) }]));
+  const wantedBlocks = new Set<number>();
+  let opened: OpenedIndex | null = null;
+
+  function fail(code: ViolationCode, detail: string): never {
+    throw new Violation(code, `${client.name}, reading ${path}, ${detail}`);
+  }
+  const hasTrueResponses = (): boolean =>
+    !model.isAnyImpaired("byzantine") && !model.isImpaired(client.name, "corrupt_message");
+
+  /** Returns the image that a healthy server has had, with no other in sight, ever since the read began. */
+  function steadyImageOf(host: string): string | null {
+    const { confirmed, admitted, history, damage } = model.replica(host, path);
+    const { impairments, recovery, configs } = model.host(host);
+    if (impairments.size + damage.size > 0 || configs.length > 1 || (recovery?.at ?? since) >= since)
+      return null;
+    if (confirmed === null || confirmed !== before.get(host)?.confirmed) return null;
+    const hasChanged =
+      history.some(({ at }) => at >= since) || admitted.some((each) => isOlder(confirmed, each));
+    return hasChanged ? null : confirmed.image;
+  }
+
+  function checkVersion({
+    index: { image },
+    origin,
+  }: Pick<OpenedIndex, "index" | "origin">): Host | undefined {
+    const signatures = model.signaturesOf(path, image);
+    if (isSigned && signatures.length === 0) fail("wrong_reading", "accepted an unsigned image");
+    const host = origin.address && world.network.endpointAt(origin.address)?.name;
+    if (!host || !hasTrueResponses()) return undefined;
+    if (
+      key === "stranger" &&
+      model.host(host).configs.every(({ config }) => config.security?.mode === "closed")
+    )
+      fail("read_by_stranger", `was served by ${host}, which does not know its key`);
+    if (model.isImpaired(host, "disk_replaced")) return undefined;
+    const floor = before.get(host)?.floor ?? null;
+    if (!model.replica(host, path).hasServed(image) || signatures.every((each) => isOlder(each, floor)))
+      fail("wrong_reading", `got ${model.describe(path, image)}, which ${host} did not have`);
+    return world.host(host);
+  }
+
+  function checkMtimes({ index, times }: OpenedIndex, server: Host | undefined): void {
+    if (server === undefined || steadyImageOf(server.name) === null) return;
+    const entries = subtreeAt(server, path)?.entries;
+    for (const [entry, time] of times?.entries() ?? []) {
+      const file = entries?.get(pathOf(index, entry).slice(1));
+      if (file?.kind === "file" && time !== Math.round(file.modified * 1_000))
+        fail("wrong_reading", `got the wrong mtime for ${pathOf(index, entry)}`);
+    }
+  }
+
+  function checkResult(result: ReadResult): void {
+    for (const entry of client.disk.tree(spec.target).keys())
+      if (
+        !(result.ok && entry.split("/")[0] === COPY_DIRECTORY) &&
+        !model.isImpaired(client.name, "disk_error")
+      )
+        fail("part_left", `left ${entry} behind`);
+    const name = typeof wanted === "object" ? byteStringOfText(wanted.file) : null;
+    if (!result.ok) {
+      if (!LOOKUP_ERRORS.includes(result.code) || !hasTrueResponses()) return;
+      if (model.signatures.get(path)?.some(({ content }) => lookUp(content, name ?? "") === result.code))
+        return;
+      fail("wrong_reading", `reported ${result.code}, which is true of no version`);
+    }
+    checkVersion(result);
+    const content = model.contentOf(path, result.index.image);
+    if (content === null) return;
+    if (wanted === "tree") {
+      const copy = client.disk.subtree(spec.target, COPY_DIRECTORY);
+      const difference = copy === null ? "it is missing" : describeTreeDifference(copy, content, () => false);
+      if (difference !== null) fail("wrong_reading", `made a wrong copy: ${difference}`);
+    }
+    if (name === null) return;
+    const [{ file }, real] = [result, content.get(name)];
+    if (real?.kind !== "file" || file?.executable !== real.executable || !equalBytes(file.bytes, real.bytes))
+      fail("wrong_reading", `got the wrong content or mode for ${name}`);
+  }
+
+  function checkBlock({ block, given }: Extract<ReaderNotification, { kind: "given" }>): void {
+    if (!wantedBlocks.delete(block)) fail("wrong_reading", `got a second result for block ${block}`);
+    if (!given.ok || opened === null) return;
+    const { entry, offset, length } = locateBlock(opened.index, block);
+    const file = model.contentOf(path, opened.index.image)?.get(pathOf(opened.index, entry).slice(1));
+    if (file?.kind === "file" && !equalBytes(file.bytes.subarray(offset, offset + length), given.value))
+      fail("wrong_reading", `got the wrong content for block ${block}`);
+  }
+
+  function checkSurvey(machines: readonly SurveyedServer[]): void {
+    const seen = new Set<string>();
+    for (const { address, machine, answered, holdings, versions } of machines) {
+      const host = world.network.endpointAt(address)?.name ?? "";
+      const image = answered ? steadyImageOf(host) : null;
+      if (image === null) continue;
+      // A 0.6.12 server reports no machine ID, so one with two addresses may appear twice.
+      if (machine !== null && seen.has(host)) fail("wrong_survey", `reports ${host} twice`);
+      if (machine !== null) seen.add(host);
+      const complete = holdings.find((each) => each.path === path && each.state === "complete");
+      const current = versions === null ? complete : versions.find(({ isPresent }) => isPresent);
+      if (complete?.image !== image || current?.image !== image)
+        fail("wrong_survey", `does not report that ${host} has ${model.describe(path, image)}`);
+    }
+  }
+
+  return {
+    onNotification(notification) {
+      if (notification.kind === "reading") checkResult(notification.reading);
+      else if (notification.kind === "survey") checkSurvey(notification.machines);
+      else if (notification.kind === "wanted") wantedBlocks.add(notification.block);
+      else if (notification.kind === "given") checkBlock(notification);
+      else checkMtimes((opened = notification.opened), checkVersion(opened));
+    },
+    onExit() {
+      for (const block of wantedBlocks) fail("reading_hangs", `never got a result for block ${block}`);
+    },
+  };
+}
+
+/** Returns the error for reading a file of an image, or null if it can be read. */
+function lookUp(content: Content, name: string): string | null {
+  const kind = content.get(name)?.kind;
+  if (kind !== undefined) return kind === "file" ? null : `is_a_${kind}`;
+  const isInFile = [...content].some(
+    ([each, entry]) => entry.kind !== "directory" && name.startsWith(`${each}/`),
+  );
+  return isInFile ? "not_a_directory" : "no_such_file";
+}
