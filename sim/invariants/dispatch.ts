@@ -1,7 +1,6 @@
 /**
- * Event dispatch for the black-box and the white-box checkers. A checker is an object with optional handlers, and an
- * event goes to the handlers of one name. The first `Violation` ends the run, so the order of the checkers determines
- * which violation a seed reports.
+ * Event dispatch for the invariants. An event goes to the handlers of one name. The first `Violation` ends the run, so the
+ * order of the invariants determines which violation a seed reports.
  */
 import type { ConnId } from "../../kernel/core/model/ids.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";

@@ -64,6 +64,7 @@ export const INVARIANTS = {
   hook_again: "a hook never runs again for a version once its result is on disk",
   hook_forgotten: "the after hook runs for every version that stays current",
   received_early: "a server confirms an upload only after its after hook has finished",
+  version_skipped: "a rollback skips no healthy version that a responding server keeps",
   version_lost: "a server retains the configured number of previous versions, each complete and only once",
   wrong_history:
     "a server's history has the previous version, marks rollbacks and failed hooks correctly and survives a restart",

@@ -27,6 +27,22 @@ export type Signature = Version & {
   readonly isAutomatic: boolean;
 };
 
+/** A conditional change, such as `put-file` makes. Changes with the same `number` make the same edit. */
+export type Change = {
+  readonly client: string;
+  readonly path: string;
+  readonly number: number;
+  /** True if an equal change by another client must not count as this one. */
+  readonly isExclusive: boolean;
+  /** False if the client has warned that a concurrent change can erase this one. */
+  readonly isGuarded: boolean;
+  /** What the client has told its user. A `refused` change is not in the result, and an `unknown` one may be. */
+  readonly ending: "made" | "refused" | "unknown";
+  readonly endedAt: number;
+  /** The timestamp of the first signature of its last attempt, or 0 if it has signed nothing. */
+  readonly timestamp: number;
+};
+
 /** What an application finds at a path. */
 export type Tree =
   | { readonly kind: "absent" }
@@ -45,6 +61,7 @@ export type Impairment =
   | "disk_full"
   | "disk_replaced"
   | "index_damaged"
+  | "votes_lost" // the voters changed without a majority of their databases
   | "corrupt_message" // a message from or to the host was altered in transit
   | "byzantine";
 
@@ -55,6 +72,7 @@ type AtPath = AtHost & { readonly path: string };
 type FactFields = {
   // What clients do.
   signed: { signature: Signature };
+  change_updated: { change: Change };
   /** `kept` lists the versions that servers have reported to the client. */
   rollback_planned: AtPath & { from: Version; target: Version; kept: readonly Version[] };
 
@@ -117,4 +135,8 @@ export function newestOf(...versions: readonly (Version | null)[]): Version | nu
 
 export function imageOf(tree: Tree): string | null {
   return tree.kind === "image" ? tree.image : null;
+}
+
+export function isSameTree(a: Tree, b: Tree): boolean {
+  return JSON.stringify(a) === JSON.stringify(b);
 }

@@ -10,8 +10,8 @@ import type { HookEvent } from "../../kernel/core/model/hook-events.ts";
 import { getOrCreate } from "../invariants/tables.ts";
 import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
-import { imageOf, isOlder, isSame, newestOf } from "./facts.ts";
-import type { Fact, Impairment, Records, Signature, Tree, Version } from "./facts.ts";
+import { imageOf, isOlder, isSame, isSameTree, newestOf } from "./facts.ts";
+import type { Change, Fact, Impairment, Records, Signature, Tree, Version } from "./facts.ts";
 import { trusts } from "./rules.ts";
 
 /** One path on one server. */
@@ -28,6 +28,8 @@ export class Replica {
   /** The newest accepted upload. Its record must survive a power cut. */
   accepted: Version | null = null;
   download: Version | null = null;
+  /** The time at which the latest download finished. */
+  committedAt = 0;
   /** The version whose files must survive a power cut. */
   confirmed: Version | null = null;
   /** The newest version that was ever confirmed. Unlike `confirmed`, it outlives the files. */
@@ -36,7 +38,10 @@ export class Replica {
   removing: Version | null = null;
   removed: Version | null = null;
   /** By image, the latest result of each hook, and the images that have ever passed it. */
-  readonly results: Record<HookEvent, Map<string, Fact<"hook_ended">["result"]>> = { check: new Map(), after: new Map() };
+  readonly results: Record<HookEvent, Map<string, Fact<"hook_ended">["result"]>> = {
+    check: new Map(),
+    after: new Map(),
+  };
   readonly passed: Record<HookEvent, Set<string>> = { check: new Set(), after: new Set() };
   /** By image, the reason for which the latest download was aborted. */
   readonly aborts: Map<string, string> = new Map();
@@ -74,6 +79,8 @@ export type Environment = {
 export class Model {
   /** By path, every signature in the order of signing. */
   readonly signatures: Map<string, Signature[]> = new Map();
+  /** By client, the state of its conditional change. */
+  readonly changes: Map<string, Change> = new Map();
   /** By server, the latest configuration. */
   readonly servers: Map<string, NodeSpec> = new Map();
   readonly env: Environment;
@@ -85,6 +92,10 @@ export class Model {
 
   host(name: string): HostState {
     return getOrCreate(this.hosts, name, () => new HostState());
+  }
+
+  config(server: string): NodeSpec {
+    return this.servers.get(server) as NodeSpec;
   }
 
   replica(host: string, path: string): Replica {
@@ -129,7 +140,9 @@ export class Model {
   }
 
   apply(fact: Fact): void {
-    if (fact.kind === "signed") getOrCreate(this.signatures, fact.signature.path, () => []).push(fact.signature);
+    if (fact.kind === "signed")
+      getOrCreate(this.signatures, fact.signature.path, () => []).push(fact.signature);
+    else if (fact.kind === "change_updated") this.changes.set(fact.change.client, fact.change);
     else if ("path" in fact) this.applyToReplica(this.replica(fact.host, fact.path), fact);
     else this.applyToHost(this.host(fact.host), fact);
   }
@@ -139,7 +152,9 @@ export class Model {
     switch (fact.kind) {
       case "verifying": {
         const signatures = this.signaturesOf(path, fact.version);
-        const isTrusted = this.configsSince(host, at).some((config) => signatures.some((each) => trusts(config, each)));
+        const isTrusted = this.configsSince(host, at).some((config) =>
+          signatures.some((each) => trusts(config, each)),
+        );
         if (isTrusted) addVersion(replica.authorised, fact.version);
         return;
       }
@@ -160,15 +175,16 @@ export class Model {
         replica.download = replica.accepted = null;
         return;
       case "tree_changed":
+        if (!isSameTree(replica.tree, fact.tree)) replica.history.push({ at, tree: fact.tree });
         replica.tree = fact.tree;
         replica.version = fact.version;
-        replica.history.push({ at, tree: fact.tree });
         if (fact.tree.kind !== "image") replica.confirmed = null;
         if (fact.by === "server") replica.isDamageKnown = false;
         return;
       case "committed":
-        if (fact.isDownload) replica.download = replica.removing = null;
-        if (imageOf(replica.tree) === fact.version.image) replica.version = newestOf(replica.version, fact.version);
+        if (fact.isDownload) [replica.download, replica.removing, replica.committedAt] = [null, null, at];
+        if (imageOf(replica.tree) === fact.version.image)
+          replica.version = newestOf(replica.version, fact.version);
         return confirm(replica, fact.version.image);
       case "receipt_sent":
         return confirm(replica, fact.image);
@@ -198,7 +214,10 @@ export class Model {
     }
   }
 
-  private applyToHost(state: HostState, fact: Exclude<Fact, { path: string } | { kind: "signed" }>): void {
+  private applyToHost(
+    state: HostState,
+    fact: Exclude<Extract<Fact, { host: string }>, { path: string }>,
+  ): void {
     const [{ host }, at] = [fact, this.env.now()];
     switch (fact.kind) {
       case "configured":
@@ -216,7 +235,8 @@ export class Model {
         return;
       case "exited":
         state.recovery = null;
-        for (const replica of state.replicas.values()) [replica.download, replica.isDamageKnown] = [null, false];
+        for (const replica of state.replicas.values())
+          [replica.download, replica.isDamageKnown] = [null, false];
         return;
       case "keep_list_read":
         state.keepLists.push({ at, text: fact.text });
@@ -238,7 +258,8 @@ export class Model {
   private replaceDisk(host: string, origin: string): void {
     const { impairments } = this.host(host);
     impairments.add("disk_replaced");
-    for (const each of ["index_damaged", "disk_error"] as const) if (this.isImpaired(origin, each)) impairments.add(each);
+    for (const each of ["index_damaged", "disk_error"] as const)
+      if (this.isImpaired(origin, each)) impairments.add(each);
     for (const path of this.signatures.keys()) {
       const [replica, source] = [this.replica(host, path), this.replica(origin, path)];
       const { committed, removed } = this.env.records(host, path);

@@ -33,19 +33,34 @@ export function serves(config: NodeSpec, path: string): boolean {
  * Returns true if the signing key may write to the path. The key `second` is limited to the main directory. A retired key
  * stays valid for earlier signatures that come from a peer.
  */
-export function trusts(config: NodeSpec, { path, key, timestamp }: Signature, from: "peer" | "client" = "peer"): boolean {
+export function trusts(
+  config: NodeSpec,
+  { path, key, timestamp }: Signature,
+  from: "peer" | "client" = "peer",
+): boolean {
   const rule = config.keys.find((each) => each.key === key);
   if (rule === undefined || (key === "second" && !isInMainDirectory(config, path))) return false;
   return timestamp <= (rule.until ?? Infinity) && (from === "peer" || rule.uploads);
 }
 
 /** Returns the configurations under which a server may have handled a version: those since it was signed. */
-export function configsFor(model: Model, host: string, path: string, version: Version | string): readonly NodeSpec[] {
+export function configsFor(
+  model: Model,
+  host: string,
+  path: string,
+  version: Version | string,
+): readonly NodeSpec[] {
   return model.configsSince(host, model.signaturesOf(path, version)[0]?.signedAt ?? 0);
 }
 
 /** Returns true if a server has had the hook ever since the image was first signed. */
-export function mustRunHook(model: Model, host: string, path: string, image: string, hook: HookEvent): boolean {
+export function mustRunHook(
+  model: Model,
+  host: string,
+  path: string,
+  image: string,
+  hook: HookEvent,
+): boolean {
   return configsFor(model, host, path, image).every(({ hooks }) => (hooks?.[hook] ?? null) !== null);
 }
 
@@ -57,7 +72,9 @@ export function failsHook({ hooks }: NodeSpec, hook: HookEvent, content: Content
 
 /** Returns the servers that have had a machine ID. There are several if a machine was cloned. */
 export function serversWithId(model: Model, machine: string): readonly string[] {
-  return [...model.servers.keys()].filter((host) => model.host(host).configs.some(({ config }) => config.machine === machine));
+  return [...model.servers.keys()].filter((host) =>
+    model.host(host).configs.some(({ config }) => config.machine === machine),
+  );
 }
 
 /** Returns the machine IDs of the canaries that must pass a version before `machine` may serve it. */
@@ -69,11 +86,17 @@ export function canariesBefore({ steps }: Signature, machine: string): readonly 
 /** Returns true if a canary has served the image, and its `after` hook has succeeded. */
 export function hasPassed(model: Model, host: string, { path, image }: Signature): boolean {
   const replica = model.replica(host, path);
-  return replica.hasServed(image) && (replica.passed.after.has(image) || !mustRunHook(model, host, path, image, "after"));
+  return (
+    replica.hasServed(image) &&
+    (replica.passed.after.has(image) || !mustRunHook(model, host, path, image, "after"))
+  );
 }
 
 /** A rollout's plan and progress are not signed, so they hold only if every server relays them faithfully. */
 export function relaysRollouts(model: Model): boolean {
   const configs = [...model.servers.keys()].flatMap((host) => model.configsSince(host, 0));
-  return configs.every(({ features }) => features.includes("canary")) && !model.isAnyImpaired("byzantine", "corrupt_message");
+  return (
+    configs.every(({ features }) => features.includes("canary")) &&
+    !model.isAnyImpaired("byzantine", "corrupt_message")
+  );
 }

@@ -26,7 +26,7 @@ import {
   uploadRequests,
   expectDiskValue,
 } from "./fixtures.ts";
-import { describeTreeDifference } from "../../invariants/black-box/storage/published-trees.ts";
+import { describeTreeDifference } from "../../runner/observation/tree-difference.ts";
 
 /**
  * The results that were acknowledged before the power cut, by the request itself or by a recovery that found them on

@@ -35,8 +35,6 @@ import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { runRoutine } from "../../../kernel/storage/io/interpreter.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { routineFor } from "../../../kernel/storage/request-table.ts";
-import type { ChangeEnding } from "../../invariants/black-box/clients/conditional-changes.ts";
-import type { LedgerVersion } from "../../invariants/black-box/upload-ledger.ts";
 import type { ChangeVerb } from "../../scenarios/script/script.ts";
 import { withChangeFile } from "../../world/disk/content/change-files.ts";
 import {
@@ -51,6 +49,7 @@ import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import type { ClientSpec } from "../protocols/protocol-interface.ts";
 import { createRoutineMachine, type TaskMachineFactories } from "./routine-machine.ts";
 import { versionToSign } from "./signatures.ts";
+import type { Change, Version } from "../../model/facts.ts";
 
 /** The run's side of a change: what it knows about images, and what it is told. */
 export type ChangeObserver = {
@@ -58,9 +57,9 @@ export type ChangeObserver = {
   contentOf(image: string): Content;
   /** Called when an upload starts. */
   uploading(): void;
-  signed(version: LedgerVersion, content: Content, oldImage: string | null): void;
+  signed(version: Version, content: Content, oldImage: string | null): void;
   reported(report: UploaderReport): void;
-  ended(ending: ChangeEnding): void;
+  ended(ending: Change["ending"]): void;
 };
 
 /** A change that is being made. `content` is the tree of its current upload. */
@@ -110,7 +109,7 @@ export function changeProcess(
 }
 
 /** Behaves like `ciruela put-file`. An exclusive change first reads the image that it names in `--old-image`. */
-function* changeFile(run: ChangeRun): UpdateRoutine<ChangeEnding> {
+function* changeFile(run: ChangeRun): UpdateRoutine<Change["ending"]> {
   const { verb, settings, observer } = run;
   const seen = verb.isExclusive === true ? yield* readBaseVersion(settings) : null;
   if (seen?.ok === false) return "refused";
@@ -132,7 +131,7 @@ function* changeFile(run: ChangeRun): UpdateRoutine<ChangeEnding> {
   return change.kind === "uploaded" ? endingOf(change.result) : isIncluded ? "unknown" : "refused";
 }
 
-function endingOf({ outcome }: ReplaceResult): ChangeEnding {
+function endingOf({ outcome }: ReplaceResult): Change["ending"] {
   if (outcome.kind === "failed") return outcome.isAbsent === true ? "refused" : "unknown";
   return outcome.kind === "made" ? "made" : outcome.isIn === true ? "unknown" : "refused";
 }
@@ -140,7 +139,7 @@ function endingOf({ outcome }: ReplaceResult): ChangeEnding {
 type MountTree = SealedTree & { readonly content: Content };
 
 /** Behaves like `ciruela mount --write`, followed by `ciruela mount commit`. */
-function* changeThroughMount(run: ChangeRun, seed: string): UpdateRoutine<ChangeEnding> {
+function* changeThroughMount(run: ChangeRun, seed: string): UpdateRoutine<Change["ending"]> {
   const { verb, settings, observer } = run;
   const mounted = yield* readBaseVersion(settings);
   if (!mounted.ok) return "refused";

@@ -1,7 +1,4 @@
-/**
- * Implements the `upload` verb: creates a client on its own host, with a source tree, and registers the upload with the
- * oracle.
- */
+/** Implements the `upload` verb: creates a client on its own host, with a source tree. */
 import { keyedPrng } from "../../../kernel/core/base/prng.ts";
 import { featuresWithout } from "../../../kernel/core/features/feature.ts";
 import { historyPagePath, type JsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";
@@ -21,6 +18,7 @@ import { installDiskErrorHook } from "../faults/disk-errors.ts";
 import {
   updateTreeInPlace,
   type Content,
+  contentBlocks,
   contentBytes,
   contentOf,
   writeStaleScanCaches,
@@ -32,9 +30,8 @@ import type { ClientSpec } from "../protocols/protocol-interface.ts";
 import type { Host, Process } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { type SimulatedCluster, secretOf, addClientHost } from "../cluster/cluster-state.ts";
-import { readStatusPage } from "../../invariants/white-box/checker.ts";
-import { expectCanary, expectSignature } from "./signatures.ts";
 import { surveyFirst } from "./survey-first.ts";
+import { readStatusPage } from "../observation/inspect-server.ts";
 
 const SOURCE_ROOT = "/home/source" as RootName;
 type RollbackTarget = { readonly upload: UploadVerb; readonly image: string };
@@ -50,12 +47,11 @@ function contentOfUpload({ content, files, bytes, isEmpty }: UploadVerb): Conten
  * know its content.
  */
 function originalUploaderOf(
-  { clients, signedBy }: SimulatedCluster,
+  { clients, signed }: SimulatedCluster,
   image: string | null | undefined,
 ): ClientSpec | undefined {
   return [...clients.values()].find(
-    ({ name, known, signer }) =>
-      known === null && signer === undefined && signedBy(name)?.image === (image ?? ""),
+    ({ name, known }) => known === null && signed.get(name)?.image === (image ?? ""),
   );
 }
 
@@ -66,9 +62,7 @@ function planRelease(
   servers: readonly SurveyedServer[],
   now: Now,
 ): ClientSpec | null {
-  const { id, upload } = spec;
-  const contentOfImage = (image: string | null): Content | null =>
-    image === null ? null : cluster.oracle.ledger.contentOf(upload.path, image);
+  const { name, upload } = spec;
   const configured = servers.filter(({ isConfigured }) => isConfigured !== false);
   const responding = configured.filter(({ answered }) => answered);
   if (responding.length === 0) return null;
@@ -77,7 +71,7 @@ function planRelease(
     const steps = upload.canary.map((hosts) => hosts.map((name) => cluster.nodes.get(name)?.machine ?? ""));
     return {
       ...spec,
-      canary: { steps, before, retreat: expectCanary(cluster, id, upload, contentOfImage(before)) },
+      canary: { steps, before },
     };
   }
   const releases = {
@@ -85,9 +79,11 @@ function planRelease(
     silent: configured.filter(({ answered }) => !answered),
   };
   const target = chooseRollbackTarget(releases, releases.versions, now.wall);
-  const content = contentOfImage(target?.image ?? null);
+  const content = cluster.model.contentOf(upload.path, target?.image ?? "");
   if (target === null || content === null) return null;
-  const { job } = planRollback(releases, target);
+  const { job, from } = planRollback(releases, target);
+  const kept = responding.flatMap(({ versions }) => versions ?? []);
+  cluster.monitor.record({ kind: "rollback_planned", host: name, path: upload.path, from, target, kept });
   const planned = { ...spec, known: target.image, oldImage: job.oldImage, rollback: job };
   expectSignature(cluster, planned, content);
   return planned;
@@ -99,7 +95,7 @@ function planRelease(
  */
 function rollbackTargetOf(cluster: SimulatedCluster, { path, back, to }: UploadVerb): RollbackTarget | null {
   if (back === undefined) return null;
-  const image = cluster.signedBy(back)?.image;
+  const image = cluster.signed.get(back)?.image;
   const upload = originalUploaderOf(cluster, image)?.upload;
   if (upload === undefined || image === undefined) return null;
   const isListed = to.some((host) => {
@@ -162,8 +158,8 @@ export function startUpload(cluster: SimulatedCluster, verb: UploadVerb, given?:
   const id = clients.size + 1;
   const name = world.host(verb.client) !== undefined ? `${verb.client}x${id}` : verb.client;
   cluster.bytes += contentBytes(content);
-  const oldImage = verb.old === null ? null : (cluster.signedBy(verb.old)?.image ?? NO_IMAGE);
-  const stopped = verb.stops === undefined ? null : cluster.signedBy(verb.stops);
+  const oldImage = verb.old === null ? null : (cluster.signed.get(verb.old)?.image ?? NO_IMAGE);
+  const stopped = verb.stops === undefined ? null : (cluster.signed.get(verb.stops) ?? null);
   const part = protocol.speaks && rollback === null ? partOfUpload(cluster, verb, content) : null;
   const choosesTarget = protocol.speaks && verb.back === "previous" && verb.canary === undefined;
   for (const to of verb.to) {
@@ -187,10 +183,7 @@ export function startUpload(cluster: SimulatedCluster, verb: UploadVerb, given?:
     isSecond: cluster.script.cluster.limits?.watchesPerConnMax === 1,
     features: featuresWithout(cluster.disabled.get(verb.client) ?? []),
   };
-  const previous =
-    [...clients.values()].findLast(
-      ({ upload, signer }) => upload.client === verb.client && signer === undefined,
-    )?.name ?? "";
+  const previous = [...clients.values()].findLast(({ upload }) => upload.client === verb.client)?.name ?? "";
   clients.set(name, spec);
   if (!choosesTarget) expectSignature(cluster, spec, content);
   const host = addClientHost(world, name, spec.address, (start) => {
@@ -226,4 +219,14 @@ export function startUpload(cluster: SimulatedCluster, verb: UploadVerb, given?:
   installDiskErrorHook(cluster, host, cacheHook);
   host.clock.stepWall(Math.round(verb.skew / MILLISECOND));
   host.start();
+}
+
+/** Registers the content that a client is going to sign. */
+function expectSignature(
+  { sources, deliveries }: SimulatedCluster,
+  { id, name }: ClientSpec,
+  content: Content,
+): void {
+  deliveries.expect(id, contentBlocks(content));
+  sources.set(name, content);
 }

@@ -2,13 +2,11 @@
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import type { Features } from "../../../kernel/core/features/feature.ts";
-import type { PeerListModel } from "../../invariants/model/peer-list.ts";
 import type { PeerList } from "../../../kernel/gossip/peer-list.ts";
 import { keyedPrng, nextUint32 } from "../../../kernel/core/base/prng.ts";
 import type { DiskImage } from "../../world/disk/disk.ts";
 import type { Host, Process, Start } from "../../world/hosts/host-types.ts";
 import type { NameResolution, SecureVerb, SigningKey } from "../../scenarios/script/operator-verbs.ts";
-import type { LedgerVersion } from "../../invariants/black-box/upload-ledger.ts";
 import type { CustomInvariantChecker } from "../protocols/custom-invariants.ts";
 import type { ChangeVerb, Script, ReadVerb } from "../../scenarios/script/script.ts";
 import type {
@@ -20,20 +18,18 @@ import type {
 import type { DeliveryTracker } from "../../experiments/performance/traffic.ts";
 import type { FaultCoverage } from "../faults/fault-coverage.ts";
 import type { PhaseTriggers } from "../faults/phase-triggers.ts";
-import type { WhiteBoxCheckers } from "../../invariants/white-box/all-checkers.ts";
 import type { World } from "../../world/hosts/world.ts";
-import type { Effect } from "../../../kernel/boundary/effect.ts";
-import type { Event } from "../../../kernel/boundary/event.ts";
 import type { FsCall, FsCode } from "../../../kernel/storage/io/syscall-types.ts";
-import type { NetworkFault } from "../../world/network/network.ts";
-import type { CheckedServer } from "../../invariants/black-box/storage/published-trees.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
-import type { InspectedCluster } from "../../invariants/white-box/checker.ts";
+import type { CheckedRun, Pending } from "../../invariants/invariant.ts";
+import type { Version } from "../../model/facts.ts";
+import type { Content } from "../../world/disk/content/generated-trees.ts";
+import type { HostHistory } from "../expectations/host-history.ts";
+import type { Monitor } from "../observation/monitor.ts";
 
 /** The host names in a peer file, and the addresses that they resolve to. */
 export type PeerNames = {
   readonly list: PeerList;
-  readonly model: PeerListModel;
   readonly resolutions: Map<string, NameResolution>;
 };
 
@@ -41,23 +37,14 @@ export type PeerNames = {
 export type ChangingClients = {
   names(): readonly string[];
   start(cluster: SimulatedCluster, verb: ChangeVerb, secret: Uint8Array): void;
-  onTraceEvent(host: string, mark: string): void;
-  /** After the faults have ended, runs the world until every change has ended. */
-  awaitEnd(cluster: SimulatedCluster, servers: readonly string[]): void;
-  /** Checks the changes against the versions that these servers have converged on. */
-  check(cluster: SimulatedCluster, servers: readonly string[]): void;
+  /** Describes a change that has not ended. */
+  findPending(cluster: SimulatedCluster): Pending | null;
 };
 
 export type ReadingClients = {
   names(): readonly string[];
   /** Starts a reading client. Returns false if the protocol under test has no reader. */
   start(cluster: SimulatedCluster, verb: ReadVerb): boolean;
-  /** Records that a fault has hit a server or a client. */
-  disturbed(kind: string, host: Host | null): void;
-  onNetworkFault(fault: NetworkFault): void;
-  stepped(cluster: SimulatedCluster, host: Host, event: Event, effects: readonly Effect[]): void;
-  /** Re-evaluates the running reads after a server's reachability or contents have changed. */
-  changed(cluster: SimulatedCluster): void;
   /** Checks the result of a client whose process has exited normally. */
   stopped(cluster: SimulatedCluster, host: Host): void;
   /** Returns the time (virtual microseconds) by which all running reads must have ended, or 0 if none is running. */
@@ -72,46 +59,31 @@ export type InjectedDiskError = {
   left: number;
 };
 
-export type SimulatedCluster = Pick<
-  InspectedCluster,
-  "script" | "limits" | "world" | "oracle" | "signedBy"
-> & {
+export type SimulatedCluster = Omit<CheckedRun, "clients"> & {
+  readonly script: Script;
+  readonly monitor: Monitor;
+  /** The observations for the script's `expect` lines, or null if it has none. */
+  readonly hostHistory: HostHistory | null;
   readonly protocol: ProtocolUnderTest;
   /** The invariant checker of a custom protocol, or null when Ciruela is under test. */
   readonly customChecker: CustomInvariantChecker | null;
-  readonly whiteBox: WhiteBoxCheckers;
   readonly coverage: FaultCoverage;
   readonly deliveries: DeliveryTracker;
   /** Actions that are waiting for a server to enter a protocol phase. */
   readonly triggers: PhaseTriggers;
-  readonly nodes: Map<string, NodeSpec>;
+  /** The configuration of each server. Change it with `configure`. */
+  readonly nodes: ReadonlyMap<string, NodeSpec>;
   readonly clients: Map<string, ClientSpec>;
+  /** By uploading client, the files that it is going to sign, and its latest signature of them. */
+  readonly sources: Map<string, Content>;
+  readonly signed: Map<string, Version>;
   readonly readers: ReadingClients;
   readonly changes: ChangingClients;
-  readonly checkedServers: Map<string, CheckedServer>;
   readonly faults: Map<string, InjectedDiskError[]>;
   /** Disk snapshots taken by the `save` verb, by server. */
   readonly diskSnapshots: Map<string, DiskImage>;
-  /** Servers that have left the cluster, and servers that are Byzantine. */
+  /** Servers that have left the cluster. */
   readonly left: Set<string>;
-  readonly hostile: Set<string>;
-  /**
-   * Names of the clients for which an incoming or outgoing message was corrupted, so their information may be wrong.
-   */
-  readonly damaged: Set<string>;
-  /**
-   * Clients whose upload was rejected after a message was corrupted. The rejection may be spurious, but they do not
-   * retry that server.
-   */
-  readonly spuriouslyRejected: Set<string>;
-  /** The reason for each rejected upload, keyed by client name and server address. */
-  readonly refused: Map<string, string>;
-  /** Downloads that a server has aborted for a local reason, keyed by server, path and image. */
-  readonly givenUp: Set<string>;
-  /** Clients whose image a server has aborted or superseded. The server notifies them only once. */
-  readonly abandonedClients: Set<string>;
-  /** Servers from which another program has deleted an image since they started. */
-  readonly withDeletedImages: Set<string>;
   /** The original peer file of each server whose peer file a fault has changed. */
   readonly peerFiles: Map<string, NodeSpec["peers"]>;
   /** By server: the peer file names whose DNS resolution the script has changed. */
@@ -123,32 +95,24 @@ export type SimulatedCluster = Pick<
   /** Changes to signing keys that apply to all servers. The value is null for a removed key. */
   readonly commonKeys: Map<SigningKey, SigningKeyRule | null>;
   readonly publicKeyOf: (key: SigningKey) => PublicKey;
-  /** Records the signature of an entry that `addSignatureEntry` has created. */
-  readonly recordSignature: (entry: ClientSpec, version: LedgerVersion) => void;
-  /** Time of the last wall clock step, by server. */
-  readonly clockSteppedAt: Map<string, number>;
-  /** Time of the last fault, by server or client name. */
-  readonly disturbedAt: Map<string, number>;
-  /** True if a fault has corrupted or destroyed a copy of an image. */
-  hasDataLoss: boolean;
   /** True once the fault phase of the run has ended. */
   healed: boolean;
-  /** The simulated time, in microseconds, until which an injected fault makes some disk call hang. */
-  hangsUntil: number;
-  /** Time of the last hook timeout, or -Infinity if there was none. */
-  hookFailedAt: number;
-  /** The first time at which a server could not read a directory, or Infinity if that never happened. */
-  unreadableSince: number;
+  /** The simulated time until which a disk call or a hook that has already started may keep running. */
+  busyUntil: number;
   /** Total size of all uploads, in bytes. */
   bytes: number;
 };
 
 /** Returns the servers that must converge: the core servers that have not left and are not Byzantine. */
-export function coreServers(cluster: SimulatedCluster): readonly CheckedServer[] {
-  const { checkedServers, left, hostile, script } = cluster;
-  return [...checkedServers.values()].filter(
-    ({ host }) => !left.has(host) && !hostile.has(host) && isCore(script, host),
-  );
+export function healthyServers({ nodes, left, model, script, world }: SimulatedCluster): readonly Host[] {
+  return [...nodes.keys()]
+    .filter((name) => !left.has(name) && !model.isImpaired(name, "byzantine") && isCore(script, name))
+    .flatMap((name) => world.host(name) ?? []);
+}
+
+/** Sets the configuration with which a server starts. It does not notify a running process. */
+export function configure({ monitor }: SimulatedCluster, config: NodeSpec): void {
+  monitor.record({ kind: "configured", host: config.name, config });
 }
 
 /**

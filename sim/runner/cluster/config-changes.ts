@@ -1,10 +1,9 @@
-/** Changes the peer file, keep list or keys of a server during a run, and notifies both the server and the checkers. */
+/** Changes the peer file, keep list or keys of a server during a run, and notifies both the server and the model. */
 import { keepListEvents, formatKeepList } from "../../scenarios/script/keep-lists.ts";
 import type { SigningKey } from "../../scenarios/script/operator-verbs.ts";
-import { checkedServerOf } from "./checker-config-view.ts";
 import type { SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
 import { IMAGES_ROOT } from "../../world/network/addresses.ts";
-import type { SimulatedCluster } from "./cluster-state.ts";
+import { configure, type SimulatedCluster } from "./cluster-state.ts";
 import type { VerbOf } from "../../scenarios/script/script.ts";
 
 /** Replaces the rule for a signing key, or removes it if `rule` is null. */
@@ -17,22 +16,13 @@ export function withKeyRule(
   return rule === null ? others : [...others, rule];
 }
 
-/** Updates the checkers' view of a server to match its new configuration. */
-export function updateCheckedServer({ checkedServers, world }: SimulatedCluster, spec: NodeSpec): void {
-  const host = world.host(spec.name);
-  const server = host === undefined ? null : checkedServerOf(spec, host, checkedServers.get(spec.name));
-  if (server !== null) checkedServers.set(spec.name, server);
-}
-
 /** A host name that does not resolve. */
 export const UNRESOLVABLE_NAME = "n9999";
 
 /** Records a server's new peers, and saves its original peer file so that it can be restored when the faults end. */
 export function recordPeers(cluster: SimulatedCluster, spec: NodeSpec, peers: NodeSpec["peers"]): void {
-  const addresses = peers.map(({ address }) => address);
   if (!cluster.peerFiles.has(spec.name)) cluster.peerFiles.set(spec.name, spec.peers);
-  cluster.nodes.set(spec.name, { ...spec, peers });
-  cluster.oracle.onPeerListChange(spec.name, addresses);
+  configure(cluster, { ...spec, peers });
 }
 
 /** Replaces the peer file of a server. */
@@ -58,7 +48,7 @@ export function setKeepList(
   // Skip lists with a path of the wrong depth, because such an entry makes the server suspend all removals.
   if (paths?.some((path) => path.split("/").length !== spec.levels + 2) === true) return false;
   const updated = { ...spec, keepList: paths === null ? null : formatKeepList(paths, form, IMAGES_ROOT) };
-  cluster.nodes.set(name, updated);
+  configure(cluster, updated);
   for (const event of keepListEvents(updated)) cluster.world.host(name)?.feed(event);
   return true;
 }

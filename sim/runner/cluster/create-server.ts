@@ -12,9 +12,9 @@ import { simulateHook } from "./simulated-hooks.ts";
 import type { Script, VerbOf } from "../../scenarios/script/script.ts";
 import type { SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
-import { withKeyRule, updateCheckedServer } from "./config-changes.ts";
+import { withKeyRule } from "./config-changes.ts";
 import { installDiskErrorHook } from "../faults/disk-errors.ts";
-import type { SimulatedCluster } from "./cluster-state.ts";
+import { configure, type SimulatedCluster } from "./cluster-state.ts";
 import { getOrCreate } from "../../invariants/tables.ts";
 import { scriptedSecurityOf } from "../faults/security-changes.ts";
 
@@ -65,8 +65,7 @@ export function addNode(
     limits: script.cluster.limits ?? {},
     security: scriptedSecurityOf(cluster.securityChanges, name, overrides?.old === true),
   };
-  cluster.nodes.set(name, spec);
-  cluster.oracle.onPeerListChange(name, peers.map(addressOf));
+  configure(cluster, spec);
   const host = world.addHost({
     name,
     address: addressOf(name),
@@ -80,7 +79,6 @@ export function addNode(
   if (spec.folds === true) host.disk.setNames(IMAGES_ROOT, CASE_INSENSITIVE_NAMES);
   for (const { root } of spec.beside ?? []) host.disk.makeRoot(root, IMAGES_DEVICE);
   installDiskErrorHook(cluster, host);
-  updateCheckedServer(cluster, spec);
   return host;
 }
 

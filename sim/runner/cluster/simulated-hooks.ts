@@ -9,8 +9,10 @@ import { byteString, textOfByteString } from "../../../kernel/core/base/text.ts"
 import type { HookRules } from "../../scenarios/script/hook-rules.ts";
 import type { SimHookCommand } from "../../world/hosts/hook-commands.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
-import { serverDirectoryAt } from "../../invariants/black-box/storage/published-trees.ts";
 import type { SimulatedCluster } from "./cluster-state.ts";
+import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
+import { subtreeAt } from "../observation/inspect-server.ts";
+import { identifyTree } from "../observation/tree-watcher.ts";
 
 const SHORT_RUN_MICROS = 20 * MILLISECOND;
 /** One hook in this many runs for a random time of up to 125% of its timeout. */
@@ -22,12 +24,17 @@ export function simulateHook(
   run: HookRun,
   prng: Prng,
 ): SimHookCommand {
-  const { script, oracle, checkedServers, healed } = cluster;
-  const own = checkedServers.get(host);
-  const rules = script.cluster.hooks;
-  if (own === undefined || rules === undefined) throw new Error(`${host} has no commands`);
-  const server = serverDirectoryAt(own, run.place.path);
-  const number = contentNumberIn(oracle.hooks.onHookStart(server, run));
+  const { script, model, monitor, world, healed } = cluster;
+  const [server, rules] = [world.host(host), script.cluster.hooks];
+  if (server === undefined || rules === undefined) throw new Error(`${host} has no commands`);
+  const subject = { host, path: run.place.path, hook: run.event, image: run.image };
+  const subtree = subtreeAt(server, subject.path, run.stage);
+  monitor.record({
+    kind: "hook_started",
+    ...subject,
+    tree: identifyTree(model, host, subject.path, subtree, [run.image]),
+  });
+  const number = contentNumberIn(subtree);
   const limit = rules.timeout === null || healed ? null : rules.timeout;
   const usual = healed ? SHORT_RUN_MICROS : Math.max(SHORT_RUN_MICROS, rules.takes ?? 0);
   const micros =
@@ -35,21 +42,21 @@ export function simulateHook(
       ? randomBelow(prng, usual)
       : randomBelow(prng, limit + (limit >> 2));
   const timesOut = limit !== null && micros >= limit;
-  if (timesOut) cluster.hookFailedAt = cluster.world.timeline.now() + limit;
+  if (!healed) cluster.busyUntil = Math.max(cluster.busyUntil, world.timeline.now() + micros);
   return {
     micros: timesOut ? limit : micros,
     end() {
       const end = timesOut ? timeoutResult(run) : hookResult(rules, run, number);
-      oracle.hooks.onHookExit(server, run, end);
+      monitor.record({ kind: "hook_ended", ...subject, result: end.kind });
       return end;
     },
   };
 }
 
 /** Returns the content number of a generated tree, which is stored in the tree's file named `number`. */
-function contentNumberIn(files: ReadonlyMap<string, Uint8Array>): number | null {
-  const bytes = files.get("number");
-  return bytes === undefined ? null : Number(textOfByteString(byteString(bytes)));
+function contentNumberIn(subtree: Subtree | null): number | null {
+  const file = subtree?.entries.get("number");
+  return file?.kind === "file" ? Number(textOfByteString(byteString(file.bytes))) : null;
 }
 
 function hookResult(rules: HookRules, { event }: HookRun, number: number | null): HookOutcome {

@@ -22,7 +22,8 @@ export function installDiskErrorHook(
     if (fault === undefined) return null;
     fault.left -= 1;
     cluster.coverage.hit(fault.code, host);
-    cluster.oracle.onDiskFault(host.name);
+    cluster.monitor.impair(host.name, "disk_error");
+    if (fault.code === "no_space") cluster.monitor.impair(host.name, "disk_full");
     const rareEvent = rareEventOf(call, fault.code);
     if (rareEvent !== null) cluster.coverage.countRareEvent(rareEvent);
     return fault.code;

@@ -13,7 +13,6 @@ import {
   takePeerListUpdate,
   setPeerNames,
 } from "../../../kernel/gossip/peer-list.ts";
-import { createPeerListModel } from "../../invariants/model/peer-list.ts";
 import { addressOf } from "../../world/network/addresses.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { NameResolution } from "../../scenarios/script/operator-verbs.ts";
@@ -37,7 +36,6 @@ export function setNameResolution(
   const known = cluster.peerNames.get(host.name);
   const names = known ?? {
     list: createPeerList(),
-    model: createPeerListModel(),
     resolutions: new Map<string, NameResolution>(),
   };
   names.resolutions.set(name, resolution);
@@ -57,24 +55,22 @@ export function setNameResolution(
 
 function tick(cluster: SimulatedCluster, host: Host, names: PeerNames): void {
   const { world } = cluster;
-  const { list, model, resolutions } = names;
+  const { list, resolutions } = names;
   if (cluster.healed) return;
   for (const { text } of dueNames(list, host.clock.now().mono))
     world.timeline.after(RESOLVE_LATENCY_MICROS, () => {
       const addresses = addressesOf(text, resolutions.get(text) ?? "one");
       recordResolution(list, text, addresses, host.clock.now().mono);
-      model.recordLookup(text, addresses, host.clock.now().mono);
       notifyResolvedPeers(cluster, host, names);
     });
   world.timeline.after(RESOLVE_INTERVAL_MICROS, () => tick(cluster, host, names));
 }
 
-function notifyResolvedPeers(cluster: SimulatedCluster, host: Host, { list, model }: PeerNames): void {
+function notifyResolvedPeers(cluster: SimulatedCluster, host: Host, { list }: PeerNames): void {
   const spec = cluster.nodes.get(host.name);
   const isResolving = [...list.resolutions.values()].some(({ isResolving }) => isResolving);
   const update = cluster.healed || isResolving ? null : takePeerListUpdate(list, host.clock.now().mono);
   if (spec === undefined || update === null) return;
-  model.check(host.name, update.peers, host.clock.now().mono);
   recordPeers(cluster, spec, update.peers);
   host.feed({ kind: "peers_resolved", ...update });
 }

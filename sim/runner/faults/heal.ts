@@ -3,15 +3,13 @@
  *
  * Servers outside the core stay broken, and Byzantine servers stay Byzantine.
  */
-import { peerFileOf } from "../cluster/create-server.ts";
 import { setPeers } from "../cluster/config-changes.ts";
-import { leaveCluster } from "./perform-action.ts";
+import { leaveCluster, stepClock } from "./perform-action.ts";
 import { FAULT_FREE_LINK, type NetworkEndpoint, TRAFFIC_KINDS } from "../../world/network/network.ts";
 import { healSecurity } from "./security-changes.ts";
 import { restoreFreeSpace } from "./operator-actions.ts";
 import { unmountVolumes } from "./volume-mounts.ts";
 import { type SimulatedCluster, isCore } from "../cluster/cluster-state.ts";
-import { hasAction } from "../../scenarios/script/script.ts";
 
 const CLOCK_ERROR_MS_MAX = 150_000; // the operator corrects a clock that is further off than this
 
@@ -37,11 +35,7 @@ export function healCluster(cluster: SimulatedCluster): void {
     host.station.stalledUntil = 0;
     if (!nodes.has(name) || cluster.left.has(name)) continue;
     const error = host.clock.errorMs();
-    if (Math.abs(error) > CLOCK_ERROR_MS_MAX) {
-      host.clock.stepWall(-error);
-      cluster.oracle.onClockStep(name, -error, world.timeline.now());
-    }
-    if (cluster.withDeletedImages.has(name)) host.crash("kept"); // a restart makes the server detect its deleted images
+    if (Math.abs(error) > CLOCK_ERROR_MS_MAX) stepClock(cluster, host, -error);
     host.start();
   }
 }
@@ -69,30 +63,11 @@ function healLinks({ world, script }: SimulatedCluster, shouldHeal: (name: strin
 }
 
 function healPeerFiles(cluster: SimulatedCluster, shouldHeal: (name: string) => boolean): void {
-  const { nodes, left, script } = cluster;
+  const { left } = cluster;
   for (const [name, peers] of cluster.peerFiles) {
     const remaining = peers.filter((peer) => !left.has(peer.name));
     if (shouldHeal(name)) setPeers(cluster, name, remaining);
   }
-  // Make every server list all the others if the current peer files could prevent convergence. A server cannot get an
-  // image if all its peers are Byzantine, have lost their copies, keep a conflicting image or have left. Likewise, no
-  // server contacts the holder of the last copy unless a peer file lists it.
-  const members = [...nodes.keys()].filter((name) => !left.has(name));
-  const hasIsolatedServer = members.some(
-    (name) => !nodes.get(name)?.peers.some((peer) => members.includes(peer.name)),
-  );
-  const differing = hasAction(script, "config", "reload", "keys") || script.cluster.core !== undefined;
-  const conflicts = script.cluster.append && (hasConflictingUploads(cluster) || hasAction(script, "put"));
-  const mayHaveNoSource =
-    cluster.hostile.size > 0 || cluster.hasDataLoss || (hasIsolatedServer && members.length > 1);
-  if (!mayHaveNoSource && !differing && !conflicts) return;
-  for (const name of members) if (shouldHeal(name)) setPeers(cluster, name, peerFileOf(name, members));
-}
-
-/** Returns true if two uploads target the same path. */
-export function hasConflictingUploads({ clients }: SimulatedCluster): boolean {
-  const paths = [...clients.values()].map(({ upload }) => upload.path);
-  return new Set(paths).size < paths.length;
 }
 
 /** Returns the servers that duplicate the machine ID of an earlier server. */

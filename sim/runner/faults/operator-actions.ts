@@ -7,7 +7,7 @@ import type { ServerSettings } from "../../../kernel/boundary/config.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import { WALL_ZERO_MS } from "../../world/hosts/clock.ts";
 import { IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
-import { updateCheckedServer, withKeyRule } from "../cluster/config-changes.ts";
+import { withKeyRule } from "../cluster/config-changes.ts";
 import { settingsOf } from "../cluster/create-server.ts";
 import { installDiskErrorHook } from "./disk-errors.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
@@ -17,15 +17,15 @@ import type { Address } from "../../../kernel/core/model/ids.ts";
 import { byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { keepListEvents } from "../../scenarios/script/keep-lists.ts";
 import type { OperatorVerb } from "../../scenarios/script/operator-verbs.ts";
-import { checkStatusPages } from "../checks/status-check.ts";
 import { startReplayAttack } from "./replay-attacker.ts";
 import { setNameResolution } from "./dns-changes.ts";
 import { changeSecurity } from "./security-changes.ts";
 import { mountVolume, unmountVolumes } from "./volume-mounts.ts";
 import type { SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
-import type { SimulatedCluster } from "../cluster/cluster-state.ts";
+import { configure, type SimulatedCluster } from "../cluster/cluster-state.ts";
 import type { VerbOf } from "../../scenarios/script/script.ts";
+import { checkStatusPages } from "../../invariants/protocol/status-endpoints.ts";
 
 const MIB = 2 ** 20;
 const DISK_BYTES = 100 * 1024 * MIB;
@@ -68,12 +68,13 @@ export function performOperatorAction(cluster: SimulatedCluster, host: Host, ver
       return putForeignDirectory(cluster, host, verb.path);
     case "space": {
       cluster.coverage.hit("space", host);
+      cluster.monitor.impair(host.name, "disk_full");
       const root = verb.place === "images" ? (spec.directories[0]?.root ?? IMAGES_ROOT) : null;
       // Report a new file-system identity, so that the server treats the disk as a different file system with the same
       // contents.
       const identity = `with ${verb.free} MiB`;
       const space = { root, totalBytes: DISK_BYTES, freeBytes: verb.free * MIB, identity };
-      cluster.nodes.set(host.name, {
+      configure(cluster, {
         ...spec,
         space: [...spec.space.filter((each) => each.root !== root), space],
       });
@@ -138,7 +139,7 @@ export function restoreFreeSpace(cluster: SimulatedCluster, host: Host): void {
   const spec = cluster.nodes.get(host.name);
   if (spec === undefined || spec.space.length === 0) return;
   const space = spec.space.map((each) => ({ ...each, freeBytes: each.totalBytes }));
-  cluster.nodes.set(host.name, { ...spec, space });
+  configure(cluster, { ...spec, space });
   host.feed({ kind: "space", places: space });
 }
 
@@ -149,7 +150,6 @@ export function restoreFreeSpace(cluster: SimulatedCluster, host: Host): void {
 function reportFreeSpace(cluster: SimulatedCluster, host: Host): void {
   const volumes = cluster.nodes.get(host.name)?.space ?? [];
   if (volumes.length === 0) return;
-  if (!cluster.healed) cluster.oracle.onDiskFault(host.name); // low disk space is a valid reason to reject an upload
   const frozen = host.isFrozen() ? ({ isFrozen: true } as const) : {};
   host.feed({ kind: "space", places: volumes.map((volume) => ({ ...volume, ...frozen })) });
   cluster.world.timeline.after(SPACE_POLL_MICROS, () => reportFreeSpace(cluster, host));
@@ -159,10 +159,7 @@ function reportFreeSpace(cluster: SimulatedCluster, host: Host): void {
 function applyConfig(cluster: SimulatedCluster, host: Host, spec: NodeSpec): boolean {
   const before = cluster.nodes.get(host.name);
   cluster.coverage.hit(before?.keys === spec.keys ? "reload" : "keys", host);
-  cluster.nodes.set(host.name, spec);
-  updateCheckedServer(cluster, spec);
-  const server = cluster.checkedServers.get(host.name);
-  if (server !== undefined && before?.hooks !== spec.hooks) cluster.oracle.hooks.recordReconfigured(server);
+  configure(cluster, spec);
   const events: readonly Event[] = [...(cluster.protocol.told?.(spec) ?? []), ...keepListEvents(spec)];
   for (const event of events) host.feed(event);
   return true;
@@ -181,18 +178,12 @@ function ruleOf(
 
 /** Creates a foreign directory at an image path, unless the path is occupied or a commit is running. */
 function putForeignDirectory(cluster: SimulatedCluster, host: Host, path: string): boolean {
-  const server = cluster.checkedServers.get(host.name);
   const inside = byteStringOfText(path.slice(SITE_KEY.length + 2));
-  if (
-    server === undefined ||
-    host.requests().has("commit") ||
-    host.disk.subtree(IMAGES_ROOT, inside) !== null
-  )
-    return false;
+  if (host.requests().has("commit") || host.disk.subtree(IMAGES_ROOT, inside) !== null) return false;
   host.disk.setFaultHook(null);
   createForeignDirectory(host.disk, IMAGES_ROOT, inside, host.name, path);
   installDiskErrorHook(cluster, host);
   cluster.coverage.hit("put", host);
-  cluster.oracle.trees.recordForeignDirectory(server, path);
+  cluster.monitor.reviewTrees(host, "fault");
   return true;
 }

@@ -8,7 +8,6 @@ import { byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { DB_ROOT, IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
 import { makeByzantine } from "./byzantine-server.ts";
 import { addNode, machineOf, peerFileOf } from "../cluster/create-server.ts";
-import { hasHeldDownload } from "../checks/collect-version-history.ts";
 import { setKeepList, setPeers } from "../cluster/config-changes.ts";
 import { changeSecurity } from "./security-changes.ts";
 import { startUpload } from "../clients/uploading-clients.ts";
@@ -19,8 +18,11 @@ import { isOperatorVerb, type DiskLocation } from "../../scenarios/script/operat
 import { changeKeys, performOperatorAction } from "./operator-actions.ts";
 import type { Verb, WhenVerb, VerbOf } from "../../scenarios/script/script.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
-import { secretOf, type SimulatedCluster } from "../cluster/cluster-state.ts";
+import { configure, secretOf, type SimulatedCluster } from "../cluster/cluster-state.ts";
+import { diskPathOf, hasHeldDownload } from "../observation/inspect-server.ts";
 
+/** Matches the directory `.tmp.NAME.TAG` in a path. */
+const HIDDEN_TREE = /(^|\/)\.tmp\.(?:old\.)?([^/]+)\.[^./]+\//;
 const HOUR_MICROS = 3_600 * SECOND;
 const YEAR_MICROS = 8_766 * HOUR_MICROS;
 
@@ -89,7 +91,7 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
   const recordHit = (): void => coverage.hit(verb.kind, host);
   const recordHang = (until: number): void => {
     recordHit();
-    cluster.hangsUntil = Math.max(cluster.hangsUntil, until);
+    cluster.busyUntil = Math.max(cluster.busyUntil, until);
   };
   switch (verb.kind) {
     case "rate":
@@ -140,9 +142,7 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
       recordHit();
       if (Math.abs(verb.step) >= YEAR_MICROS) coverage.countRareEvent("clock_stepped_years");
       else if (Math.abs(verb.step) >= HOUR_MICROS) coverage.countRareEvent("clock_stepped_hours");
-      cluster.clockSteppedAt.set(host.name, world.timeline.now());
-      cluster.oracle.onClockStep(host.name, Math.round(verb.step / MILLISECOND), world.timeline.now());
-      host.clock.stepWall(Math.round(verb.step / MILLISECOND));
+      stepClock(cluster, host, Math.round(verb.step / MILLISECOND));
       host.clock.setDrift(verb.drift);
       return true;
     case "slow":
@@ -159,7 +159,7 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
     }
     case "lose":
       recordHit();
-      cluster.oracle.onDiskFault(host.name);
+      cluster.monitor.impair(host.name, "disk_error");
       host.disk.loseWrites(verb.isTold);
       return true;
     case "rot":
@@ -171,13 +171,17 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
       return deleteImage(cluster, host, verb.path);
     case "betray":
       recordHit();
-      cluster.hostile.add(host.name);
-      cluster.oracle.allowCorruptMessages();
+      cluster.monitor.impair(host.name, "byzantine");
       makeByzantine(host, verb.how, world);
       return true;
     default:
       return unreachable(verb);
   }
+}
+
+export function stepClock({ monitor }: SimulatedCluster, host: Host, ms: number): void {
+  monitor.record({ kind: "clock_stepped", host: host.name, ms });
+  host.clock.stepWall(ms);
 }
 
 function applyToAllServers(cluster: SimulatedCluster, verb: VerbOf<"crash" | "start" | "keep">): boolean {
@@ -200,14 +204,15 @@ function changeMachineId(cluster: SimulatedCluster, host: Host, machine: string)
   if (spec === undefined) return;
   cluster.coverage.hit("machine", host);
   cluster.coverage.countRareEvent("machine_changed");
-  cluster.nodes.set(host.name, { ...spec, machine: machineOf(machine) });
+  configure(cluster, { ...spec, machine: machineOf(machine) });
 }
 
 /** Disables protocol features on a host. A running process keeps its features until it restarts. */
-function disable({ disabled, nodes }: SimulatedCluster, { host, features }: VerbOf<"disable">): boolean {
+function disable(cluster: SimulatedCluster, { host, features }: VerbOf<"disable">): boolean {
+  const { disabled, nodes } = cluster;
   disabled.set(host, features);
   const spec = nodes.get(host);
-  if (spec !== undefined) nodes.set(host, { ...spec, features: featuresWithout(features) });
+  if (spec !== undefined) configure(cluster, { ...spec, features: featuresWithout(features) });
   return true;
 }
 
@@ -265,12 +270,10 @@ function join(cluster: SimulatedCluster, verb: VerbOf<"join">): boolean {
 
 /** Stops a server and removes it from every peer file. */
 export function leaveCluster(cluster: SimulatedCluster, host: Host): boolean {
-  const { nodes, checkedServers, oracle, left } = cluster;
-  const server = checkedServers.get(host.name);
-  if (server === undefined || left.has(host.name)) return false;
+  const { nodes, left } = cluster;
+  if (!cluster.nodes.has(host.name) || left.has(host.name)) return false;
   cluster.coverage.hit("leave", host);
   left.add(host.name);
-  oracle.onDataLoss(server);
   host.crash("kept");
   for (const { name, peers } of nodes.values()) {
     const others = peers.filter((peer) => peer.name !== host.name);
@@ -300,7 +303,6 @@ function crash(cluster: SimulatedCluster, host: Host, how: string, only?: DiskLo
   host.crash({ disk, name: how });
   // Copying a file gives it a new change time, by which a server recognises a restored database.
   if (only !== "images") host.disk.touchFiles(DB_ROOT);
-  cluster.hasDataLoss = true;
   return true;
 }
 
@@ -318,8 +320,7 @@ function withRootReplaced(current: DiskImage, root: RootName, from: DiskImage | 
  * stage and switching to it.
  */
 function corruptFile(cluster: SimulatedCluster, host: Host, verb: VerbOf<"rot" | "edit">): boolean {
-  const server = cluster.checkedServers.get(host.name);
-  if (server === undefined || host.requests().has("commit")) return false;
+  if (!cluster.nodes.has(host.name) || host.requests().has("commit")) return false;
   if (verb.kind === "rot" && verb.place === "images" && hasHeldDownload(host)) return false;
   const root = verb.place === "images" ? IMAGES_ROOT : DB_ROOT;
   const stream = keyedPrng(String(cluster.script.seed), verb.kind, host.name, String(verb.nth));
@@ -328,10 +329,24 @@ function corruptFile(cluster: SimulatedCluster, host: Host, verb: VerbOf<"rot" |
   if (path === null) return false;
   cluster.world.trace.nameFile(path);
   cluster.coverage.hit(verb.kind, host);
-  cluster.hasDataLoss = true;
-  if (verb.place === "images") cluster.oracle.damaged(server, path, verb.kind === "edit");
-  else cluster.oracle.indexDamaged(server);
+  if (verb.place === "images") recordDamage(cluster, host, path, verb.kind === "edit");
+  else cluster.monitor.impair(host.name, "index_damaged");
   return true;
+}
+
+/** Records the damage for every path whose live or hidden trees share the file by a hard link. */
+function recordDamage({ model, monitor }: SimulatedCluster, host: Host, file: string, isEdit: boolean): void {
+  const entries = host.disk.tree(IMAGES_ROOT);
+  const found = entries.get(file);
+  if (found?.kind !== "file") return;
+  const { inode } = found;
+  const links = [...entries].flatMap(([name, entry]) =>
+    entry.kind === "file" && entry.inode === inode ? name.replace(HIDDEN_TREE, "$1$2/") : [],
+  );
+  for (const path of model.signatures.keys())
+    if (links.some((name) => name.startsWith(`${diskPathOf(path)[1]}/`)))
+      monitor.record({ kind: "file_damaged", host: host.name, path, inode, isEdit });
+  monitor.reviewTrees(host, "fault");
 }
 
 /**
@@ -347,13 +362,14 @@ function addStrayFile({ world }: SimulatedCluster, host: Host, nth: number): boo
 }
 
 function deleteImage(cluster: SimulatedCluster, host: Host, path: string): boolean {
-  const server = cluster.checkedServers.get(host.name);
   const inside = byteStringOfText(path.slice(SITE_KEY.length + 2));
-  if (server === undefined || host.requests().has("commit") || !host.disk.deleteTree(IMAGES_ROOT, inside))
+  if (
+    !cluster.nodes.has(host.name) ||
+    host.requests().has("commit") ||
+    !host.disk.deleteTree(IMAGES_ROOT, inside)
+  )
     return false;
   cluster.coverage.hit("remove", host);
-  cluster.withDeletedImages.add(host.name);
-  cluster.hasDataLoss = true;
-  cluster.oracle.onDataLoss(server, path);
+  cluster.monitor.reviewTrees(host, "fault");
   return true;
 }

@@ -3,7 +3,7 @@ import { OPEN_SECURITY, type Security } from "../../../kernel/boundary/security-
 import { fakeKeyId } from "../../world/network/fake-crypto.ts";
 import type { SecureVerb } from "../../scenarios/script/operator-verbs.ts";
 import type { Script } from "../../scenarios/script/script.ts";
-import type { SimulatedCluster } from "../cluster/cluster-state.ts";
+import { configure, type SimulatedCluster } from "../cluster/cluster-state.ts";
 
 export function changeSecurity(cluster: SimulatedCluster, verb: SecureVerb): boolean {
   cluster.securityChanges.push(verb);
@@ -18,7 +18,7 @@ function applySecurity(cluster: SimulatedCluster, name: string): boolean {
   if (spec === undefined || host === undefined) return false;
   const security = scriptedSecurityOf(cluster.securityChanges, name, spec.isOld === true);
   if (isSame(security, spec.security ?? OPEN_SECURITY)) return true;
-  cluster.nodes.set(name, { ...spec, security });
+  configure(cluster, { ...spec, security });
   cluster.coverage.hit("secure", host);
   if (host.state() === "down") return true;
   host.station.secrets.security = security;

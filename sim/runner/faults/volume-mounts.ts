@@ -27,7 +27,7 @@ export function mountVolume(cluster: SimulatedCluster, host: Host, verb: VerbOf<
   const options = { isBind: verb.isBind === true, isReadOnly: verb.isReadOnly === true };
   if (path === undefined || !host.disk.mount(IMAGES_ROOT, path, options)) return false;
   cluster.world.trace.nameFile(path);
-  cluster.oracle.onDiskFault(host.name); // disk calls may now fail at the mount point
+  cluster.monitor.impair(host.name, "disk_error"); // disk calls may now fail at the mount point
   if (isFirst) pollMounts(cluster, host);
   return true;
 }

@@ -39,7 +39,10 @@ export function readRecords({ disk }: Host, path: string): Records {
     const file = files?.get(byteStringOfText(path.slice(1)) + suffix);
     return file?.kind === "file" ? getOrCreate(decodedFiles, file.content, () => decode(file.bytes)) : [];
   }
-  const [[committed = null], [pending = null]] = [read(".state", decodeState), read(".new.state", decodeState)];
+  const [[committed = null], [pending = null]] = [
+    read(".state", decodeState),
+    read(".new.state", decodeState),
+  ];
   const [published = null, removed = null] = read(".floor", decodeFloor);
   return { committed, pending, published, removed };
 }

@@ -37,10 +37,10 @@ import type {
   RunLookup,
   NodeSpec,
   MachineOutput,
+  UploadObservation,
 } from "./protocol-interface.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { OPEN_SECURITY } from "../../../kernel/boundary/security-mode.ts";
-import type { UploadObservation } from "../../invariants/black-box/upload-ledger.ts";
 
 /** The kernel with its default limits, as the protocol under test (the "cast"). */
 export const kernelCast: ProtocolUnderTest = kernelProtocolWith({});
@@ -253,25 +253,17 @@ function observe(
   if ("upload" in host) {
     if (mark !== "signing") return [];
     const [timestamp, image] = [Number(fields["timestamp"]), String(fields["image"])];
-    const { before = null, retreat: rollback = 0 } = host.canary ?? {};
-    return [
-      { kind: "signed", upload: host.id, timestamp, image },
-      ...(before === null
-        ? []
-        : [{ kind: "signed" as const, upload: rollback, timestamp: timestamp + 1, image: before }]),
-    ];
+    return [{ kind: "signed", upload: host.id, timestamp, image }];
   }
   const kind = OBSERVATION_BY_TRACE_EVENT.get(mark);
   if (kind === undefined) return [];
   const [path, image] = [String(fields["path"]), String(fields["image"])];
   const ids = lookup.uploadsOf(path, image, Number(fields["timestamp"]));
-  const fresh = mark === "upload_accepted";
-  const exact = mark === "download_started"; // this trace event includes the signature timestamp
-  return ids.map((upload) => ({ kind, upload, host: host.name, fresh, exact }));
+  return ids.map((upload) => ({ kind, upload, host: host.name }));
 }
 
 /**
- * Maps trace events to ledger observations. A started download counts as accepted, because it requires a verified
+ * Maps trace events to observations. A started download counts as accepted, because it requires a verified
  * signature and a durable upload record, even if a power cut preceded the response to the client. A finished download
  * counts as confirmed, because the server announces it to its peers.
  */
@@ -288,5 +280,5 @@ function observeReport(
 ): readonly UploadObservation[] {
   if (report.type !== "received") return [];
   const host = lookup.hostOfMachine(report.machine);
-  return host === null ? [] : [{ kind: "acknowledged", upload: client.id, host, hearsay: true }];
+  return host === null ? [] : [{ kind: "acknowledged", upload: client.id, host }];
 }

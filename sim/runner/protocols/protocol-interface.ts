@@ -24,7 +24,6 @@ import type { LimitOverrides } from "../../scenarios/generators/features/limit-o
 import type { HookRules } from "../../scenarios/script/hook-rules.ts";
 import type { SigningKey } from "../../scenarios/script/operator-verbs.ts";
 import type { ReadVerb, UploadVerb } from "../../scenarios/script/script.ts";
-import type { UploadObservation } from "../../invariants/black-box/upload-ledger.ts";
 
 /** The configuration of a server, as the script describes it. */
 export type NodeSpec = {
@@ -89,14 +88,10 @@ export type ClientSpec = {
    * upload.
    */
   readonly oldImage: string | null;
-  /**
-   * The canary plan: the machine IDs of each step, the previous image, and the upload ID of the pre-signed rollback
-   * (`retreat`).
-   */
+  /** The canary plan: the machine IDs of each step, and the image of the pre-signed rollback. */
   readonly canary?: {
     readonly steps: readonly (readonly string[])[];
     readonly before: string | null;
-    readonly retreat: number;
   };
   /** For a rollback, the image that the client signs without having its files. */
   readonly known: string | null;
@@ -116,8 +111,6 @@ export type ClientSpec = {
    * client's second batch of uploads.
    */
   readonly isSecond?: boolean;
-  /** Set if the entry stands for one of several signatures by this host, and has no host of its own. */
-  readonly signer?: string;
   readonly features: Features;
 };
 
@@ -185,6 +178,19 @@ export type ProtocolUnderTest = {
 export type MachineOutput =
   | { readonly kind: "mark"; readonly mark: string; readonly fields: TraceFields }
   | { readonly kind: "report"; readonly report: UploaderReport };
+
+/** An event in the life of the upload with the ID `upload`. The `signed` event must come first. */
+export type UploadObservation =
+  | { readonly kind: "signed"; readonly upload: number; readonly timestamp: number; readonly image: string }
+  /** A server has accepted the upload, or has confirmed that it serves it. The optional fields are ignored. */
+  | {
+      readonly kind: "accepted" | "acknowledged";
+      readonly upload: number;
+      readonly host: string;
+      readonly fresh?: boolean;
+      readonly exact?: boolean;
+      readonly hearsay?: boolean;
+    };
 
 export type RunLookup = {
   /** Returns the uploads of this image to this path that were signed at `timestamp` (Unix milliseconds). */

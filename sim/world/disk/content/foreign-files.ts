@@ -14,13 +14,12 @@ import * as calls from "../../../../kernel/storage/io/syscalls.ts";
 import { runRoutine } from "../../../../kernel/storage/io/interpreter.ts";
 import { byteString, byteStringOfText, bytesOf } from "../../../../kernel/core/base/text.ts";
 import type { SimDisk } from "../disk.ts";
-import type { Subtree } from "../state/subtree-cache.ts";
 import { fileOf, plantEntry } from "./generated-trees.ts";
 
 const FOREIGN_FILE = fileOf(bytesOf(byteStringOfText("put by hand")));
 
 /** Returns the name of the marker file of the foreign directory that was originally created at `path` on `host`. */
-export function foreignMarkerName(host: string, path: string): FileName {
+function foreignMarkerName(host: string, path: string): FileName {
   return byteStringOfText(`of-${host}${path.replaceAll("/", "-")}`) as FileName;
 }
 
@@ -67,18 +66,7 @@ export function createStrayFile(disk: SimDisk, root: RootName, db: RootName, nth
   return runRoutine(disk, calls.orElse(null, routine)) === null ? null : `${directory}/${STRAY_FILE_NAME}`;
 }
 
-/** Returns true if the subtree is the foreign directory that was created at `path` on `host`. */
-export function isForeignDirectory({ entries }: Subtree, host: string, path: string): boolean {
-  return entries.size === 1 && entries.has(foreignMarkerName(host, path));
-}
-
-/** Returns true if the foreign directory still exists anywhere below the root, even under another name. */
-export function hasForeignDirectory(disk: SimDisk, root: RootName, host: string, path: string): boolean {
-  const suffix = `/${foreignMarkerName(host, path)}`;
-  return [...disk.tree(root).keys()].some((name) => name.endsWith(suffix));
-}
-
-/** Returns true if `directory` contains the marker file of any foreign directory. */
-export function containsForeignMarker(names: Iterable<string>, directory: string): boolean {
-  return [...names].some((name) => name.startsWith(`${directory}/of-`));
+/** Returns true if the last component of a path is the marker file of a foreign directory. */
+export function isForeignMarker(path: string): boolean {
+  return /(^|\/)of-n\d+-[^/]*$/.test(path);
 }

@@ -1,0 +1,39 @@
+/** The invariants that state the guarantees of `docs/guarantees.md`, in the order in which they see each fact. */
+import type { InvariantFactory } from "../invariant.ts";
+import { atomic } from "./atomic.ts";
+import { available } from "./available.ts";
+import { compareAndSwap } from "./compare-and-swap.ts";
+import { confined } from "./confined.ts";
+import { convergent, convergentTrees } from "./convergent.ts";
+import { durable } from "./durable.ts";
+import { gated } from "./gated.ts";
+import { monotonic } from "./monotonic.ts";
+import { retained } from "./retained.ts";
+import { reversible } from "./reversible.ts";
+import { scrubbed } from "./scrubbed.ts";
+import { signed } from "./signed.ts";
+
+export const GUARANTEES: readonly InvariantFactory[] = [
+  signed,
+  atomic,
+  monotonic,
+  durable,
+  gated,
+  reversible,
+  retained,
+  compareAndSwap,
+  confined,
+  available,
+  convergent,
+  scrubbed,
+];
+
+/** The guarantees that apply to a custom protocol (`--cast`), whose messages and database the model cannot read. */
+export const TREE_GUARANTEES: readonly InvariantFactory[] = [
+  signed,
+  (run) => atomic({ ...run, limits: { ...run.limits, oldTreeGraceMs: 0 } }),
+  monotonic,
+  durable,
+  confined,
+  convergentTrees,
+];

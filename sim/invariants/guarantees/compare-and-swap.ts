@@ -1,0 +1,117 @@
+/**
+ * Compare-and-swap: conditional changes of one path take effect one at a time, each on the result of the one before.
+ *
+ * Every change leaves its own file in the tree, so a version shows which changes it descends from, and no search for an
+ * order is needed. An upload without the guarantee counts as unconditional: it may replace any earlier signature.
+ */
+import { type Change, type Fact, isSame, type Signature } from "../../model/facts.ts";
+import { countChangeFiles } from "../../world/disk/content/change-files.ts";
+import { changedEntries, type Content } from "../../world/disk/content/generated-trees.ts";
+import type { CheckedRun, Invariant } from "../invariant.ts";
+import { Violation } from "../violation.ts";
+
+export function compareAndSwap({ model }: CheckedRun): Invariant {
+  /** The clients that have warned their user of a missing majority or of servers without votes. */
+  const unguarded = new Set<string>();
+
+  function isAdmitted(signature: Signature): boolean {
+    return [...model.servers.keys()].some((host) =>
+      model.replica(host, signature.path).admitted.some((each) => isSame(each, signature)),
+    );
+  }
+
+  /** Only the first server evaluates the condition. After that, the version spreads like any other. */
+  function checkCondition({ host, path, version }: Fact<"recording">): void {
+    const { committed, pending } = model.env.records(host, path);
+    const present = [committed?.image, pending?.image, model.replica(host, path).download?.image];
+    const signatures = model.signaturesOf(path, version);
+    const holds = ({ condition, client }: Signature): boolean =>
+      condition === null || present.includes(condition) || unguarded.has(client);
+    if (present.includes(version.image) || signatures.some(holds) || signatures.some(isAdmitted)) return;
+    // The signature does not cover the condition.
+    if (!model.isImpaired(host, "corrupt_message"))
+      throw new Violation(
+        "condition_ignored",
+        `${host} admitted ${model.describe(path, version)} at ${path}, although it has ${model.describe(path, pending ?? committed)}`,
+      );
+  }
+
+  function checkPath(path: string, hosts: readonly string[]): void {
+    const changes = [...model.changes.values()].filter((each) => each.path === path);
+    const made = changes.filter(({ ending, isGuarded }) => ending === "made" && isGuarded);
+    const signatures = (model.signatures.get(path) ?? []).filter(isAdmitted);
+    const isGuarded = ({ client }: Signature): boolean => model.changes.get(client)?.isGuarded === true;
+    /** Returns a change that the tree lost, unless the tree descends from an unconditional upload that may replace it. */
+    function findMissing(acknowledged: readonly Change[], tree: Content): Change | undefined {
+      const bases = signatures.filter(
+        (each) => !isGuarded(each) && changedEntries(each.content, tree).size === 0,
+      );
+      const required = acknowledged.filter(({ timestamp }) =>
+        bases.every((base) => base.timestamp < timestamp),
+      );
+      return required.find(({ number }) => {
+        const exclusive = required.filter((each) => each.number === number && each.isExclusive);
+        return countChangeFiles(tree, number) < Math.max(1, exclusive.length);
+      });
+    }
+    for (const host of hosts) {
+      const { version } = model.replica(host, path);
+      const [live] = version === null ? [] : model.signaturesOf(path, version);
+      if (live === undefined) continue;
+      // A server that is still before a change has not lost it. Whether it must catch up is a matter of convergence.
+      const isPast = ({ client }: Change): boolean =>
+        signatures.every((each) => each.client !== client || each.timestamp <= live.timestamp);
+      const lost = findMissing(
+        made.filter((each) => isPast(each) && each.timestamp > 0),
+        live.content,
+      );
+      if (lost !== undefined)
+        throw new Violation(
+          "change_lost",
+          `the change of ${lost.client} succeeded, but is missing from ${path} on ${host}`,
+          host,
+        );
+      for (const { client, number } of changes) {
+        const equal = changes.filter((each) => each.number === number);
+        const allowed = equal.filter(({ ending }) => ending !== "refused").length;
+        const count = countChangeFiles(live.content, number);
+        if (count <= allowed || equal.some((each) => !each.isGuarded)) continue;
+        const what = allowed === 0 ? "was refused, but is in" : `was applied ${count} times to`;
+        throw new Violation(
+          "refusal_took_effect",
+          `the change of ${client} ${what} ${path} on ${host}`,
+          host,
+        );
+      }
+    }
+    for (const { client, content, signedAt } of signatures.filter(isGuarded)) {
+      const skipped = findMissing(
+        made.filter(({ endedAt }) => endedAt < signedAt),
+        content,
+      );
+      if (skipped !== undefined)
+        throw new Violation(
+          "order_broken",
+          `${client} signed ${path} after the change of ${skipped.client} had succeeded, and a server accepted that version without it`,
+        );
+    }
+  }
+
+  return {
+    onFact(fact) {
+      if (fact.kind === "recording") checkCondition(fact);
+    },
+    onReport({ name }, report) {
+      if (report.type === "unguarded" && report.isUnconditional) unguarded.add(name);
+    },
+    onConverged(healthy) {
+      // These are the documented conditions: votes are not signed, and a majority of the voters keeps its databases.
+      if (model.isAnyImpaired("byzantine", "votes_lost")) return;
+      for (const path of new Set([...model.changes.values()].map((each) => each.path)))
+        checkPath(
+          path,
+          healthy.map(({ name }) => name),
+        );
+    },
+  };
+}

@@ -1,0 +1,193 @@
+/**
+ * Convergent: once the faults have ended, no healthy server stays behind a healthy peer, every download ends, and every
+ * client gets its response.
+ *
+ * The condition names no winner, because faults may have destroyed the newest version. Together with `durable.ts` and
+ * `monotonic.ts`, it implies that the newest surviving version is on every server whose configuration admits it.
+ */
+import { imageOf, isOlder, isSame, newestOf, type Signature, type Version } from "../../model/facts.ts";
+import { ageOf, isListed, mustKeep, siblingsOf } from "../../model/retention.ts";
+import * as rules from "../../model/rules.ts";
+import { hasHeldDownload, runningStateOf } from "../../runner/observation/inspect-server.ts";
+import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
+import { hasCollidingNames, hasOnlyUtf8Names } from "../../world/disk/content/generated-trees.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import type { CheckedRun, Invariant, Pending } from "../invariant.ts";
+
+/** After these aborts, a server takes the image again only under a newer signature. */
+const FINAL_ABORTS: readonly string[] = ["check_refused", "check_changed", "canary_failed"];
+
+export function convergent({ model, world, clients }: CheckedRun): Invariant {
+  /** The clients that have received a server's response to their upload, or a notice that they wait for voters. */
+  const answered = new Set<string>();
+
+  /** Returns true if auto-clean keeps the version, whichever other signed versions the server learns of. */
+  function retains(host: string, path: string, version: Version): boolean {
+    const [{ clean }, state] = [model.config(host), model.host(host)];
+    if (
+      clean === null ||
+      (clean.list && isListed(state, path) && !state.keepLists.at(-1)?.text?.includes("="))
+    )
+      return true;
+    const siblings = siblingsOf(model, path).map((other) =>
+      ageOf(model, host, other, newestOf(...(model.signatures.get(other) ?? [])) ?? version),
+    );
+    return mustKeep(state, clean, ageOf(model, host, path, version), siblings, model.env.wall(host));
+  }
+
+  /** Returns the version that a server can supply to its peers. A download hides the version that it will replace. */
+  function offerOf(host: Host, path: string): Version | null {
+    const { name } = host;
+    const { tree, version, download, damage } = model.replica(name, path);
+    const isIntact =
+      download === null
+        ? tree.kind === "image" && !tree.isDamaged
+        : damage.size === 0 && hasHeldDownload(host, path);
+    const offer = download ?? version;
+    if (offer === null || !isIntact || model.isImpaired(name, "index_damaged")) return null;
+    return rules.serves(model.config(name), path) && retains(name, path, offer) ? offer : null;
+  }
+
+  function admits(host: string, signature: Signature): boolean {
+    const { path, image, timestamp, content } = signature;
+    const [config, { tree, aborts }] = [model.config(host), model.replica(host, path)];
+    const { committed, published, removed } = model.env.records(host, path);
+    if (!rules.serves(config, path) || !rules.trusts(config, signature) || !retains(host, path, signature))
+      return false;
+    if (timestamp > model.env.wall(host) + rules.FUTURE_SIGNATURE_MAX_MS) return false;
+    if (isOlder(signature, newestOf(committed, published, removed))) return false;
+    if (isSame(signature, removed) && !(config.clean?.list === true && isListed(model.host(host), path)))
+      return false;
+    if (config.append && (committed === null ? tree.kind !== "absent" : committed.image !== image))
+      return false;
+    if (rules.failsHook(config, "check", content) || FINAL_ABORTS.includes(aborts.get(image) ?? ""))
+      return false;
+    if (config.folds === true && hasCollidingNames(content)) return false;
+    if (!hasOnlyUtf8Names(content) && !supportsAnyName()) return false;
+    // An image from an earlier `num-levels` blocks the paths above and below it.
+    return ![...model.host(host).replicas].some(
+      ([other, { admitted, history }]) =>
+        (other.startsWith(`${path}/`) || path.startsWith(`${other}/`)) &&
+        admitted.length + history.length > 0,
+    );
+  }
+
+  /** A name that is not UTF-8 would crash 0.6.12, so every server must have shown that it is newer. */
+  function supportsAnyName(): boolean {
+    return [...model.servers.values()].every(({ name, isOld }) => isOld !== true && healthyNames.has(name));
+  }
+  let healthyNames: ReadonlySet<string> = new Set();
+
+  /** Returns true if a rollout has no verdict for the server, because one of its canaries cannot pass the version. */
+  function awaitsCanary(host: string, signature: Signature): boolean {
+    if (signature.steps.length > 0 && !rules.relaysRollouts(model)) return true;
+    const canaries = rules
+      .canariesBefore(signature, model.config(host).machine)
+      .map((id) => [...healthyNames].find((name) => model.config(name).machine === id));
+    return canaries.some((canary) => {
+      if (canary === undefined) return true;
+      const { version, aborts } = model.replica(canary, signature.path);
+      return !isSame(version, signature) && aborts.get(signature.image) !== "check_refused";
+    });
+  }
+
+  function findLag(host: Host, path: string, offers: ReadonlyMap<string, Version | null>): Pending | null {
+    const { name } = host;
+    const { tree, version, download, isDamageKnown } = model.replica(name, path);
+    if (
+      download !== null &&
+      !(
+        hasHeldDownload(host, path) &&
+        model.signaturesOf(path, download).some((each) => awaitsCanary(name, each))
+      )
+    )
+      return ["not_converged", `${name} is still downloading ${model.describe(path, download)} to ${path}`];
+    const needsRepair = isDamageKnown && (tree.kind !== "image" || tree.isDamaged || version === null);
+    const own = download ?? (needsRepair ? null : (version ?? model.env.records(name, path).committed));
+    for (const { name: peer } of model.config(name).peers) {
+      const offer = offers.get(peer) ?? null;
+      if (offer === null || !isOlder(own, offer) || (download !== null && model.config(name).append))
+        continue;
+      if (model.signaturesOf(path, offer).every((each) => admits(name, each)))
+        return [
+          "not_converged",
+          `${name} has ${model.describe(path, own)} at ${path}, but ${peer} has ${model.describe(path, offer)}`,
+        ];
+    }
+    return null;
+  }
+
+  function findWaitingClient({ name, upload: { path, to, confirm } }: ClientSpec): Pending | null {
+    if (world.host(name)?.state() !== "running" || model.isImpaired(name, "corrupt_message")) return null;
+    const signature = model.signatures
+      .get(path)
+      ?.findLast(({ client, isAutomatic }) => client === name && !isAutomatic);
+    const isOpen = (host: string): boolean =>
+      healthyNames.has(host) &&
+      (model.config(host).security?.mode !== "closed" ||
+        (signature !== undefined &&
+          rules.serves(model.config(host), path) &&
+          rules.trusts(model.config(host), signature, "client")));
+    if (!to.some(isOpen)) return null;
+    if (!answered.has(name)) return ["client_forgotten", `${name} has no response to its upload to ${path}`];
+    if (signature === undefined || (typeof confirm === "number" && confirm > model.servers.size)) return null;
+    const isEverywhere = [...model.servers.keys()].every((host) => {
+      const { tree, version } = model.replica(host, path);
+      return (
+        isOpen(host) &&
+        rules.serves(model.config(host), path) &&
+        isSame(version, signature) &&
+        tree.kind === "image" &&
+        !tree.isDamaged
+      );
+    });
+    return isEverywhere
+      ? ["client_forgotten", `${name} is still waiting, although every server has its upload to ${path}`]
+      : null;
+  }
+
+  return {
+    onReport({ name }, { type }) {
+      if (type === "accepted" || type === "rejected" || type === "voters") answered.add(name);
+    },
+    findPending(healthy) {
+      healthyNames = new Set(healthy.map(({ name }) => name));
+      const starting = healthy.find((host) => runningStateOf(host) === null);
+      if (starting !== undefined) return ["not_converged", `${starting.name} is not running`];
+      let pending: Pending | null = null;
+      for (const path of model.signatures.keys()) {
+        const offers = new Map(healthy.map((host) => [host.name, offerOf(host, path)]));
+        for (const host of healthy) pending ??= findLag(host, path, offers);
+      }
+      for (const client of clients.values()) pending ??= findWaitingClient(client);
+      return pending;
+    },
+  };
+}
+
+/** The same guarantee for a custom protocol, of which the model knows only the signatures and the trees. */
+export function convergentTrees({ model, world }: CheckedRun): Invariant {
+  return {
+    findPending(healthy) {
+      for (const [path, signatures] of model.signatures) {
+        const offered = signatures.filter(
+          ({ client, key }) => key !== "stranger" && world.host(client)?.state() === "running",
+        );
+        const replicas = healthy.map(({ name }) => model.replica(name, path));
+        const admitted = offered.filter((each) =>
+          replicas.some((replica) => replica.admitted.some((other) => isSame(other, each))),
+        );
+        const newest = newestOf(...admitted, ...replicas.map(({ version }) => version));
+        for (const { name } of newest === null ? [] : healthy) {
+          const [config, image] = [model.config(name), imageOf(model.replica(name, path).tree)];
+          if (rules.serves(config, path) && (config.append ? image === null : image !== newest?.image))
+            return [
+              "not_converged",
+              `${name} has ${model.describe(path, image)} at ${path}, but the newest version is ${model.describe(path, newest)}`,
+            ];
+        }
+      }
+      return null;
+    },
+  };
+}

@@ -1,0 +1,93 @@
+/**
+ * Gated: a server serves a version only after its `check` hook and the canaries of earlier steps have passed it, and
+ * confirms it only after its `after` hook has run. A rollback that the client chooses passes the same gates.
+ */
+import { type Fact, imageOf, type Signature, type Version } from "../../model/facts.ts";
+import {
+  canariesBefore,
+  hasPassed,
+  mustRunHook,
+  relaysRollouts,
+  serversWithId,
+  serves,
+} from "../../model/rules.ts";
+import { deleteHost, locationKey } from "../tables.ts";
+import type { CheckedRun, Invariant } from "../invariant.ts";
+import { Violation } from "../violation.ts";
+
+export function gated({ model }: CheckedRun): Invariant {
+  /** By host and path, the live image whose `after` hook has yet to finish. */
+  const afterDue = new Map<string, string>();
+
+  function isReleasedTo(host: string, signature: Signature): boolean {
+    return model
+      .configsSince(host, signature.signedAt)
+      .some(({ machine }) =>
+        canariesBefore(signature, machine).every((id) =>
+          serversWithId(model, id).some((canary) => hasPassed(model, canary, signature)),
+        ),
+      );
+  }
+
+  function checkSwitch(host: string, path: string, version: Version): void {
+    const { image } = version;
+    const what = `${host} serves ${model.describe(path, version)} at ${path}`;
+    if (
+      mustRunHook(model, host, path, image, "check") &&
+      model.replica(host, path).results.check.get(image) !== "ok"
+    )
+      throw new Violation("refused_shown", `${what}, which its check hook has not accepted`);
+    const own = model.signaturesOf(path, version);
+    const releases = own.some(({ isAutomatic }) => isAutomatic) ? model.signaturesOf(path, image) : own;
+    if (!releases.some((each) => !each.isAutomatic && isReleasedTo(host, each)) && relaysRollouts(model))
+      throw new Violation("taken_early", `${what} before its canaries have passed these files`);
+    if (mustRunHook(model, host, path, image, "after")) afterDue.set(locationKey(host, path), image);
+  }
+
+  function onTreeChanged({ host, path, tree, version, by }: Fact<"tree_changed">): void {
+    if (imageOf(tree) === imageOf(model.replica(host, path).tree)) return;
+    afterDue.delete(locationKey(host, path));
+    // A repair restores the committed image, which has already passed the gates.
+    if (
+      by === "server" &&
+      version !== null &&
+      model.env.records(host, path).committed?.image !== version.image
+    )
+      checkSwitch(host, path, version);
+  }
+
+  function isAfterDue(host: string, path: string, image: string): boolean {
+    return afterDue.get(locationKey(host, path)) === image && mustRunHook(model, host, path, image, "after");
+  }
+
+  return {
+    onFact(fact) {
+      if (fact.kind === "tree_changed") onTreeChanged(fact);
+      if (fact.kind === "disk_replaced") deleteHost(fact.host, afterDue);
+      if (!("image" in fact)) return;
+      const { host, path, image } = fact;
+      if (fact.kind === "hook_started") {
+        const isVisible =
+          fact.hook === "check"
+            ? imageOf(fact.tree) === image
+            : model.replica(host, path).hasServed(image) || model.isImpaired(host, "disk_replaced");
+        if (!isVisible)
+          throw new Violation(
+            "hook_blind",
+            `the ${fact.hook} hook of ${host} does not see the complete version of ${path}`,
+          );
+      }
+      if (!isAfterDue(host, path, image)) return;
+      if (fact.kind === "hook_ended" && fact.hook === "after") afterDue.delete(locationKey(host, path));
+      if (fact.kind === "receipt_sent")
+        throw new Violation("received_early", `${host} confirmed ${path} before its after hook finished`);
+    },
+    findPending(healthy) {
+      for (const { name } of afterDue.size === 0 ? [] : healthy)
+        for (const [path, { tree }] of model.host(name).replicas)
+          if (isAfterDue(name, path, imageOf(tree) ?? "") && serves(model.config(name), path))
+            return ["hook_forgotten", `${name} serves ${path}, but its after hook has not finished`];
+      return null;
+    },
+  };
+}

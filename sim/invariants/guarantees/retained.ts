@@ -1,0 +1,98 @@
+/** Retained: `auto-clean` removes exactly the paths that its rules select, and only after evaluating them twice. */
+import { type Fact, isSame } from "../../model/facts.ts";
+import * as retention from "../../model/retention.ts";
+import { serves } from "../../model/rules.ts";
+import type { AutoCleanRules } from "../../scenarios/script/retention-rules.ts";
+import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
+import type { CheckedRun, Invariant } from "../invariant.ts";
+import { Violation } from "../violation.ts";
+
+/** The time between the two evaluations. */
+const PASS_MICROS = retention.FAST_CLOCK_SHARE * 10 * SECOND;
+
+export function retained({ model }: CheckedRun): Invariant {
+  function findObjection(
+    { host, path, version }: Fact<"removing">,
+    rules: AutoCleanRules | null,
+  ): string | null {
+    if (rules === null) return "auto-clean is off";
+    const [state, now, own] = [
+      model.host(host),
+      model.env.now(),
+      retention.ageOf(model, host, path, version),
+    ];
+    if (
+      retention.mustKeep(state, rules, own, retention.heldSiblingsOf(model, host, path), model.env.wall(host))
+    )
+      return "the retention rules keep it";
+    const firstPass = now - PASS_MICROS;
+    const admittedBy = (at: string): readonly retention.AgedPath[] =>
+      model
+        .replica(host, at)
+        .admitted.flatMap((each) => (each.at <= firstPass ? retention.ageOf(model, host, at, each) : []));
+    const siblings = retention.siblingsOf(model, path).flatMap((other) =>
+      admittedBy(other)
+        .toSorted((a, b) => b.latest - a.latest)
+        .slice(0, 1),
+    );
+    const wall = Math.max(
+      model.env.wall(host) - PASS_MICROS / MILLISECOND,
+      ...state.clockSteps.map((each) => each.wallBefore),
+    );
+    if (
+      state.startedAt > firstPass ||
+      admittedBy(path).length === 0 ||
+      retention.mustKeep(state, rules, own, siblings, wall)
+    )
+      return "the retention rules kept it ten seconds ago";
+    const since = model.replica(host, path).committedAt;
+    return (
+      (rules.list ? retention.findListProtection(state, path, since, now) : null) ??
+      retention.findClockDoubt(state, model.env.wall(host), now)
+    );
+  }
+
+  function isOverdue(host: string, path: string): boolean {
+    const [config, state, { version }] = [model.config(host), model.host(host), model.replica(host, path)];
+    if (config.clean === null || version === null || !serves(config, path)) return false;
+    if (!retention.isCleanupActive(state, config.clean) || retention.wasEverListed(state, path)) return false;
+    if (model.replica(host, path).download !== null) return false;
+    const siblings = retention
+      .heldSiblingsOf(model, host, path)
+      .filter((each) => model.replica(host, each.path).version !== null);
+    return retention.mustRemove(
+      config.clean,
+      retention.ageOf(model, host, path, version),
+      siblings,
+      model.env.wall(host),
+    );
+  }
+
+  return {
+    onFact(fact) {
+      if (fact.kind !== "removing" && fact.kind !== "tree_changed") return;
+      const { host, path } = fact;
+      const { removing, version } = model.replica(host, path);
+      const hasTombstone = removing !== null && isSame(model.env.records(host, path).removed, removing);
+      if (fact.kind === "tree_changed") {
+        if (fact.by === "server" && fact.tree.kind === "absent" && version !== null && !hasTombstone)
+          throw new Violation("came_back", `${host} removed ${path} without first writing a tombstone`);
+        return;
+      }
+      // The tombstone makes a removal final, so a retry is not a new decision.
+      if (hasTombstone && isSame(removing, fact.version)) return;
+      const objections = model
+        .configsSince(host, model.env.now())
+        .map(({ clean }) => findObjection(fact, clean));
+      if (!objections.includes(null))
+        throw new Violation("removed_wrongly", `${host} removed ${path} although ${objections[0]}`);
+    },
+    findPending(healthy) {
+      for (const { name } of healthy)
+        for (const path of model.signatures.keys())
+          if (isOverdue(name, path))
+            return ["kept_too_long", `${name} still has ${path}, although no retention rule keeps it`];
+      return null;
+    },
+  };
+}

@@ -1,0 +1,49 @@
+/** Signed: a server records and serves a version only after it has verified a timely signature by an authorised key. */
+import { isSame, type Version } from "../../model/facts.ts";
+import { configsFor, FUTURE_SIGNATURE_MAX_MS, serves, trusts } from "../../model/rules.ts";
+import type { CheckedRun, Invariant } from "../invariant.ts";
+import { Violation } from "../violation.ts";
+
+export function signed({ model }: CheckedRun): Invariant {
+  function checkAuthorised(host: string, path: string, version: Version | null, verb: string): void {
+    if (model.replica(host, path).authorised.some((each) => isSame(each, version))) return;
+    const what = version === null ? "a tree" : model.describe(path, version);
+    throw new Violation(
+      "unauthorised",
+      `${host} ${verb} ${what} at ${path} without a signature that it trusts`,
+    );
+  }
+
+  function checkAdmission(host: string, path: string, version: Version): void {
+    checkAuthorised(host, path, version, "records");
+    if (model.replica(host, path).admitted.some((each) => isSame(each, version))) return;
+    const what = `${host} records ${model.describe(path, version)} at ${path}`;
+    if (!configsFor(model, host, path, version).some((config) => serves(config, path)))
+      throw new Violation("unauthorised", `${what}, which is not a configured path`);
+    const [signature] = model.signaturesOf(path, version);
+    // The rollback of an admitted rollout stays valid, whatever has happened to the clock since.
+    const latest = model.highestWallSince(host, signature?.signedAt ?? 0) + FUTURE_SIGNATURE_MAX_MS + 1;
+    if (version.timestamp > latest)
+      throw new Violation("future_taken", `${what}, which is dated more than five minutes ahead`);
+  }
+
+  return {
+    onFact(fact) {
+      if (fact.kind === "recording") checkAdmission(fact.host, fact.path, fact.version);
+      if (fact.kind === "tree_changed" && fact.by === "server" && fact.tree.kind === "image")
+        checkAuthorised(fact.host, fact.path, fact.version, "serves");
+      if (fact.kind !== "accepted") return;
+      const { host, path, version } = fact;
+      const mayUpload = model
+        .signaturesOf(path, version.image)
+        .some((each) =>
+          model.configsSince(host, each.signedAt).some((config) => trusts(config, each, "client")),
+        );
+      if (!mayUpload)
+        throw new Violation(
+          "unauthorised",
+          `${host} accepted ${model.describe(path, version)}, whose key may not upload to ${path}`,
+        );
+    },
+  };
+}

@@ -1,0 +1,86 @@
+/**
+ * The one liveness check. After the faults have ended, everything that an invariant lists as pending must happen before
+ * a single deadline. Servers outside the script's `core` stay broken, and the others must converge without them.
+ */
+import { Violation } from "../invariants/violation.ts";
+import { isOlder, newestOf } from "../model/facts.ts";
+import { MILLISECOND, SECOND } from "../world/hosts/timeline.ts";
+import { healthyServers, type SimulatedCluster } from "./cluster/cluster-state.ts";
+
+/** The longest chain of documented timeouts that can outlast the faults, in seconds. */
+const TIMEOUT_SECONDS = {
+  noticeDeletedPath: 60,
+  abandonDownloadWithoutSource: 120,
+  backOffAfterAbort: 120,
+  abandonDownloadOnPeer: 120,
+  expireSilentPeer: 60,
+};
+const DEADLINE_MICROS = Object.values(TIMEOUT_SECONDS).reduce((sum, each) => sum + each) * SECOND;
+const UNLIMITED_BITS_PER_SECOND = 10_000_000;
+/** Nothing may be pending at two polls that are this far apart, because a message may still be in flight at the first. */
+const STABLE_MICROS = SECOND;
+const POLL_MIN_MICROS = 50 * MILLISECOND;
+const POLL_MAX_MICROS = 2 * SECOND;
+/** Larger clusters are polled proportionally less often. */
+const POLLED_SERVERS_MAX = 50;
+
+/** Runs the healed cluster until nothing is pending, and returns how many microseconds that took. */
+export function awaitConvergence(cluster: SimulatedCluster): number {
+  const { world, monitor, readers, changes, nodes } = cluster;
+  const [healthy, healedAt] = [healthyServers(cluster), world.timeline.now()];
+  const pollMin = POLL_MIN_MICROS * Math.ceil(nodes.size / POLLED_SERVERS_MAX);
+  let convergedAt: number | null = null;
+  for (let now: number = healedAt; ; world.runUntil(now)) {
+    const pending = changes.findPending(cluster) ?? monitor.findPending(healthy);
+    if (
+      pending !== null &&
+      now >= Math.max(healedAt, cluster.busyUntil) + DEADLINE_MICROS + transferMicros(cluster)
+    )
+      throw new Violation(...pending);
+    if (pending === null && convergedAt !== null && readers.endsAt() === 0) break;
+    convergedAt = pending === null ? (convergedAt ?? now) : null;
+    now +=
+      pending === null
+        ? STABLE_MICROS
+        : Math.max(pollMin, Math.min(POLL_MAX_MICROS, Math.floor((now - healedAt) / 8)));
+  }
+  for (const host of healthy) monitor.reviewTrees(host, "server");
+  monitor.onConverged(healthy);
+  return convergedAt - healedAt;
+}
+
+/** Returns the time needed to send every upload to every server in sequence over the slowest link. */
+function transferMicros({ script, world, nodes, bytes }: SimulatedCluster): number {
+  const { uploadRate = Infinity, downloadRate = Infinity } = script.cluster;
+  const links = world
+    .hosts()
+    .flatMap(({ station }) => [station.up.bitsPerSecond, station.down.bitsPerSecond]);
+  return (
+    (8 * bytes * nodes.size * SECOND) /
+    Math.min(UNLIMITED_BITS_PER_SECOND, 8 * uploadRate, 8 * downloadRate, ...links)
+  );
+}
+
+/** A path whose newest version reached a healthy server, but is on none of them because it had no source. */
+export type UnavailablePath = { readonly path: string; readonly why: "never_whole" | "copies_lost" };
+
+/** Lists the unavailable paths for the summary of a run. The liveness check covers them like any other path. */
+export function findUnavailablePaths(cluster: SimulatedCluster): readonly UnavailablePath[] {
+  const { model } = cluster;
+  return [...model.signatures.keys()].flatMap((path) => {
+    const replicas = healthyServers(cluster).map(({ name }) => model.replica(name, path));
+    const newest = newestOf(...replicas.flatMap(({ admitted }) => admitted));
+    if (newest === null) return [];
+    const isAccountedFor = replicas.some(
+      ({ tree, removing, results }) =>
+        (tree.kind === "image" && tree.image === newest.image && !tree.isDamaged) ||
+        !isOlder(removing, newest) ||
+        results.check.get(newest.image) === "refused",
+    );
+    if (isAccountedFor) return [];
+    return {
+      path,
+      why: replicas.some((each) => each.hasServed(newest.image)) ? "copies_lost" : "never_whole",
+    };
+  });
+}

@@ -1,0 +1,74 @@
+/** The monitor of a run: passes everything that happens in the simulated world to the invariants and the model. */
+import type { Effect } from "../../../kernel/boundary/effect.ts";
+import type { Event } from "../../../kernel/boundary/event.ts";
+import { combineHandlers, createStepDecoder, parseTraceEvent } from "../../invariants/dispatch.ts";
+import { GUARANTEES, TREE_GUARANTEES } from "../../invariants/guarantees/all.ts";
+import type { CheckedRun, Invariant } from "../../invariants/invariant.ts";
+import { PROTOCOL_INVARIANTS } from "../../invariants/protocol/all.ts";
+import type { Fact, Impairment } from "../../model/facts.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import { DB_ROOT } from "../../world/network/addresses.ts";
+import { recordServerStep } from "./server-facts.ts";
+import { createTreeWatcher, type TreeWatcher } from "./tree-watcher.ts";
+
+export type Monitor = Required<Pick<Invariant, "onFsCall" | "onReport" | "findPending" | "onConverged">> & {
+  /** Checks a fact, and then applies it to the model. */
+  readonly record: (fact: Fact) => void;
+  readonly impair: (host: string, impairment: Impairment) => void;
+  /** Reports the trees of a server after something has changed its disk. */
+  readonly reviewTrees: TreeWatcher;
+  readonly onStep: (host: Host, event: Event, effects: readonly Effect[]) => void;
+};
+
+/** @param runsKernel false for a custom protocol, whose messages and database are opaque */
+export function createMonitor(run: CheckedRun, runsKernel: boolean): Monitor {
+  const { model } = run;
+  const invariants = (runsKernel ? [...GUARANTEES, ...PROTOCOL_INVARIANTS] : TREE_GUARANTEES).map((create) =>
+    create(run),
+  );
+  const onFact = combineHandlers(invariants, "onFact");
+  const onLog = combineHandlers(invariants, "onLog");
+  const onStep = combineHandlers(invariants, "onStep");
+  const onFsCall = combineHandlers(invariants, "onFsCall");
+  const decodeStep = createStepDecoder();
+  const reviewTrees = createTreeWatcher(model, runsKernel, record);
+
+  function record(fact: Fact): void {
+    onFact(fact);
+    model.apply(fact);
+  }
+
+  return {
+    record,
+    reviewTrees,
+    impair: (host, impairment) => record({ kind: "impaired", host, impairment }),
+    onReport: combineHandlers(invariants, "onReport"),
+    onConverged: combineHandlers(invariants, "onConverged"),
+    onStep(host, event, effects) {
+      if (!runsKernel) return;
+      const step = decodeStep(host.name, event, effects);
+      if (model.servers.has(host.name)) recordServerStep(host, step, record);
+      for (const effect of effects)
+        if (effect.kind === "trace") onLog(host, parseTraceEvent(effect.mark, effect.fields));
+      onStep(host, step);
+    },
+    onFsCall(host, call, request) {
+      const changesNames =
+        call.call === "rename" || call.call === "unlink" || call.call === "remove_directory";
+      if (
+        changesNames &&
+        model.servers.has(host.name) &&
+        host.disk.rootOf(call.call === "rename" ? call.toDir : call.dir) !== DB_ROOT
+      )
+        reviewTrees(host, "server");
+      onFsCall(host, call, request);
+    },
+    findPending(healthy) {
+      for (const { findPending } of invariants) {
+        const pending = findPending?.(healthy) ?? null;
+        if (pending !== null) return pending;
+      }
+      return null;
+    },
+  };
+}

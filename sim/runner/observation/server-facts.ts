@@ -1,0 +1,86 @@
+/** Translates a step of a server's kernel into facts. It reads only the step's event and effects, never the kernel's state. */
+import type { Effect } from "../../../kernel/boundary/effect.ts";
+import { toHex } from "../../../kernel/core/base/text.ts";
+import { type DecodedStep, type LoggedTraceEvent, parseTraceEvent } from "../../invariants/dispatch.ts";
+import { ownReceiptIn, readCborItem } from "../../invariants/frame-decoder.ts";
+import type { Fact } from "../../model/facts.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import { readPreviousRun, versionIn } from "./inspect-server.ts";
+
+export function recordServerStep(
+  server: Host,
+  { event, effects, sent, finished }: DecodedStep,
+  record: (fact: Fact) => void,
+): void {
+  const host = server.name;
+  if (event.kind === "keys_changed") record({ kind: "reloaded", host });
+  if (event.kind === "keep_list")
+    record({ kind: "keep_list_read", host, text: event.file.kind === "text" ? event.file.text : null });
+  const done = finished?.result.ok === true ? finished.request : null;
+  if (done?.kind === "recover") record(readPreviousRun(server));
+  if (done?.kind === "put_state")
+    record({
+      kind: "committed",
+      host,
+      path: done.place.path,
+      version: versionIn(done.state),
+      isDownload: false,
+    });
+  for (const effect of effects) recordEffect(host, effect, record);
+  for (const frame of sent) {
+    const receipt = ownReceiptIn(frame);
+    if (receipt !== null) record({ kind: "receipt_sent", host, path: receipt[0], image: receipt[1] });
+  }
+}
+
+function recordEffect(host: string, effect: Effect, record: (fact: Fact) => void): void {
+  if (effect.kind === "trace") {
+    const fact = factOfLogEvent(host, parseTraceEvent(effect.mark, effect.fields));
+    if (fact !== null) record(fact);
+  } else if (effect.kind === "verify") {
+    for (const payload of new Set(effect.checks.map((check) => check.payload))) {
+      const item = readCborItem(payload);
+      const [path, image, timestamp] = Array.isArray(item) ? item : [];
+      if (typeof path === "string" && image instanceof Uint8Array)
+        record({
+          kind: "verifying",
+          host,
+          path,
+          version: { image: toHex(image), timestamp: Number(timestamp) },
+        });
+    }
+  } else if (effect.kind === "disk") {
+    const { request } = effect;
+    if (request.kind === "remove")
+      record({ kind: "removing", host, path: request.place.path, version: request.floor });
+    if (request.kind === "put_promise" || request.kind === "put_state")
+      record({ kind: "recording", host, path: request.place.path, version: versionIn(request.state) });
+  }
+}
+
+function factOfLogEvent(host: string, { mark, fields, path, image, reason }: LoggedTraceEvent): Fact | null {
+  const version = { image, timestamp: Number(fields["timestamp"]) };
+  switch (mark) {
+    case "upload_accepted":
+      return { kind: "accepted", host, path, version };
+    case "upload_refused":
+      return { kind: "rejected", host, path, image, reason };
+    case "download_started":
+      return { kind: "downloading", host, path, version };
+    case "download_superseded":
+      return { kind: "superseded", host, path, image };
+    case "download_aborted":
+      return { kind: "aborted", host, path, image, reason };
+    case "download_done":
+      return { kind: "committed", host, path, version, isDownload: true };
+    case "image_removed":
+      return { kind: "removed", host, path, version };
+    case "image_missing":
+    case "image_damaged":
+      return { kind: "damage_reported", host, path };
+    case "voters_forced":
+      return { kind: "impaired", host, impairment: "votes_lost" };
+    default:
+      return null;
+  }
+}

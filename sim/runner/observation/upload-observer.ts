@@ -1,0 +1,80 @@
+/** Records what uploading clients sign, and what a custom protocol says about its uploads. */
+import { ROLLBACK_OFFSET_MS } from "../../../kernel/reconciliation/version.ts";
+import { Violation } from "../../invariants/violation.ts";
+import { isOlder, isSame, type Version } from "../../model/facts.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import type { SimulatedCluster } from "../cluster/cluster-state.ts";
+import type { ClientSpec, MachineOutput, RunLookup } from "../protocols/protocol-interface.ts";
+
+export function observeOutput(cluster: SimulatedCluster, { name }: Host, output: MachineOutput): void {
+  const { nodes, clients, protocol, model, monitor, deliveries, signed, world } = cluster;
+  const spec = nodes.get(name) ?? clients.get(name);
+  for (const observation of spec === undefined ? [] : protocol.observe(spec, output, lookupIn(cluster))) {
+    const client = [...clients.values()].find(({ id }) => id === observation.upload);
+    if (client === undefined) continue;
+    if (observation.kind === "signed") {
+      recordSignature(cluster, client, observation);
+      continue;
+    }
+    const [{ host }, { path }, version] = [observation, client.upload, signed.get(client.name)];
+    if (observation.kind === "acknowledged") deliveries.reported(client.id, host, world.timeline.now());
+    if (version === undefined) continue;
+    const isTie = (other: Version): boolean =>
+      other.timestamp === version.timestamp && other.image !== version.image;
+    if (model.replica(host, path).admitted.some(isTie))
+      cluster.coverage.countRareEvent("equal_timestamps_met");
+    if (protocol.speaks) continue; // `server-facts.ts` observes the kernel directly.
+    if (observation.kind === "accepted") model.apply({ kind: "recording", host, path, version });
+    else if (!isOlder(version, model.replica(host, path).version))
+      monitor.record({ kind: "receipt_sent", host, path, image: version.image });
+  }
+}
+
+function recordSignature(cluster: SimulatedCluster, client: ClientSpec, { image, timestamp }: Version): void {
+  const { model, monitor, signed, sources, deliveries } = cluster;
+  const {
+    name,
+    upload: { path, key, mode },
+    canary,
+  } = client;
+  // A conditional upload may sign its own image again, or complete the change of another client.
+  const isOwn = (signed.get(name)?.image ?? image) === image;
+  const content = isOwn ? sources.get(name) : model.contentOf(path, image);
+  if (content === undefined || content === null)
+    throw new Violation("unauthorised", `${name} signed an image that nobody has uploaded`);
+  const common = { path, client: name, key, signedAt: model.env.now() };
+  const own = isOwn
+    ? { condition: client.oldImage, steps: canary?.steps ?? [], isAutomatic: client.rollback !== undefined }
+    : { condition: image, steps: [], isAutomatic: true };
+  monitor.record({ kind: "signed", signature: { ...common, ...own, image, timestamp, content, mode } });
+  if (!isOwn) return;
+  signed.set(name, { image, timestamp });
+  deliveries.signed(client.id, common.signedAt);
+  const [fallback] = model.signaturesOf(path, canary?.before ?? "");
+  if (fallback === undefined) return;
+  const rollback = {
+    timestamp: timestamp + ROLLBACK_OFFSET_MS,
+    condition: null,
+    steps: [],
+    isAutomatic: true,
+  };
+  monitor.record({ kind: "signed", signature: { ...fallback, ...common, ...rollback, mode: "replace" } });
+}
+
+function lookupIn({ nodes, clients, signed }: SimulatedCluster): RunLookup {
+  return {
+    uploadsOf: (path, image, timestamp) =>
+      [...clients.values()]
+        .filter(
+          ({ name, upload }) =>
+            upload.path === path && isSame(signed.get(name) ?? null, { image, timestamp }),
+        )
+        .map(({ id }) => id),
+    hostOfMachine(machine) {
+      const found = [...nodes.values()].filter((spec) => spec.machine === machine);
+      // A cloned machine ID does not identify a single host.
+      return found.length === 1 ? (found[0]?.name ?? null) : null;
+    },
+    hostOfAddress: (address) => [...nodes.values()].find((spec) => spec.address === address)?.name ?? null,
+  };
+}
