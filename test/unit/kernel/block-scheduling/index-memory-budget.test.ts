@@ -55,9 +55,10 @@ function append(rig: Rig, conn: number, nth: number, name: string): void {
 }
 
 /** Advances time by `ms`, completing every index load and stage preparation, and checks that the budget holds. */
-function wait(rig: Rig, ms: number): void {
+function wait(rig: Rig, ms: number, everySecond?: () => void): void {
   for (let passed = 0; passed < ms; passed += 1_000) {
     rig.wait(1_000);
+    everySecond?.();
     for (const download of rig.node.downloads.running.values()) {
       if (download.phase.kind !== "loading") continue;
       const { image } = download.pending;
@@ -122,12 +123,11 @@ test("advertises the same progress for a download whether it is active or suspen
   rig.done("put_promise");
   rig.done("load_index", { kind: "index", index: { ...largeIndex, image: imageOf(100) } });
   const phases = new Set<string>();
-  for (let ms = 0; ms < requestMs * 5; ms += 1_000) {
-    wait(rig, 1_000);
+  wait(rig, requestMs * 5, () => {
     phases.add(first.phase.kind);
     expect(progressMask(first)).toBe(mask);
-  }
-  expect([...phases]).toEqual(["blocks", "waiting"]);
+  });
+  expect([...phases]).toEqual(["blocks", "waiting", "loading"]);
 });
 
 test("does not suspend a download while a slow disk is still writing its blocks", () => {

@@ -79,6 +79,7 @@ test.each([
     "/|/a|  x s y|/a/b|/a/x",
     "index_conflict",
   ],
+  ["a line that is a prefix of the old one", "/|  a f 0|  b s xy", "/|  a f 0|  b s x", "fine"],
   ["a file that has become a directory", "/|/a|  x f 0|/b", "/|/a|/a/x|/b", "fine"],
   [
     "copied files whose directory line was removed",

@@ -34,7 +34,7 @@ stuck /more; offered; next
   verify
 
 # counts downloads that are waiting for index memory towards the limit
-start downloadsPerBaseMax=2 downloadIndexBytesMax=10000
+start downloadsPerBaseMax=2 downloadIndexBytesMax=1
 always verify: done verify put_promise load_index blocks=200
 lists n1 a=A@0 b=B@0 c=C@0 d=D@0 e=E@0 f=F@0 g=G@0 h=H@0; page /status/ downloads
 ----
