@@ -9,6 +9,7 @@
  */
 import * as fc from "fast-check";
 import { arbitraryScript, type ScriptBounds, withScriptPrinter } from "./script-arbitrary.ts";
+import { preservingProperty } from "./preserving-property.ts";
 import { createCrypto, type Crypto } from "../../world/determinism/cached-crypto.ts";
 import { type RunFailure, runScript } from "../../runner/run.ts";
 import { printScript, type Script } from "../script/script.ts";
@@ -45,12 +46,9 @@ export function scriptProperty(
   cast: ProtocolUnderTest,
   { bounds, crypto = createCrypto(), adapt = (script) => script }: PropertyOptions = {},
 ): fc.IProperty<[Script]> {
-  // Many of the candidates that fast-check tries while it shrinks yield the same script.
-  const passed = new Set<string>();
-  return fc.property(arbitraryScript(bounds).map(adapt).map(withScriptPrinter), (script) => {
-    const text = printScript(script);
-    if (!passed.has(text)) assertInvariants(script, cast, crypto);
-    passed.add(text);
+  return preservingProperty(arbitraryScript(bounds).map(adapt).map(withScriptPrinter), (script) => {
+    const { failure } = runScript(script, cast, { crypto, counted: true });
+    return failure === null ? null : new InvariantViolationError(script, failure);
   });
 }
 
