@@ -54,6 +54,7 @@ rate, and lists the marks, faults, phases and kernel functions that the search d
       asText,
       "write the script of each failure to this directory, and reduce up to three per invariant",
     ),
+    "--fast": flag("only check the invariants: no kernel coverage, digests, determinism checks or reduction"),
     "--json": flag("print the summary as JSON, including kernel branch coverage (slower)"),
     ...MULTI_SEED_OPTIONS,
   },
@@ -65,7 +66,7 @@ rate, and lists the marks, faults, phases and kernel functions that the search d
     return { range, lengthMs: seeds === null ? (minutes ?? 1) * 60_000 : Infinity, keepGoing };
   },
   async run(args) {
-    const { json, out, keepGoing } = args;
+    const { json, out, keepGoing, fast } = args;
     const saver = args.save === null ? null : createFailureSaver(args.save, args);
     // Regression scripts are written for Ciruela's kernel, so a hunt on a custom protocol (`--cast`) runs only seeds.
     const work = await (args.seeds !== null || args.cast !== null ? scheduleSeeds : scheduleSeedsAndScripts)(
@@ -77,10 +78,15 @@ rate, and lists the marks, faults, phases and kernel functions that the search d
     const shouldContinue = (): boolean =>
       performance.now() - startedAt < args.lengthMs || work.shares().seeds < work.shares().kept;
     function* tasks(): Iterable<SimTask> {
-      const hashed = json || out !== null;
-      const shrinkRunsMax = keepGoing ? 0 : SHRINK_RUNS_MAX;
+      const hashed = !fast && (json || out !== null);
+      const shrinkRunsMax = keepGoing || fast ? 0 : SHRINK_RUNS_MAX;
       for (let at = 0; at < work.count && shouldContinue(); at++)
-        yield { of: work.of(at), twice: at % DETERMINISM_CHECK_INTERVAL === 0, hashed, shrinkRunsMax };
+        yield {
+          of: work.of(at),
+          twice: !fast && at % DETERMINISM_CHECK_INTERVAL === 0,
+          hashed,
+          shrinkRunsMax,
+        };
     }
     let reach: KernelCoverage | null = null;
     const reports = await runTasks(args, tasks(), {
@@ -93,7 +99,7 @@ rate, and lists the marks, faults, phases and kernel functions that the search d
       },
       ...(args.seeds === null ? {} : { count: work.count }),
       spent: work.spent,
-      reached: (of) => (reach = of),
+      ...(fast ? {} : { reached: (of: KernelCoverage) => (reach = of) }),
       branches: json,
     });
     const seconds = (performance.now() - startedAt) / 1000;
@@ -104,7 +110,7 @@ rate, and lists the marks, faults, phases and kernel functions that the search d
     const summary = [results, seconds, reach, work.shares()] as const;
     printLine(json ? JSON.stringify(huntSummaryJson(...summary)) : describeHunt(...summary));
     if (out !== null) await writeResultFile(out, { results, reach });
-    await saver?.reduce();
+    if (!fast) await saver?.reduce();
     const firstFailedAt = reports.findIndex(({ defect }) => defect !== null);
     const firstFailure = reports[firstFailedAt];
     if (firstFailure === undefined || json) return exitStatusOfRun(firstFailure);

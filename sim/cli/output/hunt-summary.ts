@@ -145,6 +145,7 @@ export function huntSummaryJson(
   const isCustomProtocol = results[0]?.own !== undefined;
   return {
     seeds: results.filter(({ isKept }) => isKept !== true).length,
+    largeWorlds: countLargeWorlds(results),
     kept: results.filter(({ isKept }) => isKept === true).length,
     seconds: Math.round(seconds),
     processorSeconds: {
@@ -192,6 +193,7 @@ function describeRuns(results: readonly SeedResult[], seconds: number | null): r
         ? "too few seeds to estimate the failure rate"
         : `failure rate: below 1 in ${Math.floor(valid / RULE_OF_THREE)} seeds, with 95 % confidence`
       : failures.map(({ name, trouble }) => `${name}: ${trouble}`).join("\n"),
+    `large worlds: ${countLargeWorlds(results)} of ${seeds.length} seeds`,
     `seeds not counted (too little traffic before the first fault): ${invalid.length}${listRunNames(invalid)}`,
     ...(results[0]?.own?.hasUploads === false
       ? []
@@ -200,6 +202,10 @@ function describeRuns(results: readonly SeedResult[], seconds: number | null): r
         ]),
     ...(exempt.length === 0 ? [] : [`  reasons: ${formatCounts(totalCounts(exempt, "excuses"))}`]),
   ];
+}
+
+function countLargeWorlds(results: readonly SeedResult[]): number {
+  return results.filter(({ isLarge, isKept }) => isLarge === true && isKept !== true).length;
 }
 
 function describeCpuTime(cpuTime: HuntCpuTime | null): readonly string[] {

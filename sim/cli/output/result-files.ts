@@ -72,7 +72,9 @@ export function mergeResults(all: readonly SeedResult[]): readonly SeedResult[] 
   const byName = new Map<string, SeedResult>();
   for (const each of all) {
     const previous = byName.get(each.name);
-    if (previous !== undefined && previous.digest !== each.digest)
+    // `hunt --fast` computes no digests.
+    if (previous !== undefined && each.digest === "") continue;
+    if (previous !== undefined && previous.digest !== "" && previous.digest !== each.digest)
       throw new SimUsageError(`${each.name} has two digests, ${previous.digest} and ${each.digest}`);
     byName.set(each.name, each);
   }

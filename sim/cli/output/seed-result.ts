@@ -1,5 +1,7 @@
 /** The summary of one run that is stored in result files. Its field names are part of the file format. */
 import type { RunReport } from "../../runner/checking/check-script.ts";
+import { isLargeWorld } from "../../scenarios/generators/world-plan.ts";
+import { parseScript } from "../../scenarios/script/parse-script.ts";
 import { failureCodeOf } from "./failure-code.ts";
 import { type ScriptLineCounts, countLineKinds } from "../coverage/script-line-coverage.ts";
 
@@ -28,6 +30,8 @@ export type SeedResult = CopiedFields & {
   readonly lines?: ScriptLineCounts;
   /** True if the run was a regression script rather than a generated scenario. */
   readonly isKept?: true;
+  /** True if the script has many servers and many lines. */
+  readonly isLarge?: true;
 };
 
 export function toSeedResult(name: string, report: RunReport): SeedResult {
@@ -37,6 +41,7 @@ export function toSeedResult(name: string, report: RunReport): SeedResult {
     .filter((key) => key in report)
     .map((key) => [key, report[key]]);
   const lines = countLineKinds(report);
+  const parsed = parseScript(report.script);
   const code = failureCodeOf(report);
   return {
     name,
@@ -44,5 +49,6 @@ export function toSeedResult(name: string, report: RunReport): SeedResult {
     ...(code === null ? {} : { code }),
     ...(Object.fromEntries(copied) as CopiedFields),
     lines,
+    ...(parsed.ok && isLargeWorld(parsed.script) ? { isLarge: true } : {}),
   };
 }

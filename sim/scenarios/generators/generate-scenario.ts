@@ -97,11 +97,10 @@ function writeScript(seed: number, plan: WorldPlan): Script {
   perform(({ next }) => [next(), 500], pick(0, 0, 0, 0, 1));
   for (const { opening } of features) if (opening !== undefined) perform(opening, below(2));
   const tables = features.flatMap(({ operations }) => (operations === undefined ? [] : [operations]));
-  // A focus without operations is a fixed situation, whose outcome a later upload would often hide.
-  const count = features[0]?.operations === undefined && plan.nodes < 5 ? pick(0, 0, 1) : plan.operations;
-  for (let nth = 0; nth < count && tables.length > 0 && (nth === 0 || lines.length < plan.linesMax); nth++) {
+  const hasRoom = (): boolean => lines.filter(({ verb }) => verb.kind !== "run").length < plan.linesMax;
+  for (let nth = 0; nth < plan.operations && tables.length > 0 && (nth === 0 || hasRoom()); nth++) {
     const table = nth % 2 === 0 && nth < 4 ? tables[0] : pick(...tables);
-    perform(pick(...(table ?? [])), lines.length < plan.linesMax ? pick(0, 1, 1, 1, 2) : 0);
+    perform(pick(...(table ?? [])), hasRoom() ? pick(0, 1, 1, 1, 2) : 0);
     timeMs += plan.pauseMs + below(pick(100, 1_000, 3_000));
   }
   for (const host of lost) {

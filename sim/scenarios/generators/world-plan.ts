@@ -8,6 +8,7 @@ import { assert } from "../../../kernel/core/base/assert.ts";
 import { keyedPrng } from "../../../kernel/core/base/prng.ts";
 import { CONTENT_VARIANTS } from "../../world/disk/content/generated-trees.ts";
 import { CONSTANT_BOUNDS } from "../script/kernel-constants.ts";
+import type { Script } from "../script/script.ts";
 import { FAULTS, TRANSIENT_FAULTS } from "./faults/fault-table.ts";
 import { CLIENT_FEATURES } from "./features/clients.ts";
 import { CLUSTER_FEATURES } from "./features/cluster.ts";
@@ -40,8 +41,9 @@ export const WORLD_FEATURES: FeatureTable = {
   ...CLUSTER_FEATURES,
 };
 
-/** The interval is prime, so that every shard of a range gets its share. */
+/** One in this many seeds is a large world. The number is prime, so that every shard of a range gets its share. */
 const LARGE_WORLD_INTERVAL = 19;
+const LARGE_WORLD_MIN = { nodes: 5, lines: 30 };
 /** More servers than one server tracks or considers as block sources. */
 const CROWDED_NODES = 18;
 /** Clusters of at least this size batch their input, which saves a third of the CPU time. */
@@ -67,17 +69,20 @@ const FAULTS_BY_WEIGHT = Object.entries(FAULTS).flatMap(([kind, [weight]]) =>
 /** A feature without operations is one fixed situation, which only a world with that focus contains. */
 const SECONDARY_FEATURES = FEATURES_BY_WEIGHT.filter((name) => featureOf(name).operations !== undefined);
 
-/** Returns true if the generator gives this seed at least five servers and a long script. */
-export function isLargeWorld(seed: number): boolean {
-  return seed % LARGE_WORLD_INTERVAL === 0;
+export function isLargeWorld({ cluster, lines }: Script): boolean {
+  return cluster.nodes >= LARGE_WORLD_MIN.nodes && lines.length >= LARGE_WORLD_MIN.lines;
 }
 
 export function planWorld(seed: number): WorldPlan {
   const random = randomOf(keyedPrng(seed, "world"));
   const { pick, below, oneIn } = random;
-  const [isLarge, focus] = [isLargeWorld(seed), focusOf(seed)];
+  const [isLarge, focus] = [seed % LARGE_WORLD_INTERVAL === 0, focusOf(seed)];
   const { likes = [], nodes: sizes = [2, 3, 3, 3, 3, 3, 3, 3, 3, 4] } = featureOf(focus);
-  const nodes = isLarge ? (oneIn(25) ? CROWDED_NODES : pick(5, 5, 5, 6, 7)) : pick(...sizes);
+  const nodes = isLarge
+    ? oneIn(25)
+      ? CROWDED_NODES
+      : LARGE_WORLD_MIN.nodes + pick(0, 0, 0, 1, 2)
+    : pick(...sizes);
   const features = compatibleFeatures([
     focus,
     ...likes.filter(() => oneIn(3)),
@@ -99,8 +104,9 @@ export function planWorld(seed: number): WorldPlan {
       ...enabled.toReversed().map(({ settings }) => settings?.(random) ?? ""),
     ),
     contentVariant: oneIn(5) ? 1 + below(CONTENT_VARIANTS.max) : 0,
-    operations: isLarge ? 30 : 2 + below(2),
-    linesMax: isLarge ? 30 : 10,
+    // A focus without operations is a fixed situation, whose outcome a later upload would often hide.
+    operations: isLarge ? Infinity : featureOf(focus).operations === undefined ? pick(0, 0, 1) : pick(2, 3),
+    linesMax: isLarge ? LARGE_WORLD_MIN.lines : 10,
     pauseMs: 0,
   };
 }

@@ -9,6 +9,7 @@ import type { Event } from "../../../kernel/boundary/event.ts";
 import { createRollingHash } from "./rolling-hash.ts";
 import { type InspectableState, stateDigest } from "./state-digest.ts";
 import { hashString } from "./string-hash.ts";
+import { MachineFailure } from "../hosts/machine-failure.ts";
 import type { Timeline } from "../hosts/timeline.ts";
 
 /** One step of a state machine: an event and the effects that it produced. */
@@ -68,6 +69,8 @@ export type Trace = {
   /** Returns the hash of the whole run so far as 32 hex digits. */
   digest(): string;
   steps(): number;
+  /** Makes every step after this many throw a `MachineFailure`. */
+  limitSteps(max: number): void;
   /** Returns the most recent steps, oldest first. */
   recent(): readonly TraceStep[];
 };
@@ -81,6 +84,7 @@ const RECENT_STEPS_MAX = 200;
 export function createTrace(timeline: Timeline, listener: TraceListener = {}, isHashed = true): Trace {
   const [hash, reader] = [createRollingHash(), isHashed ? listener : {}];
   let steps = 0;
+  let stepsMax = Infinity;
   let ids = 0;
   let recent: TraceStep[] = [];
 
@@ -91,6 +95,12 @@ export function createTrace(timeline: Timeline, listener: TraceListener = {}, is
       const time = timeline.now();
       const moment: TraceStep = { step: steps, time, host, event, effects, cause: timeline.cause(), id: ids };
       timeline.setCause(ids);
+      if (steps > stepsMax)
+        throw new MachineFailure(
+          host,
+          formatTraceStep(moment),
+          `the run exceeds its limit of ${stepsMax} events, which suggests a livelock`,
+        );
       if (!isHashed) return (recent[0] = moment);
       hash.number(time);
       hash.text(host);
@@ -121,6 +131,9 @@ export function createTrace(timeline: Timeline, listener: TraceListener = {}, is
       return hash.digest();
     },
     steps: () => steps,
+    limitSteps(max) {
+      stepsMax = max;
+    },
     recent: () => recent.slice(-RECENT_STEPS_MAX),
   };
 }

@@ -81,6 +81,7 @@ export function createWorld({
     hosts: () => [...hosts.values()],
     runUntil: (time) => timeline.runUntil(time),
     close() {
+      if (counted) return;
       const names = [...hosts.keys()].toSorted();
       const step = Math.ceil(names.length / FINAL_STATES_MAX);
       for (const name of names.filter((_, at) => at % step === 0)) {
