@@ -53,7 +53,9 @@ export async function scheduleSeedsAndScripts(seeds: SeedRange, part: Shard | nu
     assert(found !== undefined, "regression scripts are scheduled only if at least one exists");
     const { file, script } = found;
     const seedOffset = position - all.length;
-    return { file, script: seedOffset < 0 ? script : { ...script, seed: seeds.from + seedOffset } };
+    if (seedOffset < 0) return found;
+    // The results of a script are known only for its own seed, whereas the invariants hold for every seed.
+    return { file, script: { ...script, seed: seeds.from + seedOffset, expectations: [] } };
   };
   const regressionRuns: RunSource = {
     of: (at) => ({ script: printScript(runAt(at).script) }),
