@@ -6,6 +6,7 @@ import { getOrCreate } from "../../invariants/tables.ts";
 import type { HISTORY_SUBJECTS, Subject } from "../../scenarios/script/expectation-grammar.ts";
 import { actionsOf, type Script } from "../../scenarios/script/script.ts";
 import type { Host, HostObserver } from "../../world/hosts/host-types.ts";
+import { sumBy } from "../checking/counters.ts";
 import { compilePattern, type Observation, observationOf } from "./observation.ts";
 
 export type HostHistory = Required<Pick<HostObserver, "stepped" | "performed">> & {
@@ -60,7 +61,10 @@ export function createHostHistory(script: Script, now: () => number): HostHistor
       if (event.kind === "conn_open") peers.set(`${host.name} ${event.conn}`, event.address);
       for (const effect of effects) recordEffect(host, effect);
     },
-    performed: (host, call, request) => record(host, "call", call.call, { ...call, request }),
+    performed(host, call, request) {
+      const batch = call.call === "digest_names" && { length: sumBy(call.sizes, Number) };
+      record(host, "call", call.call, { ...call, ...batch, request });
+    },
     observe: (host, subject) =>
       (records.get(`${host.name} ${subject}`) ?? []).map(({ name, fields, time }) => ({
         name,

@@ -11,7 +11,7 @@ import {
 } from "../../world/disk/content/generated-trees.ts";
 import type { TreeEntry } from "../../world/disk/disk.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
-import { DB_ROOT, IMAGES_ROOT } from "../../world/network/addresses.ts";
+import { DB_ROOT, IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
 import type { NodeSpec } from "../protocols/protocol-interface.ts";
 import { type Observation, observationOf } from "./observation.ts";
 
@@ -27,8 +27,10 @@ export type StateObserver = (
 export const STATE_OBSERVERS: Readonly<Record<keyof typeof STATE_SUBJECTS, StateObserver>> = {
   tree(host, path, { script, nodes }) {
     const [, key, ...names] = path.split("/");
-    const { directories = [], beside = [] } = nodes.get(host.name) ?? {};
-    const root = [...directories, ...beside].find((each) => each.key === key)?.root;
+    const spec = nodes.get(host.name);
+    // A base directory that a reload has moved keeps its root on the simulated disk.
+    const root =
+      spec && key === SITE_KEY ? IMAGES_ROOT : spec?.beside?.find((each) => each.key === key)?.root;
     if (root === undefined || /[*|]/.test(path)) return null;
     const tree = host.disk.subtree(root, byteStringOfText(names.join("/")));
     return tree === null ? [] : [observationOf(path, { content: identifyContent(script, tree.entries) })];

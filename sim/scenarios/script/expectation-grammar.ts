@@ -24,7 +24,7 @@ export const HISTORY_SUBJECTS = {
   surveyed: "a server in the result of `read servers=yes`",
   sent: "a message by type, or `datagram`, with `kind`, `size`, `peer` and its body",
   effect: "an effect of the kernel, such as `run_hook`, `dial` or `disk`",
-  call: "a file-system call, with the kind of its disk `request`",
+  call: "a file-system call, with the kind of its disk `request`; `length` is the bytes read or hashed",
 } as const;
 
 const SUBJECTS = { ...STATE_SUBJECTS, ...HISTORY_SUBJECTS };
