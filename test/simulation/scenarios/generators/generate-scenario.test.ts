@@ -65,7 +65,7 @@ test.each([
   ["fail", [...FAILING_CALLS, ...FAILING_CODES]],
   ["when", WHEN_PHASES],
   ["betray", BYZANTINE_BEHAVIOURS],
-  ["keep", KEEP_LIST_FORMATS],
+  ["keep", KEEP_LIST_FORMATS.filter((format) => format !== "names")], // The default is not printed.
   ["cut", TRAFFIC_KINDS],
   ["disable", FEATURES],
   ["upload", [...CACHE_FAULTS, ...STAMP_QUALITIES]],
