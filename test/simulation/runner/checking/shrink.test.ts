@@ -2,7 +2,12 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { arbitraryScript } from "../../../../sim/scenarios/fast-check/script-arbitrary.ts";
-import { printScript, printVerb, type Script } from "../../../../sim/scenarios/script/script.ts";
+import {
+  actionOfVerb,
+  printScript,
+  printVerb,
+  type Script,
+} from "../../../../sim/scenarios/script/script.ts";
 import { shrinkScript } from "../../../../sim/runner/checking/shrink.ts";
 import { checkScript } from "../../../../sim/runner/checking/check-script.ts";
 import { isSameViolation } from "../../../../sim/runner/checking/same-violation.ts";
@@ -41,7 +46,7 @@ test("the shrunk script still fails and contains only the lines needed to fail",
         const [first, second] = smaller.lines.filter(({ verb }) => verb.kind === "crash");
         const others = smaller.lines.filter((line) => line !== first && line !== second);
         // A server that a crash names must still be created.
-        expect(others.filter(({ verb }) => verb.kind !== "join")).toEqual([]);
+        expect(others.filter(({ verb }) => actionOfVerb(verb).kind !== "join")).toEqual([]);
         expect(fails(smaller)).toBe(true);
         expect(smaller.cluster.nodes).toBeLessThanOrEqual(Math.max(2, namedServers(smaller).size));
         // The shrinker may rename servers.
