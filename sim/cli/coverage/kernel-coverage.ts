@@ -3,6 +3,7 @@
  * lines.
  */
 import { SourceMap } from "node:module";
+import { partitionPoint } from "../../../kernel/core/base/binary-search.ts";
 import { CONSTANT_REGISTRY } from "../../scenarios/script/kernel-constants.ts";
 import type { WorkerCoverage } from "./worker-protocol.ts";
 
@@ -124,7 +125,7 @@ function createSourceLocator(text: string, map: string): (at: number, name: stri
   const lines = [0];
   for (let at = text.indexOf("\n"); at >= 0; at = text.indexOf("\n", at + 1)) lines.push(at + 1);
   return (at, name) => {
-    const row = lines.findLastIndex((start) => start <= at);
+    const row = partitionPoint(0, lines.length, (each) => (lines[each] ?? 0) <= at) - 1;
     const entry = entries.findEntry(row, at - (lines[row] ?? 0));
     if (!("originalSource" in entry) || !entry.originalSource.startsWith(KERNEL_PREFIX)) return null;
     const { originalSource: file, originalLine } = entry;

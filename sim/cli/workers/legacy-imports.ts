@@ -2,7 +2,7 @@
  * Keeps `--cast` files that were written for earlier releases working after modules have moved or exports have been
  * renamed. The tables cover every module that the guide or the examples of a release imported.
  */
-import { join, relative, resolve } from "node:path";
+import { basename, join, relative, resolve } from "node:path";
 import type { PluginBuild } from "esbuild";
 
 /** Maps the former path of a module to its current path. Both are relative to the project root. */
@@ -47,7 +47,10 @@ const NAMESPACE = "moved-module";
  * Makes esbuild resolve an import of a moved module's old path to a generated module that re-exports from the new path.
  */
 export function redirectLegacyImports(build: PluginBuild, projectRoot: string): void {
-  build.onResolve({ filter: /^[./].*\.ts$/ }, ({ path, resolveDir }) => {
+  // Each import that matches costs a round trip from the esbuild process, so select by file name first.
+  const names = Array.from(MOVED_MODULES.keys(), (path) => basename(path, ".ts"));
+  const filter = new RegExp(`^([./].*)?/(${names.join("|")})\\.ts$`);
+  build.onResolve({ filter }, ({ path, resolveDir }) => {
     const former = relative(projectRoot, resolve(resolveDir, path));
     return MOVED_MODULES.has(former) ? { path: former, namespace: NAMESPACE } : null;
   });
