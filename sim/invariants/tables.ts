@@ -1,4 +1,5 @@
 /** Helpers for the checkers' tables. A key that concerns one host starts with the host's name and a space. */
+import type { Host } from "../world/hosts/host-types.ts";
 
 /** Returns the key for a path on a server, or for one image at that path. */
 export function locationKey(host: string, path: string, image?: string): string {
@@ -25,4 +26,28 @@ export function deleteHost(host: string, ...tables: readonly (Map<string, unknow
 export function copyHost<Value>(from: string, to: string, table: Map<string, Value>): void {
   for (const [key, value] of table)
     if (key.startsWith(`${from} `)) table.set(to + key.slice(from.length), value);
+}
+
+/** Returns a table with one value for each process. A restart discards the value. */
+export function perProcess<Value>(create: (host: Host) => Value): (host: Host) => Value {
+  const values = new WeakMap<object, Value>();
+  return (host) => getOrCreate(values, host.machine() ?? host, () => create(host));
+}
+
+export function all<Item>(items: Iterable<Item>, holds: (item: Item) => boolean): boolean {
+  for (const item of items) if (!holds(item)) return false;
+  return true;
+}
+
+export function sum<Item>(items: Iterable<Item>, of: (item: Item) => number | boolean): number {
+  let total = 0;
+  for (const item of items) total += Number(of(item));
+  return total;
+}
+
+/** Named conditions on a state. */
+export type Laws<State> = Readonly<Record<string, (state: State) => boolean>>;
+
+export function findBrokenLaw<State>(laws: Laws<State>, state: State): string | undefined {
+  return Object.keys(laws).find((name) => laws[name]?.(state) === false);
 }

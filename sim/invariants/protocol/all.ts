@@ -1,4 +1,27 @@
 /** The invariants of the wire protocol, the disk format and the kernel's own state. They hold under every fault. */
 import type { InvariantFactory } from "../invariant.ts";
+import { balancedBooks } from "./books.ts";
+import { durableDatabase } from "./database.ts";
+import { noLeftovers } from "./leftovers.ts";
+import { foundedErrors } from "./logged-errors.ts";
+import { correctMessages } from "./messages.ts";
+import { watchModifiedFiles } from "./preconditions.ts";
+import { immutableFiles } from "./published-files.ts";
+import { limitedTraffic } from "./traffic-limits.ts";
+import { minimalTransfers } from "./transfers.ts";
+import { consistentReports } from "./upload-reports.ts";
+import { durableVotes } from "./votes.ts";
 
-export const PROTOCOL_INVARIANTS: readonly InvariantFactory[] = [];
+export const PROTOCOL_INVARIANTS: readonly InvariantFactory[] = [
+  watchModifiedFiles,
+  durableDatabase,
+  noLeftovers,
+  foundedErrors,
+  correctMessages,
+  immutableFiles,
+  limitedTraffic,
+  minimalTransfers,
+  consistentReports,
+  durableVotes,
+  balancedBooks,
+];

@@ -1,5 +1,6 @@
 /** A read or a survey returns only what servers had, and nothing older than they had confirmed when it began. */
-import type { OpenedIndex, ReadResult } from "../../../kernel/client/read/reader.ts";
+import type { Event } from "../../../kernel/boundary/event.ts";
+import type { OpenedIndex, ReaderState, ReadResult } from "../../../kernel/client/read/reader.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import { byteStringOfText, equalBytes } from "../../../kernel/core/base/text.ts";
 import { locateBlock, pathOf } from "../../../kernel/core/index/accessors.ts";
@@ -11,13 +12,18 @@ import type { ReaderNotification, ReaderSpec } from "../../runner/protocols/prot
 import type { Content } from "../../world/disk/content/generated-trees.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { CheckedRun } from "../invariant.ts";
+import { all } from "../tables.ts";
+import { hasIntactDisk } from "./preconditions.ts";
 import { Violation, type ViolationCode } from "../violation.ts";
 
 export type ReadChecker = {
   readonly onNotification: (notification: ReaderNotification) => void;
+  readonly onEvent: (event: Event) => void;
   readonly onExit: () => void;
 };
 
+/** No timeout of a reader is shorter than this. */
+const TIMEOUT_MIN_MICROS = 500_000;
 const LOOKUP_ERRORS: readonly string[] = ["no_such_file", "is_a_directory", "not_a_directory", "is_a_link"];
 
 export function createReadChecker(
@@ -31,6 +37,8 @@ export function createReadChecker(
   const before = new Map(servers.map((host) => [host, { ...model.replica(host, path) }]));
   const wantedBlocks = new Set<number>();
   let opened: OpenedIndex | null = null;
+  /** Whether a connection or request has failed, and for how long the client has waited for responses or was paused. */
+  const inputs = { hasFailure: false, waitedMicros: 0, lastAt: since };
 
   function fail(code: ViolationCode, detail: string): never {
     throw new Violation(code, `${client.name}, reading ${path}, ${detail}`);
@@ -40,14 +48,24 @@ export function createReadChecker(
 
   /** Returns the image that a healthy server has had, with no other in sight, ever since the read began. */
   function steadyImageOf(host: string): string | null {
-    const { confirmed, admitted, history, damage } = model.replica(host, path);
-    const { impairments, recovery, configs } = model.host(host);
-    if (impairments.size + damage.size > 0 || configs.length > 1 || (recovery?.at ?? since) >= since)
-      return null;
+    const { confirmed, admitted, history } = model.replica(host, path);
+    const { recovery, configs } = model.host(host);
+    if (!hasIntactDisk(model, host) || configs.length > 1 || (recovery?.at ?? since) >= since) return null;
     if (confirmed === null || confirmed !== before.get(host)?.confirmed) return null;
     const hasChanged =
       history.some(({ at }) => at >= since) || admitted.some((each) => isOlder(confirmed, each));
     return hasChanged ? null : confirmed.image;
+  }
+
+  /** A read fails only after an error or a timeout, or because a server does not have the version. */
+  function checkCause(failure: string): void {
+    if (inputs.hasFailure || inputs.waitedMicros >= Math.min(TIMEOUT_MIN_MICROS, spec.read.deadline / 2))
+      return;
+    const images = new Set(
+      spec.read.from.map((host) => (model.servers.get(host)?.clean === null ? steadyImageOf(host) : null)),
+    );
+    if (!images.has(null) && key === undefined && hasTrueResponses() && hasIntactDisk(model, client.name))
+      fail("reading_failed", `reports ${failure} without a cause`);
   }
 
   function checkVersion({
@@ -89,7 +107,7 @@ export function createReadChecker(
         fail("part_left", `left ${entry} behind`);
     const name = typeof wanted === "object" ? byteStringOfText(wanted.file) : null;
     if (!result.ok) {
-      if (!LOOKUP_ERRORS.includes(result.code) || !hasTrueResponses()) return;
+      if (!LOOKUP_ERRORS.includes(result.code) || !hasTrueResponses()) return checkCause(result.code);
       if (model.signatures.get(path)?.some(({ content }) => lookUp(content, name ?? "") === result.code))
         return;
       fail("wrong_reading", `reported ${result.code}, which is true of no version`);
@@ -110,6 +128,7 @@ export function createReadChecker(
 
   function checkBlock({ block, given }: Extract<ReaderNotification, { kind: "given" }>): void {
     if (!wantedBlocks.delete(block)) fail("wrong_reading", `got a second result for block ${block}`);
+    if (!given.ok && given.code !== "stopped") checkCause(given.code);
     if (!given.ok || opened === null) return;
     const { entry, offset, length } = locateBlock(opened.index, block);
     const file = model.contentOf(path, opened.index.image)?.get(pathOf(opened.index, entry).slice(1));
@@ -118,6 +137,7 @@ export function createReadChecker(
   }
 
   function checkSurvey(machines: readonly SurveyedServer[]): void {
+    if (machines.length === 0 || machines.some(({ answered }) => !answered)) checkCause("a silent server");
     const seen = new Set<string>();
     for (const { address, machine, answered, holdings, versions } of machines) {
       const host = world.network.endpointAt(address)?.name ?? "";
@@ -140,6 +160,19 @@ export function createReadChecker(
       else if (notification.kind === "wanted") wantedBlocks.add(notification.block);
       else if (notification.kind === "given") checkBlock(notification);
       else checkMtimes((opened = notification.opened), checkVersion(opened));
+    },
+    onEvent(event) {
+      const { links, waiting } = client.inspect() as Partial<ReaderState>;
+      const isIdle =
+        waiting?.size === 0 &&
+        all(links?.conns.values() ?? [], ({ open, calls }) => open && calls.size === 0);
+      const gap = model.env.now() - inputs.lastAt;
+      inputs.lastAt += gap;
+      if (!isIdle || gap > 2 * TIMEOUT_MIN_MICROS) inputs.waitedMicros += gap;
+      inputs.hasFailure ||=
+        (event.kind === "conn_closed" && event.why !== "asked") ||
+        (event.kind === "http_got" && event.body === null) ||
+        (event.kind === "resolved" && event.addresses.length === 0);
     },
     onExit() {
       for (const block of wantedBlocks) fail("reading_hangs", `never got a result for block ${block}`);

@@ -1,4 +1,5 @@
 /** Starts the reading clients of a run, each on its own host. A read must end by the deadline that its user sets. */
+import type { Machine } from "../../../adapters/runtime/ports.ts";
 import { featuresWithout } from "../../../kernel/core/features/feature.ts";
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
@@ -39,9 +40,14 @@ export function createReadingClients(): ReadingClients {
         features: featuresWithout(cluster.disabled.get(verb.client) ?? []),
         ...lastIndexIn(cluster, verb.from[0], id),
       };
-      const host: Host = addClientHost(world, name, `10.97.0.${id}:0` as Address, (start) =>
-        reader(spec, start, checker.onNotification),
-      );
+      const host: Host = addClientHost(world, name, `10.97.0.${id}:0` as Address, (start) => {
+        const process = reader(spec, start, checker.onNotification);
+        const step: Machine["step"] = (event, now) => {
+          checker.onEvent(event);
+          return process.machine.step(event, now);
+        };
+        return { ...process, machine: { ...process.machine, step } };
+      });
       host.disk.makeRoot(TARGET_ROOT);
       const checker = createReadChecker(cluster, host, spec);
       const endsAt = world.timeline.now() + verb.deadline + (verb.lasts ?? 0) + CLEANUP_MICROS;

@@ -1,10 +1,10 @@
 /** Runs conditional changes in the simulator, with voting and in the fallback for servers that cannot vote. */
 import { describe, expect, test } from "vitest";
-import { createFastCrypto } from "../../../../sim/cli/workers/fast-crypto.ts";
-import { kernelCast } from "../../../../sim/runner/protocols/kernel-protocol.ts";
-import { runScript } from "../../../../sim/runner/run.ts";
-import { parseScript } from "../../../../sim/scenarios/script/parse-script.ts";
-import { createCrypto } from "../../../../sim/world/determinism/cached-crypto.ts";
+import { createFastCrypto } from "../../../sim/cli/workers/fast-crypto.ts";
+import { kernelCast } from "../../../sim/runner/protocols/kernel-protocol.ts";
+import { runScript } from "../../../sim/runner/run.ts";
+import { parseScript } from "../../../sim/scenarios/script/parse-script.ts";
+import { createCrypto } from "../../../sim/world/determinism/cached-crypto.ts";
 
 const crypto = createCrypto(await createFastCrypto());
 

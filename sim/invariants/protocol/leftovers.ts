@@ -1,0 +1,83 @@
+/** Once its work has ended, a server has empty queues, a purpose for every hidden tree, and complete retained versions. */
+import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
+import { imageOf } from "../../model/facts.ts";
+import { baseOf } from "../../model/rules.ts";
+import { diskPathOf, runningStateOf, subtreeAt } from "../../runner/observation/inspect-server.ts";
+import { describeTreeDifference } from "../../runner/observation/tree-difference.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import type { InvariantFactory, Pending } from "../invariant.ts";
+import { all, findBrokenLaw, type Laws } from "../tables.ts";
+import { hasFixedLayout, hasIntactDisk } from "./preconditions.ts";
+import { checkStatusPages } from "./status-endpoints.ts";
+
+const IDLE_LAWS: Laws<NodeState> = {
+  "queued uploads": ({ admission: { uploads, queues, storing, reverts } }) =>
+    uploads.size + queues.size + storing.size + reverts.size === 0,
+  "pushed indexes": ({ downloads }) => downloads.pushedIndexes.size === 0,
+  "unpublished changes": ({ catalog }) => catalog.dirty.size === 0,
+  "unfinished votes": ({ votes }) =>
+    all(votes.directories.values(), ({ unsaved }) => unsaved.responses.length === 0),
+  "directory scans": ({ directories }) => directories.scans.size === 0,
+  "pending hooks": ({ hooks }) => hooks.queue.length + hooks.running.size === 0,
+  "queued scrubs": ({ scrub }) => scrub.rechecks.length === 0,
+  removals: ({ retention }) => retention.running.size + retention.waiting.length === 0,
+};
+
+export const noLeftovers: InvariantFactory = (run) => {
+  const { model } = run;
+  /** Each server must be idle once. Periodic work may keep them from being idle together. */
+  const idle = new Set<Host>();
+
+  function findLeftover(host: Host, state: NodeState): Pending | null {
+    const [{ name, disk }, { gc, history }] = [host, state];
+    const queue = findBrokenLaw(IDLE_LAWS, state);
+    if (queue !== undefined) return ["not_at_rest", `${name} still has ${queue}`];
+    if (!hasIntactDisk(model, name) || !hasFixedLayout(model, name)) return null;
+    for (const [path, versions] of history.retained) {
+      const images = [
+        imageOf(model.replica(name, path).tree),
+        ...versions.map(({ version }) => version.image),
+      ];
+      if (new Set(images).size < images.length)
+        return ["version_lost", `${name} has a version of ${path} twice`];
+      // The last version that was rolled back, or that a canary has replaced, is retained beyond the limit.
+      if (
+        model
+          .configsSince(name, 0)
+          .every(({ settings }) => versions.length > (settings?.everywhere.keepVersions ?? 0) + 1)
+      )
+        return ["version_lost", `${name} retains ${versions.length} versions of ${path}`];
+      for (const { version, stage } of versions) {
+        const [tree, content] = [subtreeAt(host, path, stage), model.contentOf(path, version.image)];
+        const difference =
+          tree && content ? describeTreeDifference(tree, content, () => false) : "its tree is missing";
+        if (difference !== null)
+          return ["version_lost", `${name} retains a version of ${path}, but ${difference}`];
+      }
+    }
+    const owners = [
+      ...gc.oldTrees,
+      ...[...history.retained.values()].flat(),
+      ...[...gc.lineages.values()].flatMap(({ spares }) => spares.map(({ spare }) => spare)),
+    ];
+    for (const base of new Set([...model.signatures.keys()].map(baseOf)))
+      for (const entry of disk.names(...diskPathOf(base)))
+        if (entry.startsWith(".tmp.") && !owners.some((each) => entry.endsWith(`.${each.stage}`)))
+          return ["not_at_rest", `${name} has left ${entry} in ${base}`];
+    return null;
+  }
+
+  return {
+    findPending(healthy) {
+      for (const host of healthy) {
+        const state = idle.has(host) ? null : runningStateOf(host);
+        if (state === null || state.downloads.running.size > 0) continue;
+        const leftover = findLeftover(host, state);
+        if (leftover !== null) return leftover;
+        idle.add(host);
+      }
+      return null;
+    },
+    onConverged: ([first]) => void (first && checkStatusPages(run, first)),
+  };
+};

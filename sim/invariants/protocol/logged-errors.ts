@@ -1,0 +1,87 @@
+/**
+ * A server logs an error or a problem only if the model knows a cause for it. The kernel recovers from most errors, so a
+ * bug often shows only in the log.
+ */
+import { OLDER_INDEX_UNREADABLE } from "../../../kernel/storage/database/index-delta.ts";
+import type { Model } from "../../model/model.ts";
+import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
+import { hasOnlyUtf8Names } from "../../world/disk/content/generated-trees.ts";
+import type { InvariantFactory } from "../invariant.ts";
+import { getOrCreate, perProcess } from "../tables.ts";
+import { Violation } from "../violation.ts";
+import { hasFixedLayout, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
+
+type Cause = (model: Model, host: string) => boolean;
+
+const ownDisk: Cause = (model, host) => !hasIntactDisk(model, host) || !hasFixedLayout(model, host);
+const ownClock: Cause = (model, host) => model.host(host).clockSteps.length > 0 || ownDisk(model, host);
+const configured =
+  (has: (config: NodeSpec) => boolean): Cause =>
+  (model, host) =>
+    model.configsSince(host, 0).some(has);
+/** A cause on any server, or a message that pretends one. */
+const anywhere =
+  (cause: Cause): Cause =>
+  (model) =>
+    !hasTrueMessages(model) || [...model.servers.keys()].some((host) => cause(model, host));
+const changedId: Cause = (model, host) =>
+  configured(({ machine }) =>
+    [...model.servers.values()].some((each) => (each.machine === machine) !== (each.name === host)),
+  )(model, host);
+
+/** Each pattern matches the name of a log event, followed by its subject or reason code. */
+const CAUSES: readonly (readonly [RegExp, Cause])[] = [
+  [/^(disk_failed|looks_again|image_missing|image_damaged|start_failed|version_evicted) /, ownDisk],
+  [/^problem (damage of|images of|mount in|cleanup of|removal of|space in) /, ownDisk],
+  [
+    /^download_(resting|aborted) (?!clock_behind|index_not_text|cluster_abort|cant_fetch_index|canary_|check_)/,
+    ownDisk,
+  ],
+  [/^(block|index|difference|delta)_refused /, anywhere(ownDisk)],
+  [/^(frame_refused|page_failed|problem listing of) /, anywhere(() => false)],
+  [/^problem clock$/, ownClock],
+  [/^problem clocks of peers/, anywhere(ownClock)],
+  [/^(peer_id_changed|problem machine id)/, anywhere(changedId)],
+  [
+    /^(hook_failed|problem hooks of|download_aborted check_)/,
+    anywhere(configured(({ hooks }) => hooks != null)),
+  ],
+  [/^problem (key of|modes)/, anywhere(configured(({ security }) => (security?.mode ?? "open") !== "open"))],
+  [/^problem keep list of/, configured(({ clean }) => clean?.list === true)],
+];
+
+export const foundedErrors: InvariantFactory = ({ model }) => {
+  /** By subject, the texts that were logged since the problem began. */
+  const problemsAt = perProcess(() => new Map<string, Set<unknown>>());
+  return {
+    onLog(host, { mark, fields, path, image, reason }) {
+      const { name } = host;
+      if (!model.servers.has(name)) return;
+      const about = String(fields["about"] ?? fields["code"] ?? reason);
+      const cause = CAUSES.find(([pattern]) => pattern.test(`${mark} ${about}`))?.[1];
+      // The base of an index delta may have been collected, which is nobody's fault.
+      if (cause?.(model, name) === false && fields["detail"] !== OLDER_INDEX_UNREADABLE)
+        throw new Violation(
+          mark === "problem" ? "problem_unfounded" : "falsely_blamed",
+          `${name} logged ${mark} without a cause: ${JSON.stringify(fields)}`,
+        );
+      if (mark === "problem_over" && !problemsAt(host).delete(about))
+        throw new Violation(
+          "problem_untold",
+          `${name} logged the end of the problem ${about}, but not its start`,
+        );
+      if (mark === "problem") {
+        const texts = getOrCreate(problemsAt(host), about, () => new Set());
+        // A failed reload is logged every time.
+        if (texts.has(fields["what"]) && about !== "configuration")
+          throw new Violation("problem_untold", `${name} logged the problem ${about} twice`);
+        texts.add(fields["what"]);
+      }
+      if (mark !== "download_done" || hasOnlyUtf8Names(model.contentOf(path, image) ?? new Map())) return;
+      const isLegacy = (peer: { readonly name: string }): boolean =>
+        model.host(peer.name).configs[0]?.config.isOld === true;
+      if (model.configsSince(name, 0).every(({ peers }) => peers.some(isLegacy)) && hasTrueMessages(model))
+        throw new Violation("old_server_ended", `${name} accepted ${path} although a peer runs 0.6.12`);
+    },
+  };
+};

@@ -1,0 +1,35 @@
+/** The states of the model that invariants depend on. They are slow, so evaluate them only after a check has failed. */
+import type { HostState, Model } from "../../model/model.ts";
+import type { InvariantFactory } from "../invariant.ts";
+
+const withModifiedFiles = new WeakSet<HostState>();
+
+/** Records the hosts whose files something else has modified. */
+export const watchModifiedFiles: InvariantFactory = ({ model }) => ({
+  onFact(fact) {
+    if (
+      fact.kind === "file_damaged" ||
+      (fact.kind === "tree_changed" && (fact.by === "fault" || fact.tree.kind === "foreign"))
+    )
+      withModifiedFiles.add(model.host(fact.host));
+  },
+});
+
+/** Returns true if a host's disk has never returned an error, and only the host itself has changed its files. */
+export function hasIntactDisk(model: Model, host: string): boolean {
+  if (model.isImpaired(host, "disk_error", "disk_full", "disk_replaced", "index_damaged")) return false;
+  return !withModifiedFiles.has(model.host(host));
+}
+
+/** Returns true if every message has arrived as an honest host sent it. */
+export function hasTrueMessages(model: Model): boolean {
+  return !model.isAnyImpaired("byzantine", "corrupt_message");
+}
+
+/** Returns true if a server has always served the same directories. Otherwise it may have trees that it does not manage. */
+export function hasFixedLayout(model: Model, host: string): boolean {
+  const layouts = model
+    .configsSince(host, 0)
+    .map((each) => [each.isServing, each.directories[0]?.root, each.levels, each.beside?.length].join());
+  return new Set(layouts).size <= 1;
+}

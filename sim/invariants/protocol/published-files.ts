@@ -1,0 +1,126 @@
+/** Only signed data is written to an image. A published file or directory never changes, and new content gets a later mtime. */
+import type { Fact } from "../../model/facts.ts";
+import { subtreeAt } from "../../runner/observation/inspect-server.ts";
+import { equalBytesFast } from "../../world/determinism/byte-interning.ts";
+import { type Content, type ContentEntry, isSameEntry } from "../../world/disk/content/generated-trees.ts";
+import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
+import { DB_ROOT } from "../../world/network/addresses.ts";
+import type { InvariantFactory } from "../invariant.ts";
+import { all, getOrCreate, sum } from "../tables.ts";
+import { Violation } from "../violation.ts";
+import { hasIntactDisk } from "./preconditions.ts";
+
+/** What applications have seen at a path since the last fault that changed it. */
+type Publications = {
+  /** By inode, true for the files of the current tree, and false for those of earlier trees. */
+  readonly inodes: Map<number, boolean>;
+  readonly directories: Map<number, Content>;
+  /** By name: the last content, the highest mtime, and the highest mtime with any earlier content. */
+  readonly files: Map<string, { entry: ContentEntry | undefined; latest: number; earlier: number }>;
+};
+
+const AHEAD_SECONDS_MAX = 60;
+/** A server does not continue from an mtime that is further ahead of its clock than this. */
+const CONTINUED_SECONDS_MAX = 500;
+
+export const immutableFiles: InvariantFactory = ({ model, world, crypto }) => {
+  const hosts = new Map<string, Map<string, Publications>>();
+  const contents = new Set<Content>();
+  /** The offset at which each piece has matched a signed file. Up to a thousand servers write the same piece. */
+  const matchedOffsets = new WeakMap<Uint8Array, number>();
+
+  function isSigned(piece: Uint8Array, offset: number): boolean {
+    const differs = (entry: ContentEntry): boolean =>
+      entry.kind !== "file" ||
+      entry.bytes[offset] !== piece[0] ||
+      !equalBytesFast(entry.bytes.subarray(offset, offset + piece.length), piece);
+    if (matchedOffsets.get(piece) !== offset && all(contents, (each) => all(each.values(), differs)))
+      return false;
+    matchedOffsets.set(piece, offset);
+    return true;
+  }
+
+  function checkTree(
+    { host, path, by }: Fact<"tree_changed">,
+    tree: Subtree,
+    content: Content,
+    seen: Publications,
+  ): void {
+    for (const [name, inode] of tree.directories) {
+      const before = seen.directories.get(inode) ?? content;
+      const isUnchanged = (each: string): boolean =>
+        !each.startsWith(name && `${name}/`) || isSameEntry(before.get(each), content.get(each));
+      if (before !== content && !all([...before.keys(), ...content.keys()], isUnchanged))
+        throw new Violation("folder_changed", `${host} reuses ${path}/${name} for different content`);
+      seen.directories.set(inode, content);
+    }
+    const setBack = sum(model.host(host).clockSteps, ({ ms }) => Math.max(0, -ms)) / 1_000;
+    const limit = model.highestWallSince(host, 0) / 1_000 + AHEAD_SECONDS_MAX;
+    for (const [name, file] of tree.entries) {
+      if (file.kind !== "file") continue;
+      seen.inodes.set(file.inode, true);
+      // Web servers compare mtimes in whole seconds.
+      const [entry, mtime] = [content.get(name), Math.floor(file.modified)];
+      const last = getOrCreate(seen.files, name, () => ({ entry, latest: -1, earlier: -1 }));
+      if (
+        entry?.kind === "file" &&
+        last.entry?.kind === "file" &&
+        !equalBytesFast(entry.bytes, last.entry.bytes)
+      )
+        last.earlier = last.latest;
+      const isAhead = mtime > limit && hasIntactDisk(model, host);
+      if (by === "server" && (isAhead || (mtime <= last.earlier && setBack <= CONTINUED_SECONDS_MAX)))
+        throw new Violation(
+          "time_not_later",
+          `${host} gave ${path}/${name} the mtime ${mtime} after ${last.earlier}`,
+        );
+      [last.entry, last.latest] = [entry, Math.max(last.latest, mtime)];
+    }
+  }
+
+  return {
+    onFact(fact) {
+      if (fact.kind === "signed") contents.add(fact.signature.content);
+      if (fact.kind === "disk_replaced" || fact.kind === "file_damaged") hosts.delete(fact.host);
+      if (fact.kind !== "tree_changed") return;
+      const [host, paths] = [world.host(fact.host), getOrCreate(hosts, fact.host, () => new Map())];
+      if (fact.by !== "server") paths.delete(fact.path);
+      const seen = getOrCreate(paths, fact.path, () => ({
+        inodes: new Map(),
+        directories: new Map(),
+        files: new Map(),
+      }));
+      for (const inode of seen.inodes.keys()) seen.inodes.set(inode, false);
+      if (host === undefined || fact.tree.kind !== "image" || fact.tree.isDamaged) return;
+      const [tree, content] = [subtreeAt(host, fact.path), model.contentOf(fact.path, fact.tree.image)];
+      if (tree !== null && content !== null) checkTree(fact, tree, content, seen);
+    },
+    onFsCall({ name, disk }, call) {
+      if (
+        call.call !== "write" &&
+        call.call !== "truncate" &&
+        call.call !== "set_mode" &&
+        call.call !== "set_times"
+      )
+        return;
+      if (!model.servers.has(name) || disk.rootOf(call.handle) === DB_ROOT) return;
+      if (
+        call.call === "write" &&
+        call.bytes.length > 0 &&
+        !isSigned(crypto.shared(call.bytes), call.offset) &&
+        hasIntactDisk(model, name)
+      )
+        throw new Violation(
+          "wrong_bytes",
+          `${name} wrote ${call.bytes.length} bytes that belong to no signed file`,
+        );
+      // A reader may still have a replaced file open, so only its mode and times may change.
+      const changesData = call.call === "truncate" || (call.call === "write" && !disk.hasRewritten());
+      for (const [path, { inodes }] of hosts.get(name) ?? []) {
+        const isCurrent = inodes.get(disk.inodeOf(call.handle) ?? -1);
+        if (isCurrent === true || (isCurrent === false && changesData))
+          throw new Violation("image_changed", `${name} called ${call.call} on a published file of ${path}`);
+      }
+    },
+  };
+};

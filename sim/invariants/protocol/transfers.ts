@@ -1,0 +1,85 @@
+/** A download fetches no block that the server already has, and announces only blocks that it has stored. */
+import { hasStored } from "../../../kernel/block-scheduling/download-state.ts";
+import { imageOf } from "../../model/facts.ts";
+import { runningStateOf } from "../../runner/observation/inspect-server.ts";
+import { blockNumbersOf, cborFieldOf, hexFieldOf } from "../frame-decoder.ts";
+import type { ConnectionFrame } from "../dispatch.ts";
+import type { InvariantFactory } from "../invariant.ts";
+import { locationKey, perProcess, sum } from "../tables.ts";
+import { Violation } from "../violation.ts";
+import { hasFixedLayout, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
+import { blocksOf } from "./response-data.ts";
+import { contentBytes, isSameEntry } from "../../world/disk/content/generated-trees.ts";
+
+export const minimalTransfers: InvariantFactory = ({ model, crypto }) => {
+  /** By server and path, the confirmed image that the download replaces. */
+  const bases = new Map<string, string | null>();
+  const subscriptionsOf = perProcess(() => new Map<string, string | null>());
+  const keyOf = ({ conn, body }: ConnectionFrame): string => `${conn} ${Number(cborFieldOf(body, "number"))}`;
+  const limits = new Map<string, number>();
+
+  /** Returns the size of the distinct blocks in the files that differ from those of `base`. */
+  function newBytesOf(path: string, image: string, base: string): number {
+    const before = model.contentOf(path, base);
+    const changed = [...(model.contentOf(path, image) ?? [])].filter(
+      ([name, entry]) => !isSameEntry(entry, before?.get(name)),
+    );
+    return sum(
+      new Set(blocksOf(new Map(changed)).map((block) => crypto.shared(block))),
+      ({ length }) => length,
+    );
+  }
+
+  return {
+    onFact(fact) {
+      if (fact.kind !== "recording") return;
+      const { confirmed, download, tree } = model.replica(fact.host, fact.path);
+      bases.set(
+        locationKey(fact.host, fact.path),
+        download === null && confirmed?.image === imageOf(tree) ? imageOf(tree) : null,
+      );
+    },
+    onLog({ name }, { mark, path, image, fields }) {
+      if (mark !== "download_done") return;
+      const [fetched, linked] = [Number(fields["fetched_bytes"]), Number(fields["linked_bytes"])];
+      const replaced = model.replica(name, path).history.at(-2)?.tree;
+      const base =
+        replaced?.kind === "image" && replaced.image === bases.get(locationKey(name, path))
+          ? replaced.image
+          : "";
+      const limit = limits.get(image + base) ?? newBytesOf(path, image, base);
+      limits.set(image + base, limit);
+      if (fetched <= limit && fetched + linked <= contentBytes(model.contentOf(path, image) ?? new Map()))
+        return;
+      if (hasIntactDisk(model, name) && hasFixedLayout(model, name))
+        throw new Violation(
+          "fetched_again",
+          `${name} fetched ${fetched} and linked ${linked} bytes of ${path}, but ${limit} are new`,
+        );
+    },
+    onStep(host, { received, sent }) {
+      if (received?.type === "Follow")
+        subscriptionsOf(host).set(keyOf(received), hexFieldOf(received.body, "id"));
+      for (const frame of sent) {
+        if (frame.type !== "Have") continue;
+        const image = subscriptionsOf(host).get(keyOf(frame));
+        const downloads = [...(runningStateOf(host)?.downloads.running.values() ?? [])].filter(
+          ({ pending }) => pending.image === image,
+        );
+        const block = blockNumbersOf(frame.body).find(
+          (number) => !downloads.some((each) => hasStored(each, number)),
+        );
+        if (
+          block !== undefined &&
+          downloads.length > 0 &&
+          hasTrueMessages(model) &&
+          hasIntactDisk(model, host.name)
+        )
+          throw new Violation(
+            "told_too_much",
+            `${host.name} announced block ${block}, which it has not stored`,
+          );
+      }
+    },
+  };
+};
