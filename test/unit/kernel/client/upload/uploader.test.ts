@@ -360,6 +360,16 @@ test("--confirm all fails without waiting when one server has aborted and the ot
   expect(bench.stopped).toBe(true);
 });
 
+test("--confirm all succeeds when a server first aborts its download and later receives the image", () => {
+  const bench = new UploaderTestBench(["a"], [], 0, "all");
+  const conns = [bench.accept(0), bench.accept(1)] as const;
+  bench.sendReceipt(conns[1], 2, "disk_full");
+  bench.sendReceipt(conns[0], 1, null);
+  bench.sendReceipt(conns[1], 2, null);
+  while (bench.confirmRequests.length > 0) bench.respondWithIndex(INDEX);
+  expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true });
+});
+
 test("--confirm all succeeds when a server first rejects the upload and later confirms the image", () => {
   const bench = new UploaderTestBench(["a"], [], 0, "all");
   const [first, second] = bench.uploadRequests;
