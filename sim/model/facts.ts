@@ -100,7 +100,8 @@ type FactFields = {
   hook_started: AtPath & { hook: HookEvent; image: string; tree: Tree };
   hook_ended: AtPath & { hook: HookEvent; image: string; result: "ok" | "refused" | "failed" };
   damage_reported: AtPath;
-  removing: AtPath & { version: Version };
+  /** A queued removal was decided together with the previous one, and has waited for the disk. */
+  removing: AtPath & { version: Version; isQueued: boolean };
   removed: AtPath & { version: Version };
 
   // What operators and faults do.
@@ -109,8 +110,8 @@ type FactFields = {
   keep_list_read: AtHost & { text: string | null };
   clock_stepped: AtHost & { ms: number };
   impaired: AtHost & { impairment: Impairment };
-  /** A file of the path's live or hidden trees was modified. An edit also changes its timestamps, unlike bit rot. */
-  file_damaged: AtPath & { inode: number; isEdit: boolean };
+  /** A file of a live or hidden tree was modified. An edit also changes its timestamps, unlike bit rot. */
+  file_damaged: AtHost & { inode: number; isEdit: boolean };
   /** `origin` names the server whose disk was cloned. */
   disk_replaced: AtHost & { origin: string | null };
 };

@@ -45,8 +45,8 @@ export class Replica {
   readonly passed: Record<HookEvent, Set<string>> = { check: new Set(), after: new Set() };
   /** By image, the reason for which the latest download was aborted. */
   readonly aborts: Map<string, string> = new Map();
-  /** By inode, the files that a fault has modified. */
-  readonly damage: Map<number, { readonly at: number; readonly isEdit: boolean }> = new Map();
+  /** The images that the server has ever aborted, or for which a hook has ever failed. */
+  readonly failed: Set<string> = new Set();
   /** True if the running process has reported that the tree is damaged or missing. */
   isDamageKnown = false;
 
@@ -61,6 +61,8 @@ export class HostState {
   /** Every configuration, oldest first, with the time at which the server received a later one. */
   readonly configs: { readonly config: NodeSpec; until: number }[] = [];
   readonly impairments: Set<Impairment> = new Set();
+  /** By inode, the files that a fault has modified. */
+  readonly damage: Map<number, { readonly at: number; readonly isEdit: boolean }> = new Map();
   readonly clockSteps: { readonly at: number; readonly ms: number; readonly wallBefore: number }[] = [];
   startedAt = 0;
   /** What the running process found in its database, and its wall clock at that time. */
@@ -172,6 +174,7 @@ export class Model {
         return;
       case "aborted":
         replica.aborts.set(fact.image, fact.reason);
+        replica.failed.add(fact.image);
         replica.download = replica.accepted = null;
         return;
       case "tree_changed":
@@ -190,7 +193,7 @@ export class Model {
         return confirm(replica, fact.image);
       case "hook_ended":
         replica.results[fact.hook].set(fact.image, fact.result);
-        if (fact.result === "ok") replica.passed[fact.hook].add(fact.image);
+        (fact.result === "ok" ? replica.passed[fact.hook] : replica.failed).add(fact.image);
         return;
       case "damage_reported":
         replica.isDamageKnown = true;
@@ -201,9 +204,6 @@ export class Model {
         return;
       case "removed":
         replica.removed = newestOf(replica.removed, fact.version);
-        return;
-      case "file_damaged":
-        replica.damage.set(fact.inode, { at, isEdit: fact.isEdit });
         return;
       case "rejected":
       case "hook_started":
@@ -244,6 +244,9 @@ export class Model {
       case "clock_stepped":
         state.clockSteps.push({ at, ms: fact.ms, wallBefore: this.env.wall(host) });
         return;
+      case "file_damaged":
+        state.damage.set(fact.inode, { at, isEdit: fact.isEdit });
+        return;
       case "impaired":
         state.impairments.add(fact.impairment);
         return;
@@ -256,7 +259,8 @@ export class Model {
 
   /** The server has promised only what the new disk records, and it inherits that disk's damage and hook results. */
   private replaceDisk(host: string, origin: string): void {
-    const { impairments } = this.host(host);
+    const { impairments, damage } = this.host(host);
+    for (const [inode, fault] of this.host(origin).damage) damage.set(inode, fault);
     impairments.add("disk_replaced");
     for (const each of ["index_damaged", "disk_error"] as const)
       if (this.isImpaired(origin, each)) impairments.add(each);
@@ -269,7 +273,6 @@ export class Model {
       replica.removed = isOlder(removed, replica.removed) ? null : replica.removed;
       for (const version of source.authorised) addVersion(replica.authorised, version);
       for (const version of source.admitted) addVersion(replica.admitted, version);
-      for (const [inode, damage] of source.damage) replica.damage.set(inode, damage);
       for (const image of source.passed.after) replica.passed.after.add(image);
       for (const [image, reason] of source.aborts) replica.aborts.set(image, reason);
     }

@@ -92,6 +92,12 @@ export function hasPassed(model: Model, host: string, { path, image }: Signature
   );
 }
 
+export function hasRolloutFailed(model: Model, { path, image, steps }: Signature): boolean {
+  return steps
+    .flat()
+    .some((id) => serversWithId(model, id).some((host) => model.replica(host, path).failed.has(image)));
+}
+
 /** A rollout's plan and progress are not signed, so they hold only if every server relays them faithfully. */
 export function relaysRollouts(model: Model): boolean {
   const configs = [...model.servers.keys()].flatMap((host) => model.configsSince(host, 0));

@@ -15,7 +15,14 @@ import { Violation } from "../violation.ts";
 /** A server keeps this many unused trees per path. The stage of a download that did not finish is one of them. */
 const REPLACED_TREES_MAX = 8;
 
-type ReplacedTree = { readonly path: string; readonly subtree: Subtree; readonly until: number };
+type ReplacedTree = {
+  readonly path: string;
+  readonly subtree: Subtree;
+  readonly until: number;
+  readonly by: string;
+  /** False while the switch has not succeeded. After a disk error, the tree is deleted as a stage. */
+  isCommitted: boolean;
+};
 
 export function atomic({ model, world, limits }: CheckedRun): Invariant {
   const grace = FAST_CLOCK_SHARE * (limits.oldTreeGraceMs - 1) * MILLISECOND;
@@ -31,7 +38,13 @@ export function atomic({ model, world, limits }: CheckedRun): Invariant {
       throw new Violation("went_back", `${host} ${path} has disappeared`);
     const subtree = live.get(locationKey(host, path)) ?? null;
     if (by === "server" && tree.kind === "image" && subtree !== null)
-      getOrCreate(replaced, host, () => []).push({ path, subtree, until: model.env.now() + grace });
+      getOrCreate(replaced, host, () => []).push({
+        path,
+        subtree,
+        until: model.env.now() + grace,
+        by: tree.image,
+        isCommitted: false,
+      });
     live.set(
       locationKey(host, path),
       tree.kind === "image" ? subtreeAt(world.host(host) as Host, path) : null,
@@ -51,11 +64,14 @@ export function atomic({ model, world, limits }: CheckedRun): Invariant {
     onFact(fact) {
       if (fact.kind === "tree_changed") checkChange(fact);
       if (fact.kind === "exited") replaced.delete(fact.host);
+      if (fact.kind !== "committed") return;
+      const tree = replaced.get(fact.host)?.findLast(({ path }) => path === fact.path);
+      if (tree?.by === fact.version.image) tree.isCommitted = true;
     },
     onFsCall(host, { call }, request) {
       if (call !== "unlink" || request === "adopt" || model.isImpaired(host.name, "disk_full")) return;
       for (const tree of replaced.get(host.name) ?? []) {
-        if (tree.until <= model.env.now() || isIntact(host, tree)) continue;
+        if (!tree.isCommitted || tree.until <= model.env.now() || isIntact(host, tree)) continue;
         // Adopting a directory after a reload deletes its unused trees, as a restart does.
         if (
           model

@@ -38,11 +38,11 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
   /** Returns the version that a server can supply to its peers. A download hides the version that it will replace. */
   function offerOf(host: Host, path: string): Version | null {
     const { name } = host;
-    const { tree, version, download, damage } = model.replica(name, path);
+    const { tree, version, download } = model.replica(name, path);
     const isIntact =
       download === null
         ? tree.kind === "image" && !tree.isDamaged
-        : damage.size === 0 && hasHeldDownload(host, path);
+        : model.host(name).damage.size === 0 && hasHeldDownload(host, path);
     const offer = download ?? version;
     if (offer === null || !isIntact || model.isImpaired(name, "index_damaged")) return null;
     return rules.serves(model.config(name), path) && retains(name, path, offer) ? offer : null;
@@ -62,6 +62,7 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
       return false;
     if (rules.failsHook(config, "check", content) || FINAL_ABORTS.includes(aborts.get(image) ?? ""))
       return false;
+    if (rules.hasRolloutFailed(model, signature)) return false;
     if (config.folds === true && hasCollidingNames(content)) return false;
     if (!hasOnlyUtf8Names(content) && !supportsAnyName()) return false;
     // An image from an earlier `num-levels` blocks the paths above and below it.

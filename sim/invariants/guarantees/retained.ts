@@ -11,8 +11,11 @@ import { Violation } from "../violation.ts";
 const PASS_MICROS = retention.FAST_CLOCK_SHARE * 10 * SECOND;
 
 export function retained({ model }: CheckedRun): Invariant {
+  /** By server, the time at which it decided its latest removals. */
+  const decidedAt = new Map<string, number>();
+
   function findObjection(
-    { host, path, version }: Fact<"removing">,
+    { host, path, version, isQueued }: Fact<"removing">,
     rules: AutoCleanRules | null,
   ): string | null {
     if (rules === null) return "auto-clean is off";
@@ -22,7 +25,13 @@ export function retained({ model }: CheckedRun): Invariant {
       retention.ageOf(model, host, path, version),
     ];
     if (
-      retention.mustKeep(state, rules, own, retention.heldSiblingsOf(model, host, path), model.env.wall(host))
+      retention.mustKeep(
+        state,
+        rules,
+        own,
+        retention.heldSiblingsOf(model, host, path),
+        model.highestWallSince(host, decidedAt.get(host) ?? now),
+      )
     )
       return "the retention rules keep it";
     const firstPass = now - PASS_MICROS;
@@ -48,7 +57,7 @@ export function retained({ model }: CheckedRun): Invariant {
     const since = model.replica(host, path).committedAt;
     return (
       (rules.list ? retention.findListProtection(state, path, since, now) : null) ??
-      retention.findClockDoubt(state, model.env.wall(host), now)
+      (isQueued ? null : retention.findClockDoubt(state, model.env.wall(host), now))
     );
   }
 
@@ -81,6 +90,7 @@ export function retained({ model }: CheckedRun): Invariant {
       }
       // The tombstone makes a removal final, so a retry is not a new decision.
       if (hasTombstone && isSame(removing, fact.version)) return;
+      if (!fact.isQueued) decidedAt.set(host, model.env.now());
       const objections = model
         .configsSince(host, model.env.now())
         .map(({ clean }) => findObjection(fact, clean));

@@ -15,15 +15,10 @@ export function reversible({ model }: CheckedRun): Invariant {
     if (isCancelled || signatures.some((each) => each.steps.length > 0 || each.timestamp > timestamp))
       return false;
     return [...model.servers.keys()].every((host) => {
-      const { results, aborts } = model.replica(host, path);
       const isTrusted = model
         .configsSince(host, 0)
         .every((config) => signatures.every((each) => trusts(config, each)));
-      return (
-        isTrusted &&
-        !aborts.has(image) &&
-        Object.values(results).every((hook) => (hook.get(image) ?? "ok") === "ok")
-      );
+      return isTrusted && !model.replica(host, path).failed.has(image);
     });
   }
 
@@ -40,7 +35,7 @@ export function reversible({ model }: CheckedRun): Invariant {
   }
 
   function mustRollBack(host: string, path: string): boolean {
-    const [{ version, results, passed, history, damage, aborts }, config] = [
+    const [{ version, results, passed, history, aborts }, config] = [
       model.replica(host, path),
       model.config(host),
     ];
@@ -57,7 +52,7 @@ export function reversible({ model }: CheckedRun): Invariant {
     if (rollback === undefined || !trusts(config, rollback) || failsHook(config, "check", rollback.content))
       return false;
     const isCopyIntact =
-      damage.size === 0 &&
+      model.host(host).damage.size === 0 &&
       model.host(host).impairments.size === 0 &&
       model.host(host).startedAt < (current?.at ?? 0);
     const isLatest = !model.replica(host, path).admitted.some((each) => isOlder(rollback, each));

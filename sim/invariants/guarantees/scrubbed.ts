@@ -2,15 +2,19 @@
  * Scrubbed: a server reports a deleted path within a minute and a damaged one by its next scrub, and does not confirm a
  * copy that it knows to be damaged. `convergent.ts` then requires the repair.
  */
-import { imageOf } from "../../model/facts.ts";
+import { imageOf, type Version } from "../../model/facts.ts";
 import { serves } from "../../model/rules.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
+import { subtreeAt } from "../../runner/observation/inspect-server.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
 
 /** Scrubs that are further apart than this, such as the weekly default, do not fall within a run. */
 const SCRUB_INTERVAL_MAX_MS = 200_000;
+/** The size that each entry adds to an image when a server decides whether to read all of it. */
+const ENTRY_BYTES = 4_096;
 
-export function scrubbed({ model, limits }: CheckedRun): Invariant {
+export function scrubbed({ model, world, limits }: CheckedRun): Invariant {
   const isScrubDue = limits.scrubAfterMs + limits.scrubEveryMs <= SCRUB_INTERVAL_MAX_MS;
 
   function isUnnoticed(host: string, path: string): boolean {
@@ -21,8 +25,34 @@ export function scrubbed({ model, limits }: CheckedRun): Invariant {
     return isScrubDue || tree.kind === "absent";
   }
 
+  /** A new image replaces files that were edited before it arrived. A small one is read whole, and so replaces bit rot too. */
+  function checkInheritedDamage(host: string, path: string, { image }: Version): void {
+    const since = model.replica(host, path).admitted.find((each) => each.image === image)?.at ?? 0;
+    const entries = [...(subtreeAt(world.host(host) as Host, path)?.entries.values() ?? [])];
+    const files = entries.filter((each) => each.kind === "file");
+    const bytes = files.reduce((sum, { content }) => sum + content.size, ENTRY_BYTES * (entries.length + 1));
+    const damage = files.flatMap(({ inode }) => model.host(host).damage.get(inode) ?? []);
+    const isVisible =
+      bytes >= limits.verifiedCacheBytesMin
+        ? damage.every(({ isEdit }) => isEdit)
+        : entries.length + 1 < limits.spareEntriesMin;
+    if (isVisible && damage.every(({ at }) => at < since))
+      throw new Violation(
+        "damage_unfound",
+        `${host} has built the new version of ${path} from a damaged file`,
+      );
+  }
+
   return {
     onFact(fact) {
+      if (
+        fact.kind === "tree_changed" &&
+        fact.by === "server" &&
+        fact.tree.kind === "image" &&
+        fact.tree.isDamaged &&
+        fact.version !== null
+      )
+        checkInheritedDamage(fact.host, fact.path, fact.version);
       if (fact.kind !== "receipt_sent") return;
       const { tree, isDamageKnown } = model.replica(fact.host, fact.path);
       if (isDamageKnown && imageOf(tree) === fact.image && tree.kind === "image" && tree.isDamaged)

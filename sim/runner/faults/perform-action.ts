@@ -19,10 +19,8 @@ import { changeKeys, performOperatorAction } from "./operator-actions.ts";
 import type { Verb, WhenVerb, VerbOf } from "../../scenarios/script/script.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import { configure, secretOf, type SimulatedCluster } from "../cluster/cluster-state.ts";
-import { diskPathOf, hasHeldDownload } from "../observation/inspect-server.ts";
+import { hasHeldDownload } from "../observation/inspect-server.ts";
 
-/** Matches the directory `.tmp.NAME.TAG` in a path. */
-const HIDDEN_TREE = /(^|\/)\.tmp\.(?:old\.)?([^/]+)\.[^./]+\//;
 const HOUR_MICROS = 3_600 * SECOND;
 const YEAR_MICROS = 8_766 * HOUR_MICROS;
 
@@ -334,18 +332,10 @@ function corruptFile(cluster: SimulatedCluster, host: Host, verb: VerbOf<"rot" |
   return true;
 }
 
-/** Records the damage for every path whose live or hidden trees share the file by a hard link. */
-function recordDamage({ model, monitor }: SimulatedCluster, host: Host, file: string, isEdit: boolean): void {
-  const entries = host.disk.tree(IMAGES_ROOT);
-  const found = entries.get(file);
-  if (found?.kind !== "file") return;
-  const { inode } = found;
-  const links = [...entries].flatMap(([name, entry]) =>
-    entry.kind === "file" && entry.inode === inode ? name.replace(HIDDEN_TREE, "$1$2/") : [],
-  );
-  for (const path of model.signatures.keys())
-    if (links.some((name) => name.startsWith(`${diskPathOf(path)[1]}/`)))
-      monitor.record({ kind: "file_damaged", host: host.name, path, inode, isEdit });
+function recordDamage({ monitor }: SimulatedCluster, host: Host, file: string, isEdit: boolean): void {
+  const entry = host.disk.tree(IMAGES_ROOT).get(file);
+  if (entry?.kind === "file")
+    monitor.record({ kind: "file_damaged", host: host.name, inode: entry.inode, isEdit });
   monitor.reviewTrees(host, "fault");
 }
 

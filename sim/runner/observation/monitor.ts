@@ -36,6 +36,9 @@ export function createMonitor(run: CheckedRun, runsKernel: boolean): Monitor {
   function record(fact: Fact): void {
     onFact(fact);
     model.apply(fact);
+    // An operator may have created a directory at the path before its first upload.
+    if (fact.kind === "signed" && model.signatures.get(fact.signature.path)?.length === 1)
+      for (const host of run.world.hosts()) if (model.servers.has(host.name)) reviewTrees(host, "server");
   }
 
   return {

@@ -26,14 +26,14 @@ export function recordServerStep(
       version: versionIn(done.state),
       isDownload: false,
     });
-  for (const effect of effects) recordEffect(host, effect, record);
+  for (const effect of effects) recordEffect(host, effect, finished?.request.kind === "remove", record);
   for (const frame of sent) {
     const receipt = ownReceiptIn(frame);
     if (receipt !== null) record({ kind: "receipt_sent", host, path: receipt[0], image: receipt[1] });
   }
 }
 
-function recordEffect(host: string, effect: Effect, record: (fact: Fact) => void): void {
+function recordEffect(host: string, effect: Effect, isQueued: boolean, record: (fact: Fact) => void): void {
   if (effect.kind === "trace") {
     const fact = factOfLogEvent(host, parseTraceEvent(effect.mark, effect.fields));
     if (fact !== null) record(fact);
@@ -52,7 +52,7 @@ function recordEffect(host: string, effect: Effect, record: (fact: Fact) => void
   } else if (effect.kind === "disk") {
     const { request } = effect;
     if (request.kind === "remove")
-      record({ kind: "removing", host, path: request.place.path, version: request.floor });
+      record({ kind: "removing", host, path: request.place.path, version: request.floor, isQueued });
     if (request.kind === "put_promise" || request.kind === "put_state")
       record({ kind: "recording", host, path: request.place.path, version: versionIn(request.state) });
   }

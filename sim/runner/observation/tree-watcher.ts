@@ -22,7 +22,7 @@ export function identifyTree(
   likely: readonly (string | null | undefined)[],
 ): Tree {
   if (subtree === null) return { kind: "absent" };
-  const { damage } = model.replica(host, path);
+  const { damage } = model.host(host);
   let first: string | null = null;
   for (const image of new Set([...likely, ...(model.signatures.get(path) ?? []).map((each) => each.image)])) {
     const content = model.contentOf(path, image ?? "");
