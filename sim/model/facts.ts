@@ -25,6 +25,8 @@ export type Signature = Version & {
   readonly steps: readonly (readonly string[])[];
   /** True if the client chose the image, as for the rollback of a rollout, and false if its user did. */
   readonly isAutomatic: boolean;
+  /** False if the client relies on the servers for some of the files. */
+  readonly hasFiles: boolean;
 };
 
 /** A conditional change, such as `put-file` makes. Changes with the same `number` make the same edit. */

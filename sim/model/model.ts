@@ -119,10 +119,16 @@ export class Model {
     return this.host(host).configs.flatMap(({ config, until }) => (until >= time ? [config] : []));
   }
 
-  /** Returns the highest reading of a server's wall clock since `time`. */
-  highestWallSince(host: string, time: number): number {
+  /** Returns the lowest and the highest reading of a server's wall clock since `time`, ignoring drift. */
+  wallRangeSince(host: string, time: number): readonly [lowest: number, highest: number] {
     const steps = this.host(host).clockSteps.filter(({ at }) => at >= time);
-    return Math.max(this.env.wall(host), ...steps.map(({ wallBefore }) => wallBefore));
+    const first = steps[0] ?? { at: this.env.now(), wallBefore: this.env.wall(host) };
+    const readings = [
+      first.wallBefore - (first.at - time) / 1_000,
+      ...steps.flatMap(({ wallBefore, ms }) => [wallBefore, wallBefore + ms]),
+      this.env.wall(host),
+    ];
+    return [Math.min(...readings), Math.max(...readings)];
   }
 
   isImpaired(host: string, ...impairments: readonly Impairment[]): boolean {

@@ -8,14 +8,14 @@ import type { AutoCleanRules } from "../scenarios/script/retention-rules.ts";
 import { MILLISECOND, SECOND } from "../world/hosts/timeline.ts";
 import type { Version } from "./facts.ts";
 import type { HostState, Model } from "./model.ts";
-import { baseOf } from "./rules.ts";
+import { baseOf, layoutOf } from "./rules.ts";
 
 /** A host's monotonic clock may run fast, so its timers may fire after this share of their duration. */
 export const FAST_CLOCK_SHARE = 0.9;
 const DELISTED_GRACE_MICROS = FAST_CLOCK_SHARE * 120 * SECOND;
 const CLOCK_PAUSE_MICROS = FAST_CLOCK_SHARE * 600 * SECOND;
 const CLOCK_STEP_MAX_MS = 60_000;
-const CLOCK_TOLERANCE_MS = 1_000;
+export const CLOCK_TOLERANCE_MS = 1_000;
 const DOWNTIME_MAX_MS = 30 * 86_400_000;
 
 /** A path with the earliest and the latest timestamp from which a server may count its age. */
@@ -84,9 +84,7 @@ function isBlank(text: string | null): boolean {
 
 /** Returns the keep lists of the running process, since a reload last changed the directory or its list file. */
 function currentListsOf({ configs, keepLists, startedAt, recovery }: HostState): HostState["keepLists"] {
-  const layouts = configs.map(({ config }) =>
-    [config.isServing, config.directories[0]?.root, config.levels, config.clean?.list].join(),
-  );
+  const layouts = configs.map(({ config }) => `${layoutOf(config)} ${config.clean?.list}`);
   const changedAt = configs.findLast((_, at) => layouts[at] !== layouts.at(-1))?.until ?? -1;
   const own = keepLists.filter(({ at }) => at >= Math.max(startedAt, changedAt));
   if (changedAt >= 0 || recovery === null) return own;

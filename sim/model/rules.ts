@@ -22,6 +22,11 @@ function isInMainDirectory({ directories }: NodeSpec, path: string): boolean {
   return directories[0]?.key === directoryKeyOf(path);
 }
 
+/** Identifies where and how a server stores its main directory. A reload that changes this scans the directory again. */
+export function layoutOf({ isServing, directories, levels }: NodeSpec): string {
+  return `${isServing} ${directories[0]?.root} ${levels}`;
+}
+
 /** Returns true if the path is in a configured directory, and has the depth that `num-levels` requires. */
 export function serves(config: NodeSpec, path: string): boolean {
   if (path.split("/").length !== config.levels + 2) return false;

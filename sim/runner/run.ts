@@ -34,6 +34,7 @@ import type { World } from "../world/hosts/world.ts";
 import { type SimulatedCluster, healthyServers } from "./cluster/cluster-state.ts";
 import { Violation, type ViolationCode } from "../invariants/violation.ts";
 import { awaitConvergence, findUnavailablePaths, type UnavailablePath } from "./liveness.ts";
+import { eventLimitOf } from "./event-limit.ts";
 
 export type RunOutcome = {
   readonly digest: string;
@@ -89,6 +90,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
   const cluster = createCluster(script, protocol, options);
   const { world, coverage, triggers, nodes, clients } = cluster;
   const ineffectiveLines: string[] = [];
+  world.trace.limitSteps(eventLimitOf(script));
   options.built?.(world);
 
   function run(): RunResult {

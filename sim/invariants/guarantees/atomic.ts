@@ -69,19 +69,10 @@ export function atomic({ model, world, limits }: CheckedRun): Invariant {
       if (tree?.by === fact.version.image) tree.isCommitted = true;
     },
     onFsCall(host, { call }, request) {
+      // A server deletes all replaced trees when it scans a directory, and when it runs out of space.
       if (call !== "unlink" || request === "adopt" || model.isImpaired(host.name, "disk_full")) return;
       for (const tree of replaced.get(host.name) ?? []) {
         if (!tree.isCommitted || tree.until <= model.env.now() || isIntact(host, tree)) continue;
-        // Adopting a directory after a reload deletes its unused trees, as a restart does.
-        if (
-          model
-            .configsSince(host.name, model.host(host.name).startedAt)
-            .some(
-              ({ isServing, levels, directories }, _, [first]) =>
-                !isServing || levels !== first?.levels || directories[0]?.root !== first.directories[0]?.root,
-            )
-        )
-          continue;
         if (model.replica(host.name, tree.path).admitted.length <= REPLACED_TREES_MAX)
           throw new Violation(
             "reader_robbed",

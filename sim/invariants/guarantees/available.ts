@@ -3,11 +3,31 @@
  * server that refused everything would satisfy all the others.
  */
 import { type Fact, isOlder, newestOf, type Signature } from "../../model/facts.ts";
-import { FUTURE_SIGNATURE_MAX_MS, serves, trusts } from "../../model/rules.ts";
+import { FUTURE_SIGNATURE_MAX_MS, layoutOf, serves, trusts } from "../../model/rules.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
+import { FAST_CLOCK_SHARE } from "../../model/retention.ts";
+import { hasOnlyUtf8Names } from "../../world/disk/content/generated-trees.ts";
+import { MILLISECOND } from "../../world/hosts/timeline.ts";
 
-export function available({ model }: CheckedRun): Invariant {
+/** These reasons report load or a missing majority, and the upload is offered again. */
+const RETRYABLE_REASONS: readonly string[] = [
+  "busy",
+  "too_many_requests",
+  "too_many_watches",
+  "not_running",
+  "no_majority",
+];
+
+export function available({ model, limits }: CheckedRun): Invariant {
+  /** Returns true if a reload has removed, moved or restructured the directory, which is then out of service for a while. */
+  function hasMoved(host: string): boolean {
+    return (
+      new Set(model.configsSince(host, 0).map(layoutOf)).size > 1 ||
+      model.isImpaired(host, "disk_error", "disk_replaced")
+    );
+  }
+
   function isTrue({ host, path, reason }: Fact<"rejected" | "aborted">, signature: Signature): boolean {
     const { image, condition, timestamp, signedAt } = signature;
     const [replica, configs] = [model.replica(host, path), model.configsSince(host, signedAt)];
@@ -23,7 +43,8 @@ export function available({ model }: CheckedRun): Invariant {
         );
       case "no_config":
       case "config_level_mismatch":
-        return model.host(host).configs.length > 1 || configs.some((config) => !serves(config, path));
+      case "images_of_other_levels":
+        return hasMoved(host) || configs.some((config) => !serves(config, path));
       case "dir_is_append_only":
         return model.configsSince(host, model.host(host).startedAt).some(({ append }) => append);
       case "timestamp_in_future":
@@ -39,7 +60,7 @@ export function available({ model }: CheckedRun): Invariant {
       case "already_uploading_different_version":
         return rivals.length > 0;
       case "already_exists":
-        return rivals.length > 0 || replica.history.length > 0 || model.host(host).configs.length > 1;
+        return rivals.length > 0 || replica.history.length > 0 || hasMoved(host);
       case "replace_doesnt_match_index":
         // A peer that pushes a version to 0.6.12 adds a condition of its own.
         return (
@@ -51,14 +72,32 @@ export function available({ model }: CheckedRun): Invariant {
       case "canary_failed":
         return signature.steps.length > 0;
       case "no_space":
+      case "disk_full":
         return model.isImpaired(host, "disk_full");
-      case "io":
-      case "read_only":
-      case "not_permitted":
-      case "unsupported":
-        return model.isImpaired(host, "disk_error");
+      case "superseded_by_newer":
+        return rivals.length > 0 || hasRival;
+      case "index_not_text":
+        return !hasOnlyUtf8Names(signature.content);
+      case "index_conflict":
+        return configs.some(({ folds }) => folds === true);
+      case "cant_fetch_index":
+      case "cluster_abort_no_file_source":
+        // A server gives up early only on a client that relies on the servers' files, or on a repair.
+        return (
+          !signature.hasFiles ||
+          replica.hasServed(image) ||
+          hasMoved(host) ||
+          model.env.now() - signedAt >=
+            FAST_CLOCK_SHARE * Math.min(limits.abandonMs, limits.indexFetchMs) * MILLISECOND
+        );
       default:
-        return true; // The other reasons report load or a timeout, after which the version is offered again.
+        // Every other reason blames the disk.
+        return (
+          RETRYABLE_REASONS.includes(reason) ||
+          hasMoved(host) ||
+          model.host(host).damage.size > 0 ||
+          model.isImpaired(host, "index_damaged")
+        );
     }
   }
 

@@ -11,13 +11,16 @@ import { Violation } from "../violation.ts";
 
 export function durable({ model }: CheckedRun): Invariant {
   function checkPowerCut({ host, path, tree, version }: Fact<"tree_changed">): void {
-    const { confirmed, accepted } = model.replica(host, path);
+    const { confirmed } = model.replica(host, path);
     if (isOlder(version, confirmed) && imageOf(tree) !== confirmed?.image)
       throw new Violation(
         "acked_lost",
         `${host} confirmed ${model.describe(path, confirmed)} at ${path}, but has ${model.describe(path, imageOf(tree))}`,
       );
-    const { committed, pending } = model.env.records(host, path);
+  }
+
+  function checkRecord(host: string, path: string): void {
+    const [{ accepted }, { committed, pending }] = [model.replica(host, path), model.env.records(host, path)];
     if (isOlder(newestOf(committed, pending), accepted))
       throw new Violation(
         "promise_lost",
@@ -75,6 +78,8 @@ export function durable({ model }: CheckedRun): Invariant {
   return {
     onFact(fact) {
       if (fact.kind === "tree_changed" && fact.by === "power_cut") checkPowerCut(fact);
+      if (fact.kind === "started")
+        for (const path of model.host(fact.host).replicas.keys()) checkRecord(fact.host, path);
       if (fact.kind !== "receipt_sent" && fact.kind !== "committed") return;
       const { host, path } = fact;
       const image = fact.kind === "committed" ? fact.version.image : fact.image;
@@ -85,6 +90,20 @@ export function durable({ model }: CheckedRun): Invariant {
           "false_success",
           `${host} confirmed ${model.describe(path, image)}, but has ${model.describe(path, imageOf(tree))} at ${path}`,
         );
+    },
+    findPending(healthy) {
+      for (const { name } of healthy)
+        for (const [path, { accepted, download }] of model.host(name).replicas)
+          if (
+            download === null &&
+            isOlder(model.env.records(name, path).committed, accepted) &&
+            serves(model.config(name), path)
+          )
+            return [
+              "promise_lost",
+              `${name} accepted ${model.describe(path, accepted)} at ${path}, but neither has it nor is downloading it`,
+            ];
+      return null;
     },
     onReport(client, report) {
       if (report.type === "finished" && report.ok) checkSuccess(client, report);

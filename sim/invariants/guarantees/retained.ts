@@ -30,7 +30,7 @@ export function retained({ model }: CheckedRun): Invariant {
         rules,
         own,
         retention.heldSiblingsOf(model, host, path),
-        model.highestWallSince(host, decidedAt.get(host) ?? now),
+        model.wallRangeSince(host, decidedAt.get(host) ?? now)[1],
       )
     )
       return "the retention rules keep it";

@@ -22,7 +22,16 @@ export function scrubbed({ model, world, limits }: CheckedRun): Invariant {
     if (isDamageKnown || download !== null || (tree.kind === "image" && version !== null && !tree.isDamaged))
       return false;
     if (model.env.records(host, path).committed === null || !serves(model.config(host), path)) return false;
-    return isScrubDue || tree.kind === "absent";
+    return isScrubDue || tree.kind !== "image";
+  }
+
+  function mayBeDamaged(host: string, path: string): boolean {
+    const wasDeleted = model.replica(host, path).history.some(({ tree }) => tree.kind !== "image");
+    return (
+      wasDeleted ||
+      model.host(host).damage.size > 0 ||
+      model.isImpaired(host, "disk_error", "disk_replaced", "index_damaged")
+    );
   }
 
   /** A new image replaces files that were edited before it arrived. A small one is read whole, and so replaces bit rot too. */
@@ -53,6 +62,11 @@ export function scrubbed({ model, world, limits }: CheckedRun): Invariant {
         fact.version !== null
       )
         checkInheritedDamage(fact.host, fact.path, fact.version);
+      if (fact.kind === "damage_reported" && !mayBeDamaged(fact.host, fact.path))
+        throw new Violation(
+          "falsely_blamed",
+          `${fact.host} reports damage in ${fact.path}, which no fault has touched`,
+        );
       if (fact.kind !== "receipt_sent") return;
       const { tree, isDamageKnown } = model.replica(fact.host, fact.path);
       if (isDamageKnown && imageOf(tree) === fact.image && tree.kind === "image" && tree.isDamaged)

@@ -44,7 +44,13 @@ function observerOf(cluster: SimulatedCluster, client: string, verb: ChangeVerb)
         cluster.bytes += contentBytes(content);
         update({ timestamp: version.timestamp });
       }
-      const upload = { key: "known", mode: "replace", steps: [], isAutomatic: false } as const;
+      const upload = {
+        key: "known",
+        mode: "replace",
+        steps: [],
+        isAutomatic: false,
+        hasFiles: false,
+      } as const;
       monitor.record({
         kind: "signed",
         signature: { ...version, ...upload, path, client, content, condition, signedAt: model.env.now() },

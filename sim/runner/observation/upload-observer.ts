@@ -44,8 +44,13 @@ function recordSignature(cluster: SimulatedCluster, client: ClientSpec, { image,
     throw new Violation("unauthorised", `${name} signed an image that nobody has uploaded`);
   const common = { path, client: name, key, signedAt: model.env.now() };
   const own = isOwn
-    ? { condition: client.oldImage, steps: canary?.steps ?? [], isAutomatic: client.rollback !== undefined }
-    : { condition: image, steps: [], isAutomatic: true };
+    ? {
+        condition: client.oldImage,
+        steps: canary?.steps ?? [],
+        isAutomatic: client.rollback !== undefined,
+        hasFiles: client.known === null && client.part === null,
+      }
+    : { condition: image, steps: [], isAutomatic: true, hasFiles: false };
   monitor.record({ kind: "signed", signature: { ...common, ...own, image, timestamp, content, mode } });
   if (!isOwn) return;
   signed.set(name, { image, timestamp });
@@ -57,6 +62,7 @@ function recordSignature(cluster: SimulatedCluster, client: ClientSpec, { image,
     condition: null,
     steps: [],
     isAutomatic: true,
+    hasFiles: false,
   };
   monitor.record({ kind: "signed", signature: { ...fallback, ...common, ...rollback, mode: "replace" } });
 }
