@@ -55,7 +55,7 @@ export const immutableFiles: InvariantFactory = ({ model, world, crypto }) => {
       seen.directories.set(inode, content);
     }
     const setBack = sum(model.host(host).clockSteps, ({ ms }) => Math.max(0, -ms)) / 1_000;
-    const limit = model.highestWallSince(host, 0) / 1_000 + AHEAD_SECONDS_MAX;
+    const limit = model.wallRangeSince(host, 0)[1] / 1_000 + AHEAD_SECONDS_MAX;
     for (const [name, file] of tree.entries) {
       if (file.kind !== "file") continue;
       seen.inodes.set(file.inode, true);

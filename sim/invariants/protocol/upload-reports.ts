@@ -129,7 +129,7 @@ export const consistentReports: InvariantFactory = ({ model, clients }) => {
   }
 
   function checkSignature({ client, path, key, timestamp, isAutomatic }: Signature): void {
-    const [spec, aheadMs] = [clients.get(client), timestamp - model.highestWallSince(client, 0)];
+    const [spec, aheadMs] = [clients.get(client), timestamp - model.wallRangeSince(client, 0)[1]];
     if (spec?.upload.isEmpty === true && spec.upload.mode === "replace")
       throw new Violation("empty_signed", `${client} signed an image without files`);
     const supersedes = (each: Signature): boolean =>
