@@ -115,7 +115,7 @@ describe("disk faults", () => {
 
   test("a server downloads an image again after it is deleted from its disk", () => {
     const result = runOf(UPLOAD, "at 3s remove n2 /site/current");
-    expect(result.traceEvents).toContain("n2 image_missing");
+    expect(result.traceEvents).toContain("n2 image_damaged");
     expect(hasImage(result, "n2")).toBe(true);
   });
 
