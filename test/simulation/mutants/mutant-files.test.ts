@@ -17,6 +17,8 @@ import {
   readProjectSource,
   scriptVariantsOf,
 } from "../../../sim/cli/mutation/mutant-file.ts";
+import { INVARIANTS } from "../../../sim/invariants/violation.ts";
+import { parseScript } from "../../../sim/scenarios/script/parse-script.ts";
 
 const bugs = allMutants();
 const mistakes = readLegacyBugs();
@@ -52,6 +54,15 @@ test("every mutant applies to exactly one location in the current kernel", () =>
     expect(bug.file, bug.name).toMatch(/^kernel\//);
     expect(bug.after, bug.name).not.toBe(bug.before);
     expect.soft(() => mutate(readProjectSource(bug.file), bug), bug.name).not.toThrow();
+  }
+});
+
+test("every mutant records a test or a valid script that detects it", () => {
+  expect(bugs.filter((bug) => (bug.script ?? bug.test) === null).map(({ name }) => name)).toEqual([]);
+  for (const { name, script } of bugs) {
+    if (script === null) continue;
+    for (const oracle of script.oracles) expect([...Object.keys(INVARIANTS), "nondeterminism"], name).toContain(oracle);
+    for (const text of scriptVariantsOf(script)) expect(parseScript(text), name).toMatchObject({ ok: true });
   }
 });
 

@@ -366,6 +366,9 @@ test("--confirm all succeeds when a server first aborts its download and later r
   bench.sendReceipt(conns[1], 2, "disk_full");
   bench.sendReceipt(conns[0], 1, null);
   bench.sendReceipt(conns[1], 2, null);
+  for (const { conn } of bench.confirmRequests.slice())
+    bench.respondWithIndex(conn === conns[0] ? INDEX : null);
+  bench.wait(5_000);
   while (bench.confirmRequests.length > 0) bench.respondWithIndex(INDEX);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true });
 });
