@@ -6,6 +6,7 @@ import { sendTo, broadcastChange } from "../../../gossip/rounds.ts";
 import { watchersOf } from "../../../gossip/peer-activity.ts";
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
+import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
 import { sendReceipts } from "../../replication/receipts/receipts.ts";
 import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 import { hasPendingHook, hookReportOf } from "./persistent-state.ts";
@@ -21,6 +22,8 @@ const REJECTIONS_PER_ROUND_MAX = 8;
 export function announceHookResults(node: NodeState, path: VPath, image: ImageId): void {
   if (hasPendingHook(node, path, image)) return; // the version was re-signed, so its hook runs again
   if (sparseMetadataAt(node.catalog.sparse, path).isMissing) return; // reported when the tree is restored
+  if (isKnownDamaged(node.scrub, path)) return; // reported when the copy is repaired
+  if (node.scrub.rechecks.some((each) => each.path === path && each.image === image)) return; // reported when verified
   sendReceipts(node, path, image);
   broadcastChange(
     node.gossip.view,

@@ -230,7 +230,7 @@ send c1 GetIndexAt; done read_index bytes=1 // A client that polls the index mus
   problem: hooks of /site/a
   problem over: hooks of /site/a
   to c1: answer GetIndexAt isOwing=true
-done run_hook
+done scrub_shape scrub_blocks run_hook
 ----
   nothing
 done put_mark
