@@ -34,6 +34,8 @@ const WAIT_MS_MAX = 12_000;
 const DEADLINE_MARGIN_MS = 500;
 /** How long we wait for a connection to a better server before we use the current one. */
 const PREFERRED_DIAL_MS = 1_000;
+/** How long we wait for another version to decide a change that we cannot sign again, because its base is gone. */
+const STALLED_MS_MAX = 30_000;
 
 /** A guarded transfer, with what every step needs. */
 type Change = {
@@ -255,6 +257,11 @@ export function handleOutcomeResponse(change: Change, conn: ConnId, response: Re
     QUERY_INTERVAL_MS_MAX,
     QUERY_INTERVAL_MS + (change.now.mono - transfer.startedAt) / 20,
   );
+  const isStalled = needsNewBallot && outcome.arriving === null && !outcome.isHeld;
+  condition.stalledMs = isStalled ? condition.stalledMs + intervalMs : 0;
+  // A server that is down may have published our version, so the change is not known to be lost.
+  if (condition.stalledMs > STALLED_MS_MAX)
+    return conclude(change, address, { kind: "unknown" }, "replace_doesnt_match_index");
   schedule(change, "query", condition.hasNews ? 0 : intervalMs);
 }
 
@@ -312,6 +319,7 @@ function retryOn(change: Change, entry: Address, head: LocatedVersion, reserved:
   };
   if (head.address !== null) dial(change, head.address);
   condition.isReserved = false;
+  condition.stalledMs = 0;
   condition.overtaken.clear();
   transfer.conns.clear();
   const latest = Math.max(reserved, head.timestamp, condition.published?.last ?? 0);

@@ -37,6 +37,8 @@ export type ConditionState = {
   /** When each server last reported that it cannot reach a majority. */
   readonly isolatedAt: Map<Address, MonoMs>;
   waitMs: number;
+  /** For how long the voters have reported nothing in progress that could decide the change. */
+  stalledMs: number;
   /** The missing voters according to the latest response, or null if it came from a majority. */
   noMajority: MissingMajority | null;
   hasReportedNoMajority: boolean;
@@ -66,6 +68,7 @@ export function createConditionState(
     preferred: null,
     isolatedAt: new Map(),
     waitMs: MAJORITY_WAIT_MS,
+    stalledMs: 0,
     noMajority: null,
     hasReportedNoMajority: false,
     outcome: null,
