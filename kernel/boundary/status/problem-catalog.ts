@@ -54,7 +54,7 @@ export const PROBLEMS = {
   ],
   "directory KEY": [
     "A newly configured base directory cannot be served.",
-    "Follow the message. The usual cause is a missing directory or permission.",
+    "Follow the message. The usual cause is a missing directory or permission. The server retries within ten minutes, or at once after a reload.",
   ],
   "images of KEY": [
     "Versions listed in the database were missing from the disk at start-up, and the server downloads them again. Also reported if their volume is unmounted while the server runs.",

@@ -2,7 +2,7 @@
  * Applies configuration changes to the set of served directories while the server runs.
  *
  *   new configuration -> drop removed directories, update the others -> wait until a new directory has no pending I/O
- *                     -> scan it (with retries) -> serve it, or report a problem
+ *                     -> scan it (with retries) -> serve it, or report a problem and scan it again later
  *
  * Startup is a reload from an empty configuration, with two differences: it serves all directories at once or fails,
  * and after a clean shutdown it does not scrub their images.
@@ -149,7 +149,9 @@ function applyNewRules(node: NodeState, { key, ...rules }: DirectoryConfig): voi
 /** Starts scanning the next directory that is waiting to be served, once it has no pending work. */
 export function scanNextDirectory(node: NodeState): void {
   const { failures, scans } = node.directories;
-  const unserved = unservedDirectories(node).filter(({ key }) => !failures.has(key));
+  const unserved = unservedDirectories(node).filter(
+    ({ key }) => node.now.mono >= (failures.get(key)?.rescanAt ?? 0),
+  );
   if (unserved.length === 0 && failures.size === 0 && node.runtime.phase === "running")
     node.directories.wanted = null;
   // Scan one directory at a time. Each scan tests whether the file system supports atomic exchange, and two such tests
@@ -204,10 +206,14 @@ export function handleDirectoryScan(node: NodeState, requested: DirectoryConfig,
   const after = result.ok && result.value.kind === "adopted" ? result.value : before?.inventory;
   if (after === undefined) {
     const failure = diskFailureOf(result);
-    failures.set(key, failure);
-    if (node.runtime.phase === "starting") return finishStartup(node);
+    const isStarting = node.runtime.phase === "starting";
+    const since = failures.get(key)?.since ?? node.now.mono;
+    const rescanAt = isStarting ? SCAN_FINISHED : nextRescanAt(since, node.now.mono);
+    failures.set(key, { ...failure, since, rescanAt });
+    if (isStarting) return finishStartup(node);
     return setProblem(node, directorySubject(key), `cannot serve ${root}: ${describeDiskError(failure)}`);
   }
+  if (failures.delete(key)) setProblem(node, directorySubject(key), null);
   const inventory = before === undefined ? after : mergeScans(before.inventory, after);
   const count = before?.scans ?? 0;
   const at = nextScanAt(node, inventory, count);
@@ -250,7 +256,7 @@ export function finishStartup(node: NodeState): void {
   const reasons = directories.flatMap(({ key }) => failures.get(key) ?? []);
   const [first] = reasons;
   if (first !== undefined)
-    return failStartup(node, { ...first, detail: reasons.map(({ detail }) => detail).join("; ") });
+    return failStartup(node, { code: first.code, detail: reasons.map(({ detail }) => detail).join("; ") });
   enterPhase(node.runtime, "running");
   const images = startServing(node, directories);
   if (wasClean === false && images > 0) logEvent(node, "last_run_cut", { images });
@@ -290,8 +296,11 @@ function scheduleRescan(node: NodeState, key: string, { unread }: DirectoryInven
   const since = partlyRead.get(key)?.since ?? mono;
   partlyRead.delete(key);
   if (unread.length === 0) return;
-  const wait = Math.min(Math.max(RESCAN_MIN_MS, mono - since), RESCAN_MAX_MS);
-  partlyRead.set(key, { since, rescanAt: (mono + wait) as MonoMs, unread });
+  partlyRead.set(key, { since, rescanAt: nextRescanAt(since, mono), unread });
+}
+
+function nextRescanAt(failingSince: MonoMs, now: MonoMs): MonoMs {
+  return (now + Math.min(Math.max(RESCAN_MIN_MS, now - failingSince), RESCAN_MAX_MS)) as MonoMs;
 }
 /**
  * Limits of the delay before rescanning an unreadable directory. The delay equals the duration of the failure so far.
@@ -305,8 +314,8 @@ const RESCAN_MAX_MS = 600_000;
  * idle. Called once per gossip round.
  */
 export function rescanPartlyRead(node: NodeState): void {
-  const { partlyRead, scans, wanted } = node.directories;
-  if (partlyRead.size === 0 || wanted !== null) return;
+  const { partlyRead, scans, failures } = node.directories;
+  if (partlyRead.size === 0 || unservedDirectories(node).some(({ key }) => !failures.has(key))) return;
   const { directories } = node.config;
   for (const directory of directories) {
     const { key } = directory;
@@ -318,7 +327,7 @@ export function rescanPartlyRead(node: NodeState): void {
     // rescan.
     if (discardLineages(node, (each) => each.key === key)) continue;
     clearDirectoryProblems(node, key);
-    node.directories.wanted = directories;
+    node.directories.wanted ??= directories;
     const inventory = { found: [], kept: [], problems: [], unread: known.unread, complete: true };
     scans.set(key, { directory, inventory, scans: SCAN_RETRIES_MAX, at: node.now.mono });
     setDirectories(

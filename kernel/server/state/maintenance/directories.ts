@@ -16,7 +16,7 @@ export type DirectoriesState = {
   /** The directories of a reloaded configuration, until all of them are served. Null if no reload is in progress. */
   wanted: readonly DirectoryConfig[] | null;
   /** The disk error that prevents each directory from being served, by directory key. */
-  readonly failures: Map<string, ScanFailure>;
+  readonly failures: Map<string, FailedScan>;
   /** Scan results of directories that are not served yet, by directory key. */
   readonly scans: Map<string, DirectoryScan>;
   /**
@@ -52,6 +52,8 @@ export type PartlyReadDirectory = {
 export const SCAN_FINISHED = Infinity as MonoMs;
 
 export type ScanFailure = { readonly code: string; readonly detail: string };
+/** The latest error of a directory's scan, when the errors began, and when to scan it again. */
+type FailedScan = ScanFailure & { readonly since: MonoMs; readonly rescanAt: MonoMs };
 
 export type DirectoriesOperation =
   | { readonly kind: "recover" }

@@ -81,6 +81,27 @@ config other site; done adopt; page /configs/ keys
   problem over: directory other
   /configs/ keys=[other site]
 
+# retries a directory that cannot be served with backoff, and keeps the problem until a scan succeeds
+start; config other site; watch problems adopt
+repeat 3: fail adopt; wait 1min until=adopt
+done adopt; page /configs/ keys
+----
+  problem: directory other
+  after 8s: disk adopt other (2 times)
+  after 16s: disk adopt other
+  problem over: directory other
+  /configs/ keys=[other site]
+
+# rescans a partly read directory while another one cannot be served
+begin; done recover adopt unread=true; repeat 4: wait 5s step=100ms until=adopt; done adopt unread=true
+wait 4s; config other site; fail adopt; watch adopt
+repeat 2: wait 1min until=adopt; done adopt
+page /configs/ keys
+----
+  after 4s: disk adopt site
+  after 4s: disk adopt other
+  /configs/ keys=[other site]
+
 # does not serve a directory that is removed from the configuration during its scan
 start; config other site; config site; has /other/a A@0; done adopt; page /configs/ keys; page /base-dirs/
 ----
