@@ -165,7 +165,7 @@ export function createSimStorage(options: StorageOptions): SimStorage {
       boundary.send(unsent.map(({ request }) => request)),
     );
     for (const [at, job] of unsent.entries())
-      job.routine = flattenRoutine(options.programOf(requests[at] as DiskRequest));
+      job.routine = flattenRoutine(options.programOf(inDiskTime(requests[at] as DiskRequest)));
   }
 
   /** Reports a value that cannot cross the boundary, such as a detached buffer, as a crash of this host. */
@@ -301,6 +301,13 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     },
     kinds: () => (kinds ??= new Set(Array.from(jobs.values(), ({ kind }) => kind))),
   };
+}
+
+/** The simulated disk's ctime counts changes, and cannot be compared with the wall clock, so every change is recent. */
+function inDiskTime(request: DiskRequest): DiskRequest {
+  return request.kind === "find_deleted" && request.changedSince !== null
+    ? { ...request, changedSince: 0 }
+    : request;
 }
 
 function bytesOf(call: FsCall): number {

@@ -23,12 +23,26 @@ export type ThreadBoundary = {
   receive(kind: DiskRequest["kind"], result: DiskResult): DiskResult;
 };
 
+const NOT_PLAIN = Symbol("not plain data");
+
+/** Copies a tree of primitives, arrays and plain objects. Most messages are such trees, and `structuredClone` is slow. */
+function copyPlainData<Value>(value: Value): Value | typeof NOT_PLAIN {
+  if (typeof value === "function" || typeof value === "symbol") return NOT_PLAIN;
+  if (typeof value !== "object" || value === null) return value;
+  if (!Array.isArray(value) && Object.getPrototypeOf(value) !== Object.prototype) return NOT_PLAIN;
+  const copy = (Array.isArray(value) ? [...value] : { ...value }) as Record<string, unknown>;
+  for (const key in copy) if ((copy[key] = copyPlainData(copy[key])) === NOT_PLAIN) return NOT_PLAIN;
+  return copy as Value;
+}
+
 export const THREAD_BOUNDARY: ThreadBoundary = {
   take(request) {
     const bytes = consumedBytesOf(request);
     return bytes === null ? request : structuredClone(request, { transfer: [bytes.buffer] });
   },
   send(requests) {
+    const copy = copyPlainData(requests);
+    if (copy !== NOT_PLAIN) return copy;
     const received = structuredClone(requests);
     markSharedArguments(received);
     return received;
@@ -40,6 +54,8 @@ export const THREAD_BOUNDARY: ThreadBoundary = {
       bytes.set(result.value.bytes);
       return { ok: true, value: { kind: "bytes", bytes } };
     }
+    const copy = copyPlainData(result);
+    if (copy !== NOT_PLAIN) return copy;
     const transferList = new Set<ArrayBuffer>();
     const message = detachResult(result, transferList, 1);
     return structuredClone(message, { transfer: [...transferList] });
