@@ -1,5 +1,5 @@
 /**
- * The rules that make a syntactically valid line meaningful, and keep it within the assumptions of the checkers.
+ * The rules that make a syntactically valid line meaningful.
  *
  * Discard a scenario only if no user could cause it, or no correct server could satisfy the invariants in it, and say why.
  */
@@ -16,33 +16,11 @@ export function isMeaningfulCluster({ hooks }: ClusterSettings): boolean {
 /** Adapts a line to the script that it is appended to. Returns null if the line must be discarded. */
 export function fitToFaultModel({ at, verb }: Line, script: Script, scene: Scene): Line | null {
   const action = fitAction(actionOfVerb(verb), script, scene);
-  if (action === null || hasBlockedCanary([...scene.earlier, action])) return null;
+  if (action === null) return null;
   if (verb.kind !== "when") return { at: action.kind === "config" ? 0 : at, verb: action };
   // A trigger fires at an unknown time, so later lines could not know which servers exist.
   if (action.kind === "join" || action.kind === "leave") return null;
   return { at, verb: { ...verb, deed: action as typeof verb.deed } };
-}
-
-/**
- * A canary rollout waits for ever for a server that does not support it, has left, lies, has another identity or is
- * configured to refuse the version, or to which a rival has appended another version.
- */
-function hasBlockedCanary(actions: readonly Verb[]): boolean {
-  const blocksCanary = (verb: Verb): boolean =>
-    (verb.kind === "config" && (verb.old === true || verb.keys !== null)) ||
-    ((verb.kind === "config" || verb.kind === "reload") && (verb.levels ?? verb.append) !== null) ||
-    (verb.kind === "reload" && verb.directory === false) ||
-    (verb.kind === "keys" && verb.term !== "yes") ||
-    (verb.kind === "disable" && verb.features.includes("canary")) ||
-    verb.kind === "leave" ||
-    verb.kind === "betray" ||
-    ("machine" in verb && verb.machine !== null);
-  if (actions.some((verb) => "canary" in verb) && actions.some(blocksCanary)) return true;
-  const appends = actions.filter((verb) => verb.kind === "upload").filter(({ mode }) => mode === "append");
-  return appends.some(
-    (ours) =>
-      "canary" in ours && appends.some(({ path, content }) => path === ours.path && content !== ours.content),
-  );
 }
 
 function fitAction(verb: Verb, { cluster }: Script, { servers, earlier }: Scene): Verb | null {

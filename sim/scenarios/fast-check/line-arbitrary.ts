@@ -34,7 +34,7 @@ const CONTENTS = fc.oneof(between(1, 6), between(1, 1_100));
 export const FIELD_RANGES: Readonly<Record<string, fc.Arbitrary<number>>> = {
   content: CONTENTS,
   other: CONTENTS,
-  bytes: among(200, 20_000, 100_000),
+  bytes: among(200, 200, 2_000, 20_000, 100_000),
   levels: between(1, 2),
   versions: between(0, 3),
   deadline: among(30_000, 2_000),
@@ -79,7 +79,7 @@ const serversAndUploader = (scene: Scene): readonly string[] => [
 export const FIELD_HOSTS: Readonly<Record<string, (scene: Scene) => readonly string[]>> = {
   client: ({ earlier }) => [`c${1 + earlier.filter((verb) => "client" in verb).length}`],
   "upload.old": uploaders,
-  "upload.back": uploaders,
+  "upload.back": (scene) => uploaders(scene).flatMap((client) => [client, "previous"]),
   "upload.stop": uploaders,
   "cut.to": serversAndUploader,
   "link.to": serversAndUploader,

@@ -5,6 +5,7 @@
  * Lines come in waves a few seconds apart, so that most faults hit an upload in progress.
  */
 import * as fc from "fast-check";
+import { getOrCreate } from "../../invariants/tables.ts";
 import { CONTENT_VARIANTS } from "../../world/disk/content/generated-trees.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { FIRST_UPLOAD_MS, parseVerbText } from "../generators/generator-context.ts";
@@ -117,10 +118,16 @@ export function withScriptPrinter(script: Script): Script {
   return Object.defineProperty({ ...script }, fc.toStringMethod, { value: text, enumerable: false });
 }
 
+/** The arbitraries of `drawScript` by number of servers. Each is built once. */
+const arbitraries = new Map<number | null, fc.Arbitrary<Script>>();
+
 /** Returns the script that fast-check draws for a seed. */
 export function drawScript(seed: number, nodeCount: number | null = null): Script {
   const size = nodeCount === null ? {} : { nodesMin: nodeCount, nodesMax: nodeCount };
-  const [script] = fc.sample(arbitraryScript({ ...DEFAULT_BOUNDS, ...size }), {
+  const arbitrary = getOrCreate(arbitraries, nodeCount, () =>
+    arbitraryScript({ ...DEFAULT_BOUNDS, ...size }),
+  );
+  const [script] = fc.sample(arbitrary, {
     seed,
     numRuns: 1,
     unbiased: true,
