@@ -80,14 +80,16 @@ function writeScript(seed: number, plan: WorldPlan): Script {
     const step = newStep();
     const sequence = operation(step);
     const own = linesOf(timeMs, sequence);
-    const starts = own.filter(({ verb }) => "client" in verb).map(({ at }) => at / MILLISECOND);
+    const starts = own.filter(({ verb }) => "client" in verb);
     lines.push(...own);
     if (plan.faults.length > 0 && faultCount > 0) {
       const kinds = Array.from({ length: faultCount }, () => pick(...plan.faults));
-      const target = newStep({ path: step.path, ...(oneIn(3) ? {} : { server: step.server }) });
-      const startMs = starts.length > 0 ? pick(...starts) : timeMs;
+      const target = newStep({ path: step.path, ...(oneIn(4) ? {} : { server: step.server }) });
+      const start = starts.length > 0 ? pick(...starts) : undefined;
+      const startMs = start === undefined ? timeMs : start.at / MILLISECOND;
       const phases = features.flatMap((each) => each.phases ?? []);
-      for (const fault of aimFaults(target, kinds, phases)) lines.push(...linesOf(startMs, fault));
+      for (const fault of aimFaults(target, start?.verb.kind, kinds, phases))
+        lines.push(...linesOf(startMs, fault));
     }
     for (const item of sequence) if (typeof item === "number") timeMs += item;
   }
@@ -100,7 +102,7 @@ function writeScript(seed: number, plan: WorldPlan): Script {
   const hasRoom = (): boolean => lines.filter(({ verb }) => verb.kind !== "run").length < plan.linesMax;
   for (let nth = 0; nth < plan.operations && tables.length > 0 && (nth === 0 || hasRoom()); nth++) {
     const table = nth % 2 === 0 && nth < 4 ? tables[0] : pick(...tables);
-    perform(pick(...(table ?? [])), hasRoom() ? pick(0, 1, 1, 1, 2) : 0);
+    perform(pick(...(table ?? [])), hasRoom() ? pick(...plan.faultCounts) : 0);
     timeMs += plan.pauseMs + below(pick(100, 1_000, 3_000));
   }
   for (const host of lost) {

@@ -27,6 +27,8 @@ export type WorldPlan = {
   readonly settings: string;
   readonly contentVariant: number;
   readonly operations: number;
+  /** The choices for the number of faults that are aimed at one operation. */
+  readonly faultCounts: readonly number[];
   /** No further operation starts once the script has this many lines. */
   readonly linesMax: number;
   /** The least time between two operations. */
@@ -79,14 +81,14 @@ export function planWorld(seed: number): WorldPlan {
   const [isLarge, focus] = [seed % LARGE_WORLD_INTERVAL === 0, focusOf(seed)];
   const { likes = [], nodes: sizes = [2, 3, 3, 3, 3, 3, 3, 3, 3, 4] } = featureOf(focus);
   const nodes = isLarge
-    ? oneIn(25)
+    ? oneIn(40)
       ? CROWDED_NODES
       : LARGE_WORLD_MIN.nodes + pick(0, 0, 0, 1, 2)
     : pick(...sizes);
   const features = compatibleFeatures([
     focus,
     ...likes.filter(() => oneIn(3)),
-    ...Array.from({ length: isLarge ? 3 : below(2) }, () => pick(...SECONDARY_FEATURES)),
+    ...Array.from({ length: isLarge ? 2 : pick(0, 0, 1) }, () => pick(...SECONDARY_FEATURES)),
     ...(oneIn(7) ? ["minority"] : []),
     ...(isLarge ? ["uploads"] : []),
   ]);
@@ -103,10 +105,15 @@ export function planWorld(seed: number): WorldPlan {
       ...randomSettings(seed),
       ...enabled.toReversed().map(({ settings }) => settings?.(random) ?? ""),
     ),
-    contentVariant: oneIn(5) ? 1 + below(CONTENT_VARIANTS.max) : 0,
+    contentVariant: oneIn(6) ? 1 + below(CONTENT_VARIANTS.max) : 0,
     // A focus without operations is a fixed situation, whose outcome a later upload would often hide.
-    operations: isLarge ? Infinity : featureOf(focus).operations === undefined ? pick(0, 0, 1) : pick(2, 3),
-    linesMax: isLarge ? LARGE_WORLD_MIN.lines : 10,
+    operations: isLarge
+      ? Infinity
+      : featureOf(focus).operations === undefined
+        ? pick(0, 0, 1)
+        : pick(1, 2, 2, 3),
+    faultCounts: isLarge ? [1, 2, 3] : [1, 1, 2],
+    linesMax: isLarge ? LARGE_WORLD_MIN.lines : 9,
     pauseMs: 0,
   };
 }
@@ -121,6 +128,7 @@ export function planMeasurement(seed: number, nodes: number): WorldPlan {
     settings: nodes >= BATCHED_NODES_MIN ? "turn=1ms" : "",
     contentVariant: 0,
     operations: 5,
+    faultCounts: [1, 2],
     linesMax: Infinity,
     pauseMs: 3_000,
   };

@@ -3,12 +3,12 @@
  * milliseconds. The faults of one operation share their trigger, so that the second hits the recovery from the first.
  */
 import { canOccurInPhase } from "../../script/fault-kinds.ts";
-import type { WhenPhase } from "../../script/script.ts";
+import type { Verb, WhenPhase } from "../../script/script.ts";
 import { PHASES } from "../../script/server-phases.ts";
 import type { Sequence, Step } from "../generator-context.ts";
 import { fault, type FAULTS } from "./fault-table.ts";
 
-/** The phases that any upload causes, and the number of disk calls that a trigger may skip in each phase. */
+/** The phases that any upload causes. */
 const UPLOAD_PHASES: readonly WhenPhase[] = [
   "promising",
   "indexing",
@@ -17,15 +17,9 @@ const UPLOAD_PHASES: readonly WhenPhase[] = [
   "committing",
   "committing",
 ];
-const OTHER_PHASES: readonly WhenPhase[] = [
-  "serving",
-  "cleaning",
-  "connecting",
-  "reconciling",
-  "recovering",
-  "down",
-  "idle",
-];
+const STARTUP_PHASES: readonly WhenPhase[] = ["down", "recovering", "connecting", "reconciling"];
+const OTHER_PHASES: readonly WhenPhase[] = [...STARTUP_PHASES, "serving", "cleaning", "idle"];
+/** The number of disk calls that a trigger may skip in each phase. */
 const DISK_CALLS: Partial<Record<WhenPhase, number>> = {
   promising: 24,
   indexing: 12,
@@ -39,32 +33,34 @@ const DISK_CALLS: Partial<Record<WhenPhase, number>> = {
   running: 60,
 };
 
-/** Returns sequences that all start together with the operation. `phases` are those that the world's features add. */
+/** Returns sequences that all start together with a client's `action`. `phases` are those that the world's features add. */
 export function aimFaults(
   step: Step,
+  action: Verb["kind"] | undefined,
   kinds: readonly string[],
   phases: readonly WhenPhase[],
 ): readonly Sequence[] {
   const { server, pick, below, oneIn } = step;
+  const usual: readonly WhenPhase[] =
+    action === "read" ? ["serving"] : action === undefined ? STARTUP_PHASES : UPLOAD_PHASES;
   const phase = pick(
-    ...pick(UPLOAD_PHASES, UPLOAD_PHASES, OTHER_PHASES, ...(phases.length > 0 ? [phases, phases] : [])),
+    ...pick(usual, usual, usual, OTHER_PHASES, ...(phases.length > 0 ? [phases, phases] : [])),
   );
   const isPossible = PHASES.every(
     (each) => each !== phase || kinds.every((kind) => canOccurInPhase(kind, each)),
   );
   const [isTimed, delayMs] = [oneIn(3) || !isPossible, below(pick(1, 30, 100, 1_000))];
   const calls = DISK_CALLS[phase];
-  const trigger = `when ${server} ${phase} ${calls === undefined ? pick("", "", "nth=2") : pick("", `call=*:${1 + below(calls)}`)}`;
+  const trigger = `when ${server} ${phase} ${calls === undefined ? (phase === "hooking" ? pick("", "", "nth=2") : "") : pick("", `call=*:${1 + below(calls)}`)}`;
   const [isHeld, gapMs] = [calls !== undefined && oneIn(2), pick(0, 1, 5, 30, 200)];
   const faults = kinds.map((kind, nth) => [nth * gapMs, ...fault(kind as keyof typeof FAULTS, step)]);
   if (isTimed) return faults.map((lines) => [delayMs, ...lines]);
   // A link fault needs traffic, so a hanging disk call holds the server in the phase.
   if (isHeld && faults.flat().some((line) => /^(link|cut|rate|upload) /.test(String(line))))
     faults.push([`hang ${server} * for=1500ms`]);
-  const cause =
-    phase === "down" || phase === "recovering"
-      ? [[delayMs, `crash ${server} disk=${pick("kept", "weak")}`, 1_000, `start ${server}`]]
-      : [];
+  const cause = STARTUP_PHASES.includes(phase)
+    ? [[`crash ${server} disk=${pick("kept", "weak")}`, 1_000, `start ${server}`]]
+    : [];
   return [...faults.map((lines) => triggered(trigger, lines)), ...cause];
 }
 

@@ -81,6 +81,9 @@ export const CLIENT_FEATURES: FeatureTable = {
     weight: 5,
     likes: ["hooks", "versions"],
     operations: [
+      // The client's clock is far behind the signature of the current version.
+      ({ next, pick, below }) => [next(`skew=-${400 + below(9_000)}s look=yes ${pick("", "key=second")}`)],
+
       ({ next, other, below }) => [next(), below(60), next("", { to: other })],
       ({ next, other }) => [next("clock=frozen"), next("clock=frozen", { to: other })],
       ({ next, again, server, other, pick }) => [
@@ -104,6 +107,20 @@ export const CLIENT_FEATURES: FeatureTable = {
     likes: ["hooks", "minority"],
     faults: ["cut", "filter", "pause", "leave", "reload", "unsupported"],
     operations: [
+      // The membership changes while the client waits for a server.
+      (step) => [
+        `pause ${step.other}`,
+        step.next(confirmation(step)),
+        step.duration(),
+        step.pick(
+          step.others.length > 1 ? `leave ${step.other}` : "",
+          `names ${step.server} ${step.other}=none`,
+          ...fault("join", step),
+        ),
+        15_000,
+        "run",
+      ],
+
       (step) => [step.pick(step.next, step.again)(confirmation(step), { to: entryServers(step) })],
       (step) => [step.next(confirmation(step)), `cut ${step.client()} ${step.other}`, step.duration(), "run"],
       ({ next, server, other, pick }) => [
@@ -154,6 +171,16 @@ export const CLIENT_FEATURES: FeatureTable = {
     faults: ["reset", "halve", "cut", "pause", "upload", "betray", "rot"],
     phases: ["serving"],
     operations: [
+      // The version is replaced while a slow reader still needs its blocks, or the reader's deadline expires.
+      (step) => [
+        step.next("files=6 bytes=70000"),
+        500,
+        step.read(step.pick("", "", "blocks=3s", "deadline=1s"), entryServers(step)),
+        `link ${step.client()}>* delay=200ms..300ms`,
+        300 + step.below(900),
+        step.next(),
+      ],
+
       read,
       read,
       (step) => [...read(step), `rate ${step.client()} down=500`, step.below(100), step.next()],
@@ -187,9 +214,21 @@ export const CLIENT_FEATURES: FeatureTable = {
       "peers",
     ],
     phases: ["running", "promising"],
-    nodes: [1, 3, 3, 3, 3, 3, 3, 4, 5],
+    likes: ["versions"],
+    nodes: [1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5],
     trees: () => ({ size: "files=0 bytes=200", first: 1 }),
     operations: [
+      ({ change, server, other }) => [server, other].map((to) => change("mount=yes redo=5", to)),
+      // The client does not learn the outcome of its change.
+      ({ change, client, server, other, pick, duration }) => [
+        change(`redo=5 deadline=3s ${pick("", "mount=yes")}`, server),
+        `when ${server} committing cut ${client()} *`,
+        500,
+        change("redo=5", other),
+        3_000 + duration(),
+        "heal",
+      ],
+
       competingChanges,
       competingChanges,
       // Two clients make the same edit.

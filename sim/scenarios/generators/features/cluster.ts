@@ -8,9 +8,8 @@ import { read, upload, uploadAgain } from "./clients.ts";
 /** The first of the base directories that `beside` adds. Every server has it. */
 const EXTRA_BASE_DIRECTORY = `/beside-0000-${"long".repeat(12)}`;
 
-function disable({ oneIn, hasFeature }: Step, host: string): string {
-  // The client refuses a rollout unless every server supports it.
-  const features = FEATURES.filter((name) => oneIn(2) && !(name === "canary" && hasFeature("canary")));
+function disable({ oneIn }: Step, host: string): string {
+  const features = FEATURES.filter(() => oneIn(2));
   return `disable ${host} ${features.join() || "none"}`;
 }
 
@@ -31,6 +30,20 @@ const readWithOwnKey: Operation = ({ read: readLine, pick }) => [
 export const CLUSTER_FEATURES: FeatureTable = {
   // The generator gives a minority of the servers a fault that never ends.
   minority: { weight: 3, nodes: [3, 3, 3, 5], likes: ["changes", "confirmations"], operations: [upload] },
+  // The server that has a version first sends false data to its peers and to readers.
+  byzantine: {
+    weight: 2,
+    likes: ["blocks", "deltas"],
+    nodes: [3],
+    opening: (step) => [
+      ...fault("betray", step),
+      step.next(),
+      `cut ${step.client()} ${step.other}`,
+      1_000,
+      ...read(step),
+    ],
+    operations: [upload, read],
+  },
   appendOnly: {
     weight: 3,
     likes: ["rivals", "autoClean"],

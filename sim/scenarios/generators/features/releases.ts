@@ -54,6 +54,8 @@ export const RELEASE_FEATURES: FeatureTable = {
             .map((host) => `edit ${host} images nth=${nth}`),
           100,
           ...rollback(step),
+          step.pick(0, 15_000),
+          "run",
         ];
       },
     ],
@@ -80,8 +82,6 @@ export const RELEASE_FEATURES: FeatureTable = {
   canary: {
     weight: 7,
     likes: ["hooks", "versions"],
-    // The client refuses a rollout unless every server supports it.
-    excludes: ["legacy"],
     faults: ["restart", "crash_weak", "cut", "pause", "upload"],
     phases: ["held", "hooking"],
     operations: [

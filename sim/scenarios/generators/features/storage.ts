@@ -46,7 +46,7 @@ export const STORAGE_FEATURES: FeatureTable = {
       (step) => {
         const { server, pick, below } = step;
         return [
-          `when ${server} committing ${pick("", `call=rename:${1 + below(3)}`)} fail ${server} ${pick("sync io", "sync io", "sync_file_system io", "stat_name io", "rename unsupported")} count=${pick(1, 2, 4)}`,
+          `when ${server} committing ${pick("", `call=rename:${1 + below(3)}`)} fail ${server} ${pick("sync io", "sync io", "sync_file_system io", "stat_name io", "rename no_space", "rename unsupported")} count=${pick(1, 2, 4)}`,
           step.next(),
           step.duration(),
           ...fault("crash_weak", step),
@@ -153,17 +153,22 @@ export const STORAGE_FEATURES: FeatureTable = {
   },
   // The free space is near the reserve. A renamed directory needs none, because its files are linked.
   fullDisk: {
-    weight: 1,
-    likes: ["versions"],
+    weight: 2,
+    settings: ({ pick }) => `versions=${pick(0, 2, 2)}`,
     nodes: [1],
     trees: ({ pick }) => ({
-      size: `files=${pick(2, 12)} bytes=200000`,
+      size: `files=${pick(2, 2, 12)} bytes=200000`,
       first: pick(1, RENAMED_CONTENTS.from),
     }),
-    opening: ({ server, pick }) => [
-      `space ${server} ${pick("images free=257", "images free=257", "images free=256", "indexes free=100")}`,
+    opening: ({ next, server, pick }) => [
+      next(),
+      500,
+      `space ${server} ${pick("images free=257", "images free=256", "images free=256", "indexes free=100")}`,
     ],
-    operations: [({ next, pathOf, pick }) => [next("", { path: pathOf(pick("a", "b")) })]],
+    operations: [
+      ({ next, server }) => [`when ${server} fetching fail ${server} write no_space`, next()],
+      ({ next, pathOf, pick }) => [next("", { path: pathOf(pick("a", "b")) })],
+    ],
   },
   deletedByHand: {
     weight: 2,
@@ -207,12 +212,22 @@ export const STORAGE_FEATURES: FeatureTable = {
     trees: tinyTrees,
     settings: (random) =>
       `${cleanRules(random)} ${random.pick("", "indexCollectMs=5000 indexCollectBytes=1")}`,
-    setup: (step) => [
+    setup: (step) => [step.pick("", "", `config ${step.server} ${step.pick("clean=no", cleanRules(step))}`)],
+    opening: (step) => [
       `keep * ${step.pathOf(step.pick("other", "other", "b"))}`,
-      step.pick("", "", `config ${step.server} ${step.pick("clean=no", cleanRules(step))}`),
+      ...uploadEach(step, "b", "c"),
+      step.pick(0, 9_000, 17_000),
     ],
-    opening: (step) => [...uploadEach(step, "b", "c"), step.pick(0, 9_000, 17_000)],
     operations: [
+      // A removal is interrupted after it has written the tombstone or hidden the tree.
+      ({ server, timeMs, pick }) => [
+        `when ${server} removing ${pick("", "call=rename:1", "call=rename:2", "call=unlink:1")} ${pick(`crash ${server} disk=${pick("weak", "ordered", "kept")}`, `fail ${server} ${pick("sync", "rename", "unlink")} io count=${pick(1, 3)}`)}`,
+        Math.max(0, 22_000 - timeMs),
+        `start ${server}`,
+        12_000,
+        "run",
+      ],
+
       uploadAgain,
       read,
       (step) => [...fault("keep", step), 11_000, ...fault("keep", step)],

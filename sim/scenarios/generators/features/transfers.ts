@@ -117,8 +117,9 @@ export const TRANSFER_FEATURES: FeatureTable = {
   lastingFault: {
     weight: 2,
     settings: ({ pick }) => pick("", "stillMs=5000"),
-    opening: ({ next, server, other, pick }) => [
+    opening: ({ next, newServer, servers, server, other, pick }) => [
       pick(
+        `join ${newServer()} peers=${servers.join()} machine=${server}`,
         `cut ${pick(`${server} *`, `*>${server}`)} ${pick("", "only=datagrams", "only=connections", "only=large")}`,
         `freeze ${server} for=70s`,
         `crash ${server} disk=kept`,

@@ -107,9 +107,7 @@ test.each([
 
 test("injects no fault during the first second", () => {
   const early = scripts.flatMap(({ lines }) => lines.filter(({ at }) => at < 1_000_000));
-  expect(new Set(early.map(({ verb }) => verb.kind))).toEqual(
-    new Set(["config", "disable", "keep", "secure"]),
-  );
+  expect(new Set(early.map(({ verb }) => verb.kind))).toEqual(new Set(["config", "disable", "secure"]));
 });
 
 test("every seed from 63000000 makes conditional changes", () => {
