@@ -59,7 +59,7 @@ export const RARE_EVENTS = [
 export type RareEvent = (typeof RARE_EVENTS)[number];
 
 /** Script verbs that are counted like faults, although they inject none. */
-const NON_FAULT_VERBS = ["upload", "rate", "join"];
+const NON_FAULT_VERBS = ["upload", "rate", "join", "secure"];
 /**
  * The rare event for a power cut after each final step of a commit: the atomic switch, its sync, and the rename of the
  * upload record.
