@@ -11,7 +11,13 @@ const FIXED_VERBS: ReadonlySet<Line["verb"]["kind"]> = new Set(["upload", "confi
 /** Returns the script's lines before `at` (in virtual microseconds), followed by `lines`. */
 export function withContinuation(script: Script, at: number, lines: readonly Line[]): Script {
   const past = script.lines.filter((line) => line.at < at);
-  return { ...script, lines: [...past, ...lines].toSorted((a, b) => a.at - b.at) };
+  // Later expectations describe the original continuation.
+  const expectations = script.expectations?.filter((each) => !each.isFinal && each.at < at);
+  return {
+    ...script,
+    ...(expectations && { expectations }),
+    lines: [...past, ...lines].toSorted((a, b) => a.at - b.at),
+  };
 }
 
 /**

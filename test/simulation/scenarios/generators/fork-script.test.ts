@@ -45,6 +45,12 @@ test("a generated fork of a script drops the faults after the fork time, and has
   expect(lines).not.toContainEqual(SCRIPT.lines[2]);
 });
 
+test("a fork keeps only the expectations before the fork time", () => {
+  const early = "at 1s expect n1 process running";
+  const script = scriptOf(`${early}\nat 3s expect n1 process down\nfinally expect n1 process running`);
+  expect(withContinuation(script, 2 * SECOND, [])).toEqual(scriptOf(early));
+});
+
 test("withContinuation replaces all script lines after the fork time with the given lines", () => {
   const given = scriptOf("at 2s crash n1 disk=weak").lines;
   expect(withContinuation(SCRIPT, 2 * SECOND, given).lines).toEqual([...SCRIPT.lines.slice(0, 2), ...given]);
