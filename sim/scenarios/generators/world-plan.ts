@@ -85,10 +85,12 @@ export function planWorld(seed: number): WorldPlan {
       ? CROWDED_NODES
       : LARGE_WORLD_MIN.nodes + pick(0, 0, 0, 1, 2)
     : pick(...sizes);
+  // A focus without operations is a fixed situation, whose outcome a later upload would often hide.
+  const isFixed = featureOf(focus).operations === undefined && !oneIn(5);
   const features = compatibleFeatures([
     focus,
     ...likes.filter(() => oneIn(3)),
-    ...Array.from({ length: isLarge ? 2 : pick(0, 0, 1) }, () => pick(...SECONDARY_FEATURES)),
+    ...Array.from({ length: isLarge ? 2 : isFixed ? 0 : pick(0, 0, 1) }, () => pick(...SECONDARY_FEATURES)),
     ...(oneIn(7) ? ["minority"] : []),
     ...(isLarge ? ["uploads"] : []),
   ]);
@@ -106,7 +108,6 @@ export function planWorld(seed: number): WorldPlan {
       ...enabled.toReversed().map(({ settings }) => settings?.(random) ?? ""),
     ),
     contentVariant: oneIn(6) ? 1 + below(CONTENT_VARIANTS.max) : 0,
-    // A focus without operations is a fixed situation, whose outcome a later upload would often hide.
     operations: isLarge
       ? Infinity
       : featureOf(focus).operations === undefined

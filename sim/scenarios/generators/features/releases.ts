@@ -87,6 +87,11 @@ export const RELEASE_FEATURES: FeatureTable = {
     operations: [
       rollout,
       rollout,
+      (step) => [
+        ...rollout(step),
+        step.below(600),
+        step.pick(step.next, step.broken, step.again)(canary(step)),
+      ],
       (step) => [...rollout(step), step.below(600), ...rollback(step)],
       // The version gets a second signature with the same timestamp.
       (step) => [
@@ -122,15 +127,13 @@ export const RELEASE_FEATURES: FeatureTable = {
     weight: 3,
     needs: ["canary"],
     settings: ({ below }) => `versions=${below(4)} after=yes hook-takes=1500ms`,
-    opening: ({ broken, next, again, server, other, pick, below }) => [
+    opening: ({ broken, back, server, other, pick, below, oneIn }) => [
       2_000,
       broken(`canary=${server}`),
-      100 + below(700),
-      pick(broken, broken, next, again)(`canary=${pick(server, server, other)}`),
-      pick(500, 5_000),
-      "run",
+      `when ${server} hooking +${below(50)}ms ${broken(`canary=${pick(server, server, other)}`)}`,
+      6_000,
+      oneIn(2) ? "run" : back("back=previous"),
     ],
-    operations: [rollback],
   },
   // A canary that retains no versions must roll back while its peers stay down.
   strandedCanary: {
