@@ -366,10 +366,11 @@ test("--confirm all succeeds when a server first aborts its download and later r
   bench.sendReceipt(conns[1], 2, "disk_full");
   bench.sendReceipt(conns[0], 1, null);
   bench.sendReceipt(conns[1], 2, null);
-  for (const { conn } of bench.confirmRequests.slice())
-    bench.respondWithIndex(conn === conns[0] ? INDEX : null);
-  bench.wait(5_000);
-  while (bench.confirmRequests.length > 0) bench.respondWithIndex(INDEX);
+  for (let second = 0; second < 9 && !bench.stopped; second++) {
+    for (const { conn } of bench.confirmRequests.slice())
+      bench.respondWithIndex(conn === conns[0] || second > 3 ? INDEX : null);
+    bench.wait(1_000);
+  }
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true });
 });
 
