@@ -366,6 +366,7 @@ test("--confirm all succeeds when a server first aborts its download and later r
   bench.sendReceipt(conns[1], 2, "disk_full");
   bench.sendReceipt(conns[0], 1, null);
   bench.sendReceipt(conns[1], 2, null);
+  bench.accept(2); // the client reconnects and repeats its offer
   for (let second = 0; second < 9 && !bench.stopped; second++) {
     for (const { conn } of bench.confirmRequests.slice())
       bench.respondWithIndex(conn === conns[0] || second > 3 ? INDEX : null);
