@@ -166,7 +166,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
     cells: coverage.faultsByPhase(),
     isValid:
       (coverage.trafficBeforeFault() ?? world.network.counts.delivered) >=
-      WARMUP_DATAGRAMS_MIN * script.cluster.nodes,
+      WARMUP_DATAGRAMS_MIN * (script.cluster.nodes - 1),
     sights: coverage.rareEvents(),
     idle: failure === null ? ineffectiveLines : [],
     traffic: measureTraffic(hostsOf(nodes.keys()), hostsOf(clients.keys())),

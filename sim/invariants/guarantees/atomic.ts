@@ -3,7 +3,7 @@
  */
 import type { Fact } from "../../model/facts.ts";
 import { FAST_CLOCK_SHARE } from "../../model/retention.ts";
-import { baseOf } from "../../model/rules.ts";
+import { baseOf, layoutOf } from "../../model/rules.ts";
 import { diskPathOf, subtreeAt } from "../../runner/observation/inspect-server.ts";
 import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
@@ -18,7 +18,8 @@ const REPLACED_TREES_MAX = 8;
 type ReplacedTree = {
   readonly path: string;
   readonly subtree: Subtree;
-  readonly until: number;
+  /** The time at which the replacing version was signed. */
+readonly since: number; readonly until: number;
   readonly by: string;
   /** False while the switch has not succeeded. After a disk error, the tree is deleted as a stage. */
   isCommitted: boolean;
@@ -41,7 +42,7 @@ export function atomic({ model, world, limits }: CheckedRun): Invariant {
       getOrCreate(replaced, host, () => []).push({
         path,
         subtree,
-        until: model.env.now() + grace,
+        since: model.signaturesOf(path, tree.image)[0]?.signedAt ?? 0, until: model.env.now() + grace,
         by: tree.image,
         isCommitted: false,
       });
@@ -68,12 +69,13 @@ export function atomic({ model, world, limits }: CheckedRun): Invariant {
       const tree = replaced.get(fact.host)?.findLast(({ path }) => path === fact.path);
       if (tree?.by === fact.version.image) tree.isCommitted = true;
     },
-    onFsCall(host, { call }, request) {
-      // A server deletes all replaced trees when it scans a directory, and when it runs out of space.
-      if (call !== "unlink" || request === "adopt" || model.isImpaired(host.name, "disk_full")) return;
+    onFsCall(host, { call }) {
+      // A server deletes all replaced trees when a reload moves or removes their directory, and when it runs out of space.
+      if (call !== "unlink"  || model.isImpaired(host.name, "disk_full")) return;
       for (const tree of replaced.get(host.name) ?? []) {
         if (!tree.isCommitted || tree.until <= model.env.now() || isIntact(host, tree)) continue;
-        if (model.replica(host.name, tree.path).admitted.length <= REPLACED_TREES_MAX)
+        if (new Set(model.configsSince(host.name, tree.since).map(layoutOf)).size > 1) continue;
+if (model.replica(host.name, tree.path).admitted.length <= REPLACED_TREES_MAX)
           throw new Violation(
             "reader_robbed",
             `${host.name} deleted files of the tree that it has just replaced at ${tree.path}`,
