@@ -6,6 +6,7 @@
 import type { ReaderState } from "../../../kernel/client/read/reader.ts";
 import type { UploaderState } from "../../../kernel/client/upload/uploader.ts";
 import type { ConnectionTable } from "../../../kernel/rpc/connections.ts";
+import { SWEEP_INTERVAL_MS } from "../../../kernel/server/replication/downloads/downloads.ts";
 import { runningStateOf } from "../../runner/observation/inspect-server.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { InvariantFactory } from "../invariant.ts";
@@ -90,11 +91,25 @@ export const balancedBooks: InvariantFactory = ({ model }) => {
           "books_differ",
           `${host.name} has open files, although no disk request is running`,
         );
-      if (++observed.steps % (STEPS_PER_AUDIT + model.servers.size) === 0) audit(host);
+      if (++observed.steps % (STEPS_PER_AUDIT + model.servers.size) !== 0) return;
+      audit(host);
+      if (event.kind === "wake" && hasOverdueTimer(host))
+        throw new Violation("books_differ", `${host.name} has ignored a timer`);
     },
     onConverged: (healthy) => healthy.forEach(audit),
   };
 };
+
+function hasOverdueTimer(host: Host): boolean {
+  const state = runningStateOf(host);
+  if (state === null) return false;
+  const { now, runtime, gossip, connections } = state;
+  const isCurrent = ({ until }: { readonly until: number }): boolean => until > now.mono - SWEEP_INTERVAL_MS;
+  return (
+    Math.min(runtime.sweepAt, gossip.rounds.nextAt) < now.mono ||
+    !all(connections.conns.values(), ({ calls }) => all(calls.values(), isCurrent))
+  );
+}
 
 function findImbalance(host: Host, observed: Observed): string | undefined {
   const server = runningStateOf(host);

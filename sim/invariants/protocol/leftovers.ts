@@ -1,5 +1,7 @@
 /** Once its work has ended, a server has empty queues, a purpose for every hidden tree, and complete retained versions. */
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import { imageOf } from "../../model/facts.ts";
 import { baseOf } from "../../model/rules.ts";
 import { diskPathOf, runningStateOf, subtreeAt } from "../../runner/observation/inspect-server.ts";
@@ -7,7 +9,7 @@ import { describeTreeDifference } from "../../runner/observation/tree-difference
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { InvariantFactory, Pending } from "../invariant.ts";
 import { all, findBrokenLaw, type Laws } from "../tables.ts";
-import { hasFixedLayout, hasIntactDisk } from "./preconditions.ts";
+import { hasFixedLayout, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
 import { checkStatusPages } from "./status-endpoints.ts";
 
 const IDLE_LAWS: Laws<NodeState> = {
@@ -17,6 +19,7 @@ const IDLE_LAWS: Laws<NodeState> = {
   "unpublished changes": ({ catalog }) => catalog.dirty.size === 0,
   "unfinished votes": ({ votes }) =>
     all(votes.directories.values(), ({ unsaved }) => unsaved.responses.length === 0),
+  "queued offers": ({ antiEntropy }) => antiEntropy.backlog.length === 0,
   "directory scans": ({ directories }) => directories.scans.size === 0,
   "pending hooks": ({ hooks }) => hooks.queue.length + hooks.running.size === 0,
   "queued scrubs": ({ scrub }) => scrub.rechecks.length === 0,
@@ -27,12 +30,33 @@ export const noLeftovers: InvariantFactory = (run) => {
   const { model } = run;
   /** Each server must be idle once. Periodic work may keep them from being idle together. */
   const idle = new Set<Host>();
+  /** The servers that have exited with disk work in progress, such as the record of a replaced version. */
+  const interrupted = new Set<string>();
 
   function findLeftover(host: Host, state: NodeState): Pending | null {
     const [{ name, disk }, { gc, history }] = [host, state];
     const queue = findBrokenLaw(IDLE_LAWS, state);
     if (queue !== undefined) return ["not_at_rest", `${name} still has ${queue}`];
+    for (const { address, inProgress } of state.gossip.view.activePeers) {
+      const peer = run.world.host(run.world.network.endpointAt(address)?.name ?? "");
+      if (inProgress.size > 0 && peer && idle.has(peer) && hasTrueMessages(model))
+        return ["not_at_rest", `${name} believes that ${peer.name} is still downloading`];
+    }
     if (!hasIntactDisk(model, name) || !hasFixedLayout(model, name)) return null;
+    for (const [path, { history: trees, confirmed }] of model.host(name).replicas) {
+      const [previous, current] = trees.slice(-2).map(({ tree }) => imageOf(tree));
+      const retains = ({ settings, clean }: NodeSpec): boolean =>
+        clean === null && (settings?.everywhere.keepVersions ?? 0) > 0;
+      if (
+        previous &&
+        current &&
+        confirmed &&
+        !interrupted.has(name) &&
+        !history.retained.has(path as VPath) &&
+        model.configsSince(name, 0).every(retains)
+      )
+        return ["version_lost", `${name} retains no earlier version of ${path}`];
+    }
     for (const [path, versions] of history.retained) {
       const images = [
         imageOf(model.replica(name, path).tree),
@@ -41,10 +65,14 @@ export const noLeftovers: InvariantFactory = (run) => {
       if (new Set(images).size < images.length)
         return ["version_lost", `${name} has a version of ${path} twice`];
       // The last version that was rolled back, or that a canary has replaced, is retained beyond the limit.
+      const extra = Number(
+        versions.some((each) => each.isTakenBack) ||
+          model.signatures.get(path)?.some(({ steps }) => steps.length > 0),
+      );
       if (
         model
           .configsSince(name, 0)
-          .every(({ settings }) => versions.length > (settings?.everywhere.keepVersions ?? 0) + 1)
+          .every(({ settings }) => versions.length > (settings?.everywhere.keepVersions ?? 0) + extra)
       )
         return ["version_lost", `${name} retains ${versions.length} versions of ${path}`];
       for (const { version, stage } of versions) {
@@ -68,6 +96,12 @@ export const noLeftovers: InvariantFactory = (run) => {
   }
 
   return {
+    onFact(fact) {
+      const host = fact.kind === "exited" ? run.world.host(fact.host) : undefined;
+      const state: Partial<NodeState> | null | undefined = host?.inspect();
+      if (host && (state?.runtime?.operations.waiting.size || state?.downloads?.running.size))
+        interrupted.add(host.name);
+    },
     findPending(healthy) {
       for (const host of healthy) {
         const state = idle.has(host) ? null : runningStateOf(host);

@@ -4,6 +4,8 @@
  */
 import { OLDER_INDEX_UNREADABLE } from "../../../kernel/storage/database/index-delta.ts";
 import type { Model } from "../../model/model.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { runningStateOf } from "../../runner/observation/inspect-server.ts";
 import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import { hasOnlyUtf8Names } from "../../world/disk/content/generated-trees.ts";
 import type { InvariantFactory } from "../invariant.ts";
@@ -34,11 +36,12 @@ const CAUSES: readonly (readonly [RegExp, Cause])[] = [
   [/^(disk_failed|looks_again|image_missing|image_damaged|start_failed|version_evicted) /, ownDisk],
   [/^problem (damage of|images of|mount in|cleanup of|removal of|space in) /, ownDisk],
   [
-    /^download_(resting|aborted) (?!clock_behind|index_not_text|cluster_abort|cant_fetch_index|canary_|check_)/,
+    /^download_(resting|aborted) (?!clock_behind|index_conflict|index_not_text|cluster_abort|cant_fetch_index|canary_|check_)/,
     ownDisk,
   ],
   [/^(block|index|difference|delta)_refused /, anywhere(ownDisk)],
   [/^(frame_refused|page_failed|problem listing of) /, anywhere(() => false)],
+  [/ index_conflict$/, anywhere(configured(({ folds }) => folds === true))],
   [/^problem clock$/, ownClock],
   [/^problem clocks of peers/, anywhere(ownClock)],
   [/^(peer_id_changed|problem machine id)/, anywhere(changedId)],
@@ -65,6 +68,17 @@ export const foundedErrors: InvariantFactory = ({ model }) => {
           mark === "problem" ? "problem_unfounded" : "falsely_blamed",
           `${name} logged ${mark} without a cause: ${JSON.stringify(fields)}`,
         );
+      const subject =
+        mark === "image_damaged"
+          ? "damage of"
+          : mark === "download_resting" && about === "io"
+            ? "download"
+            : null;
+      if (
+        subject !== null &&
+        runningStateOf(host)?.problems.list.has(`${subject} ${path as VPath}`) === false
+      )
+        throw new Violation("problem_untold", `${name} logged ${mark}, but has no problem for ${path}`);
       if (mark === "problem_over" && !problemsAt(host).delete(about))
         throw new Violation(
           "problem_untold",

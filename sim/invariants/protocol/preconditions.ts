@@ -33,3 +33,10 @@ export function hasFixedLayout(model: Model, host: string): boolean {
     .map((each) => [each.isServing, each.directories[0]?.root, each.levels, each.beside?.length].join());
   return new Set(layouts).size <= 1;
 }
+
+/** Returns true if no server has been reconfigured, and each lists all the others. */
+export function hasFullMesh(model: Model): boolean {
+  return [...model.servers].every(
+    ([name, { peers }]) => model.host(name).configs.length === 1 && peers.length === model.servers.size - 1,
+  );
+}

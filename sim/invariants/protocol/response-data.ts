@@ -7,7 +7,7 @@ import type { Content } from "../../world/disk/content/generated-trees.ts";
 import { blockNumbersOf, cborFieldOf, type DecodedCbor, type DecodedFrame } from "../frame-decoder.ts";
 import { getOrCreate } from "../tables.ts";
 
-const BLOCK_BYTES = 32_768;
+export const BLOCK_BYTES = 32_768;
 const UNIT_BYTES = 256;
 const UNITS_PER_BLOCK = 128;
 const MULTIPLIER = 0x9e3779b1;

@@ -136,10 +136,10 @@ const LAWS: Laws<Books> = {
       fetches.some(({ path }) => path === at),
     ),
   "listing requests": ({ antiEntropy, calls, waiting }) =>
-    all(
-      antiEntropy.inFlight,
-      ([key, { undecided }]) =>
-        undecided !== null || [...calls, ...waiting].some((each) => "key" in each && each.key === key),
+    all(antiEntropy.inFlight, ([key, { undecided }]) =>
+      undecided !== null
+        ? undecided > 0
+        : [...calls, ...waiting].some((each) => "key" in each && each.key === key),
     ),
   problems: ({ problems: { list, log } }) =>
     all(list.keys(), (about) => log.logged.has(about) || log.changed.has(about)) &&

@@ -4,6 +4,8 @@ import { cborFieldOf } from "../frame-decoder.ts";
 import type { InvariantFactory } from "../invariant.ts";
 import { getOrCreate, perProcess } from "../tables.ts";
 import { Violation, type ViolationCode } from "../violation.ts";
+import { hasTrueMessages } from "./preconditions.ts";
+import { BLOCK_BYTES } from "./response-data.ts";
 
 /** A leaky bucket. */
 type Bucket = { level: number; at: number };
@@ -78,13 +80,17 @@ export const limitedTraffic: InvariantFactory = ({ model }) => {
       }
       if ((settings.uploadRate ?? settings.downloadRate) === null) return;
       const key = received?.kind === "response" ? `${received.conn} ${received.id}` : "";
-      const isAwaited = now.mono - (requestedAt.get(key) ?? 0) < LATE_RESPONSE_MS && requestedAt.delete(key);
+      const isAwaited =
+        now.mono - (requestedAt.get(key) ?? 0) < Math.min(LATE_RESPONSE_MS, limits.requestMs) &&
+        requestedAt.delete(key);
       for (const frame of isAwaited && received !== null ? [received, ...sent] : sent) {
         const name = frame === received ? "downloadRate" : "uploadRate";
         const [rate, data] = [settings[name], cborFieldOf(frame.body, "data")];
         if (rate === null || !(data instanceof Uint8Array) || !BULK_TYPES.test(frame.type)) continue;
         traffic.largest = Math.max(traffic.largest, data.length);
-        if (fill(name, data.length, rate) > rate * BURST + traffic.largest)
+        // A download rounds its allowance up to whole blocks.
+        const burst = rate * BURST + traffic.largest + (frame === received ? BLOCK_BYTES : 0);
+        if (fill(name, data.length, rate) > burst && hasTrueMessages(model))
           fail("too_fast", `exceeded its ${name} of ${rate} bytes per second`);
       }
     },

@@ -1,11 +1,12 @@
 /** A download fetches no block that the server already has, and announces only blocks that it has stored. */
 import { hasStored } from "../../../kernel/block-scheduling/download-state.ts";
+import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import { imageOf } from "../../model/facts.ts";
 import { runningStateOf } from "../../runner/observation/inspect-server.ts";
 import { blockNumbersOf, cborFieldOf, hexFieldOf } from "../frame-decoder.ts";
 import type { ConnectionFrame } from "../dispatch.ts";
 import type { InvariantFactory } from "../invariant.ts";
-import { locationKey, perProcess, sum } from "../tables.ts";
+import { getOrCreate, locationKey, perProcess, sum } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasFixedLayout, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
 import { blocksOf } from "./response-data.ts";
@@ -16,6 +17,8 @@ export const minimalTransfers: InvariantFactory = ({ model, crypto }) => {
   const bases = new Map<string, string | null>();
   const subscriptionsOf = perProcess(() => new Map<string, string | null>());
   const keyOf = ({ conn, body }: ConnectionFrame): string => `${conn} ${Number(cborFieldOf(body, "number"))}`;
+  /** By server, the positions in its stages that it has written since the last power cut. */
+  const written = new Map<string, Set<string>>();
   const limits = new Map<string, number>();
 
   /** Returns the size of the distinct blocks in the files that differ from those of `base`. */
@@ -30,8 +33,22 @@ export const minimalTransfers: InvariantFactory = ({ model, crypto }) => {
     );
   }
 
+  function checkWrite(host: string, request: DiskRequest): void {
+    if (request.kind !== "write_block" && request.kind !== "write_blocks") return;
+    const [file, offset] =
+      "file" in request ? [request.file, request.offset] : [request.files[0], request.offsets[0]];
+    const [positions, position] = [
+      getOrCreate(written, host, () => new Set()),
+      `${request.stage} ${file} at ${offset}`,
+    ];
+    if (positions.has(position) && hasIntactDisk(model, host) && hasFixedLayout(model, host))
+      throw new Violation("fetched_again", `${host} wrote ${position} a second time`);
+    positions.add(position);
+  }
+
   return {
     onFact(fact) {
+      if (fact.kind === "tree_changed" && fact.by !== "server") written.delete(fact.host);
       if (fact.kind !== "recording") return;
       const { confirmed, download, tree } = model.replica(fact.host, fact.path);
       bases.set(
@@ -57,7 +74,9 @@ export const minimalTransfers: InvariantFactory = ({ model, crypto }) => {
           `${name} fetched ${fetched} and linked ${linked} bytes of ${path}, but ${limit} are new`,
         );
     },
-    onStep(host, { received, sent }) {
+    onStep(host, { received, sent, finished }) {
+      if (finished?.result.ok === true && model.servers.has(host.name))
+        checkWrite(host.name, finished.request);
       if (received?.type === "Follow")
         subscriptionsOf(host).set(keyOf(received), hexFieldOf(received.body, "id"));
       for (const frame of sent) {

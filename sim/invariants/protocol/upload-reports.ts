@@ -1,6 +1,10 @@
 /** An uploader's reports agree with its tree, its traffic and each other, and it fails only after a reported cause. */
 import type { ServerName, UploaderReport } from "../../../kernel/boundary/upload-events.ts";
-import { SOURCE_EMPTY, UPLOADER_DEFAULTS } from "../../../kernel/client/upload/uploader.ts";
+import {
+  SOURCE_EMPTY,
+  UPLOADER_DEFAULTS,
+  type UploaderState,
+} from "../../../kernel/client/upload/uploader.ts";
 import type { Signature } from "../../model/facts.ts";
 import type { Model } from "../../model/model.ts";
 import { FUTURE_SIGNATURE_MAX_MS } from "../../model/rules.ts";
@@ -10,7 +14,7 @@ import { cborFieldOf } from "../frame-decoder.ts";
 import type { InvariantFactory } from "../invariant.ts";
 import { all, findBrokenLaw, type Laws, perProcess, sum } from "../tables.ts";
 import { Violation } from "../violation.ts";
-import { hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
+import { hasFullMesh, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
 
 type Reports = { [Type in UploaderReport["type"]]?: Extract<UploaderReport, { type: Type }>[] };
 /** A client's earlier reports, and the data that it has sent: all of it as sent, and its blocks before compression. */
@@ -43,11 +47,8 @@ const PROGRESS_LAWS: ReportLaws<"progress" | "finished"> = {
       isSorted(last?.held ?? 0, held ?? 0, 100)
     );
   },
-  // The data for a server that has dropped the upload is not counted.
-  traffic: ({ bytes, changedBytes, sentBytes = 0, past, client }) =>
-    (past.rejected ?? past.aborted ?? client.oldImage) !== null ||
-    past.blockBytes === 0 ||
-    (bytes >= past.blockBytes && sentBytes > 0 && changedBytes !== 0),
+  traffic: ({ bytes, changedBytes, sentBytes = 0, past }) =>
+    past.blockBytes === 0 || (bytes >= past.blockBytes && sentBytes > 0 && changedBytes !== 0),
   rate: ({ type, bytes, bytesPerSecond, remainingMs, past }) =>
     isSorted(remainingMs ?? 0) &&
     isSorted(bytesPerSecond) &&
@@ -72,10 +73,12 @@ const PROGRESS_LAWS: ReportLaws<"progress" | "finished"> = {
         !hostname ||
         model.configsSince(hostname, 0).some(({ hooks }) => hooks?.[cause] != null),
     ),
-  "unmet rules": ({ unmet = [], received, waitingFor, client }) =>
-    client.upload.confirm !== undefined || received.length === 0
-      ? unmet.length === 0
-      : received.length >= earlyHosts || waitingFor.length === 0 || unmet.includes("hosts"),
+  "unmet rules": ({ unmet = [], received, waitingFor, client, model }) => {
+    if (client.upload.confirm !== undefined || received.length === 0) return unmet.length === 0;
+    if (received.length >= earlyHosts || waitingFor.length === 0 || unmet.includes("hosts")) return true;
+    // Only the receipts of servers that their peers list count.
+    return !hasFullMesh(model);
+  },
 };
 
 const LAWS: { readonly [Type in UploaderReport["type"]]?: ReportLaws<Type> } = {
@@ -148,11 +151,13 @@ export const consistentReports: InvariantFactory = ({ model, clients }) => {
       const client = clients.get(host.name);
       if (client === undefined) return;
       const past = pastOf(host);
-      for (const { type, body } of sent) {
+      const state: Partial<UploaderState> | null = sent.length > 0 ? host.inspect() : null;
+      for (const { type, body, conn } of sent) {
         const data = cborFieldOf(body, "data");
         if (!(data instanceof Uint8Array)) continue;
         past.sentBytes += data.length;
-        if (!/Index|GetSums/.test(type))
+        // The data for a server that has dropped the upload is not counted.
+        if (!/Index|GetSums/.test(type) && state?.transfers?.at(-1)?.conns.get(conn) === "accepted")
           past.blockBytes += Number(cborFieldOf(body, "length") ?? data.length);
       }
       for (const effect of effects) {
