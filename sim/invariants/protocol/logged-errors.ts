@@ -9,7 +9,7 @@ import { runningStateOf } from "../../runner/observation/inspect-server.ts";
 import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import { hasOnlyUtf8Names } from "../../world/disk/content/generated-trees.ts";
 import type { InvariantFactory } from "../invariant.ts";
-import { getOrCreate, perProcess } from "../tables.ts";
+import { getOrCreate, locationKey, perProcess } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasFixedLayout, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
 
@@ -56,6 +56,8 @@ const CAUSES: readonly (readonly [RegExp, Cause])[] = [
 export const foundedErrors: InvariantFactory = ({ model }) => {
   /** By subject, the texts that were logged since the problem began. */
   const problemsAt = perProcess(() => new Map<string, Set<unknown>>());
+  /** The paths that a client has sent straight to a server. No peer can keep these from a 0.6.12 server. */
+  const uploaded = new Set<string>();
   return {
     onLog(host, { mark, fields, path, image, reason }) {
       const { name } = host;
@@ -91,6 +93,10 @@ export const foundedErrors: InvariantFactory = ({ model }) => {
           throw new Violation("problem_untold", `${name} logged the problem ${about} twice`);
         texts.add(fields["what"]);
       }
+      if (mark === "upload_accepted" || mark === "upload_refused") uploaded.add(locationKey(name, path));
+      const isFatal = mark === "download_resting" && about === "index_not_text" && model.config(name).isOld;
+      if (isFatal && !uploaded.has(locationKey(name, path)) && hasTrueMessages(model))
+        throw new Violation("old_server_ended", `${name} runs 0.6.12, but a peer sent it ${path}`);
       if (mark !== "download_done" || hasOnlyUtf8Names(model.contentOf(path, image) ?? new Map())) return;
       const isLegacy = (peer: { readonly name: string }): boolean =>
         model.host(peer.name).configs[0]?.config.isOld === true;

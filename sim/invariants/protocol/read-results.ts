@@ -33,8 +33,12 @@ export function createReadChecker(
 ): ReadChecker {
   const { path, wanted, key, isSigned } = spec.read;
   const since = model.env.now();
-  const servers = [...model.servers.keys()];
-  const before = new Map(servers.map((host) => [host, { ...model.replica(host, path) }]));
+  const before = new Map(
+    Array.from(model.servers.keys(), (host) => {
+      const { confirmed, floor } = model.replica(host, path);
+      return [host, { confirmed, floor }];
+    }),
+  );
   const wantedBlocks = new Set<number>();
   let opened: OpenedIndex | null = null;
   /** Whether a connection or request has failed, and for how long the client has waited for responses or was paused. */

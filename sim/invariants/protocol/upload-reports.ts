@@ -157,7 +157,7 @@ export const consistentReports: InvariantFactory = ({ model, clients }) => {
         if (!(data instanceof Uint8Array)) continue;
         past.sentBytes += data.length;
         // The data for a server that has dropped the upload is not counted.
-        if (!/Index|GetSums/.test(type) && state?.transfers?.at(-1)?.conns.get(conn) === "accepted")
+        if (!/Index|GetSums/.test(type) && state?.transfers?.at(-1)?.conns.has(conn))
           past.blockBytes += Number(cborFieldOf(body, "length") ?? data.length);
       }
       for (const effect of effects) {
@@ -185,7 +185,7 @@ export const consistentReports: InvariantFactory = ({ model, clients }) => {
         if (law !== undefined && hasTrueMessages(model) && hasUniqueIds())
           throw new Violation(
             "wrong_status",
-            `${host.name} reports the wrong ${law}: ${JSON.stringify(report)}`,
+            `${host.name} reports the wrong ${law}: ${JSON.stringify({ ...report, offer: undefined })}`,
           );
         ((past[report.type] ??= []) as UploaderReport[]).push(report);
       }
