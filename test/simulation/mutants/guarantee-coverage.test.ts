@@ -1,38 +1,41 @@
 /**
- * Checks the guarantee table in the simulator's documentation: each guarantee needs an oracle and a mutant for doing
- * too much, and another pair for doing too little.
+ * Checks that every guarantee has a planted bug that its invariant detects. `mutant-detection.test.ts` runs the scripts
+ * whose oracle codes are compared here.
  */
-import { readFileSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import { expect, test } from "vitest";
-import { mutantNames } from "../../../sim/cli/mutation/mutant-file.ts";
-import { INVARIANTS } from "../../../sim/invariants/violation.ts";
+import { allMutants, readProjectSource } from "../../../sim/cli/mutation/mutant-file.ts";
 
-function read(path: string): string {
-  return readFileSync(new URL(`../../../docs/${path}`, import.meta.url), "utf8");
-}
+const INVARIANTS_DIRECTORY = "sim/invariants/guarantees/";
 
-const [, table = ""] = /^\| Guarantee \| Too much.*\n.*\n((?:\|.*\n)+)/m.exec(read("dev/simulator.md")) ?? [];
-const rows = table
-  .trim()
-  .split("\n")
-  .map((row) =>
-    row
-      .replaceAll("`", "")
-      .split(/ ?\| ?/)
-      .slice(1, -1),
-  );
+const oraclesByBug = new Map(allMutants().map(({ name, script }) => [name, script?.oracles ?? []]));
+const invariants = readdirSync(new URL(`../../../${INVARIANTS_DIRECTORY}`, import.meta.url))
+  .map((file) => ({ file, source: readProjectSource(INVARIANTS_DIRECTORY + file) }))
+  .filter(({ source }) => source.includes("): Invariant {"));
 
-test("the guarantee table in the simulator's documentation has a row for every guarantee in guarantees.md", () => {
-  const guarantees = Array.from(read("guarantees.md").matchAll(/^\| \*\*(.+?)\*\* \|/gm), ([, name]) => name);
+const [, table = ""] =
+  /^\| Guarantee \| Planted bugs.*\n.*\n((?:\|.*\n)+)/m.exec(readProjectSource("docs/dev/simulator.md")) ?? [];
+const rows = Array.from(table.matchAll(/^\| (.+?) \| (.+) \|$/gm), ([, guarantee, cell = ""]) => ({
+  guarantee,
+  bugs: Array.from(cell.matchAll(/`(\w+)` \(`(\w+)`\)/g), ([, name = "", oracle]) => ({ name, oracle })),
+}));
+const listed = rows.flatMap(({ bugs }) => bugs);
+
+test("the simulator's manual lists planted bugs for every guarantee in guarantees.md", () => {
+  const text = readProjectSource("docs/guarantees.md");
+  const guarantees = Array.from(text.matchAll(/^\| \*\*(.+?)\*\* \|/gm), ([, name]) => name);
   expect(guarantees.length).toBeGreaterThanOrEqual(7);
-  expect(rows.map(([name]) => name).slice(0, guarantees.length)).toEqual(guarantees);
+  const covered = rows.filter(({ bugs }) => bugs.length > 0).map(({ guarantee }) => guarantee);
+  expect(covered).toEqual(expect.arrayContaining(guarantees));
 });
 
-test("every row of the simulator's guarantee table names two invariants and two mutants that exist, and no mutant appears twice", () => {
-  const names = mutantNames();
-  for (const [guarantee, most, first, least, second] of rows) {
-    for (const oracle of [most, least]) expect(Object.keys(INVARIANTS), guarantee).toContain(oracle);
-    for (const bug of [first, second]) expect(names, guarantee).toContain(bug);
+test("each listed bug records the listed oracle code, which belongs to the invariant of a guarantee", () => {
+  for (const { name, oracle } of listed) {
+    expect(oraclesByBug.get(name), name).toEqual([oracle]);
+    expect(invariants.some(({ source }) => source.includes(`"${oracle}"`)), name).toBe(true);
   }
-  expect(new Set(rows.flatMap(([, , first, , second]) => [first, second])).size).toBe(2 * rows.length);
+});
+
+test.each(invariants)("the invariant in $file reports the oracle code of a listed bug", ({ source }) => {
+  expect(listed.filter(({ oracle }) => source.includes(`"${oracle}"`))).not.toEqual([]);
 });
