@@ -14,7 +14,8 @@ const invariants = readdirSync(new URL(`../../../${INVARIANTS_DIRECTORY}`, impor
   .filter(({ source }) => source.includes("): Invariant {"));
 
 const [, table = ""] =
-  /^\| Guarantee \| Planted bugs.*\n.*\n((?:\|.*\n)+)/m.exec(readProjectSource("docs/dev/simulator.md")) ?? [];
+  /^\| Guarantee \| Planted bugs.*\n.*\n((?:\|.*\n)+)/m.exec(readProjectSource("docs/dev/simulator.md")) ??
+  [];
 const rows = Array.from(table.matchAll(/^\| (.+?) \| (.+) \|$/gm), ([, guarantee, cell = ""]) => ({
   guarantee,
   bugs: Array.from(cell.matchAll(/`(\w+)` \(`(\w+)`\)/g), ([, name = "", oracle]) => ({ name, oracle })),
@@ -32,7 +33,10 @@ test("the simulator's manual lists planted bugs for every guarantee in guarantee
 test("each listed bug records the listed oracle code, which belongs to the invariant of a guarantee", () => {
   for (const { name, oracle } of listed) {
     expect(oraclesByBug.get(name), name).toEqual([oracle]);
-    expect(invariants.some(({ source }) => source.includes(`"${oracle}"`)), name).toBe(true);
+    expect(
+      invariants.some(({ source }) => source.includes(`"${oracle}"`)),
+      name,
+    ).toBe(true);
   }
 });
 

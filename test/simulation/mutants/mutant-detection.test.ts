@@ -125,7 +125,7 @@ test("prints a reduced script and the command that reproduces a failing run", as
   const { code, out, err } = await runSimulatorInProcess("--seed", "4", "--mutant", "reported_early");
   expect(code).toBe(1);
   expect(err).toMatch(/^reduced the script from \d+ to \d+ lines? in \d+ runs and [\d.]+ s$/m);
-  expect(out).toMatch(/^seed 4: false_success: the upload of c[\dx]+ was confirmed for n\d/);
+  expect(out).toMatch(/^seed 4: false_success: n\d confirmed the upload of c[\dx]+, but has /);
   expect(out).toMatch(/^at step \d+, \d+(us|ms|s) of simulated time$/m);
   expect(out).toContain("npm run sim -- --script - --mutant reported_early <<'END'\nseed 4\ncluster");
   expect(out).toMatch(/\ndigest [0-9a-f]{32}\n$/);
@@ -163,8 +163,8 @@ test("the demo finds, reduces and explains a mutant's failure, then suggests the
   ].map((words) => out.indexOf(words));
   expect(positions).toEqual(positions.toSorted((a, b) => a - b));
   expect(positions[0]).toBeGreaterThanOrEqual(0);
-  expect(out).toMatch(/the upload of c\d+ was confirmed for n\d/);
-  expect(out).not.toMatch(/#\d+ was confirmed/);
+  expect(out).toMatch(/n\d confirmed the upload of c\d+, but has /);
+  expect(out).not.toMatch(/confirmed #\d+/);
 });
 
 test("replays a mutant's counterexample from a file and from standard input", {

@@ -61,7 +61,8 @@ test("every mutant records a test or a valid script that detects it", () => {
   expect(bugs.filter((bug) => (bug.script ?? bug.test) === null).map(({ name }) => name)).toEqual([]);
   for (const { name, script } of bugs) {
     if (script === null) continue;
-    for (const oracle of script.oracles) expect([...Object.keys(INVARIANTS), "nondeterminism"], name).toContain(oracle);
+    for (const oracle of script.oracles)
+      expect([...Object.keys(INVARIANTS), "nondeterminism"], name).toContain(oracle);
     for (const text of scriptVariantsOf(script)) expect(parseScript(text), name).toMatchObject({ ok: true });
   }
 });
