@@ -70,6 +70,10 @@ export class ClientHistory {
     };
   }
 
+  clientCount(): number {
+    return Math.max(this.#clients, this.versions.length);
+  }
+
   #nextContent(): number {
     const content = this.#content;
     this.#content = this.#trees.after?.(content) ?? content + 1;

@@ -7,7 +7,6 @@
  */
 import { keyedPrng } from "../../../kernel/core/base/prng.ts";
 import { byHookEvent } from "../../../kernel/core/model/hook-events.ts";
-import { TEXT_CONTENTS } from "../../world/disk/content/generated-trees.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { CLUSTER_GRAMMAR, type ClusterSettings } from "../script/cluster-grammar.ts";
 import { type Line, type Script, serverNames } from "../script/script.ts";
@@ -23,9 +22,10 @@ import {
   randomOf,
   type Sequence,
   type Step,
-  type TreeFamily,
 } from "./generator-context.ts";
 import { planMeasurement, planWorld, type WorldPlan } from "./world-plan.ts";
+
+type StepTarget = Partial<Pick<Step, "server" | "path">>;
 
 /**
  * Returns the script for a seed. With `nodeCount`, the script is for measurements: it has that many servers, and the
@@ -45,13 +45,12 @@ function writeScript(seed: number, plan: WorldPlan): Script {
   const servers = serverNames(plan.nodes);
   const lost = plan.features.has("minority") ? servers.slice((plan.nodes >> 1) + 1) : [];
   const core = servers.filter((name) => !lost.includes(name));
-  const trees = features.find((each) => each.trees !== undefined)?.trees ?? smallTrees;
-  const history = new ClientHistory(trees(randomFor("trees")), cluster.append);
+  const history = new ClientHistory(plan.trees(randomFor("trees")), cluster.append);
   const pathOf = (name: string): string => `/site${"/x".repeat(cluster.levels - 1)}/${name}`;
   const lines: Line[] = [];
   let [timeMs, steps, lastServer] = [0, 0, plan.nodes];
 
-  function newStep(target: Partial<Pick<Step, "server" | "path">> = {}): Step {
+  function newStep(target: StepTarget = {}): Step {
     const random = randomFor(String(++steps));
     const paths = [...new Set([pathOf("a"), ...history.versions.map(({ path }) => path)])];
     const { server = random.pick(...core), path = random.pick(pathOf("a"), random.pick(...paths)) } = target;
@@ -75,36 +74,41 @@ function writeScript(seed: number, plan: WorldPlan): Script {
     };
   }
 
-  /** Adds an operation and faults that hit one of its clients, and advances the time past the operation. */
+  /** Aims faults at one of the clients that these lines start, or at the current time if there is none. */
+  function addFaults(among: readonly Line[], target: StepTarget, count: number): void {
+    if (plan.faults.length === 0 || count === 0) return;
+    const kinds = Array.from({ length: count }, () => pick(...plan.faults));
+    const starts = among.filter(({ verb }) => "client" in verb);
+    const start = starts.length > 0 ? pick(...starts) : undefined;
+    const phases = features.flatMap((each) => each.phases ?? []);
+    for (const fault of aimFaults(newStep(target), start?.verb.kind, kinds, phases))
+      lines.push(...linesOf(start === undefined ? timeMs : start.at / MILLISECOND, fault));
+  }
+
+  /** Adds an operation with its faults, and advances the time past the operation. */
   function perform(operation: Operation, faultCount: number): void {
     const step = newStep();
     const sequence = operation(step);
     const own = linesOf(timeMs, sequence);
-    const starts = own.filter(({ verb }) => "client" in verb);
     lines.push(...own);
-    if (plan.faults.length > 0 && faultCount > 0) {
-      const kinds = Array.from({ length: faultCount }, () => pick(...plan.faults));
-      const target = newStep({ path: step.path, ...(oneIn(4) ? {} : { server: step.server }) });
-      const start = starts.length > 0 ? pick(...starts) : undefined;
-      const startMs = start === undefined ? timeMs : start.at / MILLISECOND;
-      const phases = features.flatMap((each) => each.phases ?? []);
-      for (const fault of aimFaults(target, start?.verb.kind, kinds, phases))
-        lines.push(...linesOf(startMs, fault));
-    }
+    addFaults(own, { path: step.path, ...(oneIn(4) ? {} : { server: step.server }) }, faultCount);
     for (const item of sequence) if (typeof item === "number") timeMs += item;
   }
 
   for (const { setup } of features) if (setup !== undefined) perform(setup, 0);
   timeMs = FIRST_UPLOAD_MS;
-  perform(({ next }) => [next(), 500], pick(0, 0, 0, 0, 1));
+  if (!plan.startsEmpty) perform(({ next }) => [next(), 500], pick(0, 0, 0, 0, 1));
   for (const { opening } of features) if (opening !== undefined) perform(opening, below(2));
   const tables = features.flatMap(({ operations }) => (operations === undefined ? [] : [operations]));
-  const hasRoom = (): boolean => lines.filter(({ verb }) => verb.kind !== "run").length < plan.linesMax;
+  const lineCount = (): number => lines.filter(({ verb }) => verb.kind !== "run").length;
+  const hasRoom = (): boolean => lineCount() < plan.linesMax && history.clientCount() < plan.clientsMax;
   for (let nth = 0; nth < plan.operations && tables.length > 0 && (nth === 0 || hasRoom()); nth++) {
-    const table = nth % 2 === 0 && nth < 4 ? tables[0] : pick(...tables);
-    perform(pick(...(table ?? [])), hasRoom() ? pick(...plan.faultCounts) : 0);
+    const table = nth === 0 ? tables[0] : pick(...tables);
+    perform(pick(...(table ?? [])), pick(1, 1, 2));
     timeMs += plan.pauseMs + below(pick(100, 1_000, 3_000));
   }
+  // Clients take most of a run's CPU time, so further faults at the same clients fill a long script.
+  while (lineCount() < plan.linesMin) addFaults(lines, {}, pick(1, 2));
   for (const host of lost) {
     const fault = pick(
       `crash ${host} disk=weak`,
@@ -114,7 +118,7 @@ function writeScript(seed: number, plan: WorldPlan): Script {
       `cut ${host} *`,
       `cut ${host}${pick(" ", ">")}n1`,
     );
-    lines.push(...linesOf(FIRST_UPLOAD_MS + below(timeMs - FIRST_UPLOAD_MS), [fault]));
+    lines.push(...linesOf(FIRST_UPLOAD_MS + below(timeMs - FIRST_UPLOAD_MS + 1), [fault]));
   }
   const lastsMs = Math.max(...features.map((each) => each.lastsMs ?? 0));
   if (lastsMs > 0) lines.push(...linesOf(lastsMs, ["run"]));
@@ -141,13 +145,6 @@ function linesOf(startMs: number, sequence: Sequence): readonly Line[] {
       lines.push({ at: timeMs * MILLISECOND, verb: item === "run" ? { kind: "run" } : parseVerbText(item) });
   }
   return lines;
-}
-
-function smallTrees({ pick, below }: Random): TreeFamily {
-  return {
-    size: `files=${pick(0, 1, 1, 2, 2, 3, 6)} bytes=${pick(below(2), 200, 200, 2_000, 2_000, 40_000)}`,
-    first: pick(1, 1, 1, TEXT_CONTENTS.from) + below(80),
-  };
 }
 
 /** Makes each configured hook fail for some of the versions after the first, and the `after` hook for the broken ones. */

@@ -74,7 +74,7 @@ export type TreeFamily = {
 export type Feature = {
   /** The relative share of the worlds that focus on this feature. */
   readonly weight: number;
-  /** Features that are enabled with it: always, in a third of the worlds, and never. `excludes` may also name faults. */
+  /** Features that are enabled with it: always, in a quarter of the worlds, and never. `excludes` may also name faults. */
   readonly needs?: readonly string[];
   readonly likes?: readonly string[];
   readonly excludes?: readonly string[];
@@ -88,6 +88,8 @@ export type Feature = {
   readonly settings?: (random: Random) => string;
   /** Lines that apply before the servers start. */
   readonly setup?: Operation;
+  /** True if its lines need no earlier version, so that most of its worlds save the first upload. */
+  readonly startsEmpty?: true;
   /** Runs once, before any operation. */
   readonly opening?: Operation;
   readonly operations?: readonly Operation[];

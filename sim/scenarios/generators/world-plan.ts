@@ -6,7 +6,7 @@
  */
 import { assert } from "../../../kernel/core/base/assert.ts";
 import { keyedPrng } from "../../../kernel/core/base/prng.ts";
-import { CONTENT_VARIANTS } from "../../world/disk/content/generated-trees.ts";
+import { CONTENT_VARIANTS, TEXT_CONTENTS } from "../../world/disk/content/generated-trees.ts";
 import { CONSTANT_BOUNDS } from "../script/kernel-constants.ts";
 import type { Script } from "../script/script.ts";
 import { FAULTS, TRANSIENT_FAULTS } from "./faults/fault-table.ts";
@@ -16,7 +16,14 @@ import { OVERRIDE_VALUES } from "./features/limit-overrides.ts";
 import { RELEASE_FEATURES } from "./features/releases.ts";
 import { STORAGE_FEATURES } from "./features/storage.ts";
 import { TRANSFER_FEATURES } from "./features/transfers.ts";
-import { type Feature, type FeatureTable, mergeOptions, type Random, randomOf } from "./generator-context.ts";
+import {
+  type Feature,
+  type FeatureTable,
+  mergeOptions,
+  type Random,
+  randomOf,
+  type TreeFamily,
+} from "./generator-context.ts";
 
 export type WorldPlan = {
   readonly nodes: number;
@@ -25,12 +32,14 @@ export type WorldPlan = {
   readonly faults: readonly string[];
   /** Options of the `cluster` line. */
   readonly settings: string;
+  readonly trees: (random: Random) => TreeFamily;
+  readonly startsEmpty: boolean;
   readonly contentVariant: number;
   readonly operations: number;
-  /** The choices for the number of faults that are aimed at one operation. */
-  readonly faultCounts: readonly number[];
-  /** No further operation starts once the script has this many lines. */
+  /** No further operation starts once the script has this many lines or clients. */
   readonly linesMax: number;
+  readonly clientsMax: number;
+  readonly linesMin: number;
   /** The least time between two operations. */
   readonly pauseMs: number;
 };
@@ -79,17 +88,17 @@ export function planWorld(seed: number): WorldPlan {
   const random = randomOf(keyedPrng(seed, "world"));
   const { pick, below, oneIn } = random;
   const [isLarge, focus] = [seed % LARGE_WORLD_INTERVAL === 0, focusOf(seed)];
-  const { likes = [], nodes: sizes = [2, 3, 3, 3, 3, 3, 3, 3, 3, 4] } = featureOf(focus);
+  const { needs = [], likes = [], nodes: sizes = [2, 3, 3, 3, 3, 3] } = featureOf(focus);
   const nodes = isLarge
     ? oneIn(40)
       ? CROWDED_NODES
-      : LARGE_WORLD_MIN.nodes + pick(0, 0, 0, 1, 2)
+      : LARGE_WORLD_MIN.nodes + pick(0, 0, 0, 0, 0, 1, 2)
     : pick(...sizes);
   // A focus without operations is a fixed situation, whose outcome a later upload would often hide.
   const isFixed = featureOf(focus).operations === undefined && !oneIn(5);
+  const related = [focus, ...needs, ...likes.filter(() => oneIn(4))];
   const features = compatibleFeatures([
-    focus,
-    ...likes.filter(() => oneIn(3)),
+    ...related,
     ...Array.from({ length: isLarge ? 2 : isFixed ? 0 : pick(0, 0, 1) }, () => pick(...SECONDARY_FEATURES)),
     ...(oneIn(7) ? ["minority"] : []),
     ...(isLarge ? ["uploads"] : []),
@@ -107,14 +116,15 @@ export function planWorld(seed: number): WorldPlan {
       ...randomSettings(seed),
       ...enabled.toReversed().map(({ settings }) => settings?.(random) ?? ""),
     ),
-    contentVariant: oneIn(6) ? 1 + below(CONTENT_VARIANTS.max) : 0,
-    operations: isLarge
-      ? Infinity
-      : featureOf(focus).operations === undefined
-        ? pick(0, 0, 1)
-        : pick(1, 2, 2, 3),
-    faultCounts: isLarge ? [1, 2, 3] : [1, 1, 2],
+    trees:
+      (isLarge && !oneIn(3) ? undefined : related.map(featureOf).find((each) => "trees" in each)?.trees) ??
+      smallTrees,
+    startsEmpty: !isLarge && featureOf(focus).startsEmpty === true && !oneIn(3),
+    contentVariant: oneIn(8) ? 1 + below(CONTENT_VARIANTS.max) : 0,
+    operations: isLarge ? Infinity : isFixed ? 0 : pick(1, 1, 2, 3),
     linesMax: isLarge ? LARGE_WORLD_MIN.lines : 9,
+    clientsMax: isLarge ? 5 : 3,
+    linesMin: isLarge ? LARGE_WORLD_MIN.lines : 0,
     pauseMs: 0,
   };
 }
@@ -127,10 +137,13 @@ export function planMeasurement(seed: number, nodes: number): WorldPlan {
     features: compatibleFeatures(["uploads"]),
     faults: [...Object.keys(TRANSIENT_FAULTS), "join"].filter(() => oneIn(2)),
     settings: nodes >= BATCHED_NODES_MIN ? "turn=1ms" : "",
+    trees: () => ({ size: "files=4 bytes=20000", first: 1 }),
+    startsEmpty: false,
     contentVariant: 0,
     operations: 5,
-    faultCounts: [1, 2],
     linesMax: Infinity,
+    clientsMax: Infinity,
+    linesMin: 0,
     pauseMs: 3_000,
   };
 }
@@ -179,4 +192,11 @@ function randomSettings(seed: number): readonly string[] {
     ...(oneIn(4) ? Object.entries(OVERRIDE_VALUES).map(override) : []),
     ...(oneIn(3) ? Object.entries(CONSTANT_BOUNDS).map(override) : []),
   ];
+}
+
+function smallTrees({ pick, below }: Random): TreeFamily {
+  return {
+    size: `files=${pick(0, 0, 1, 1, 1, 1, 2, 2, 3, 6)} bytes=${pick(below(2), 200, 200, 2_000, 2_000, 40_000)}`,
+    first: pick(1, 1, 1, TEXT_CONTENTS.from) + below(80),
+  };
 }

@@ -46,7 +46,7 @@ export function smallChanges({ below, pick }: Random): TreeFamily {
 }
 
 const competingChanges: Operation = ({ change, server, servers, pick, below, shuffled }) =>
-  repeated(pick(2, 2, 3), (nth) => {
+  repeated(pick(2, 2, 2, 3), (nth) => {
     const kind = pick("redo=5", "redo=5", "redo=5", "", "mount=yes redo=5", "mount=yes", "exclusive=yes");
     const skew = pick("", "", `skew=${pick("+", "-")}${pick(2, 100)}s`);
     const extra = pick("", "", "", "think=300ms", "think=2s", "bytes=70000", "deadline=2s");
@@ -62,6 +62,7 @@ const competingChanges: Operation = ({ change, server, servers, pick, below, shu
 export const CLIENT_FEATURES: FeatureTable = {
   uploads: {
     weight: 8,
+    startsEmpty: true,
     operations: [
       upload,
       upload,
@@ -104,6 +105,7 @@ export const CLIENT_FEATURES: FeatureTable = {
   },
   confirmations: {
     weight: 4,
+    startsEmpty: true,
     likes: ["hooks", "minority"],
     faults: ["cut", "filter", "pause", "leave", "reload", "unsupported"],
     operations: [
@@ -135,9 +137,10 @@ export const CLIENT_FEATURES: FeatureTable = {
   },
   sources: {
     weight: 3,
+    startsEmpty: true,
     trees: smallChanges,
     settings: () => DIGEST_CACHE,
-    nodes: [1, 1, 3],
+    nodes: [1],
     faults: ["client_disk"],
     operations: [
       // A client finds the digest cache of the previous client with its name.
@@ -173,7 +176,7 @@ export const CLIENT_FEATURES: FeatureTable = {
     operations: [
       // The version is replaced while a slow reader still needs its blocks, or the reader's deadline expires.
       (step) => [
-        step.next("files=6 bytes=70000"),
+        step.next("files=3 bytes=70000"),
         500,
         step.read(step.pick("", "", "blocks=3s", "deadline=1s"), entryServers(step)),
         `link ${step.client()}>* delay=200ms..300ms`,

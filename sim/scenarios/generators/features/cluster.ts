@@ -29,7 +29,13 @@ const readWithOwnKey: Operation = ({ read: readLine, pick }) => [
 
 export const CLUSTER_FEATURES: FeatureTable = {
   // The generator gives a minority of the servers a fault that never ends.
-  minority: { weight: 3, nodes: [3, 3, 3, 5], likes: ["changes", "confirmations"], operations: [upload] },
+  minority: {
+    weight: 3,
+    startsEmpty: true,
+    nodes: [3, 3, 3, 5],
+    likes: ["changes", "confirmations"],
+    operations: [upload],
+  },
   // The server that has a version first sends false data to its peers and to readers.
   byzantine: {
     weight: 2,
@@ -44,8 +50,24 @@ export const CLUSTER_FEATURES: FeatureTable = {
     ],
     operations: [upload, read],
   },
+  monitoring: {
+    weight: 4,
+    startsEmpty: true,
+    likes: ["hooks", "canary"],
+    faults: ["look"],
+    operations: [
+      (step) => [`record ${step.server}`, ...upload(step), 5_000, "run"],
+      (step) => [
+        ...upload(step),
+        `when ${step.server} ${step.pick("fetching", "committing")} look ${step.server}`,
+        step.duration(),
+        `look ${step.other}`,
+      ],
+    ],
+  },
   appendOnly: {
     weight: 3,
+    startsEmpty: true,
     likes: ["rivals", "autoClean"],
     settings: () => "append=yes",
     operations: [
@@ -59,6 +81,7 @@ export const CLUSTER_FEATURES: FeatureTable = {
   },
   baseDirectories: {
     weight: 2,
+    startsEmpty: true,
     settings: ({ pick }) => `beside=${pick(2, 2, 2, 25)} ${pick("", "baseDirsInPacketMax=1")}`,
     operations: [
       ({ next, again, path, pick }) => [
@@ -107,6 +130,7 @@ export const CLUSTER_FEATURES: FeatureTable = {
   },
   deployKeys: {
     weight: 3,
+    startsEmpty: true,
     likes: ["versions", "closed"],
     faults: ["keys", "join", "restart"],
     opening: ({ next }) => [next("key=second"), 300],
@@ -174,6 +198,7 @@ export const CLUSTER_FEATURES: FeatureTable = {
   },
   legacy: {
     weight: 2,
+    startsEmpty: true,
     likes: ["fileNames", "readers", "confirmations"],
     faults: ["names", "loss"],
     setup: ({ server, pick }) => [`config ${server} old=yes`, pick("", "", "secure * mixed keys=K1")],
@@ -182,6 +207,7 @@ export const CLUSTER_FEATURES: FeatureTable = {
   // Some servers cannot store names that are not UTF-8, or that differ only in case.
   fileNames: {
     weight: 2,
+    startsEmpty: true,
     setup: ({ server, pick, hasFeature }) => [
       hasFeature("legacy") ? "" : pick("", `config ${server} folds=yes`),
     ],
@@ -193,6 +219,7 @@ export const CLUSTER_FEATURES: FeatureTable = {
   },
   membership: {
     weight: 4,
+    startsEmpty: true,
     faults: ["join", "leave", "peers", "names", "speak", "split"],
     phases: ["connecting", "reconciling"],
     operations: [

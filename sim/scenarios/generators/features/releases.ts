@@ -19,6 +19,7 @@ export const RELEASE_FEATURES: FeatureTable = {
   // The generator chooses the versions that a configured hook rejects.
   hooks: {
     weight: 6,
+    startsEmpty: true,
     likes: ["versions"],
     faults: ["restart", "crash_kept", "signature", "reload"],
     phases: ["hooking", "hooking", "held"],
@@ -29,6 +30,8 @@ export const RELEASE_FEATURES: FeatureTable = {
       upload,
       (step) => [step.next(), step.below(200), step.next(), step.below(1_000), ...uploadAgain(step)],
       (step) => [step.next(), 1_000, step.next("skew=-1500ms"), 500, ...reboot(step)],
+      // A hook writes into the tree.
+      ({ next, server, below }) => [`when ${server} hooking edit ${server} images nth=${below(3)}`, next()],
       (step) => [step.broken(), step.duration(), ...uploadAgain(step)],
     ],
   },
@@ -84,6 +87,7 @@ export const RELEASE_FEATURES: FeatureTable = {
     likes: ["hooks", "versions"],
     faults: ["restart", "crash_weak", "cut", "pause", "upload"],
     phases: ["held", "hooking"],
+    nodes: [2, 3, 3, 3, 3, 4],
     operations: [
       rollout,
       rollout,

@@ -20,7 +20,7 @@ const tinyTrees = ({ below }: Random): TreeFamily => ({
 });
 
 function cleanRules({ pick }: Random): string {
-  const min = pick(1, 1, 2);
+  const min = pick(1, 1, 1, 2);
   return `clean=${min},${pick(min, 3, 100)},${pick(1, 1, 1, 5, 15, 30)}s${pick("", ",list", ",list")}`;
 }
 
@@ -32,6 +32,7 @@ export const STORAGE_FEATURES: FeatureTable = {
   // The disk fails or loses writes, and a later power cut shows what was durable.
   durability: {
     weight: 6,
+    startsEmpty: true,
     likes: ["versions"],
     faults: ["crash_weak", "crash_kept", "io", "lose"],
     settings: ({ pick }) => pick("", "sync-tree.INDIVIDUAL_SYNCS_MAX=1"),
@@ -103,7 +104,7 @@ export const STORAGE_FEATURES: FeatureTable = {
     likes: ["versions", "hooks"],
     faults: ["crash_weak", "restart", "io", "edit", "rot", "litter", "mount", "space"],
     phases: ["preparing", "cleaning"],
-    nodes: [1, 1, 2],
+    nodes: [1, 1, 1, 2],
     trees: smallChanges,
     settings: ({ pick }) =>
       `${pick("spareEntriesMin=1", "spareEntriesMin=1 verifiedCacheBytesMin=1", "verifiedCacheBytesMin=1")} ${pick("oldTreeGraceMs=1", "oldTreeGraceMs=1", "")}`,
@@ -119,9 +120,10 @@ export const STORAGE_FEATURES: FeatureTable = {
   // More versions replace each other than a server keeps for their readers.
   rapidVersions: {
     weight: 1,
+    startsEmpty: true,
     nodes: [1],
     trees: tinyTrees,
-    opening: ({ next }) => repeated(11, () => [next(), 130]),
+    opening: ({ next }) => repeated(12, () => [next(), 130]),
   },
   volumes: {
     weight: 2,
@@ -215,7 +217,7 @@ export const STORAGE_FEATURES: FeatureTable = {
     setup: (step) => [step.pick("", "", `config ${step.server} ${step.pick("clean=no", cleanRules(step))}`)],
     opening: (step) => [
       `keep * ${step.pathOf(step.pick("other", "other", "b"))}`,
-      ...uploadEach(step, "b", "c"),
+      ...uploadEach(step, ...step.pick(["b"], ["b", "c"])),
       step.pick(0, 9_000, 17_000),
     ],
     operations: [
@@ -257,6 +259,7 @@ export const STORAGE_FEATURES: FeatureTable = {
   // The newest releases are deleted by hand before the older ones expire, and no longer count towards the minimum.
   deletedReleases: {
     weight: 2,
+    startsEmpty: true,
     nodes: [1, 1, 2],
     lastsMs: 75_000,
     trees: tinyTrees,
@@ -272,6 +275,7 @@ export const STORAGE_FEATURES: FeatureTable = {
   // The keep list is cut off in the middle of a name, which leaves the name of another image.
   truncatedKeepList: {
     weight: 2,
+    startsEmpty: true,
     nodes: [1, 3],
     trees: tinyTrees,
     settings: () => "clean=1,1,1s,list",

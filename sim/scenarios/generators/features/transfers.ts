@@ -15,11 +15,12 @@ const slowUpload: Operation = ({ next, client, pick, below }) => [
 export const TRANSFER_FEATURES: FeatureTable = {
   blocks: {
     weight: 7,
+    startsEmpty: true,
     likes: ["rateLimits", "mixedFeatures"],
     faults: ["reset", "halve", "cut", "io", "edit", "betray", "client_crash"],
     phases: ["fetching", "serving"],
     trees: ({ pick, below }) => ({
-      size: pick("files=4 bytes=70000", "files=2 bytes=150000", "files=8 bytes=40000"),
+      size: pick("files=3 bytes=70000", "files=2 bytes=150000", "files=5 bytes=40000"),
       first: pick(1, 1, TEXT_CONTENTS.from) + below(80),
     }),
     settings: ({ pick }) =>
@@ -56,7 +57,8 @@ export const TRANSFER_FEATURES: FeatureTable = {
   // Some thresholds of the protocol are fixed, and only an image of this size exceeds them.
   largeImage: {
     weight: 1,
-    nodes: [2, 3],
+    startsEmpty: true,
+    nodes: [1, 2, 2],
     opening: (step) => [
       step.next(
         step.oneIn(60)
@@ -80,7 +82,7 @@ export const TRANSFER_FEATURES: FeatureTable = {
     faults: ["betray", "rot", "edit", "io", "upload"],
     phases: ["fetching", "serving"],
     trees: ({ pick, below }) => ({
-      size: pick("files=3 bytes=70000", "files=1 bytes=200000", "files=8 bytes=9000"),
+      size: pick("files=2 bytes=70000", "files=1 bytes=150000", "files=5 bytes=9000"),
       first: EDITED_CONTENTS.from + below(EDITED_CONTENTS.count - 10),
     }),
     settings: ({ pick }) => `deltaBytesMin=1 ${pick("", "", "basisBytesMax=40000")}`,
@@ -88,6 +90,7 @@ export const TRANSFER_FEATURES: FeatureTable = {
   },
   rateLimits: {
     weight: 1,
+    startsEmpty: true,
     needs: ["blocks"],
     settings: ({ pick, below }) =>
       pick(["upload"], ["download"], ["upload", "download"])
@@ -97,13 +100,15 @@ export const TRANSFER_FEATURES: FeatureTable = {
   // A server misses more images than it downloads at once, or than fit into a packet or a listing.
   catchUp: {
     weight: 3,
+    startsEmpty: true,
     phases: ["reconciling", "connecting"],
+    nodes: [2, 2, 3],
     trees: () => ({ size: "files=0 bytes=200", first: 1 }),
     settings: ({ pick }) =>
       `levels=${pick(1, 2)} ${pick("", "downloadsInflightMax=4", "downloadsPerBaseMax=2", "downloadIndexBytesMax=1")} ${pick("baseDirsInPacketMax=1", "longListingEntries=2")}`,
     opening: ({ next, pathOf, server, other, levels, pick }) => [
       `crash ${server} disk=kept`,
-      ...repeated(pick(3, 4, 6), (nth) => [
+      ...repeated(pick(2, 3, 5), (nth) => [
         next("", { to: other, path: levels === 1 ? pathOf(`m${nth}`) : `/site/d${pick(0, nth)}/m${nth}` }),
         50,
       ]),
@@ -116,6 +121,7 @@ export const TRANSFER_FEATURES: FeatureTable = {
   // A fault outlasts the timers that report it, and that expire what servers know of each other.
   lastingFault: {
     weight: 2,
+    startsEmpty: true,
     settings: ({ pick }) => pick("", "stillMs=5000"),
     opening: ({ next, newServer, servers, server, other, pick }) => [
       pick(

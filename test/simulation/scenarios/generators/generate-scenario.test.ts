@@ -32,7 +32,7 @@ const shareOf = (matches: (script: Script) => boolean): number =>
   scripts.filter(matches).length / scripts.length;
 
 test("most worlds have three servers and a short script, and some lose a minority for good", () => {
-  expect(shareOf(({ cluster, lines }) => cluster.nodes === 3 && lines.length <= 15)).toBeGreaterThan(0.6);
+  expect(shareOf(({ cluster, lines }) => cluster.nodes === 3 && lines.length <= 15)).toBeGreaterThan(0.5);
   expect(shareOf(({ cluster }) => 2 * (cluster.core?.length ?? 0) > cluster.nodes)).toBeGreaterThan(0.1);
 });
 
