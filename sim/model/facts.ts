@@ -94,8 +94,12 @@ type FactFields = {
   downloading: AtPath & { version: Version };
   superseded: AtPath & { image: string };
   aborted: AtPath & { image: string; reason: string };
-  /** `version` is null if the database does not name the tree's image. A power cut also reports unchanged trees. */
-  tree_changed: AtPath & { tree: Tree; version: Version | null; by: "server" | "power_cut" | "fault" };
+  /** `version` is null if the database does not name the tree's image. Except by `server`, the tree may be unchanged. */
+  tree_changed: AtPath & {
+    tree: Tree;
+    version: Version | null;
+    by: "server" | "power_cut" | "fault" | "recovery";
+  };
   /** The server has finished a download, or has stored a newer signature of its current image. */
   committed: AtPath & { version: Version; isDownload: boolean };
   receipt_sent: AtPath & { image: string };

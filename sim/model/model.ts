@@ -189,6 +189,8 @@ export class Model {
         replica.version = fact.version;
         if (fact.tree.kind !== "image") replica.confirmed = null;
         if (fact.by === "server") replica.isDamageKnown = false;
+        // A server that starts without the files of its version may take whichever version its peers have.
+        if (fact.by === "recovery" && fact.version === null) replica.floor = null;
         return;
       case "committed":
         if (fact.isDownload) [replica.download, replica.removing, replica.committedAt] = [null, null, at];

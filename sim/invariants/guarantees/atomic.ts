@@ -19,7 +19,8 @@ type ReplacedTree = {
   readonly path: string;
   readonly subtree: Subtree;
   /** The time at which the replacing version was signed. */
-readonly since: number; readonly until: number;
+  readonly since: number;
+  readonly until: number;
   readonly by: string;
   /** False while the switch has not succeeded. After a disk error, the tree is deleted as a stage. */
   isCommitted: boolean;
@@ -42,7 +43,8 @@ export function atomic({ model, world, limits }: CheckedRun): Invariant {
       getOrCreate(replaced, host, () => []).push({
         path,
         subtree,
-        since: model.signaturesOf(path, tree.image)[0]?.signedAt ?? 0, until: model.env.now() + grace,
+        since: model.signaturesOf(path, tree.image)[0]?.signedAt ?? 0,
+        until: model.env.now() + grace,
         by: tree.image,
         isCommitted: false,
       });
@@ -71,11 +73,11 @@ export function atomic({ model, world, limits }: CheckedRun): Invariant {
     },
     onFsCall(host, { call }) {
       // A server deletes all replaced trees when a reload moves or removes their directory, and when it runs out of space.
-      if (call !== "unlink"  || model.isImpaired(host.name, "disk_full")) return;
+      if (call !== "unlink" || model.isImpaired(host.name, "disk_full")) return;
       for (const tree of replaced.get(host.name) ?? []) {
         if (!tree.isCommitted || tree.until <= model.env.now() || isIntact(host, tree)) continue;
         if (new Set(model.configsSince(host.name, tree.since).map(layoutOf)).size > 1) continue;
-if (model.replica(host.name, tree.path).admitted.length <= REPLACED_TREES_MAX)
+        if (model.replica(host.name, tree.path).admitted.length <= REPLACED_TREES_MAX)
           throw new Violation(
             "reader_robbed",
             `${host.name} deleted files of the tree that it has just replaced at ${tree.path}`,

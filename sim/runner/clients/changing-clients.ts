@@ -12,6 +12,7 @@ import type { ClientSpec } from "../protocols/protocol-interface.ts";
 import { type ChangeObserver, changeProcess } from "./change-process.ts";
 import { type ChangingClients, type SimulatedCluster, addClientHost } from "../cluster/cluster-state.ts";
 import type { Change } from "../../model/facts.ts";
+import { countChangeFiles } from "../../world/disk/content/change-files.ts";
 
 const SOURCE_ROOT = "/home/source" as RootName;
 
@@ -32,18 +33,20 @@ function observerOf(cluster: SimulatedCluster, client: string, verb: ChangeVerb)
     monitor.record({ kind: "change_updated", change });
   }
   update({});
+  let isNewAttempt = false;
   return {
     contentOf(image) {
       const content = model.contentOf(path, image);
       if (content !== null) return content;
       throw new Violation("wrong_reading", `${client} uses an image that nobody has uploaded`);
     },
-    uploading: () => update({ timestamp: 0 }),
+    uploading: () => void (isNewAttempt = true),
     signed(version, content, condition) {
-      if (change.timestamp === 0) {
-        cluster.bytes += contentBytes(content);
+      if (isNewAttempt) cluster.bytes += contentBytes(content);
+      // A mount that finds its change made, and since replaced, signs the current version without it.
+      if (isNewAttempt && countChangeFiles(content, change.number) > 0)
         update({ timestamp: version.timestamp });
-      }
+      isNewAttempt = false;
       const upload = {
         key: "known",
         mode: "replace",

@@ -50,6 +50,7 @@ export function createMonitor(run: CheckedRun, runsKernel: boolean): Monitor {
     onStep(host, event, effects) {
       if (!runsKernel) return;
       const step = decodeStep(host.name, event, effects);
+      if (step.finished?.request.kind === "adopt") reviewTrees(host, "recovery");
       if (model.servers.has(host.name)) recordServerStep(host, step, record);
       for (const effect of effects)
         if (effect.kind === "trace") onLog(host, parseTraceEvent(effect.mark, effect.fields));
