@@ -14,8 +14,9 @@ export function observationOf(name: string, value: unknown): Observation {
 }
 
 function flatten(value: unknown, name: string): readonly Field[] {
-  if (typeof value !== "object" || value === null)
-    return value === undefined ? [] : [[name, typeof value === "number" ? value : String(value as string)]];
+  if (typeof value === "number" || typeof value === "string") return [[name, value]];
+  if (typeof value === "boolean" || value === null) return [[name, String(value)]];
+  if (typeof value !== "object") return [];
   const prefix = name === "" ? "" : `${name}.`;
   if (ArrayBuffer.isView(value)) {
     const length: Field = [`${prefix}length`, value.byteLength];

@@ -18,7 +18,9 @@ const UPLOADS = [
 type RunResult = { readonly outcome: RunOutcome; readonly removedAt: readonly number[] };
 
 function runOf(clean: string, ...lines: readonly string[]): RunResult {
-  const parsed = parseScript(["seed 5", `cluster 3 clean=${clean}`, ...UPLOADS, ...lines, "run until 50s"].join("\n"));
+  const parsed = parseScript(
+    ["seed 5", `cluster 3 clean=${clean}`, ...UPLOADS, ...lines, "run until 50s"].join("\n"),
+  );
   if (!parsed.ok) throw new Error(`line ${parsed.line}: ${parsed.what}`);
   const removedAt: number[] = [];
   let now = 0;
