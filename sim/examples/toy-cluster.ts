@@ -52,7 +52,7 @@ export const cast: ProtocolUnderTest = toyCast("none");
 
 /**
  * Removes the script lines that this protocol does not support: keys, large clock skew, a second signature for an
- * image, further base directories, bit rot and Byzantine servers.
+ * image, paths that are not configured, bit rot and Byzantine servers.
  */
 export function suited(script: Script): Script {
   const images = new Set<string>();
@@ -60,7 +60,8 @@ export function suited(script: Script): Script {
     const action = actionOfVerb(verb);
     if (action.kind === "upload") {
       const image = `${action.path} ${action.content} ${action.files} ${action.bytes}`;
-      if (images.has(image) || !action.path.startsWith("/site/")) return false;
+      const [, base, ...names] = action.path.split("/");
+      if (images.has(image) || base !== "site" || names.length !== script.cluster.levels) return false;
       images.add(image);
       const hasSmallSkew = !action.frozen && Math.abs(action.skew) < MINUTE;
       return action.key === "known" && hasSmallSkew && (action.mode === "append") === script.cluster.append;

@@ -3,7 +3,7 @@
  *
  *   setup lines -> first upload -> the opening of each feature -> a few operations, each with faults aimed at it
  *
- * Each step has its own random streams, so a change to one entry of a table changes only the seeds that use it.
+ * Each step has its own random streams, so a change to the lines of one table entry changes only the seeds that use it.
  */
 import { keyedPrng } from "../../../kernel/core/base/prng.ts";
 import { byHookEvent } from "../../../kernel/core/model/hook-events.ts";
@@ -101,8 +101,9 @@ function writeScript(seed: number, plan: WorldPlan): Script {
   for (const { opening } of features) if (opening !== undefined) perform(opening, below(2));
   const tables = features.flatMap(({ operations }) => (operations === undefined ? [] : [operations]));
   const lineCount = (): number => lines.filter(({ verb }) => verb.kind !== "run").length;
-  const hasRoom = (): boolean => lineCount() < plan.linesMax && history.clientCount() < plan.clientsMax;
-  for (let nth = 0; nth < plan.operations && tables.length > 0 && (nth === 0 || hasRoom()); nth++) {
+  const isWithinLimits = (): boolean =>
+    lineCount() < plan.linesMax && history.clientCount() < plan.clientsMax;
+  for (let nth = 0; nth < plan.operations && tables.length > 0 && (nth === 0 || isWithinLimits()); nth++) {
     const table = nth === 0 ? tables[0] : pick(...tables);
     perform(pick(...(table ?? [])), pick(1, 1, 2));
     timeMs += plan.pauseMs + below(pick(100, 1_000, 3_000));

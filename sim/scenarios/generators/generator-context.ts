@@ -45,7 +45,7 @@ export type ClientLines = {
   readonly uploader: () => string;
 };
 
-/** What an operation or a fault can refer to. It acts on `server` and `path`. */
+/** The context of an operation or a fault, which acts on `server` and `path`. */
 export type Step = Random &
   ClientLines & {
     readonly timeMs: number;

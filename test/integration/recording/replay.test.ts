@@ -77,7 +77,8 @@ test.each(SEEDS)(
         };
       },
     };
-    runScript(generateScript(seed, null), cast, { crypto: crypto });
+    // A script for a given number of servers overrides no constants, which a recording does not contain.
+    runScript(generateScript(seed, 3), cast, { crypto: crypto });
     expect(contents).toBeGreaterThan(0);
     expect(parts.length).toBeGreaterThan(1);
     for (const { bytes, digest, bags } of parts) {

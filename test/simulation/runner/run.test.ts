@@ -30,6 +30,15 @@ at 3s upload c2 /site/current #8 files=5 to n2
 at 4s join n4 peers=n1
 `);
 
+test("a run that exceeds its event limit fails, and names the host", () => {
+  const { failure, steps } = runScript(FAULT_FREE_SCRIPT, toyCast("none"), {
+    built: ({ trace }) => trace.limitSteps(20),
+  });
+  expect(steps).toBe(21);
+  expect(failure?.code).toBe("machine_failed");
+  expect(failure?.detail).toContain(`${failure?.host}: the run exceeds its limit of 20 events`);
+});
+
 describe("a correct toy protocol", () => {
   test("converges on the newest version on every server, including one that joined late", () => {
     const outcome = runScript(FAULT_FREE_SCRIPT, toyCast("none"));

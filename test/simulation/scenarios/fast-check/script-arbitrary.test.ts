@@ -5,7 +5,7 @@ import { FIELD_HOSTS, FIELD_RANGES } from "../../../../sim/scenarios/fast-check/
 import { arbitraryScript } from "../../../../sim/scenarios/fast-check/script-arbitrary.ts";
 import { scriptOfSeed, toFastCheckSeed } from "../../../../sim/scenarios/fast-check/seed-range.ts";
 import { generateScript } from "../../../../sim/scenarios/generators/generate-scenario.ts";
-import { actionOfVerb, printVerb, VERBS } from "../../../../sim/scenarios/script/script.ts";
+import { actionOfVerb, hasAction, printVerb, VERBS } from "../../../../sim/scenarios/script/script.ts";
 import type { Syntax } from "../../../../sim/scenarios/script/syntax.ts";
 import { CLUSTER_GRAMMAR } from "../../../../sim/scenarios/script/cluster-grammar.ts";
 
@@ -36,6 +36,17 @@ test("generates every verb and every option that the parser accepts", () => {
   ]);
   expect(wanted.length).toBeGreaterThan(150);
   expect(wanted.filter((each) => !seen.has(each))).toEqual([]);
+});
+
+test("shrinks a script with a partition and a join to those two lines and the first upload", () => {
+  const property = fc.property(
+    arbitraryScript(),
+    (script) => !(hasAction(script, "split") && hasAction(script, "join")),
+  );
+  const { counterexample, numShrinks } = fc.check(property, { seed: 1, numRuns: 2_000, unbiased: true });
+  const kinds = counterexample?.[0].lines.map(({ verb }) => actionOfVerb(verb).kind);
+  expect(numShrinks).toBeGreaterThan(0);
+  expect(kinds?.toSorted()).toEqual(["join", "split", "upload"]);
 });
 
 test("the tables of ranges and hosts name only fields that exist", () => {
