@@ -30,12 +30,15 @@ export function siblingsOf(model: Model, path: string): readonly string[] {
   return [...model.signatures.keys()].filter((other) => other !== path && baseOf(other) === baseOf(path));
 }
 
-/** Returns the other paths that count towards the limits. A deleted path counts until the server has noticed its loss. */
+/** Returns the other paths that count towards the limits. A path that is known to be deleted displaces only its like. */
 export function heldSiblingsOf(model: Model, host: string, path: string): readonly AgedPath[] {
+  const hasFiles = model.replica(host, path).tree.kind === "image";
   return siblingsOf(model, path).flatMap((other) => {
     const { tree, version, isDamageKnown } = model.replica(host, other);
     const held = version ?? model.env.records(host, other).committed;
-    return held === null || (tree.kind !== "image" && isDamageKnown) ? [] : ageOf(model, host, other, held);
+    return held === null || (hasFiles && tree.kind !== "image" && isDamageKnown)
+      ? []
+      : ageOf(model, host, other, held);
   });
 }
 

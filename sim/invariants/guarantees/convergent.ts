@@ -17,9 +17,13 @@ import type { CheckedRun, Invariant, Pending } from "../invariant.ts";
 /** After these aborts, a server takes the image again only under a newer signature. */
 const FINAL_ABORTS: readonly string[] = ["check_refused", "check_changed", "canary_failed"];
 
+/** By healthy server, the version that it can supply. */
+type Offers = ReadonlyMap<string, Version | null>;
+
 export function convergent({ model, world, clients }: CheckedRun): Invariant {
   /** The clients that have received a server's response to their upload, or a notice that they wait for voters. */
   const answered = new Set<string>();
+  let healthyNames: ReadonlySet<string> = new Set();
 
   /** Returns true if auto-clean keeps the version, whichever other signed versions the server learns of. */
   function retains(host: string, path: string, version: Version): boolean {
@@ -77,7 +81,6 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
   function supportsAnyName(): boolean {
     return [...model.servers.values()].every(({ name, isOld }) => isOld !== true && healthyNames.has(name));
   }
-  let healthyNames: ReadonlySet<string> = new Set();
 
   /** Returns true if a rollout has no verdict for the server, because one of its canaries cannot pass the version. */
   function awaitsCanary(host: string, signature: Signature): boolean {
@@ -92,16 +95,29 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
     });
   }
 
-  function findLag(host: Host, path: string, offers: ReadonlyMap<string, Version | null>): Pending | null {
+  /**
+   * Returns true if a download may last for ever. A complete one waits for canaries. One without a source is started again
+   * for as long as a broken server advertises it, or a canary needs it as its rollback.
+   */
+  function mayWait(host: Host, path: string, download: Version, offers: Offers): boolean {
+    const signatures = model.signaturesOf(path, download);
+    if (hasHeldDownload(host, path)) return signatures.some((each) => awaitsCanary(host.name, each));
+    if (model.config(host.name).peers.some(({ name }) => offers.get(name)?.image === download.image))
+      return false;
+    return [...model.servers.keys()].some((name) => {
+      const { version, admitted } = model.replica(name, path);
+      if (healthyNames.has(name))
+        return (
+          version?.timestamp === download.timestamp - 1 && signatures.some(({ isAutomatic }) => isAutomatic)
+        );
+      return world.host(name)?.state() === "running" && admitted.some((each) => isSame(each, download));
+    });
+  }
+
+  function findLag(host: Host, path: string, offers: Offers): Pending | null {
     const { name } = host;
     const { tree, version, download, isDamageKnown } = model.replica(name, path);
-    if (
-      download !== null &&
-      !(
-        hasHeldDownload(host, path) &&
-        model.signaturesOf(path, download).some((each) => awaitsCanary(name, each))
-      )
-    )
+    if (download !== null && !mayWait(host, path, download, offers))
       return ["not_converged", `${name} is still downloading ${model.describe(path, download)} to ${path}`];
     const needsRepair = isDamageKnown && (tree.kind !== "image" || tree.isDamaged || version === null);
     const own = download ?? (needsRepair ? null : (version ?? model.env.records(name, path).committed));
@@ -118,7 +134,7 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
     return null;
   }
 
-  function findWaitingClient({ name, upload: { path, to, confirm } }: ClientSpec): Pending | null {
+  function findWaitingClient({ name, isSecond, upload: { path, to, confirm } }: ClientSpec): Pending | null {
     if (world.host(name)?.state() !== "running" || model.isImpaired(name, "corrupt_message")) return null;
     const signature = model.signatures
       .get(path)
@@ -128,8 +144,9 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
       (model.config(host).security?.mode !== "closed" ||
         (signature !== undefined &&
           rules.serves(model.config(host), path) &&
-          rules.trusts(model.config(host), signature, "client")));
-    if (!to.some(isOpen)) return null;
+          rules.trusts(model.config(host), { ...signature, timestamp: model.env.wall(host) }, "client")));
+    // A later batch of uploads starts only when every server that the client has reached has answered the one before.
+    if (isSecond === true ? ![...model.servers.keys()].every(isOpen) : !to.some(isOpen)) return null;
     if (!answered.has(name)) return ["client_forgotten", `${name} has no response to its upload to ${path}`];
     if (signature === undefined || (typeof confirm === "number" && confirm > model.servers.size)) return null;
     const isEverywhere = [...model.servers.keys()].every((host) => {

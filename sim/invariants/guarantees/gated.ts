@@ -37,7 +37,10 @@ export function gated({ model }: CheckedRun): Invariant {
       model.replica(host, path).results.check.get(image) !== "ok"
     )
       throw new Violation("refused_shown", `${what}, which its check hook has not accepted`);
-    const own = model.signaturesOf(path, version);
+    // The image may have been signed again during its download.
+    const own = [version, model.replica(host, path).download ?? version].flatMap((each) =>
+      model.signaturesOf(path, each),
+    );
     const releases = own.some(({ isAutomatic }) => isAutomatic) ? model.signaturesOf(path, image) : own;
     if (!releases.some((each) => !each.isAutomatic && isReleasedTo(host, each)) && relaysRollouts(model))
       throw new Violation("taken_early", `${what} before its canaries have passed these files`);
