@@ -65,6 +65,7 @@ export type Impairment =
   | "index_damaged"
   | "votes_lost" // the voters changed without a majority of their databases
   | "corrupt_message" // a message from or to the host was altered in transit
+  | "corrupt_stream" // the same on a connection, despite the checksums of TCP
   | "byzantine";
 
 type AtHost = { readonly host: string };
@@ -90,7 +91,7 @@ type FactFields = {
   recording: AtPath & { version: Version };
   /** The server has told a client that the upload is durably recorded. */
   accepted: AtPath & { version: Version };
-  rejected: AtPath & { image: string; reason: string };
+  rejected: AtPath & { image: string; reason: string; isFromPeer: boolean };
   downloading: AtPath & { version: Version };
   superseded: AtPath & { image: string };
   aborted: AtPath & { image: string; reason: string };

@@ -28,7 +28,8 @@ export function available({ model, limits }: CheckedRun): Invariant {
     );
   }
 
-  function isTrue({ host, path, reason }: Fact<"rejected" | "aborted">, signature: Signature): boolean {
+  function isTrue(fact: Fact<"rejected" | "aborted">, signature: Signature): boolean {
+    const { host, path, reason } = fact;
     const { image, condition, timestamp, signedAt } = signature;
     const [replica, configs] = [model.replica(host, path), model.configsSince(host, signedAt)];
     const rivals = replica.admitted.filter((each) => each.image !== image);
@@ -62,10 +63,8 @@ export function available({ model, limits }: CheckedRun): Invariant {
       case "already_exists":
         return rivals.length > 0 || replica.history.length > 0 || hasMoved(host);
       case "replace_doesnt_match_index":
-        // A peer that pushes a version to 0.6.12 adds a condition of its own.
-        return (
-          condition !== null || configs.some(({ isOld, features }) => isOld === true || features.length === 0)
-        );
+        // A peer that pushes a version to what may be 0.6.12 adds a condition of its own.
+        return condition !== null || (fact.kind === "rejected" && fact.isFromPeer);
       case "check_refused":
       case "check_failed":
         return replica.results.check.has(image) || model.isImpaired(host, "disk_error", "disk_replaced");

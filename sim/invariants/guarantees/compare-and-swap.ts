@@ -29,7 +29,7 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
       condition === null || present.includes(condition) || unguarded.has(client);
     if (present.includes(version.image) || signatures.some(holds) || signatures.some(isAdmitted)) return;
     // The signature does not cover the condition.
-    if (!model.isImpaired(host, "corrupt_message"))
+    if (!model.isImpaired(host, "corrupt_stream"))
       throw new Violation(
         "condition_ignored",
         `${host} admitted ${model.describe(path, version)} at ${path}, although it has ${model.describe(path, pending ?? committed)}`,
@@ -106,7 +106,7 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
     },
     onConverged(healthy) {
       // These are the documented conditions: votes are not signed, and a majority of the voters keeps its databases.
-      if (model.isAnyImpaired("byzantine", "votes_lost")) return;
+      if (model.isAnyImpaired("byzantine", "corrupt_stream", "votes_lost")) return;
       for (const path of new Set([...model.changes.values()].map((each) => each.path)))
         checkPath(
           path,

@@ -132,6 +132,7 @@ export function createCluster(
     const { kind, from, to } = fault;
     if (kind === "flip" || kind === "corrupt")
       for (const { name } of [from, to]) monitor.impair(name, "corrupt_message");
+    if (kind === "flip") monitor.impair(to.name, "corrupt_stream");
     if (kind !== "silent") coverage.hit(kind, world.host(to.name) ?? null);
     else if (from.state === "paused" || from.stalledUntil > world.timeline.now())
       coverage.countRareEvent("slow_reader_closed");

@@ -7,6 +7,8 @@ import type { Fact } from "../../model/facts.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { readPreviousRun, versionIn } from "./inspect-server.ts";
 
+const CLIENT_ADDRESS = /^10\.9\d\./;
+
 export function recordServerStep(
   server: Host,
   { event, effects, sent, finished }: DecodedStep,
@@ -64,7 +66,14 @@ function factOfLogEvent(host: string, { mark, fields, path, image, reason }: Log
     case "upload_accepted":
       return { kind: "accepted", host, path, version };
     case "upload_refused":
-      return { kind: "rejected", host, path, image, reason };
+      return {
+        kind: "rejected",
+        host,
+        path,
+        image,
+        reason,
+        isFromPeer: !CLIENT_ADDRESS.test(String(fields["client"])),
+      };
     case "download_started":
       return { kind: "downloading", host, path, version };
     case "download_superseded":
