@@ -9,12 +9,14 @@ import type { Event } from "../../kernel/boundary/event.ts";
 import type { TraceFields } from "../../kernel/boundary/log-events.ts";
 import { type DecodedFrame, readFrame } from "./frame-decoder.ts";
 
-/** Returns a function that calls the named handler of every checker that has one, in order and without `this`. */
+/** Returns a function that calls the named handler of every invariant that has one, in order and without `this`. */
 export function combineHandlers<Handlers, Name extends keyof Handlers>(
-  checkers: readonly Handlers[],
+  invariants: readonly Handlers[],
   name: Name,
 ): NonNullable<Handlers[Name]> {
-  const handlers = checkers.flatMap((checker) => checker[name] ?? []) as ((...args: unknown[]) => void)[];
+  const handlers = invariants.flatMap((invariant) => invariant[name] ?? []) as ((
+    ...args: unknown[]
+  ) => void)[];
   return ((...args: unknown[]) => {
     for (const handler of handlers) handler(...args);
   }) as NonNullable<Handlers[Name]>;
@@ -42,7 +44,7 @@ export const DOWNLOAD_END_EVENTS: readonly string[] = [
 
 export type ConnectionFrame = DecodedFrame & { readonly conn: ConnId; readonly size: number };
 
-/** A step of a server or client, decoded once for all checkers. Malformed frames are omitted. */
+/** A step of a server or client, decoded once for all invariants. Malformed frames are omitted. */
 export type DecodedStep = {
   readonly event: Event;
   readonly effects: readonly Effect[];

@@ -1,5 +1,5 @@
 /**
- * A minimal CBOR decoder for the checkers, independent of the kernel's decoder.
+ * A minimal CBOR decoder for the invariants, independent of the kernel's decoder.
  *
  * It supports only definite lengths, which is all that Ciruela sends. Decoded byte strings are views of the input.
  */

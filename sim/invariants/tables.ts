@@ -1,4 +1,4 @@
-/** Helpers for the checkers' tables. A key that concerns one host starts with the host's name and a space. */
+/** Helpers for the invariants' tables. A key that concerns one host starts with the host's name and a space. */
 import type { Host } from "../world/hosts/host-types.ts";
 
 /** Returns the key for a path on a server, or for one image at that path. */

@@ -9,7 +9,7 @@ export type RunOptions = {
   readonly crypto?: Crypto;
   /** Called with the simulated world before the run starts, so that observers can attach to it. */
   readonly built?: (world: World) => void;
-  /** Called for each trace event, after the oracle has checked it. */
+  /** Called for each trace event, after the invariants have checked it. */
   readonly marked?: (host: string, mark: string, fields: TraceFields) => void;
   readonly reader?: TraceListener;
   /** Called for each message that a network fault affects. `cause` is the ID of the event that sent it. */

@@ -135,7 +135,7 @@ const KERNEL_INTERFACE = [
   "storage/",
 ].map((prefix) => `kernel/${prefix}`);
 
-/** The simulator may not import the kernel's wire codecs, so that its checkers decode traffic independently. */
+/** The simulator may not import the kernel's wire codecs, so that its invariants decode traffic independently. */
 const SIMULATOR_IMPORTS = [
   ...KERNEL_INTERFACE,
   "kernel/core/base/",
@@ -168,6 +168,14 @@ export function mayImportFile(from: string, to: string): boolean {
     case "adapters":
       return startsWithAny(to, [...KERNEL_INTERFACE, "adapters/", "readers/"]);
     case "sim":
+      // The reference model shares no decision with the kernel, and no invariant can see the script.
+      if (from.startsWith("sim/model/") && to.startsWith("kernel/"))
+        return startsWithAny(to, ["kernel/core/base/", "kernel/core/model/hook-events.ts"]);
+      if (
+        startsWithAny(from, ["sim/model/", "sim/invariants/guarantees/"]) &&
+        /\/(script|cluster-state)\.ts$/.test(to)
+      )
+        return false;
       // The swarm model runs the block scheduler without a server around it.
       if (from.startsWith("sim/experiments/swarm-model/")) return startsWithAny(to, ["kernel/", "sim/"]);
       return startsWithAny(to, SIMULATOR_IMPORTS);

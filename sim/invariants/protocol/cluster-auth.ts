@@ -2,7 +2,7 @@
  * Checks cluster authentication and encryption. A server with cluster keys trusts only datagrams from key holders,
  * trusts each of them only once, and in closed mode sends nothing in plaintext.
  *
- * This module also unwraps encrypted datagrams, so that the other checkers see them as plaintext.
+ * This module also unwraps encrypted datagrams, so that the other invariants see them as plaintext.
  */
 import { assert } from "../../../kernel/core/base/assert.ts";
 import type { KeyRing } from "../../../kernel/boundary/config.ts";

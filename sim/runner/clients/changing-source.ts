@@ -2,7 +2,7 @@
  * Simulates another program that switches a source directory between two trees while the client scans it. Checks the
  * invariant `source_mixed`: the client must index one of those two trees.
  *
- * The other checkers know only the tree named in the script. The source is therefore left in that state when the scan
+ * The other invariants know only the tree named in the script. The source is therefore left in that state when the scan
  * ends, and a client that has correctly indexed the other tree is stopped before it signs.
  */
 import type { Effect } from "../../../kernel/boundary/effect.ts";

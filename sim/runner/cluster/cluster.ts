@@ -139,7 +139,7 @@ export function createCluster(
     options.onNetworkFault?.(fault, world.timeline.cause());
   });
 
-  /** Unwraps encrypted datagrams, so that the checkers see plaintext. */
+  /** Unwraps encrypted datagrams, so that the invariants see plaintext. */
   function unwrapEncrypted(host: Host, step: EventAndEffects): EventAndEffects {
     if (cluster.securityChanges.length === 0 || !nodes.has(host.name)) return step;
     const state = host.inspect() as NodeState | null;

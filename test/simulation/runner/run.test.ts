@@ -1,4 +1,4 @@
-/** Tests the script runner and the oracle against a toy protocol, both correct and with deliberate bugs. */
+/** Tests the script runner and the invariants against a toy protocol, both correct and with deliberate bugs. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { filterForProtocol } from "../../../sim/runner/protocols/script-filter.ts";

@@ -1,6 +1,6 @@
 /**
  * Tests auto-clean on servers whose clocks differ by a minute, with `keep-min: 2`, `keep-max: 20`, `keep-recent: 1 day`
- * and a keep list. All servers must retain exactly the images that the rules select, and the oracle checks each
+ * and a keep list. All servers must retain exactly the images that the rules select, and an invariant checks each
  * removal. `test/system/auto-clean-keep-list.system.ts` runs the same test with a thousand images on real servers.
  */
 import { expect, test } from "vitest";

@@ -71,6 +71,6 @@ export const OVERRIDE_VALUES: Readonly<Record<keyof Limits, readonly number[]>> 
   sourceLostMs: [3_000],
   differenceBytesMin: [1],
   indexCollectBytes: [1],
-  peersMax: [32], // A lower value drops peers, which the membership checkers would report.
+  peersMax: [32], // A lower value drops peers, which then cannot converge.
   futureSkewMs: [DEFAULT_LIMITS.futureSkewMs], // Clients rely on this value, so it is part of the protocol.
 };

@@ -50,7 +50,7 @@ export function createStrayFile(disk: SimDisk, root: RootName, db: RootName, nth
   const records = [...disk.tree(db)]
     .filter(([name]) => name.startsWith("history/") || name.endsWith(".new.state"))
     .map(([, entry]) => (entry.kind === "file" ? byteString(entry.bytes) : ""));
-  // Avoid mounted volumes, because the checkers would blame the server for the write.
+  // Avoid mounted volumes, because the invariants would blame the server for the write.
   const mounts = disk.mountPoints(root);
   const isOnVolume = (path: string): boolean => mounts.some((mount) => `/${path}/`.startsWith(`${mount}/`));
   const directories = [...disk.tree(root)].filter(([path, { kind }]) => {

@@ -3,7 +3,7 @@
  *
  * As in Linux, a mount covers one name in one directory. It moves when an ancestor is renamed, and the name itself can
  * be neither removed nor renamed. Mounts survive a process exit, but not a power cut. The covered entry stays in its
- * directory, so the oracle sees only the data that the server itself stored.
+ * directory, so the model sees only the data that the server itself stored.
  */
 import type { FileName, FsCall, Handle } from "../../../../kernel/storage/io/syscall-types.ts";
 import { type ByteString, bytesOf } from "../../../../kernel/core/base/text.ts";

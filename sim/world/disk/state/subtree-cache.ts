@@ -1,5 +1,5 @@
 /**
- * Caches snapshots of the visible subtrees of a disk, so that checkers walk a subtree again only after it has changed.
+ * Caches snapshots of the visible subtrees of a disk, so that invariants walk a subtree again only after it has changed.
  */
 import type { FileName } from "../../../../kernel/storage/io/syscall-types.ts";
 import {
