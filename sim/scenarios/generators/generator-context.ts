@@ -74,7 +74,7 @@ export type TreeFamily = {
 export type Feature = {
   /** The relative share of the worlds that focus on this feature. */
   readonly weight: number;
-  /** Features that are enabled with it: always, in a quarter of the worlds, and never. `excludes` may also name faults. */
+  /** Features that are enabled with it: always, in a quarter of the worlds, and never. */
   readonly needs?: readonly string[];
   readonly likes?: readonly string[];
   readonly excludes?: readonly string[];

@@ -111,7 +111,7 @@ export function planWorld(seed: number): WorldPlan {
   return {
     nodes,
     features,
-    faults: faults.filter((kind) => !enabled.some(({ excludes }) => excludes?.includes(kind))),
+    faults,
     settings: mergeOptions(
       ...randomSettings(seed),
       ...enabled.toReversed().map(({ settings }) => settings?.(random) ?? ""),

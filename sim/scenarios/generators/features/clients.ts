@@ -200,8 +200,6 @@ export const CLIENT_FEATURES: FeatureTable = {
   },
   changes: {
     weight: 8,
-    // Voting relies on TCP or TLS to deliver requests unaltered.
-    excludes: ["flip"],
     faults: [
       "split",
       "split",
