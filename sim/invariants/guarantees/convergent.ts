@@ -85,6 +85,11 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
   /** Returns true if a rollout has no verdict for the server, because one of its canaries cannot pass the version. */
   function awaitsCanary(host: string, signature: Signature): boolean {
     if (signature.steps.length > 0 && !rules.relaysRollouts(model)) return true;
+    // Progress travels by gossip, which a server exchanges only with the peers that it lists.
+    const isUnlisted = (name: string): boolean =>
+      healthyNames.size > 1 &&
+      ![...healthyNames].some((other) => model.config(other).peers.some((peer) => peer.name === name));
+    if (signature.steps.flat().some((id) => rules.serversWithId(model, id).some(isUnlisted))) return true;
     const canaries = rules
       .canariesBefore(signature, model.config(host).machine)
       .map((id) => [...healthyNames].find((name) => model.config(name).machine === id));

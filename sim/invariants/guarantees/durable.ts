@@ -40,6 +40,7 @@ export function durable({ model }: CheckedRun): Invariant {
   /** Returns the servers that a client cannot overlook, because every peer file has always listed them. */
   function permanentMembers(path: string): readonly string[] {
     const configs = [...model.servers.keys()].flatMap((host) => model.configsSince(host, 0));
+    if (configs.some(({ isOld }) => isOld === true)) return []; // 0.6.12 does not report its peer file.
     const lists = configs.map(({ name, peers }) => new Set([name, ...peers.map((peer) => peer.name)]));
     return [...model.servers].flatMap(([host, { machine }]) => {
       const isUnique = configs.every((each) => (each.name === host) === (each.machine === machine));
