@@ -1,5 +1,6 @@
 /** The worker process of `mutate`: runs one seed at a time, with a given set of sampled mutants active. */
-import { Worker } from "node:worker_threads";
+// Keep this import first, so that the watchdog runs while the kernel loads.
+import { limitCpuTime } from "./watchdog.ts";
 import { castOf } from "../../../runner/protocols/active-protocol.ts";
 import { runScript } from "../../../runner/run.ts";
 import { scriptOfSeed } from "../../../scenarios/fast-check/seed-range.ts";
@@ -10,14 +11,6 @@ import { memos } from "../active-mutants.ts";
 import type { SeedOutcome, SeedTask } from "./seed-runner.ts";
 import { ACTIVE_VARIABLE, activate, takeHits } from "./switches.ts";
 
-/** Ends the process when a task exceeds its limit. It measures CPU time, so a loaded machine cannot kill a mutant. */
-const WATCHDOG = `
-  const seconds = () => (process.cpuUsage().user + process.cpuUsage().system) / 1e6;
-  let deadline = Infinity;
-  require("node:worker_threads").parentPort.on("message", (limit) => (deadline = seconds() + limit));
-  setInterval(() => seconds() > deadline && process.kill(process.pid, "SIGALRM"), 250);`;
-
-const watchdog = new Worker(WATCHDOG, { eval: true });
 const primitives = await createFastCrypto();
 const loadHits = takeHits();
 let hasRunMutants = false;
@@ -36,12 +29,12 @@ async function handleTask(task: SeedTask): Promise<void> {
   )
     process.exit(EXIT.unfinished);
   hasRunMutants ||= task.active.length > 0;
-  watchdog.postMessage(Infinity, []);
+  limitCpuTime(Infinity);
   process.send?.({ ok: true, ...outcome });
 }
 
 async function runSeed({ seed, active, cpuSecondsMax }: SeedTask): Promise<SeedOutcome> {
-  watchdog.postMessage(cpuSecondsMax, []);
+  limitCpuTime(cpuSecondsMax);
   // Start with empty caches, so that the hits of a seed do not depend on the seeds that ran before it.
   for (const memo of memos) memo.clear();
   activate(active);
