@@ -20,6 +20,15 @@ const BUGS = allMutants().filter(hasScript);
 
 aroundAll((tests) => withWarmWorkers(BUGS, tests));
 
+/** Returns the first seed that fails with `reported_early`, which depends on the generators. */
+async function findFailingSeed(): Promise<string> {
+  const args = "--seeds 1..20 --mutant reported_early --no-shrink --jobs 1".split(" ");
+  const { out } = await runSimulatorInProcess(...args);
+  const [, seed = ""] = /^to replay: npm run sim -- --seed (\d+) --mutant reported_early$/m.exec(out) ?? [];
+  expect(seed, out).not.toBe("");
+  return seed;
+}
+
 test.each(BUGS)("the recorded script detects the mutant $name", async (bug) => {
   const { isDetected, description } = await detectByScript(bug);
   expect(isDetected, description).toBe(true);
@@ -71,7 +80,13 @@ test("hunt --keep-going runs every seed after a failure and exits with status 1"
 test("the simulator's `why` command explains a failing seed, and the results of sharded runs can be merged", {
   timeout: 120_000,
 }, async () => {
-  const why = await runSimulatorInProcess("why", "--seed", "4", "--mutant", "reported_early");
+  const why = await runSimulatorInProcess(
+    "why",
+    "--seed",
+    await findFailingSeed(),
+    "--mutant",
+    "reported_early",
+  );
   expect(why.code).toBe(1);
   expect(why.out).toMatch(/n\d sends GetBlocks? to /);
   expect(why.out).toMatch(/ sends GetBlocks? response to /);
@@ -122,12 +137,13 @@ test("reports when a saved script no longer fails or contains an unknown verb", 
 });
 
 test("prints a reduced script and the command that reproduces a failing run", async () => {
-  const { code, out, err } = await runSimulatorInProcess("--seed", "4", "--mutant", "reported_early");
+  const seed = await findFailingSeed();
+  const { code, out, err } = await runSimulatorInProcess("--seed", seed, "--mutant", "reported_early");
   expect(code).toBe(1);
   expect(err).toMatch(/^reduced the script from \d+ to \d+ lines? in \d+ runs and [\d.]+ s$/m);
-  expect(out).toMatch(/^seed 4: false_success: n\d confirmed the upload of c[\dx]+, but has /);
+  expect(out).toMatch(/^seed \d+: false_success: n\d confirmed the upload of c[\dx]+, but has /);
   expect(out).toMatch(/^at step \d+, \d+(us|ms|s) of simulated time$/m);
-  expect(out).toContain("npm run sim -- --script - --mutant reported_early <<'END'\nseed 4\ncluster");
+  expect(out).toContain(`npm run sim -- --script - --mutant reported_early <<'END'\nseed ${seed}\ncluster`);
   expect(out).toMatch(/\ndigest [0-9a-f]{32}\n$/);
 });
 
