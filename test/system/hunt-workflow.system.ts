@@ -18,7 +18,7 @@ test("the scheduled hunt fails on a bug, and leaves a reduced script that replay
   const search = steps.find(({ name }) => name === "Search for failures")?.run ?? "";
   const planted = search
     .replace("npm run", 'npm --prefix "$CHECKOUT" run')
-    .replace('--first "$first" --minutes "$MINUTES"', "--seeds 4..4 --mutant reported_early --jobs 1");
+    .replace('--first "$first" --minutes "$MINUTES"', "--seeds 1..1 --mutant reported_early --jobs 1");
   const env = { ...process.env, CHECKOUT: process.cwd() };
   const { status, stderr } = spawnSync("bash", ["-eo", "pipefail", "-c", planted], {
     cwd: directory,
@@ -27,8 +27,8 @@ test("the scheduled hunt fails on a bug, and leaves a reduced script that replay
   });
   expect(status, stderr).toBe(1);
   const uploaded = join(directory, steps.at(-1)?.with?.path ?? "");
-  expect(readdirSync(uploaded)).toEqual(["false_success-seed-4.sim", "summary.txt"]);
-  const script = join(uploaded, "false_success-seed-4.sim");
+  expect(readdirSync(uploaded)).toEqual(["false_success-seed-1.sim", "summary.txt"]);
+  const script = join(uploaded, "false_success-seed-1.sim");
   expect(readFileSync(script, "utf8").match(/^at /gm)?.length).toBeLessThanOrEqual(3);
   const { out } = await runSimulatorInProcess("replay", script, "--mutant", "reported_early");
   expect(out).toContain("this script failed with false_success when it was saved, and still does");
