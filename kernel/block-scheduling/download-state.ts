@@ -94,7 +94,7 @@ export type DeltaTransferState = {
   searching: OpId | null;
   /** For each source in backoff, the earliest time at which we request checksums from it again. */
   readonly backoffUntil: Map<BlockSourceId, MonoMs>;
-  /** The time when weak checksums last arrived or a search for shifted blocks last finished. */
+  /** The start of the current wait for weak checksums. Each arrival and each finished search restarts it. */
   since: MonoMs;
   /** True once we have given up on obtaining weak checksums for this download. */
   isAbandoned: boolean;

@@ -124,7 +124,8 @@ export function planDeltaTransfer(
   if (range === undefined) return;
   const source = chooseChecksumSource(download, view);
   if (source === null) {
-    if (file !== undefined && shouldAbandonSearch(download, view)) abandonSearch(download, slots);
+    if (hasTimedOut(deltaTransfer, view) || (file !== undefined && shouldAbandonEarly(download, view)))
+      abandonSearch(download, slots);
     return;
   }
   const { holder } = source;
@@ -155,7 +156,7 @@ function rangesOf(download: Download, index: PackedIndex, first: number): readon
 
 /**
  * Chooses a source for weak checksums, preferring clients and servers with the whole image because they can compute
- * them.
+ * them. After the timeout no source is retried, because with many or slow sources one is always due for a retry.
  */
 function chooseChecksumSource(
   { sources, deltaTransfer }: Download,
@@ -165,21 +166,25 @@ function chooseChecksumSource(
     ({ holder }) =>
       view.supportsChecksums(holder) && view.now >= (deltaTransfer.backoffUntil.get(holder) ?? 0),
   );
+  if (hasTimedOut(deltaTransfer, view))
+    return eligible.find((each) => canCompute(each) && !deltaTransfer.backoffUntil.has(each.holder)) ?? null;
   return eligible.find(canCompute) ?? eligible[0] ?? null;
+}
+
+function hasTimedOut({ since }: DeltaTransferState, view: DownloadContext): boolean {
+  return view.now - since >= CHECKSUM_TIMEOUT_MS;
 }
 
 function canCompute({ client, mask }: DownloadSource): boolean {
   return client || mask === MASK_WHOLE;
 }
 
-function shouldAbandonSearch({ sources, deltaTransfer }: Download, view: DownloadContext): boolean {
+function shouldAbandonEarly({ sources, deltaTransfer }: Download, view: DownloadContext): boolean {
   const waited = view.now - deltaTransfer.since;
   const maySupply = (holder: BlockSourceId): boolean =>
     view.supportsChecksums(holder) && deltaTransfer.backoffUntil.get(holder) !== Infinity;
   const hasNoSupplier = ![...sources.values()].some(({ holder }) => maySupply(holder));
-  return (
-    waited >= (hasNoSupplier ? NO_SOURCE_TIMEOUT_MS : CHECKSUM_TIMEOUT_MS) || hasOldClient(sources, view)
-  );
+  return (hasNoSupplier && waited >= NO_SOURCE_TIMEOUT_MS) || hasOldClient(sources, view);
 }
 
 /** Returns true if the uploader does not support weak checksums and no other source can compute them. */
@@ -214,6 +219,7 @@ export function serveChecksums(
     deltaTransfer.sums.size + deltaTransfer.peerRanges.length >= CACHED_RANGES_MAX
   )
     return "none";
+  if (deltaTransfer.files.length + deltaTransfer.peerRanges.length === 0) deltaTransfer.since = view.now;
   if (!deltaTransfer.peerRanges.includes(range) && deltaTransfer.peerRanges.length < PEER_RANGES_MAX)
     deltaTransfer.peerRanges.push(range);
   return "coming";
@@ -263,6 +269,7 @@ export function handleChecksumFailure(
 function abandonSearch(download: Download, slots: BlockSlots): void {
   const { deltaTransfer, index } = download;
   deltaTransfer.isAbandoned = true;
+  deltaTransfer.peerRanges = [];
   const files = deltaTransfer.files.splice(0);
   if (index === null) return;
   for (const { block } of files)
