@@ -48,11 +48,6 @@ export function hexFieldOf(value: DecodedCbor, name: string): string | null {
   return bytes instanceof Uint8Array ? toHex(bytes) : null;
 }
 
-/** Returns the sender's machine ID in a gossip packet. It directly follows the name of the packet's first field. */
-export function machineIdOf(packet: Uint8Array): string {
-  return toHex(packet.subarray(13, 29));
-}
-
 /** Returns the block numbers in a message's `blocks` field. */
 export function blockNumbersOf(body: DecodedCbor): readonly number[] {
   const bytes = cborFieldOf(body, "blocks");

@@ -22,12 +22,6 @@ export function deleteHost(host: string, ...tables: readonly (Map<string, unknow
     for (const key of table.keys()) if (key.startsWith(`${host} `)) table.delete(key);
 }
 
-/** Copies all entries of one host to another. */
-export function copyHost<Value>(from: string, to: string, table: Map<string, Value>): void {
-  for (const [key, value] of table)
-    if (key.startsWith(`${from} `)) table.set(to + key.slice(from.length), value);
-}
-
 /** Returns a table with one value for each process. A restart discards the value. */
 export function perProcess<Value>(create: (host: Host) => Value): (host: Host) => Value {
   const values = new WeakMap<object, Value>();

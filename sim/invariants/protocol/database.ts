@@ -5,7 +5,7 @@ import { equalFileBytes, type FileBytes } from "../../world/disk/state/file-byte
 import type { Host } from "../../world/hosts/host-types.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
 import type { InvariantFactory } from "../invariant.ts";
-import { getOrCreate } from "../tables.ts";
+import { getOrCreate, perProcess } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasIntactDisk } from "./preconditions.ts";
 
@@ -25,6 +25,8 @@ export const durableDatabase: InvariantFactory = ({ model, world }) => {
   const databases = new Map<string, Database>();
   /** By server, the value of `isClean` when its process started. */
   const atStart = new Map<string, boolean | null>();
+  /** The disk requests whose results a process has not handled yet. */
+  const requestsOf = perProcess(() => new Set<number>());
   const databaseOf = (host: string): Database =>
     getOrCreate(databases, host, () => ({
       files: new Map(),
@@ -94,14 +96,17 @@ export const durableDatabase: InvariantFactory = ({ model, world }) => {
           "wrong_shutdown",
           `${host.name} takes its last shutdown for ${result.wasClean ? "a clean one" : "a crash"}`,
         );
+      const requests = requestsOf(host);
+      if (event.kind === "disk_done") requests.delete(event.op);
       if (event.kind === "stop" && database.stop === "none") {
-        database.stop = database.isClean === false && host.requests().size === 0 ? "idle" : "busy";
+        database.stop = database.isClean === false && requests.size === 0 ? "idle" : "busy";
         database.isClean = null;
       }
-      for (const { kind } of effects) {
+      for (const effect of effects) {
+        const { kind } = effect;
+        if (kind === "disk") requests.add(effect.op);
         if (kind === "ready" && database.stop === "none") database.isClean = false;
-        if (kind === "stopped" && database.stop === "idle" && host.requests().size === 0)
-          database.isClean = true;
+        if (kind === "stopped" && database.stop === "idle" && requests.size === 0) database.isClean = true;
       }
     },
     onConverged: (healthy) => healthy.forEach(checkFiles),

@@ -39,7 +39,8 @@ const CAUSES: readonly (readonly [RegExp, Cause])[] = [
     /^download_(resting|aborted) (?!clock_behind|index_conflict|index_not_text|cluster_abort|cant_fetch_index|canary_|check_)/,
     ownDisk,
   ],
-  [/^(block|index|difference|delta)_refused /, anywhere(ownDisk)],
+  // `delta_refused` needs no fault, because the 32-bit checksums of pieces can collide.
+  [/^(block|index|difference)_refused /, anywhere(ownDisk)],
   [/^(frame_refused|page_failed|problem listing of) /, anywhere(() => false)],
   [/ index_conflict$/, anywhere(configured(({ folds }) => folds === true))],
   [/^problem clock$/, ownClock],
@@ -64,7 +65,7 @@ export const foundedErrors: InvariantFactory = ({ model }) => {
       if (!model.servers.has(name)) return;
       const about = String(fields["about"] ?? fields["code"] ?? reason);
       const cause = CAUSES.find(([pattern]) => pattern.test(`${mark} ${about}`))?.[1];
-      // The base of an index delta may have been collected, which is nobody's fault.
+      // The base of an index delta may have been collected without any fault.
       if (cause?.(model, name) === false && fields["detail"] !== OLDER_INDEX_UNREADABLE)
         throw new Violation(
           mark === "problem" ? "problem_unfounded" : "falsely_blamed",

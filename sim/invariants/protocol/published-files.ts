@@ -10,7 +10,7 @@ import { all, getOrCreate, sum } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasIntactDisk } from "./preconditions.ts";
 
-/** What applications have seen at a path since the last fault that changed it. */
+/** The files and directories that were published at a path since the last fault that changed it. */
 type Publications = {
   /** By inode, true for the files of the current tree, and false for those of earlier trees. */
   readonly inodes: Map<number, boolean>;

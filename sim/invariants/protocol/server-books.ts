@@ -131,10 +131,8 @@ const LAWS: Laws<Books> = {
       const isMarked = committed !== null && committed.image === image && committed.timestamp === timestamp;
       return !isMarked || catalog.sparse.get(path)?.isHidden === true;
     }),
-  "download tables": ({ gc, downloads, fetches }) =>
-    all([...gc.successors.keys(), ...downloads.failedAttempts.keys()], (at) =>
-      fetches.some(({ path }) => path === at),
-    ),
+  "recycled trees": ({ gc, fetches }) =>
+    all(gc.successors.keys(), (at) => fetches.some(({ path }) => path === at)),
   "listing requests": ({ antiEntropy, calls, waiting }) =>
     all(antiEntropy.inFlight, ([key, { undecided }]) =>
       undecided !== null
