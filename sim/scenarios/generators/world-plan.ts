@@ -188,6 +188,8 @@ function randomSettings(seed: number): readonly string[] {
       `turn=${pick("100us", "1ms", "5ms")}`,
       "versions=2",
     ].filter(() => oneIn(6)),
+    // Waiting two minutes for a download without a source would take most of the CPU time of its run.
+    randomFor("abandon").oneIn(4) ? "" : "abandonMs=30000",
     ...LOW_THRESHOLDS.filter(() => oneIn(3)),
     ...(oneIn(4) ? Object.entries(OVERRIDE_VALUES).map(override) : []),
     ...(oneIn(3) ? Object.entries(CONSTANT_BOUNDS).map(override) : []),
