@@ -15,6 +15,7 @@ import type { Host } from "../world/hosts/host-types.ts";
 import type { World } from "../world/hosts/world.ts";
 import type { DecodedStep, LoggedTraceEvent } from "./dispatch.ts";
 import type { Violation } from "./violation.ts";
+import { getOrCreate } from "./tables.ts";
 
 export type CheckedRun = {
   readonly model: Model;
@@ -50,3 +51,9 @@ export type Invariant = {
 export type Pending = Readonly<ConstructorParameters<typeof Violation>>;
 
 export type InvariantFactory = (run: CheckedRun) => Invariant;
+
+/** Returns a table with one value for each process. A restart discards the value. */
+export function perProcess<Value>(create: (host: Host) => Value): (host: Host) => Value {
+  const values = new WeakMap<object, Value>();
+  return (host) => getOrCreate(values, host.machine() ?? host, () => create(host));
+}

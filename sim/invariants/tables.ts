@@ -1,5 +1,4 @@
 /** Helpers for the invariants' tables. A key that concerns one host starts with the host's name and a space. */
-import type { Host } from "../world/hosts/host-types.ts";
 
 /** Returns the key for a path on a server, or for one image at that path. */
 export function locationKey(host: string, path: string, image?: string): string {
@@ -20,12 +19,6 @@ export function getOrCreate<Key, Value>(
 export function deleteHost(host: string, ...tables: readonly (Map<string, unknown> | Set<string>)[]): void {
   for (const table of tables)
     for (const key of table.keys()) if (key.startsWith(`${host} `)) table.delete(key);
-}
-
-/** Returns a table with one value for each process. A restart discards the value. */
-export function perProcess<Value>(create: (host: Host) => Value): (host: Host) => Value {
-  const values = new WeakMap<object, Value>();
-  return (host) => getOrCreate(values, host.machine() ?? host, () => create(host));
 }
 
 export function all<Item>(items: Iterable<Item>, holds: (item: Item) => boolean): boolean {

@@ -1,7 +1,7 @@
 /**
  * The vocabulary of the reference model: versions, signatures, trees, and the facts that make up a run.
  *
- * Read this file first, then `model.ts` for the state that the facts change, and `rules.ts` for the documented rules.
+ * Read this file first, then `model.ts` for the state that the facts change, and the others for the documented rules.
  * Times are simulated microseconds. Timestamps and wall clocks are Unix milliseconds.
  */
 import type { HookEvent } from "../../kernel/core/model/hook-events.ts";
@@ -64,6 +64,7 @@ export type Impairment =
   | "disk_replaced"
   | "index_damaged"
   | "votes_lost" // the voters changed without a majority of their databases
+  | "sole_voter" // the server listed no peers at its first election, and so elected itself
   | "corrupt_message" // a message from or to the host was altered in transit
   | "corrupt_stream" // the same on a connection, despite the checksums of TCP
   | "byzantine";

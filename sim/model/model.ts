@@ -12,7 +12,7 @@ import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
 import { imageOf, isOlder, isSame, isSameTree, newestOf } from "./facts.ts";
 import type { Change, Fact, Impairment, Records, Signature, Tree, Version } from "./facts.ts";
-import { trusts } from "./rules.ts";
+import { trusts } from "./configuration.ts";
 
 /** One path on one server. */
 export class Replica {

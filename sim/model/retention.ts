@@ -8,7 +8,7 @@ import type { AutoCleanRules } from "../scenarios/script/retention-rules.ts";
 import { MILLISECOND, SECOND } from "../world/hosts/timeline.ts";
 import type { Version } from "./facts.ts";
 import type { HostState, Model } from "./model.ts";
-import { baseOf, layoutOf } from "./rules.ts";
+import { baseOf, layoutOf } from "./configuration.ts";
 
 /** A host's monotonic clock may run fast, so its timers may fire after this share of their duration. */
 export const FAST_CLOCK_SHARE = 0.9;

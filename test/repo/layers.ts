@@ -148,6 +148,15 @@ const SIMULATOR_IMPORTS = [
   "sim/",
 ];
 
+/** The modules that declare the state whose accounting the simulator's protocol invariants audit. */
+const AUDITED_STATE = [
+  "block-scheduling/download-state.ts",
+  "reconciliation/catalog.ts",
+  "rpc/connections.ts",
+  "server/replication/downloads/downloads.ts",
+  "server/state/node-state.ts",
+].map((file) => `kernel/${file}`);
+
 const KERNEL_PACKAGES = /^(@noble\/hashes\/.*|@noble\/ed25519|cbor-x\/index-no-eval|ignore)$/;
 /** `docs/dev/architecture.md` gives the reason for each of these dependencies. */
 const ADAPTER_PACKAGES =
@@ -176,6 +185,7 @@ export function mayImportFile(from: string, to: string): boolean {
         /\/(script|cluster-state)\.ts$/.test(to)
       )
         return false;
+      if (from.startsWith("sim/invariants/protocol/") && AUDITED_STATE.includes(to)) return true;
       // The swarm model runs the block scheduler without a server around it.
       if (from.startsWith("sim/experiments/swarm-model/")) return startsWithAny(to, ["kernel/", "sim/"]);
       return startsWithAny(to, SIMULATOR_IMPORTS);
@@ -219,7 +229,8 @@ export function mayImportPackage(from: string, name: string): boolean {
       return !/^adapters\/runtime\/(ports|driver)\.ts$/.test(from) && ADAPTER_PACKAGES.test(name);
     case "sim":
       if (name.startsWith("node:")) return /^sim\/(main\.ts|start\.ts|cli\/)/.test(from);
-      if (/^(esbuild|hash-wasm|commander|rolldown\/.*)$/.test(name)) return from.startsWith("sim/cli/");
+      if (/^(esbuild|hash-wasm|commander|vitest|rolldown\/.*)$/.test(name))
+        return from.startsWith("sim/cli/");
       return name === "fast-check" || name.startsWith("@noble/");
     default:
       return false;

@@ -3,7 +3,7 @@
  */
 import type { Fact } from "../../model/facts.ts";
 import { FAST_CLOCK_SHARE } from "../../model/retention.ts";
-import { baseOf, layoutOf } from "../../model/rules.ts";
+import { baseOf, layoutOf } from "../../model/configuration.ts";
 import { diskPathOf, subtreeAt } from "../../runner/observation/inspect-server.ts";
 import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
 import type { Host } from "../../world/hosts/host-types.ts";

@@ -3,7 +3,7 @@
  * server that refused everything would satisfy all the others.
  */
 import { type Fact, isOlder, newestOf, type Signature } from "../../model/facts.ts";
-import { FUTURE_SIGNATURE_MAX_MS, layoutOf, serves, trusts } from "../../model/rules.ts";
+import { FUTURE_SIGNATURE_MAX_MS, layoutOf, serves, trusts } from "../../model/configuration.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
 import { FAST_CLOCK_SHARE } from "../../model/retention.ts";

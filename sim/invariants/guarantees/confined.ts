@@ -1,5 +1,5 @@
 /** Confined: a server never changes a mounted volume, never deletes an operator's files, and publishes only signed paths. */
-import { directoryKeyOf } from "../../model/rules.ts";
+import { directoryKeyOf } from "../../model/configuration.ts";
 import { diskPathOf } from "../../runner/observation/inspect-server.ts";
 import { isForeignMarker } from "../../world/disk/content/foreign-files.ts";
 import type { Host } from "../../world/hosts/host-types.ts";

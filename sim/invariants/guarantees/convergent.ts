@@ -7,12 +7,13 @@
  */
 import { imageOf, isOlder, isSame, newestOf, type Signature, type Version } from "../../model/facts.ts";
 import { ageOf, isListed, mustKeep, siblingsOf } from "../../model/retention.ts";
-import * as rules from "../../model/rules.ts";
+import * as rollouts from "../../model/rollouts.ts";
 import { hasHeldDownload, runningStateOf } from "../../runner/observation/inspect-server.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 import { hasCollidingNames, hasOnlyUtf8Names } from "../../world/disk/content/generated-trees.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { CheckedRun, Invariant, Pending } from "../invariant.ts";
+import { FUTURE_SIGNATURE_MAX_MS, serves, trusts } from "../../model/configuration.ts";
 
 /** After these aborts, a server takes the image again only under a newer signature. */
 const FINAL_ABORTS: readonly string[] = ["check_refused", "check_changed", "canary_failed"];
@@ -49,24 +50,23 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
         : model.host(name).damage.size === 0 && hasHeldDownload(host, path);
     const offer = download ?? version;
     if (offer === null || !isIntact || model.isImpaired(name, "index_damaged")) return null;
-    return rules.serves(model.config(name), path) && retains(name, path, offer) ? offer : null;
+    return serves(model.config(name), path) && retains(name, path, offer) ? offer : null;
   }
 
   function admits(host: string, signature: Signature): boolean {
     const { path, image, timestamp, content } = signature;
     const [config, { tree, aborts }] = [model.config(host), model.replica(host, path)];
     const { committed, published, removed } = model.env.records(host, path);
-    if (!rules.serves(config, path) || !rules.trusts(config, signature) || !retains(host, path, signature))
-      return false;
-    if (timestamp > model.env.wall(host) + rules.FUTURE_SIGNATURE_MAX_MS) return false;
+    if (!serves(config, path) || !trusts(config, signature) || !retains(host, path, signature)) return false;
+    if (timestamp > model.env.wall(host) + FUTURE_SIGNATURE_MAX_MS) return false;
     if (isOlder(signature, newestOf(committed, published, removed))) return false;
     if (isSame(signature, removed) && !(config.clean?.list === true && isListed(model.host(host), path)))
       return false;
     if (config.append && (committed === null ? tree.kind !== "absent" : committed.image !== image))
       return false;
-    if (rules.failsHook(config, "check", content) || FINAL_ABORTS.includes(aborts.get(image) ?? ""))
+    if (rollouts.failsHook(config, "check", content) || FINAL_ABORTS.includes(aborts.get(image) ?? ""))
       return false;
-    if (rules.hasRolloutFailed(model, signature)) return false;
+    if (rollouts.hasRolloutFailed(model, signature)) return false;
     if (config.folds === true && hasCollidingNames(content)) return false;
     if (!hasOnlyUtf8Names(content) && !supportsAnyName()) return false;
     // An image from an earlier `num-levels` blocks the paths above and below it.
@@ -84,13 +84,13 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
 
   /** Returns true if a rollout has no verdict for the server, because one of its canaries cannot pass the version. */
   function awaitsCanary(host: string, signature: Signature): boolean {
-    if (signature.steps.length > 0 && !rules.relaysRollouts(model)) return true;
+    if (signature.steps.length > 0 && !rollouts.relaysRollouts(model)) return true;
     // Progress travels by gossip, which a server exchanges only with the peers that it lists.
     const isUnlisted = (name: string): boolean =>
       healthyNames.size > 1 &&
       ![...healthyNames].some((other) => model.config(other).peers.some((peer) => peer.name === name));
-    if (signature.steps.flat().some((id) => rules.serversWithId(model, id).some(isUnlisted))) return true;
-    const canaries = rules
+    if (signature.steps.flat().some((id) => rollouts.serversWithId(model, id).some(isUnlisted))) return true;
+    const canaries = rollouts
       .canariesBefore(signature, model.config(host).machine)
       .map((id) => [...healthyNames].find((name) => model.config(name).machine === id));
     return canaries.some((canary) => {
@@ -102,13 +102,14 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
 
   /**
    * Returns true if a download may last for ever. A complete one waits for canaries. One without a source is started again
-   * for as long as a broken server advertises it, or a canary needs it as its rollback.
+   * for as long as it would repair a damaged copy, a broken server advertises it, or a canary needs it as its rollback.
    */
   function mayWait(host: Host, path: string, download: Version, offers: Offers): boolean {
     const signatures = model.signaturesOf(path, download);
     if (hasHeldDownload(host, path)) return signatures.some((each) => awaitsCanary(host.name, each));
     if (model.config(host.name).peers.some(({ name }) => offers.get(name)?.image === download.image))
       return false;
+    if (model.env.records(host.name, path).committed?.image === download.image) return true;
     return [...model.servers.keys()].some((name) => {
       const { version, admitted } = model.replica(name, path);
       if (healthyNames.has(name))
@@ -148,8 +149,8 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
       healthyNames.has(host) &&
       (model.config(host).security?.mode !== "closed" ||
         (signature !== undefined &&
-          rules.serves(model.config(host), path) &&
-          rules.trusts(model.config(host), { ...signature, timestamp: model.env.wall(host) }, "client")));
+          serves(model.config(host), path) &&
+          trusts(model.config(host), { ...signature, timestamp: model.env.wall(host) }, "client")));
     // A later batch of uploads starts only when every server that the client has reached has answered the one before.
     if (isSecond === true ? ![...model.servers.keys()].every(isOpen) : !to.some(isOpen)) return null;
     if (!answered.has(name)) return ["client_forgotten", `${name} has no response to its upload to ${path}`];
@@ -158,7 +159,7 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
       const { tree, version } = model.replica(host, path);
       return (
         isOpen(host) &&
-        rules.serves(model.config(host), path) &&
+        serves(model.config(host), path) &&
         isSame(version, signature) &&
         tree.kind === "image" &&
         !tree.isDamaged
@@ -203,7 +204,7 @@ export function convergentTrees({ model, world }: CheckedRun): Invariant {
         const newest = newestOf(...admitted, ...replicas.map(({ version }) => version));
         for (const { name } of newest === null ? [] : healthy) {
           const [config, image] = [model.config(name), imageOf(model.replica(name, path).tree)];
-          if (rules.serves(config, path) && (config.append ? image === null : image !== newest?.image))
+          if (serves(config, path) && (config.append ? image === null : image !== newest?.image))
             return [
               "not_converged",
               `${name} has ${model.describe(path, image)} at ${path}, but the newest version is ${model.describe(path, newest)}`,

@@ -4,7 +4,7 @@
  */
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { type Fact, imageOf, isOlder, newestOf } from "../../model/facts.ts";
-import { serves } from "../../model/rules.ts";
+import { serves } from "../../model/configuration.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";

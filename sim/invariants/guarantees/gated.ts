@@ -3,14 +3,14 @@
  * confirms it only after its `after` hook has run. A rollback that the client chooses passes the same gates.
  */
 import { type Fact, imageOf, type Signature, type Version } from "../../model/facts.ts";
+import { serves } from "../../model/configuration.ts";
 import {
   canariesBefore,
   hasPassed,
   mustRunHook,
   relaysRollouts,
   serversWithId,
-  serves,
-} from "../../model/rules.ts";
+} from "../../model/rollouts.ts";
 import { deleteHost, locationKey } from "../tables.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";

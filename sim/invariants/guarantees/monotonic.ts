@@ -4,7 +4,7 @@
  */
 import { isOlder, isSame, newestOf, type Version } from "../../model/facts.ts";
 import { wasEverListed } from "../../model/retention.ts";
-import { configsFor } from "../../model/rules.ts";
+import { configsFor } from "../../model/rollouts.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
 

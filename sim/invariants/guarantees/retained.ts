@@ -1,7 +1,7 @@
 /** Retained: `auto-clean` removes exactly the paths that its rules select, and only after evaluating them twice. */
 import { type Fact, isSame } from "../../model/facts.ts";
 import * as retention from "../../model/retention.ts";
-import { serves } from "../../model/rules.ts";
+import { serves } from "../../model/configuration.ts";
 import type { AutoCleanRules } from "../../scenarios/script/retention-rules.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";

@@ -3,7 +3,8 @@
  * returns to the version that it replaced, even without its peers.
  */
 import { type Fact, imageOf, isOlder, type Version } from "../../model/facts.ts";
-import { failsHook, relaysRollouts, serves, trusts } from "../../model/rules.ts";
+import { serves, trusts } from "../../model/configuration.ts";
+import { failsHook, relaysRollouts } from "../../model/rollouts.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
 

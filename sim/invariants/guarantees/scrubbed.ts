@@ -3,7 +3,7 @@
  * copy that it knows to be damaged. `convergent.ts` then requires the repair.
  */
 import { imageOf, type Version } from "../../model/facts.ts";
-import { serves } from "../../model/rules.ts";
+import { serves } from "../../model/configuration.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
 import { subtreeAt } from "../../runner/observation/inspect-server.ts";

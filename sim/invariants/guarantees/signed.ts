@@ -1,6 +1,7 @@
 /** Signed: a server records and serves a version only after it has verified a timely signature by an authorised key. */
 import { isSame, type Signature, type Version } from "../../model/facts.ts";
-import { configsFor, FUTURE_SIGNATURE_MAX_MS, serves, trusts } from "../../model/rules.ts";
+import { FUTURE_SIGNATURE_MAX_MS, serves, trusts } from "../../model/configuration.ts";
+import { configsFor } from "../../model/rollouts.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
 import { CLOCK_TOLERANCE_MS } from "../../model/retention.ts";

@@ -9,8 +9,8 @@ import type { ConnectionTable } from "../../../kernel/rpc/connections.ts";
 import { SWEEP_INTERVAL_MS } from "../../../kernel/server/replication/downloads/downloads.ts";
 import { runningStateOf } from "../../runner/observation/inspect-server.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
-import type { InvariantFactory } from "../invariant.ts";
-import { all, findBrokenLaw, type Laws, perProcess, sum } from "../tables.ts";
+import { type InvariantFactory, perProcess } from "../invariant.ts";
+import { all, findBrokenLaw, type Laws, sum } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { auditServer } from "./server-books.ts";
 

@@ -4,8 +4,8 @@ import { readRecords } from "../../runner/observation/inspect-server.ts";
 import { equalFileBytes, type FileBytes } from "../../world/disk/state/file-bytes.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
-import type { InvariantFactory } from "../invariant.ts";
-import { getOrCreate, perProcess } from "../tables.ts";
+import { type InvariantFactory, perProcess } from "../invariant.ts";
+import { getOrCreate } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasIntactDisk } from "./preconditions.ts";
 

@@ -3,7 +3,7 @@ import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import { imageOf } from "../../model/facts.ts";
-import { baseOf } from "../../model/rules.ts";
+import { baseOf } from "../../model/configuration.ts";
 import { diskPathOf, runningStateOf, subtreeAt } from "../../runner/observation/inspect-server.ts";
 import { describeTreeDifference } from "../../runner/observation/tree-difference.ts";
 import type { Host } from "../../world/hosts/host-types.ts";

@@ -8,8 +8,8 @@ import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { runningStateOf } from "../../runner/observation/inspect-server.ts";
 import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import { hasOnlyUtf8Names } from "../../world/disk/content/generated-trees.ts";
-import type { InvariantFactory } from "../invariant.ts";
-import { getOrCreate, locationKey, perProcess } from "../tables.ts";
+import { type InvariantFactory, perProcess } from "../invariant.ts";
+import { getOrCreate, locationKey } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasFixedLayout, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
 

@@ -12,8 +12,8 @@ import {
   DELTA_MESSAGE_TYPES,
   hexFieldOf,
 } from "../frame-decoder.ts";
-import type { InvariantFactory } from "../invariant.ts";
-import { perProcess, sum } from "../tables.ts";
+import { type InvariantFactory, perProcess } from "../invariant.ts";
+import { sum } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
 import { blocksOf, matchesRequest } from "./response-data.ts";

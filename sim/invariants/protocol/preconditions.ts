@@ -1,6 +1,7 @@
 /** The states of the model that invariants depend on. They are slow, so evaluate them only after a check has failed. */
 import type { HostState, Model } from "../../model/model.ts";
 import type { InvariantFactory } from "../invariant.ts";
+import { layoutOf } from "../../model/configuration.ts";
 
 const withModifiedFiles = new WeakSet<HostState>();
 
@@ -28,10 +29,7 @@ export function hasTrueMessages(model: Model): boolean {
 
 /** Returns true if a server has always served the same directories. Otherwise it may have trees that it does not manage. */
 export function hasFixedLayout(model: Model, host: string): boolean {
-  const layouts = model
-    .configsSince(host, 0)
-    .map((each) => [each.isServing, each.directories[0]?.root, each.levels, each.beside?.length].join());
-  return new Set(layouts).size <= 1;
+  return new Set(model.configsSince(host, 0).map(layoutOf)).size <= 1;
 }
 
 /** Returns true if no server has been reconfigured, and each lists all the others. */

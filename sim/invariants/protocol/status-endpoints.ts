@@ -1,7 +1,7 @@
 /** The `look` verb: every status endpoint renders, agrees with the others, and respects read access. */
 import { utf8Decode } from "../../../kernel/core/base/text.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
-import { readStatusPage } from "../../runner/observation/inspect-server.ts";
+import { readStatusPage, runningStateOf } from "../../runner/observation/inspect-server.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { CheckedRun } from "../invariant.ts";
 import { Violation } from "../violation.ts";
@@ -22,7 +22,10 @@ export function checkStatusPages({ model }: Pick<CheckedRun, "model">, host: Hos
   const counts = [
     (read("/overview/") as Table<number>)["downloads"],
     /^ciruela_downloads (\d+)$/m.exec(String(read("/metrics as text")))?.[1],
-    /, downloading (\d+)/.exec(String(read("words for systemd")))?.[1] ?? 0,
+    // While the server starts or stops, its status line says only that.
+    ...(runningStateOf(host) === null
+      ? []
+      : [/, downloading (\d+)/.exec(String(read("words for systemd")))?.[1] ?? 0]),
   ];
   if (counts.some((count) => Number(count) !== downloads.length))
     fail(`lists ${downloads.length} downloads, but counts ${counts.join(", ")}`);

@@ -1,8 +1,8 @@
 /** A server contacts only listed addresses, and stays within its limits. Rates are measured on its own clock. */
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { cborFieldOf } from "../frame-decoder.ts";
-import type { InvariantFactory } from "../invariant.ts";
-import { getOrCreate, perProcess } from "../tables.ts";
+import { type InvariantFactory, perProcess } from "../invariant.ts";
+import { getOrCreate } from "../tables.ts";
 import { Violation, type ViolationCode } from "../violation.ts";
 import { hasTrueMessages } from "./preconditions.ts";
 import { BLOCK_BYTES } from "./response-data.ts";

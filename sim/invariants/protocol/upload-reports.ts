@@ -7,12 +7,12 @@ import {
 } from "../../../kernel/client/upload/uploader.ts";
 import type { Signature } from "../../model/facts.ts";
 import type { Model } from "../../model/model.ts";
-import { FUTURE_SIGNATURE_MAX_MS } from "../../model/rules.ts";
+import { FUTURE_SIGNATURE_MAX_MS } from "../../model/configuration.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 import { contentBytes } from "../../world/disk/content/generated-trees.ts";
 import { cborFieldOf } from "../frame-decoder.ts";
-import type { InvariantFactory } from "../invariant.ts";
-import { all, findBrokenLaw, type Laws, perProcess, sum } from "../tables.ts";
+import { type InvariantFactory, perProcess } from "../invariant.ts";
+import { all, findBrokenLaw, type Laws, sum } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasFullMesh, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
 

@@ -2,8 +2,8 @@
 import type { VoteRecord } from "../../../kernel/core/model/votes.ts";
 import { runningStateOf } from "../../runner/observation/inspect-server.ts";
 import { cborFieldOf, type DecodedCbor, hexFieldOf } from "../frame-decoder.ts";
-import type { InvariantFactory } from "../invariant.ts";
-import { getOrCreate, perProcess } from "../tables.ts";
+import { type InvariantFactory, perProcess } from "../invariant.ts";
+import { getOrCreate } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
 

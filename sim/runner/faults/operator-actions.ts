@@ -95,6 +95,8 @@ export function performOperatorAction(cluster: SimulatedCluster, host: Host, ver
       return changeSecurity(cluster, verb);
     case "deceive":
       cluster.coverage.hit("deceive", host);
+      // Only a closed server rejects every forged datagram.
+      if (spec.security?.mode !== "closed") cluster.monitor.impair(host.name, "corrupt_message");
       startReplayAttack(cluster.world, host, verb.lasting, () => cluster.healed);
       return true;
     case "speak":

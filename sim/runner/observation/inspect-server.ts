@@ -1,15 +1,14 @@
 /** Reads a simulated server's trees, database, status pages and state, without changing any of them. */
 import { byteStringOfText, utf8Decode } from "../../../kernel/core/base/text.ts";
 import { nameOf, type VPath } from "../../../kernel/core/model/ids.ts";
-import type { SignedState } from "../../../kernel/core/wire/signed-state.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
-import { decodeUploadRecord } from "../../../kernel/storage/database/state-files.ts";
+import { decodeUploadRecord, type StoredUploadRecord } from "../../../kernel/storage/database/state-files.ts";
 import { stageName } from "../../../kernel/storage/io/on-disk-names.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { cborFieldOf, hexFieldOf, readCborItem } from "../../invariants/frame-decoder.ts";
 import { getOrCreate } from "../../invariants/tables.ts";
 import type { Fact, Records, Version } from "../../model/facts.ts";
-import { baseOf, directoryKeyOf } from "../../model/rules.ts";
+import { baseOf, directoryKeyOf } from "../../model/configuration.ts";
 import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
@@ -27,7 +26,7 @@ export function subtreeAt({ disk }: Host, path: string, stage: string | null = n
   return disk.subtree(root, base + stageName(nameOf(path as VPath), stage));
 }
 
-export function versionIn({ image, signatures }: SignedState): Version {
+export function versionIn({ image, signatures }: StoredUploadRecord["state"]): Version {
   return { image, timestamp: Math.max(...signatures.map(({ timestamp }) => timestamp)) };
 }
 

@@ -87,6 +87,10 @@ function factOfLogEvent(host: string, { mark, fields, path, image, reason }: Log
     case "image_missing":
     case "image_damaged":
       return { kind: "damage_reported", host, path };
+    case "voters_changed":
+      return fields["epoch"] === 1 && fields["voters"] === host
+        ? { kind: "impaired", host, impairment: "sole_voter" }
+        : null;
     case "voters_forced":
       return { kind: "impaired", host, impairment: "votes_lost" };
     default:

@@ -51,7 +51,10 @@ test("`hunt` runs each regression script unchanged before it reruns any with oth
   const kept = simulateHunt(work, 4 * texts.length).filter((at) => work.isKept(at));
   const scripts = kept.map((at) => (work.of(at) as { script: string }).script);
   expect(scripts.slice(0, texts.length).toSorted()).toEqual(texts.toSorted());
-  expect(scripts[texts.length]).toBe(scripts[0]?.replace(/^seed \d+/, "seed 5"));
+  // Expectations hold only under the script's own seed.
+  expect(scripts[texts.length]).toBe(
+    scripts[0]?.replace(/^seed \d+/, "seed 5").replaceAll(/^.* expect .*\n/gm, ""),
+  );
   expect(work.argumentsOf(kept[texts.length] ?? 0)).toMatch(
     /^--script test\/simulation\/regressions\/[a-z0-9-]+\.sim --seed 5$/,
   );

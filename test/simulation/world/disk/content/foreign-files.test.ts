@@ -5,7 +5,7 @@ import * as calls from "../../../../../kernel/storage/io/syscalls.ts";
 import { runRoutine } from "../../../../../kernel/storage/io/interpreter.ts";
 import { createSimDisk } from "../../../../../sim/world/disk/disk.ts";
 import {
-  hasForeignDirectory,
+  isForeignMarker,
   createForeignDirectory,
 } from "../../../../../sim/world/disk/content/foreign-files.ts";
 
@@ -23,5 +23,5 @@ test("the simulator can create a foreign tree on a disk that has discarded the s
   );
   disk.loseWrites(false);
   createForeignDirectory(disk, ROOT, "two", "n1", "/site/two");
-  expect(hasForeignDirectory(disk, ROOT, "n1", "/site/two")).toBe(true);
+  expect([...disk.tree(ROOT).keys()].filter(isForeignMarker)).toEqual(["two/of-n1-site-two"]);
 });

@@ -1,52 +1,10 @@
-/** The documented rules on keys, directories and canary rollouts, as functions of the model's state. */
+/** The documented rules on hooks and canary rollouts, as functions of the model's state. */
 import { byteString } from "../../kernel/core/base/text.ts";
 import type { HookEvent } from "../../kernel/core/model/hook-events.ts";
 import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
 import type { Signature, Version } from "./facts.ts";
 import type { Model } from "./model.ts";
-
-/** A server rejects a signature that is further ahead of its clock than this. */
-export const FUTURE_SIGNATURE_MAX_MS = 300_000;
-
-/** Returns the first component of a virtual path, which names a configured directory. */
-export function directoryKeyOf(path: string): string {
-  return path.split("/")[1] ?? "";
-}
-
-export function baseOf(path: string): string {
-  return path.slice(0, path.lastIndexOf("/"));
-}
-
-function isInMainDirectory({ directories }: NodeSpec, path: string): boolean {
-  return directories[0]?.key === directoryKeyOf(path);
-}
-
-/** Identifies where and how a server stores its main directory. A reload that changes this scans the directory again. */
-export function layoutOf({ isServing, directories, levels }: NodeSpec): string {
-  return `${isServing} ${directories[0]?.root} ${levels}`;
-}
-
-/** Returns true if the path is in a configured directory, and has the depth that `num-levels` requires. */
-export function serves(config: NodeSpec, path: string): boolean {
-  if (path.split("/").length !== config.levels + 2) return false;
-  if (isInMainDirectory(config, path)) return config.isServing;
-  return config.beside?.some(({ key }) => key === directoryKeyOf(path)) === true;
-}
-
-/**
- * Returns true if the signing key may write to the path. The key `second` is limited to the main directory. A retired key
- * stays valid for earlier signatures that come from a peer.
- */
-export function trusts(
-  config: NodeSpec,
-  { path, key, timestamp }: Signature,
-  from: "peer" | "client" = "peer",
-): boolean {
-  const rule = config.keys.find((each) => each.key === key);
-  if (rule === undefined || (key === "second" && !isInMainDirectory(config, path))) return false;
-  return timestamp <= (rule.until ?? Infinity) && (from === "peer" || rule.uploads);
-}
 
 /** Returns the configurations under which a server may have handled a version: those since it was signed. */
 export function configsFor(
