@@ -147,7 +147,7 @@ export function explainMissing(state: UploaderState, transfer: UploadTransfer): 
     const isKnown = (each: OutstandingServer): boolean =>
       each.address === address || (machine !== null && each.machine === machine);
     if (missing.some(isKnown) || (machine !== null && transfer.receipts.has(machine))) continue;
-    if (surveyedServerAt(transfer, address) !== null) continue;
+    if (transfer.confirmed.has(address) || surveyedServerAt(transfer, address) !== null) continue;
     missing.push({
       machine,
       address,
