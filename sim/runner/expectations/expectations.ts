@@ -8,13 +8,15 @@ import type { Host } from "../../world/hosts/host-types.ts";
 import type { World } from "../../world/hosts/world.ts";
 import { ipOf } from "../../world/network/addresses.ts";
 import { sumBy } from "../checking/counters.ts";
-import type { ClientSpec } from "../protocols/protocol-interface.ts";
+import type { ClientSpec, ProtocolUnderTest } from "../protocols/protocol-interface.ts";
 import type { HostHistory } from "./host-history.ts";
 import { type ObservedServers, STATE_OBSERVERS, type StateObserver } from "./host-state.ts";
 import { compileFilter, compilePattern, type Observation } from "./observation.ts";
+import { findUnknownName } from "./unknown-names.ts";
 
 export type ObservedCluster = ObservedServers & {
   readonly world: World;
+  readonly protocol: ProtocolUnderTest;
   readonly clients: ReadonlyMap<string, ClientSpec>;
   readonly left: ReadonlySet<string>;
   readonly hostHistory: HostHistory | null;
@@ -42,11 +44,13 @@ export function checkFinalExpectations(cluster: ObservedCluster): void {
 }
 
 function checkExpectation(cluster: ObservedCluster, expectation: Expectation): void {
+  const typo = cluster.protocol.speaks ? findUnknownName(expectation) : null;
   const servers = [...cluster.nodes.keys()].filter((name) => !cluster.left.has(name));
   for (const name of expectation.hosts.flatMap((each) => (each === "*" ? servers : [each]))) {
     const observations = observe(cluster, name, expectation);
     const actual =
-      observations === null ? "it cannot be observed there" : findMismatch(expectation, observations);
+      typo ??
+      (observations === null ? "it cannot be observed there" : findMismatch(expectation, observations));
     if (actual === null) continue;
     const [where, host] = name === "any" ? ["the cluster", undefined] : [name, name];
     throw new Violation(

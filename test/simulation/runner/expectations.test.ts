@@ -32,6 +32,10 @@ test.each([
   ["c1", "no sent ReplaceDir peer=n1", "found 1: ReplaceDir peer=n1"],
   ["n1", "no effect ready", "found 1: ready"],
   ["n1", "no call lock", "found 1: lock"],
+  ["n1", "no tree /site/a contnet=#1", "contnet is not one of: content"],
+  ["c1", "no report finsihed", "finsihed is not one of: scan,"],
+  ["n1", "no log problem|download_dnoe", "download_dnoe is not one of: starting,"],
+  ["n1", "no log download_done imgae=#1", "imgae is not one of: path, image,"],
   ["n2", "no problem *", "it cannot be observed there"],
   ["n9", "no log problem", "it cannot be observed there"],
 ])("`expect %s %s` fails with the expected and the actual value", (host, text, actual) => {
