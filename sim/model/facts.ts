@@ -2,6 +2,12 @@
  * The vocabulary of the reference model: versions, signatures, trees, and the facts that make up a run.
  *
  * Read this file first, then `model.ts` for the state that the facts change, and the others for the documented rules.
+ *
+ * A version passes through these facts on each server, and each one sets the field of `Replica` below it:
+ *
+ *   verifying  -> recording -> accepted -> downloading -> tree_changed  -> committed        -> removing -> removed
+ *   authorised    admitted     accepted    download       tree, version    confirmed, floor    removing    removed
+ *
  * Times are simulated microseconds. Timestamps and wall clocks are Unix milliseconds.
  */
 import type { HookEvent } from "../../kernel/core/model/hook-events.ts";
@@ -54,7 +60,7 @@ export type Tree =
   | { readonly kind: "image"; readonly image: string; readonly isDamaged: boolean }
   | { readonly kind: "mixed"; readonly difference: string };
 
-/** The versions that a server's database names for a path. */
+/** The versions that a server's database names for a path: the live one, a download, the newest ever served, and a tombstone. */
 export type Records = Readonly<Record<"committed" | "pending" | "published" | "removed", Version | null>>;
 
 /** A fault after which a host cannot trust a part of its environment. */

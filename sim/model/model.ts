@@ -181,7 +181,9 @@ export class Model {
       case "aborted":
         replica.aborts.set(fact.image, fact.reason);
         replica.failed.add(fact.image);
-        replica.download = replica.accepted = null;
+        if (replica.accepted?.image === fact.image || !isOlder(replica.download, replica.accepted))
+          replica.accepted = null;
+        replica.download = null;
         return;
       case "tree_changed":
         if (!isSameTree(replica.tree, fact.tree)) replica.history.push({ at, tree: fact.tree });

@@ -27,8 +27,8 @@ type Context = {
 };
 type ReportLaws<Type> = Laws<Extract<UploaderReport, { type: Type }> & Context>;
 
-/** A client whose clock is behind the current version signs at most this much later than that version. */
-const SUPERSEDE_GAP_MS = 2;
+/** A client whose clock is behind the current version signs after that version's rollback, at an even time. */
+const SUPERSEDE_GAP_MS = 3;
 const { earlyHosts, earlyMs, deadlineMs } = UPLOADER_DEFAULTS;
 const isSorted = (...values: readonly number[]): boolean =>
   values.every((each, at) => each >= (values[at - 1] ?? 0));

@@ -47,7 +47,8 @@ export function setKeepList(
   if (spec?.clean?.list !== true) return false;
   // Skip lists with a path of the wrong depth, because such an entry makes the server suspend all removals.
   if (paths?.some((path) => path.split("/").length !== spec.levels + 2) === true) return false;
-  const updated = { ...spec, keepList: paths === null ? null : formatKeepList(paths, form, IMAGES_ROOT) };
+  const root = form === "disk" ? (spec.directories[0]?.root ?? IMAGES_ROOT) : IMAGES_ROOT;
+  const updated = { ...spec, keepList: paths === null ? null : formatKeepList(paths, form, root) };
   configure(cluster, updated);
   for (const event of keepListEvents(updated)) cluster.world.host(name)?.feed(event);
   return true;

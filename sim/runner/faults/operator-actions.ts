@@ -48,6 +48,11 @@ export function performOperatorAction(cluster: SimulatedCluster, host: Host, ver
       const settings =
         hooks === undefined ? spec.settings : settingsOf(cluster.script.cluster, spec.name, hookRules);
       const moved = spec.directories.map(({ key, root }) => ({ key, root: movedRootName(root) }));
+      // The operator who moves a directory also updates the absolute paths in its keep list.
+      const keepList =
+        verb.isMoved === true
+          ? spec.keepList?.replaceAll(`${spec.directories[0]?.root}/`, `${moved[0]?.root}/`)
+          : spec.keepList;
       return applyConfig(cluster, host, {
         ...spec,
         hooks: hookRules,
@@ -57,7 +62,7 @@ export function performOperatorAction(cluster: SimulatedCluster, host: Host, ver
         append: append ?? spec.append,
         levels: levels ?? spec.levels,
         clean: rules,
-        keepList: rules?.list === true ? (spec.keepList ?? "") : null,
+        keepList: rules?.list === true ? (keepList ?? "") : null,
       });
     }
     case "keys": {
