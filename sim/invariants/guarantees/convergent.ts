@@ -40,10 +40,17 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
     return mustKeep(state, clean, ageOf(model, host, path, version), siblings, model.env.wall(host));
   }
 
+  /** Returns a server's download with its latest signature, because the image may have been signed again since. */
+  function downloadOf(host: string, path: string): Version | null {
+    const { download } = model.replica(host, path);
+    const pending = download === null ? null : model.env.records(host, path).pending;
+    return pending?.image === download?.image ? newestOf(download, pending) : download;
+  }
+
   /** Returns the version that a server can supply to its peers. A download hides the version that it will replace. */
   function offerOf(host: Host, path: string): Version | null {
     const { name } = host;
-    const { tree, version, download } = model.replica(name, path);
+    const [{ tree, version }, download] = [model.replica(name, path), downloadOf(name, path)];
     const isIntact =
       download === null
         ? tree.kind === "image" && !tree.isDamaged
@@ -122,7 +129,7 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
 
   function findLag(host: Host, path: string, offers: Offers): Pending | null {
     const { name } = host;
-    const { tree, version, download, isDamageKnown } = model.replica(name, path);
+    const [{ tree, version, isDamageKnown }, download] = [model.replica(name, path), downloadOf(name, path)];
     if (download !== null && !mayWait(host, path, download, offers))
       return ["not_converged", `${name} is still downloading ${model.describe(path, download)} to ${path}`];
     const needsRepair = isDamageKnown && (tree.kind !== "image" || tree.isDamaged || version === null);

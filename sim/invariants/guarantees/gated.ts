@@ -41,7 +41,11 @@ export function gated({ model }: CheckedRun): Invariant {
     const own = [version, model.replica(host, path).download ?? version].flatMap((each) =>
       model.signaturesOf(path, each),
     );
-    const releases = own.some(({ isAutomatic }) => isAutomatic) ? model.signaturesOf(path, image) : own;
+    // A rollout of the live image is its own rollback, so the image's earlier release applies.
+    const rollbacks = model.signaturesOf(path, { image, timestamp: version.timestamp + 1 });
+    const releases = [...own, ...rollbacks].some(({ isAutomatic }) => isAutomatic)
+      ? model.signaturesOf(path, image)
+      : own;
     if (!releases.some((each) => !each.isAutomatic && isReleasedTo(host, each)) && relaysRollouts(model))
       throw new Violation("taken_early", `${what} before its canaries have passed these files`);
     if (mustRunHook(model, host, path, image, "after")) afterDue.set(locationKey(host, path), image);
