@@ -164,7 +164,10 @@ export const CONSTANT_BOUNDS: ConstantOverrides = Object.fromEntries(
   ),
 );
 
-/** The global map in which an instrumented module registers a setter for each constant. It needs no import. */
+/**
+ * The global list in which an instrumented module registers a setter for each constant. It needs no import. A name can
+ * occur several times, because replaying a recording loads a second copy of the kernel.
+ */
 export const CONSTANT_REGISTRY = "simulatedKernelConstants";
 
 /** Instruments the listed constants of a module without moving any of its text. `path` starts at the project root. */
@@ -173,7 +176,7 @@ export function instrumentConstants(path: string, source: string): string {
   return Object.keys(LOWER_BOUNDS[module] ?? {}).reduce((text, name) => {
     const variable = text.replace(new RegExp(`\\bconst(?= ${name} ?=)`), "let  ");
     const setter = `((usual) => (value = usual) => { ${name} = value; })(${name})`;
-    const register = `(globalThis.${CONSTANT_REGISTRY} ??= new Map()).set("${module}.${name}", ${setter});`;
+    const register = `(globalThis.${CONSTANT_REGISTRY} ??= []).push(["${module}.${name}", ${setter}]);`;
     return variable === text ? text : `${variable}\n${register}`;
   }, source);
 }
@@ -182,13 +185,13 @@ export function instrumentConstants(path: string, source: string): string {
 export function withConstants<T>(overrides: ConstantOverrides | undefined, run: () => T): T {
   if (overrides === undefined) return run();
   const { [CONSTANT_REGISTRY]: setters } = globalThis as {
-    [CONSTANT_REGISTRY]?: ReadonlyMap<string, (value?: number) => void>;
+    [CONSTANT_REGISTRY]?: readonly (readonly [name: string, set: (value?: number) => void])[];
   };
   if (setters === undefined) throw new Error("a script with kernel constants needs `npm run sim` or Vitest");
-  for (const [name, value] of Object.entries(overrides)) setters.get(name)?.(value);
+  for (const [name, set] of setters) set(overrides[name]);
   try {
     return run();
   } finally {
-    for (const name of Object.keys(overrides)) setters.get(name)?.();
+    for (const [, set] of setters) set();
   }
 }

@@ -1,10 +1,16 @@
 /** Tests that scripts can override the kernel's constants, and that the table of constants matches the kernel. */
 import { readdirSync, readFileSync } from "node:fs";
 import { basename } from "node:path";
+import { runInThisContext } from "node:vm";
 import { expect, test } from "vitest";
 import { kernelCast } from "../../../../sim/runner/protocols/kernel-protocol.ts";
 import { runScript } from "../../../../sim/runner/run.ts";
-import { CONSTANT_BOUNDS, CONSTANT_MODULES } from "../../../../sim/scenarios/script/kernel-constants.ts";
+import {
+  CONSTANT_BOUNDS,
+  CONSTANT_MODULES,
+  instrumentConstants,
+  withConstants,
+} from "../../../../sim/scenarios/script/kernel-constants.ts";
 import { parseScript } from "../../../../sim/scenarios/script/parse-script.ts";
 
 const KERNEL = new URL("../../../../kernel/", import.meta.url);
@@ -31,4 +37,12 @@ test("an overridden constant changes its own run, but not the next one", () => {
   const usual = digestWith("");
   expect(digestWith("sync-tree.INDIVIDUAL_SYNCS_MAX=1")).not.toBe(usual);
   expect(digestWith("")).toBe(usual);
+});
+
+test("overrides a constant in every loaded copy of its module", () => {
+  const source = instrumentConstants("kernel/sync-tree.ts", "const INDIVIDUAL_SYNCS_MAX = 9;");
+  const copies = [1, 2].map(() => runInThisContext(`{ ${source}; () => INDIVIDUAL_SYNCS_MAX }`));
+  const readAll = () => copies.map((read) => read());
+  expect(withConstants({ "sync-tree.INDIVIDUAL_SYNCS_MAX": 1 }, readAll)).toEqual([1, 1]);
+  expect(readAll()).toEqual([9, 9]);
 });
