@@ -264,7 +264,8 @@ export function tryVerifyInline(node: NodeState, path: VPath, index: PackedIndex
   return false;
 }
 
-function scrubSoon(node: NodeState, path: VPath): void {
+/** Scrubs a path ahead of its turn. A cooldown keeps requests from making the server read it continuously. */
+export function scrubSoon(node: NodeState, path: VPath): void {
   const state = node.scrub;
   for (const [each, until] of state.priorityCooldowns)
     if (until <= node.now.mono) state.priorityCooldowns.delete(each);

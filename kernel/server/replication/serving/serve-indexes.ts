@@ -14,6 +14,7 @@ import { sendResponse, sendErrorResponse } from "./send-response.ts";
 import type { Requester, BulkRequest, IndexQuery } from "../../state/replication/serving.ts";
 import { mayConfirm } from "./confirmation.ts";
 import { peerSupportsNonUtf8 } from "../../cluster/membership/version-detection.ts";
+import { scrubbableImageAt, scrubSoon } from "../../maintenance/scrub/scrub-scheduler.ts";
 
 const FOOTER_BYTES = 65;
 
@@ -88,6 +89,15 @@ export function handleIndexRead(node: NodeState, waiting: IndexRead, result: Dis
   const { requester, image, query } = waiting;
   if (!result.ok && result.code === "index_not_text" && peerSupportsNonUtf8(node, requester.conn))
     return readIndex(node, waiting, false);
+  // Without its index, a version can be neither confirmed nor replicated, so do not wait for the periodic scrub.
+  const path = query.type === "GetIndex" ? query.hint : query.path;
+  if (
+    !result.ok &&
+    result.code === "index_missing" &&
+    path !== null &&
+    scrubbableImageAt(node, path) === image
+  )
+    scrubSoon(node, path);
   const value = result.ok ? result.value : null;
   const data = value?.kind === "bytes" || value?.kind === "difference" ? value.bytes : null;
   const form = value?.kind === "difference" ? ({ isDifference: true } as const) : {};
