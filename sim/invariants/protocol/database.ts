@@ -85,7 +85,7 @@ export const durableDatabase: InvariantFactory = ({ model, world }) => {
           throw new Violation("index_lost", `${name} deleted the index of ${path}`);
     },
     onStep(host, { event, effects, finished }) {
-      if (event.kind === "datagram" || !model.servers.has(host.name)) return;
+      if ((event.kind === "datagram" && effects.length === 0) || !model.servers.has(host.name)) return;
       const [database, result] = [databaseOf(host.name), finished?.result.ok ? finished.result.value : null];
       if (
         result?.kind === "recovered" &&
