@@ -11,6 +11,7 @@ import { limitedTraffic } from "./traffic-limits.ts";
 import { minimalTransfers } from "./transfers.ts";
 import { consistentReports } from "./upload-reports.ts";
 import { durableVotes } from "./votes.ts";
+import { truthfulOutput } from "./truthful-output.ts";
 
 export const PROTOCOL_INVARIANTS: readonly InvariantFactory[] = [
   watchModifiedFiles,
@@ -22,6 +23,7 @@ export const PROTOCOL_INVARIANTS: readonly InvariantFactory[] = [
   limitedTraffic,
   minimalTransfers,
   consistentReports,
+  truthfulOutput,
   durableVotes,
   balancedBooks,
 ];

@@ -15,6 +15,7 @@ import { type InvariantFactory, perProcess } from "../invariant.ts";
 import { all, findBrokenLaw, type Laws, sum } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasFullMesh, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
+import { serversWithId } from "../../model/rollouts.ts";
 
 type Reports = { [Type in UploaderReport["type"]]?: Extract<UploaderReport, { type: Type }>[] };
 /** A client's earlier reports, and the data that it has sent: all of it as sent, and its blocks before compression. */
@@ -29,6 +30,8 @@ type ReportLaws<Type> = Laws<Extract<UploaderReport, { type: Type }> & Context>;
 
 /** A client whose clock is behind the current version signs after that version's rollback, at an even time. */
 const SUPERSEDE_GAP_MS = 3;
+/** A client explains its wait long before this many progress reports have listed an unreachable server. */
+const UNEXPLAINED_REPORTS_MAX = 20;
 const { earlyHosts, earlyMs, deadlineMs } = UPLOADER_DEFAULTS;
 const isSorted = (...values: readonly number[]): boolean =>
   values.every((each, at) => each >= (values[at - 1] ?? 0));
@@ -94,6 +97,10 @@ const LAWS: { readonly [Type in UploaderReport["type"]]?: ReportLaws<Type> } = {
       if (why === "source") return past.error !== undefined;
       return (why !== "deadline" && why !== "no_majority") || elapsedMs >= deadlineMs;
     },
+    "explanation of its wait": ({ past: { progress = [], waiting } }) =>
+      waiting !== undefined ||
+      sum(progress, ({ missing = [] }) => missing.some(({ cause }) => cause === "unreachable")) <
+        UNEXPLAINED_REPORTS_MAX,
     "early success": ({ ok, waitingFor, elapsedMs, outcome, past, client }) =>
       !ok ||
       waitingFor.length === 0 ||
@@ -111,9 +118,22 @@ const LAWS: { readonly [Type in UploaderReport["type"]]?: ReportLaws<Type> } = {
     },
   },
   received: { server: (report) => isServer(report.model, report) },
+  hooks: {
+    "hook result": ({ hooks, machine, path, image, model }) =>
+      hooks.after == null ||
+      model.isAnyImpaired("disk_replaced") ||
+      serversWithId(model, machine).some((host) => model.replica(host, path).results.after.has(image)),
+  },
+  clocks: {
+    cause: ({ past }) => past.rejected?.some(({ reason }) => reason === "timestamp_in_future") === true,
+  },
+  confirmed: { count: ({ servers, model }) => isSorted(1, servers, model.servers.size) },
+  scan: { size: ({ bytes, bytesTotal }) => isSorted(bytes, bytesTotal) },
   safe: { count: ({ servers, past }) => servers === past.received?.length },
   // The nth report of a wait comes at least n seconds after the previous one, up to 30 seconds.
   waiting: {
+    servers: ({ servers, changed, model }) =>
+      changed.length <= servers.length && all(servers, (each) => isServer(model, each)),
     frequency: ({ past: { waiting = [] }, ageMs }) =>
       Math.min(waiting.length, 30) * waiting.length * 450 <= ageMs,
   },
