@@ -117,6 +117,7 @@ function schedule({ condition, now }: Change, next: ConditionState["next"], dela
 
 function markPublished({ condition, transfer }: Change): void {
   const last = transfer.signed?.timestamp ?? 0;
+  condition.stalledMs = 0;
   condition.published = { first: condition.published?.first ?? last, last };
 }
 
@@ -295,6 +296,9 @@ function handleLost(
   const isEqual = head.image === transfer.source.index?.image && !isExclusive;
   if (head.image === oldImage || isEqual) {
     if (isHeld && arriving === null) return schedule(change, "query", RETRY_DELAY_MS);
+    // The voters still name a version that auto-clean has removed, but every server refuses to replace it.
+    condition.stalledMs = arriving === null ? condition.stalledMs + RETRY_DELAY_MS : 0;
+    if (condition.stalledMs > STALLED_MS_MAX) return conclude(change, address, { kind: "not_made" }, reason);
     return retryOn(change, address, head, reserved);
   }
   conclude(change, address, { kind: "superseded", by: head.image, address: head.address }, reason);
@@ -319,7 +323,6 @@ function retryOn(change: Change, entry: Address, head: LocatedVersion, reserved:
   };
   if (head.address !== null) dial(change, head.address);
   condition.isReserved = false;
-  condition.stalledMs = 0;
   condition.overtaken.clear();
   transfer.conns.clear();
   const latest = Math.max(reserved, head.timestamp, condition.published?.last ?? 0);
