@@ -58,7 +58,7 @@ export function advanceConsultation(
     return finishReservation(node, directory, consultation, { kind: "disk_failed", code: diskError.code });
   if (epoch !== null) advanceRound(node, directory, consultation, epoch);
   if (!directory.consultations.includes(consultation)) return;
-  const { round, startedAt, reachedAt, deadline } = consultation;
+  const { round, failedRound, startedAt, reachedAt, deadline } = consultation;
   const poll = lastPoll !== null && lastPoll.startedAt >= (reachedAt ?? startedAt) ? lastPoll : null;
   if (poll?.obstacle && (epoch === null || poll.noMajority !== null))
     return fail(node, directory, consultation, { kind: "unguarded", reason: poll.obstacle });
@@ -72,7 +72,8 @@ export function advanceConsultation(
           ? directory.task.round
           : round;
     const isOverdue = latest !== null && node.now.mono - latest.startedAt >= (deadline - startedAt) / 2;
-    const missing = isOverdue ? missingMajorityIn(latest, epoch, wanted) : null;
+    const evidence = isOverdue ? latest : failedRound?.request.epoch === epoch ? failedRound : null;
+    const missing = evidence === null ? null : missingMajorityIn(evidence, epoch, wanted);
     return fail(
       node,
       directory,
@@ -123,11 +124,13 @@ function advanceRound(
   const results = activeResponsesOf(round).filter(({ result }) => result.kind !== "none");
   if (results.length < majorityOf(size)) {
     if (!isRoundComplete(round)) return;
+    consultation.failedRound = round;
     if (directory.task === null) requestPoll(node, directory, consultation);
     return retry(POLL_INTERVAL_MS);
   }
   consultation.majorityAt ??= node.now.mono;
   consultation.reachedAt = node.now.mono;
+  consultation.failedRound = null;
   const isOver = (): boolean =>
     isRoundComplete(round) || isDue(node, (consultation.majorityAt ?? 0) + STRAGGLER_WAIT_MS);
   if (purpose.kind === "outcome") {

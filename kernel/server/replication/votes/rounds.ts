@@ -20,6 +20,13 @@ import type { DirectoryVotes, Round, RoundReply, VoteTarget } from "../../state/
 
 /** The error with which a server responds if the directory is not configured there. */
 export const NOT_SERVED = "no_config";
+/** The errors of a server whose configuration or clock keeps it from voting on a request. */
+export const ABSTENTIONS: readonly string[] = [
+  NOT_SERVED,
+  "config_level_mismatch",
+  "signature_mismatch",
+  "timestamp_in_future",
+];
 const REDIAL_DELAY_MS = 200;
 
 export function startRound(

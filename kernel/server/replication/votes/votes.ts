@@ -31,7 +31,7 @@ import {
   saveIfAwaited,
 } from "./persistence.ts";
 import { advanceConsultation, fail } from "./proposer.ts";
-import { endRound, NOT_SERVED, recordReply, sendDialledRequests } from "./rounds.ts";
+import { ABSTENTIONS, endRound, NOT_SERVED, recordReply, sendDialledRequests } from "./rounds.ts";
 import { adoptEpoch, answerVoteRequest } from "./voter.ts";
 
 /** Minimum delay of a poll that a peer's packet or response triggers. */
@@ -87,7 +87,7 @@ export function handleVoteResponse(
   response: Response | null,
 ): void {
   const directory = openDirectoryVotes(node.votes, key);
-  const isNotServed = response?.type === "Error" && response.text === NOT_SERVED;
+  const isNotServed = response?.type === "Error" && ABSTENTIONS.includes(response.text);
   const reply: RoundReply =
     response?.type === "Vote"
       ? { kind: "response", response }

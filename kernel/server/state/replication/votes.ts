@@ -76,6 +76,8 @@ export type Consultation = {
   majorityAt: MonoMs | null;
   /** When a majority last responded, or null if none has. */
   reachedAt: MonoMs | null;
+  /** The last round that ended without a majority. Unlike a poll, it shows the voters that refuse only this request. */
+  failedRound: Round | null;
 };
 
 /** The current step of finding, changing or joining the epoch. */
@@ -231,6 +233,7 @@ export function consultVoters(
     retryAt: now,
     majorityAt: null,
     reachedAt: null,
+    failedRound: null,
   });
 }
 
