@@ -66,9 +66,10 @@ export function retained({ model }: CheckedRun): Invariant {
     if (config.clean === null || version === null || !serves(config, path)) return false;
     if (!retention.isCleanupActive(state, config.clean) || retention.wasEverListed(state, path)) return false;
     if (model.replica(host, path).download !== null) return false;
-    const siblings = retention
-      .heldSiblingsOf(model, host, path)
-      .filter((each) => model.replica(host, each.path).version !== null);
+    const siblings = retention.heldSiblingsOf(model, host, path).filter((each) => {
+      const sibling = model.replica(host, each.path);
+      return sibling.version !== null && !sibling.isDamageKnown;
+    });
     return retention.mustRemove(
       config.clean,
       retention.ageOf(model, host, path, version),

@@ -62,6 +62,7 @@ import {
 } from "../../state/maintenance/retention.ts";
 import { isOnUnmountedVolume } from "../scrub/unmounted-volumes.ts";
 import { checkPresenceSoon } from "../../state/maintenance/presence.ts";
+import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
 
 /**
  * Maximum number of images evaluated per retention pass. A base directory is always evaluated whole, even if it is
@@ -204,13 +205,13 @@ function evaluateBase(node: NodeState, base: VPath): void {
   }
 }
 
-/** A path without its files displaces no other. Its own record stays for as long as its files would have. */
+/** A path without intact files displaces no other. Its own record stays for as long as its files would have. */
 function survivorsOf(node: NodeState, base: VPath, directory: DirectoryConfig): ReadonlySet<string> {
   const { retention, catalog, presence, now } = node;
   const all = committedImageAges(catalog, base);
   const held = all.filter(({ name }) => {
     const path = `${base}/${name}` as VPath;
-    return !isMissingAt(catalog, path) && !presence.suspected.has(path);
+    return !isMissingAt(catalog, path) && !presence.suspected.has(path) && !isKnownDamaged(node.scrub, path);
   });
   const views = held.length === all.length ? [all] : [all, held];
   return new Set(
