@@ -35,7 +35,7 @@ import { type NodeState, type PendingOperation, enterPhase, logEvent } from "../
 import { openDirectoryVotes } from "../../state/replication/votes.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { markMissing, reportIfMissing, markDeleted } from "../scrub/missing-paths.ts";
-import { repair } from "../scrub/repairs.ts";
+import { deferRepair, repair } from "../scrub/repairs.ts";
 
 export function handleRecoveryResult(node: NodeState, result: DiskResult): void {
   if (node.runtime.phase !== "starting") return; // the server is shutting down
@@ -204,6 +204,7 @@ export function handleRestoreResult(
   logEvent(node, "disk_failed", { what: "restore", path, code: result.code, detail: result.detail });
   abortPendingUpload(node.catalog, path, promised.stage);
   reportIfMissing(node, path);
+  deferRepair(node, path);
   scheduleRevert(node, path, { stage: promised.stage }, result);
   notifyAborted(node, path, promised.image, result.code);
 }

@@ -91,9 +91,14 @@ export function handleScrubResult(node: NodeState, requestedPath: VPath, result:
   repairOrDefer(node, path);
 }
 
+/** Schedules another attempt at a repair that could not start. */
+export function deferRepair(node: NodeState, path: VPath): void {
+  rescheduleScrub(node.scrub, path, (node.now.mono + REPAIR_RETRY_MS) as MonoMs);
+}
+
 function repairOrDefer(node: NodeState, path: VPath): void {
   if (hasRepairSlot(node, "active")) repair(node, path);
-  else rescheduleScrub(node.scrub, path, (node.now.mono + REPAIR_RETRY_MS) as MonoMs);
+  else deferRepair(node, path);
 }
 
 /**
@@ -110,7 +115,7 @@ export function reportHookDamage(
   if (isNew) logEvent(node, "image_damaged", { path, image, what, detail: "" });
   setDamageProblem(node, path, what, "change the hook so that it writes elsewhere");
   if (scrubbableImageAt(node, path) === image) repairOrDefer(node, path);
-  else rescheduleScrub(node.scrub, path, (node.now.mono + REPAIR_RETRY_MS) as MonoMs);
+  else deferRepair(node, path);
 }
 
 function scrubResultOf(result: DiskResult): ScrubReadResult {
