@@ -87,6 +87,8 @@ status is 1 if the current code fails, and 2 if it behaves differently from the 
       const outcome =
         code === expected ? "still does" : `now ${code === null ? "passes" : `fails with ${code}`}`;
       printLine(`this script failed with ${expected} when it was saved, and ${outcome}`);
+      if (code === null && args.mutant === null && args.cast === null)
+        printLine("if the failure needed --mutant or --cast, repeat that option");
     }
     printLine(`digest ${report.digest}`);
     await showViews(args, of, name);
