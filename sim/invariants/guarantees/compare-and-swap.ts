@@ -107,6 +107,8 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
     onConverged(healthy) {
       // These are the documented conditions: votes are not signed, and a majority of the voters keeps its databases.
       if (model.isAnyImpaired("byzantine", "corrupt_stream", "votes_lost")) return;
+      const replaced = [...model.servers.keys()].filter((host) => model.isImpaired(host, "disk_replaced"));
+      if (2 * replaced.length > model.servers.size) return;
       if (model.isAnyImpaired("sole_voter") && model.servers.size > 1) return;
       for (const path of new Set([...model.changes.values()].map((each) => each.path)))
         checkPath(

@@ -57,6 +57,12 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
         : model.host(name).damage.size === 0 && hasHeldDownload(host, path);
     const offer = download ?? version;
     if (offer === null || !isIntact || model.isImpaired(name, "index_damaged")) return null;
+    // A restored database may not record the tree.
+    if (
+      model.isImpaired(name, "disk_replaced") &&
+      (download ?? model.env.records(name, path).committed)?.image !== offer.image
+    )
+      return null;
     return serves(model.config(name), path) && retains(name, path, offer) ? offer : null;
   }
 

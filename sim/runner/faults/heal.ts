@@ -11,6 +11,9 @@ import { restoreFreeSpace } from "./operator-actions.ts";
 import { unmountVolumes } from "./volume-mounts.ts";
 import { type SimulatedCluster, isCore } from "../cluster/cluster-state.ts";
 
+/** The slowest link over which a server is guaranteed to catch up. */
+const BITS_PER_SECOND_MIN = 56_000;
+
 const CLOCK_ERROR_MS_MAX = 150_000; // the operator corrects a clock that is further off than this
 
 export function healCluster(cluster: SimulatedCluster): void {
@@ -33,6 +36,8 @@ export function healCluster(cluster: SimulatedCluster): void {
     restoreFreeSpace(cluster, host);
     unmountVolumes(cluster, host);
     host.station.stalledUntil = 0;
+    for (const link of [host.station.up, host.station.down])
+      link.bitsPerSecond = Math.max(link.bitsPerSecond, BITS_PER_SECOND_MIN);
     if (!nodes.has(name) || cluster.left.has(name)) continue;
     const error = host.clock.errorMs();
     if (Math.abs(error) > CLOCK_ERROR_MS_MAX) stepClock(cluster, host, -error);
