@@ -12,7 +12,7 @@ import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
 import { imageOf, isOlder, isSame, isSameTree, newestOf } from "./facts.ts";
 import type { Change, Fact, Impairment, Records, Signature, Tree, Version } from "./facts.ts";
-import { trusts } from "./configuration.ts";
+import { serves, trusts } from "./configuration.ts";
 
 /** One path on one server. */
 export class Replica {
@@ -236,6 +236,8 @@ export class Model {
         return;
       case "reloaded":
         for (const each of state.configs.slice(0, -1)) each.until = Math.min(each.until, at);
+        for (const [path, replica] of state.replicas)
+          replica.isDamageKnown &&= serves(this.config(host), path);
         return;
       case "started":
         state.startedAt = at;

@@ -91,10 +91,9 @@ function currentListsOf({ configs, keepLists, startedAt, recovery }: HostState):
   const changedAt = configs.findLast((_, at) => layouts[at] !== layouts.at(-1))?.until ?? -1;
   const own = keepLists.filter(({ at }) => at >= Math.max(startedAt, changedAt));
   if (changedAt >= 0 || recovery === null) return own;
-  return [
-    { at: startedAt, text: [...recovery.protectedPaths, recovery.hadKeepList ? "none" : ""].join("\n") },
-    ...own,
-  ];
+  // A saved path is exact, whereas a line with "=" may name the path after it.
+  const saved = recovery.protectedPaths.filter((path) => !path.includes("="));
+  return [{ at: startedAt, text: [...saved, recovery.hadKeepList ? "none" : ""].join("\n") }, ...own];
 }
 
 /** Returns why the keep list forbids the removal of a path that has existed since `since`, or null. */
