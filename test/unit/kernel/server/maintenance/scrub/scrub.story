@@ -50,7 +50,7 @@ fail scrub_shape index_missing "set aside"; fail put_promise no_space
   problem: damage of /site/a: the stored version is damaged, its index is missing: the server downloads it again as soon as a peer has it; look for a program that writes there, or check the disk
 next; fail scrub_shape index_missing; done put_promise; fail load_index index_missing; wait 1s
 ----
-  after 2min: disk scrub_shape /site/a A
+  after 1min: disk scrub_shape /site/a A
   dial n1
 
 # scrubs a damaged image again later when the upload record for its repair cannot be written
@@ -60,7 +60,7 @@ repeat 3: next; read // The damaged image's sibling is scrubbed once more.
   /status/ downloads=0
   problem: damage of /site/a
   after 1s: disk scrub_shape /site/b B (2 times)
-  after 116s: disk scrub_shape /site/a A
+  after 56s: disk scrub_shape /site/a A
   problem over: damage of /site/a
 
 # ignores a scrub result when a newer upload arrived during the scrub
