@@ -75,7 +75,11 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
         const equal = changes.filter((each) => each.number === number);
         const allowed = equal.filter(({ ending }) => ending !== "refused").length;
         const count = countChangeFiles(live.content, number);
-        if (count <= allowed || equal.some((each) => !each.isGuarded)) continue;
+        // The voters do not know the base of an unguarded change, which may therefore contain a refused one.
+        const carried = signatures
+          .filter((each) => !isGuarded(each))
+          .map(({ content }) => countChangeFiles(content, number));
+        if (count <= allowed + Math.max(0, ...carried) || equal.some((each) => !each.isGuarded)) continue;
         const what = allowed === 0 ? "was refused, but is in" : `was applied ${count} times to`;
         throw new Violation(
           "refusal_took_effect",

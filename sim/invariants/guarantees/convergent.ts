@@ -103,6 +103,7 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
       healthyNames.size > 1 &&
       ![...healthyNames].some((other) => model.config(other).peers.some((peer) => peer.name === name));
     if (signature.steps.flat().some((id) => rollouts.serversWithId(model, id).some(isUnlisted))) return true;
+    if (isUnlisted(host) && rollouts.hasRolloutFailed(model, signature)) return true;
     const canaries = rollouts
       .canariesBefore(signature, model.config(host).machine)
       .map((id) => [...healthyNames].find((name) => model.config(name).machine === id));

@@ -11,8 +11,10 @@ import { Violation } from "../violation.ts";
 
 export function durable({ model }: CheckedRun): Invariant {
   function checkPowerCut({ host, path, tree, version }: Fact<"tree_changed">): void {
-    const { confirmed } = model.replica(host, path);
-    if (isOlder(version, confirmed) && imageOf(tree) !== confirmed?.image)
+    const { confirmed, admitted } = model.replica(host, path);
+    // A commit that failed after its switch leaves a newer tree, whose record the next upload overwrites.
+    const served = version ?? newestOf(...admitted.filter(({ image }) => image === imageOf(tree)));
+    if (isOlder(served, confirmed) && imageOf(tree) !== confirmed?.image)
       throw new Violation(
         "acked_lost",
         `${host} confirmed ${model.describe(path, confirmed)} at ${path}, but has ${model.describe(path, imageOf(tree))}`,

@@ -25,7 +25,12 @@ export function monotonic({ model }: CheckedRun): Invariant {
       if ((!isSwitch && fact.kind !== "recording") || fact.version === null) return;
       const { host, path, version } = fact;
       const replica = model.replica(host, path);
-      const present = newestOf(replica.floor, isSwitch ? replica.version : replica.download);
+      // A server that could not scan its database compares the versions only while it writes the record.
+      const knowsFloor = isSwitch || !model.isImpaired(host, "disk_error");
+      const present = newestOf(
+        knowsFloor ? replica.floor : null,
+        isSwitch ? replica.version : replica.download,
+      );
       const change = `${model.describe(path, present)} with ${model.describe(path, version)} at ${path}`;
       checkNotRemoved(host, path, version);
       if (present?.image === version.image) return;
