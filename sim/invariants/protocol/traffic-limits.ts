@@ -47,6 +47,9 @@ export const limitedTraffic: InvariantFactory = ({ model }) => {
 
       if (event.kind === "peers_resolved") for (const { address } of event.peers) listed.add(address);
       if (event.kind === "conn_closed") failedAt.set(dialling.get(event.conn) ?? "", now.mono);
+      // A response counts once it is decompressed, and is discarded if its connection closes first.
+      if (event.kind === "conn_closed" && connections.decompression.waiting.size > 0)
+        traffic.buckets.delete(`downloadRate ${settings.downloadRate}`);
       if ("conn" in event) dialling.delete(event.conn);
       for (const effect of effects) {
         if (effect.kind === "send_datagram" && !contacted.has(effect.to)) {
