@@ -12,6 +12,7 @@ import { type InvariantFactory, perProcess } from "../invariant.ts";
 import { getOrCreate, locationKey } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasFixedLayout, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
+import { directoryKeyOf } from "../../model/configuration.ts";
 
 type Cause = (model: Model, host: string) => boolean;
 
@@ -77,9 +78,12 @@ export const foundedErrors: InvariantFactory = ({ model }) => {
           : mark === "download_resting" && about === "io"
             ? "download"
             : null;
+      const state = runningStateOf(host);
+      // A reload that has waited for start-up can drop the directory, and its problems, in the same step.
       if (
         subject !== null &&
-        runningStateOf(host)?.problems.list.has(`${subject} ${path as VPath}`) === false
+        state?.config.directories.some(({ key }) => key === directoryKeyOf(path)) === true &&
+        !state.problems.list.has(`${subject} ${path as VPath}`)
       )
         throw new Violation("problem_untold", `${name} logged ${mark}, but has no problem for ${path}`);
       if (mark === "problem_over" && !problemsAt(host).delete(about))
