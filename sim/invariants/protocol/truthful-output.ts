@@ -12,13 +12,21 @@ import { BLOCK_BYTES } from "./response-data.ts";
 
 /** The bytes that a process has sent as whole blocks, and those that it has logged for its finished downloads. */
 type Totals = Record<"served" | "fetched" | "linked", number>;
+type Rows = {
+  "/list-dir": { readonly image: string };
+  "/peers/": { readonly features: readonly string[] | null };
+  "/cluster/complete/": readonly (readonly [path: string, image: string])[];
+};
 type Server = {
   readonly name: string;
   readonly model: Model;
   readonly totals: Totals;
   readonly transfer: TransferCounters;
   readonly metric: (name: string) => number;
-  readonly rows: <Row>(path: string) => readonly (readonly [string, Row])[];
+  readonly rows: <Page extends keyof Rows>(
+    page: Page,
+    suffix?: string,
+  ) => readonly (readonly [string, Rows[Page]])[];
 };
 
 /** The traces that a missing value leaves in a formatted message. */
@@ -43,19 +51,17 @@ const LAWS: Laws<Server> = {
     metric("downloads") > 0 ||
     all(model.host(name).replicas, ([path, { confirmed, admitted }]) => {
       if (confirmed === null || admitted.length > 1 || !serves(model.config(name), path)) return true;
-      return rows<{ image: string }>(`/list-dir${baseOf(path)}`).some(
-        ([, { image }]) => image === confirmed.image,
-      );
+      return rows("/list-dir", baseOf(path)).some(([, { image }]) => image === confirmed.image);
     }),
   "features of its peers": ({ model, rows }) =>
-    all(rows<{ features: readonly string[] | null }>("/peers/"), ([id, { features }]) =>
+    all(rows("/peers/"), ([id, { features }]) =>
       all(
         features ?? [],
         (each) => model.servers.get(nameOf(model, id))?.features.some((own) => own === each) === true,
       ),
     ) || !hasFullMesh(model),
   "images of its peers": ({ model, rows }) =>
-    all(rows<readonly [string, string][]>("/cluster/complete/"), ([id, images]) =>
+    all(rows("/cluster/complete/"), ([id, images]) =>
       all(
         images,
         ([path, image]) =>
@@ -96,7 +102,7 @@ export const truthfulOutput: InvariantFactory = ({ model }) => {
         transfer,
         totals: totalsOf(host),
         metric: (name) => Number(new RegExp(`^ciruela_${name} (\\d+)$`, "m").exec(text)?.[1]),
-        rows: (path) => Object.entries((readStatusPage(host, path) ?? {}) as object),
+        rows: (page, suffix = "") => Object.entries(readStatusPage(host, page + suffix) ?? {}),
       });
       if (law !== undefined) throw new Violation("wrong_page", `${host.name} reports the wrong ${law}`);
     },
