@@ -296,7 +296,7 @@ function handleLost(
   const isEqual = head.image === transfer.source.index?.image && !isExclusive;
   if (head.image === oldImage || isEqual) {
     if (isHeld && arriving === null) return schedule(change, "query", RETRY_DELAY_MS);
-    // The voters still name a version that auto-clean has removed, but every server refuses to replace it.
+    // Limit the retries, because the voters may name a version that auto-clean has removed from every server.
     condition.stalledMs = arriving === null ? condition.stalledMs + RETRY_DELAY_MS : 0;
     if (condition.stalledMs > STALLED_MS_MAX) return conclude(change, address, { kind: "not_made" }, reason);
     return retryOn(change, address, head, reserved);

@@ -72,7 +72,8 @@ export function advanceConsultation(
           ? directory.task.round
           : round;
     const isOverdue = latest !== null && node.now.mono - latest.startedAt >= (deadline - startedAt) / 2;
-    const evidence = isOverdue ? latest : failedRound?.request.epoch === epoch ? failedRound : null;
+    const failedInThisEpoch = failedRound?.request.epoch === epoch ? failedRound : null;
+    const evidence = isOverdue ? latest : failedInThisEpoch;
     const missing = evidence === null ? null : missingMajorityIn(evidence, epoch, wanted);
     return fail(
       node,

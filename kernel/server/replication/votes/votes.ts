@@ -87,11 +87,9 @@ export function handleVoteResponse(
   response: Response | null,
 ): void {
   const directory = openDirectoryVotes(node.votes, key);
-  const isNotServed = response?.type === "Error" && ABSTENTIONS.includes(response.text);
+  const abstains = response?.type === "Error" && ABSTENTIONS.includes(response.text);
   const reply: RoundReply =
-    response?.type === "Vote"
-      ? { kind: "response", response }
-      : { kind: isNotServed ? "not_served" : "failed" };
+    response?.type === "Vote" ? { kind: "response", response } : { kind: abstains ? "not_served" : "failed" };
   const isPoll = directory.task?.round.id === round;
   recordReply(node, directory, round, to, reply);
   if (response?.type !== "Vote" || !isLoaded(directory)) return;

@@ -29,6 +29,7 @@ export type RoundReply =
   | { readonly kind: "failed" }
   /** The server does not have the `votes` feature. */
   | { readonly kind: "unsupported" }
+  /** The server does not have the directory, or refuses the path, key or timestamp of a reservation. */
   | { readonly kind: "not_served" }
   | { readonly kind: "response"; readonly response: VoteResponse };
 
