@@ -63,7 +63,7 @@ function remediesFor({ epoch, missing }: MissingMajority): readonly string[] {
   return [
     has("unreachable") || has("never_seen")
       ? "start the missing servers"
-      : "check the voters' configuration and logs",
+      : "run `ciruela doctor` to see whether the voters accept your key, and check the voters' configuration and logs",
     ...(has("never_seen") ? ["remove entries that are not servers from peers.txt"] : []),
     ...(epoch === 0
       ? []
