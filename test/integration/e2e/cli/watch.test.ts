@@ -4,6 +4,7 @@
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
@@ -177,7 +178,7 @@ test.each([
     const sleeping = `/proc/${checkedPid(sleep)}/cmdline`; // This file is empty once the process has exited.
     await until(
       "the child process exits",
-      () => !existsSync(sleeping) || readFileSync(sleeping, "utf8") === "",
+      async () => (await readFile(sleeping, "utf8").catch(() => "")) === "",
     );
     shell.stdin.end();
     await collectOutput(shell);

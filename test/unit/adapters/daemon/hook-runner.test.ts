@@ -157,7 +157,13 @@ test("kills all processes of a timed-out command, including those that ignore SI
   expect(outcome).toMatchObject({ kind: "failed", how: "timed out after 0.5 s" });
   const words = `/proc/${readFileSync(pid, "utf8").trim()}/cmdline`;
   // Cmdline is empty once the process exits.
-  const isRunning = (): boolean => existsSync(words) && readFileSync(words, "utf8") !== "";
+  const isRunning = (): boolean => {
+    try {
+      return readFileSync(words, "utf8") !== "";
+    } catch {
+      return false;
+    }
+  };
   expect(isRunning()).toBe(true);
   await until(() => !isRunning());
 });
