@@ -111,10 +111,12 @@ export type ServerSettings = {
 export type DirectorySettings = ByHookEvent<Hook | null> & {
   /** Number of replaced versions to retain. */
   readonly keepVersions: number;
-  /** The pinned voters for conditional changes. If absent, the voters are derived from the peer list. */
+  /** The pinned voters for conditional changes. A majority of the current voters must agree on a new value. */
   readonly voters?: readonly string[];
   /** The number of an epoch whose voters may be replaced without a majority of them. */
   readonly forceVoters?: number;
+  /** The size up to which the voters grow and repair their list, even a manual one. Zero disables both. */
+  readonly voterCount?: number;
 };
 
 /** A hook: a command configured by the operator, given as a list of arguments. */

@@ -18,6 +18,7 @@ export const FEATURES = [
   "block-deltas", // a server rebuilds blocks from pieces of its old version, and fetches only the rest
   "votes", // a conditional change is reserved at a majority of voters before it is published
   "disk-reports", // a client is notified of a server whose disk keeps refusing a version
+  "membership", // epochs have a cluster ID, travel with versions, and can be changed by `ciruela voters`
 ] as const;
 
 export type Feature = (typeof FEATURES)[number];

@@ -54,7 +54,19 @@ export type Epoch = {
   readonly previous: { readonly id: string; readonly members: readonly Member[] } | null;
   /** True if the new members chose this epoch themselves, without a majority of the previous one. */
   readonly isForced: boolean;
+  /** The random ID that all successors inherit. Null if a server without the `membership` feature wrote the epoch. */
+  readonly cluster: string | null;
+  /** The cluster IDs that resets have given up, most recent first. */
+  readonly replaces: readonly string[];
+  /** True if an operator chose the members with `ciruela voters`. */
+  readonly isManual: boolean;
 };
+
+export const REPLACED_CLUSTERS_MAX = 32;
+
+/** Who changes a voter list: its members, `ciruela voters`, or `voters` in `server.yaml`. The names are frozen. */
+export const VOTER_LIST_MODES = ["automatic", "manual", "pinned"] as const;
+export type VoterListMode = (typeof VOTER_LIST_MODES)[number];
 
 /** The voter list that a server's configuration calls for. `size` also counts the entries that have never responded. */
 export type VoterList = { readonly machines: readonly MachineId[]; readonly size: number };

@@ -9,7 +9,9 @@ import {
   GRANTS_MAX,
   type Member,
   type MissingVoter,
+  REPLACED_CLUSTERS_MAX,
   UNGUARDED_REASONS,
+  VOTER_LIST_MODES,
   type VersionId,
   VOTER_ABSENCES,
   type VoteRecord,
@@ -36,6 +38,7 @@ import {
   signature,
   struct,
   union,
+  withDefault,
 } from "./cbor/schema.ts";
 import { ENTRIES_MAX } from "./limits.ts";
 import {
@@ -54,6 +57,18 @@ import {
   type VoteResponse,
   type VoteResult,
 } from "./messages/vote-types.ts";
+import {
+  COMMAND_SIGNATURES_MAX,
+  type EpochAnnouncement,
+  type PolledServer,
+  SERVER_STATES,
+  VOTERS_ACTIONS,
+  VOTERS_REFUSALS,
+  type VotersCommand,
+  type VotersRefusal,
+  type VotersRequest,
+  type VotersResponse,
+} from "./messages/membership-types.ts";
 
 /** Size of the random IDs of attempts, epochs and databases. */
 export const VOTE_ID_BYTES = 16;
@@ -92,6 +107,9 @@ const epoch = struct<Epoch>({
   members,
   previous: nullable(struct<NonNullable<Epoch["previous"]>>({ id, members })),
   isForced: flag,
+  cluster: nullable(id),
+  replaces: withDefault(listOf(id, REPLACED_CLUSTERS_MAX), []),
+  isManual: withDefault(flag, false),
 });
 const ballot = struct<Ballot>({ round: unsigned, machine });
 const proposal = struct<EpochProposal>({ ballot, epoch });
@@ -187,4 +205,40 @@ export const OUTCOME_RESPONSE = union<OutcomeResponse>({
     isHeld: flag,
   },
   ...WITHOUT_MAJORITY,
+});
+
+export const EPOCH_ANNOUNCEMENT = struct<EpochAnnouncement>({ path, epoch, isListed: flag });
+
+export const VOTERS_REQUEST = struct<VotersRequest>({
+  path,
+  withPeers: flag,
+  command: nullable(
+    struct<VotersCommand>({
+      action: oneOf(VOTERS_ACTIONS),
+      epochId: nullable(id),
+      challenge: id,
+      machines: listOf(machine, VOTERS_MAX),
+      signatures: listOf(signature, COMMAND_SIGNATURES_MAX),
+    }),
+  ),
+});
+
+const polledServer = struct<PolledServer>({
+  machine: nullable(machine),
+  name,
+  hostname: nullable(name),
+  address: nullable(address),
+  state: oneOf(SERVER_STATES),
+});
+export const VOTERS_RESPONSE = struct<VotersResponse>({
+  machine,
+  challenge: id,
+  cluster: nullable(id),
+  epoch: unsigned,
+  epochId: nullable(id),
+  mode: oneOf(VOTER_LIST_MODES),
+  isGuarded: flag,
+  voters: listOf(polledServer, VOTERS_MAX),
+  peers: listOf(polledServer, ENTRIES_MAX),
+  refusal: nullable(struct<VotersRefusal>({ code: oneOf(VOTERS_REFUSALS), machine: nullable(machine) })),
 });

@@ -28,6 +28,7 @@ const TYPES_BY_FEATURE: Readonly<Record<string, readonly string[]>> = {
   "block-deltas": DELTA_MESSAGE_TYPES,
   times: ["GetTimes"],
   votes: ["Vote", "Outcome"],
+  membership: ["Epoch", "Voters"],
   compression: ["Compression"],
 };
 /** An index ends with its image ID and a newline. */

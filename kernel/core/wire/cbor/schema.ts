@@ -41,6 +41,11 @@ export function nullable<T>({ encode, decode }: Codec<T>): Codec<T | null> {
   };
 }
 
+/** A field that older releases omit. */
+export function withDefault<T>({ encode, decode }: Codec<T>, absent: T): Codec<T> {
+  return { encode, decode: (value) => (value === undefined ? absent : decode(value)) };
+}
+
 export function listOf<T>({ encode, decode }: Codec<T>, lengthMax: number): Codec<readonly T[]> {
   return {
     encode: (items) => items.map(encode),

@@ -66,6 +66,8 @@ import {
   RESERVATION_STATUS,
   VOTE_REQUEST,
   VOTE_RESPONSE,
+  VOTERS_REQUEST,
+  VOTERS_RESPONSE,
 } from "../vote-codec.ts";
 import { nullable } from "../cbor/schema.ts";
 import type { Listing } from "../signed-state.ts";
@@ -171,6 +173,8 @@ function readRequest(type: string, fields: CborFields): Request | FrameError {
     }
     case "Vote":
       return withType(type, VOTE_REQUEST.decode(fields));
+    case "Voters":
+      return withType(type, VOTERS_REQUEST.decode(fields));
     case "Outcome":
       return withType(type, OUTCOME_REQUEST.decode(fields));
     case "GetIndex": {
@@ -308,6 +312,8 @@ function readResponse(type: string, body: unknown): Response | FrameError {
     }
     case "Vote":
       return withType(type, VOTE_RESPONSE.decode(fields));
+    case "Voters":
+      return withType(type, VOTERS_RESPONSE.decode(fields));
     case "Outcome": {
       const outcome = OUTCOME_RESPONSE.decode(fields);
       return outcome === undefined ? "bad_field" : { type, outcome };
@@ -445,6 +451,8 @@ function cborOfRequest(request: Request): Cbor {
       });
     case "Vote":
       return VOTE_REQUEST.encode(request);
+    case "Voters":
+      return VOTERS_REQUEST.encode(request);
     case "Outcome":
       return OUTCOME_REQUEST.encode(request);
     case "GetIndex":
@@ -502,6 +510,8 @@ function cborOfResponse(response: Response): Cbor {
       });
     case "Vote":
       return VOTE_RESPONSE.encode(response);
+    case "Voters":
+      return VOTERS_RESPONSE.encode(response);
     case "Outcome":
       return OUTCOME_RESPONSE.encode(response.outcome);
     case "GetIndex":

@@ -17,6 +17,7 @@ import type {
   VoteResponse,
 } from "./vote-types.ts";
 import type { Listing } from "../signed-state.ts";
+import type { EpochAnnouncement, VotersRequest, VotersResponse } from "./membership-types.ts";
 
 /** Identifies a request. The requester chooses it, and it is unique per connection and direction. */
 export type RequestId = number;
@@ -76,6 +77,8 @@ export type Request =
       readonly oldImage: ImageId | null;
       readonly change?: ChangeOptions;
     } & Upload)
+  /** The request of `ciruela voters`, which needs the `membership` feature. */
+  | ({ readonly type: "Voters" } & VotersRequest)
   /** The requests of the `votes` feature, from a server and from a client. */
   | ({ readonly type: "Vote" } & VoteRequest)
   | ({ readonly type: "Outcome" } & OutcomeRequest)
@@ -145,6 +148,7 @@ export type Response =
   | ({ readonly type: "AppendDir" } & UploadResponse)
   | ({ readonly type: "ReplaceDir" } & UploadResponse)
   | ({ readonly type: "Vote" } & VoteResponse)
+  | ({ readonly type: "Voters" } & VotersResponse)
   | { readonly type: "Outcome"; readonly outcome: OutcomeResponse }
   /** If `isDifference` is set, `data` is a delta against the index whose checksums were in the request. */
   | { readonly type: "GetIndex"; readonly data: Uint8Array; readonly isDifference?: true }
@@ -217,6 +221,7 @@ export type BlockAvailability =
   | { readonly kind: "blocks"; readonly blocks: readonly number[] };
 
 export type Notification =
+  | ({ readonly type: "Epoch" } & EpochAnnouncement)
   /**
    * Announces that a client can supply an image. `part` is the server's share of the upload, and is only sent to
    * servers that support the `follow` feature.

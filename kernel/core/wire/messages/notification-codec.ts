@@ -24,11 +24,16 @@ import {
   readUpload,
   truncateText,
 } from "../cbor/decoders.ts";
+import { EPOCH_ANNOUNCEMENT } from "../vote-codec.ts";
 
 type NotificationError = "unknown_message" | "bad_field" | "bad_path" | "too_many_signatures";
 
 export function readNotification(type: string, fields: CborFields): Notification | NotificationError {
   if (type === "Have" || type === "Unfollow") return readFollowUpdate(type, fields);
+  if (type === "Epoch") {
+    const announcement = EPOCH_ANNOUNCEMENT.decode(fields);
+    return announcement === undefined ? "bad_field" : { type, ...announcement };
+  }
   if (type === "Compression") {
     const level = readUnsigned(fields.get("level"));
     return level === null ? "bad_field" : { type, level };
@@ -122,6 +127,8 @@ export function cborOfNotification(notification: Notification): Cbor {
         signatures: cborOfSignatures(notification.signatures),
         canary: notification.canary && cborOfCanaryPlan(notification.canary),
       });
+    case "Epoch":
+      return EPOCH_ANNOUNCEMENT.encode(notification);
     case "Compression":
       return cborMap({ level: notification.level });
     case "Unfollow":

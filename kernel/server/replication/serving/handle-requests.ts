@@ -86,6 +86,8 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
     case "Vote":
     case "Outcome":
       return queueVoteRequest(node, requester, message);
+    case "Voters":
+      return sendErrorResponse(node, requester, "unknown_message");
     case "GetSums":
       return handleChecksumRequest(node, requester, message);
     case "GetIndex":
@@ -170,6 +172,7 @@ function isAllowed(node: NodeState, conn: ConnId, message: Request): boolean {
     case "GetIndex":
       return hasFullAccess(node, proof) || isReadable(node, proof, message);
     case "Outcome":
+    case "Voters":
       return mayUploadTo(node, proof, message.path) || mayRead(node, proof, message.path);
     case "Vote":
     case "GetSums":

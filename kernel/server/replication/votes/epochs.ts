@@ -191,7 +191,16 @@ function beginElection(
   const { epoch: current, promised } = directory.stored;
   const previous = current === null ? null : { id: current.id, members: current.members };
   const number = (current?.number ?? 0) + (isForced && current !== null ? FORCED_EPOCH_STEP : 1);
-  const epoch = { number, id: randomVoteId(node), members, previous, isForced };
+  const epoch = {
+    number,
+    id: randomVoteId(node),
+    members,
+    previous,
+    isForced,
+    cluster: null,
+    replaces: [],
+    isManual: false,
+  };
   // The random part keeps ballots unique even if this server has restarted, or lost its database.
   const round =
     Math.max(directory.ballotRound, promised?.round ?? 0) + 1 + randomBelow(node.runtime.prng, 2 ** 20);
