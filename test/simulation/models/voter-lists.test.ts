@@ -26,4 +26,17 @@ describe("the model of voter list changes", () => {
     expect(runHistory(seed, "epochs").isSafe).toBe(true);
     expect(runHistory(seed, "epochs", bug).isSafe).toBe(false);
   });
+
+  it("loses no decided change when voters delete the records that their tombstones cover", () => {
+    const histories = Array.from({ length: HISTORIES }, (_, seed) => runHistory(seed, "deletion"));
+    expect(histories.findIndex(({ isSafe }) => !isSafe)).toBe(-1);
+  }, 600_000);
+
+  it.each([
+    ["newer_base_deleted", 54],
+    ["newer_reservation_deleted", 44],
+    ["tombstone_not_copied", 54],
+  ])("loses a decided change when records are deleted with the planted bug %s", (bug, seed) => {
+    expect(runHistory(seed, "deletion", bug).isSafe).toBe(false);
+  });
 });

@@ -2,7 +2,8 @@
 // kernel. Messages are delivered in random order or lost, servers are cut off, and timestamps are arbitrary.
 //
 // It compares two ways to change the list. With `handover`, each voter reads from a majority of its own previous list.
-// With `epochs`, the old voters agree on the next list by Paxos, as the kernel does.
+// With `epochs`, the old voters agree on the next list by Paxos, as the kernel does. `deletion` adds to `epochs` that
+// voters replace their version with a tombstone and delete its record.
 import { keyedPrng, randomBelow, sample } from "../../../kernel/core/base/prng.ts";
 
 const SERVERS = [0, 1, 2, 3, 4];
@@ -29,7 +30,7 @@ export function runHistory(seed, policy, bug = null) {
     readyFor: -1,
   });
   const servers = SERVERS.map(blank);
-  const rules = (policy === "epochs" ? epochRules : handoverRules)({ servers, later, pick, bug, prng });
+  const rules = (policy === "handover" ? handoverRules : epochRules)({ servers, later, pick, bug, prng });
   const [published, decided] = [[FIRST], []];
   const leastBase = (server) => newer(server.has, server.base);
 
@@ -62,6 +63,14 @@ export function runHistory(seed, policy, bug = null) {
     });
   }
 
+  /** The tombstone stays in `has`, because it refuses the same bases as the version. */
+  function deleteRecord(server) {
+    const { has, base, reserved } = server;
+    if (base.time > has.time && bug !== "newer_base_deleted") return;
+    if (reserved > has.time && bug !== "newer_reservation_deleted") return;
+    Object.assign(server, { tombstone: has, base: FIRST, reserved: 0 });
+  }
+
   for (let action = 0; action < 120 || steps.length > 0; ) {
     if (steps.length > 0 && (action >= 120 || randomBelow(prng, 100) >= 6)) {
       steps.splice(randomBelow(prng, steps.length), 1)[0]();
@@ -72,7 +81,8 @@ export function runHistory(seed, policy, bug = null) {
     if (draw < 10) cutOff = sample(prng, SERVERS, randomBelow(prng, 4));
     else if (draw < 45) propose(action);
     else if (draw < 55) rules.changeList(sample(prng, SERVERS, 3).toSorted((a, b) => a - b));
-    else if (draw < 98 || policy !== "epochs") rules.catchUp(pick(servers));
+    else if (draw < 65 && policy === "deletion") servers.forEach(deleteRecord);
+    else if (draw < 98 || policy === "handover") rules.catchUp(pick(servers));
     else rules.loseDatabase(blank(pick(SERVERS)));
   }
   const isSafe = decided.every((witness) =>
@@ -91,10 +101,11 @@ function copy({ servers, later, bug }, reader, sources, qualifies, isEnough, don
   for (const source of sources)
     later(() => {
       if (!qualifies(servers[source.id], source)) return;
-      const { has, base, reserved } = servers[source.id];
+      const { has, base, reserved, tombstone } = servers[source.id];
+      const floor = has === tombstone && bug === "tombstone_not_copied" ? base : newer(has, base);
       later(() => {
         if (servers[reader.id] !== reader) return;
-        reader.base = newer(reader.base, newer(has, base));
+        reader.base = newer(reader.base, floor);
         if (bug !== "reservations_not_copied") reader.reserved = Math.max(reader.reserved, reserved);
         if (isEnough(++count)) done();
       });
