@@ -24,6 +24,7 @@ export const COMMANDS: Readonly<Record<string, CommandEntry>> = {
   audit: ["Check that every server has the expected version.", () => import("./commands/audit.ts")],
   watch: ["Run a command whenever a new version is deployed.", () => import("./commands/watch.ts")],
   mount: ["Mount a path and download its files on demand.", () => import("./commands/mount.ts")],
+  voters: ["Show or change the voters of a base directory.", () => import("./commands/voters.ts")],
   completion: ["Print a shell completion script.", () => import("./commands/completion.ts")],
   upload: ["Deploy one directory (deprecated: use `sync`).", () => import("./commands/upload.ts")],
 };

@@ -212,7 +212,7 @@ export function trustedKeysOption(description: string): OptionSpec<string | null
   return optional("--trusted-keys <FILE>", description);
 }
 
-function deadlineOption(defaultText: string): OptionSpec<number> {
+export function deadlineOption(defaultText: string): OptionSpec<number> {
   return withDefault(
     defaultText,
     "-t, --deadline <DUR>",

@@ -18,7 +18,7 @@ import { defineCommand } from "../command.ts";
 import { jsonObject } from "../output/json/json-schema.ts";
 import type { Reporter } from "../output/reporter.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
-import { loadSigningKeys, setUpReadAccess } from "../session/load-credentials.ts";
+import { loadSigningKeys, setUpReadAccess, withoutKeyBanner } from "../session/load-credentials.ts";
 import { type CheckName, type CheckResult, CHECKS } from "../workflows/doctor/findings.ts";
 import type { TrustError } from "../workflows/doctor/network-checks.ts";
 
@@ -40,7 +40,7 @@ const OPTIONS = {
 
 /** Servers that have just started or reloaded need a few gossip rounds to find each other and to catch up. */
 const SETTLE_MS = 3_000;
-const TRANSIENT_CHECKS: readonly CheckName[] = ["udp", "data"];
+const TRANSIENT_CHECKS: readonly CheckName[] = ["udp", "data", "voters"];
 const FINDINGS_PER_CHECK_MAX = 10;
 const LABELS = { ok: "ok", skipped: "skip", warning: "WARN", failed: "FAIL" } as const;
 const NAME_COLUMNS = Math.max(...CHECKS.map(({ length }) => length));
@@ -56,7 +56,7 @@ export default defineCommand({
     "ciruela doctor --strict --json web1",
   ],
   remarks: [
-    "The client examines every server of the cluster, and changes nothing on them. It checks the target's source and settings, name resolution, the TCP and UDP ports, TLS, whether your key may deploy, clocks, base directories, free space, releases, hooks, differences in configuration and data, and the problems that the servers report.",
+    "The client examines every server of the cluster, and changes nothing on them. It checks the target's source and settings, name resolution, the TCP and UDP ports, TLS, whether your key may deploy, clocks, base directories, free space, releases, hooks, differences in configuration and data, the voters, and the problems that the servers report.",
     "Each check prints one line, or one line and a remedy for each fault. A warning is something that works but is probably not intended, such as a hook that only some servers have.",
   ],
   statuses: {
@@ -106,16 +106,6 @@ function parse({ dir }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) 
   const checked =
     dir !== null && path === null ? invalidDirError(dir, "is not a path", "/site/current") : okResult(path);
   return combineResults({ entryPoints: parseEntryPoints(hosts), path: checked });
-}
-
-/** The access check names the keys, so print only the warnings about their files. */
-function withoutKeyBanner(reporter: Reporter): Reporter {
-  return {
-    ...reporter,
-    keys(_, warnings) {
-      for (const each of warnings) reporter.note(`warning: ${each}`);
-    },
-  };
 }
 
 function printCheck(

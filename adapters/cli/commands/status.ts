@@ -66,6 +66,7 @@ export default defineCommand({
   ],
   remarks: [
     "The client queries every server of the cluster, and reports which version each server has, the state of that version and when the version was last signed. In a terminal, the output is a table with one row for each version. When piped or with --plain, the output has one line for each server and path, with full image IDs, and a warning on stderr reports each live version that was signed by a revoked key.",
+    "For each base directory that has voters, the client also names them, and warns if conditional changes are blocked or one more failure would block them. In the plain format, these lines go to stderr.",
   ],
   statuses: { ...DEFAULT_STATUSES, [SYSEXIT.ok]: "at least one server responded" },
   parse,
@@ -93,6 +94,7 @@ export default defineCommand({
       const facts = { ...details, servers, path: command.path, nowMs: Date.now() };
       reporter.terminal.conclude(renderStatus(facts, reporter.terminal.columns()));
     }
+    await printVoters(servers, command.path, command.port, reporter);
     if (destination !== null) noteHiddenPaths(unfiltered, destination, reporter);
     noteIncompleteServerList(servers, reporter);
     noteFeatureDifferences(servers, reporter);
@@ -120,6 +122,26 @@ async function warnAboutRevokedVersions(
     const key = signer.key === null ? null : printPublicKey(signer.key);
     const fields = { reason, message, path, image, key, key_comment: signer.comment };
     reporter.note(`warning: ${message}`, jsonObject("warning", fields));
+  }
+}
+
+/** The plain format uses stderr, because scripts expect every line on stdout to describe a server. */
+async function printVoters(
+  servers: readonly SurveyedServerAccess[],
+  path: VPath | null,
+  port: number,
+  reporter: Reporter,
+): Promise<void> {
+  const { fetchVoterHealth } = await import("../workflows/cluster/fetch-status-details.ts");
+  const { terminal } = reporter;
+  for (const { list, summary, risk } of await fetchVoterHealth(servers, path, port)) {
+    if (terminal === undefined) reporter.note(`note: voters of ${summary}`, jsonObject("voters", list));
+    else terminal.conclude([`Voters of ${summary}.`]);
+    if (risk === null) continue;
+    const message = `${risk.message}: ${risk.remedy}`;
+    if (terminal === undefined)
+      reporter.note(`warning: ${message}`, jsonObject("warning", { ...risk, message, path: list.path }));
+    else terminal.conclude([`Warning: ${message}.`]);
   }
 }
 

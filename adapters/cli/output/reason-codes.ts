@@ -4,6 +4,7 @@
  */
 import type { EditError } from "../../../kernel/core/index/trees/edit.ts";
 import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
+import type { VotersFailure } from "../../../kernel/client/voters/voters-client.ts";
 
 /** Whether a script should retry the command after a pause. If omitted, a person has to investigate first. */
 export type RetryAdvice = "yes" | `by ${string}`;
@@ -268,6 +269,49 @@ export const CHANGE_REASONS: Readonly<Record<EditError, ReasonText>> = {
   path_too_long: ["the new path is longer than an index can hold", "shorten it"],
 };
 
+/** Reasons why `ciruela voters` fails. */
+export const VOTERS_REASONS: Readonly<Record<VotersFailure["code"], ReasonText>> = {
+  unreachable: READ_REASONS.unreachable,
+  may_not_read: READ_REASONS.may_not_read,
+  older_server: [
+    "the server does not support `ciruela voters`",
+    "upgrade it, and do not disable the `votes` or `membership` feature",
+  ],
+  not_served: ["the server does not have the base directory", "check `--dir`, or name another host"],
+  unknown_server: [
+    "no suitable server has this name",
+    "check its spelling, and list a new server in `peers.txt` first",
+  ],
+  ambiguous_server: ["the name matches several servers", "use an address or a machine ID"],
+  invalid_list: ["the list would be empty or too long", "keep between one and nine voters"],
+  not_master_key: ["none of your keys is in the server's `master.key`", "give a master key with `-i`"],
+  already_initialised: [
+    "the directory already has other voters",
+    "use `ciruela voters add`, `remove` or `replace`",
+  ],
+  not_initialised: ["the directory has no voters in use", "run `ciruela voters init`"],
+  pinned: ["`voters` in `server.yaml` pins another list", "change or remove that setting on every server"],
+  below_voter_count: [
+    "the list would be shorter than `voter-count` in `server.yaml`",
+    "lower that setting first, or use `ciruela voters replace`",
+  ],
+  duplicate_machine_id: ["two servers have the same machine ID", "give each server its own"],
+  no_majority: [
+    "no majority of the current voters is available",
+    "start the missing voters, or run `ciruela voters reset` if they are permanently lost",
+    "yes",
+  ],
+  no_new_majority: [
+    "no majority of the new list would be available",
+    "start or remove the missing voters first",
+    "yes",
+  ],
+  server_not_ready: ["a server is not ready to vote", "run `ciruela doctor`, then try again", "yes"],
+  outdated: ["another change of the voters was in progress", "try again", "yes"],
+  deadline: ["the deadline passed", "try again, or raise `--deadline`", "yes"],
+  stopped: ["the command was stopped", "run it again", "yes"],
+};
+
 /** Reasons for command failures that the tables above do not cover. The error message gives the details. */
 export const COMMAND_REASONS = {
   usage: ["the command line is invalid", "see the command's `--help`"],
@@ -408,8 +452,8 @@ export const WARNING_REASONS = {
     "fix the line given in the message",
   ],
   no_majority: [
-    "a conditional change is waiting, because the voters in `hosts` are missing",
-    "start them, or use `--without-majority`",
+    "a conditional change is waiting, because the servers in `hosts` are missing: it needs a majority of the voters, or every listed server if there are no voters yet",
+    "start them, or follow the message, which names `ciruela voters init` or `reset`",
   ],
   unguarded: [
     "a conditional change proceeds without the guarantee; `cause` is `older_server`, `two_voters`, `voters_disagree`, `duplicate_machine_id` or `no_majority`",
@@ -420,8 +464,20 @@ export const WARNING_REASONS = {
     "when the voters are back, check whether it replaced a change that you need",
   ],
   voters_disagree: [
-    "the servers disagree on the voter list, so the change was decided by the previous voters",
-    "give all servers the same `peers.txt`, or pin `voters` in `server.yaml`",
+    "servers of an older release disagree on the voter list, so the change was decided by the previous voters",
+    "upgrade all servers",
+  ],
+  voters_at_risk: [
+    "`status`: one more failure of a voter would block conditional changes",
+    "start or replace the voters in `hosts`, or add voters",
+  ],
+  voters_blocked: [
+    "`status`: no majority of the voters is available",
+    "start the voters in `hosts`, or run `ciruela voters reset` if they are permanently lost",
+  ],
+  voters_reset: [
+    "`voters reset` can lose changes that only the unreachable voters have",
+    "keep those voters stopped, and check the files afterwards",
   ],
   canary_skipped: [
     "`release retry` deploys to all servers at once, although the failed rollout had canary steps",
@@ -490,6 +546,7 @@ export type ClientErrorCode =
   | keyof typeof SOURCE_REASONS
   | keyof typeof READ_REASONS
   | keyof typeof CHANGE_REASONS
+  | keyof typeof VOTERS_REASONS
   | keyof typeof COMMAND_REASONS;
 
 export function explainUploadReason(reason: string): string | null {

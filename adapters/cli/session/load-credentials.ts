@@ -55,11 +55,22 @@ export async function withClusterAccess(
   context: CommandContext,
   isOneCluster: boolean,
   perform: () => Promise<number>,
+  keys: SigningKeys | null = null,
 ): Promise<number> {
-  const status = (await setUpReadAccess(options, context, null, isOneCluster)) ?? (await perform());
+  const status = (await setUpReadAccess(options, context, keys, isOneCluster)) ?? (await perform());
   if (status !== SYSEXIT.unreachable) return status;
   const { currentClusterAccess } = await import("./cluster-access.ts");
   return currentClusterAccess()?.isKeyRefused() === true ? SYSEXIT.refused : status;
+}
+
+/** Returns a reporter that prints the warnings about key files, but not the keys. */
+export function withoutKeyBanner(reporter: Reporter): Reporter {
+  return {
+    ...reporter,
+    keys(_, warnings) {
+      for (const each of warnings) reporter.note(`warning: ${each}`);
+    },
+  };
 }
 
 /** Loads the signing keys and, if there were no errors, prints their public keys. */

@@ -134,8 +134,15 @@ function describeDirectory(directory: DirectoryConfig, settings: ServerSettings)
   ];
 }
 
+function describeVoterCount(count: number, isPinned: boolean): string {
+  if (isPinned) return "voter-count has no effect, because voters is set";
+  return count === 0
+    ? "voters are not added or replaced automatically"
+    : `voters are replaced automatically, and their number grows to ${count}`;
+}
+
 function describeHooksAndHistory(key: string, settings: ServerSettings): readonly string[] {
-  const { keepVersions, voters, forceVoters, ...hooks } = settingsOf(settings, key);
+  const { keepVersions, voters, voterCount, forceVoters, ...hooks } = settingsOf(settings, key);
   const describeHook = (event: HookEvent): readonly string[] => {
     if (hooks[event] === null) return [];
     const { command, timeoutMs, directory } = hooks[event];
@@ -153,6 +160,7 @@ function describeHooksAndHistory(key: string, settings: ServerSettings): readonl
         ]
       : []),
     ...(voters === undefined ? [] : [`/${key}: the voters for conditional changes are ${voters.join(", ")}`]),
+    ...(voterCount === undefined ? [] : [`/${key}: ${describeVoterCount(voterCount, voters !== undefined)}`]),
     ...(forceVoters === undefined
       ? []
       : [

@@ -6,8 +6,8 @@ import { VOTERS_MAX } from "../../../kernel/core/model/votes.ts";
 import { quoteForMessage } from "./values/config-problem.ts";
 import { optionReaders, type OptionValues, type ProblemReporter } from "./values/yaml-options.ts";
 
-export const VOTER_OPTIONS = ["voters", "force-voters"] as const;
-export type VoterSettings = Pick<DirectorySettings, "voters" | "forceVoters">;
+export const VOTER_OPTIONS = ["voters", "voter-count", "force-voters"] as const;
+export type VoterSettings = Pick<DirectorySettings, "voters" | "voterCount" | "forceVoters">;
 
 const EXAMPLE = "write voters: [web1, web2, web3], with names from peers.txt";
 const NAME_PATTERN = /^[\w.:[\]%-]{1,255}$/;
@@ -20,9 +20,13 @@ export function readVoterSettings<Other extends string>(
 ): VoterSettings {
   const { number, textAt } = optionReaders(values, report);
   const forceVoters = number("force-voters", parseEpochNumber) ?? inherited.forceVoters;
-  const forced = forceVoters === undefined ? {} : { forceVoters };
+  const voterCount = number("voter-count", parseVoterCount) ?? inherited.voterCount;
+  const numbers = {
+    ...(forceVoters === undefined ? {} : { forceVoters }),
+    ...(voterCount === undefined ? {} : { voterCount }),
+  };
   const value = values.get("voters");
-  if (value === undefined) return { ...inherited, ...forced };
+  if (value === undefined) return { ...inherited, ...numbers };
   const items = value
     .itemsOf()
     .map(({ node, offset }) => ({ text: isScalar(node) ? String(node.value) : "", offset }));
@@ -34,7 +38,7 @@ export function readVoterSettings<Other extends string>(
           .split(/[\s,]+/)
           .map((name) => ({ name, offset: item.offset })),
   );
-  if (words.length === 1 && words[0]?.name === "auto") return forced;
+  if (words.length === 1 && words[0]?.name === "auto") return numbers;
   for (const [at, { name, offset }] of words.entries()) {
     if (!NAME_PATTERN.test(name))
       report(offset, `the voter ${quoteForMessage(name)} is not a server`, EXAMPLE);
@@ -47,11 +51,18 @@ export function readVoterSettings<Other extends string>(
       `voters lists ${words.length} servers`,
       `list at most ${VOTERS_MAX}; three or five are enough`,
     );
-  return { voters: words.map(({ name }) => name), ...forced };
+  return { voters: words.map(({ name }) => name), ...numbers };
+}
+
+function parseVoterCount(text: string): Result<number, string> {
+  if (text.toLowerCase() === "off") return okResult(0);
+  return /^[013579]$/.test(text)
+    ? okResult(Number(text))
+    : errorResult("bad_count", "use 1, 3, 5, 7, 9 or off");
 }
 
 function parseEpochNumber(text: string): Result<number, string> {
   return /^[1-9]\d{0,11}$/.test(text)
     ? okResult(Number(text))
-    : errorResult("bad_count", "use the number that the message about the missing majority gives");
+    : errorResult("bad_count", "use the number of the epoch that `ciruela voters list` prints");
 }

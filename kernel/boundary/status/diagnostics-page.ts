@@ -2,6 +2,7 @@
  * The `/diagnostics/` status page, which `ciruela doctor` reads from every server to compare their configuration. Servers
  * print the page and clients parse it. `docs/reference/server.md` documents its fields.
  */
+import { VOTERS_MAX } from "../../core/model/votes.ts";
 import { asArray, asObject } from "./json-values.ts";
 import { isJsonObject, type JsonPage, stringFieldOf } from "./status-page-parser.ts";
 
@@ -28,6 +29,22 @@ export type DirectoryDiagnostics = {
   readonly unavailable: readonly string[];
   /** Why the directory's hooks cannot be started. The daemon adds this field, because it requires file-system calls. */
   readonly hook_errors?: readonly string[];
+  /** Null if no voter list is in use. Absent if the server does not have the `membership` feature. */
+  readonly voters?: VoterDiagnostics | null;
+};
+
+/** The newest voter list that a server knows. */
+export type VoterDiagnostics = {
+  readonly cluster_id: string | null;
+  readonly epoch: number;
+  readonly mode: string;
+  /** True if this server has a seat in the list, and has copied the records of the previous one. */
+  readonly is_voting: boolean;
+  readonly members: readonly {
+    readonly machine_id: string | null;
+    readonly name: string;
+    readonly addr: string | null;
+  }[];
 };
 
 /** Another server in the peer list. */
@@ -98,6 +115,25 @@ function parseDirectory(row: JsonPage): DirectoryDiagnostics {
     write_error: stringFieldOf(row, "write_error"),
     unavailable: stringsOf(row["unavailable"]),
     hook_errors: stringsOf(row["hook_errors"]),
+    ...("voters" in row ? { voters: parseVoters(asObject(row["voters"])) } : {}),
+  };
+}
+
+function parseVoters(row: JsonPage): VoterDiagnostics | null {
+  const epoch = numberOf(row["epoch"]);
+  if (epoch === null) return null;
+  return {
+    cluster_id: stringFieldOf(row, "cluster_id"),
+    epoch,
+    mode: stringFieldOf(row, "mode") ?? "",
+    is_voting: row["is_voting"] === true,
+    members: asArray(row["members"])
+      .slice(0, VOTERS_MAX)
+      .map((member) => ({
+        machine_id: stringFieldOf(member, "machine_id"),
+        name: stringFieldOf(member, "name") ?? "",
+        addr: stringFieldOf(member, "addr"),
+      })),
   };
 }
 

@@ -61,8 +61,8 @@ export const PROBLEMS = {
     "If the disk was not mounted at start-up, stop the server, mount the disk and start the server again. Otherwise just mount it.",
   ],
   "voters of KEY": [
-    "The voters for conditional changes have differed from this server's configuration for a minute, because the servers disagree or a majority is down.",
-    "Give all servers the same `peers.txt` and `voters`. If most voters are permanently lost, set `force-voters` as the message describes.",
+    "A listed peer has another cluster ID, or `voters` in `server.yaml` has differed from the voter list for a minute.",
+    "Remove servers of another cluster from `peers.txt`, or merge the clusters with `ciruela voters reset`. Give all servers the same `voters`, and start the servers that it names.",
   ],
   "clocks of peers": [
     "This server's clock differs from most of its peers by more than a minute.",

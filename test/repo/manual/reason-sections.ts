@@ -5,6 +5,7 @@ import {
   READ_REASONS,
   SOURCE_REASONS,
   UPLOAD_REASONS,
+  VOTERS_REASONS,
   WARNING_REASONS,
   UPLOAD_OUTCOME_RETRY_ADVICE,
   type UPLOAD_OUTCOME_TEXTS,
@@ -37,6 +38,7 @@ export function reasonSections(): Readonly<Record<string, string>> {
     "source errors": errorTable(SOURCE_REASONS),
     "read errors": errorTable(READ_REASONS),
     "patch errors": errorTable(CHANGE_REASONS),
+    "voter errors": errorTable(VOTERS_REASONS),
     "command errors": errorTable(COMMAND_REASONS),
     warnings: table(
       ["Code", "Meaning", "What to do"],

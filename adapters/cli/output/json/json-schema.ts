@@ -89,6 +89,7 @@ export const NESTED_JSON_SCHEMAS = {
     state: "string or null",
   },
   file_change: FILE_CHANGE_FIELDS,
+  voter: { name: "string", ...SERVER_FIELDS, address: "string or null", state: "string" },
 } as const;
 
 /**
@@ -223,6 +224,15 @@ export const JSON_SCHEMAS = {
     message: "string",
     remedy: "string or null",
     servers: "string[]",
+  },
+  voters: {
+    path: "string",
+    cluster_id: "string or null",
+    epoch: "number",
+    mode: "string",
+    guarded: "boolean",
+    voters: "voter[]",
+    "changed?": "boolean or null",
   },
   "server of status": {
     ...SERVER_FIELDS,

@@ -12,12 +12,9 @@ const UNGUARDED_TEXTS: Readonly<
   older_server: ["a server does not support voting", "upgrade all servers"],
   two_voters: [
     "two servers cannot vote when one is down",
-    "add a third server, or pin `voters` in server.yaml",
+    "add a third server, or choose the voters with `ciruela voters init`",
   ],
-  voters_disagree: [
-    "the servers disagree on the voters",
-    "give them the same peers.txt, or pin `voters` in server.yaml",
-  ],
+  voters_disagree: ["servers of an older release disagree on the voters", "upgrade all servers"],
   duplicate_machine_id: ["two servers have the same machine ID", "give each server its own"],
 };
 
@@ -41,35 +38,51 @@ export function formatVoterWarning(report: VoterReport): string {
     const { notice } = report;
     if (notice.kind === "disputed")
       return `${path}: ${UNGUARDED_TEXTS.voters_disagree[0]}, so the previous voters are still in use: ${UNGUARDED_TEXTS.voters_disagree[1]}`;
-    return `${path}: waiting for a majority of the voters (${formatMissingVoters(notice)}): ${remediesFor(notice).join("; ")}`;
+    const awaited =
+      notice.epoch === 0
+        ? "every listed server, because there are no voters yet"
+        : "a majority of the voters";
+    return `${path}: waiting for ${awaited} (${formatMissingVoters(notice)}): ${remediesFor(notice).join("; ")}`;
   }
   const { reason, noMajority, isUnconditional } = report;
   const risk = "a concurrent change can erase this one, or be erased by it";
   if (reason !== "no_majority")
     return `${path}: ${UNGUARDED_TEXTS[reason][0]}, so ${risk}: ${UNGUARDED_TEXTS[reason][1]}`;
-  const cause = `no majority of the voters is available${noMajority === null ? "" : ` (${formatMissingVoters(noMajority)})`}`;
+  const lack =
+    noMajority?.epoch === 0
+      ? "there are no voters yet, and choosing them needs every listed server"
+      : "no majority of the voters is available";
+  const cause = `${lack}${noMajority === null ? "" : ` (${formatMissingVoters(noMajority)})`}`;
   return isUnconditional
     ? `${path}: ${cause}, so this is sent as an unconditional upload, which replaces any earlier change; it goes live on the reachable servers now, and the command then waits for the others, unless --confirm N is met`
     : `${path}: ${cause}, so ${risk}`;
 }
 
-function formatMissingVoters({ size, missing }: MissingMajority): string {
+function formatMissingVoters({ epoch, size, missing }: MissingMajority): string {
   const voters = missing.map(({ name, cause }) => `${printable(name)} ${ABSENCE_TEXTS[cause]}`);
+  // Without an epoch, `missing` may be truncated, so the number of available servers is unknown.
+  if (epoch === 0) return voters.join(", ");
   return `${size - missing.length} of ${size} available; ${voters.join(", ")}`;
 }
 
 function remediesFor({ epoch, missing }: MissingMajority): readonly string[] {
   const has = (cause: MissingVoter["cause"]): boolean => missing.some((voter) => voter.cause === cause);
-  return [
-    has("unreachable") || has("never_seen")
-      ? "start the missing servers"
-      : "run `ciruela doctor` to see whether the voters accept your key, and check the voters' configuration and logs",
-    ...(has("never_seen") ? ["remove entries that are not servers from peers.txt"] : []),
-    ...(epoch === 0
-      ? []
-      : [`if most voters are permanently lost, set \`force-voters: ${epoch}\` in server.yaml`]),
-    "--without-majority proceeds at the risk of losing a change",
-  ];
+  const isDown = has("unreachable") || has("never_seen");
+  const remedies =
+    epoch === 0
+      ? [
+          isDown
+            ? "start the missing servers, or correct peers.txt"
+            : "run `ciruela doctor` to see whether the servers list each other and belong to one cluster",
+          "to choose the voters yourself, run `ciruela voters init`",
+        ]
+      : [
+          isDown
+            ? "start the missing servers"
+            : "run `ciruela doctor` to see whether the voters accept your key, and check the voters' configuration and logs",
+          "if most voters are permanently lost, or this is a restored copy, run `ciruela voters reset`",
+        ];
+  return [...remedies, "--without-majority proceeds at the risk of losing a change"];
 }
 
 export const UNKNOWN_OUTCOME_TEXT =

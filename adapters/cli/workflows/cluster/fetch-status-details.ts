@@ -1,6 +1,6 @@
 /**
  * Fetches the information that `ciruela status` shows besides the survey: the security mode, the signer of each
- * version, and the base directories of each server. A failed request only leaves its part empty.
+ * version, the base directories of each server, and the voters. A failed request only leaves its part empty.
  */
 import {
   isAuthorUnknown,
@@ -15,11 +15,19 @@ import {
   type JsonPage,
   stringFieldOf,
 } from "../../../../kernel/boundary/status/status-page-parser.ts";
+import {
+  type Diagnostics,
+  DIAGNOSTICS_ROUTE,
+  parseDiagnostics,
+} from "../../../../kernel/boundary/status/diagnostics-page.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
 import { formatSignerNames } from "../../output/notices/version-origin.ts";
 import { groupBy } from "../../output/terminal/format.ts";
 import { type ClusterDetails, signerKey } from "../../output/terminal/status-table.ts";
 import { createStatusClient, type StatusClient } from "./status-client.ts";
+import type { SurveyedServerAccess } from "./access-denials.ts";
+import { assessVoters, type VoterHealth } from "./voter-health.ts";
+import { fetchPage } from "../doctor/examine-cluster.ts";
 import { mapConcurrently } from "../doctor/server-probes.ts";
 import { identifySigner, type VersionSigner } from "../trust/identify-signer.ts";
 import { NO_TRUST } from "../trust/trusted-keys.ts";
@@ -29,6 +37,7 @@ const SIGNERS_MAX = 32;
 const REVOCATION_QUERIES_MAX = 500;
 const AUTHOR_QUERIES_MAX = 4;
 const MODE_QUERIES_MAX = 8;
+const VOTER_LIST_QUERIES_MAX = 8;
 const MODES_BY_EXPOSURE: readonly SecurityMode[] = ["open", "mixed", "closed"];
 
 export async function fetchClusterDetails(
@@ -43,6 +52,33 @@ export async function fetchClusterDetails(
     fetchConfigured(direct[0], pages),
   ]);
   return { mode, signers, configured };
+}
+
+/** Fetches the voter lists from a few servers, and then the state of each voter from that voter. */
+export async function fetchVoterHealth(
+  servers: readonly SurveyedServerAccess[],
+  path: VPath | null,
+  port: number,
+): Promise<readonly VoterHealth[]> {
+  const pages = createStatusClient(port);
+  const fetched = new Map<SurveyedServerAccess, Diagnostics | null>();
+  const assessWith = async (queried: readonly SurveyedServerAccess[]): Promise<readonly VoterHealth[]> => {
+    await mapConcurrently(queried, async (server) =>
+      fetched.set(server, parseDiagnostics(await fetchPage(server, DIAGNOSTICS_ROUTE, pages))),
+    );
+    return assessVoters(
+      servers.map((survey) => ({ survey, diagnostics: fetched.get(survey) ?? null })),
+      path,
+    );
+  };
+  const sources = servers.filter(
+    ({ features, isConfigured }) => features.includes("membership") && isConfigured !== false,
+  );
+  const sample = await assessWith(sources.slice(0, VOTER_LIST_QUERIES_MAX));
+  const voters = new Set(sample.flatMap(({ list }) => list.voters.map(({ machine_id: machine }) => machine)));
+  return assessWith(
+    servers.filter((server) => server.answered && voters.has(server.machine) && !fetched.has(server)),
+  );
 }
 
 /**

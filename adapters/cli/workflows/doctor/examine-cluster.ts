@@ -95,7 +95,7 @@ async function examineServer(
 }
 
 /** Fetches a page directly or through the server's relay. An older relay rejects a page that it does not know. */
-async function fetchPage(
+export async function fetchPage(
   { address, relayedBy, relayRoute }: SurveyedServerAccess,
   page: string,
   pages: StatusClient,

@@ -18,6 +18,7 @@ export const CHECKS = [
   "target",
   "hooks",
   "data",
+  "voters",
   "problems",
 ] as const;
 export type CheckName = (typeof CHECKS)[number];

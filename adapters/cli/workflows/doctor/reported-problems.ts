@@ -19,7 +19,7 @@ const ASSIGNMENTS: readonly (readonly [RegExp, CheckName, readonly CheckName[]])
   [/^clock$/, "clock", []],
   [/^space in /, "space", ["space"]],
   [/^(?:disk of|images of|frozen disk|start: directory) /, "disk", []],
-  [/^voters of /, "config", ["tcp", "udp", "config"]],
+  [/^voters of /, "config", ["tcp", "udp", "config", "voters"]],
   [/^(?:machine id$|num-levels of )/, "config", ["config"]],
   [/^(?:(?:configuration|keys|peers)$|(?:upload-keys of|keep list of|directory) )/, "config", []],
 ];

@@ -9,6 +9,7 @@ import { predictDeployment } from "./predict-deployment.ts";
 import { findReportedProblems } from "./reported-problems.ts";
 import { checkClocks, checkData, checkReleases, checkSpace } from "./server-checks.ts";
 import { checkTarget, type TargetSettings } from "./target-check.ts";
+import { checkVoters } from "./voter-check.ts";
 
 export type ClientFacts = {
   readonly keys: readonly UserKey[];
@@ -48,6 +49,7 @@ export function runChecks(
     target: ifUp(() => checkTarget(cluster, target, specific.target)),
     hooks: ifUp(() => general.hooks),
     data: ifUp(() => checkData(cluster)),
+    voters: ifUp(() => checkVoters(cluster)),
     problems: ifUp(() =>
       cluster.up.some(({ status }) => status !== null)
         ? { findings: [], summary: "the servers report no other problems" }

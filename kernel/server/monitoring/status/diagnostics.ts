@@ -61,6 +61,7 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
       ...(autoClean ? retention : {}),
       "keep-versions": `${own.keepVersions}`,
       voters: own.voters?.toSorted(compareText).join(" ") ?? NOT_SET,
+      "voter-count": `${own.voterCount ?? NOT_SET}`,
       "enforce-download-keys": `${settings.enforceDownloadKeys.includes(key)}`,
       // A hook's arguments may contain secrets, so the page shows only whether there is one.
       ...byHookEvent((event) => (own[event] === null ? NOT_SET : "set")),

@@ -18,10 +18,21 @@ test.each([
 });
 
 test.each([
+  ["voter-count: 3\ndirectories:\n  site: {voters: auto}\n", 3],
+  ["voter-count: 3\ndirectories:\n  site: {voter-count: off}\n", 0],
+  ["voter-count: 0\n", 0],
+  ["directories:\n  other: {voter-count: 9}\n", undefined],
+])("parses the voter count from %j", (text, count) => {
+  expect(settingsOf(parse(text).settings, "site").voterCount).toBe(count);
+});
+
+test.each([
   ["voters: [web1, WEB1]\n", /listed twice/],
   ["voters: [web1, {a: b}]\n", /is not a server/],
   ["voters: []\n", /voters/],
   ["voters: [a, b, c, d, e, f, g, h, i, j]\n", /at most 9/],
+  ["voter-count: 2\n", /use 1, 3/],
+  ["voter-count: 11\n", /use 1, 3/],
   ["force-voters: true\n", /use the number/],
 ])("refuses %j", (text, message) => {
   const result = parse(text);

@@ -1,0 +1,147 @@
+/** `ciruela voters`: shows or changes the servers that decide the conditional changes of a base directory. */
+import { createVotersClient, step, wakeAt } from "../../../kernel/client/voters/voters-client.ts";
+import { assert } from "../../../kernel/core/base/assert.ts";
+import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
+import { keyOf, parseVPath, type VPath } from "../../../kernel/core/model/ids.ts";
+import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import { now } from "../../runtime/clock.ts";
+import { parseEntryPoints } from "../args/hosts.ts";
+import { accessOptions, deadlineOption, dirOption, type OptionValues } from "../args/options.ts";
+import { combineResults, invalidDirError } from "../args/path-arguments.ts";
+import { type CommandContext, defineCommand, type ParsedCommand } from "../command.ts";
+import { jsonObject } from "../output/json/json-schema.ts";
+import { formatUnreadyServers, printVotersResult } from "../output/outcome/voters-result.ts";
+import type { Reporter } from "../output/reporter.ts";
+import { printable } from "../output/text-formatting.ts";
+import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
+import { loadSigningKeys, withClusterAccess, withoutKeyBanner } from "../session/load-credentials.ts";
+
+/** The arguments of each subcommand that precede the hosts. */
+const SUBCOMMANDS = [
+  { name: "list", action: "list", operands: [] },
+  { name: "init", action: "init", operands: [] },
+  { name: "add", action: "change", operands: ["SERVER"] },
+  { name: "remove", action: "change", operands: ["SERVER"] },
+  { name: "replace", action: "change", operands: ["OLD", "NEW"] },
+  { name: "reset", action: "reset", operands: [] },
+] as const;
+const OPTIONS = {
+  ...accessOptions("sign and authenticate to closed clusters with"),
+  deadlineMs: deadlineOption("30min"),
+  dir: dirOption(
+    "base directory, such as /site, or a path in it (default without HOST: the target's destination)",
+  ),
+};
+type VotersArguments = ParsedCommand<typeof OPTIONS, typeof parse>;
+
+const PROGRESS_INTERVAL_MS = 2_000;
+
+export default defineCommand({
+  usage: "[options] list|init|reset|add SERVER|remove SERVER|replace OLD NEW [-d PATH] [HOST...]",
+  options: OPTIONS,
+  common: ["--dir", "--identity", "--json"],
+  examples: [
+    "ciruela voters list -d /site web1",
+    "ciruela voters replace -d /site web3 web4 web1   # web4 replaces web3",
+    "ciruela voters init -d /site web1 web2 web3",
+  ],
+  remarks: [
+    "A conditional change, such as `edit` or `patch`, needs a majority of the voters of its base directory. The servers choose and replace the voters automatically until you change the list with this command. After that, they do so only if `voter-count` is set in server.yaml.",
+    "`add`, `remove` and `replace` need a majority of the current voters. SERVER, OLD and NEW are host names, addresses, machine IDs or ID prefixes. A new voter must be running and in peers.txt.",
+    "`init` creates the first list, and `reset` replaces a list whose majority is permanently lost. For both, the hosts are the new voters. `reset` can lose changes that only the lost voters had, and asks for confirmation in a terminal.",
+    "Every subcommand except `list` needs a key from master.key, and returns once the former voters can be switched off. See docs/reference/voters.md.",
+  ],
+  statuses: {
+    ...DEFAULT_STATUSES,
+    [SYSEXIT.ok]: "the list was printed, or it is as requested and its voters are ready",
+    [SYSEXIT.usage]:
+      "an option, host or path is invalid, a name does not select one server, or the list would be empty or too long",
+    [SYSEXIT.noInput]: "the hosts do not have the base directory",
+    [SYSEXIT.unreachable]: "no host responded, or the hosts do not support this command",
+    [SYSEXIT.again]:
+      "a majority or a new voter is not available, or the deadline passed; the message says whether the list has changed",
+    [SYSEXIT.refused]: "the servers refused your keys or the change, or you declined a reset",
+  },
+  locateHosts(_, words) {
+    const args = words.filter((word) => word !== "--");
+    const count = 1 + (SUBCOMMANDS.find(({ name }) => name === args[0])?.operands.length ?? Infinity);
+    return args.length < count ? null : { before: args.slice(0, count), hosts: args.slice(count) };
+  },
+  parse,
+  run,
+});
+
+function parse({ dir }: OptionValues<typeof OPTIONS>, words: readonly string[]) {
+  const [verb, ...args] = words.filter((word) => word !== "--");
+  const subcommand = SUBCOMMANDS.find(({ name }) => name === verb);
+  if (subcommand === undefined)
+    return errorResult(
+      "see_help",
+      `missing subcommand: use one of ${SUBCOMMANDS.map(({ name }) => name).join(", ")}`,
+    );
+  const { name, action, operands } = subcommand;
+  if (args.length < operands.length)
+    return errorResult(
+      "see_help",
+      `missing argument: use \`ciruela voters ${name} ${operands.join(" ")} HOST\``,
+    );
+  const hosts = args.slice(operands.length);
+  const remove = args.slice(0, name === "remove" || name === "replace" ? 1 : 0);
+  const path = parseVPath(`/${dir.replaceAll(/^\/|\/$/g, "")}`);
+  return combineResults({
+    action: okResult(action),
+    add: okResult(
+      action === "init" || action === "reset" ? hosts : args.slice(remove.length, operands.length),
+    ),
+    remove: okResult(remove),
+    entryPoints: parseEntryPoints(hosts),
+    path:
+      path === null || keyOf(path) === ""
+        ? invalidDirError(dir, "is not a base directory", "/site")
+        : okResult(`/${keyOf(path)}` as VPath),
+  });
+}
+
+async function run(command: VotersArguments, context: CommandContext): Promise<number> {
+  const { reporter, exits } = context;
+  if (command.action === "list")
+    return withClusterAccess(command, context, true, () => runClient(command, context, []));
+  const { keys, problems } = await loadSigningKeys(command, withoutKeyBanner(reporter));
+  for (const problem of problems) reporter.error("keys", problem);
+  if (problems.length > 0) return exits.keys;
+  if (keys.length === 0)
+    return reporter.fail("keys", "no private key was found: give a master key with -i", exits.keys);
+  if (command.action === "reset" && !(await confirmReset(command, reporter)))
+    return reporter.fail("interrupted", "the voters were not reset", SYSEXIT.refused);
+  return withClusterAccess(command, context, true, () => runClient(command, context, keys), keys);
+}
+
+async function confirmReset({ path, add, json }: VotersArguments, reporter: Reporter): Promise<boolean> {
+  const { isInteractive, promptYesNo } = await import("../workflows/local/editor-and-prompts.ts");
+  const message = `${printable(path)}: a reset can lose conditional changes that only the unreachable voters have; if those voters are still running, the two groups can erase each other's changes`;
+  reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "voters_reset", message, path }));
+  return json || !isInteractive() || promptYesNo(`Reset the voters to ${add.join(", ")}?`);
+}
+
+async function runClient(
+  command: VotersArguments,
+  { reporter, stop }: CommandContext,
+  keys: readonly SigningKey[],
+): Promise<number> {
+  const { runClientMachine } = await import("../workflows/cluster/client-driver.ts");
+  const { createSourceStorage } = await import("../workflows/local/source-storage.ts");
+  const storage = await createSourceStorage(1);
+  const state = createVotersClient(command, now());
+  let printed = "";
+  const progress = setInterval(() => {
+    const line = formatUnreadyServers(state.obstacle?.servers ?? []);
+    if (line !== "" && line !== printed) reporter.note(`Waiting: ${line}.`);
+    printed = line;
+  }, PROGRESS_INTERVAL_MS);
+  await runClientMachine(
+    { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
+    { port: command.port, features: command.features, storage, keys, report: () => {}, stop },
+  ).finally(() => clearInterval(progress));
+  assert(state.result !== null, "a client that has stopped has a result");
+  return printVotersResult(command, state.result, reporter);
+}
