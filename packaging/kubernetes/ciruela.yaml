@@ -29,6 +29,8 @@ data:
   server.yaml: |
     # mode: closed
     keep-versions: 5
+    # Three servers vote on conditional changes, and another server takes the seat of one that disappears.
+    voter-count: 3
 ---
 # For a closed cluster, run `ciruela-server keygen cluster.key` and create the secret, before or after the servers start:
 # kubectl --namespace ciruela create secret generic ciruela --from-file cluster.key
@@ -56,6 +58,8 @@ spec:
   selector:
     matchLabels:
       app: ciruela
+  # Replacing a voter takes about 15 seconds after the new pod has caught up. Pause as long when you replace nodes.
+  minReadySeconds: 30
   updateStrategy:
     rollingUpdate:
       maxUnavailable: 1
