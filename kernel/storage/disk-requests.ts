@@ -342,8 +342,13 @@ type DiskRequestFields = {
   read_marks: { key: string };
   /** Reads the voter state of a configured directory. `random` seeds the token if the state has to be created. */
   load_votes: { key: string; random: string };
-  /** Durably writes vote records, and then the voter state unless it is null. */
-  save_votes: { key: string; records: readonly VoteRecord[]; state: VoterState | null };
+  /** Durably writes and deletes vote records, and then writes the voter state unless it is null. */
+  save_votes: {
+    key: string;
+    records: readonly VoteRecord[];
+    deleted?: readonly VPath[];
+    state: VoterState | null;
+  };
   /**
    * Lists changed files for a hook, one per line: `added`, `changed` or `removed`, then the escaped path. `before` is
    * null if there is no previous image.

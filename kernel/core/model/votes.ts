@@ -30,12 +30,12 @@ export type VoteRecord = {
 
 /** Number of grants that a voter keeps per path. The outcome of an older change is unknown. */
 export const GRANTS_MAX = 64;
-/** Maximum size of a derived voter list. */
-export const DERIVED_VOTERS_MAX = 5;
-/** Maximum size of a voter list that is pinned in `server.yaml`. */
+/** Default size up to which an automatic voter list grows. */
+export const AUTOMATIC_VOTERS_MAX = 5;
+/** Maximum size of any voter list. */
 export const VOTERS_MAX = 9;
 
-/** A seat in a voter list. `machine` is null for an entry of `peers.txt` that has never responded. */
+/** A seat in a voter list. Older releases stored a null `machine` for a peer that had never responded. */
 export type Member = {
   readonly machine: MachineId | null;
   /** Identifies the voter's database. A server whose token differs from this one, or from null, cannot vote. */
@@ -45,7 +45,7 @@ export type Member = {
   readonly address: Address | null;
 };
 
-/** An agreed voter list of one configured directory. Epochs are ordered by `number`, and then by `id`. */
+/** An agreed voter list of one configured directory. The epochs of a cluster are ordered by `number`, and then by `id`. */
 export type Epoch = {
   readonly number: number;
   readonly id: string;
@@ -68,7 +68,7 @@ export const REPLACED_CLUSTERS_MAX = 32;
 export const VOTER_LIST_MODES = ["automatic", "manual", "pinned"] as const;
 export type VoterListMode = (typeof VOTER_LIST_MODES)[number];
 
-/** The voter list that a server's configuration calls for. `size` also counts the entries that have never responded. */
+/** The voter list that a server supports. `size` also counts the entries that have never responded. */
 export type VoterList = { readonly machines: readonly MachineId[]; readonly size: number };
 
 /** A Paxos ballot for choosing the next epoch. */
@@ -85,15 +85,13 @@ export type VoterState = {
   readonly activeIn: string | null;
   readonly promised: Ballot | null;
   readonly accepted: EpochProposal | null;
-  /** The machine at each listed address, or null if that server does not serve the directory. */
-  readonly identities: readonly { readonly address: Address; readonly machine: MachineId | null }[];
 };
 
 /** Why a conditional change proceeds without a reservation. The names are frozen: `--json` prints them. */
 export const UNGUARDED_REASONS = [
-  "older_server", // the entry server or a derived voter does not have the feature
-  "two_voters", // a derived list of two has no majority when one server is down
-  "voters_disagree", // reachable servers derive different lists
+  "older_server", // the entry server lacks the feature, or a peer does and there is no epoch
+  "two_voters", // a list of two has no majority when one server is down
+  "voters_disagree", // only older releases report this
   "duplicate_machine_id",
   "no_majority", // the user allowed it
 ] as const;

@@ -49,6 +49,10 @@ import {
   type OutcomeRequest,
   type OutcomeResponse,
   LISTED_ADDRESSES_MAX,
+  type MemberStatus,
+  type PathVersion,
+  STATUS_MACHINES_MAX,
+  STATUS_VERSIONS_MAX,
   RECORDS_PER_COPY,
   RESERVATION_VERDICTS,
   type ReservationStatus,
@@ -123,23 +127,35 @@ export const VOTE_RECORD = struct<VoteRecord>({
   forgotten: unsigned,
 });
 
-export const VOTER_STATE = struct<VoterState>({
+const STATE_FIELDS = {
   token: id,
   epoch: nullable(epoch),
   activeIn: nullable(id),
   promised: nullable(ballot),
   accepted: nullable(proposal),
-  identities: listOf(
-    struct<VoterState["identities"][number]>({ address, machine: nullable(machine) }),
-    ENTRIES_MAX,
-  ),
+};
+/** Older releases require `identities`, and would give up their seat without it after a downgrade. */
+const storedState = struct<VoterState & { readonly identities: readonly string[] }>({
+  ...STATE_FIELDS,
+  identities: listOf(id, 0),
 });
+export const VOTER_STATE: Codec<VoterState> = {
+  encode: (state) => storedState.encode({ ...state, identities: [] }),
+  decode: struct<VoterState>(STATE_FIELDS).decode,
+};
 
 export const VOTE_REQUEST = struct<VoteRequest>({
   path,
   epoch: nullable(epoch),
   operation: union<VoteOperation>({
-    status: { sender: machine },
+    status: {
+      sender: machine,
+      machines: withDefault(listOf(machine, STATUS_MACHINES_MAX), []),
+      versions: withDefault(
+        listOf(struct<PathVersion>({ path, version: nullable(version) }), STATUS_VERSIONS_MAX),
+        [],
+      ),
+    },
     reserve: { grant, key: fixedHex(PUBLIC_KEY_BYTES), signature },
     release: { version },
     read: { attempt },
@@ -155,11 +171,23 @@ export const VOTE_RESPONSE = struct<VoteResponse>({
   newerEpoch: nullable(epoch),
   epochId: nullable(id),
   activeIn: nullable(id),
+  otherCluster: nullable(id),
   wanted: nullable(struct<VoterList>({ machines: listOf(machine, VOTERS_MAX), size: unsigned })),
   isListed: flag,
   result: union<VoteResult>({
     none: {},
-    status: { listedAs: listOf(address, LISTED_ADDRESSES_MAX) },
+    status: {
+      listedAs: listOf(address, LISTED_ADDRESSES_MAX),
+      member: nullable(
+        struct<MemberStatus>({
+          hostname: name,
+          isFetching: flag,
+          voterCount: unsigned,
+          listed: listOf(machine, STATUS_MACHINES_MAX),
+          held: listOf(path, STATUS_VERSIONS_MAX),
+        }),
+      ),
+    },
     reservation: { verdict: oneOf(RESERVATION_VERDICTS) },
     reading: {
       record: VOTE_RECORD,

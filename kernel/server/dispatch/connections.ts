@@ -48,7 +48,11 @@ import {
 } from "../../rpc/compression.ts";
 import { releaseConnectionCredit } from "../../rpc/flow-control.ts";
 import { recordPeerResponse, startProbingPeer } from "../monitoring/stalls/connectivity-probes.ts";
-import { handleVoteResponse, noteConnectionChange } from "../replication/votes/votes.ts";
+import {
+  handleEpochAnnouncement,
+  handleVoteResponse,
+  noteConnectionChange,
+} from "../replication/votes/votes.ts";
 import { hasFullAccess } from "../cluster/auth/read-authorisation.ts";
 import { decodeFrame, isResponse } from "../../core/wire/messages/frame-codec.ts";
 import type { Response, Notification } from "../../core/wire/messages/message-types.ts";
@@ -151,6 +155,8 @@ function handleNotification(node: NodeState, conn: ConnId, notification: Notific
     handleFollow(node, conn, notification);
     return queueAnnouncedVersion(node, conn, notification);
   }
+  if (notification.type === "Epoch" && hasFullAccess(node, proofOf(node.connections, conn)))
+    return handleEpochAnnouncement(node, conn, notification);
   if (notification.type === "Index") return handlePushedIndex(node, conn, notification);
   if (notification.type === "Unfollow") return handleUnfollow(node, conn, notification.number);
   if (notification.type === "Have") {

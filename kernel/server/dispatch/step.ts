@@ -122,6 +122,7 @@ import { createAuthState, setPeerListResolved, sealOverheadBytes } from "../stat
 import { takeOperation } from "../../boundary/pending-operations.ts";
 import {
   advanceVotes,
+  handleCommandVerified,
   handlePeerListChange,
   handleVoterSettingsChange,
   handleVotesDiskResult,
@@ -234,6 +235,8 @@ function handle(node: NodeState, event: Event): void {
       const waiting = takeOperation(node.runtime.operations, event.op);
       if (waiting?.kind === "verify") handleVerifyResult(node, waiting.ticket, event.holds);
       if (waiting?.kind === "verify_vote") handleVoteVerified(node, waiting, event.holds[0] === true);
+      if (waiting?.kind === "verify_command")
+        handleCommandVerified(node, waiting, event.holds.includes(true));
       return;
     }
     case "digested": {

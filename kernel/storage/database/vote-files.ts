@@ -13,13 +13,14 @@ import type { Codec } from "../../core/wire/cbor/schema.ts";
 import { VOTE_ID_BYTES, VOTE_RECORD, VOTER_STATE } from "../../core/wire/vote-codec.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import { putFile, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
-import { TEMPORARY_PREFIX, VOTES, votesPathOf } from "../io/on-disk-names.ts";
+import { SIGNATURES, TEMPORARY_PREFIX, VOTES, votesPathOf } from "../io/on-disk-names.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import {
   checkpoint,
   list,
   openDirectory,
   openFile,
+  orElse,
   root,
   stat,
   sync,
@@ -28,6 +29,7 @@ import {
   using,
   usingMadePath,
 } from "../io/syscalls.ts";
+import { removeTree } from "../io/remove-tree.ts";
 
 const TOKEN = "token" as FileName;
 const STATE = "state" as FileName;
@@ -37,13 +39,34 @@ const TAG = "votes";
 
 export type StoredVotes = { readonly state: VoterState; readonly records: readonly VoteRecord[] };
 
-/** Returns the configured directories, among `keys`, for which this database has voter state. */
+/** Returns the configured directories, among `keys`, for which this database has voter state, and cleans up the others. */
 export function* listVotingDirectories(
   db: Handle,
   keys: readonly string[],
 ): StorageRoutine<readonly string[]> {
   const names: readonly string[] = (yield* unless("missing", using(openDirectory(db, VOTES), list))) ?? [];
-  return keys.filter((key) => names.includes(byteStringOfText(key)));
+  const voting = keys.filter((key) => names.includes(byteStringOfText(key)));
+  if (voting.length < names.length) yield* orElse(undefined, removeAbandonedVotes(db, keys));
+  return voting;
+}
+
+/**
+ * Deletes the voter state of directories that are neither configured nor have state files. A directory that is only
+ * missing from the configuration may return with its versions, and then needs its seat.
+ */
+function* removeAbandonedVotes(db: Handle, keys: readonly string[]): StorageRoutine<void> {
+  yield* using(openDirectory(db, VOTES), function* (votes) {
+    const stored = (yield* unless("missing", using(openDirectory(db, SIGNATURES), list))) ?? [];
+    const kept = new Set<string>([...stored, ...keys.map(byteStringOfText)]);
+    for (const name of (yield* list(votes)).filter((each) => !kept.has(each))) {
+      // The token goes first, so that an interrupted removal cannot leave a voter with only some of its records.
+      yield* using(openDirectory(votes, name), function* (dir) {
+        yield* unless("missing", unlink(dir, TOKEN));
+        yield* sync(dir);
+      });
+      yield* removeTree(votes, name);
+    }
+  });
 }
 
 /** Reads the voter state of a configured directory, and creates it if there is none. */
@@ -68,14 +91,13 @@ export function* loadVotes(
       for (const name of corrupt) yield* unlink(paths, name);
       yield* sync(paths);
     });
-    const { epoch = null, identities = [] } = stored ?? {};
+    const epoch = stored?.epoch ?? null;
     const state = {
       token: yield* readToken(dir),
       epoch,
       activeIn: null,
       promised: null,
       accepted: null,
-      identities,
     };
     yield* replaceFile(dir, STATE, encodeCbor(VOTER_STATE.encode(state)), TAG);
     return { state, records };
@@ -85,11 +107,12 @@ export function* loadVotes(
 /** Durably writes the records and then the state, which may declare that the records are complete. */
 export function* saveVotes(
   db: RootName,
-  { key, records, state }: DiskRequest<"save_votes">,
+  { key, records, deleted = [], state }: DiskRequest<"save_votes">,
 ): StorageRoutine<void> {
   yield* usingMadePath(yield* root(db), votesPathOf(key), function* (dir) {
-    if (records.length > 0)
+    if (records.length + deleted.length > 0)
       yield* using(openDirectory(dir, PATHS), function* (paths) {
+        for (const path of deleted) yield* unless("missing", unlink(paths, hashOf(path) as FileName));
         for (const record of records)
           yield* putFile(paths, hashOf(record.path) as FileName, encodeCbor(VOTE_RECORD.encode(record)), TAG);
         yield* sync(paths);

@@ -15,6 +15,23 @@ import type {
 /** Maximum number of records in the response to a `copy` operation. */
 export const RECORDS_PER_COPY = 32;
 export const LISTED_ADDRESSES_MAX = 16;
+/** Maximum numbers of machines and versions about which a `status` operation asks. */
+export const STATUS_MACHINES_MAX = 32;
+export const STATUS_VERSIONS_MAX = 256;
+
+/** Stands for this or a later version of the path. A null `version` stands for any. */
+export type PathVersion = { readonly path: VPath; readonly version: VersionId | null };
+
+/** The part of the response to `status` that the `membership` feature adds. */
+export type MemberStatus = {
+  readonly hostname: string;
+  readonly isFetching: boolean;
+  /** The size up to which the responder supports automatic changes, or 0 if it supports none. */
+  readonly voterCount: number;
+  /** The requested machines that the responder lists, and the paths of the requested versions that it holds. */
+  readonly listed: readonly MachineId[];
+  readonly held: readonly VPath[];
+};
 
 /** The signatures of one change that may have been published. Their timestamps lie between `first` and `last`. */
 export type ChangeAttempt = { readonly id: string; readonly first: number; readonly last: number };
@@ -27,7 +44,12 @@ export type VoteRequest = {
 };
 
 export type VoteOperation =
-  | { readonly kind: "status"; readonly sender: MachineId }
+  | {
+      readonly kind: "status";
+      readonly sender: MachineId;
+      readonly machines: readonly MachineId[];
+      readonly versions: readonly PathVersion[];
+    }
   /** `key` is the hex public key that made the signature, which spares the voter a search. */
   | { readonly kind: "reserve"; readonly grant: Grant; readonly key: string; readonly signature: Uint8Array }
   /** The proposer will not publish this version for now, so other changes need not wait for it. */
@@ -47,7 +69,9 @@ export type VoteResponse = {
   /** The IDs of the responder's epoch, and of the last one in which it was active. */
   readonly epochId: string | null;
   readonly activeIn: string | null;
-  /** The list that the responder's configuration calls for, or null while it is still identifying its peers. */
+  /** The responder's cluster ID, if the epoch in the request belongs to another cluster. */
+  readonly otherCluster: string | null;
+  /** The responder's pinned list, or else its current one. It is set at least in the response to `status`. */
   readonly wanted: VoterList | null;
   /** False if the requester is not one of the responder's peers, and so may not change its epoch. */
   readonly isListed: boolean;
@@ -75,8 +99,8 @@ export type PathReading = {
 export type VoteResult =
   /** The operation has no result, or the responder abstains from it. */
   | { readonly kind: "none" }
-  /** The addresses under which the responder lists the sender, which may not list itself. */
-  | { readonly kind: "status"; readonly listedAs: readonly Address[] }
+  /** Older releases rank themselves by `listedAs`, the addresses under which the responder lists the sender. */
+  | { readonly kind: "status"; readonly listedAs: readonly Address[]; readonly member: MemberStatus | null }
   | { readonly kind: "reservation"; readonly verdict: ReservationVerdict }
   | ({ readonly kind: "reading" } & PathReading)
   /** The acceptor's state after a `prepare` or `accept`. The request succeeded if `promised` is its ballot. */
@@ -96,7 +120,7 @@ export type ChangeOptions = {
 
 /** The extra field in the response to a `ReplaceDir` that had `ChangeOptions`. */
 export type ReservationStatus =
-  /** `isDisputed` means that the servers disagree on the next voter list. */
+  /** Only older releases set `isDisputed`, if the servers disagree on the next voter list. */
   | { readonly kind: "reserved"; readonly isDisputed: boolean }
   | { readonly kind: "unguarded"; readonly reason: UnguardedReason }
   | ({ readonly kind: "no_majority" } & MissingMajority)
@@ -120,7 +144,7 @@ export const CHANGE_VERDICTS = [
 export type ChangeVerdict = (typeof CHANGE_VERDICTS)[number];
 
 export type LocatedVersion = VersionId & {
-  /** A server that has the version, or null for the responding server. */
+  /** A listed server that has the version, or null if the client should stay with the responding server. */
   readonly address: Address | null;
   /** True if the version was reserved by the attempt in the request. */
   readonly isOwn: boolean;

@@ -81,6 +81,7 @@ import type {
 } from "../../state/replication/admission.ts";
 import { mayBeDisplaced } from "../../state/maintenance/gc.ts";
 import { yieldLostVersion } from "../../maintenance/scrub/missing-paths.ts";
+import { waitForEpoch } from "../../state/replication/epoch-announcements.ts";
 
 /** A rejected upload. `isTemporary` is true if a disk error or a limit caused it, so that a retry may succeed. */
 type UploadRejection = {
@@ -270,6 +271,7 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
   if (verdict === "later") return;
   if (verdict.kind === "refuse")
     return finish(node, upload, permanentRejection(verdict.code, verdict.detail));
+  if (waitForEpoch(node, upload)) return;
   const base = reservationBaseOf(node, upload);
   if (typeof base === "string") return finish(node, upload, permanentRejection(base));
   if (base !== null) {

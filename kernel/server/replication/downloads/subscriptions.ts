@@ -24,6 +24,7 @@ import { BLOCKS_PER_REQUEST_MAX } from "../../../core/wire/limits.ts";
 import type { BlockAvailability, Notification } from "../../../core/wire/messages/message-types.ts";
 import { findDownloadByStage } from "../../state/replication/downloads.ts";
 import type { NodeState } from "../../state/node-state.ts";
+import { announceEpoch } from "../../state/replication/epoch-announcements.ts";
 
 /** Maximum number of images that one connection may subscribe to. */
 const SUBSCRIPTIONS_MAX = 64;
@@ -60,7 +61,7 @@ export function subscribeToNeighbours(node: NodeState, download: Download): void
     const { image, stage } = pending;
     node.downloads.subscriptions.outgoing.set(number, { conn, address, path, image, stage });
     neighbours.all.set(address, newNeighbour(far.includes(peer)));
-    if (isConnOpen(node.connections, conn)) notify(node, conn, followMessageOf(node, conn, number, download));
+    if (isConnOpen(node.connections, conn)) sendFollow(node, conn, number, download);
   }
 }
 
@@ -72,22 +73,18 @@ export function sendPendingSubscriptions(node: NodeState, conn: ConnId): void {
   if (!connSupports(node.connections, conn, "follow")) return dropSubscriptions(node, conn);
   for (const [number, { conn: other, path, stage }] of node.downloads.subscriptions.outgoing) {
     const download = other === conn ? findDownloadByStage(node.downloads, path, stage) : undefined;
-    if (download !== undefined) notify(node, conn, followMessageOf(node, conn, number, download));
+    if (download !== undefined) sendFollow(node, conn, number, download);
   }
 }
 
-function followMessageOf(
-  node: NodeState,
-  conn: ConnId,
-  number: number,
-  { path, pending }: Download,
-): Notification {
+function sendFollow(node: NodeState, conn: ConnId, number: number, { path, pending }: Download): void {
   const { image, timestamp, signatures } = pending;
   const plan = connSupports(node.connections, conn, "canary")
     ? canaryOf(node, path, pending)?.plan
     : undefined;
   const canary = plan === undefined ? {} : { canary: plan };
-  return { type: "Follow", number, path, image, timestamp, signatures, ...canary };
+  announceEpoch(node, conn, path);
+  notify(node, conn, { type: "Follow", number, path, image, timestamp, signatures, ...canary });
 }
 
 /** Subscribes to neighbours that have become reachable since the download started. */

@@ -50,6 +50,7 @@ import type { Requester, BulkRequest, QueuedRequest } from "../../state/replicat
 import { type NodeState, logEvent } from "../../state/node-state.ts";
 import { MAY_NOT_READ, type AuthProof } from "../../../boundary/security-mode.ts";
 import { mayRead, mayUploadTo, hasFullAccess } from "../../cluster/auth/read-authorisation.ts";
+import { announceEpoch } from "../../state/replication/epoch-announcements.ts";
 
 export function handleRequest(node: NodeState, conn: ConnId, id: number, message: Request): void {
   const requester: Requester = { conn, request: id, credit: 0 };
@@ -84,10 +85,10 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
       return receiveUpload(node, upload);
     }
     case "Vote":
+    case "Voters":
     case "Outcome":
       return queueVoteRequest(node, requester, message);
-    case "Voters":
-      return sendErrorResponse(node, requester, "unknown_message");
+
     case "GetSums":
       return handleChecksumRequest(node, requester, message);
     case "GetIndex":
@@ -128,11 +129,11 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
 function queueVoteRequest(
   node: NodeState,
   requester: Requester,
-  message: Extract<Request, { type: "Vote" | "Outcome" }>,
+  message: Extract<Request, { type: "Vote" | "Voters" | "Outcome" }>,
 ): void {
   const { path } = message;
   const configured =
-    message.type === "Vote"
+    message.type !== "Outcome"
       ? (directoryAt(node.config, path) ?? "no_config")
       : directoryFor(node.config, path);
   if (typeof configured === "string") return sendErrorResponse(node, requester, configured);
@@ -146,9 +147,19 @@ function queueVoteRequest(
       message.waitMs,
       node.now.mono,
     );
+  if (message.type === "Voters")
+    return void directory.inquiries.push({
+      requester,
+      request: message,
+      firstRound: node.votes.nextRound,
+      isAuthorised: null,
+    });
+  // A peer may connect from another address than its listed one. A clone has the cluster key too, but is not a peer.
+  const { operation } = message;
+  const isKnown = operation.kind !== "status" || node.gossip.view.peers.has(operation.sender);
   const isListed =
     classifyRequester(node, requester.conn) !== "unlisted" ||
-    proofOf(node.connections, requester.conn)?.by === "cluster";
+    (isKnown && proofOf(node.connections, requester.conn)?.by === "cluster");
   directory.inbox.push({ request: message, from: { requester, isListed }, isVerified: false });
 }
 
@@ -324,6 +335,7 @@ function serve(node: NodeState, queued: QueuedRequest): void {
         ? canariesIn(node, message.path)
         : null;
       const plans = canaries === null ? {} : { canaries }; // an empty map means that all releases have finished
+      announceEpoch(node, requester.conn, message.path);
       return sendResponse(node, requester, {
         type: "GetBaseDir",
         configHash,

@@ -1,212 +1,187 @@
 /**
- * Decides from a poll of the voters what this server should do about its epoch. It has no side effects.
+ * Decides from a poll what this server should do about its epoch without an operator's command. It has no side effects.
  *
- * A seat belongs to a machine and its database token, so a changed list, a returning server that missed the last
- * election, and a lost database are all the same case: the members differ from the wanted ones.
+ * One server's configuration never moves the voters: a first epoch needs every server that it names, and a successor needs
+ * the support of a majority of the members. `docs/dev/votes.md` lists the rules.
  */
-import type { Address, MachineId } from "../../../core/model/ids.ts";
 import {
-  type Epoch,
+  AUTOMATIC_VOTERS_MAX,
   majorityOf,
   type Member,
-  type MissingMajority,
-  type MissingVoter,
   type UnguardedReason,
 } from "../../../core/model/votes.ts";
-import type { VoteResponse } from "../../../core/wire/messages/vote-types.ts";
-import type { RecordSource, Round, WantedVoters } from "../../state/replication/votes.ts";
-import { responsesOf, type VoterResponse } from "./rounds.ts";
-import { areListsCompatible, voterListOf } from "./voter-list.ts";
+import type { RecordSource } from "../../state/replication/votes.ts";
+import { holdsSeat, isAmong } from "./lineage.ts";
+import {
+  isAvailable,
+  isMajority,
+  type PollSummary,
+  type ServerSummary,
+  sourcesOf,
+  type VoterSummary,
+} from "./poll-summary.ts";
+import { isSameList, isUnusedPair, voterListOf } from "./voter-list.ts";
 
-export type EpochSituation = {
-  readonly self: MachineId;
-  readonly epoch: Epoch | null;
-  readonly wanted: WantedVoters;
-  readonly poll: Round;
-  /** True if a client is waiting. Without one, a cluster that has no epoch does not create the first. */
-  readonly hasDemand: boolean;
-  /** The number of the epoch that the operator allows us to leave without a majority. */
-  readonly forcedFrom: number | undefined;
+export type EpochChange = {
+  /** A majority of the members chooses a `successor`, all peers that responded a `forced` epoch, and nobody a `reset`. */
+  readonly kind: "successor" | "forced" | "reset";
+  readonly members: readonly Member[];
+  readonly isManual: boolean;
 };
 
 export type EpochStep =
   | { readonly kind: "none" }
-  /** A server is still identifying its peers. */
-  | { readonly kind: "poll_again" }
+  /** A peer that was not polled may know a newer epoch. */
+  | { readonly kind: "poll_all" }
   /** We are a member that has not inherited the records. They are complete once all `sources` have been read. */
   | { readonly kind: "copy"; readonly sources: readonly RecordSource[] }
-  | { readonly kind: "elect"; readonly members: readonly Member[]; readonly isForced: boolean };
+  | EpochChange;
 
-export function planEpochStep(situation: EpochSituation): EpochStep {
-  const { self, epoch, wanted, poll, hasDemand, forcedFrom } = situation;
-  const responses = responsesOf(poll);
-  const own = responses.find(({ from }) => from === null);
-  if (own === undefined) return { kind: "none" };
-  if (epoch !== null && holdsSeat(epoch.members, own) && own.activeIn !== epoch.id) {
-    const sources = sourcesOf(epoch, responses);
-    if (sources !== null)
-      return {
-        kind: "copy",
-        sources: sources.flatMap(({ from, token }) => (from === null ? [] : [{ address: from, token }])),
-      };
-  }
-  const present = responses.filter(
-    (response) => isAmong(wanted.voters, response) && agreesWith(wanted, response),
-  );
-  // A pinned list has no fallback, so a majority may start it. A later change needs every reachable voter, or two groups
-  // could keep replacing each other's list.
-  const isDisputed = disputeIn(situation) !== null && !(wanted.isPinned && epoch === null);
-  if (present.length < majorityOf(wanted.voters.length) || isDisputed) return { kind: "none" };
-  const members = membersFor(wanted, epoch, present);
-  const elect = (isForced: boolean): EpochStep =>
-    present.some((each) => each.wanted === null)
-      ? { kind: "poll_again" }
-      : { kind: "elect", members, isForced };
-  if (epoch === null) return hasDemand && obstacleIn(situation) === null ? elect(true) : { kind: "none" };
-  const quorum = majorityOf(epoch.members.length);
-  if (responses.filter(({ activeIn }) => activeIn === epoch.id).length >= quorum)
+const NONE: EpochStep = { kind: "none" };
+
+/** `hasDemand` is true if a client is waiting. Without one, a cluster that has no epoch does not create the first. */
+export function planEpochStep(
+  poll: PollSummary,
+  { hasDemand, isOfAllPeers }: { readonly hasDemand: boolean; readonly isOfAllPeers: boolean },
+): EpochStep {
+  const { self, epoch, voters, configured, responses } = poll;
+  if (!responses.some(({ from }) => from === null)) return NONE;
+  const isManual = epoch?.isManual ?? false;
+  const force = (isAllowed: boolean, servers: readonly ServerSummary[]): EpochStep => {
+    if (!isOfAllPeers) return { kind: "poll_all" };
+    return isAllowed ? { kind: "forced", members: servers.map(seatOf), isManual } : NONE;
+  };
+  if (epoch === null)
+    return hasDemand
+      ? force(
+          configured.every(isAvailable) && poll.duplicates.size === 0 && obstacleIn(poll) === null,
+          chooseFirstVoters(poll),
+        )
+      : NONE;
+  const own = voters.find(({ machine }) => machine === self);
+  const sources = own?.state === "joining" ? sourcesOf(epoch, responses) : null;
+  if (sources !== null)
+    return {
+      kind: "copy",
+      sources: sources.flatMap(({ from, token }) => (from === null ? [] : [{ address: from, token }])),
+    };
+  if (isMajority(voters, isAvailable)) {
     // Only members propose, so that a server that was removed cannot vote itself back in.
-    return isAmong(epoch.members, own) && !haveSameSeats(members, epoch.members)
-      ? elect(false)
-      : { kind: "none" };
+    const members = own === undefined ? null : planSuccessor(poll);
+    return members === null ? NONE : { kind: "successor", members, isManual };
+  }
+  if (poll.forceVoters === epoch.number)
+    return force(
+      isMajority(configured, isAvailable) && isAmong(configured, { machine: self }),
+      chooseFirstVoters(poll),
+    );
   // If every member responds and most have another database, no better source of the records can appear.
-  const seated = responses.filter((response) => holdsSeat(epoch.members, response));
-  const isBeyondRepair = seated.length < quorum && haveAllResponded(epoch.members, responses);
-  const mayForce = isBeyondRepair || forcedFrom === epoch.number;
-  return mayForce && isAmong(wanted.voters, { machine: self }) ? elect(true) : { kind: "none" };
+  const present = voters.filter((voter) => mayTakeSeat(poll, voter));
+  const isBeyondRepair =
+    !isMajority(voters, ({ state, response }) => response !== null && state !== "new_database") &&
+    voters.every((voter) => voter.seat.token === null || present.includes(voter));
+  // A backup may have an outdated epoch, whose successor only a silent peer knows.
+  const listed = poll.mode === "pinned" ? poll.peers : configured;
+  const isLatest = poll.isResolved && listed.every(({ state }) => state !== "unreachable");
+  return isBeyondRepair && own !== undefined ? force(isLatest, present) : NONE;
 }
 
-/** Returns the servers whose records together contain everything that was decided before the epoch, or null. */
-function sourcesOf(epoch: Epoch, responses: readonly VoterResponse[]): readonly VoterResponse[] | null {
-  const sealed = responses.filter(({ epochId }) => epochId === epoch.id);
-  const active = sealed.find(({ activeIn }) => activeIn === epoch.id);
-  if (active !== undefined) return [active];
-  if (epoch.previous === null) return [];
-  const { id, members } = epoch.previous;
-  const former = sealed.filter(({ activeIn }) => activeIn === id);
-  if (former.length >= majorityOf(members.length)) return former;
-  const seated = sealed.filter((response) => holdsSeat(epoch.members, response));
-  const isAllThereIs = epoch.isForced
-    ? seated.length >= majorityOf(epoch.members.length)
-    : haveAllResponded(members, sealed);
-  return isAllThereIs ? sealed : null;
+/** Returns why no first epoch will be created, so that changes should proceed without a reservation. */
+export function obstacleIn({
+  epoch,
+  mode,
+  configured,
+  duplicates,
+  isResolved,
+  hasAccepted,
+}: PollSummary): UnguardedReason | null {
+  if (isUnusedPair(epoch, mode)) return "two_voters";
+  const mayHaveEpoch = hasAccepted || configured.some(({ state }) => state === "other_cluster");
+  if (epoch !== null || mode === "pinned" || mayHaveEpoch) return null;
+  if (configured.some(({ state }) => state === "older_server")) return "older_server";
+  if (duplicates.size > 0) return "duplicate_machine_id";
+  // An unresolved name may stand for the whole cluster, unless this server has an entry of its own.
+  const isSizeKnown = isResolved || configured.some(({ address }) => address !== null);
+  return configured.length === 2 && isSizeKnown ? "two_voters" : null;
 }
 
-/** Returns the wanted members. A member that did not respond keeps its seat, even if we have never identified it. */
-function membersFor(
-  { voters }: WantedVoters,
-  epoch: Epoch | null,
-  present: readonly VoterResponse[],
-): readonly Member[] {
-  const current = epoch?.members ?? [];
-  const isSameList = areListsCompatible(voterListOf(voters), voterListOf(current));
-  const unmatched = isSameList
-    ? current.filter((member) => member.machine !== null && !isAmong(voters, member))
-    : [];
-  return voters.map(({ machine, name, addresses: [address = null] }) => {
-    if (machine === null) return unmatched.shift() ?? { machine, token: null, name, address };
-    const { token = null } = [...present, ...current].find((each) => each.machine === machine) ?? {};
-    return { machine, token, name, address };
-  });
+function chooseFirstVoters({ configured, mode, voterCount = 0 }: PollSummary): readonly ServerSummary[] {
+  const available = configured.filter(isAvailable);
+  if (mode === "pinned" || available.length === 2) return available;
+  const size = roundDownToOdd(Math.min(available.length, voterCount || AUTOMATIC_VOTERS_MAX));
+  return available
+    .toSorted((a, b) => Number(b.state === "ready") - Number(a.state === "ready"))
+    .slice(0, size);
 }
 
-function haveSameSeats(a: readonly Member[], b: readonly Member[]): boolean {
-  const covers = (some: readonly Member[], others: readonly Member[]): boolean =>
-    some.every((member) => member.token === null || holdsSeat(others, member));
-  return a.length === b.length && covers(a, b) && covers(b, a);
+/** An even list needs a larger majority than the next smaller one, but tolerates no more failures. */
+export function roundDownToOdd(size: number): number {
+  return size % 2 === 1 ? size : size - 1;
 }
 
-function haveAllResponded(members: readonly Member[], responses: readonly VoterResponse[]): boolean {
-  return members.every((member) => member.token === null || isAmong(responses, member));
-}
-
-type Identity = Pick<Member, "machine">;
-
-export function isAmong(servers: readonly Identity[], { machine }: Identity): boolean {
-  return machine !== null && servers.some((each) => each.machine === machine);
-}
-
-function holdsSeat(
-  members: readonly Member[],
-  { machine, token }: Pick<Member, "machine" | "token">,
-): boolean {
-  return members.some((member) => member.machine === machine && member.token === token);
-}
-
-/** Returns why the wanted list cannot be used, if the reachable servers contradict it. */
-export function disputeIn({ wanted, poll }: EpochSituation): UnguardedReason | null {
-  const all = [...poll.replies.values()].flatMap((reply) =>
-    reply.kind === "response" ? [reply.response] : [],
-  );
-  if (all.some((a) => all.some((b) => a.machine === b.machine && a.token !== b.token)))
-    return "duplicate_machine_id";
-  return all.some((each) => isAmong(wanted.voters, each) && !agreesWith(wanted, each))
-    ? "voters_disagree"
+function planSuccessor(poll: PollSummary): readonly Member[] | null {
+  const { epoch, voters, mode } = poll;
+  const changed = mode === "pinned" ? planPinnedList(poll) : planRepair(poll);
+  const members = seatsFor(poll, changed ?? voters);
+  const seats = voters.map(({ seat }) => seat);
+  const needsClusterId =
+    epoch?.cluster === null && !isUnusedPair(epoch, mode) && voters.every(({ status }) => status !== null);
+  return changed !== null || needsClusterId || members.some((member) => !holdsSeat(seats, member))
+    ? members
     : null;
 }
 
-function agreesWith({ voters }: WantedVoters, { isListed, wanted }: VoteResponse): boolean {
-  return isListed && (wanted === null || areListsCompatible(wanted, voterListOf(voters)));
+function planPinnedList(poll: PollSummary): readonly ServerSummary[] | null {
+  const { voters, configured } = poll;
+  const list = voterListOf(configured);
+  const isAgreed = isMajority(voters, ({ response }) => isSameList(list, response?.wanted ?? null));
+  const isLive =
+    isMajority(configured, isAvailable) &&
+    configured.every((server) => isAmong(voters, server) || mayTakeSeat(poll, server));
+  return isAgreed && isLive && !isSameList(list, voterListOf(voters)) ? configured : null;
 }
 
-/** Returns why changes should proceed without a reservation if no epoch has a majority. A pinned list is strict. */
-export function obstacleIn(situation: EpochSituation): UnguardedReason | null {
-  const { wanted, poll } = situation;
-  if (wanted.isPinned) return null;
-  const replies = wanted.voters.flatMap(({ addresses }) =>
-    addresses.map((address) => poll.replies.get(address)),
+/** Replaces one member that has gone, or else grows the list. */
+function planRepair(poll: PollSummary): readonly ServerSummary[] | null {
+  const { voters, peers } = poll;
+  const counts = voters.map(({ status }) => status?.voterCount ?? 0).toSorted((a, b) => b - a);
+  const target = counts[majorityOf(voters.length) - 1] ?? 0;
+  const isListedByMajority = ({ machine }: ServerSummary, isListed: boolean): boolean =>
+    isMajority(voters, ({ status }) => status?.listed.some((each) => each === machine) === isListed);
+  const spares = peers.filter(
+    (peer) =>
+      peer.state === "ready" &&
+      peer.status !== null &&
+      mayTakeSeat(poll, peer) &&
+      isListedByMajority(peer, true),
   );
-  if (replies.some((reply) => reply?.kind === "unsupported")) return "older_server";
-  return wanted.voters.length === 2 ? "two_voters" : disputeIn(situation);
+  const [spare] = spares;
+  if (target === 0 || spare === undefined) return null;
+  const hasGone = ({ response, state, isSilent }: VoterSummary): boolean =>
+    response === null && (isSilent || state !== "unreachable");
+  const leaver = voters.find(hasGone) ?? voters.find((voter) => isListedByMajority(voter, false));
+  if (leaver !== undefined) return voters.map((voter) => (voter === leaver ? spare : voter));
+  const size = roundDownToOdd(Math.min(target, voters.length + spares.length));
+  return size > voters.length ? [...voters, ...spares].slice(0, size) : null;
 }
 
-/**
- * Returns the missing voters if a round shows that no majority is available. A voter that abstains only while it
- * catches up counts as available.
- */
-export function missingMajorityIn(
-  round: Round,
-  epoch: Epoch | null,
-  wanted: WantedVoters | null,
-): MissingMajority | null {
-  const responses = responsesOf(round);
-  const seats: readonly Member[] =
-    epoch?.members ??
-    wanted?.voters.map(({ machine, name, addresses }) => ({
-      machine,
-      name,
-      token: null,
-      address: addresses[0] ?? null,
-    })) ??
-    [];
-  const canCatchUp =
-    epoch === null || round.request.operation.kind !== "status" || sourcesOf(epoch, responses) !== null;
-  const missing = seats.flatMap(({ machine, token, name, address }): readonly MissingVoter[] => {
-    const response = responses.find((each) =>
-      machine === null ? each.from === address && address !== null : each.machine === machine,
-    );
-    if (response !== undefined) {
-      const canVote =
-        epoch === null
-          ? wanted === null || agreesWith(wanted, response)
-          : response.token === token && canCatchUp;
-      return canVote ? [] : [{ name, address, cause: "abstains" }];
-    }
-    const reply = address === null ? undefined : round.replies.get(address);
-    const isUp = reply?.kind === "unsupported" || reply?.kind === "not_served";
-    return [{ name, address, cause: isUp ? "abstains" : machine === null ? "never_seen" : "unreachable" }];
+/** Returns true if the server has responded, lists us, and has our epoch. */
+export function mayTakeSeat({ epoch, duplicates }: PollSummary, { response }: ServerSummary): boolean {
+  return (
+    response?.isListed === true &&
+    response.epochId === (epoch?.id ?? null) &&
+    !duplicates.has(response.machine)
+  );
+}
+
+/** Returns the seats of a successor. A member that did not respond keeps the one that it has. */
+export function seatsFor(poll: PollSummary, servers: readonly ServerSummary[]): readonly Member[] {
+  return servers.map((server) => {
+    const voter = poll.voters.find((each) => each === server || isAmong([each], server));
+    return voter === undefined || mayTakeSeat(poll, voter) ? seatOf(voter ?? server) : voter.seat;
   });
-  const size = seats.length;
-  return size === 0 || size - missing.length >= majorityOf(size)
-    ? null
-    : { epoch: epoch?.number ?? 0, size, missing };
 }
 
-/** Returns the polled servers that are not active voters in the epoch, although they should be. */
-export function laggardsIn({ epoch, wanted, poll }: EpochSituation): readonly Address[] {
-  const active = responsesOf(poll).filter(({ activeIn }) => activeIn === epoch?.id);
-  const isOlder = (address: Address): boolean => poll.replies.get(address)?.kind === "unsupported";
-  return wanted.voters
-    .filter((voter) => !isAmong(active, voter))
-    .flatMap(({ addresses }) => addresses.filter((each) => !isOlder(each)));
+export function seatOf({ machine, name, address, response }: ServerSummary): Member {
+  return { machine, token: response?.token ?? null, name, address };
 }

@@ -1,5 +1,5 @@
 /**
- * Keeps a directory's epoch, the agreed voter list, in line with the configuration.
+ * Runs the rounds that find, change and join a directory's epoch, the agreed voter list.
  *
  *   poll -> prepare -> accept -> adopt the chosen epoch -> poll -> copy the records -> active
  *
@@ -7,15 +7,12 @@
  * majority of its own previous list: two quick changes could then skip a list under which a change was decided.
  * `test/simulation/models/` shows both.
  *
- * An idle cluster sends nothing. A poll is triggered by a client, a changed list, or a restarted peer.
+ * A poll is triggered by a client, a changed configuration, a restarted peer, or `review.ts`.
  */
-import { settingsOf } from "../../../boundary/config.ts";
 import { randomBelow } from "../../../core/base/prng.ts";
-import { type Address, keyOf, type MonoMs } from "../../../core/model/ids.ts";
-import { type Epoch, majorityOf, type Member } from "../../../core/model/votes.ts";
-import { ENTRIES_MAX } from "../../../core/wire/limits.ts";
-import { RECORDS_PER_COPY } from "../../../core/wire/messages/vote-types.ts";
-import { setProblem } from "../../state/monitoring/problems.ts";
+import { keyOf } from "../../../core/model/ids.ts";
+import { type Epoch, majorityOf, REPLACED_CLUSTERS_MAX } from "../../../core/model/votes.ts";
+import { RECORDS_PER_COPY, STATUS_MACHINES_MAX } from "../../../core/wire/messages/vote-types.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import {
   type EpochTask,
@@ -23,38 +20,39 @@ import {
   type RecordSource,
   type Round,
   schedulePollOfVoters,
-  type WantedVoters,
+  type VoteTarget,
 } from "../../state/replication/votes.ts";
-import {
-  disputeIn,
-  type EpochSituation,
-  isAmong,
-  laggardsIn,
-  missingMajorityIn,
-  obstacleIn,
-  planEpochStep,
-} from "./epoch-plan.ts";
-import { type LoadedVotes, updateVoterState } from "./persistence.ts";
+import { answerInquiries, isOlderRelease } from "./commands.ts";
+import { type EpochChange, mayTakeSeat, obstacleIn, planEpochStep } from "./epoch-plan.ts";
+import { clusterOf, isAmong } from "./lineage.ts";
+import type { LoadedVotes } from "./persistence.ts";
+import { isAvailable, missingMajorityIn, type PollSummary, summarisePoll } from "./poll-summary.ts";
 import { inheritRecord, isActiveVoter } from "./register.ts";
+import { REVIEW_DELAY_MS, samplePeers } from "./review.ts";
 import { endRound, isRoundComplete, randomVoteId, responsesOf, startRound } from "./rounds.ts";
+import { awaitsImages, settleUnbackedRecords, unbackedVersionsOf } from "./unbacked-records.ts";
 import { activateVoter, adoptEpoch, compareBallots, isMemberOf } from "./voter.ts";
-import { addressesOf, areListsCompatible, targetsOf, voterListOf, wantedVotersOf } from "./voter-list.ts";
+import {
+  configuredServersOf,
+  isUnusedPair,
+  listedAddress,
+  machineAt,
+  servingEntriesOf,
+  targetsOf,
+  voterListModeOf,
+} from "./voter-list.ts";
 
 /** How long a poll waits for the remaining servers once a majority has responded. */
 const STRAGGLER_WAIT_MS = 1_000;
 /** A poll without a majority ends after this time, unless a connection to a silent server is open. */
 const DIAL_WAIT_MS = 3_000;
 const RETRY_DELAY_MS = 100;
-const REVIEW_DELAY_MS = 2_000;
-const REVIEW_DELAY_MS_MAX = 60_000;
-/** A forced epoch skips this many numbers, so that it also wins against epochs that only the lost voters knew. */
-const FORCED_EPOCH_STEP = 1_000;
 
 export function advanceEpoch(node: NodeState, directory: LoadedVotes): void {
   const { task, stored } = directory;
   if (task === null) return pollWhenDue(node, directory);
   if (task.round.request.epoch !== stored.epoch) return endTask(node, directory, 0);
-  if (task.kind === "poll") return advancePoll(node, directory, task.round);
+  if (task.kind === "poll") return advancePoll(node, directory, task);
   const isOver =
     isRoundComplete(task.round) || isDue(node, task.round.startedAt + node.config.limits.requestMs);
   if (task.kind === "copy") advanceCopy(node, directory, task, isOver);
@@ -71,56 +69,85 @@ function endTask(node: NodeState, directory: LoadedVotes, pollAfterMs: number | 
 
 function pollWhenDue(node: NodeState, directory: LoadedVotes): void {
   if (directory.pollAt === null || !isDue(node, directory.pollAt)) return;
-  const wanted = wantedVotersOf(node, directory);
-  if (wanted === null) return;
   const { epoch } = directory.stored;
-  // The previous voters are sealed by our request, and only a member that is catching up needs them.
-  const previous = epoch !== null && isCatchingUp(node, directory) ? (epoch.previous?.members ?? []) : [];
-  const members = targetsOf(node, directory, [...(epoch?.members ?? []), ...previous]);
-  directory.wanted = wanted;
+  if (epoch === null && node.votes.isResolving && directory.inquiries.length === 0) return;
+  const isOfAllPeers =
+    directory.pollsAllPeers ||
+    (epoch === null && directory.consultations.length > 0) ||
+    directory.inquiries.some(({ request }) => request.withPeers || request.command !== null);
+  const peers = isOfAllPeers ? servingEntriesOf(node, directory) : samplePeers(node, directory);
+  const members = epoch?.members ?? [];
+  const pinned = voterListModeOf(node, directory) === "pinned" ? configuredServersOf(node, directory) : [];
+  const targets = [
+    null,
+    ...targetsOf(node, directory, [...members, ...pinned]),
+    ...previousVotersOf(node, directory),
+    ...peers.map(({ address }) => address),
+    ...directory.foreign,
+  ];
+  const machines = [
+    ...members.map(({ machine }) => machine),
+    ...peers.map((entry) => machineAt(node, directory, entry)),
+  ];
+  const round = startRound(node, directory, targets, {
+    kind: "status",
+    sender: node.config.machine,
+    machines: machines.filter((machine) => machine !== null).slice(0, STATUS_MACHINES_MAX),
+    versions: unbackedVersionsOf(node, directory),
+  });
   directory.pollAt = null;
-  directory.task = {
-    kind: "poll",
-    round: startRound(node, directory, [null, ...addressesOf(wanted), ...members], {
-      kind: "status",
-      sender: node.config.machine,
-    }),
-  };
+  directory.pollsAllPeers = false;
+  directory.task = { kind: "poll", round, isOfAllPeers };
 }
 
-function isCatchingUp(node: NodeState, directory: LoadedVotes): boolean {
+/** Returns the previous voters while we need their records or images. Our request seals them. */
+function previousVotersOf(node: NodeState, directory: LoadedVotes): readonly VoteTarget[] {
   const { epoch } = directory.stored;
-  return epoch !== null && isMemberOf(node, directory, epoch) && !isActiveVoter(directory);
+  if (epoch === null || !isMemberOf(node, directory, epoch)) return [];
+  if (isActiveVoter(directory) && !awaitsImages(node, directory)) return [];
+  const targets = targetsOf(node, directory, epoch.previous?.members ?? []);
+  // After the reset of a clone, the unlisted ones are the servers from which it was copied.
+  return epoch.isForced ? targets.filter((target) => listedAddress(node, target) !== null) : targets;
 }
 
-function advancePoll(node: NodeState, directory: LoadedVotes, poll: Round): void {
-  const isComplete = isRoundComplete(poll);
-  if (!isComplete && !isDue(node, poll.startedAt + STRAGGLER_WAIT_MS)) return;
-  for (const [address, reply] of poll.replies) {
-    if (address !== null && reply.kind === "response")
-      directory.identities.set(address, reply.response.machine);
-    if (address !== null && reply.kind === "not_served") directory.identities.set(address, null);
-  }
-  const listedAs = responsesOf(poll).flatMap(({ result }) =>
-    result.kind === "status" ? result.listedAs : [],
+function advancePoll(
+  node: NodeState,
+  directory: LoadedVotes,
+  { round, isOfAllPeers }: Extract<EpochTask, { kind: "poll" }>,
+): void {
+  const isComplete = isRoundComplete(round);
+  if (!isComplete && !isDue(node, round.startedAt + STRAGGLER_WAIT_MS)) return;
+  const poll = summarisePoll(node, directory, round);
+  // The poll is repeated if we have learnt since its start where a voter is, or that we may contact it.
+  const needed = poll.epoch?.members ?? (isOfAllPeers ? poll.configured : []);
+  if (targetsOf(node, directory, needed).some((target) => !round.replies.has(target)))
+    return endTask(node, directory, RETRY_DELAY_MS);
+  const hasDemand = directory.consultations.length > 0 && !node.votes.isResolving;
+  const planned = planEpochStep(poll, { hasDemand, isOfAllPeers });
+  const obstacle = poll.epoch !== null || isOfAllPeers ? obstacleIn(poll) : null;
+  const noMajority = planned.kind === "none" ? missingMajorityIn(node, directory, round) : null;
+  const hasCommand = directory.inquiries.some(({ request }) =>
+    request.command?.machines.some((machine) => !isAmong([...poll.responses, ...poll.voters], { machine })),
   );
-  if (listedAs.length > 0) directory.listedAs = [...new Set(listedAs)];
-  const wanted = wantedVotersOf(node, directory);
-  if (wanted === null || addressesOf(wanted).some((address) => !poll.replies.has(address)))
-    return endTask(node, directory, 0);
-  directory.wanted = wanted;
-  directory.hasPolled = true;
-  const situation = situationOf(node, directory, wanted, poll);
-  const step = planEpochStep(situation);
-  const noMajority = step.kind === "none" ? missingMajorityIn(poll, situation.epoch, wanted) : null;
-  const obstacle = obstacleIn(situation);
-  if (!isComplete && noMajority !== null && obstacle === null && isWorthWaiting(node, poll)) return;
-  directory.lastPoll = { startedAt: poll.startedAt, obstacle, noMajority, laggards: laggardsIn(situation) };
-  saveIdentities(node, directory, wanted);
-  reportProblem(node, directory, situation);
-  endTask(node, directory, step.kind === "poll_again" ? RETRY_DELAY_MS : null);
+  if (
+    !isComplete &&
+    ((noMajority !== null && obstacle === null) || hasCommand) &&
+    isWorthWaiting(node, round)
+  )
+    return;
+  const laggards = poll.voters
+    .filter((voter) => !isAvailable(voter) && voter.state !== "older_server")
+    .map(({ seat }) => seat);
+  directory.lastPoll = { startedAt: round.startedAt, obstacle, noMajority, laggards };
+  for (const [address, { kind }] of round.replies)
+    if (address !== null && kind !== "foreign") directory.foreign.delete(address);
+  settleUnbackedRecords(node, directory, round, poll);
+  const step = answerInquiries(node, directory, round, poll) ?? planned;
+  directory.pollsAllPeers ||= step.kind === "poll_all";
+  endTask(node, directory, step.kind === "poll_all" ? 0 : null);
   if (step.kind === "copy") copyFrom(node, directory, step.sources);
-  if (step.kind === "elect") beginElection(node, directory, step.members, step.isForced);
+  else if (step.kind === "reset") concludeElection(node, directory, nextEpoch(node, poll, step));
+  else if ("members" in step) beginElection(node, directory, poll, step);
 }
 
 function isWorthWaiting(node: NodeState, { startedAt, replies }: Round): boolean {
@@ -128,98 +155,60 @@ function isWorthWaiting(node: NodeState, { startedAt, replies }: Round): boolean
   return !isDue(node, startedAt + (isConnected ? node.config.limits.requestMs : DIAL_WAIT_MS));
 }
 
-function situationOf(
-  node: NodeState,
-  directory: LoadedVotes,
-  wanted: WantedVoters,
-  poll: Round,
-): EpochSituation {
-  return {
-    self: node.config.machine,
-    epoch: directory.stored.epoch,
-    wanted,
-    poll,
-    hasDemand: directory.consultations.length > 0,
-    forcedFrom: settingsOf(node.config.settings, directory.key).forceVoters,
+function nextEpoch(node: NodeState, poll: PollSummary, { kind, members, isManual }: EpochChange): Epoch {
+  const { epoch: current, mode, forceVoters } = poll;
+  const servers = [...poll.voters, ...poll.peers].filter((server) => isAmong(members, server));
+  const number = (current?.number ?? 0) + 1;
+  const epoch = {
+    // A `force-voters` that was left in the configuration must not match a later list.
+    number: number === forceVoters ? number + 1 : number,
+    id: randomVoteId(node),
+    members,
+    previous: current && { id: current.id, members: current.members },
+    isForced: kind !== "successor",
+    cluster: current?.cluster ?? null,
+    replaces: current?.replaces ?? [],
+    isManual,
   };
-}
-
-/** Remembers who is at each address, so that a restart does not turn a server that is down into an unknown entry. */
-function saveIdentities(node: NodeState, directory: LoadedVotes, { voters }: WantedVoters): void {
-  const { identities, stored } = directory;
-  for (const { machine, addresses } of voters)
-    if (machine !== null) for (const address of addresses) identities.set(address, machine);
-  for (const address of identities.keys())
-    if (!node.gossip.view.listed.has(address)) identities.delete(address);
-  const isSaved =
-    stored.identities.length === identities.size &&
-    stored.identities.every(({ address, machine }) => identities.get(address) === machine);
-  if (!isSaved)
-    updateVoterState(directory, {
-      identities: Array.from(identities, ([address, machine]) => ({ address, machine })).slice(
-        0,
-        ENTRIES_MAX,
-      ),
-    });
-}
-
-function reportProblem(node: NodeState, directory: LoadedVotes, situation: EpochSituation): void {
-  const { epoch, wanted } = situation;
-  const names = (voters: readonly { readonly name: string }[]): string =>
-    voters.map(({ name }) => name).join(", ");
-  // A list that is being changed differs for a moment, so only a difference that outlasts several reviews is reported.
-  const isStuck =
-    epoch !== null && directory.reviewDelayMs >= REVIEW_DELAY_MS_MAX && !matchesEpoch(wanted, epoch);
-  const remedy =
-    disputeIn(situation) === null
-      ? `start a majority of both lists; if most current voters are permanently lost, set \`force-voters: ${epoch?.number}\` for this directory in server.yaml`
-      : "give all servers the same peers.txt, or pin `voters` in server.yaml";
-  const message = `the voters are still ${names(epoch?.members ?? [])}, but this server's configuration calls for ${names(wanted.voters)}: ${remedy}`;
-  setProblem(node, `voters of ${directory.key}`, isStuck ? message : null);
-}
-
-function matchesEpoch({ voters }: WantedVoters, { members }: Epoch): boolean {
-  return areListsCompatible(voterListOf(voters), voterListOf(members));
+  const staysWithoutId =
+    servers.some(isOlderRelease) || (!isManual && isUnusedPair(current, mode) && isUnusedPair(epoch, mode));
+  if (epoch.cluster === null ? staysWithoutId : !epoch.isForced) return epoch;
+  const merged = servers.flatMap(({ response }) => response?.otherCluster ?? []);
+  const replaced = epoch.isForced ? [...(current === null ? [] : [clusterOf(current)]), ...merged] : [];
+  const replaces = [...new Set([...replaced, ...epoch.replaces])].slice(0, REPLACED_CLUSTERS_MAX);
+  return { ...epoch, cluster: randomVoteId(node), replaces };
 }
 
 function beginElection(
   node: NodeState,
   directory: LoadedVotes,
-  members: readonly Member[],
-  isForced: boolean,
+  poll: PollSummary,
+  change: EpochChange,
 ): void {
-  const { epoch: current, promised } = directory.stored;
-  const previous = current === null ? null : { id: current.id, members: current.members };
-  const number = (current?.number ?? 0) + (isForced && current !== null ? FORCED_EPOCH_STEP : 1);
-  const epoch = {
-    number,
-    id: randomVoteId(node),
-    members,
-    previous,
-    isForced,
-    cluster: null,
-    replaces: [],
-    isManual: false,
-  };
+  const { promised } = directory.stored;
+  const epoch = nextEpoch(node, poll, change);
+  const { isForced } = epoch;
   // The random part keeps ballots unique even if this server has restarted, or lost its database.
   const round =
     Math.max(directory.ballotRound, promised?.round ?? 0) + 1 + randomBelow(node.runtime.prng, 2 ** 20);
   const ballot = { round, machine: node.config.machine };
-  const electorate = isForced || current === null ? members : current.members;
+  const electorate = isForced
+    ? [...poll.voters, ...poll.peers].flatMap((each) =>
+        each.response !== null && mayTakeSeat(poll, each) ? [each.response.from] : [],
+      )
+    : targetsOf(node, directory, poll.voters);
+  const quorum = isForced
+    ? Math.max(epoch.members.length, electorate.length)
+    : majorityOf(poll.voters.length);
+  const prepare = startRound(node, directory, electorate, { kind: "prepare", ballot, isForced });
   directory.ballotRound = round;
-  const prepare = startRound(node, directory, targetsOf(node, directory, electorate), {
-    kind: "prepare",
-    ballot,
-    isForced,
-  });
-  directory.task = {
-    kind: "prepare",
-    round: prepare,
-    ballot,
-    epoch,
-    isForced,
-    electorate: electorate.length,
-  };
+  directory.task = { kind: "prepare", round: prepare, ballot, epoch, isForced, quorum };
+}
+
+/** Adopts an epoch that we have chosen. The next poll notifies the members, and every peer of a new cluster ID. */
+function concludeElection(node: NodeState, directory: LoadedVotes, epoch: Epoch): void {
+  directory.pollsAllPeers ||= epoch.cluster !== directory.stored.epoch?.cluster;
+  adoptEpoch(node, directory, epoch);
 }
 
 function advanceElection(
@@ -231,7 +220,7 @@ function advanceElection(
   const { round, ballot, isForced } = task;
   const results = responsesOf(round).flatMap(({ result }) => (result.kind === "ballot" ? [result] : []));
   const promises = results.filter(({ promised }) => compareBallots(promised, ballot) === 0);
-  if (promises.length < majorityOf(task.electorate)) {
+  if (promises.length < task.quorum) {
     if (!isOver && promises.length === results.length) return;
     for (const { promised } of results)
       directory.ballotRound = Math.max(directory.ballotRound, promised.round);
@@ -239,7 +228,7 @@ function advanceElection(
     return endTask(node, directory, pauseMs + randomBelow(node.runtime.prng, 4 * RETRY_DELAY_MS));
   }
   endTask(node, directory, null);
-  if (task.kind === "accept") return adoptEpoch(node, directory, task.epoch);
+  if (task.kind === "accept") return concludeElection(node, directory, task.epoch);
   const earlier = promises.flatMap(({ accepted }) =>
     accepted === null || (isForced && !accepted.epoch.isForced) ? [] : [accepted],
   );
@@ -286,33 +275,4 @@ function advanceCopy(
     sources,
     round: startRound(node, directory, [response.from], { kind: "copy", after: last.path }),
   };
-}
-
-/** Polls again, with a growing delay, while the epoch differs from the configuration or a live voter lags. */
-export function reviewEpoch(node: NodeState, directory: LoadedVotes): void {
-  const { epoch } = directory.stored;
-  const { mono } = node.now;
-  if (epoch === null || directory.task !== null || mono < directory.reviewAt) return;
-  const wanted = wantedVotersOf(node, directory);
-  if (wanted === null) return;
-  directory.wanted = wanted;
-  const self = { machine: node.config.machine };
-  const wasSeen = (address: Address): boolean =>
-    mono - (node.gossip.view.listed.get(address)?.lastSeenAt ?? -Infinity) < node.config.limits.silenceMs;
-  const isConcerned = isAmong(epoch.members, self) || isAmong(wanted.voters, self);
-  const isUnsettled =
-    !matchesEpoch(wanted, epoch) ||
-    isCatchingUp(node, directory) ||
-    (directory.lastPoll?.laggards.some(wasSeen) ?? true);
-  if (isConcerned && isUnsettled) {
-    schedulePollOfVoters(node.votes, directory, mono);
-    directory.reviewDelayMs = Math.min(
-      REVIEW_DELAY_MS_MAX,
-      Math.max(REVIEW_DELAY_MS, 2 * directory.reviewDelayMs),
-    );
-  } else {
-    directory.reviewDelayMs = 0;
-    setProblem(node, `voters of ${directory.key}`, null);
-  }
-  directory.reviewAt = (mono + Math.max(REVIEW_DELAY_MS, directory.reviewDelayMs)) as MonoMs;
 }

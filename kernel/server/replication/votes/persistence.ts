@@ -4,7 +4,7 @@
  * The state changes in memory at once, so that concurrent requests see it. A response is sent only after everything
  * that was changed before it is durable. Each directory has one write in flight, and later changes form the next batch.
  */
-import type { MonoMs } from "../../../core/model/ids.ts";
+import type { MonoMs, VPath } from "../../../core/model/ids.ts";
 import type { VoteRecord, VoterState } from "../../../core/model/votes.ts";
 import type { VoteResponse } from "../../../core/wire/messages/vote-types.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
@@ -18,6 +18,7 @@ import {
 } from "../../state/replication/votes.ts";
 import { sendErrorResponse, sendResponse } from "../serving/send-response.ts";
 import { randomVoteId, recordReply } from "./rounds.ts";
+import { holdsSeat, seatsOf } from "./lineage.ts";
 
 const LOAD_RETRY_MS = 5_000;
 
@@ -50,15 +51,28 @@ export function handleVotesLoaded(node: NodeState, directory: DirectoryVotes, re
     return;
   }
   const { state, records } = result.value;
-  directory.stored = state;
+  // A snapshot of a whole machine keeps the token, and only its machine ID shows that it is a copy.
+  const isSeated =
+    state.epoch !== null &&
+    holdsSeat(seatsOf(state.epoch), { machine: node.config.machine, token: state.token });
+  directory.stored = isSeated ? state : { ...state, activeIn: null };
+  directory.hasDurableEpoch = state.epoch !== null;
+  directory.loadAt = node.now.mono;
   for (const record of records) directory.records.set(record.path, record);
-  for (const { address, machine } of state.identities) directory.identities.set(address, machine);
   schedulePollOfVoters(node.votes, directory, node.now.mono);
 }
 
 export function putRecord(directory: DirectoryVotes, record: VoteRecord): void {
+  if (!directory.records.has(record.path)) directory.sortedPaths = null;
   directory.records.set(record.path, record);
   directory.unsaved.paths.add(record.path);
+}
+
+export function deleteRecord(directory: DirectoryVotes, path: VPath): void {
+  directory.records.delete(path);
+  directory.activity.delete(path);
+  directory.sortedPaths = null;
+  directory.unsaved.paths.add(path);
 }
 
 export function updateVoterState(directory: LoadedVotes, changes: Partial<VoterState>): void {
@@ -81,17 +95,20 @@ export function respondWhenDurable(
   else batch.responses.push({ to, response });
 }
 
-/** Writes the unsaved changes if a response waits for them. Until then, nobody relies on them. */
-export function saveIfAwaited(node: NodeState, directory: LoadedVotes): void {
+/** Writes the unsaved changes. After a disk error, it tries again only when a response waits for them. */
+export function saveChanges(node: NodeState, directory: LoadedVotes): void {
   const { key, unsaved, stored } = directory;
-  if (directory.saving !== null || unsaved.responses.length === 0) return;
+  if (directory.saving !== null || !hasUnsavedChanges(directory)) return;
+  if (directory.diskError !== null && unsaved.responses.length === 0) return;
+  unsaved.hasEpoch = stored.epoch !== null;
   directory.saving = unsaved;
   directory.unsaved = noUnsavedVotes();
   const records = [...unsaved.paths].flatMap((path) => directory.records.get(path) ?? []);
+  const deleted = [...unsaved.paths].filter((path) => !directory.records.has(path));
   requestDisk(
     node,
     { kind: "save_votes", key },
-    { kind: "save_votes", key, records, state: unsaved.hasState ? stored : null },
+    { kind: "save_votes", key, records, deleted, state: unsaved.hasState ? stored : null },
   );
 }
 
@@ -101,6 +118,7 @@ export function handleVotesSaved(node: NodeState, directory: DirectoryVotes, res
   directory.saving = null;
   recordDiskResult(node, directory, result);
   if (result.ok) {
+    directory.hasDurableEpoch = saving.hasEpoch;
     for (const { to, response } of saving.responses) respond(node, directory, to, response);
     return;
   }

@@ -3,7 +3,7 @@
  * the outcome of a change. The entry server need not be a voter.
  *
  *   epoch known -> round -> majority: reserved | refused | outcome
- *        ^------- poll <--- no majority -> at the deadline: no_majority | busy, or unguarded if there is an obstacle
+ *        ^------- poll <--- no majority -> at the deadline: no_majority | busy, or unguarded if no epoch can be created
  */
 import { randomBelow } from "../../../core/base/prng.ts";
 import type { MonoMs } from "../../../core/model/ids.ts";
@@ -21,25 +21,25 @@ import {
   type Consultation,
   type DirectoryVotes,
   isDue,
+  POLL_INTERVAL_MS,
   type Round,
   schedulePollOfVoters,
   type VoteTarget,
 } from "../../state/replication/votes.ts";
 import { resumeAfterReservation } from "../admission/admission.ts";
 import { sendResponse } from "../serving/send-response.ts";
-import { missingMajorityIn } from "./epoch-plan.ts";
+import { missingMajorityIn } from "./poll-summary.ts";
 import { grantsOf, judgeAttempt } from "./outcome.ts";
 import { arrivingAt } from "./register.ts";
 import { activeResponsesOf, endRound, isRoundComplete, startRound } from "./rounds.ts";
-import { areListsCompatible, targetsOf } from "./voter-list.ts";
+import { isUnusedPair, listedAddress, targetsOf, voterListModeOf } from "./voter-list.ts";
 
 /** Mean pause before the voters are asked again. It is random, so that rival proposers do not stay in step. */
 const RETRY_DELAY_MS = 40;
 /** How long an inconclusive round waits for the remaining voters after a majority has responded. */
 const STRAGGLER_WAIT_MS = 150;
-/** A round that has no majority after this time triggers a poll, in case the epoch is outdated or disputed. */
+/** A round that has no majority after this time triggers a poll, in case the epoch is outdated. */
 const POLL_AFTER_MS = 500;
-const POLL_INTERVAL_MS = 250;
 
 type Failure = Exclude<OutcomeResponse, { kind: "read" }>;
 
@@ -49,18 +49,18 @@ export function advanceConsultation(
   directory: DirectoryVotes,
   consultation: Consultation,
 ): void {
-  const { wanted, lastPoll, hasPolled, diskError } = directory;
+  const { lastPoll, diskError } = directory;
   const epoch = directory.stored?.epoch ?? null;
-  if (hasPolled && wanted?.isPinned === false && wanted.voters.length === 2)
-    return fail(node, directory, consultation, { kind: "unguarded", reason: "two_voters" });
+  // A poll must first show that no newer epoch has replaced the pair.
+  const isUnused = isUnusedPair(epoch, voterListModeOf(node, directory));
   // A server that cannot write its database could not store the upload either, so the client should go elsewhere.
   if (diskError !== null && diskError.at >= consultation.startedAt && consultation.purpose.kind === "reserve")
     return finishReservation(node, directory, consultation, { kind: "disk_failed", code: diskError.code });
-  if (epoch !== null) advanceRound(node, directory, consultation, epoch);
+  if (epoch !== null && !isUnused) advanceRound(node, directory, consultation, epoch);
   if (!directory.consultations.includes(consultation)) return;
   const { round, failedRound, startedAt, reachedAt, deadline } = consultation;
   const poll = lastPoll !== null && lastPoll.startedAt >= (reachedAt ?? startedAt) ? lastPoll : null;
-  if (poll?.obstacle && (epoch === null || poll.noMajority !== null))
+  if (poll?.obstacle)
     return fail(node, directory, consultation, { kind: "unguarded", reason: poll.obstacle });
   if (poll?.noMajority)
     return fail(node, directory, consultation, { kind: "no_majority", ...poll.noMajority });
@@ -74,7 +74,7 @@ export function advanceConsultation(
     const isOverdue = latest !== null && node.now.mono - latest.startedAt >= (deadline - startedAt) / 2;
     const failedInThisEpoch = failedRound?.request.epoch === epoch ? failedRound : null;
     const evidence = isOverdue ? latest : failedInThisEpoch;
-    const missing = evidence === null ? null : missingMajorityIn(evidence, epoch, wanted);
+    const missing = evidence === null ? null : missingMajorityIn(node, directory, evidence);
     return fail(
       node,
       directory,
@@ -82,7 +82,7 @@ export function advanceConsultation(
       missing === null ? { kind: "busy" } : { kind: "no_majority", ...missing },
     );
   }
-  const isStuck = epoch === null || isDue(node, (reachedAt ?? startedAt) + POLL_AFTER_MS);
+  const isStuck = epoch === null || isUnused || isDue(node, (reachedAt ?? startedAt) + POLL_AFTER_MS);
   if (isStuck && directory.task === null) requestPoll(node, directory, consultation);
 }
 
@@ -141,16 +141,8 @@ function advanceRound(
     return sendResponse(node, purpose.requester, { type: "Outcome", outcome: response });
   }
   const verdicts = results.flatMap(({ result }) => (result.kind === "reservation" ? [result.verdict] : []));
-  if (verdicts.filter((verdict) => verdict === "granted").length >= majorityOf(size)) {
-    const isDisputed =
-      directory.lastPoll?.obstacle === "voters_disagree" ||
-      results.some((a) =>
-        results.some(
-          (b) => a.wanted !== null && b.wanted !== null && !areListsCompatible(a.wanted, b.wanted),
-        ),
-      );
-    return finishReservation(node, directory, consultation, { kind: "reserved", isDisputed });
-  }
+  if (verdicts.filter((verdict) => verdict === "granted").length >= majorityOf(size))
+    return finishReservation(node, directory, consultation, { kind: "reserved", isDisputed: false });
   if (!isOver()) return;
   const refusal = (["stale_base", "stale_time"] as const).find((each) => verdicts.includes(each));
   const willing = verdicts.filter((verdict) => verdict === "granted" || verdict === "wait");
@@ -175,7 +167,12 @@ function outcomeOf(
     if (found === undefined) return null;
     const grants = grantsOf(readings, found.version);
     const isOwn = grants.length === 1 && grants[0]?.attempt === attempt?.id;
-    return { timestamp: found.version.timestamp, image: found.version.image, address: found.address, isOwn };
+    return {
+      timestamp: found.version.timestamp,
+      image: found.version.image,
+      address: listedAddress(node, found.address),
+      isOwn,
+    };
   };
   const newest = locate([
     [null, getEntry(node.catalog, path).committed],

@@ -107,8 +107,15 @@ export function currentRecordOf(
   { records, activity }: DirectoryVotes,
   path: VPath,
 ): VoteRecord {
-  const record = records.get(path) ?? { path, reserved: 0, base: null, grants: [], forgotten: 0 };
   const { floor, published } = sparseMetadataAt(node.catalog.sparse, path);
+  // The record of a removed path may have been deleted, together with its grants.
+  const record = records.get(path) ?? {
+    path,
+    reserved: 0,
+    base: null,
+    grants: [],
+    forgotten: floor?.timestamp ?? 0,
+  };
   const counted = activity.get(path)?.counted ?? [];
   return {
     ...record,

@@ -12,11 +12,18 @@ import {
   connectionTo,
   connSupports,
   isConnOpen,
+  mayDial,
   sendRpcRequest,
   shortenBackoff,
 } from "../../../rpc/connections.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import type { DirectoryVotes, Round, RoundReply, VoteTarget } from "../../state/replication/votes.ts";
+import {
+  type DirectoryVotes,
+  isDue,
+  type Round,
+  type RoundReply,
+  type VoteTarget,
+} from "../../state/replication/votes.ts";
 
 /** The error with which a server responds if the directory is not configured there. */
 export const NOT_SERVED = "no_config";
@@ -52,7 +59,9 @@ export function startRound(
 function dial(node: NodeState, address: Address): RoundReply {
   shortenBackoff(node.connections, address, REDIAL_DELAY_MS);
   const conn = connectionTo(node.connections, address, node.now.mono, node.effects);
-  return conn === null ? { kind: "failed" } : { kind: "dialling", conn };
+  if (conn === null && !mayDial(node.connections, address, node.now.mono)) return { kind: "failed" };
+  if (conn === null) isDue(node, node.now.mono + REDIAL_DELAY_MS);
+  return { kind: "dialling", conn };
 }
 
 /** Sends the request on connections that have opened. It cannot be queued earlier, since it needs the feature. */
@@ -61,6 +70,10 @@ export function sendDialledRequests(node: NodeState, { key }: DirectoryVotes, ro
   for (const [to, reply] of round.replies) {
     if (to === null || reply.kind !== "dialling") continue;
     const { conn } = reply;
+    if (conn === null) {
+      round.replies.set(to, dial(node, to));
+      continue;
+    }
     if (!connections.conns.has(conn)) round.replies.set(to, { kind: "failed" });
     if (!isConnOpen(connections, conn)) continue;
     if (!connSupports(connections, conn, "votes")) {

@@ -1,58 +1,73 @@
 /**
- * Computes the voter list that this server's configuration calls for: pinned in `server.yaml`, or else derived from
- * `peers.txt`.
+ * Reads this server's configuration for the voting protocol: which servers it names, and where the voters are.
  *
  * Servers are compared by machine ID, so that different spellings and several addresses of one server do not matter. An
- * entry that has never responded keeps a seat, because otherwise a server that starts in a partition would take its own
- * side for the whole cluster.
+ * entry that has never responded counts as a server, because otherwise a server that starts in a partition would take its
+ * own side for the whole cluster.
  */
 import { settingsOf } from "../../../boundary/config.ts";
-import { keyedPrng, nextUint32 } from "../../../core/base/prng.ts";
 import { compareText } from "../../../core/base/text.ts";
 import { type Address, hostOf, type MachineId, parseMachineId, type VPath } from "../../../core/model/ids.ts";
-import { DERIVED_VOTERS_MAX, type Member, type VoterList, VOTERS_MAX } from "../../../core/model/votes.ts";
-import { LISTED_ADDRESSES_MAX } from "../../../core/wire/messages/vote-types.ts";
+import {
+  AUTOMATIC_VOTERS_MAX,
+  type Epoch,
+  type Member,
+  type VoterList,
+  type VoterListMode,
+  VOTERS_MAX,
+} from "../../../core/model/votes.ts";
 import type { PeerListEntry } from "../../../gossip/peer-table.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import type { DirectoryVotes, VoteTarget, WantedVoter, WantedVoters } from "../../state/replication/votes.ts";
+import type { DirectoryVotes, VoteTarget } from "../../state/replication/votes.ts";
+import { holdsSeat } from "./lineage.ts";
 
-/** Returns the wanted list, or null while a name in `peers.txt` is being resolved for the first time. */
-export function wantedVotersOf(node: NodeState, directory: DirectoryVotes): WantedVoters | null {
-  const { unresolved } = node.votes;
-  if (unresolved === null) return null;
-  const entries = listedEntriesOf(node);
-  const { voters: pinned } = settingsOf(node.config.settings, directory.key);
-  if (pinned !== undefined) {
-    const voters = mergeByMachine(pinned.flatMap((name) => pinnedVotersOf(node, directory, entries, name)));
-    return { isPinned: true, voters: voters.slice(0, VOTERS_MAX) };
-  }
-  const serving = entries.filter((entry) => mayServe(node, directory, entry));
-  const voters = mergeByMachine([
-    ...groupByName(serving).flatMap((group) => votersAt(node, directory, group)),
-    ...unresolved.map((name) => ({ machine: null, name, addresses: [] })),
-    ownSeat(node),
+export type NamedServer = Omit<Member, "token">;
+
+export function voterListModeOf(node: NodeState, directory: DirectoryVotes): VoterListMode {
+  if (settingsOf(node.config.settings, directory.key).voters !== undefined) return "pinned";
+  return voterCountOf(node, directory) === 0 ? "manual" : "automatic";
+}
+
+/** Returns the size up to which this server supports automatic changes, or 0 if it supports none. */
+export function voterCountOf({ config }: NodeState, { key, stored }: DirectoryVotes): number {
+  const { voters, voterCount } = settingsOf(config.settings, key);
+  if (voters !== undefined) return 0;
+  return voterCount ?? (stored?.epoch?.isManual === true ? 0 : AUTOMATIC_VOTERS_MAX);
+}
+
+/** Returns true for a list of two that an older release derived from `peers.txt`, and did not use for changes. */
+export function isUnusedPair(epoch: Epoch | null, mode: VoterListMode): boolean {
+  return epoch?.cluster === null && epoch.members.length === 2 && mode !== "pinned";
+}
+
+/** Returns the servers of `voters` in `server.yaml`, or else this server and those in `peers.txt`. */
+export function configuredServersOf(node: NodeState, directory: DirectoryVotes): readonly NamedServer[] {
+  const { voters } = settingsOf(node.config.settings, directory.key);
+  if (voters !== undefined)
+    return distinct(voters.flatMap((name) => pinnedServersOf(node, directory, name))).slice(0, VOTERS_MAX);
+  const groups = new Map<string, PeerListEntry[]>();
+  for (const entry of servingEntriesOf(node, directory))
+    if (groups.get(entry.name)?.push(entry) === undefined) groups.set(entry.name, [entry]);
+  return distinct([
+    ...[...groups.values()].flatMap((group) => serversAt(node, directory, group)),
+    ...node.auth.unresolvedPeerNames.map((name) => ({ machine: null, name, address: null })),
+    { machine: node.config.machine, name: node.config.hostname, address: null },
   ]);
-  return {
-    isPinned: false,
-    voters: voters.length > DERIVED_VOTERS_MAX ? selectByHash(node, directory, voters) : voters,
-  };
 }
 
-/** Returns the entries of `peers.txt` in an order that does not depend on the file's. */
-function listedEntriesOf({ gossip }: NodeState): readonly PeerListEntry[] {
-  return [...gossip.view.listed.values()].toSorted((a, b) => compareText(a.address, b.address));
+/** Returns the entries of `peers.txt`, except servers that gossip shows not to serve the directory. */
+export function servingEntriesOf(
+  { gossip: { view } }: NodeState,
+  { key }: DirectoryVotes,
+): readonly PeerListEntry[] {
+  return [...view.listed.values()].filter(({ lastMachine }) => {
+    const peer = lastMachine === null ? undefined : view.peers.get(lastMachine);
+    return peer === undefined || peer.configDigest === null || peer.configs.has(`/${key}` as VPath);
+  });
 }
 
-function ownSeat({ config }: NodeState): WantedVoter {
-  return { machine: config.machine, name: config.hostname, addresses: [] };
-}
-
-function pinnedVotersOf(
-  node: NodeState,
-  directory: DirectoryVotes,
-  entries: readonly PeerListEntry[],
-  name: string,
-): readonly WantedVoter[] {
+function pinnedServersOf(node: NodeState, directory: DirectoryVotes, name: string): readonly NamedServer[] {
+  const { config, gossip } = node;
   const wanted = name.toLowerCase();
   const machine = parseMachineId(wanted);
   const matches = (entry: PeerListEntry): boolean =>
@@ -64,109 +79,53 @@ function pinnedVotersOf(
           hostOf(entry.address).replaceAll(/[[\]]/g, ""),
         ].some((spelling) => spelling.toLowerCase() === wanted)
       : machineAt(node, directory, entry) === machine;
-  const found = votersAt(node, directory, entries.filter(matches));
+  const found = serversAt(node, directory, [...gossip.view.listed.values()].filter(matches));
   if (found.length > 0) return found;
-  return [wanted === node.config.hostname.toLowerCase() ? ownSeat(node) : { machine, name, addresses: [] }];
+  return [
+    { machine: wanted === config.hostname.toLowerCase() ? config.machine : machine, name, address: null },
+  ];
 }
 
-/** Returns false if the server at this address is known not to serve the directory. */
-function mayServe(
-  node: NodeState,
-  { key, identities }: DirectoryVotes,
-  { address, currentPeer, lastMachine }: PeerListEntry,
-): boolean {
-  const peer = currentPeer ?? (lastMachine === null ? undefined : node.gossip.view.peers.get(lastMachine));
-  if (peer === undefined || peer.configDigest === null) return identities.get(address) !== null;
-  const serves = peer.configs.has(`/${key}` as VPath);
-  if (!serves) identities.set(address, null);
-  else if (identities.get(address) === null) identities.delete(address);
-  return serves;
-}
-
-function machineAt(
+export function machineAt(
   { config, gossip: { view } }: NodeState,
-  { identities }: DirectoryVotes,
-  entry: PeerListEntry,
+  { machines, stored }: DirectoryVotes,
+  { currentPeer, lastMachine, address, name }: PeerListEntry,
 ): MachineId | null {
-  const known = entry.currentPeer?.machine ?? identities.get(entry.address) ?? entry.lastMachine;
+  const known = currentPeer?.machine ?? machines.get(address) ?? lastMachine;
   if (known !== null) return known;
   // Debian resolves a host's own name to a loopback address, on which the server may not listen.
-  const isOwnName = entry.name === config.hostname && entry.address.endsWith(`:${config.port}`);
-  return isOwnName || view.loggedOwnAddresses.has(entry.address) ? config.machine : null;
+  const isOwnName = name === config.hostname && address.endsWith(`:${config.port}`);
+  if (isOwnName || view.loggedOwnAddresses.has(address)) return config.machine;
+  return stored?.epoch?.members.find((member) => member.address === address)?.machine ?? null;
 }
 
-export function listedAddressesOf(
-  node: NodeState,
-  directory: DirectoryVotes,
-  machine: MachineId,
-): readonly Address[] {
-  const entries = listedEntriesOf(node).filter((entry) => machineAt(node, directory, entry) === machine);
-  return entries.slice(0, LISTED_ADDRESSES_MAX).map(({ address }) => address);
-}
-
-function groupByName(entries: readonly PeerListEntry[]): readonly (readonly PeerListEntry[])[] {
-  const groups = new Map<string, PeerListEntry[]>();
-  for (const entry of entries) {
-    const group = groups.get(entry.name);
-    if (group === undefined) groups.set(entry.name, [entry]);
-    else group.push(entry);
-  }
-  return [...groups.values()];
-}
-
-/** Returns the seats for the addresses of one name, which may stand for several servers with IPv4 and IPv6 addresses. */
-function votersAt(
+/** Returns the servers behind one name, each of which may have an IPv4 and an IPv6 address. */
+function serversAt(
   node: NodeState,
   directory: DirectoryVotes,
   entries: readonly PeerListEntry[],
-): readonly WantedVoter[] {
-  const seats = entries
-    .map((entry) => ({ entry, machine: machineAt(node, directory, entry) }))
-    .filter(({ entry, machine }) => machine !== null || !entry.isDelisted)
-    .map(({ entry: { name, address }, machine }) => ({ machine, name, addresses: [address] }));
-  const known = mergeByMachine(seats.filter(({ machine }) => machine !== null));
+): readonly NamedServer[] {
+  // If a name has just lost most of its addresses, DNS may be showing only our side of a partition.
+  const current = entries.filter(({ isDelisted }) => !isDelisted);
+  const servers = (2 * current.length >= entries.length ? current : entries).map((entry) => ({
+    machine: machineAt(node, directory, entry),
+    name: entry.name,
+    address: entry.address,
+  }));
+  const known = distinct(servers.filter(({ machine }) => machine !== null));
   const [ipv4 = [], ipv6 = []] = [false, true].map((isIpv6) =>
-    seats.filter(({ addresses }) => addresses[0]?.startsWith("[") === isIpv6),
+    servers.filter(({ address }) => address.startsWith("[") === isIpv6),
   );
-  const [larger, smaller] = ipv6.length > ipv4.length ? [ipv6, ipv4] : [ipv4, ipv6];
-  const spare = smaller.filter(({ machine }) => machine === null);
-  const unknown = larger
-    .filter(({ machine }) => machine === null)
-    .slice(0, Math.max(0, larger.length - known.length))
-    .map((seat, at) => ({ ...seat, addresses: [...seat.addresses, ...(spare[at]?.addresses ?? [])] }));
-  return [...known, ...unknown];
+  const larger = ipv6.length > ipv4.length ? ipv6 : ipv4;
+  const unknown = larger.filter(({ machine }) => machine === null);
+  return [...known, ...unknown.slice(0, Math.max(0, larger.length - known.length))];
 }
 
-function mergeByMachine(seats: readonly WantedVoter[]): readonly WantedVoter[] {
-  const merged = new Map<string, WantedVoter>();
-  for (const seat of seats) {
-    const identity = seat.machine ?? seat.addresses[0] ?? seat.name;
-    const first = merged.get(identity);
-    merged.set(
-      identity,
-      first === undefined ? seat : { ...first, addresses: [...first.addresses, ...seat.addresses] },
-    );
-  }
-  return [...merged.values()];
-}
-
-/** Selects voters by rendezvous hashing, so that adding or removing a server changes at most one seat. */
-function selectByHash(
-  { config }: NodeState,
-  { key, listedAs }: DirectoryVotes,
-  voters: readonly WantedVoter[],
-): readonly WantedVoter[] {
-  const hash = (text: string): number => nextUint32(keyedPrng("voter", key, text));
-  const rankOf = ({ machine, name, addresses }: WantedVoter): number => {
-    if (addresses.length > 0) return Math.min(...addresses.map(hash));
-    // A server that does not list itself learns its addresses from its first poll. Until then, it comes last.
-    return machine === config.machine ? Math.min(2 ** 32, ...listedAs.map(hash)) : hash(name);
-  };
-  return voters
-    .map((voter) => ({ voter, rank: rankOf(voter) }))
-    .toSorted((a, b) => a.rank - b.rank)
-    .slice(0, DERIVED_VOTERS_MAX)
-    .map(({ voter }) => voter);
+export function distinct<Server extends NamedServer>(servers: readonly Server[]): readonly Server[] {
+  const seen = new Set<string>();
+  return servers.filter(
+    ({ machine, address, name }) => seen.size < seen.add(machine ?? address ?? name).size,
+  );
 }
 
 export function voterListOf(seats: readonly Pick<Member, "machine">[]): VoterList {
@@ -176,35 +135,60 @@ export function voterListOf(seats: readonly Pick<Member, "machine">[]): VoterLis
   };
 }
 
-/** Returns true if the lists can be the same servers, given that neither may have identified all of its entries. */
-export function areListsCompatible(a: VoterList, b: VoterList): boolean {
-  return a.size === b.size && new Set([...a.machines, ...b.machines]).size <= a.size;
+export function isSameList(a: VoterList, b: VoterList | null): boolean {
+  return a.size === b?.size && a.machines.join() === b.machines.join();
 }
 
-/** Returns where to send a request for a member of an epoch, or undefined if we know no address for it. */
+/**
+ * Returns the list that this server supports. An older release proposes a list only if every voter supports it, so it can
+ * create a first epoch with us, but cannot move the voters.
+ */
+export function wantedListOf(node: NodeState, directory: DirectoryVotes): VoterList {
+  const isPinned = voterListModeOf(node, directory) === "pinned";
+  const members = directory.stored?.epoch?.members;
+  if (!isPinned && members !== undefined) return voterListOf(members);
+  const list = voterListOf(configuredServersOf(node, directory));
+  return isPinned || list.size <= AUTOMATIC_VOTERS_MAX ? list : { machines: [], size: AUTOMATIC_VOTERS_MAX };
+}
+
+/** Returns the machines that `peers.txt` currently lists, and our own. */
+export function listedMachinesOf(node: NodeState, directory: DirectoryVotes): ReadonlySet<MachineId | null> {
+  const entries = servingEntriesOf(node, directory).filter(({ isDelisted }) => !isDelisted);
+  return new Set([node.config.machine, ...entries.map((entry) => machineAt(node, directory, entry))]);
+}
+
+/** Returns where to send a request for a member of an epoch, or undefined if we may use no address for it. */
 export function targetOf(
   node: NodeState,
-  { identities }: DirectoryVotes,
-  { machine, address }: Member,
+  directory: DirectoryVotes,
+  { machine, address }: NamedServer,
 ): VoteTarget | undefined {
+  const { peers, listed, duplicateIds } = node.gossip.view;
   if (machine === node.config.machine) return null;
-  const { peers, listed } = node.gossip.view;
+  if (address !== null && duplicateIds.has(address)) return address;
   const peer = machine === null ? undefined : peers.get(machine);
   if (peer !== undefined) return peer.address;
-  if (machine !== null)
-    for (const [at, each] of identities) if (each === machine && listed.has(at)) return at;
-  return address ?? undefined;
+  for (const [at, each] of directory.machines) if (each === machine && listed.has(at)) return at;
+  return address !== null && (listed.has(address) || mayContactUnlisted(node, directory))
+    ? address
+    : undefined;
+}
+
+/** Returns true if this server is known to be in the epoch's cluster, rather than a copy of one of its databases. */
+function mayContactUnlisted({ config, auth }: NodeState, { stored, isAttached }: DirectoryVotes): boolean {
+  const seat = { machine: config.machine, token: stored?.token ?? null };
+  return isAttached || (!auth.isPeerListResolved && holdsSeat(stored?.epoch?.members ?? [], seat));
 }
 
 export function targetsOf(
   node: NodeState,
   directory: DirectoryVotes,
-  members: readonly Member[],
+  members: readonly NamedServer[],
 ): readonly VoteTarget[] {
   return members.map((member) => targetOf(node, directory, member)).filter((target) => target !== undefined);
 }
 
-/** Returns the addresses to poll for the wanted voters, including our own: a clone with our machine ID may be there. */
-export function addressesOf({ voters }: WantedVoters): readonly Address[] {
-  return voters.flatMap(({ addresses }) => addresses);
+/** Returns the address if a client may be sent there. An unlisted one may belong to another cluster. */
+export function listedAddress({ gossip }: NodeState, address: Address | null | undefined): Address | null {
+  return address !== null && address !== undefined && gossip.view.listed.has(address) ? address : null;
 }

@@ -9,7 +9,7 @@ import { directoryFor } from "../../../boundary/config.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { unreachable } from "../../../core/base/assert.ts";
 import { compareText, fromHex } from "../../../core/base/text.ts";
-import { compareVPath } from "../../../core/model/ids.ts";
+import { compareVPath, keyOf, type MachineId } from "../../../core/model/ids.ts";
 import type { Ballot, Epoch } from "../../../core/model/votes.ts";
 import {
   RECORDS_PER_COPY,
@@ -23,7 +23,9 @@ import { schedulePollOfVoters, type VoterRequest } from "../../state/replication
 import { authorisedKeysFor } from "../admission/authorised-keys.ts";
 import { type LoadedVotes, respondWhenDurable, respondWithError, updateVoterState } from "./persistence.ts";
 import { currentRecordOf, isActiveVoter, readPath, release, reserve } from "./register.ts";
-import { listedAddressesOf, voterListOf } from "./voter-list.ts";
+import { clusterOf, compareEpochs, type EpochOrder, holdsSeat, isAmong, isFirstEpoch } from "./lineage.ts";
+import { holdsVersion, isFetching } from "./unbacked-records.ts";
+import { listedMachinesOf, voterCountOf, wantedListOf } from "./voter-list.ts";
 
 const NO_RESULT: VoteResult = { kind: "none" };
 
@@ -32,19 +34,26 @@ export function answerVoteRequest(node: NodeState, directory: LoadedVotes, recei
   if (request.operation.kind === "reserve" && !isVerified)
     return verifyReservation(node, directory, received, request.operation);
   const isListed = "round" in from || from.isListed;
-  const order = compareEpochs(request.epoch, directory.stored.epoch);
-  if (order > 0 && request.epoch !== null && isListed) adoptEpoch(node, directory, request.epoch);
-  else if (order > 0) schedulePollOfVoters(node.votes, directory, node.now.mono + UNLISTED_POLL_DELAY_MS);
-  const isCurrent = compareEpochs(request.epoch, directory.stored.epoch) === 0;
-  const result = isCurrent ? perform(node, directory, request, isListed) : NO_RESULT;
+  const { operation } = request;
+  const isStatus = operation.kind === "status";
+  // Only a poll identifies its sender, so no other request can move this server to another cluster.
+  const sender = { machine: isStatus ? operation.sender : null, isMutual: isStatus };
+  const order = isListed
+    ? learnEpoch(node, directory, request.epoch, sender)
+    : compareEpochs(request.epoch, directory.stored.epoch, false);
+  if (order === "newer" && !isListed)
+    schedulePollOfVoters(node.votes, directory, node.now.mono + UNLISTED_POLL_DELAY_MS);
+  const isCurrent = request.epoch?.id === directory.stored.epoch?.id;
+  const result = isCurrent || isStatus ? perform(node, directory, request, isListed) : NO_RESULT;
   const { token, epoch, activeIn } = directory.stored;
   respondWhenDurable(node, directory, from, {
     machine: node.config.machine,
     token,
-    newerEpoch: order < 0 ? epoch : null,
+    newerEpoch: order === "older" ? epoch : null,
     epochId: epoch?.id ?? null,
     activeIn,
-    wanted: directory.hasPolled && directory.wanted !== null ? voterListOf(directory.wanted.voters) : null,
+    otherCluster: order === "foreign" && isStatus && epoch !== null ? clusterOf(epoch) : null,
+    wanted: isStatus ? wantedListOf(node, directory) : null,
     isListed,
     result,
   });
@@ -94,10 +103,7 @@ function perform(
   const isVoter = isActiveVoter(directory) && typeof directoryFor(node.config, path) !== "string";
   switch (operation.kind) {
     case "status":
-      return {
-        kind: "status",
-        listedAs: isListed ? listedAddressesOf(node, directory, operation.sender) : [],
-      };
+      return statusOf(node, directory, operation);
     case "reserve":
       return isVoter
         ? { kind: "reservation", verdict: reserve(node, directory, path, operation.grant) }
@@ -114,15 +120,39 @@ function perform(
         : NO_RESULT;
     case "copy": {
       const { after } = operation;
-      const paths = [...directory.records.keys()].filter(
-        (each) => after === null || compareVPath(each, after) > 0,
-      );
-      const page = paths.toSorted(compareVPath).slice(0, RECORDS_PER_COPY);
+      const paths = (directory.sortedPaths ??= [...directory.records.keys()].toSorted(compareVPath));
+      const from = paths.findIndex((each) => after === null || compareVPath(each, after) > 0);
+      const page = from < 0 ? [] : paths.slice(from, from + RECORDS_PER_COPY);
       return { kind: "records", records: page.map((each) => currentRecordOf(node, directory, each)) };
     }
     default:
       return unreachable(operation);
   }
+}
+
+function statusOf(
+  node: NodeState,
+  directory: LoadedVotes,
+  { sender, machines, versions }: Extract<VoteOperation, { kind: "status" }>,
+): VoteResult {
+  const address = node.gossip.view.peers.get(sender)?.address;
+  const listedAs = address === undefined ? [] : [address];
+  if (!node.config.features.includes("membership")) return { kind: "status", listedAs, member: null };
+  const listed = listedMachinesOf(node, directory);
+  const held = versions.filter(
+    (each) =>
+      keyOf(each.path) === directory.key &&
+      typeof directoryFor(node.config, each.path) !== "string" &&
+      holdsVersion(node, each),
+  );
+  const member = {
+    hostname: node.config.hostname,
+    isFetching: isFetching(node, directory),
+    voterCount: voterCountOf(node, directory),
+    listed: machines.filter((machine) => listed.has(machine)),
+    held: held.map(({ path }) => path),
+  };
+  return { kind: "status", listedAs, member };
 }
 
 /** Acts as a Paxos acceptor for the choice of the next epoch. */
@@ -140,9 +170,38 @@ function castBallot(
   return { kind: "ballot", ...state };
 }
 
-export function adoptEpoch(node: NodeState, directory: LoadedVotes, epoch: Epoch): void {
-  if (compareEpochs(epoch, directory.stored.epoch) <= 0) return;
+/** Adopts another server's epoch if it succeeds ours. `isMutual` is true if the two servers list each other. */
+export function learnEpoch(
+  node: NodeState,
+  directory: LoadedVotes,
+  theirs: Epoch | null,
+  sender: { readonly machine: MachineId | null; readonly isMutual: boolean },
+): EpochOrder {
+  const ours = directory.stored.epoch;
+  const order = compareEpochs(theirs, ours, sender.isMutual);
+  if (theirs === null) return order;
+  if (order === "newer") {
+    // A new server may have taken the epoch of a clone together with a version, so only a member vouches for a reset.
+    const isReset = ours !== null && theirs.replaces.length > 0 && theirs.cluster !== ours.cluster;
+    if (isReset && !isAmong(theirs.members, sender) && !isMemberOf(node, directory, theirs)) return "foreign";
+    adoptEpoch(node, directory, theirs);
+  }
+  // An older release drops the cluster ID from the epochs that it passes on.
+  if (order === "same" && ours?.cluster === null && theirs.cluster !== null)
+    updateVoterState(directory, { epoch: theirs });
+  return order;
+}
+
+export function adoptEpoch(node: NodeState, directory: LoadedVotes, chosen: Epoch): void {
+  const before = directory.stored.epoch;
+  const { cluster, replaces, isManual } = chosen.cluster === null ? (before ?? chosen) : chosen;
+  const epoch = { ...chosen, cluster, replaces, isManual };
   updateVoterState(directory, { epoch, promised: null, accepted: null });
+  directory.announcedOn.clear();
+  directory.respondedAt.clear();
+  directory.lastPoll = null;
+  directory.unsettledSince = null;
+  directory.isAttached &&= cluster === before?.cluster;
   // Counts of the old epoch decide nothing in the new one, but no later base may be below them.
   for (const [path, activity] of directory.activity) {
     if (directory.records.has(path)) directory.records.set(path, currentRecordOf(node, directory, path));
@@ -150,20 +209,21 @@ export function adoptEpoch(node: NodeState, directory: LoadedVotes, epoch: Epoch
   }
   const voters = epoch.members.map(({ name }) => name).join(", ");
   logEvent(node, "voters_changed", { directory: directory.key, epoch: epoch.number, voters });
-  if (epoch.isForced && epoch.previous !== null)
+  if (epoch.isForced && !isFirstEpoch(epoch))
     logEvent(node, "voters_forced", {
       directory: directory.key,
       epoch: epoch.number,
       warning: FORCED_WARNING,
     });
   // The first epoch has no records to inherit.
-  if (epoch.previous === null && isMemberOf(node, directory, epoch)) activateVoter(node, directory, epoch);
+  if (isFirstEpoch(epoch) && isMemberOf(node, directory, epoch)) activateVoter(node, directory, epoch);
   schedulePollOfVoters(node.votes, directory, node.now.mono);
 }
 
 /** Makes this server a voter. Call it only when it has all the records that the epoch inherits. */
 export function activateVoter(node: NodeState, directory: LoadedVotes, { id, number }: Epoch): void {
   updateVoterState(directory, { activeIn: id });
+  directory.hasAvailableImages = false;
   logEvent(node, "voter_active", { directory: directory.key, epoch: number });
 }
 
@@ -171,11 +231,7 @@ const FORCED_WARNING =
   "the voters changed without a majority of the previous databases, so recent conditional changes may be lost";
 
 export function isMemberOf({ config }: NodeState, { stored }: LoadedVotes, { members }: Epoch): boolean {
-  return members.some(({ machine, token }) => machine === config.machine && token === stored.token);
-}
-
-function compareEpochs(a: Epoch | null, b: Epoch | null): number {
-  return (a?.number ?? 0) - (b?.number ?? 0) || compareText(a?.id ?? "", b?.id ?? "");
+  return holdsSeat(members, { machine: config.machine, token: stored.token });
 }
 
 export function compareBallots(a: Ballot, b: Ballot): number {

@@ -6,9 +6,12 @@
  */
 import { directoryAt } from "../../../boundary/config.ts";
 import type { Event } from "../../../boundary/event.ts";
-import type { MonoMs, VPath } from "../../../core/model/ids.ts";
+import { type Address, type ConnId, hostOf, type MonoMs, type VPath } from "../../../core/model/ids.ts";
+import { VOTERS_MAX } from "../../../core/model/votes.ts";
+import type { EpochAnnouncement } from "../../../core/wire/messages/membership-types.ts";
+import type { VoteResponse } from "../../../core/wire/messages/vote-types.ts";
 import type { Response } from "../../../core/wire/messages/message-types.ts";
-import type { Peer } from "../../../gossip/peer-table.ts";
+import { isPeerHost, type Peer } from "../../../gossip/peer-table.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -20,19 +23,23 @@ import {
   type VotesOperation,
   type VoteTag,
 } from "../../state/replication/votes.ts";
-import { isAmong } from "./epoch-plan.ts";
-import { advanceEpoch, reviewEpoch } from "./epochs.ts";
+import { evaluateNextUpload } from "../admission/admission.ts";
+import { advanceInquiries, failInquiries } from "./commands.ts";
+import { advanceEpoch } from "./epochs.ts";
+import { isAmong } from "./lineage.ts";
+import { reviewEpoch } from "./review.ts";
 import {
   handleVotesLoaded,
   handleVotesSaved,
   isLoaded,
+  type LoadedVotes,
   loadWhenDue,
   respondWithError,
-  saveIfAwaited,
+  saveChanges,
 } from "./persistence.ts";
 import { advanceConsultation, fail } from "./proposer.ts";
 import { ABSTENTIONS, endRound, NOT_SERVED, recordReply, sendDialledRequests } from "./rounds.ts";
-import { adoptEpoch, answerVoteRequest } from "./voter.ts";
+import { answerVoteRequest, learnEpoch } from "./voter.ts";
 
 /** Minimum delay of a poll that a peer's packet or response triggers. */
 const TRIGGERED_POLL_DELAY_MS = 1_000;
@@ -52,16 +59,51 @@ function advanceDirectory(node: NodeState, directory: DirectoryVotes): void {
   if (!isServed(node, directory)) {
     for (const { from } of directory.inbox.splice(0)) respondWithError(node, directory, from, NOT_SERVED);
     for (const consultation of directory.consultations) fail(node, directory, consultation, { kind: "busy" });
-    if (isLoaded(directory)) saveIfAwaited(node, directory);
+    failInquiries(node, directory, NOT_SERVED);
+    if (isLoaded(directory)) saveChanges(node, directory);
     return;
   }
   for (const round of directory.rounds.values()) sendDialledRequests(node, directory, round);
   if (isLoaded(directory)) {
     for (const request of directory.inbox.splice(0)) answerVoteRequest(node, directory, request);
+    useAnnouncements(node, directory);
+    advanceInquiries(node, directory);
     advanceEpoch(node, directory);
-    saveIfAwaited(node, directory);
-  } else loadWhenDue(node, directory);
+    saveChanges(node, directory);
+  } else {
+    loadWhenDue(node, directory);
+    if (!directory.isLoading) failInquiries(node, directory, "disk_failed");
+  }
   for (const consultation of directory.consultations) advanceConsultation(node, directory, consultation);
+}
+
+export function handleEpochAnnouncement(
+  node: NodeState,
+  conn: ConnId,
+  { path, epoch, isListed }: EpochAnnouncement,
+): void {
+  const address = node.connections.conns.get(conn)?.address;
+  const configured = directoryAt(node.config, path);
+  if (configured === undefined || address === undefined || !isPeerHost(node.gossip.view, address)) return;
+  if (!node.config.features.includes("votes")) return;
+  const { announcements } = openDirectoryVotes(node.votes, configured.key);
+  announcements.set(hostOf(address), { epoch, isMutual: isListed, hasVersion: false });
+}
+
+function useAnnouncements(node: NodeState, directory: LoadedVotes): void {
+  for (const [host, { epoch, isMutual, hasVersion }] of directory.announcements) {
+    const isFirst = directory.stored.epoch === null;
+    if (isFirst && !isMutual && !hasVersion) continue;
+    directory.announcements.delete(host);
+    if (
+      learnEpoch(node, directory, epoch, { machine: null, isMutual: isMutual || isFirst }) !== "foreign" ||
+      directory.foreign.size > 0
+    )
+      continue;
+    // A poll finds either a member that vouches for a reset, or the address to report.
+    directory.pollsAllPeers = true;
+    schedulePollOfVoters(node.votes, directory, node.now.mono + TRIGGERED_POLL_DELAY_MS);
+  }
 }
 
 function isServed({ config }: NodeState, { key }: DirectoryVotes): boolean {
@@ -75,6 +117,8 @@ export function reviewVoters(node: NodeState): void {
     for (const round of directory.rounds.values())
       if (!owned.includes(round) && node.now.mono - round.startedAt >= node.config.limits.requestMs)
         endRound(directory, round);
+    for (const conn of directory.announcedOn)
+      if (!node.connections.conns.has(conn)) directory.announcedOn.delete(conn);
     if (!isServed(node, directory)) setProblem(node, `voters of ${directory.key}`, null);
     else if (isLoaded(directory)) reviewEpoch(node, directory);
   }
@@ -89,14 +133,38 @@ export function handleVoteResponse(
   const directory = openDirectoryVotes(node.votes, key);
   const abstains = response?.type === "Error" && ABSTENTIONS.includes(response.text);
   const reply: RoundReply =
-    response?.type === "Vote" ? { kind: "response", response } : { kind: abstains ? "not_served" : "failed" };
-  const isPoll = directory.task?.round.id === round;
+    response?.type === "Vote" && isLoaded(directory)
+      ? examineResponse(node, directory, to, response)
+      : { kind: abstains ? "not_served" : "failed" };
   recordReply(node, directory, round, to, reply);
-  if (response?.type !== "Vote" || !isLoaded(directory)) return;
-  if (response.newerEpoch !== null) adoptEpoch(node, directory, response.newerEpoch);
-  const { epoch } = directory.stored;
-  if (!isPoll && epoch !== null && isAmong(epoch.members, response) && response.activeIn !== epoch.id)
+  const epoch = directory.stored?.epoch ?? null;
+  if (reply.kind !== "response" || epoch === null || directory.task?.round.id === round) return;
+  if (isAmong(epoch.members, reply.response) && reply.response.activeIn !== epoch.id)
     schedulePollOfVoters(node.votes, directory, node.now.mono + TRIGGERED_POLL_DELAY_MS);
+}
+
+/** Learns the responder's epoch and identity, unless it belongs to another cluster. */
+function examineResponse(
+  node: NodeState,
+  directory: LoadedVotes,
+  from: Address,
+  response: VoteResponse,
+): RoundReply {
+  const { machine, newerEpoch, otherCluster, activeIn } = response;
+  const isListed = node.gossip.view.listed.has(from);
+  const isMutual = isListed && response.isListed;
+  if (otherCluster !== null || learnEpoch(node, directory, newerEpoch, { machine, isMutual }) === "foreign") {
+    directory.pollsAllPeers ||= isMutual && directory.foreign.size === 0;
+    if (isListed && directory.foreign.size < VOTERS_MAX) directory.foreign.add(from);
+    return { kind: "foreign", response };
+  }
+  const { epoch } = directory.stored;
+  if (isListed) directory.machines.set(from, machine);
+  if (epoch !== null && isAmong(epoch.members, response)) {
+    directory.respondedAt.set(machine, node.now.mono);
+    directory.isAttached ||= isMutual && activeIn !== null && machine !== node.config.machine;
+  }
+  return { kind: "response", response };
 }
 
 export function handleVotesDiskResult(
@@ -104,11 +172,19 @@ export function handleVotesDiskResult(
   { kind, key }: VotesOperation,
   result: DiskResult,
 ): void {
-  (kind === "load_votes" ? handleVotesLoaded : handleVotesSaved)(
-    node,
-    openDirectoryVotes(node.votes, key),
-    result,
-  );
+  const directory = openDirectoryVotes(node.votes, key);
+  const mayBlockUploads = !directory.hasDurableEpoch;
+  (kind === "load_votes" ? handleVotesLoaded : handleVotesSaved)(node, directory, result);
+  if (mayBlockUploads && node.runtime.phase === "running")
+    for (const path of Array.from(node.admission.queues.keys())) evaluateNextUpload(node, path);
+}
+
+export function handleCommandVerified(
+  { votes }: NodeState,
+  { key, inquiry }: Extract<VotesOperation, { kind: "verify_command" }>,
+  isAuthorised: boolean,
+): void {
+  openDirectoryVotes(votes, key).inquiries.push({ ...inquiry, isAuthorised, firstRound: votes.nextRound });
 }
 
 export function handleVoteVerified(
@@ -130,8 +206,7 @@ export function noteConnectionChange({ votes }: NodeState): void {
 export function notePeerRestart(node: NodeState, peer: Peer): void {
   for (const directory of node.votes.directories.values()) {
     const members = directory.stored?.epoch?.members ?? [];
-    const mayBeVoter = isAmong(members, peer) || isAmong(directory.wanted?.voters ?? [], peer);
-    if (mayBeVoter && isAmong(members, node.config)) restartReview(node, directory);
+    if (isAmong(members, peer) && isAmong(members, node.config)) restartReview(node, directory);
   }
 }
 
@@ -140,14 +215,19 @@ export function handlePeerListChange(
   { peers, troubles = [], isPartial }: Extract<Event, { kind: "peers_resolved" }>,
 ): void {
   const resolved = new Set(["peers.txt", ...peers.map(({ name }) => name)]);
-  const failing = troubles.map(({ name }) => name).filter((name) => !resolved.has(name));
-  node.votes.unresolved = isPartial === undefined ? [] : failing.length > 0 ? failing : null;
+  node.votes.isResolving = isPartial === true && troubles.every(({ name }) => resolved.has(name));
+  const { listed } = node.gossip.view;
+  for (const directory of node.votes.directories.values()) {
+    directory.isAttached = false;
+    directory.announcedOn.clear();
+    for (const addresses of [directory.machines, directory.foreign])
+      for (const address of addresses.keys()) if (!listed.has(address)) addresses.delete(address);
+  }
   handleVoterSettingsChange(node);
 }
 
 export function handleVoterSettingsChange(node: NodeState): void {
   for (const directory of node.votes.directories.values()) {
-    directory.wanted = null;
     schedulePollOfVoters(node.votes, directory, node.now.mono);
     restartReview(node, directory);
   }
@@ -158,5 +238,5 @@ function restartReview(node: NodeState, directory: DirectoryVotes): void {
   node.votes.isDirty = true;
   schedulePollOfVoters(node.votes, directory, at);
   directory.reviewAt = Math.min(directory.reviewAt, at) as MonoMs;
-  directory.reviewDelayMs = 0;
+  directory.unsettledSince = null;
 }

@@ -1,4 +1,4 @@
-/** State of the voting protocol. A server has none for a directory until it takes part in a conditional change there. */
+/** State of the voting protocol. A server has none for a directory until some server has requested a vote there. */
 import type { Address, ConnId, MachineId, MonoMs, VPath } from "../../../core/model/ids.ts";
 import type {
   Ballot,
@@ -19,18 +19,21 @@ import type {
 } from "../../../core/wire/messages/vote-types.ts";
 import type { UploadTicket } from "./admission.ts";
 import type { Requester } from "./serving.ts";
+import type { VotersRequest } from "../../../core/wire/messages/membership-types.ts";
 
 /** The address of another server, or null for this server. */
 export type VoteTarget = Address | null;
 
 export type RoundReply =
-  | { readonly kind: "dialling"; readonly conn: ConnId }
+  /** `conn` is null while the limit on the rate of new connections delays the dial. */
+  | { readonly kind: "dialling"; readonly conn: ConnId | null }
   | { readonly kind: "pending" }
   | { readonly kind: "failed" }
   /** The server does not have the `votes` feature. */
   | { readonly kind: "unsupported" }
   /** The server does not have the directory, or refuses the path, key or timestamp of a reservation. */
   | { readonly kind: "not_served" }
+  | { readonly kind: "foreign"; readonly response: VoteResponse }
   | { readonly kind: "response"; readonly response: VoteResponse };
 
 /** One request, sent to several servers, and their replies so far. */
@@ -81,16 +84,28 @@ export type Consultation = {
   failedRound: Round | null;
 };
 
+/** A request of `ciruela voters`, which waits for a poll whose ID is at least `firstRound`. */
+export type Inquiry = {
+  readonly requester: Requester;
+  readonly request: VotersRequest;
+  readonly firstRound: number;
+  /** Whether a master key has signed the command. Null until that has been verified. */
+  readonly isAuthorised: boolean | null;
+};
+
+/** An epoch that a peer has announced. `hasVersion` is set once a validly signed version has followed it. */
+export type Announcement = { readonly epoch: Epoch; readonly isMutual: boolean; hasVersion: boolean };
+
 /** The current step of finding, changing or joining the epoch. */
 export type EpochTask =
-  | { readonly kind: "poll"; readonly round: Round }
+  | { readonly kind: "poll"; readonly round: Round; readonly isOfAllPeers: boolean }
   | {
       readonly kind: "prepare" | "accept";
       readonly round: Round;
       readonly ballot: Ballot;
       readonly epoch: Epoch;
       readonly isForced: boolean;
-      readonly electorate: number;
+      readonly quorum: number;
     }
   | { readonly kind: "copy"; readonly round: Round; readonly sources: readonly RecordSource[] };
 
@@ -100,11 +115,11 @@ export type RecordSource = { readonly address: Address; readonly token: string }
 /** The conclusion of a poll of the voters. */
 export type PollResult = {
   readonly startedAt: MonoMs;
-  /** Why a derived list cannot provide the guarantee, if the current epoch has no majority either. */
+  /** Why no first epoch will be created. */
   readonly obstacle: UnguardedReason | null;
   readonly noMajority: MissingMajority | null;
-  /** The servers that should be active voters, but were not. */
-  readonly laggards: readonly Address[];
+  /** The members that did not vote. */
+  readonly laggards: readonly Member[];
 };
 
 /** A voter's volatile state for one path. */
@@ -122,10 +137,14 @@ export type DirectoryVotes = {
   /** Null until the directory's files have been read. */
   stored: VoterState | null;
   isLoading: boolean;
+  /** When to read the files, or when they were read. */
   loadAt: MonoMs;
+  hasDurableEpoch: boolean;
   /** The error of the latest read or write, or null if it succeeded. */
   diskError: { readonly code: string; readonly at: MonoMs } | null;
   readonly records: Map<VPath, VoteRecord>;
+  /** The sorted keys of `records`, or null if they must be sorted again. */
+  sortedPaths: readonly VPath[] | null;
   readonly activity: Map<VPath, PathActivity>;
   /** Changes that have not been written, and the responses that wait for them. */
   unsaved: UnsavedVotes;
@@ -133,38 +152,49 @@ export type DirectoryVotes = {
   readonly inbox: VoterRequest[];
   readonly rounds: Map<number, Round>;
   consultations: Consultation[];
-  /** The machine at each address according to our polls, or null if that server does not serve the directory. */
-  readonly identities: Map<Address, MachineId | null>;
-  /** The addresses under which the polled servers list this one. */
-  listedAs: readonly Address[];
+  inquiries: Inquiry[];
+  /** The random value that the next command must sign. */
+  challenge: string | null;
+  /** The announcements that the planner has not used yet, by the sender's IP address. */
+  readonly announcements: Map<string, Announcement>;
+  /** The connections on which we have announced our epoch. */
+  readonly announcedOn: Set<ConnId>;
+  /** The machine that last responded at each listed address, which gossip may not have shown yet. */
+  readonly machines: Map<Address, MachineId>;
+  /** When each member last responded. */
+  readonly respondedAt: Map<MachineId, MonoMs>;
+  /** The listed addresses at which a server of another cluster has responded. */
+  readonly foreign: Set<Address>;
+  /** True once an active voter that we list has confirmed that it lists us. */
+  isAttached: boolean;
+  /** True once a poll has shown that no server has an image that our records name and we lack. */
+  hasAvailableImages: boolean;
   task: EpochTask | null;
   pollAt: MonoMs | null;
-  /** True once a poll has had time to identify the listed servers. */
-  hasPolled: boolean;
+  /** True if the next poll includes every peer. */
+  pollsAllPeers: boolean;
   lastPoll: PollResult | null;
-  /** When to check again whether the epoch matches the configuration, and the delay after that. */
+  /** When to check whether the list needs a poll, and since when it has needed one. */
   reviewAt: MonoMs;
-  reviewDelayMs: number;
+  unsettledSince: MonoMs | null;
+  /** When to look for records that can be deleted. */
+  sweepAt: MonoMs;
   /** The greatest ballot round seen in the current epoch. */
   ballotRound: number;
-  /** The list that the configuration calls for, as of the last poll or review. */
-  wanted: WantedVoters | null;
 };
 
 export type UnsavedVotes = {
+  /** The paths whose records have changed or been deleted. */
   readonly paths: Set<VPath>;
   hasState: boolean;
+  hasEpoch: boolean;
   readonly responses: DeferredResponse[];
 };
 
-/** A seat in the list that the configuration calls for, with every address at which the server may respond. */
-export type WantedVoter = Pick<Member, "machine" | "name"> & { readonly addresses: readonly Address[] };
-export type WantedVoters = { readonly isPinned: boolean; readonly voters: readonly WantedVoter[] };
-
 export type VotesState = {
   readonly directories: Map<string, DirectoryVotes>;
-  /** The entries of `peers.txt` that do not resolve. Null while the first lookup of an entry is running. */
-  unresolved: readonly string[] | null;
+  /** True while the first lookup of an entry of `peers.txt` is running. */
+  isResolving: boolean;
   nextRound: number;
   /** True if the planner has new input. */
   isDirty: boolean;
@@ -173,14 +203,15 @@ export type VotesState = {
 
 export type VotesOperation =
   | { readonly kind: "load_votes" | "save_votes"; readonly key: string }
+  | { readonly kind: "verify_command"; readonly key: string; readonly inquiry: Inquiry }
   | { readonly kind: "verify_vote"; readonly key: string; readonly request: VoterRequest };
 
 export function createVotesState(): VotesState {
-  return { directories: new Map(), unresolved: null, nextRound: 1, isDirty: false, wakeAt: null };
+  return { directories: new Map(), isResolving: true, nextRound: 1, isDirty: false, wakeAt: null };
 }
 
 export function noUnsavedVotes(): UnsavedVotes {
-  return { paths: new Set(), hasState: false, responses: [] };
+  return { paths: new Set(), hasState: false, hasEpoch: false, responses: [] };
 }
 
 /** Returns the state of a configured directory, which the planner loads from the database on first use. */
@@ -191,24 +222,33 @@ export function openDirectoryVotes(votes: VotesState, key: string): DirectoryVot
     stored: null,
     isLoading: false,
     loadAt: 0 as MonoMs,
+    hasDurableEpoch: false,
     diskError: null,
     records: new Map(),
+    sortedPaths: null,
     activity: new Map(),
     unsaved: noUnsavedVotes(),
     saving: null,
     inbox: [],
     rounds: new Map(),
     consultations: [],
-    identities: new Map(),
-    listedAs: [],
+    inquiries: [],
+    challenge: null,
+    announcements: new Map(),
+    announcedOn: new Set(),
+    machines: new Map(),
+    respondedAt: new Map(),
+    foreign: new Set(),
+    isAttached: false,
+    hasAvailableImages: false,
     task: null,
     pollAt: null,
-    hasPolled: false,
+    pollsAllPeers: false,
     lastPoll: null,
     reviewAt: 0 as MonoMs,
-    reviewDelayMs: 0,
+    unsettledSince: null,
+    sweepAt: 0 as MonoMs,
     ballotRound: 0,
-    wanted: null,
   };
   votes.directories.set(key, directory);
   return directory;
@@ -253,4 +293,18 @@ export function schedulePollOfVoters(votes: VotesState, directory: DirectoryVote
   if (directory.pollAt !== null && directory.pollAt <= at) return;
   directory.pollAt = at as MonoMs;
   votes.isDirty = true;
+}
+
+/** Limits the rate at which waiting clients make a server poll. */
+export const POLL_INTERVAL_MS = 250;
+
+export function schedulePollForClient(
+  { votes }: { readonly votes: VotesState },
+  directory: DirectoryVotes,
+): void {
+  schedulePollOfVoters(
+    votes,
+    directory,
+    (directory.lastPoll?.startedAt ?? -POLL_INTERVAL_MS) + POLL_INTERVAL_MS,
+  );
 }

@@ -1,0 +1,109 @@
+/**
+ * Decides from gossip when the voters need a poll, and which peers it includes. A small, healthy cluster sends none.
+ * A poll decides what follows, so a wrong suspicion costs only its messages.
+ */
+import { sample } from "../../../core/base/prng.ts";
+import { supportsFeature } from "../../../core/features/feature.ts";
+import type { MonoMs } from "../../../core/model/ids.ts";
+import { type Epoch, VOTERS_MAX } from "../../../core/model/votes.ts";
+import type { PeerListEntry } from "../../../gossip/peer-table.ts";
+import { setProblem } from "../../state/monitoring/problems.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { schedulePollOfVoters } from "../../state/replication/votes.ts";
+import { roundDownToOdd } from "./epoch-plan.ts";
+import { isAmong } from "./lineage.ts";
+import type { LoadedVotes } from "./persistence.ts";
+import { isSilent } from "./poll-summary.ts";
+import { awaitsImages, isObsolete } from "./unbacked-records.ts";
+import {
+  configuredServersOf,
+  isSameList,
+  listedMachinesOf,
+  machineAt,
+  servingEntriesOf,
+  voterCountOf,
+  voterListModeOf,
+  voterListOf,
+} from "./voter-list.ts";
+
+export const REVIEW_DELAY_MS = 2_000;
+/** The pause between polls grows with the time for which the list has been unsettled, up to this limit. */
+const REVIEW_DELAY_MS_MAX = 10_000;
+const STUCK_MS = 60_000;
+const RECORD_SWEEP_MS = 60_000;
+
+export function reviewEpoch(node: NodeState, directory: LoadedVotes): void {
+  const { epoch } = directory.stored;
+  const { mono } = node.now;
+  if (epoch === null || directory.task !== null || mono < directory.reviewAt) return;
+  const pinned =
+    voterListModeOf(node, directory) === "pinned" ? configuredServersOf(node, directory) : epoch.members;
+  const differs = !isSameList(voterListOf(pinned), voterListOf(epoch.members));
+  const isUnsettled =
+    differs ||
+    directory.foreign.size > 0 ||
+    (isAmong(epoch.members, node.config) && mayNeedRepair(node, directory, epoch));
+  directory.unsettledSince = isUnsettled ? (directory.unsettledSince ?? mono) : null;
+  const unsettledMs = mono - (directory.unsettledSince ?? mono);
+  if (isUnsettled || isSweepDue(node, directory)) schedulePollOfVoters(node.votes, directory, mono);
+  directory.reviewAt = (mono + Math.min(REVIEW_DELAY_MS_MAX, REVIEW_DELAY_MS + unsettledMs / 4)) as MonoMs;
+  const names = (servers: readonly { readonly name: string }[]): string =>
+    servers.map(({ name }) => name).join(", ");
+  const problems = [
+    ...(directory.foreign.size === 0
+      ? []
+      : [
+          `another cluster has the listed address ${[...directory.foreign].join(", ")}: remove it from peers.txt or, to merge the clusters, run \`ciruela voters reset\` with servers of both`,
+        ]),
+    ...(differs && unsettledMs >= STUCK_MS
+      ? [
+          `the voters are still ${names(epoch.members)}, but server.yaml pins ${names(pinned)}: give a majority of the current voters the same value, and start the new ones; if most voters are permanently lost, run \`ciruela voters reset\``,
+        ]
+      : []),
+  ];
+  setProblem(node, `voters of ${directory.key}`, problems[0] ?? null);
+}
+
+function mayNeedRepair(node: NodeState, directory: LoadedVotes, { members }: Epoch): boolean {
+  const { lastPoll } = directory;
+  if (lastPoll === null || lastPoll.laggards.some((member) => !isSilent(node, directory, member)))
+    return true;
+  if (awaitsImages(node, directory)) return true;
+  const spares = nonMembersOf(node, directory).filter((entry) => isSpare(node, entry)).length;
+  const target = voterCountOf(node, directory);
+  if (target === 0 || spares === 0) return false;
+  const listed = listedMachinesOf(node, directory);
+  return (
+    roundDownToOdd(Math.min(target, members.length + spares)) > members.length ||
+    members.some((member) => !listed.has(member.machine) || isSilent(node, directory, member))
+  );
+}
+
+function isSweepDue(node: NodeState, directory: LoadedVotes): boolean {
+  if (node.now.mono < directory.sweepAt) return false;
+  directory.sweepAt = (node.now.mono + RECORD_SWEEP_MS) as MonoMs;
+  return [...directory.records.values()].some((record) => isObsolete(node, record));
+}
+
+function nonMembersOf(node: NodeState, directory: LoadedVotes): readonly PeerListEntry[] {
+  const known = [node.config, ...(directory.stored.epoch?.members ?? [])];
+  return servingEntriesOf(node, directory).filter(
+    (entry) => !entry.isDelisted && !isAmong(known, { machine: machineAt(node, directory, entry) }),
+  );
+}
+
+function isSpare({ now, config }: NodeState, { currentPeer }: PeerListEntry): boolean {
+  return (
+    currentPeer !== null &&
+    supportsFeature(currentPeer, "membership") &&
+    now.mono - currentPeer.lastSeenAt < config.limits.silenceMs
+  );
+}
+
+/** Returns a few peers that may become voters, or that may know a newer epoch if all of our voters have gone. */
+export function samplePeers(node: NodeState, directory: LoadedVotes): readonly PeerListEntry[] {
+  const others = nonMembersOf(node, directory);
+  const spares = others.filter((entry) => isSpare(node, entry));
+  const hasMajority = directory.lastPoll?.noMajority === null;
+  return sample(node.runtime.prng, hasMajority ? spares : others, (VOTERS_MAX - 1) / 2);
+}

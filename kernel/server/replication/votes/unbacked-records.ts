@@ -1,0 +1,88 @@
+/**
+ * Handles vote records whose version this server does not hold. Every poll asks the other servers about them.
+ *
+ * If another server has the version, we are still fetching it, and that server must not be switched off. If no member has
+ * it and our tombstone covers the record, the record is deleted: the tombstone refuses every grant that it would refuse.
+ */
+import { sample } from "../../../core/base/prng.ts";
+import { keyOf, type VPath } from "../../../core/model/ids.ts";
+import type { VersionId, VoteRecord } from "../../../core/model/votes.ts";
+import { type PathVersion, STATUS_VERSIONS_MAX } from "../../../core/wire/messages/vote-types.ts";
+import { getEntry, headOf, heldVersionAt } from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { compareVersions } from "../../../reconciliation/version.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import type { DirectoryVotes, Round } from "../../state/replication/votes.ts";
+import { deleteRecord } from "./persistence.ts";
+import type { PollSummary } from "./poll-summary.ts";
+
+/** A record is kept for this long after its last reservation, whose client may still request the outcome. */
+const RECORD_AGE_MS_MIN = 60_000;
+
+function covers(version: VersionId | null, base: VersionId | null): boolean {
+  return base === null || (version !== null && compareVersions(version, base) >= 0);
+}
+
+export function holdsVersion({ catalog }: NodeState, { path, version }: PathVersion): boolean {
+  const held = heldVersionAt(catalog, path);
+  return held !== null && covers(held, version);
+}
+
+function lacksImage({ catalog }: NodeState, { path, base }: VoteRecord): boolean {
+  return (
+    !covers(heldVersionAt(catalog, path), base) && !covers(sparseMetadataAt(catalog.sparse, path).floor, base)
+  );
+}
+
+export function isObsolete({ catalog, now }: NodeState, { path, base, reserved }: VoteRecord): boolean {
+  const { floor } = sparseMetadataAt(catalog.sparse, path);
+  if (floor === null || headOf(getEntry(catalog, path)) !== null) return false;
+  return covers(floor, base) && reserved <= Math.min(floor.timestamp, now.wall - RECORD_AGE_MS_MIN);
+}
+
+export function awaitsImages(node: NodeState, { records, hasAvailableImages }: DirectoryVotes): boolean {
+  return !hasAvailableImages && [...records.values()].some((record) => lacksImage(node, record));
+}
+
+/** Returns true while this server lacks the images of its records, or versions that it found when it started. */
+export function isFetching(node: NodeState, directory: DirectoryVotes): boolean {
+  const { isDone, reports } = node.antiEntropy.catchUp;
+  if (awaitsImages(node, directory)) return true;
+  if (isDone) return false;
+  if (reports.size === 0) return node.gossip.view.peers.size > 0;
+  return [...reports.values()].some(({ unmatched }) =>
+    [...unmatched.keys()].some((base) => keyOf(base) === directory.key),
+  );
+}
+
+/** Returns the versions about which a poll asks. */
+export function unbackedVersionsOf(node: NodeState, directory: DirectoryVotes): readonly PathVersion[] {
+  const isAwaiting = awaitsImages(node, directory);
+  const records = [...directory.records.values()].filter((record) =>
+    (isAwaiting ? lacksImage : isObsolete)(node, record),
+  );
+  return sample(node.runtime.prng, records, STATUS_VERSIONS_MAX).map(({ path, base }) => ({
+    path,
+    version: isAwaiting ? base : null,
+  }));
+}
+
+export function settleUnbackedRecords(
+  node: NodeState,
+  directory: DirectoryVotes,
+  { request: { operation }, replies }: Round,
+  { voters, responses }: PollSummary,
+): void {
+  if (operation.kind !== "status") return;
+  const held = new Set<VPath>(
+    responses.flatMap(({ result }) => (result.kind === "status" ? (result.member?.held ?? []) : [])),
+  );
+  const isConclusive = [...replies.values()].every(({ kind }) => kind !== "pending");
+  if (held.size === 0 && isConclusive) directory.hasAvailableImages = true;
+  if (voters.length === 0 || voters.some(({ status }) => status === null)) return;
+  for (const { path, version } of operation.versions) {
+    const record = directory.records.get(path);
+    if (record !== undefined && version === null && !held.has(path) && isObsolete(node, record))
+      deleteRecord(directory, path);
+  }
+}
