@@ -112,6 +112,7 @@ const KERNEL_INTERFACE = [
   "client/update/",
   "client/upload/replace-outcome.ts",
   "client/upload/uploader.ts",
+  "client/voters/voters-client.ts",
   "core/base/assert.ts",
   "core/base/bounded-map.ts",
   "core/base/brand.ts",

@@ -53,6 +53,8 @@ import {
 import { votersPayload } from "../../signatures/payload.ts";
 import { selectServers, type VotersView } from "./server-selection.ts";
 
+export type { PolledServer, VotersView };
+
 export type VotersConfig = {
   /** The configured directory, as `/KEY`. */
   readonly path: VPath;

@@ -1,11 +1,9 @@
 /** Prints the result of `ciruela voters`, and chooses its exit status. */
-import type { VotersView } from "../../../../kernel/client/voters/server-selection.ts";
 import type {
-  VotersConfig,
+PolledServer,  VotersConfig,
   VotersFailure,
-  VotersResult,
+  VotersResult,VotersView,
 } from "../../../../kernel/client/voters/voters-client.ts";
-import type { PolledServer, ServerState } from "../../../../kernel/core/wire/messages/membership-types.ts";
 import { SYSEXIT } from "../../session/exit-status.ts";
 import { jsonObject, type NestedJsonFields } from "../json/json-schema.ts";
 import { unreachableAdvice } from "../notices/auth-failures.ts";
@@ -16,7 +14,7 @@ import { printable } from "../text-formatting.ts";
 
 const NAMES_MAX = 12;
 
-const STATE_TEXTS: Readonly<Record<ServerState, string>> = {
+const STATE_TEXTS: Readonly<Record<PolledServer["state"], string>> = {
   ready: "is ready",
   fetching: "is still fetching versions",
   joining: "is still copying the voting records",

@@ -1,9 +1,11 @@
 /** Tests conditional changes on real servers while voters stop, lose their databases and are replaced. */
+import { execFileSync } from "node:child_process";
 import { cpSync, existsSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { until } from "../../../support/rig/child-processes.ts";
+import { configureClosedMode } from "../../../support/rig/closed-mode.ts";
 import {
   ClusterRig,
   parseJsonResult,
@@ -92,7 +94,7 @@ test("without a majority, a change names the missing voters and changes nothing"
   await until("the client warns", () => stderr.includes("waiting for a majority"));
   child.kill("SIGKILL");
   expect(stderr).toMatch(
-    /\(1 of 3 available; 127\.0\.141\.2\S* is unreachable, 127\.0\.141\.3\S* is unreachable\).*force-voters: \d/,
+    /\(1 of 3 available; 127\.0\.141\.2\S* is unreachable, 127\.0\.141\.3\S* is unreachable\).*ciruela voters reset/,
   );
   expect(has(1, "alone")).toBe(false);
   expect(await rig.page(1, "/downloading/")).toEqual({});
@@ -123,4 +125,63 @@ test("`force-voters` gives up a lost majority, and warns of the risk", async () 
   const result = await putFile("after-loss", 1);
   expect(parseJsonResult(result)).toMatchObject({ status: 0, uploads: [{ outcome: "made" }] });
   expect(rig.logOf(1)).toContain("recent conditional changes may be lost");
+});
+
+describe.each(["open", "closed"])("`ciruela voters` in %s mode", (mode) => {
+  const ALL = [1, 2, 3, 4];
+  let own: ClusterRig;
+  beforeAll(async () => {
+    own = await ClusterRig.create("127.0.141");
+    for (const server of ALL) {
+      own.configure(server, ALL);
+      if (mode === "closed") configureClosedMode(own.configOf(server));
+    }
+    await own.startAll(ALL.length);
+    const source = writeFileTree(own.path("source"), { first: "first" });
+    expect(await own.sync("--replace", `${source}:/site/current`, "--confirm", "4", own.addressOf(1))).toMatchObject({ status: 0 });
+  }, 60_000);
+  afterAll(() => own.close());
+
+  /** Runs a command, in which a number stands for the address of that server. */
+  async function run(command: string, ...words: readonly (string | number)[]) {
+    const args = words.map((word) => (typeof word === "number" ? own.addressOf(word) : word));
+    const result = await own.client(own.signed(command, "--json", "-d", "/site/current", ...args));
+    const rows = parseJsonRows(result);
+    const list = rows.find(({ type }) => type === "voters");
+    const names = ((list?.["voters"] ?? []) as { hostname: string | null }[]).map(({ hostname }) => hostname ?? "").toSorted();
+    const warnings = warningsOf(result).map(({ reason }) => reason).filter((reason) => reason !== "new_cluster");
+    return { ...parseJsonResult(result), list, names, warnings, check: rows.find(({ check }) => check === "voters") };
+  }
+  const change = (file: string) => run("put-file", "-s", own.path("source", "first"), "-f", file, 1);
+
+  test("creates a list, and refuses another first list, an unknown name and a key that is no master key", async () => {
+    expect(await run("voters", "add", "n2", 1)).toMatchObject({ status: 77, reason: "not_initialised" });
+    expect(await run("voters", "init", 1, 2)).toMatchObject({ status: 0, names: ["n1", "n2"], list: { mode: "manual", changed: true } });
+    expect(await run("voters", "init", 2, 1)).toMatchObject({ status: 0, list: { changed: false } });
+    expect(await run("voters", "init", 1)).toMatchObject({ status: 77, reason: "already_initialised" });
+    expect(await run("voters", "remove", 9, 1)).toMatchObject({ status: 64, reason: "unknown_server" });
+    execFileSync("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-f", own.path("other")]);
+    expect(await own.client(["voters", "add", "-d", "site", "-i", own.path("other"), own.addressOf(3), own.addressOf(1)])).toMatchObject({ status: 77 });
+    expect(await run("status", 1)).toMatchObject({ status: 0, names: ["n1", "n2"], warnings: ["voters_at_risk"] });
+    expect(await change("/before")).toMatchObject({ status: 0, warnings: [] });
+  }, 60_000);
+
+  test("adds a voter, replaces a stopped one through the second host, and removes one", async () => {
+    expect(await run("voters", "add", "n3", 1)).toMatchObject({ status: 0, names: ["n1", "n2", "n3"] });
+    expect(await run("doctor", 1)).toMatchObject({ check: { status: "ok", message: "/site: n1, n2 and n3 (manual)" } });
+    await own.stop(2);
+    for (const changed of [true, false])
+      expect(await run("voters", "replace", 2, 4, 2, 1)).toMatchObject({ status: 0, names: ["n1", "n3", "n4"], list: { changed } });
+    expect(await run("voters", "remove", 3, 3)).toMatchObject({ status: 0, names: ["n1", "n4"] });
+  }, 60_000);
+
+  test("resets a list that has lost its majority", async () => {
+    await own.stop(4);
+    expect(await run("status", 1)).toMatchObject({ status: 0, warnings: ["voters_blocked"] });
+    const reset = await run("voters", "reset", 1, 3);
+    expect(reset).toMatchObject({ status: 0, names: ["n1", "n3"], warnings: ["voters_reset"] });
+    expect(await run("voters", "list", 3)).toMatchObject({ status: 0, list: { cluster_id: reset.list?.["cluster_id"] } });
+    expect(await change("/after")).toMatchObject({ status: 0, warnings: [] });
+    expect(existsSync(join(own.rootOf(3), "current", "before"))).toBe(true);
+  }, 60_000);
 });
