@@ -1,8 +1,10 @@
 /** Prints the result of `ciruela voters`, and chooses its exit status. */
 import type {
-PolledServer,  VotersConfig,
+  PolledServer,
+  VotersConfig,
   VotersFailure,
-  VotersResult,VotersView,
+  VotersResult,
+  VotersView,
 } from "../../../../kernel/client/voters/voters-client.ts";
 import { SYSEXIT } from "../../session/exit-status.ts";
 import { jsonObject, type NestedJsonFields } from "../json/json-schema.ts";

@@ -4,9 +4,11 @@ import {
   type Diagnostics,
   type DirectoryDiagnostics,
   NOT_SET,
+  type VoterDiagnostics,
 } from "../../../boundary/status/diagnostics-page.ts";
 import { parseRfc3339 } from "../../../core/base/rfc3339.ts";
 import { compareText } from "../../../core/base/text.ts";
+import { supportsFeature } from "../../../core/features/feature.ts";
 import { byHookEvent } from "../../../core/model/hook-events.ts";
 import type { VPath } from "../../../core/model/ids.ts";
 import type { PublicKey } from "../../../signatures/public-key.ts";
@@ -16,6 +18,8 @@ import { addressesOfServers } from "../../cluster/membership/failure-detector.ts
 import { isBelowReserve } from "../../maintenance/gc/free-space-monitor.ts";
 import { unavailableDirectories } from "../../maintenance/scrub/unmounted-volumes.ts";
 import { authorisedKeysFor, everAcceptedKeysOf } from "../../replication/admission/authorised-keys.ts";
+import { isActiveVoter } from "../../replication/votes/register.ts";
+import { isUnusedPair, voterListModeOf } from "../../replication/votes/voter-list.ts";
 import type { NodeState } from "../../state/node-state.ts";
 
 export function diagnosticsPage(node: NodeState): Diagnostics {
@@ -74,6 +78,26 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
     directory: root,
     write_error: volume?.refusal?.code ?? null,
     unavailable: unavailableDirectories(node).filter((each) => `${each}/`.startsWith(`/${key}/`)),
+    ...(supportsFeature(node.config, "membership") ? { voters: describeVoters(node, key) } : {}),
+  };
+}
+
+function describeVoters(node: NodeState, key: string): VoterDiagnostics | null {
+  const directory = node.votes.directories.get(key);
+  const epoch = directory?.stored?.epoch ?? null;
+  if (directory === undefined || epoch === null) return null;
+  const mode = voterListModeOf(node, directory);
+  if (isUnusedPair(epoch, mode)) return null;
+  return {
+    cluster_id: epoch.cluster,
+    epoch: epoch.number,
+    mode,
+    is_voting: isActiveVoter(directory),
+    members: epoch.members.map(({ machine, name, address }) => ({
+      machine_id: machine,
+      name,
+      addr: address,
+    })),
   };
 }
 

@@ -138,7 +138,9 @@ describe.each(["open", "closed"])("`ciruela voters` in %s mode", (mode) => {
     }
     await own.startAll(ALL.length);
     const source = writeFileTree(own.path("source"), { first: "first" });
-    expect(await own.sync("--replace", `${source}:/site/current`, "--confirm", "4", own.addressOf(1))).toMatchObject({ status: 0 });
+    expect(
+      await own.sync("--replace", `${source}:/site/current`, "--confirm", "4", own.addressOf(1)),
+    ).toMatchObject({ status: 0 });
   }, 60_000);
   afterAll(() => own.close());
 
@@ -148,30 +150,65 @@ describe.each(["open", "closed"])("`ciruela voters` in %s mode", (mode) => {
     const result = await own.client(own.signed(command, "--json", "-d", "/site/current", ...args));
     const rows = parseJsonRows(result);
     const list = rows.find(({ type }) => type === "voters");
-    const names = ((list?.["voters"] ?? []) as { hostname: string | null }[]).map(({ hostname }) => hostname ?? "").toSorted();
-    const warnings = warningsOf(result).map(({ reason }) => reason).filter((reason) => reason !== "new_cluster");
-    return { ...parseJsonResult(result), list, names, warnings, check: rows.find(({ check }) => check === "voters") };
+    const names = ((list?.["voters"] ?? []) as { hostname: string | null }[])
+      .map(({ hostname }) => hostname ?? "")
+      .toSorted();
+    const warnings = warningsOf(result)
+      .map(({ reason }) => reason)
+      .filter((reason) => reason !== "new_cluster");
+    return {
+      ...parseJsonResult(result),
+      list,
+      names,
+      warnings,
+      check: rows.find(({ check }) => check === "voters"),
+    };
   }
   const change = (file: string) => run("put-file", "-s", own.path("source", "first"), "-f", file, 1);
 
   test("creates a list, and refuses another first list, an unknown name and a key that is no master key", async () => {
     expect(await run("voters", "add", "n2", 1)).toMatchObject({ status: 77, reason: "not_initialised" });
-    expect(await run("voters", "init", 1, 2)).toMatchObject({ status: 0, names: ["n1", "n2"], list: { mode: "manual", changed: true } });
+    expect(await run("voters", "init", 1, 2)).toMatchObject({
+      status: 0,
+      names: ["n1", "n2"],
+      list: { mode: "manual", changed: true },
+    });
     expect(await run("voters", "init", 2, 1)).toMatchObject({ status: 0, list: { changed: false } });
     expect(await run("voters", "init", 1)).toMatchObject({ status: 77, reason: "already_initialised" });
     expect(await run("voters", "remove", 9, 1)).toMatchObject({ status: 64, reason: "unknown_server" });
     execFileSync("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-f", own.path("other")]);
-    expect(await own.client(["voters", "add", "-d", "site", "-i", own.path("other"), own.addressOf(3), own.addressOf(1)])).toMatchObject({ status: 77 });
-    expect(await run("status", 1)).toMatchObject({ status: 0, names: ["n1", "n2"], warnings: ["voters_at_risk"] });
+    expect(
+      await own.client([
+        "voters",
+        "add",
+        "-d",
+        "site",
+        "-i",
+        own.path("other"),
+        own.addressOf(3),
+        own.addressOf(1),
+      ]),
+    ).toMatchObject({ status: 77 });
+    expect(await run("status", 1)).toMatchObject({
+      status: 0,
+      names: ["n1", "n2"],
+      warnings: ["voters_at_risk"],
+    });
     expect(await change("/before")).toMatchObject({ status: 0, warnings: [] });
   }, 60_000);
 
   test("adds a voter, replaces a stopped one through the second host, and removes one", async () => {
     expect(await run("voters", "add", "n3", 1)).toMatchObject({ status: 0, names: ["n1", "n2", "n3"] });
-    expect(await run("doctor", 1)).toMatchObject({ check: { status: "ok", message: "/site: n1, n2 and n3 (manual)" } });
+    expect(await run("doctor", 1)).toMatchObject({
+      check: { status: "ok", message: "/site: n1, n2 and n3 (manual)" },
+    });
     await own.stop(2);
     for (const changed of [true, false])
-      expect(await run("voters", "replace", 2, 4, 2, 1)).toMatchObject({ status: 0, names: ["n1", "n3", "n4"], list: { changed } });
+      expect(await run("voters", "replace", 2, 4, 2, 1)).toMatchObject({
+        status: 0,
+        names: ["n1", "n3", "n4"],
+        list: { changed },
+      });
     expect(await run("voters", "remove", 3, 3)).toMatchObject({ status: 0, names: ["n1", "n4"] });
   }, 60_000);
 
@@ -180,7 +217,10 @@ describe.each(["open", "closed"])("`ciruela voters` in %s mode", (mode) => {
     expect(await run("status", 1)).toMatchObject({ status: 0, warnings: ["voters_blocked"] });
     const reset = await run("voters", "reset", 1, 3);
     expect(reset).toMatchObject({ status: 0, names: ["n1", "n3"], warnings: ["voters_reset"] });
-    expect(await run("voters", "list", 3)).toMatchObject({ status: 0, list: { cluster_id: reset.list?.["cluster_id"] } });
+    expect(await run("voters", "list", 3)).toMatchObject({
+      status: 0,
+      list: { cluster_id: reset.list?.["cluster_id"] },
+    });
     expect(await change("/after")).toMatchObject({ status: 0, warnings: [] });
     expect(existsSync(join(own.rootOf(3), "current", "before"))).toBe(true);
   }, 60_000);

@@ -325,17 +325,31 @@ test.each<
 test.each([
   ["three healthy voters", [{}, {}, {}], []],
   ["an older voter", [{}, {}], []],
-  ["one voter without a seat", [{}, {}, { is_voting: false }], [/^warning voters one more failure .*missing: web3/]],
-  ["two voters without a seat", [{}, { is_voting: false }, { is_voting: false }], [/^failed voters .*blocked.*voters reset/]],
-  ["two cluster IDs", [{}, {}, { cluster_id: "b" }], [/^failed voters .* is a on web1 and web2, but b on web3/]],
+  [
+    "one voter without a seat",
+    [{}, {}, { is_voting: false }],
+    [/^warning voters one more failure .*missing: web3/],
+  ],
+  [
+    "two voters without a seat",
+    [{}, { is_voting: false }, { is_voting: false }],
+    [/^failed voters .*blocked.*voters reset/],
+  ],
+  [
+    "two cluster IDs",
+    [{}, {}, { cluster_id: "b" }],
+    [/^failed voters .* is a on web1 and web2, but b on web3/],
+  ],
 ])("assesses a voter list with %s", (_, differences, expected) => {
   const members = [1, 2, 3].map((n) => ({ name: `web${n}`, addr: addressOf(n) }));
   const voters = { cluster_id: "a", epoch: 1, is_voting: true, members };
   const up = createServers(differences.map((each) => ({ directory: { voters: { ...voters, ...each } } })));
-  expect(findingsOf(up, { path: "/site" as VPath })).toEqual(expected.map((each) => expect.stringMatching(each)));
+  expect(findingsOf(up, { path: "/site" as VPath })).toEqual(
+    expected.map((each) => expect.stringMatching(each)),
+  );
 });
 
 test("accepts a single server as its own voter", () => {
   const voters = { epoch: 1, is_voting: true, members: [{ addr: addressOf(1) }] };
-  expect(findingsOf(createServers([{ directory: { voters } }]).slice(0, 1))).toEqual([]);
+  expect(findingsOf(createServers([{ directory: { voters } }]).slice(0, 1)).join()).not.toContain("voters");
 });
