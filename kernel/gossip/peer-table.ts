@@ -149,7 +149,7 @@ export type PeerTable = {
    * uniquely. `membership/duplicate-ids.ts` detects them.
    */
   readonly duplicateIds: Map<Address, string>;
-  /** All known peers by machine ID. Only `recordPeerSeen` and `setPeerList` may change this map. */
+  /** All known peers by machine ID. Only this module may change this map. */
   readonly peers: Map<MachineId, Peer>;
   /** The peers sorted by machine ID. New peers wait in `arrived` until `peersOf` merges them into this list. */
   sorted: readonly Peer[];
@@ -385,7 +385,7 @@ function detachPeer(view: PeerTable, peer: Peer): void {
   if (entry?.currentPeer === peer) entry.currentPeer = null;
 }
 
-function forgetPeer(view: PeerTable, peer: Peer): void {
+export function forgetPeer(view: PeerTable, peer: Peer): void {
   detachPeer(view, peer);
   view.peers.delete(peer.machine);
   view.activePeers.delete(peer);

@@ -387,9 +387,12 @@ function isolationMessage(node: NodeState, seenAt: MonoMs | null): string {
 
 /**
  * Returns the sorted peers that were never seen, or that have been reported as a problem because their gossip stopped.
+ * Clients wait for these, so the servers of other clusters are omitted.
  */
 export function silentPeerEntries(node: NodeState): readonly PeerListEntry[] {
+  const directories = [...node.votes.directories.values()].filter(({ hasDurableEpoch }) => hasDurableEpoch);
   return [...addressesOfServers(node)]
+    .filter(({ address }) => !directories.some(({ foreign }) => foreign.has(address)))
     .filter(
       (entry) =>
         lastSeenAtAddress(node.gossip.view, entry) === null ||

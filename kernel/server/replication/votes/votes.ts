@@ -11,7 +11,7 @@ import { VOTERS_MAX } from "../../../core/model/votes.ts";
 import type { EpochAnnouncement } from "../../../core/wire/messages/membership-types.ts";
 import type { VoteResponse } from "../../../core/wire/messages/vote-types.ts";
 import type { Response } from "../../../core/wire/messages/message-types.ts";
-import { isPeerHost, type Peer } from "../../../gossip/peer-table.ts";
+import { forgetPeer, isPeerHost, type Peer } from "../../../gossip/peer-table.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -139,7 +139,7 @@ export function handleVoteResponse(
   recordReply(node, directory, round, to, reply);
   const epoch = directory.stored?.epoch ?? null;
   if (reply.kind !== "response" || epoch === null || directory.task?.round.id === round) return;
-  if (isAmong(epoch.members, reply.response) && reply.response.activeIn !== epoch.id)
+  if (reply.response.activeIn !== epoch.id && directory.rounds.has(round))
     schedulePollOfVoters(node.votes, directory, node.now.mono + TRIGGERED_POLL_DELAY_MS);
 }
 
@@ -156,6 +156,9 @@ function examineResponse(
   if (otherCluster !== null || learnEpoch(node, directory, newerEpoch, { machine, isMutual }) === "foreign") {
     directory.pollsAllPeers ||= isMutual && directory.foreign.size === 0;
     if (isListed && directory.foreign.size < VOTERS_MAX) directory.foreign.add(from);
+    // The new owner of a reused address sends us no gossip, so clients would still be sent there for its former owner.
+    const former = node.gossip.view.listed.get(from)?.currentPeer ?? null;
+    if (former !== null && former.machine !== machine) forgetPeer(node.gossip.view, former);
     return { kind: "foreign", response };
   }
   const { epoch } = directory.stored;

@@ -8,7 +8,17 @@ const [id, machine, image, path] = ["1".repeat(32), "2".repeat(32), "3".repeat(6
 const version = { timestamp: 1_800_000_000_000, image };
 const grant = { version, base: version, attempt: id };
 const members = [{ machine, token: id, name: "web1", address: "[fd00::1]:24783" }];
-const epoch = { number: 2, id, members, previous: { id, members }, isForced: false };
+const epoch = {
+  number: 2,
+  id,
+  members,
+  previous: { id, members },
+  isForced: false,
+  cluster: id,
+  replaces: [id],
+  isManual: true,
+};
+const server = { machine, name: "web1", hostname: null, address: null, state: "ready" };
 const ballot = { round: 7, machine };
 const record = { path, reserved: 5, base: version, grants: [grant], forgotten: 1 };
 const located = { ...version, address: "10.0.0.1:1", isOwn: true };
@@ -27,11 +37,13 @@ const status = {
   activeIn: null,
   wanted: { machines: [machine], size: 3 },
   isListed: true,
+  otherCluster: null,
 };
 
 const MESSAGES = [
+  { kind: "notification", notification: { type: "Epoch", path, epoch, isListed: true } },
   ...[
-    { kind: "status", sender: machine },
+    { kind: "status", sender: machine, machines: [machine], versions: [{ path, version }] },
     { kind: "reserve", grant, key: image, signature: new Uint8Array(64) },
     { kind: "release", version },
     { kind: "read", attempt: { id, first: 1, last: 2 } },
@@ -40,6 +52,18 @@ const MESSAGES = [
     { kind: "copy", after: path },
   ].map((operation) => ({ kind: "request", id: 1, request: { type: "Vote", path, epoch, operation } })),
   ...[
+    {
+      type: "Voters",
+      path,
+      withPeers: true,
+      command: {
+        action: "reset",
+        epochId: id,
+        challenge: id,
+        machines: [machine],
+        signatures: [new Uint8Array(64)],
+      },
+    },
     { type: "Outcome", path, attempt: null, waitMs: 3_000 },
     {
       type: "ReplaceDir",
@@ -48,6 +72,28 @@ const MESSAGES = [
     },
   ].map((request) => ({ kind: "request", id: 1, request })),
   ...[
+    {
+      type: "Voters",
+      machine,
+      challenge: id,
+      cluster: id,
+      epoch: 2,
+      epochId: id,
+      mode: "manual",
+      isGuarded: true,
+      voters: [server],
+      peers: [server],
+      refusal: { code: "pinned", machine },
+    },
+    {
+      type: "Vote",
+      ...status,
+      result: {
+        kind: "status",
+        listedAs: [],
+        member: { hostname: "web1", isFetching: false, voterCount: 3, listed: [machine], held: [path] },
+      },
+    },
     { type: "Vote", ...status, result: { kind: "reservation", verdict: "wait" } },
     {
       type: "Vote",
@@ -93,7 +139,6 @@ test("the field names of messages and files are the released ones, although they
     activeIn: id,
     promised: ballot,
     accepted: null,
-    identities: [{ address: "10.0.0.1:1", machine }],
   };
   const encoded = [
     ...MESSAGES.map(encodeFrame),
@@ -105,9 +150,12 @@ test("the field names of messages and files are the released ones, although they
       .toSorted((a, b) => (a < b ? -1 : 1))
       .join(" "),
   ).toBe(
-    "accepted active_in address after arriving attempt ballot base cause change counted epoch epoch_id first forgotten grant grants hosts id " +
-      "identities image is_forced is_held is_listed is_own is_unguarded key kind last machine machines members missing name newer_epoch newest " +
-      "number old_image old_timestamp operation path previous promised proposal record records reject_reason reserved result round sender signature " +
-      "signatures size timestamp token verdict version vote wait_ms wanted",
+    "accepted action active_in address after arriving attempt ballot base cause challenge change cluster code " +
+      "command counted epoch epoch_id first forgotten grant grants held hostname hosts id identities image " +
+      "is_fetching is_forced is_guarded is_held is_listed is_manual is_own is_unguarded key kind last listed " +
+      "listed_as machine machines member members missing mode name newer_epoch newest number old_image old_timestamp " +
+      "operation other_cluster path peers previous promised proposal record records refusal reject_reason replaces " +
+      "reserved result round sender signature signatures size state timestamp token verdict version versions vote " +
+      "voter_count voters wait_ms wanted with_peers",
   );
 });

@@ -10,7 +10,16 @@ import {
 } from "../storage-fixtures.ts";
 
 const RECORD = { path: "/key/group/app", reserved: 10, base: null, grants: [], forgotten: 0 };
-const EPOCH = { number: 1, id: "1".repeat(32), members: [], previous: null, isForced: true };
+const EPOCH = {
+  number: 1,
+  id: "1".repeat(32),
+  members: [],
+  previous: null,
+  isForced: true,
+  cluster: "2".repeat(32),
+  replaces: [],
+  isManual: false,
+};
 
 describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
   const world = useFreshWorld(make);
@@ -27,6 +36,24 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     const state = storeActiveVoter();
     expect(load()).toEqual({ kind: "votes", state, records: [RECORD] });
     expect(restartAndRecover(world, "r2").voting).toEqual(["key"]);
+  });
+
+  test("deleting a record keeps the seat, and can be repeated", () => {
+    const state = storeActiveVoter();
+    const request = { kind: "save_votes", key: "key", records: [], deleted: [RECORD.path], state: null };
+    mustRun(world, "done", request);
+    mustRun(world, "done", request);
+    expect(load()).toEqual({ kind: "votes", state, records: [] });
+  });
+
+  test("a restart deletes the votes of an unconfigured directory only if it has no state files", () => {
+    for (const key of ["key", "gone", "paused"])
+      mustRun(world, "votes", { kind: "load_votes", key, random: key });
+    inDirectory(world, world.roots.db, "", (db) =>
+      calls.usingMadePath(db, ["signatures", "paused"], calls.list),
+    );
+    restartAndRecover(world, "r1");
+    expect(inDirectory(world, world.roots.db, "votes", calls.list).toSorted()).toEqual(["key", "paused"]);
   });
 
   test.each(["votes/key", "votes/key/paths"])("loading removes an interrupted write from %s", (directory) => {
