@@ -38,6 +38,8 @@ export type Invariant = {
   readonly onFsCall?: (host: Host, call: FsCall, request: DiskRequest["kind"]) => void;
   /** Called for each report that an uploading client makes to its user. */
   readonly onReport?: (client: ClientSpec, report: UploaderReport) => void;
+  /** Called once, when the faults have ended. */
+  readonly onHealed?: (healthy: readonly Host[]) => void;
   /**
    * Describes something that has yet to happen on the `healthy` servers. The liveness check polls this after the faults
    * have ended, and fails the run if a result remains at its deadline.

@@ -25,6 +25,10 @@ export const INVARIANTS = {
   refusal_took_effect: "a change that was refused is not in the result, and no change is applied twice",
   order_broken: "a conditional change that is signed after another one has succeeded is based on that one",
   change_hangs: "while a majority of the voters is reachable, some pending change ends within seconds",
+  guard_dropped: "a server that knows the voters never falls back to an unguarded change",
+  voters_seized: "only an operator shortens a list of voters, or makes it manual",
+  voters_stale: "an automatic list of voters replaces its dead members, and grows with the cluster",
+  wrong_cluster: "a command changes only the cluster that it names, and clusters keep their own voters",
   vote_forgotten:
     "a voter sends a grant only when it is durable, and never grants an earlier timestamp afterwards",
   wrongly_refused: "an upload is rejected only for a valid reason",

@@ -11,6 +11,7 @@
  * Times are simulated microseconds. Timestamps and wall clocks are Unix milliseconds.
  */
 import type { HookEvent } from "../../kernel/core/model/hook-events.ts";
+import type { VoterState } from "../../kernel/core/model/votes.ts";
 import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import type { SigningKey } from "../scenarios/script/operator-verbs.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
@@ -40,6 +41,9 @@ export type Change = {
   readonly client: string;
   readonly path: string;
   readonly number: number;
+  /** The servers that the user has named. */
+  readonly to: readonly string[];
+  readonly startedAt: number;
   /** True if an equal change by another client must not count as this one. */
   readonly isExclusive: boolean;
   /** False if the client has warned that a concurrent change can erase this one. */
@@ -69,8 +73,6 @@ export type Impairment =
   | "disk_full"
   | "disk_replaced"
   | "index_damaged"
-  | "votes_lost" // the voters changed without a majority of their databases
-  | "sole_voter" // the server listed no peers at its first election, and so elected itself
   | "corrupt_message" // a message from or to the host was altered in transit
   | "corrupt_stream" // the same on a connection, despite the checksums of TCP
   | "byzantine";
@@ -83,6 +85,8 @@ type FactFields = {
   // What clients do.
   signed: { signature: Signature };
   change_updated: { change: Change };
+  /** The holder of a master key has started a `voters` command. */
+  voters_ordered: { action: string; to: readonly string[]; at: number };
   /** `kept` lists the versions that servers have reported to the client. */
   rollback_planned: AtPath & { from: Version; target: Version; kept: readonly Version[] };
 
@@ -93,6 +97,9 @@ type FactFields = {
   recovered: AtHost & { ranUntil: number | null; hadKeepList: boolean; protectedPaths: readonly string[] };
   /** The running process has received its latest configuration. */
   reloaded: AtHost;
+  /** The server has read the voters of its main directory from its database, or starts to write them. */
+  votes_loaded: AtHost & { state: VoterState };
+  votes_stored: AtHost & { state: VoterState };
   verifying: AtPath & { version: Version };
   /** The server has admitted a version, and starts to write it to its database. */
   recording: AtPath & { version: Version };

@@ -7,12 +7,14 @@
  */
 import { unreachable } from "../../kernel/core/base/assert.ts";
 import type { HookEvent } from "../../kernel/core/model/hook-events.ts";
+import type { VoterState } from "../../kernel/core/model/votes.ts";
 import { getOrCreate } from "../invariants/tables.ts";
 import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
 import { imageOf, isOlder, isSame, isSameTree, newestOf } from "./facts.ts";
 import type { Change, Fact, Impairment, Records, Signature, Tree, Version } from "./facts.ts";
 import { serves, trusts } from "./configuration.ts";
+import { type Founding, traceFounding } from "./membership.ts";
 
 /** One path on one server. */
 export class Replica {
@@ -65,6 +67,10 @@ export class HostState {
   readonly damage: Map<number, { readonly at: number; readonly isEdit: boolean }> = new Map();
   readonly clockSteps: { readonly at: number; readonly ms: number; readonly wallBefore: number }[] = [];
   startedAt = 0;
+  diskReplacedAt = 0;
+  votes: VoterState | null = null;
+  /** Every cluster whose voters the server has stored. */
+  readonly clusters: Set<Founding> = new Set();
   /** What the running process found in its database, and its wall clock at that time. */
   recovery: (Fact<"recovered"> & { readonly at: number; readonly wall: number }) | null = null;
   /** Every keep list that the server has read, oldest first. */
@@ -85,6 +91,9 @@ export class Model {
   readonly changes: Map<string, Change> = new Map();
   /** By server, the latest configuration. */
   readonly servers: Map<string, NodeSpec> = new Map();
+  /** By epoch ID, the start of its cluster. */
+  readonly foundings: Map<string, Founding> = new Map();
+  readonly votersCommands: Fact<"voters_ordered">[] = [];
   readonly env: Environment;
   private readonly hosts = new Map<string, HostState>();
 
@@ -151,6 +160,7 @@ export class Model {
     if (fact.kind === "signed")
       getOrCreate(this.signatures, fact.signature.path, () => []).push(fact.signature);
     else if (fact.kind === "change_updated") this.changes.set(fact.change.client, fact.change);
+    else if (fact.kind === "voters_ordered") this.votersCommands.push(fact);
     else if ("path" in fact) this.applyToReplica(this.replica(fact.host, fact.path), fact);
     else this.applyToHost(this.host(fact.host), fact);
   }
@@ -262,7 +272,16 @@ export class Model {
       case "impaired":
         state.impairments.add(fact.impairment);
         return;
+      case "votes_loaded":
+      case "votes_stored": {
+        const { epoch } = fact.state;
+        if (epoch !== null)
+          state.clusters.add(getOrCreate(this.foundings, epoch.id, () => traceFounding(this, host, epoch)));
+        state.votes = fact.state;
+        return;
+      }
       case "disk_replaced":
+        [state.votes, state.diskReplacedAt] = [null, at];
         return this.replaceDisk(host, fact.origin ?? host);
       default:
         return unreachable(fact);

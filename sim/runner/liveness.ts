@@ -30,6 +30,7 @@ export function awaitConvergence(cluster: SimulatedCluster): number {
   const [healthy, healedAt] = [healthyServers(cluster), world.timeline.now()];
   const pollMin = POLL_MIN_MICROS * Math.ceil(nodes.size / POLLED_SERVERS_MAX);
   let convergedAt: number | null = null;
+  monitor.onHealed(healthy);
   for (let now: number = healedAt; ; world.runUntil(now)) {
     const pending = changes.findPending(cluster) ?? monitor.findPending(healthy);
     if (

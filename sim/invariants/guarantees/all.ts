@@ -7,7 +7,9 @@ import { confined } from "./confined.ts";
 import { convergent, convergentTrees } from "./convergent.ts";
 import { durable } from "./durable.ts";
 import { gated } from "./gated.ts";
+import { isolated } from "./isolated.ts";
 import { monotonic } from "./monotonic.ts";
+import { quorate } from "./quorate.ts";
 import { retained } from "./retained.ts";
 import { reversible } from "./reversible.ts";
 import { scrubbed } from "./scrubbed.ts";
@@ -22,9 +24,11 @@ export const GUARANTEES: readonly InvariantFactory[] = [
   reversible,
   retained,
   compareAndSwap,
+  isolated,
   confined,
   available,
   convergent,
+  quorate,
   scrubbed,
 ];
 

@@ -5,17 +5,21 @@
  * order is needed. An upload without the guarantee counts as unconditional: it may replace any earlier signature.
  */
 import { type Change, type Fact, isSame, type Signature } from "../../model/facts.ts";
+import { type Founding, foundingOf, linkedServers } from "../../model/membership.ts";
 import { countChangeFiles } from "../../world/disk/content/change-files.ts";
 import { changedEntries, type Content } from "../../world/disk/content/generated-trees.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
+import { getOrCreate, locationKey } from "../tables.ts";
 import { Violation } from "../violation.ts";
 
 export function compareAndSwap({ model }: CheckedRun): Invariant {
   /** The clients that have warned their user of a missing majority or of servers without votes. */
   const unguarded = new Set<string>();
+  /** By server and path, the cluster to which the server belonged at each admission. */
+  const admittedUnder = new Map<string, Founding[]>();
 
-  function isAdmitted(signature: Signature): boolean {
-    return [...model.servers.keys()].some((host) =>
+  function isAdmitted(signature: Signature, servers: readonly string[] = [...model.servers.keys()]): boolean {
+    return servers.some((host) =>
       model.replica(host, signature.path).admitted.some((each) => isSame(each, signature)),
     );
   }
@@ -27,7 +31,12 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
     const signatures = model.signaturesOf(path, version);
     const holds = ({ condition, client }: Signature): boolean =>
       condition === null || present.includes(condition) || unguarded.has(client);
-    if (present.includes(version.image) || signatures.some(holds) || signatures.some(isAdmitted)) return;
+    if (
+      present.includes(version.image) ||
+      signatures.some(holds) ||
+      signatures.some((each) => isAdmitted(each))
+    )
+      return;
     // The signature does not cover the condition.
     if (!model.isImpaired(host, "corrupt_stream"))
       throw new Violation(
@@ -36,10 +45,18 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
       );
   }
 
-  function checkPath(path: string, hosts: readonly string[]): void {
-    const changes = [...model.changes.values()].filter((each) => each.path === path);
+  function spansClusters(path: string, servers: readonly string[]): boolean {
+    const clusters = new Set(servers.flatMap((host) => admittedUnder.get(locationKey(host, path)) ?? []));
+    return [...clusters].toSorted((a, b) => a.at - b.at).some(({ isSeparate }, nth) => nth > 0 && isSeparate);
+  }
+
+  /** Checks the changes that were sent to a group of linked `servers`, of which `hosts` are healthy. */
+  function checkPath(path: string, servers: readonly string[], hosts: readonly string[]): void {
+    const changes = [...model.changes.values()].filter(
+      (each) => each.path === path && each.to.every((name) => servers.includes(name)),
+    );
     const made = changes.filter(({ ending, isGuarded }) => ending === "made" && isGuarded);
-    const signatures = (model.signatures.get(path) ?? []).filter(isAdmitted);
+    const signatures = (model.signatures.get(path) ?? []).filter((each) => isAdmitted(each, servers));
     const isGuarded = ({ client }: Signature): boolean => model.changes.get(client)?.isGuarded === true;
     /** Returns a change that the tree lost, unless the tree descends from an unconditional upload that may replace it. */
     function findMissing(acknowledged: readonly Change[], tree: Content): Change | undefined {
@@ -103,22 +120,28 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
 
   return {
     onFact(fact) {
-      if (fact.kind === "recording") checkCondition(fact);
+      if (fact.kind !== "recording") return;
+      checkCondition(fact);
+      const founding = foundingOf(model, fact.host);
+      if (founding !== undefined)
+        getOrCreate(admittedUnder, locationKey(fact.host, fact.path), () => []).push(founding);
     },
     onReport({ name }, report) {
       if (report.type === "unguarded" && report.isUnconditional) unguarded.add(name);
     },
     onConverged(healthy) {
-      // These are the documented conditions: votes are not signed, and a majority of the voters keeps its databases.
-      if (model.isAnyImpaired("byzantine", "corrupt_stream", "votes_lost")) return;
-      const replaced = [...model.servers.keys()].filter((host) => model.isImpaired(host, "disk_replaced"));
-      if (2 * replaced.length > model.servers.size) return;
-      if (model.isAnyImpaired("sole_voter") && model.servers.size > 1) return;
-      for (const path of new Set([...model.changes.values()].map((each) => each.path)))
-        checkPath(
-          path,
-          healthy.map(({ name }) => name),
-        );
+      // These are the documented conditions: votes are not signed, a majority of the voters keeps its databases, and the
+      // path is not shared with a cluster that was founded separately or by a reset.
+      if (model.changes.size === 0 || model.isAnyImpaired("byzantine", "corrupt_stream")) return;
+      const unchecked = new Set(healthy.map(({ name }) => name));
+      for (const first of unchecked) {
+        const servers = [...linkedServers(model, [first], 0)];
+        const hosts = servers.filter((name) => unchecked.delete(name));
+        if (2 * servers.filter((host) => model.isImpaired(host, "disk_replaced")).length > servers.length)
+          continue;
+        for (const path of new Set([...model.changes.values()].map((each) => each.path)))
+          if (!spansClusters(path, servers)) checkPath(path, servers, hosts);
+      }
     },
   };
 }

@@ -8,6 +8,7 @@ import {
 import type { Signature } from "../../model/facts.ts";
 import type { Model } from "../../model/model.ts";
 import { FUTURE_SIGNATURE_MAX_MS } from "../../model/configuration.ts";
+import { CLUSTER_NAME } from "../../runner/cluster/peer-resolution.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 import { contentBytes } from "../../world/disk/content/generated-trees.ts";
 import { cborFieldOf } from "../frame-decoder.ts";
@@ -36,7 +37,7 @@ const { earlyHosts, earlyMs, deadlineMs } = UPLOADER_DEFAULTS;
 const isSorted = (...values: readonly number[]): boolean =>
   values.every((each, at) => each >= (values[at - 1] ?? 0));
 const isServer = (model: Model, { machine, hostname }: Partial<ServerName>): boolean =>
-  !machine || !hostname || model.host(hostname).configs.some(({ config }) => config.machine === machine);
+  !machine || !hostname || hostname === CLUSTER_NAME || model.host(hostname).configs.some(({ config }) => config.machine === machine);
 
 const PROGRESS_LAWS: ReportLaws<"progress" | "finished"> = {
   "total size": ({ bytesTotal, model, path, image, client }) =>
@@ -74,6 +75,7 @@ const PROGRESS_LAWS: ReportLaws<"progress" | "finished"> = {
       ({ cause, hostname }) =>
         (cause !== "check" && cause !== "after") ||
         !hostname ||
+ hostname === CLUSTER_NAME ||
         model.configsSince(hostname, 0).some(({ hooks }) => hooks?.[cause] != null),
     ),
   "unmet rules": ({ unmet = [], received, waitingFor, client, model }) => {

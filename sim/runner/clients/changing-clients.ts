@@ -22,6 +22,8 @@ function observerOf(cluster: SimulatedCluster, client: string, verb: ChangeVerb)
     client,
     path,
     number: verb.content,
+    to: verb.to,
+    startedAt: model.env.now(),
     isExclusive: verb.isExclusive === true,
     isGuarded: true,
     ending: "unknown",

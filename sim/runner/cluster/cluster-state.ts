@@ -2,7 +2,7 @@
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import type { Features } from "../../../kernel/core/features/feature.ts";
-import type { PeerList } from "../../../kernel/gossip/peer-list.ts";
+import type { AddressExpiryMap, PeerList } from "../../../kernel/gossip/peer-list.ts";
 import { keyedPrng, nextUint32 } from "../../../kernel/core/base/prng.ts";
 import type { DiskImage } from "../../world/disk/disk.ts";
 import type { Host, Process, Start } from "../../world/hosts/host-types.ts";
@@ -88,6 +88,8 @@ export type SimulatedCluster = Omit<CheckedRun, "clients"> & {
   readonly peerFiles: Map<string, NodeSpec["peers"]>;
   /** By server: the peer file names whose DNS resolution the script has changed. */
   readonly peerNames: Map<string, PeerNames>;
+  /** By server: the addresses that its process has received for the name of `dns=yes`. */
+  readonly dnsCaches: Map<string, AddressExpiryMap>;
   /** By host name: the protocol features that are disabled from its next process start. */
   readonly disabled: Map<string, Features>;
   /** The security modes and cluster keys that the script has set, oldest first. */

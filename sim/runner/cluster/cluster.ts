@@ -171,6 +171,7 @@ export function createCluster(
     diskSnapshots: new Map(),
     left: new Set(),
     peerFiles: new Map(),
+    dnsCaches: new Map(),
     peerNames: new Map(),
     disabled: new Map(
       script.lines.flatMap(({ at, verb }) =>

@@ -4,6 +4,7 @@ import type { SigningKey } from "../../scenarios/script/operator-verbs.ts";
 import type { SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
 import { IMAGES_ROOT } from "../../world/network/addresses.ts";
 import { configure, type SimulatedCluster } from "./cluster-state.ts";
+import { resolvePeers, UNRESOLVABLE_NAME } from "./peer-resolution.ts";
 import type { VerbOf } from "../../scenarios/script/script.ts";
 
 /** Replaces the rule for a signing key, or removes it if `rule` is null. */
@@ -16,9 +17,6 @@ export function withKeyRule(
   return rule === null ? others : [...others, rule];
 }
 
-/** A host name that does not resolve. */
-export const UNRESOLVABLE_NAME = "n9999";
-
 /** Records a server's new peers, and saves its original peer file so that it can be restored when the faults end. */
 export function recordPeers(cluster: SimulatedCluster, spec: NodeSpec, peers: NodeSpec["peers"]): void {
   if (!cluster.peerFiles.has(spec.name)) cluster.peerFiles.set(spec.name, spec.peers);
@@ -30,10 +28,8 @@ export function setPeers(cluster: SimulatedCluster, name: string, listed: NodeSp
   const peers = listed.filter((peer) => peer.name !== UNRESOLVABLE_NAME);
   const spec = cluster.nodes.get(name);
   if (spec === undefined) return false;
-  recordPeers(cluster, spec, peers);
-  const errors =
-    peers.length < listed.length ? [{ name: UNRESOLVABLE_NAME, what: "the name leads to no address" }] : [];
-  cluster.world.host(name)?.feed({ kind: "peers_resolved", peers, troubles: errors });
+  recordPeers(cluster, { ...spec, hasUnresolvedName: peers.length < listed.length }, peers);
+  cluster.world.host(name)?.feed(resolvePeers(cluster, name));
   return true;
 }
 

@@ -12,6 +12,7 @@ import { simulateHook } from "./simulated-hooks.ts";
 import type { Script, VerbOf } from "../../scenarios/script/script.ts";
 import type { SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
+import { resolvePeers } from "./peer-resolution.ts";
 import { withKeyRule } from "./config-changes.ts";
 import { installDiskErrorHook } from "../faults/disk-errors.ts";
 import { configure, type SimulatedCluster } from "./cluster-state.ts";
@@ -71,7 +72,15 @@ export function addNode(
     address: addressOf(name),
     listens: true,
     disk: script.cluster.disk,
-    boot: (start) => protocol.node(cluster.nodes.get(name) as NodeSpec, start),
+    boot(start) {
+      const process = protocol.node(cluster.nodes.get(name) as NodeSpec, start);
+      if (!protocol.speaks) return process;
+      cluster.dnsCaches.delete(name);
+      const events = process.events.map((each) =>
+        each.kind === "peers_resolved" ? resolvePeers(cluster, name) : each,
+      );
+      return { ...process, events };
+    },
     commandOf: (run, prng) => simulateHook(cluster, name, run, prng),
   });
   host.disk.makeRoot(DB_ROOT);

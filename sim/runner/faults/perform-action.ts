@@ -112,6 +112,7 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
       return leaveCluster(cluster, host);
     case "peers":
       recordHit();
+      if (verb.isLasting === true) cluster.peerFiles.set(verb.host, peerFileOf(verb.host, verb.peers));
       return setPeers(cluster, verb.host, peerFileOf(verb.host, verb.peers));
     case "keep":
       if (!setKeepList(cluster, host.name, verb)) return false;

@@ -11,7 +11,9 @@ import { DB_ROOT } from "../../world/network/addresses.ts";
 import { recordServerStep } from "./server-facts.ts";
 import { createTreeWatcher, type TreeWatcher } from "./tree-watcher.ts";
 
-export type Monitor = Required<Pick<Invariant, "onFsCall" | "onReport" | "findPending" | "onConverged">> & {
+export type Monitor = Required<
+  Pick<Invariant, "onFsCall" | "onReport" | "onHealed" | "findPending" | "onConverged">
+> & {
   /** Checks a fact, and then applies it to the model. */
   readonly record: (fact: Fact) => void;
   readonly impair: (host: string, impairment: Impairment) => void;
@@ -46,6 +48,7 @@ export function createMonitor(run: CheckedRun, runsKernel: boolean): Monitor {
     reviewTrees,
     impair: (host, impairment) => record({ kind: "impaired", host, impairment }),
     onReport: combineHandlers(invariants, "onReport"),
+    onHealed: combineHandlers(invariants, "onHealed"),
     onConverged: combineHandlers(invariants, "onConverged"),
     onStep(host, event, effects) {
       if (!runsKernel) return;

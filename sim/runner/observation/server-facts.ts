@@ -5,6 +5,7 @@ import { type DecodedStep, type LoggedTraceEvent, parseTraceEvent } from "../../
 import { ownReceiptIn, readCborItem } from "../../invariants/frame-decoder.ts";
 import type { Fact } from "../../model/facts.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
+import { SITE_KEY } from "../../world/network/addresses.ts";
 import { readPreviousRun, versionIn } from "./inspect-server.ts";
 
 const CLIENT_ADDRESS = /^10\.9\d\./;
@@ -20,6 +21,9 @@ export function recordServerStep(
     record({ kind: "keep_list_read", host, text: event.file.kind === "text" ? event.file.text : null });
   const done = finished?.result.ok === true ? finished.request : null;
   if (done?.kind === "recover") record(readPreviousRun(server));
+  const value = finished?.result.ok === true ? finished.result.value : null;
+  if (done?.kind === "load_votes" && done.key === SITE_KEY && value?.kind === "votes")
+    record({ kind: "votes_loaded", host, state: value.state });
   if (done?.kind === "put_state")
     record({
       kind: "committed",
@@ -53,6 +57,8 @@ function recordEffect(host: string, effect: Effect, isQueued: boolean, record: (
     }
   } else if (effect.kind === "disk") {
     const { request } = effect;
+    if (request.kind === "save_votes" && request.key === SITE_KEY && request.state !== null)
+      record({ kind: "votes_stored", host, state: request.state });
     if (request.kind === "remove")
       record({ kind: "removing", host, path: request.place.path, version: request.floor, isQueued });
     if (request.kind === "put_promise" || request.kind === "put_state")
@@ -87,12 +93,6 @@ function factOfLogEvent(host: string, { mark, fields, path, image, reason }: Log
     case "image_missing":
     case "image_damaged":
       return { kind: "damage_reported", host, path };
-    case "voters_changed":
-      return fields["epoch"] === 1 && fields["voters"] === host
-        ? { kind: "impaired", host, impairment: "sole_voter" }
-        : null;
-    case "voters_forced":
-      return { kind: "impaired", host, impairment: "votes_lost" };
     default:
       return null;
   }

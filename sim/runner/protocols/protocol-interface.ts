@@ -44,6 +44,8 @@ export type NodeSpec = {
   readonly keepList: string | null;
   /** The servers in this server's peer file. */
   readonly peers: readonly { readonly name: string; readonly address: Address }[];
+  /** True if the peer file also has a name that does not resolve. */
+  readonly hasUnresolvedName?: boolean;
   /** The signing keys that may upload, or that could until they expired. */
   readonly keys: readonly SigningKeyRule[];
   /** True if the server emulates version 0.6.12. */

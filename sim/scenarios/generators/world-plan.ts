@@ -16,6 +16,7 @@ import { OVERRIDE_VALUES } from "./features/limit-overrides.ts";
 import { RELEASE_FEATURES } from "./features/releases.ts";
 import { STORAGE_FEATURES } from "./features/storage.ts";
 import { TRANSFER_FEATURES } from "./features/transfers.ts";
+import { VOTER_FEATURES } from "./features/voters.ts";
 import {
   type Feature,
   type FeatureTable,
@@ -50,6 +51,7 @@ export const WORLD_FEATURES: FeatureTable = {
   ...TRANSFER_FEATURES,
   ...STORAGE_FEATURES,
   ...CLUSTER_FEATURES,
+  ...VOTER_FEATURES,
 };
 
 /** One in this many seeds is a large world. The number is prime, so that every shard of a range gets its share. */
@@ -59,7 +61,7 @@ const LARGE_WORLD_MIN = { nodes: 5, lines: 30 };
 const CROWDED_NODES = 18;
 /** Clusters of at least this size batch their input, which saves a third of the CPU time. */
 const BATCHED_NODES_MIN = 200;
-/** Every seed in this range focuses on conditional changes. */
+/** Every seed in this range focuses on conditional changes, and the odd ones change the membership meanwhile. */
 const CHANGE_SEEDS = { from: 63_000_000, count: 1_000_000 };
 /** The golden ratio in 32-bit fixed point. Its multiples are evenly distributed over any range of seeds. */
 const GOLDEN_RATIO = 0x9e3779b9;
@@ -155,7 +157,8 @@ function featureOf(name: string): Feature {
 }
 
 function focusOf(seed: number): string {
-  if (seed >= CHANGE_SEEDS.from && seed < CHANGE_SEEDS.from + CHANGE_SEEDS.count) return "changes";
+  if (seed >= CHANGE_SEEDS.from && seed < CHANGE_SEEDS.from + CHANGE_SEEDS.count)
+    return seed % 2 === 0 ? "changes" : "voters";
   const spread = (Math.imul(seed - 1, GOLDEN_RATIO) >>> 0) / 2 ** 32;
   return FEATURES_BY_WEIGHT[Math.floor(spread * FEATURES_BY_WEIGHT.length)] as string;
 }

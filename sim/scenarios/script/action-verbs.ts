@@ -413,7 +413,12 @@ export const ACTIONS = {
     machine,
   ),
   leave: defineGrammar("stops the server and removes it from every peer file", hostArg),
-  peers: defineGrammar("replaces the server's peer file", hostArg, peers),
+  peers: defineGrammar(
+    "replaces the server's peer file; the name n9999 does not resolve",
+    hostArg,
+    peers,
+    flagOption("lasting as isLasting", "the file stays when the faults end"),
+  ),
   disable: defineGrammar(
     "disables these features on a server or client from its next start",
     hostArg,

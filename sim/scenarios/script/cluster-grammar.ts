@@ -86,6 +86,10 @@ export const CLUSTER_GRAMMAR = defineGrammar(
     "strict as isStrict",
     "require the guarantee of conditional changes even from those that go without it",
   ),
+  flagOption(
+    "dns as hasDnsName",
+    "each peer file is one DNS name; `peers`, `join` and `leave` change its addresses",
+  ),
   HOOK_OPTIONS,
   limits,
   constants,

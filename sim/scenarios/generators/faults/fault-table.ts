@@ -2,7 +2,7 @@
  * The faults that seeds inject. A key that `script/fault-kinds.ts` lists is only aimed at the phases in which it can
  * occur. The generator may put a `when` before each line, so no line has one of its own.
  */
-import { UNRESOLVABLE_NAME } from "../../../runner/cluster/config-changes.ts";
+import { UNRESOLVABLE_NAME } from "../../../runner/cluster/peer-resolution.ts";
 import { TRAFFIC_KINDS } from "../../../world/network/network.ts";
 import { BYZANTINE_BEHAVIOURS, FAILING_CALLS, FAILING_CODES } from "../../script/action-verbs.ts";
 import { KEEP_LIST_FORMATS } from "../../script/keep-lists.ts";

@@ -1,0 +1,143 @@
+/**
+ * Quorate: conditional changes stay guarded and available while servers come and go.
+ *
+ * A live majority of the voters must suffice. That alone would let the servers choose a list that has none, so a list must
+ * also never shrink by itself, and an automatic one must replace its dead members and grow with the cluster.
+ */
+import { DERIVED_VOTERS_MAX, type Epoch } from "../../../kernel/core/model/votes.ts";
+import { type Fact, isSame } from "../../model/facts.ts";
+import { foundingOf, hasCommand, holderOf, listEachOther } from "../../model/membership.ts";
+import { SECOND } from "../../world/hosts/timeline.ts";
+import { SITE_KEY } from "../../world/network/addresses.ts";
+import { cborFieldOf } from "../frame-decoder.ts";
+import { type CheckedRun, type Invariant, type Pending, perProcess } from "../invariant.ts";
+import { Violation } from "../violation.ts";
+
+/** The time after the last fault in which servers reconnect and finish a change of the voters. */
+const RECOVERY_MICROS = 90 * SECOND;
+
+export function quorate({ model, world }: CheckedRun): Invariant {
+  /** The epoch that a server had when it received each request of a client. */
+  const requestsAt = perProcess(() => new Map<string, Epoch | null>());
+  let healed: { readonly at: number; readonly servers: readonly string[] } | null = null;
+  const epochOf = (host: string): Epoch | null => model.host(host).votes?.epoch ?? null;
+  const hasTrueVotes = (): boolean => !model.isAnyImpaired("byzantine", "corrupt_stream");
+  const wasPinned = (): boolean =>
+    [...model.servers.keys()].some((host) =>
+      model.configsSince(host, 0).some(({ settings }) => settings?.everywhere.voters !== undefined),
+    );
+
+  /** Returns the healthy servers that `host` can count on: they list each other, and are configured to vote alike. */
+  function partnersOf(host: string): readonly string[] {
+    const partners = (healed?.servers ?? []).filter((name) => {
+      const { isServing, levels, keys } = model.config(name);
+      return (
+        listEachOther(model, host, name) &&
+        [undefined, foundingOf(model, host)].includes(foundingOf(model, name)) &&
+        isServing &&
+        levels === model.config(host).levels &&
+        keys.filter(({ until }) => until === null).length > 1 &&
+        model
+          .configsSince(name, 0)
+          .every(({ features }) => features.includes("votes") && features.includes("membership"))
+      );
+    });
+    return partners.includes(host) ? partners : [];
+  }
+
+  const seatedAmong = (servers: readonly string[], { members }: Pick<Epoch, "members">): readonly string[] =>
+    servers.filter((name) => members.some((member) => holderOf(model, member) === name));
+
+  /** Creation needs every listed server. A new list also needs a source for the records of the previous one. */
+  function hasQuorum(host: string): boolean {
+    const [partners, { peers, hasUnresolvedName }] = [partnersOf(host), model.config(host)];
+    const epoch = epochOf(host);
+    if (epoch === null) return partners.length > peers.length && hasUnresolvedName !== true && !wasPinned();
+    const hasMajority = (list: Pick<Epoch, "members">): boolean =>
+      2 * seatedAmong(partners, list).length > list.members.length;
+    const isHandedOver = seatedAmong(partners, epoch).some(
+      (name) => model.host(name).votes?.activeIn === epoch.id,
+    );
+    return hasMajority(epoch) && (isHandedOver || hasMajority(epoch.previous ?? epoch));
+  }
+
+  function findUnrepairedList(host: string): Pending | null {
+    const epoch = epochOf(host);
+    if (epoch === null || epoch.isManual || !hasTrueVotes() || wasPinned() || !hasQuorum(host)) return null;
+    const partners = partnersOf(host);
+    const voters = seatedAmong(partners, epoch);
+    const hasCaughtUp = (name: string, voter: string): boolean =>
+      [...model.signatures.keys()].every((path) =>
+        isSame(model.replica(name, path).version, model.replica(voter, path).version),
+      );
+    const usable = partners.filter((name) =>
+      voters.every((voter) => listEachOther(model, name, voter) && hasCaughtUp(name, voter)),
+    );
+    if (!voters.includes(host) || !voters.every((name) => usable.includes(name))) return null;
+    const [size, spares] = [epoch.members.length, usable.length - voters.length];
+    const count = Math.min(
+      ...voters.map((name) => model.config(name).settings?.everywhere.voterCount ?? DERIVED_VOTERS_MAX),
+    );
+    const hasDeadMember = epoch.members.some(({ machine }) =>
+      [...model.servers.values()].every(
+        (each) => each.machine !== machine || world.host(each.name)?.state() === "down",
+      ),
+    );
+    const canGrow = voters.length === size && size + 1 + (size % 2) <= Math.min(count, size + spares);
+    return count > 0 && spares > 0 && (hasDeadMember || canGrow)
+      ? [
+          "voters_stale",
+          `${host} keeps a list of ${size} with ${voters.length} live voters, although ${usable.length} servers could vote`,
+        ]
+      : null;
+  }
+
+  function checkNewList({ host, state: { epoch } }: Fact<"votes_stored">): void {
+    if (epoch === null || model.foundings.has(epoch.id) || !hasTrueVotes()) return;
+    const isOrdered = hasCommand(model, host, "init", "change", "reset");
+    const isShorter = !epoch.isForced && epoch.members.length < (epoch.previous?.members.length ?? 0);
+    const isTakenOver = epoch.isManual && epochOf(host)?.isManual !== true;
+    if (!isOrdered && !wasPinned() && (isShorter || isTakenOver))
+      throw new Violation(
+        "voters_seized",
+        `${host} chose a ${isShorter ? "shorter" : "manual"} list of voters without an order from a master key`,
+      );
+  }
+
+  return {
+    onFact(fact) {
+      if (fact.kind === "votes_stored") checkNewList(fact);
+    },
+    onStep(host, { received, sent }) {
+      if (received?.kind === "request" && (received.type === "ReplaceDir" || received.type === "Outcome")) {
+        const path = cborFieldOf(received.body, "path");
+        if (typeof path === "string" && path.startsWith(`/${SITE_KEY}/`))
+          requestsAt(host).set(`${received.conn} ${received.id}`, epochOf(host.name));
+      }
+      for (const { kind, type, conn, id, body } of sent) {
+        if (kind !== "response" || (type !== "ReplaceDir" && type !== "Outcome")) continue;
+        const epoch = requestsAt(host).get(`${conn} ${id}`);
+        if (epoch === undefined || !hasTrueVotes()) continue;
+        const status = cborFieldOf(type === "Outcome" ? body : cborFieldOf(body, "vote"), "kind");
+        // An older release's list of two stays unguarded.
+        if (
+          status === "unguarded" &&
+          epoch !== null &&
+          (epoch.cluster !== null || epoch.members.length !== 2)
+        )
+          throw new Violation("guard_dropped", `${host.name} has voters, but lets a change bypass them`);
+        const isRecovered = healed !== null && model.env.now() > healed.at + RECOVERY_MICROS;
+        if (status === "no_majority" && isRecovered && hasQuorum(host.name))
+          throw new Violation(
+            "change_hangs",
+            `${host.name} finds no majority, although enough voters are healthy`,
+          );
+      }
+    },
+    onHealed(healthy) {
+      healed = { at: model.env.now(), servers: healthy.map(({ name }) => name) };
+    },
+    findPending: (healthy) =>
+      healthy.reduce<Pending | null>((pending, { name }) => pending ?? findUnrepairedList(name), null),
+  };
+}

@@ -1,0 +1,94 @@
+/**
+ * The documented rules on clusters and their voters, for the main directory.
+ *
+ * The model learns from the databases which voter lists exist. Whether a list may start a cluster of its own depends only
+ * on what operators and faults have done.
+ */
+import type { Epoch, Member } from "../../kernel/core/model/votes.ts";
+import type { Model } from "./model.ts";
+
+/** The start of a cluster: a first epoch, or a reset. */
+export type Founding = {
+  readonly at: number;
+  /** The servers that had to agree to it. */
+  readonly servers: readonly string[];
+  /** True if the guarantee of conditional changes does not span this cluster and the earlier ones. */
+  readonly isSeparate: boolean;
+};
+
+/** Returns true if `host` has listed `peer` since `time`. A process may remember every address that it has listed. */
+export function hasListed(model: Model, host: string, peer: string, time: number): boolean {
+  return model.configsSince(host, time).some(({ peers }) => peers.some(({ name }) => name === peer));
+}
+
+export function listEachOther(model: Model, a: string, b: string): boolean {
+  const lists = (host: string, peer: string): boolean =>
+    model.config(host).peers.some(({ name }) => name === peer);
+  return a === b || (lists(a, b) && lists(b, a));
+}
+
+/** Returns these servers, and all that peer files have linked to them since `time`, in either direction. */
+export function linkedServers(model: Model, hosts: readonly string[], time: number): ReadonlySet<string> {
+  const linked = new Set(hosts);
+  for (const host of linked)
+    for (const other of model.servers.keys())
+      if (!linked.has(other) && (hasListed(model, host, other, time) || hasListed(model, other, host, time)))
+        linked.add(other);
+  return linked;
+}
+
+/** Returns the server that has the machine ID and the database of a seat. */
+export function holderOf(model: Model, { machine, token }: Member): string | undefined {
+  return [...model.servers.values()].find(
+    (each) => each.machine === machine && model.host(each.name).votes?.token === token,
+  )?.name;
+}
+
+export function foundingOf(model: Model, host: string): Founding | undefined {
+  return model.foundings.get(model.host(host).votes?.epoch?.id ?? "");
+}
+
+/** Returns the cluster of a new epoch, which `host` is the first to store. */
+export function traceFounding(model: Model, host: string, epoch: Epoch): Founding {
+  const inherited = epoch.isForced ? undefined : model.foundings.get(epoch.previous?.id ?? "");
+  if (inherited !== undefined) return inherited;
+  const [at, { peers, settings }] = [model.env.now(), model.config(host)];
+  const isNamed = settings?.everywhere.voters !== undefined || hasCommand(model, host, "init");
+  const servers = isNamed
+    ? epoch.members.flatMap((member) => holderOf(model, member) ?? [])
+    : [host, ...peers.map(({ name }) => name)];
+  const reaches = (earlier: Founding): boolean =>
+    servers.some(
+      (name) =>
+        foundingOf(model, name) === earlier ||
+        (earlier.servers.includes(name) && model.host(name).diskReplacedAt < earlier.at),
+    );
+  const isSeparate = epoch.isForced
+    ? mayReset(model, host, epoch)
+    : ![...model.foundings.values()].some(reaches);
+  return { at, servers, isSeparate };
+}
+
+/** Returns true if the holder of a master key has sent one of these `voters` commands to the server's cluster. */
+export function hasCommand(model: Model, host: string, ...actions: readonly string[]): boolean {
+  return model.votersCommands.some(
+    ({ action, to, at }) => actions.includes(action) && linkedServers(model, to, at).has(host),
+  );
+}
+
+/** A reset needs an operator's order, or the loss of so many databases that no majority is left. */
+function mayReset(model: Model, host: string, { previous, members }: Epoch): boolean {
+  const isForced = model
+    .configsSince(host, 0)
+    .some(({ settings }) => settings?.everywhere.forceVoters !== undefined);
+  const seats = (previous ?? { members }).members;
+  const lost = seats.filter(({ machine }) =>
+    [...model.servers.values()].some(
+      (each) =>
+        each.machine === machine &&
+        (model.isImpaired(each.name, "disk_replaced", "disk_error") ||
+          model.configsSince(each.name, 0).some((earlier) => earlier.machine !== machine)),
+    ),
+  );
+  return isForced || hasCommand(model, host, "reset") || 2 * lost.length >= seats.length;
+}

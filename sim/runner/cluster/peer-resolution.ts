@@ -1,0 +1,38 @@
+/** Resolves a server's peer file as the daemon does. With `dns=yes`, the file is one name for the server and all its peers. */
+import type { Event } from "../../../kernel/boundary/event.ts";
+import { mergeResolvedAddresses, unexpiredAddresses } from "../../../kernel/gossip/peer-list.ts";
+import { getOrCreate } from "../../invariants/tables.ts";
+import type { MonoMs } from "../../../kernel/core/model/ids.ts";
+import { MILLISECOND } from "../../world/hosts/timeline.ts";
+import type { SimulatedCluster } from "./cluster-state.ts";
+
+/** A host name that does not resolve. */
+export const UNRESOLVABLE_NAME = "n9999";
+export const CLUSTER_NAME = "cluster.test";
+
+export function resolvePeers({ script, model, dnsCaches }: SimulatedCluster, host: string): Event {
+  const { peers, address: own, hasUnresolvedName = false } = model.config(host);
+  const failure = (name: string) =>
+    ({
+      troubles: [{ name, what: "the name leads to no address" }],
+      isPartial: true,
+      unresolved: [name],
+    }) as const;
+  if (script.cluster.hasDnsName !== true)
+    return { kind: "peers_resolved", peers, ...(hasUnresolvedName ? failure(UNRESOLVABLE_NAME) : {}) };
+  const [cache, now] = [
+    getOrCreate(dnsCaches, host, () => new Map()),
+    (model.env.now() / MILLISECOND) as MonoMs,
+  ];
+  if (peers.length > 0 || !hasUnresolvedName)
+    mergeResolvedAddresses(cache, [own, ...peers.map(({ address }) => address)], now, Infinity);
+  return {
+    kind: "peers_resolved",
+    peers: unexpiredAddresses(cache, now).map(([address, left]) => ({
+      name: CLUSTER_NAME,
+      address,
+      ...(left ? { left } : {}),
+    })),
+    ...(cache.size === 0 ? failure(CLUSTER_NAME) : {}),
+  };
+}

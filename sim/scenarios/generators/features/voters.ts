@@ -1,0 +1,174 @@
+/** Sequences of membership changes, with conditional changes during and after each of them. */
+import { UNRESOLVABLE_NAME } from "../../../runner/cluster/peer-resolution.ts";
+import { fault } from "../faults/fault-table.ts";
+import {
+  type FeatureTable,
+  type Operation,
+  repeated,
+  type Sequence,
+  type Step,
+} from "../generator-context.ts";
+
+/** An operation on the current `members` of the cluster, which it updates. The servers of the step are those members. */
+type Transition = (step: Step, members: Set<string>) => Sequence;
+
+/** Long enough for the voters to replace a silent member. */
+const REPAIR_MS = 16_000;
+
+const listAll = (hosts: readonly string[], members: Iterable<string>): Sequence =>
+  hosts.map((host) => `peers ${host} peers=${[...members].join()} lasting=yes`);
+const edit = ({ change }: Step, to: string): string => change("redo=5 deadline=5s", to);
+
+/** New servers get the new peer file first. The old ones may be cut off before they get it. */
+const grow: Transition = (step, members) => {
+  const { servers, server, newServer, pick, oneIn } = step;
+  const added = Array.from({ length: servers.length === 1 ? 2 : pick(1, 2) }, newServer);
+  for (const name of added) members.add(name);
+  return [
+    ...added.map((name) => `join ${name} peers=${[...members].join()}`),
+    pick(300, 2_500, 2_500),
+    ...(oneIn(3)
+      ? []
+      : [
+          `split ${servers.join()} ${added.join()}`,
+          edit(step, server),
+          500,
+          edit(step, pick(...added)),
+          6_000,
+          "heal",
+        ]),
+    ...listAll(servers, members),
+  ];
+};
+
+const replace: Transition = ({ server, others, newServer, pick }, members) => {
+  const added = newServer();
+  members.add(added).delete(server);
+  return [
+    `leave ${server}`,
+    `join ${added} peers=${[...members].join()}`,
+    pick(0, 2_000),
+    ...listAll(others, members),
+    pick(1_000, REPAIR_MS, REPAIR_MS),
+  ];
+};
+
+const shortenPeerFile: Transition = (step) => {
+  const { server, other, servers, pick, duration } = step;
+  return [
+    `peers ${server} peers=${pick(server, server, other)}`,
+    pick("", `restart ${server}`),
+    2_500,
+    edit(step, server),
+    duration(),
+    `crash ${server} disk=kept`,
+    edit(step, other),
+    duration(),
+    ...listAll([server], servers),
+    `start ${server}`,
+  ];
+};
+
+const restartWithoutDns: Transition = (step) => [
+  `crash ${step.server} disk=kept`,
+  edit(step, step.other),
+  1_500,
+  `peers ${step.server} peers=${UNRESOLVABLE_NAME}`,
+  `start ${step.server}`,
+  500,
+  edit(step, step.server),
+  step.duration(),
+  ...listAll([step.server], step.servers),
+];
+
+const restoreBackup: Transition = (step) => [
+  `save ${step.server}`,
+  edit(step, step.other),
+  step.duration(),
+  `crash ${step.server} ${step.pick("disk", "indexes")}=${step.pick("old", "old", "empty")}`,
+  `start ${step.server}`,
+];
+
+/** A test server starts from a backup. It and the cluster do not list each other. */
+const cloneDatabase: Transition = (step) => {
+  const copy = step.newServer();
+  return [
+    `join ${copy} peers=${copy}`,
+    `crash ${copy} disk=${step.server}`,
+    `start ${copy}`,
+    step.oneIn(2) ? edit(step, step.server) : "",
+    1_000,
+    edit(step, copy),
+  ];
+};
+
+/** A server of a second cluster gets the address of a dead member, which the others still list. */
+const reuseAddress: Transition = (step, members) => {
+  const { server, others, path, next, newServer, pick, oneIn } = step;
+  const added = oneIn(3) ? [newServer(), newServer()] : [];
+  const [second, ownPath] = [[server, ...added], pick(`${path}2`, `${path}2`, path)];
+  members.delete(server);
+  return [
+    `crash ${server} disk=empty`,
+    `split ${second.join()} ${others.join()}`,
+    ...listAll([server], second),
+    `start ${server} machine=${server}00`,
+    ...added.map((name) => `join ${name} peers=${second.join()}`),
+    1_000,
+    next("", { path: ownPath, to: server }),
+    500,
+    edit(step, server).replace(path, ownPath),
+    1_000,
+    "heal",
+  ];
+};
+
+function transitionsFor(size: number): readonly Transition[] {
+  if (size < 3) return [grow, grow, grow, grow, cloneDatabase];
+  const usual = [
+    replace,
+    replace,
+    shortenPeerFile,
+    restartWithoutDns,
+    restoreBackup,
+    cloneDatabase,
+    reuseAddress,
+  ];
+  return size < 5 ? [...usual, grow] : usual;
+}
+
+const changeMembership: Operation = (first) => {
+  const { pick, oneIn, below } = first;
+  const members = new Set(first.servers);
+  function nextStep(): Step {
+    const [servers, server] = [[...members], pick(...members)];
+    const others = servers.filter((name) => name !== server);
+    return { ...first, servers, server, others, other: pick(...(others.length > 0 ? others : servers)) };
+  }
+  return [
+    oneIn(8) ? "" : edit(first, first.server),
+    pick(below(100), 1_000, 1_000),
+    ...repeated(pick(1, 2, 2, 3), (nth) => [
+      nth > 0 && oneIn(2) ? edit(first, pick(...members)) : "",
+      ...pick(...transitionsFor(members.size))(nextStep(), members),
+      below(2_000),
+      ...(oneIn(4) ? fault(pick("split", "crash_weak", "mass_crash", "delay"), nextStep()) : []),
+    ]),
+    // This change outlasts the faults, so the liveness check applies to it.
+    first.change("redo=5", pick(...members)),
+  ];
+};
+
+export const VOTER_FEATURES: FeatureTable = {
+  voters: {
+    weight: 6,
+    likes: ["closed"],
+    excludes: ["minority"],
+    faults: ["split", "cut", "delay", "crash_weak"],
+    phases: ["running", "promising"],
+    nodes: [1, 1, 2, 3, 3, 3, 3, 3, 3, 4],
+    trees: () => ({ size: "files=0 bytes=200", first: 1 }),
+    settings: ({ pick }) => pick("", "dns=yes"),
+    opening: changeMembership,
+  },
+};
