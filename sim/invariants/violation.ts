@@ -28,6 +28,7 @@ export const INVARIANTS = {
   guard_dropped: "a server that knows the voters never falls back to an unguarded change",
   voters_seized: "only an operator shortens a list of voters, or makes it manual",
   voters_stale: "an automatic list of voters replaces its dead members, and grows with the cluster",
+  handover_early: "a `voters` command succeeds only when the new voters have the records and their versions",
   wrong_cluster: "a command changes only the cluster that it names, and clusters keep their own voters",
   vote_forgotten:
     "a voter sends a grant only when it is durable, and never grants an earlier timestamp afterwards",

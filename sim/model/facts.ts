@@ -87,6 +87,8 @@ type FactFields = {
   change_updated: { change: Change };
   /** The holder of a master key has started a `voters` command. */
   voters_ordered: { action: string; to: readonly string[]; at: number };
+  /** A `voters` command has told its user that only these machines are needed any more. */
+  voters_confirmed: AtHost & { machines: readonly string[]; epoch: number; startedAt: number };
   /** `kept` lists the versions that servers have reported to the client. */
   rollback_planned: AtPath & { from: Version; target: Version; kept: readonly Version[] };
 

@@ -69,6 +69,8 @@ export class HostState {
   startedAt = 0;
   diskReplacedAt = 0;
   votes: VoterState | null = null;
+  /** The numbers of the epochs whose records the server has copied. */
+  readonly votedIn: Set<number> = new Set();
   /** Every cluster whose voters the server has stored. */
   readonly clusters: Set<Founding> = new Set();
   /** What the running process found in its database, and its wall clock at that time. */
@@ -272,11 +274,14 @@ export class Model {
       case "impaired":
         state.impairments.add(fact.impairment);
         return;
+      case "voters_confirmed":
+        return;
       case "votes_loaded":
       case "votes_stored": {
         const { epoch } = fact.state;
         if (epoch !== null)
           state.clusters.add(getOrCreate(this.foundings, epoch.id, () => traceFounding(this, host, epoch)));
+        if (epoch?.id === fact.state.activeIn) state.votedIn.add(epoch.number);
         state.votes = fact.state;
         return;
       }

@@ -104,8 +104,34 @@ export function quorate({ model, world }: CheckedRun): Invariant {
       );
   }
 
+  /** The operator may now switch off every other server. */
+  function checkHandover({ host, machines, epoch, startedAt }: Fact<"voters_confirmed">): void {
+    const voters = [...model.servers.keys()].filter(
+      (name) =>
+        model.host(name).votedIn.has(epoch) &&
+        model.configsSince(name, 0).some(({ machine }) => machines.includes(machine)),
+    );
+    if (2 * voters.length <= machines.length)
+      throw new Violation(
+        "handover_early",
+        `${host} succeeded before a majority of the new voters had the records`,
+      );
+    if (new Set(model.foundings.values()).size > 1) return;
+    for (const { client, path, ending, endedAt, timestamp, isGuarded } of model.changes.values()) {
+      const hasChange = (name: string): boolean =>
+        (model.replica(name, path).floor?.timestamp ?? 0) >= timestamp ||
+        model.host(name).diskReplacedAt >= startedAt;
+      if (ending === "made" && isGuarded && endedAt < startedAt && !voters.some(hasChange))
+        throw new Violation(
+          "handover_early",
+          `${host} succeeded before any new voter had the change of ${client}`,
+        );
+    }
+  }
+
   return {
     onFact(fact) {
+      if (fact.kind === "voters_confirmed" && hasTrueVotes()) checkHandover(fact);
       if (fact.kind === "votes_stored") checkNewList(fact);
     },
     onStep(host, { received, sent }) {

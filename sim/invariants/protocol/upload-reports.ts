@@ -37,7 +37,10 @@ const { earlyHosts, earlyMs, deadlineMs } = UPLOADER_DEFAULTS;
 const isSorted = (...values: readonly number[]): boolean =>
   values.every((each, at) => each >= (values[at - 1] ?? 0));
 const isServer = (model: Model, { machine, hostname }: Partial<ServerName>): boolean =>
-  !machine || !hostname || hostname === CLUSTER_NAME || model.host(hostname).configs.some(({ config }) => config.machine === machine);
+  !machine ||
+  !hostname ||
+  hostname === CLUSTER_NAME ||
+  model.host(hostname).configs.some(({ config }) => config.machine === machine);
 
 const PROGRESS_LAWS: ReportLaws<"progress" | "finished"> = {
   "total size": ({ bytesTotal, model, path, image, client }) =>
@@ -75,7 +78,7 @@ const PROGRESS_LAWS: ReportLaws<"progress" | "finished"> = {
       ({ cause, hostname }) =>
         (cause !== "check" && cause !== "after") ||
         !hostname ||
- hostname === CLUSTER_NAME ||
+        hostname === CLUSTER_NAME ||
         model.configsSince(hostname, 0).some(({ hooks }) => hooks?.[cause] != null),
     ),
   "unmet rules": ({ unmet = [], received, waitingFor, client, model }) => {

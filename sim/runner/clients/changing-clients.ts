@@ -73,18 +73,22 @@ export function createChangingClients(): ChangingClients {
 
   return {
     names: () => changes,
+    register(world, client) {
+      const number = changes.length + 1;
+      const name = world.host(client) === undefined ? client : `${client}y${number}`;
+      changes.push(name);
+      return { name, address: `10.96.0.${number}:0` as Address };
+    },
     start(cluster, verb, secret) {
       const { world } = cluster;
-      const number = changes.length + 1;
-      const name = world.host(verb.client) === undefined ? verb.client : `${verb.client}y${number}`;
-      changes.push(name);
+      const { name, address } = this.register(world, verb.client);
       const { path, content, skew, to } = verb;
       const upload = parseVerbText(
         `upload ${verb.client} ${path} #${content} to ${to.join(" ")}`,
       ) as UploadVerb;
       const client: ClientSpec = {
         name,
-        address: `10.96.0.${number}:0` as Address,
+        address,
         db: DB_ROOT,
         source: SOURCE_ROOT,
         id: 0,

@@ -33,9 +33,11 @@ export type PeerNames = {
   readonly resolutions: Map<string, NameResolution>;
 };
 
-/** The clients of the `change` verb (`clients/changing-clients.ts`). */
+/** The clients of the `change` and `voters` verbs (`clients/changing-clients.ts`). */
 export type ChangingClients = {
   names(): readonly string[];
+  /** Reserves a unique host name and address for a client, whose process must end before the run does. */
+  register(world: World, client: string): { readonly name: string; readonly address: Address };
   start(cluster: SimulatedCluster, verb: ChangeVerb, secret: Uint8Array): void;
   /** Describes a change that has not ended. */
   findPending(cluster: SimulatedCluster): Pending | null;

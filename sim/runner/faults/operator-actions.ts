@@ -37,7 +37,7 @@ export function performOperatorAction(cluster: SimulatedCluster, host: Host, ver
   if (spec === undefined || cluster.protocol.told === undefined) return false;
   switch (verb.kind) {
     case "reload": {
-      const { directory, append, levels, clean, hooks, versions, readers, isBroken = false } = verb;
+      const { directory, append, levels, clean, hooks, isBroken = false } = verb;
       const why = isBroken ? "configs/site.yaml: line 1: not understood" : null;
       host.feed({ kind: "files_kept", files: "configuration", why });
       if (isBroken) return true;
@@ -56,7 +56,7 @@ export function performOperatorAction(cluster: SimulatedCluster, host: Host, ver
       return applyConfig(cluster, host, {
         ...spec,
         hooks: hookRules,
-        ...(settings === undefined ? {} : { settings: withSettings(settings, versions, readers) }),
+        ...(settings === undefined ? {} : { settings: withSettings(settings, verb) }),
         directories: verb.isMoved === true ? moved : spec.directories,
         isServing: directory ?? spec.isServing,
         append: append ?? spec.append,
@@ -117,14 +117,20 @@ export function performOperatorAction(cluster: SimulatedCluster, host: Host, ver
 }
 
 /**
- * Applies the `versions` and `readers` options. Simulated directories have no `download-keys`, so enforcing them locks
+ * Applies the options of `server.yaml`. Simulated directories have no `download-keys`, so enforcing them locks
  * out all users.
  */
-function withSettings(settings: ServerSettings, versions?: number, hasReaders?: boolean): ServerSettings {
+function withSettings(settings: ServerSettings, verb: VerbOf<"reload">): ServerSettings {
+  const { versions, readers: hasReaders, voters, forceVoters, voterCount } = verb;
   const { everywhere, enforceDownloadKeys: before } = settings;
   const enforceDownloadKeys = hasReaders === undefined ? before : hasReaders ? [] : [SITE_KEY];
   const keepVersions = versions ?? everywhere.keepVersions;
-  return { ...settings, enforceDownloadKeys, everywhere: { ...everywhere, keepVersions } };
+  const voting = {
+    ...(voters === undefined ? {} : { voters }),
+    ...(forceVoters === undefined ? {} : { forceVoters }),
+    ...(voterCount === undefined ? {} : { voterCount }),
+  };
+  return { ...settings, enforceDownloadKeys, everywhere: { ...everywhere, keepVersions, ...voting } };
 }
 
 /** Returns an alternative address for a host, which no peer file lists. */

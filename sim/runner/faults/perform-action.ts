@@ -11,6 +11,7 @@ import { addNode, machineOf, peerFileOf } from "../cluster/create-server.ts";
 import { setKeepList, setPeers } from "../cluster/config-changes.ts";
 import { changeSecurity } from "./security-changes.ts";
 import { startUpload } from "../clients/uploading-clients.ts";
+import { startVotersCommand } from "../clients/voters-command.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { HostPairs } from "../../world/network/network.ts";
 import type { DiskImage } from "../../world/disk/disk.ts";
@@ -37,6 +38,14 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
     case "change":
       if (protocol.speaks) cluster.changes.start(cluster, verb, secretOf(cluster.script, "known"));
       return protocol.speaks;
+    case "voters": {
+      const retire = (): void => {
+        for (const host of verb.retires === true && !cluster.healed ? (verb.remove ?? []) : [])
+          performAction(cluster, { kind: "leave", host });
+      };
+      if (protocol.speaks) startVotersCommand(cluster, verb, retire);
+      return protocol.speaks;
+    }
     case "read":
       return cluster.readers.start(cluster, verb);
     case "link": {

@@ -65,6 +65,7 @@ export class ClientHistory {
       read: (options = "", from = server) => `read ${newClient()} ${stepPath} ${options} from ${from}`,
       change: (options, to, content) =>
         `change ${newClient()} ${stepPath} #${content ?? this.#clients} ${options} to ${to}`,
+      voters: (command, to = server) => `voters ${newClient()} ${command} to ${to}`,
       client: () => `c${this.#clients}`,
       uploader: () => versionsOf().at(-1)?.client ?? "c1",
     };

@@ -39,6 +39,7 @@ export type ClientLines = {
   readonly back: UploadLine;
   readonly read: (options?: string, from?: string) => string;
   readonly change: (options: string, to: string, content?: number) => string;
+  readonly voters: (command: string, to?: string) => string;
   /** Returns the client of the latest line. */
   readonly client: () => string;
   /** Returns the client that uploaded the latest version of the path. */

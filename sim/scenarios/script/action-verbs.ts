@@ -332,6 +332,17 @@ export const ACTIONS = {
     defaultedOption("deadline", TIME, CHANGE_DEFAULTS.deadline),
     serversAfter("to", "upload"),
   ),
+  voters: defineGrammar(
+    "a client runs `ciruela voters` for /site; `change` stands for add, remove and replace",
+    client,
+    positional("action", oneOf(["list", "init", "change", "reset"]), "an action"),
+    optionalOption("add", HOSTS, "the new voters; for `init` and `reset`, the whole list"),
+    optionalOption("remove", HOSTS),
+    flagOption("retire as retires", "the removed servers leave as soon as the command succeeds"),
+    defaultedOption("key", oneOf(SIGNING_KEYS), "known", "`second` is never a master key"),
+    defaultedOption("deadline", TIME, DEFAULT_DEADLINE_MICROS),
+    serversAfter("to", "send"),
+  ),
   read: defineGrammar(
     "a client reads an image",
     client,

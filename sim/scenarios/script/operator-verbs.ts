@@ -18,6 +18,7 @@ import {
 import {
   failSyntax,
   HOST,
+  HOSTS,
   listOf,
   oneOf,
   orKeyword,
@@ -97,6 +98,13 @@ export const OPERATOR_VERBS = {
       YES_NO,
       "whether users of a closed cluster may read the directory; they can still upload",
     ),
+    optionalOption("voters", HOSTS, "the pinned voters"),
+    optionalOption(
+      "force-voters as forceVoters",
+      integerWord(1, 1e6),
+      "the epoch to replace without a majority",
+    ),
+    optionalOption("voter-count as voterCount", integerWord(0, 9), "the size up to which the list grows"),
     flagOption("moved as isMoved", "the base directory moves to another location, with its images"),
     flagOption("broken as isBroken", "the configuration is unreadable, so the server keeps the previous one"),
   ),

@@ -98,6 +98,7 @@ const cloneDatabase: Transition = (step) => {
     `start ${copy}`,
     step.oneIn(2) ? edit(step, step.server) : "",
     1_000,
+    ...(step.oneIn(2) ? [] : [step.voters(`reset add=${copy}`, copy), 1_500]),
     edit(step, copy),
   ];
 };
@@ -123,8 +124,78 @@ const reuseAddress: Transition = (step, members) => {
   ];
 };
 
+/** An operator moves one seat or all of them to a new server, and switches the old ones off. */
+const moveSeats: Transition = (step, members) => {
+  const { servers, server, other, voters, newServer, pick, below } = step;
+  const [added, removed] = [newServer(), pick([server], [server], servers)];
+  const all = [...members.add(added)];
+  for (const name of removed) members.delete(name);
+  return [
+    `join ${added} peers=${all.join()}`,
+    pick("", `slow ${added} factor=100`),
+    ...listAll(servers, all),
+    below(2_000),
+    voters(`change add=${added} remove=${removed.join()} retire=yes`, other),
+    below(100),
+    edit(step, server),
+    4_000,
+  ];
+};
+
+/** Operators run commands at the same time, some without a master key. */
+const runCommands: Transition = (step) => {
+  const { servers, voters, pick, below, shuffled } = step;
+  return repeated(pick(1, 2), () => {
+    const some = shuffled(servers).slice(below(servers.length)).join();
+    const command = pick(
+      "list",
+      `init add=${some}`,
+      `change add=${some}`,
+      `change remove=${pick(...servers)}`,
+      `change remove=${some}`,
+      `reset add=${some}`,
+    );
+    return [
+      voters(`${command} deadline=5s ${pick("", "", "", "key=second", "key=stranger")}`, pick(...servers)),
+      edit(step, pick(...servers)),
+      below(pick(30, 1_000)),
+    ];
+  });
+};
+
+const changeSettings: Transition = (step) => {
+  const { servers, server, pick, below, shuffled } = step;
+  const pinned = `voters=${shuffled(servers).slice(below(servers.length)).join()}`;
+  const setting = pick(pinned, pinned, `voter-count=${pick(0, 1, 3)}`);
+  return [
+    edit(step, server),
+    ...shuffled(servers)
+      .slice(pick(0, 0, 1))
+      .flatMap((host) => [`reload ${host} ${setting}`, below(500)]),
+  ];
+};
+
+const recoverFromDisaster: Transition = ({ server, others, voters, oneIn }, members) => {
+  for (const name of others) members.delete(name);
+  return [
+    ...others.map((name) => `leave ${name}`),
+    oneIn(2) ? voters(`reset add=${server}`, server) : `reload ${server} force-voters=1`,
+    8_000,
+  ];
+};
+
+const operate: Transition = (step, members) =>
+  step.pick(
+    moveSeats,
+    moveSeats,
+    runCommands,
+    runCommands,
+    changeSettings,
+    recoverFromDisaster,
+  )(step, members);
+
 function transitionsFor(size: number): readonly Transition[] {
-  if (size < 3) return [grow, grow, grow, grow, cloneDatabase];
+  if (size < 3) return [grow, grow, grow, grow, cloneDatabase, operate, operate];
   const usual = [
     replace,
     replace,
@@ -133,6 +204,9 @@ function transitionsFor(size: number): readonly Transition[] {
     restoreBackup,
     cloneDatabase,
     reuseAddress,
+    operate,
+    operate,
+    operate,
   ];
   return size < 5 ? [...usual, grow] : usual;
 }
@@ -146,7 +220,7 @@ const changeMembership: Operation = (first) => {
     return { ...first, servers, server, others, other: pick(...(others.length > 0 ? others : servers)) };
   }
   return [
-    oneIn(8) ? "" : edit(first, first.server),
+    oneIn(6) ? (oneIn(2) ? "" : first.voters(`init add=${first.servers.join()}`)) : edit(first, first.server),
     pick(below(100), 1_000, 1_000),
     ...repeated(pick(1, 2, 2, 3), (nth) => [
       nth > 0 && oneIn(2) ? edit(first, pick(...members)) : "",
