@@ -6,6 +6,7 @@
  * `monotonic.ts`, it implies that the newest surviving version is on every server whose configuration admits it.
  */
 import { imageOf, isOlder, isSame, newestOf, type Signature, type Version } from "../../model/facts.ts";
+import { hasListed, listEachOther } from "../../model/membership.ts";
 import { ageOf, isListed, mustKeep, siblingsOf } from "../../model/retention.ts";
 import * as rollouts from "../../model/rollouts.ts";
 import { hasHeldDownload, runningStateOf } from "../../runner/observation/inspect-server.ts";
@@ -134,6 +135,11 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
     });
   }
 
+  /** A peer that does not list a server sends it no gossip. If another one does, the server polls only at long intervals. */
+  function isPolledRarely(host: string, peer: string): boolean {
+    return !listEachOther(model, host, peer) && [...model.servers.keys()].some((other) => hasListed(model, other, host, 0));
+  }
+
   function findLag(host: Host, path: string, offers: Offers): Pending | null {
     const { name } = host;
     const [{ tree, version, isDamageKnown }, download] = [model.replica(name, path), downloadOf(name, path)];
@@ -145,6 +151,7 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
       const offer = offers.get(peer) ?? null;
       if (offer === null || !isOlder(own, offer) || (download !== null && model.config(name).append))
         continue;
+      if (isPolledRarely(name, peer)) continue;
       if (model.signaturesOf(path, offer).every((each) => admits(name, each)))
         return [
           "not_converged",

@@ -4,7 +4,7 @@
  * A live majority of the voters must suffice. That alone would let the servers choose a list that has none, so a list must
  * also never shrink by itself, and an automatic one must replace its dead members and grow with the cluster.
  */
-import { DERIVED_VOTERS_MAX, type Epoch } from "../../../kernel/core/model/votes.ts";
+import { AUTOMATIC_VOTERS_MAX, type Epoch } from "../../../kernel/core/model/votes.ts";
 import { type Fact, isSame } from "../../model/facts.ts";
 import { foundingOf, hasCommand, holderOf, listEachOther } from "../../model/membership.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
@@ -76,7 +76,7 @@ export function quorate({ model, world }: CheckedRun): Invariant {
     if (!voters.includes(host) || !voters.every((name) => usable.includes(name))) return null;
     const [size, spares] = [epoch.members.length, usable.length - voters.length];
     const count = Math.min(
-      ...voters.map((name) => model.config(name).settings?.everywhere.voterCount ?? DERIVED_VOTERS_MAX),
+      ...voters.map((name) => model.config(name).settings?.everywhere.voterCount ?? AUTOMATIC_VOTERS_MAX),
     );
     const hasDeadMember = epoch.members.some(({ machine }) =>
       [...model.servers.values()].every(

@@ -47,18 +47,29 @@ export const durableVotes: InvariantFactory = ({ model }) => {
         fail(host, `has forgotten a grant for ${path}, but votes as its former self`);
   }
 
+  /** A tombstone takes the place of a deleted record. */
+  function checkDeleted(host: string, path: string): void {
+    const { granted } = voterOf(host);
+    if ((model.env.records(host, path).removed?.timestamp ?? -1) < (granted.get(path) ?? 0))
+      fail(host, `deleted its grants for ${path} without a tombstone that covers them`);
+    granted.delete(path);
+  }
+
   return {
     onLog(host, { mark }) {
       if (mark !== "voter_active") return;
       for (const { records } of runningStateOf(host)?.votes.directories.values() ?? [])
         for (const key of [...records.values()].flatMap(grantsIn)) voterOf(host.name).known.add(key);
     },
-    onStep(host, { received, finished, sent }) {
+    onStep(host, { received, finished, sent, effects }) {
       if (received?.kind === "request" && received.type === "Vote") {
         const request = reservationIn(received.body);
         requestsAt(host).set(`${received.conn} ${received.id}`, request);
         for (const key of grantsIn(storedAt(host).get(request.path))) voterOf(host.name).known.add(key);
       }
+      for (const effect of effects)
+        if (effect.kind === "disk" && effect.request.kind === "save_votes")
+          for (const path of effect.request.deleted) checkDeleted(host.name, path);
       if (finished?.result.ok === true) {
         const [{ request }, { value }] = [finished, finished.result];
         const records =
