@@ -63,9 +63,11 @@ export function traceFounding(model: Model, host: string, epoch: Epoch): Foundin
         foundingOf(model, name) === earlier ||
         (earlier.servers.includes(name) && model.host(name).diskReplacedAt < earlier.at),
     );
-  const isSeparate = epoch.isForced
-    ? mayReset(model, host, epoch)
-    : ![...model.foundings.values()].some(reaches);
+  const isSeparate =
+    hasCommand(model, host, "reset") ||
+    (epoch.previous === null
+      ? ![...model.foundings.values()].some(reaches)
+      : mayReset(model, host, epoch.previous.members));
   return { at, servers, isSeparate };
 }
 
@@ -76,12 +78,11 @@ export function hasCommand(model: Model, host: string, ...actions: readonly stri
   );
 }
 
-/** A reset needs an operator's order, or the loss of so many databases that no majority is left. */
-function mayReset(model: Model, host: string, { previous, members }: Epoch): boolean {
+/** Without a command, a reset needs `force-voters`, or the loss of so many databases that no majority is left. */
+function mayReset(model: Model, host: string, seats: readonly Member[]): boolean {
   const isForced = model
     .configsSince(host, 0)
     .some(({ settings }) => settings?.everywhere.forceVoters !== undefined);
-  const seats = (previous ?? { members }).members;
   const lost = seats.filter(({ machine }) =>
     [...model.servers.values()].some(
       (each) =>
@@ -90,5 +91,5 @@ function mayReset(model: Model, host: string, { previous, members }: Epoch): boo
           model.configsSince(each.name, 0).some((earlier) => earlier.machine !== machine)),
     ),
   );
-  return isForced || hasCommand(model, host, "reset") || 2 * lost.length >= seats.length;
+  return isForced || 2 * lost.length >= seats.length;
 }

@@ -137,7 +137,10 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
 
   /** A peer that does not list a server sends it no gossip. If another one does, the server polls only at long intervals. */
   function isPolledRarely(host: string, peer: string): boolean {
-    return !listEachOther(model, host, peer) && [...model.servers.keys()].some((other) => hasListed(model, other, host, 0));
+    return (
+      !listEachOther(model, host, peer) &&
+      [...model.servers.keys()].some((other) => hasListed(model, other, host, 0))
+    );
   }
 
   function findLag(host: Host, path: string, offers: Offers): Pending | null {
@@ -176,6 +179,13 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
     if (isSecond === true ? ![...model.servers.keys()].every(isOpen) : !to.some(isOpen)) return null;
     if (!answered.has(name)) return ["client_forgotten", `${name} has no response to its upload to ${path}`];
     if (signature === undefined || (typeof confirm === "number" && confirm > model.servers.size)) return null;
+    // Receipts travel through the entry servers, which may since have moved to another cluster.
+    const hasMoved = (entry: string): boolean =>
+      [...healthyNames].some(
+        (host) =>
+          hasListed(model, entry, host, 0) && !model.config(entry).peers.some((peer) => peer.name === host),
+      );
+    if (to.every(hasMoved)) return null;
     const isEverywhere = [...model.servers.keys()].every((host) => {
       const { tree, version } = model.replica(host, path);
       return (

@@ -30,8 +30,11 @@ const LAWS: Laws<Books> = {
     );
   },
   "pending responses": ({ connections, serving: { credit, pace }, admission, waiting, fetches, votes }) =>
-    waiting.some(({ kind }) => kind.includes("vote")) ||
-    !all(votes.directories.values(), ({ consultations }) => consultations.length === 0) ||
+    waiting.some(({ kind }) => kind.includes("vote") || kind === "verify_command") ||
+    !all(
+      votes.directories.values(),
+      ({ consultations, inquiries }) => consultations.length + inquiries.length === 0,
+    ) ||
     waiting.some(({ kind }) => kind.startsWith("serve_")) ||
     admission.uploads.size + fetches.length > 0 ||
     (pace.reserved === 0 &&

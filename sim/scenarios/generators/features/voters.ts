@@ -220,7 +220,11 @@ const changeMembership: Operation = (first) => {
     return { ...first, servers, server, others, other: pick(...(others.length > 0 ? others : servers)) };
   }
   return [
-    oneIn(6) ? (oneIn(2) ? "" : first.voters(`init add=${first.servers.join()}`)) : edit(first, first.server),
+    oneIn(members.size === 1 ? 2 : 6)
+      ? !oneIn(3)
+        ? ""
+        : first.voters(`init add=${first.servers.join()}`)
+      : edit(first, first.server),
     pick(below(100), 1_000, 1_000),
     ...repeated(pick(1, 2, 2, 3), (nth) => [
       nth > 0 && oneIn(2) ? edit(first, pick(...members)) : "",
