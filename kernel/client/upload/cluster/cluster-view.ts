@@ -38,6 +38,8 @@ export type ClusterMember = {
 };
 
 export type ClusterMembership = {
+  /** The address from which each server's peer list was read. */
+  readonly listAddresses: Map<MemberKey, Address>;
   readonly members: Map<MemberKey, ClusterMember>;
   /**
    * For each address that has responded, the ID of the server process (`run`) and when this client first saw that ID. A

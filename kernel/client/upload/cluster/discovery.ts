@@ -9,7 +9,7 @@ import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { resolvePeerName, qualifyPeerName, type ReportedPeerName } from "../../peer-names.ts";
 import type { HostDetails, Hosts } from "../../../core/wire/messages/message-types.ts";
 import { isSharedName, recordHostDetails, CLUSTER_SERVERS_MAX } from "./addresses.ts";
-import { recordPeerListEntry } from "./track-peer-lists.ts";
+import { recordListAddress, recordPeerListEntry } from "./track-peer-lists.ts";
 import {
   type UploadCluster,
   emitReport,
@@ -32,6 +32,7 @@ export function discoverHosts(
 ): void {
   const { cluster } = transfer;
   if (details !== undefined) recordHostDetails(cluster, sender, details);
+  recordListAddress(cluster.membership, details?.machine ?? sender, sender);
   for (const [machine, text] of hosts) {
     const name = qualifiedName(cluster, sender, text);
     if (!discoverServer(transfer, machine, name)) return;

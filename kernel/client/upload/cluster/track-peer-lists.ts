@@ -38,7 +38,15 @@ const LISTERS_MAX = 16;
 const RESOLVED_AFTER_MS = 15_000;
 
 export function createClusterMembership(): ClusterMembership {
-  return { members: new Map(), runs: new Map() };
+  return { members: new Map(), runs: new Map(), listAddresses: new Map() };
+}
+
+export function recordListAddress(
+  { listAddresses }: ClusterMembership,
+  lister: MemberKey,
+  address: Address,
+): void {
+  if (listAddresses.size < CLUSTER_SERVERS_MAX) listAddresses.set(lister, address);
 }
 
 /** Records that `lister` has a server in its peer list. */
@@ -100,6 +108,13 @@ export function updateMembership(
   // Remove the member entries that are keyed by address once a server has been seen at that address, because it is then
   // tracked by machine ID.
   for (const address of survey.sightings.keys()) membership.members.delete(address as Address);
+
+  // A machine that has taken over a server's address speaks for it, once nobody lists that server any more.
+  const present = presentIn(membership, survey);
+  for (const [lister, address] of membership.listAddresses) {
+    const list = listOf.get(address);
+    if (list !== undefined && !list.server.isBalancer && !present.has(lister)) listOf.set(lister, list);
+  }
 
   let isUndecided = false;
   for (const member of membership.members.values())
@@ -174,6 +189,7 @@ function recordPeerLists(
     if (machine !== null) for (const address of addresses) machinesAt.set(address, machine);
   for (const { server, page } of lists) {
     const lister = page.machine ?? server.address;
+    recordListAddress(membership, lister, server.address);
     for (const machine of server.peers)
       recordPeerListEntry(membership, lister, {
         machine,
