@@ -120,8 +120,10 @@ function advancePoll(
   const poll = summarisePoll(node, directory, round);
   // The poll is repeated if we have learnt since its start where a voter is, or that we may contact it.
   const needed = poll.epoch?.members ?? (isOfAllPeers ? poll.configured : []);
-  if (targetsOf(node, directory, needed).some((target) => !round.replies.has(target)))
+  if (targetsOf(node, directory, needed).some((target) => !round.replies.has(target))) {
+    directory.pollsAllPeers ||= isOfAllPeers;
     return endTask(node, directory, RETRY_DELAY_MS);
+  }
   const hasDemand = directory.consultations.length > 0 && !node.votes.isResolving;
   const planned = planEpochStep(poll, { hasDemand, isOfAllPeers });
   const obstacle = poll.epoch !== null || isOfAllPeers ? obstacleIn(poll) : null;
