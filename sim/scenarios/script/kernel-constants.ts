@@ -73,7 +73,7 @@ const LOWER_BOUNDS: Readonly<Record<string, Readonly<Record<string, number>>>> =
   "download-queue": { BACKLOG_MAX: 4 },
   "download-state": { SOURCE_FALLBACK_MS: 20 },
   downloads: { REUSE_IMAGES_MAX: 2 },
-  epochs: { STRAGGLER_WAIT_MS: 20, REVIEW_DELAY_MS_MAX: 2_000 },
+  epochs: { STRAGGLER_WAIT_MS: 20 },
   "file-generations": { AGE_MAX: 2 },
   "file-times": { COPY_BYTES: 4_096 },
   "filename-probe": { NAMES_PER_CHECKPOINT: 2 },
@@ -129,6 +129,7 @@ const LOWER_BOUNDS: Readonly<Record<string, Readonly<Record<string, number>>>> =
   rounds: { CACHED_PACKETS_MAX: 1, MISSES_MAX: 1, UNRESPONSIVE_PER_ROUND_MAX: 1 },
   routing: { HEAD_START_MS: 10 },
   "scan-cache": { STATS_PER_CHECKPOINT: 2 },
+  review: { REVIEW_DELAY_MS_MAX: 2_000 },
   scheduler: {
     SCAN_STEPS_MAX: 2,
     EXHAUSTIVE_SEARCH_BLOCKS_MAX: 2,

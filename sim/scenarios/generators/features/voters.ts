@@ -166,7 +166,7 @@ const runCommands: Transition = (step) => {
 const changeSettings: Transition = (step) => {
   const { servers, server, pick, below, shuffled } = step;
   const pinned = `voters=${shuffled(servers).slice(below(servers.length)).join()}`;
-  const setting = pick(pinned, pinned, `voter-count=${pick(0, 1, 3)}`);
+  const setting = pick(pinned, `voter-count=${pick(0, 1, 3)}`);
   return [
     edit(step, server),
     ...shuffled(servers)
