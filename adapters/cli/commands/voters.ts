@@ -57,7 +57,7 @@ export default defineCommand({
     [SYSEXIT.usage]:
       "an option, host or path is invalid, a name does not select one server, or the list would be empty or too long",
     [SYSEXIT.noInput]: "the hosts do not have the base directory",
-    [SYSEXIT.unreachable]: "no host responded, or the hosts do not support this command",
+    [SYSEXIT.unreachable]: "no host sent a usable response, or the hosts do not support this command",
     [SYSEXIT.again]:
       "a majority or a new voter is not available, or the deadline passed; the message says whether the list has changed",
     [SYSEXIT.refused]: "the servers refused your keys or the change, or you declined a reset",

@@ -278,6 +278,7 @@ export const VOTERS_REASONS: Readonly<Record<VotersFailure["code"], ReasonText>>
     "upgrade it, and do not disable the `votes` or `membership` feature",
   ],
   not_served: ["the server does not have the base directory", "check `--dir`, or name another host"],
+  server_error: ["the server could not handle the request", "check its log and its database disk"],
   unknown_server: [
     "no suitable server has this name",
     "check its spelling, and list a new server in `peers.txt` first",

@@ -74,6 +74,7 @@ export type VotersFailure = {
     | "older_server"
     | "may_not_read"
     | "not_served"
+    | "server_error"
     | "unknown_server"
     | "ambiguous_server"
     | "deadline"
@@ -132,6 +133,12 @@ const SIGN_INTERVAL_MS = 2_000;
 const GRACE_MS = 10_000;
 /** The server may have to finish a running poll before it starts ours. */
 const RESPONSE_TIMEOUT_MS = 2.5 * DEFAULT_LIMITS.requestMs;
+
+const FAILURE_BY_ERROR = new Map<string, VotersFailure["code"]>([
+  [MAY_NOT_READ, "may_not_read"],
+  ["no_config", "not_served"],
+  ["unknown_message", "older_server"],
+]);
 
 export function createVotersClient(config: VotersConfig, now: Now): VotersState {
   return {
@@ -259,7 +266,7 @@ function handleFrame(state: VotersState, conn: ConnId, bytes: Uint8Array, now: N
   if (isCommand) state.signAt = now.mono + SIGN_INTERVAL_MS;
   if (response.type !== "Voters") {
     const text = response.type === "Error" ? response.text : "";
-    if (!isTransientError(text)) failOver(state, text === MAY_NOT_READ ? text : "not_served", now, out);
+    if (!isTransientError(text)) failOver(state, FAILURE_BY_ERROR.get(text) ?? "server_error", now, out);
     return;
   }
   const { action } = state.config;

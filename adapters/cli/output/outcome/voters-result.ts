@@ -34,6 +34,7 @@ const EXIT_BY_FAILURE: Readonly<Record<VotersFailure["code"], number>> = {
   invalid_list: SYSEXIT.usage,
   not_served: SYSEXIT.noInput,
   unreachable: SYSEXIT.unreachable,
+  server_error: SYSEXIT.unreachable,
   older_server: SYSEXIT.unreachable,
   no_majority: SYSEXIT.again,
   no_new_majority: SYSEXIT.again,
@@ -60,7 +61,7 @@ export function printVotersResult(
     if (action === "list") return SYSEXIT.ok;
     reporter.data(
       isChanged
-        ? "The new list is in effect, and former voters can be switched off."
+        ? "The new list is in effect, and any former voters can be switched off."
         : "The list was already as requested.",
       null,
     );

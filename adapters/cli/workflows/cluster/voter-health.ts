@@ -49,7 +49,10 @@ export function assessVoters(
         const { hostname = null, address = addr } = server?.survey ?? {};
         return { name, hostname, address, machine_id, state: stateOf(server, key, cluster_id) };
       })
-      .toSorted((a, b) => compareNames(nameOf(a), nameOf(b)));
+      .toSorted(
+        (a, b) =>
+          Number(b.state === "voting") - Number(a.state === "voting") || compareNames(nameOf(a), nameOf(b)),
+      );
     const list = { path: `/${key}`, cluster_id, epoch, mode, guarded: true, voters };
     const summary = printable(`/${key}: ${joinWithAnd(voters.map(nameOf))} (${mode})`);
     return { list, summary, risk: riskOf(list, servers.length) };

@@ -331,6 +331,8 @@ test(
     /site/current  bc1fe63b  AGE  key  2 of 3
 
     n3 is unreachable. Check that it is running and that port PORT is open.
+    Voters of /site: n1, n2 and n3 (automatic).
+    Warning: one more failure would block conditional changes of /site (2 of 3 voters available; missing: n3): start the missing voters, or run \`ciruela voters replace -d /site OLD NEW HOST\`.
     "
   `);
     expect(table.text.split("\n").slice(0, 2).join("\n")).toMatchInlineSnapshot(`
