@@ -245,6 +245,8 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
   "voters of KEY": [
     () => {
       const rig = startNode({}, [], { voting: ["site"] });
+      const everywhere = { ...DEFAULT_SETTINGS.everywhere, voters: ["n1"] };
+      rig.node.config = { ...rig.node.config, settings: { ...DEFAULT_SETTINGS, everywhere } };
       const token = "0".repeat(32);
       const gone = ["e", "f", "d", "c", "b"].map((digit) => ({
         machine: digit.repeat(32),
@@ -253,7 +255,16 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
         address: null,
       }));
       const members = [{ machine: SELF, token, name: "self", address: null }, ...gone];
-      const epoch = { number: 4, id: token, members, previous: null, isForced: false };
+      const epoch = {
+        number: 4,
+        id: token,
+        members,
+        previous: null,
+        isForced: false,
+        cluster: token,
+        replaces: [],
+        isManual: false,
+      };
       const state = { token, epoch, activeIn: token, promised: null, accepted: null, identities: [] };
       completeDiskRequest(rig, "load_votes", { ok: true, value: { kind: "votes", state, records: [] } });
       for (let second = 0; second < 100; second++) {
@@ -263,7 +274,7 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
       }
       return rig;
     },
-    /the voters are still self, e, f, .*: start a majority of both lists; .* `force-voters: 4`/,
+    /the voters are still self, e, f, .* pins n1: give a majority .* `ciruela voters reset`/,
   ],
   "clocks of peers": [
     () => {
