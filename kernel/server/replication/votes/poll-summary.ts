@@ -20,6 +20,7 @@ import {
   configuredServersOf,
   distinct,
   listedAddress,
+  listedEntriesOf,
   machineAt,
   type NamedServer,
   targetOf,
@@ -55,11 +56,11 @@ export type PollSummary = {
 
 export function summarisePoll(node: NodeState, directory: DirectoryVotes, round: Round): PollSummary {
   const { machine: self, hostname, settings } = node.config;
-  const { listed, duplicateIds } = node.gossip.view;
+  const { duplicateIds } = node.gossip.view;
   const { epoch } = round.request;
   const responses = responsesOf(round);
   const byMachine = new Map<MachineId | null, VoterResponse>(responses.map((each) => [each.machine, each]));
-  const entries = Array.from(listed.values(), (entry) => ({
+  const entries = listedEntriesOf(node).map((entry) => ({
     ...entry,
     machine: machineAt(node, directory, entry),
   }));

@@ -55,19 +55,22 @@ export function configuredServersOf(node: NodeState, directory: DirectoryVotes):
   ]);
 }
 
+/** Returns the entries of `peers.txt` in an order that does not depend on the file's. */
+export function listedEntriesOf({ gossip }: NodeState): readonly PeerListEntry[] {
+  return [...gossip.view.listed.values()].toSorted((a, b) => compareText(a.address, b.address));
+}
+
 /** Returns the entries of `peers.txt`, except servers that gossip shows not to serve the directory. */
-export function servingEntriesOf(
-  { gossip: { view } }: NodeState,
-  { key }: DirectoryVotes,
-): readonly PeerListEntry[] {
-  return [...view.listed.values()].filter(({ lastMachine }) => {
+export function servingEntriesOf(node: NodeState, { key }: DirectoryVotes): readonly PeerListEntry[] {
+  const { view } = node.gossip;
+  return listedEntriesOf(node).filter(({ lastMachine }) => {
     const peer = lastMachine === null ? undefined : view.peers.get(lastMachine);
     return peer === undefined || peer.configDigest === null || peer.configs.has(`/${key}` as VPath);
   });
 }
 
 function pinnedServersOf(node: NodeState, directory: DirectoryVotes, name: string): readonly NamedServer[] {
-  const { config, gossip } = node;
+  const { config } = node;
   const wanted = name.toLowerCase();
   const machine = parseMachineId(wanted);
   const matches = (entry: PeerListEntry): boolean =>
@@ -79,7 +82,7 @@ function pinnedServersOf(node: NodeState, directory: DirectoryVotes, name: strin
           hostOf(entry.address).replaceAll(/[[\]]/g, ""),
         ].some((spelling) => spelling.toLowerCase() === wanted)
       : machineAt(node, directory, entry) === machine;
-  const found = serversAt(node, directory, [...gossip.view.listed.values()].filter(matches));
+  const found = serversAt(node, directory, listedEntriesOf(node).filter(matches));
   if (found.length > 0) return found;
   return [
     { machine: wanted === config.hostname.toLowerCase() ? config.machine : machine, name, address: null },
