@@ -71,7 +71,7 @@ export function runHistory(seed, scenario, bug = null) {
     return (
       offered.replaces.includes(own.cluster) &&
       (listEachOther(server, sender) || bug === "reset_from_any_peer") &&
-      (holdsSeat(sender, offered) || bug === "reset_from_non_member")
+      (holdsSeat(sender, offered) || holdsSeat(server, offered) || bug === "reset_from_non_member")
     );
   }
 
