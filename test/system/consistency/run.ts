@@ -2,61 +2,55 @@
  * Runs concurrent conditional changes against real servers under faults, and prints a JSON summary. It changes the
  * firewall, so it must run in a network namespace of its own: `conditional-changes.system.ts` starts it that way.
  *
- *   run.ts WORKLOAD SERVERS FAULT,FAULT... SECONDS SEED
+ *   run.ts WORKLOAD SERVERS FAULT,FAULT... SECONDS SEED [OPERATION,OPERATION...]
  *
  * In the workload `set`, each change adds a file. In `counter`, each appends a word to the version that it has read.
+ * The `OPERATIONS` run in order while faults are injected, and the run lasts until they are done. `skew` and `closed` in
+ * the list of faults apply to the whole run. With the operation `upgrade`, all servers and two clients start as an older
+ * release.
  */
-import { execFileSync, spawn } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { keyedPrng, randomBelow, sample } from "../../../kernel/core/base/prng.ts";
-import { collectOutput, pause, until } from "../../support/rig/child-processes.ts";
+import { pause, until } from "../../support/rig/child-processes.ts";
 import { ClusterRig, parseJsonRows, writeFileTree } from "../../support/rig/cluster-rig.ts";
-import { CLIENT_PROGRAM } from "../../support/rig/server-config.ts";
+import { buildOldPrograms, Cluster, PATH } from "./cluster.ts";
 
-const PATH = "/site/current";
 const CLIENTS = [1, 2, 3, 4];
 const SKEWS_MS = [240_000, -240_000, 20_000, -20_000];
-const HANG_MS = 90_000;
 /** Each client runs in a group of its own, by which the firewall recognises its packets. */
 const FIRST_GROUP = 60_000;
 
-const [workload, count, faultList, seconds, seed] = process.argv.slice(2);
+const [workload, count, faultList, seconds, seed, operationList] = process.argv.slice(2);
 const faults = faultList.split(",");
-const servers = Array.from({ length: Number(count) }, (_, at) => at + 1);
+const operations = operationList?.split(",") ?? [];
 if (execFileSync("ip", ["-o", "link", "show", "up"], { encoding: "utf8" }) !== "")
   throw new Error("run this in a new network namespace");
 execFileSync("ip", ["link", "set", "lo", "up"]);
 
 const rig = await ClusterRig.create("127.0.142");
-const entryOf = (client) => servers[(client - 1) % servers.length];
+const programs = operations.includes("upgrade") ? await buildOldPrograms() : undefined;
+const cluster = new Cluster(rig, Number(count), { isClosed: faults.includes("closed"), programs });
+const entryOf = (client) => cluster.servers[(client - 1) % cluster.servers.length];
 const changes = [];
+let isOperating = true;
+const isRunning = (endAt) => isOperating || Date.now() < endAt;
 
-async function runClient(client, command, ...args) {
-  const skewMs = faults.includes("skew") ? SKEWS_MS[client - 1] : 0;
-  const clock = `data:text/javascript,const now=Date.now;Date.now=()=>now()+${skewMs}`;
-  const words = [
-    "--import",
-    clock,
-    CLIENT_PROGRAM,
-    "--port",
-    String(rig.port),
-    ...rig.signed(command, "--json", ...args),
-  ];
-  return await collectOutput(
-    spawn(process.execPath, [...words, rig.addressOf(entryOf(client))], {
-      stdio: ["ignore", "pipe", "pipe"],
-      env: rig.environment({ HOME: rig.path(`home-${client}`) }),
-      gid: FIRST_GROUP + client,
-      timeout: HANG_MS,
-      killSignal: "SIGKILL",
-    }),
-  );
+function runClient(client, ...words) {
+  // A client whose only host is destroyed during its offer waits for that host until the deadline, so it gets a second one.
+  const mayLoseHost = operations.some((each) => /replace|remove/.test(each));
+  const hosts = new Set([entryOf(client), ...(mayLoseHost ? [entryOf(client + 1)] : [])]);
+  return cluster.client([...hosts], words, {
+    programs: client % 2 === 0 ? programs : undefined,
+    skewMs: faults.includes("skew") ? SKEWS_MS[client - 1] : 0,
+    gid: FIRST_GROUP + client,
+  });
 }
 
 async function work(client, endAt) {
   const prng = keyedPrng(seed, "client", String(client));
-  for (let number = 1; Date.now() < endAt; number++) {
+  for (let number = 1; isRunning(endAt); number++) {
     await pause(randomBelow(prng, 1_000));
     const word = `c${client}-${number}`;
     let [name, content, base] = [word, word, null];
@@ -78,10 +72,14 @@ async function work(client, endAt) {
       ...(base === null ? [] : [["sync", "--replace", [tree, PATH, base].join(":")]]),
     ];
     const { status, stdout } = await runClient(client, ...commands[randomBelow(prng, commands.length)]);
+    const isUnguarded = stdout.includes('"unguarded"');
+    if (status === null || isUnguarded) writeFileSync(2, `${word}: ${stdout.slice(-2_000)}`);
     changes.push({
+      client,
       word,
       base,
       status,
+      isUnguarded,
       isSuperseded: status !== 0 && /"outcome":"(superseded|not_made)"[^\n]*\n$/.test(stdout),
     });
   }
@@ -95,7 +93,7 @@ function setFirewall(rules) {
 /** Separates `minority` from the other servers. With `withClients`, each client stays on the side of its entry server. */
 function partition(minority, withClients) {
   const addressesOf = (side) => `{ ${side.map((server) => rig.addressOf(server)).join(", ")} }`;
-  const sides = [minority, servers.filter((server) => !minority.includes(server))];
+  const sides = [minority, cluster.servers.filter((server) => !minority.includes(server))];
   const rules = sides.flatMap((side, at) => {
     const far = `ip daddr ${addressesOf(sides[1 - at])} drop`;
     const clients = withClients ? CLIENTS.filter((client) => side.includes(entryOf(client))) : [];
@@ -109,23 +107,84 @@ function partition(minority, withClients) {
 
 async function injectFaults(endAt) {
   const prng = keyedPrng(seed, "faults");
-  const kinds = faults.filter((kind) => kind !== "skew");
+  const kinds = faults.filter((kind) => !["skew", "closed", "none"].includes(kind));
   let injected = 0;
-  for (; kinds.length > 0 && Date.now() + 10_000 < endAt; injected++) {
+  for (; kinds.length > 0 && isRunning(endAt - 10_000); injected++) {
     await pause(3_000 + randomBelow(prng, 4_000));
     const kind = kinds[injected % kinds.length];
-    const minority = sample(prng, servers, 1 + randomBelow(prng, (servers.length - 1) >> 1));
+    const { servers } = cluster;
+    const minority = sample(prng, servers, 1 + randomBelow(prng, Math.max(1, (servers.length - 1) >> 1)));
     const each = (act) => Promise.all(minority.map(async (server) => await act(server)));
     if (["partition", "split", "isolated"].includes(kind)) partition(minority, kind !== "split");
     if (kind === "kill" || kind === "isolated") await each((server) => rig.stop(server, "SIGKILL"));
-    if (kind === "isolated") await each((server) => rig.start(server));
+    if (kind === "isolated") await each((server) => cluster.start(server));
     if (kind === "pause") await each((server) => process.kill(rig.pidOf(server), "SIGSTOP"));
     await pause(7_000 + randomBelow(prng, 6_000));
-    if (kind === "kill") await each((server) => rig.start(server));
+    if (kind === "kill") await each((server) => cluster.start(server));
     if (kind === "pause") await each((server) => process.kill(rig.pidOf(server), "SIGCONT"));
     setFirewall([]);
   }
   return injected;
+}
+
+/** Waits until every client has made another change. In `counter`, a client may lose every race, so any one will do. */
+async function untilProgress() {
+  const before = changes.length;
+  const winners = () =>
+    new Set(
+      changes
+        .slice(before)
+        .filter(({ status }) => status === 0)
+        .map(({ client }) => client),
+    );
+  await until("changes succeed", () => winners().size >= (workload === "set" ? CLIENTS.length : 1), 90_000);
+}
+
+/** After each operation, all servers must become the voters. A server is killed as soon as its command has returned. */
+const OPERATIONS = {
+  async grow() {
+    await cluster.addServer();
+    await cluster.addServer();
+  },
+  async autoreplace() {
+    await cluster.destroy(cluster.servers[0]);
+    await cluster.addServer();
+  },
+  async add() {
+    await cluster.changeVoters("add", await cluster.addServer());
+  },
+  async replace() {
+    await cluster.changeVoters("replace", cluster.servers[0], await cluster.addServer());
+    await cluster.destroy(cluster.servers[0]);
+  },
+  async remove() {
+    await cluster.changeVoters("remove", cluster.servers[1]);
+    await cluster.destroy(cluster.servers[1]);
+  },
+  restore: () => cluster.restoreAfter(cluster.servers[0], untilProgress),
+  "restore-before-growth": () => cluster.restoreAfter(cluster.servers[0], () => operate("grow")),
+  async upgrade() {
+    for (const server of cluster.servers) {
+      await cluster.upgrade(server);
+      await untilProgress();
+    }
+  },
+};
+
+async function operate(operation) {
+  writeFileSync(2, `${new Date().toISOString()} ${operation}\n`);
+  await OPERATIONS[operation]();
+  await cluster.untilVotersAre(cluster.servers);
+  await untilProgress();
+}
+
+async function operateAll() {
+  try {
+    if (operations.length > 0) await untilProgress();
+    for (const operation of operations) await operate(operation);
+  } finally {
+    isOperating = false;
+  }
 }
 
 function wordsAt(server) {
@@ -136,25 +195,23 @@ function wordsAt(server) {
 }
 
 async function haveConverged() {
-  const snapshot = () => new Set(servers.map((server) => wordsAt(server).join(" ")));
+  const snapshot = () => new Set(cluster.servers.map((server) => wordsAt(server).join(" ")));
   const before = snapshot();
   await pause(3_000);
   return new Set([...before, ...snapshot()]).size === 1;
 }
 
 try {
-  await rig.startAll(servers.length);
-  const source = writeFileTree(rig.path("source"), { counter: "" });
-  const first = await rig.sync("--replace", `${source}:${PATH}`, "--confirm", count, rig.addressOf(1));
-  if (first.status !== 0) throw new Error(first.stderr);
+  await cluster.startAndDeploy();
   const endAt = Date.now() + Number(seconds) * 1_000;
   const [injected] = await Promise.all([
     injectFaults(endAt),
+    operateAll(),
     ...CLIENTS.map((client) => work(client, endAt)),
   ]);
   await until("the servers agree", haveConverged, 90_000);
   rig.assertAlive();
-  const final = wordsAt(1);
+  const final = wordsAt(cluster.servers[0]);
   const succeeded = changes.filter(({ status }) => status === 0);
   const wordsOf = (some) => some.map(({ word }) => word);
   const summary = {
@@ -169,9 +226,23 @@ try {
         ({ base }, at) => base !== null && succeeded.findIndex((each) => each.base === base) < at,
       ),
     ),
+    unguarded: wordsOf(changes.filter(({ isUnguarded }) => isUnguarded)),
     hung: wordsOf(changes.filter(({ status }) => status === null)),
   };
   writeFileSync(1, `${JSON.stringify(summary)}\n`);
+} catch (error) {
+  for (const server of cluster.servers)
+    writeFileSync(
+      2,
+      `server ${server}:\n${
+        rig
+          .logOf(server)
+          .match(/^.*voter.*\n/gm)
+          ?.slice(-20)
+          .join("") ?? ""
+      }`,
+    );
+  throw error;
 } finally {
   await rig.close();
 }
