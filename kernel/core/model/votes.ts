@@ -43,6 +43,8 @@ export type Member = {
   /** The name for messages, and the address at which to try the voter if it is no longer a peer. */
   readonly name: string;
   readonly address: Address | null;
+  /** Lets an operator name a voter that is down. Null if an older release wrote the seat. */
+  readonly hostname: string | null;
 };
 
 /** An agreed voter list of one configured directory. The epochs of a cluster are ordered by `number`, and then by `id`. */

@@ -102,7 +102,13 @@ const name = scalar((value) => (readText(value) === null ? null : truncateText(v
 const version = struct<VersionId>({ timestamp: unsigned, image });
 const grant = struct<Grant>({ version, base: version, attempt: nullable(id) });
 const members = listOf(
-  struct<Member>({ machine: nullable(machine), token: nullable(id), name, address: nullable(address) }),
+  struct<Member>({
+    machine: nullable(machine),
+    token: nullable(id),
+    name,
+    address: nullable(address),
+    hostname: nullable(name),
+  }),
   VOTERS_MAX,
 );
 const epoch = struct<Epoch>({

@@ -182,6 +182,6 @@ export function seatsFor(poll: PollSummary, servers: readonly ServerSummary[]): 
   });
 }
 
-export function seatOf({ machine, name, address, response }: ServerSummary): Member {
-  return { machine, token: response?.token ?? null, name, address };
+export function seatOf({ machine, name, address, hostname, response }: ServerSummary): Member {
+  return { machine, token: response?.token ?? null, name, address, hostname };
 }

@@ -75,7 +75,7 @@ export function summarisePoll(node: NodeState, directory: DirectoryVotes, round:
   };
 
   function describe(
-    { machine, name, address }: NamedServer,
+    { machine, name, address, hostname: recorded = null }: NamedServer & Partial<Member>,
     response: VoterResponse | null,
     state: ServerState,
   ): ServerSummary {
@@ -85,7 +85,7 @@ export function summarisePoll(node: NodeState, directory: DirectoryVotes, round:
     return {
       machine: response?.machine ?? machine,
       name: ownName,
-      hostname: status?.hostname ?? null,
+      hostname: status?.hostname ?? recorded,
       address: at,
       state: state === "ready" && status?.isFetching === true ? "fetching" : state,
       response,

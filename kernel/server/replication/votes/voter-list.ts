@@ -21,7 +21,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryVotes, VoteTarget } from "../../state/replication/votes.ts";
 import { holdsSeat } from "./lineage.ts";
 
-export type NamedServer = Omit<Member, "token">;
+export type NamedServer = Pick<Member, "machine" | "name" | "address">;
 
 export function voterListModeOf(node: NodeState, directory: DirectoryVotes): VoterListMode {
   if (settingsOf(node.config.settings, directory.key).voters !== undefined) return "pinned";

@@ -7,7 +7,7 @@ import { VOTE_RECORD, VOTER_STATE } from "../../../../../kernel/core/wire/vote-c
 const [id, machine, image, path] = ["1".repeat(32), "2".repeat(32), "3".repeat(64), "/site/a"];
 const version = { timestamp: 1_800_000_000_000, image };
 const grant = { version, base: version, attempt: id };
-const members = [{ machine, token: id, name: "web1", address: "[fd00::1]:24783" }];
+const members = [{ machine, token: id, name: "web1", hostname: "web1", address: "[fd00::1]:24783" }];
 const epoch = {
   number: 2,
   id,
