@@ -85,6 +85,8 @@ export type VoterState = {
   readonly epoch: Epoch | null;
   /** The ID of the last epoch whose inherited records the server has copied. It votes only if that is `epoch`. */
   readonly activeIn: string | null;
+  /** True from the activation until the server has every image that its records name and another server has. */
+  readonly needsImages: boolean;
   readonly promised: Ballot | null;
   readonly accepted: EpochProposal | null;
 };

@@ -137,6 +137,7 @@ const STATE_FIELDS = {
   token: id,
   epoch: nullable(epoch),
   activeIn: nullable(id),
+  needsImages: withDefault(flag, false),
   promised: nullable(ballot),
   accepted: nullable(proposal),
 };

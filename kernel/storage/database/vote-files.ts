@@ -96,6 +96,7 @@ export function* loadVotes(
       token: yield* readToken(dir),
       epoch,
       activeIn: null,
+      needsImages: false,
       promised: null,
       accepted: null,
     };

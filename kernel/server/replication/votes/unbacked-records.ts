@@ -13,8 +13,10 @@ import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions } from "../../../reconciliation/version.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryVotes, Round } from "../../state/replication/votes.ts";
-import { deleteRecord } from "./persistence.ts";
-import type { PollSummary } from "./poll-summary.ts";
+import { deleteRecord, type LoadedVotes, updateVoterState } from "./persistence.ts";
+import { isMajority, type PollSummary } from "./poll-summary.ts";
+import { isAmong } from "./lineage.ts";
+import { isActiveVoter } from "./register.ts";
 
 /** A record is kept for this long after its last reservation, whose client may still request the outcome. */
 const RECORD_AGE_MS_MIN = 60_000;
@@ -40,8 +42,12 @@ export function isObsolete({ catalog, now }: NodeState, { path, base, reserved }
   return covers(floor, base) && reserved <= Math.min(floor.timestamp, now.wall - RECORD_AGE_MS_MIN);
 }
 
-export function awaitsImages(node: NodeState, { records, hasAvailableImages }: DirectoryVotes): boolean {
-  return !hasAvailableImages && [...records.values()].some((record) => lacksImage(node, record));
+export function lacksImages(node: NodeState, { records }: DirectoryVotes): boolean {
+  return [...records.values()].some((record) => lacksImage(node, record));
+}
+
+export function awaitsImages(node: NodeState, directory: DirectoryVotes): boolean {
+  return directory.stored?.needsImages === true && isActiveVoter(directory) && lacksImages(node, directory);
 }
 
 /** Returns true while this server lacks the images of its records, or versions that it found when it started. */
@@ -69,16 +75,21 @@ export function unbackedVersionsOf(node: NodeState, directory: DirectoryVotes): 
 
 export function settleUnbackedRecords(
   node: NodeState,
-  directory: DirectoryVotes,
-  { request: { operation }, replies }: Round,
+  directory: LoadedVotes,
+  { request: { operation, epoch }, replies }: Round,
   { voters, responses }: PollSummary,
 ): void {
   if (operation.kind !== "status") return;
   const held = new Set<VPath>(
     responses.flatMap(({ result }) => (result.kind === "status" ? (result.member?.held ?? []) : [])),
   );
-  const isConclusive = [...replies.values()].every(({ kind }) => kind !== "pending");
-  if (held.size === 0 && isConclusive) directory.hasAvailableImages = true;
+  // A majority of the previous voters includes a holder of every decided version that still exists.
+  const previous = epoch?.isForced === false ? epoch.previous?.members : undefined;
+  const isConclusive =
+    [...replies.values()].every(({ kind }) => kind !== "pending") &&
+    (previous === undefined || isMajority(previous, (member) => isAmong(responses, member)));
+  if (directory.stored.needsImages && held.size === 0 && isConclusive)
+    updateVoterState(directory, { needsImages: false });
   if (voters.length === 0 || voters.some(({ status }) => status === null)) return;
   for (const { path, version } of operation.versions) {
     const record = directory.records.get(path);

@@ -167,8 +167,6 @@ export type DirectoryVotes = {
   readonly foreign: Set<Address>;
   /** True once an active voter that we list has confirmed that it lists us. */
   isAttached: boolean;
-  /** True once a poll has shown that no server has an image that our records name and we lack. */
-  hasAvailableImages: boolean;
   task: EpochTask | null;
   pollAt: MonoMs | null;
   /** True if the next poll includes every peer. */
@@ -240,7 +238,6 @@ export function openDirectoryVotes(votes: VotesState, key: string): DirectoryVot
     respondedAt: new Map(),
     foreign: new Set(),
     isAttached: false,
-    hasAvailableImages: false,
     task: null,
     pollAt: null,
     pollsAllPeers: false,

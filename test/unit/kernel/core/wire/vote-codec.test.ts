@@ -137,6 +137,7 @@ test("the field names of messages and files are the released ones, although they
     token: id,
     epoch,
     activeIn: id,
+    needsImages: false,
     promised: ballot,
     accepted: null,
   };
@@ -153,7 +154,7 @@ test("the field names of messages and files are the released ones, although they
     "accepted action active_in address after arriving attempt ballot base cause challenge change cluster code " +
       "command counted epoch epoch_id first forgotten grant grants held hostname hosts id identities image " +
       "is_fetching is_forced is_guarded is_held is_listed is_manual is_own is_unguarded key kind last listed " +
-      "listed_as machine machines member members missing mode name newer_epoch newest number old_image old_timestamp " +
+      "listed_as machine machines member members missing mode name needs_images newer_epoch newest number old_image old_timestamp " +
       "operation other_cluster path peers previous promised proposal record records refusal reject_reason replaces " +
       "reserved result round sender signature signatures size state timestamp token verdict version versions vote " +
       "voter_count voters wait_ms wanted with_peers",
