@@ -69,7 +69,7 @@ export const durableVotes: InvariantFactory = ({ model }) => {
       }
       for (const effect of effects)
         if (effect.kind === "disk" && effect.request.kind === "save_votes")
-          for (const path of effect.request.deleted) checkDeleted(host.name, path);
+          for (const path of effect.request.deleted ?? []) checkDeleted(host.name, path);
       if (finished?.result.ok === true) {
         const [{ request }, { value }] = [finished, finished.result];
         const records =

@@ -247,6 +247,10 @@ export const VOTER_FEATURES: FeatureTable = {
     nodes: [1, 1, 2, 3, 3, 3, 3, 3, 3, 4],
     trees: () => ({ size: "files=0 bytes=200", first: 1 }),
     settings: ({ pick }) => pick("", "dns=yes"),
-    opening: changeMembership,
+    opening(step) {
+      const [lines, count] = [changeMembership(step), step.pick(0, 3, 3, 5)];
+      const hosts = step.oneIn(10) ? step.servers : [];
+      return [...hosts.map((host) => `reload ${host} voter-count=${count}`), ...lines];
+    },
   },
 };
