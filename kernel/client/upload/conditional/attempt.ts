@@ -253,7 +253,7 @@ export function handleOutcomeResponse(change: Change, conn: ConnId, response: Re
     !condition.isReserved || (outcome.verdict === "blocked" && outcome.arriving === null);
   const isOurBase = head !== null && (head.isOwn || head.image === transfer.job.oldImage);
   if (head !== null && needsNewBallot && isOurBase && !outcome.isHeld)
-    return retryOn(change, address, head, outcome.reserved);
+    return retryOn(change, address, head, outcome.reserved, "unknown");
   const intervalMs = Math.min(
     QUERY_INTERVAL_MS_MAX,
     QUERY_INTERVAL_MS + (change.now.mono - transfer.startedAt) / 20,
@@ -299,13 +299,19 @@ function handleLost(
     // Limit the retries, because the voters may name a version that auto-clean has removed from every server.
     condition.stalledMs = arriving === null ? condition.stalledMs + RETRY_DELAY_MS : 0;
     if (condition.stalledMs > STALLED_MS_MAX) return conclude(change, address, { kind: "not_made" }, reason);
-    return retryOn(change, address, head, reserved);
+    return retryOn(change, address, head, reserved, "not_made");
   }
   conclude(change, address, { kind: "superseded", by: head.image, address: head.address }, reason);
 }
 
 /** Offers the change again on top of `head`, with a later timestamp if ours can no longer be granted. */
-function retryOn(change: Change, entry: Address, head: LocatedVersion, reserved: number): void {
+function retryOn(
+  change: Change,
+  entry: Address,
+  head: LocatedVersion,
+  reserved: number,
+  outcomeSoFar: "not_made" | "unknown",
+): void {
   const { state, transfer, condition, now, out } = change;
   const { timestamp = 0 } = transfer.signed ?? {};
   const pauseMs = randomBelow(state.prng, 2 * RETRY_DELAY_MS);
@@ -313,7 +319,7 @@ function retryOn(change: Change, entry: Address, head: LocatedVersion, reserved:
   // may be ahead by the tolerance of two clocks: the rival's and ours.
   const trusted = Math.max(now.wall, condition.firstSignedAt ?? 0) + FUTURE_TOLERANCE_MS;
   if (head.timestamp > trusted && !head.isOwn)
-    return conclude(change, entry, { kind: "not_made" }, "older_than_present");
+    return conclude(change, entry, { kind: outcomeSoFar }, "older_than_present");
   if (reserved > trusted + FUTURE_TOLERANCE_MS || [...transfer.conns.values()].includes("asked"))
     return schedule(change, "query", NO_MAJORITY_DELAY_MS);
   condition.base = { image: head.image, timestamp: head.isOwn ? head.timestamp : null };

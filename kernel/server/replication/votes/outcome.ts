@@ -8,7 +8,7 @@
 import { type Grant, majorityOf, type VersionId } from "../../../core/model/votes.ts";
 import type { ChangeAttempt, ChangeVerdict, PathReading } from "../../../core/wire/messages/vote-types.ts";
 import { compareVersions } from "../../../reconciliation/version.ts";
-import { greatestOf, isSameGrant } from "./register.ts";
+import { greatestOf, isOvertaken, isSameGrant } from "./register.ts";
 
 /** The readings of distinct voters, out of `size` in total. */
 export type Readings = { readonly size: number; readonly all: readonly PathReading[] };
@@ -21,7 +21,15 @@ export function judgeAttempt(readings: Readings, attempt: ChangeAttempt): Change
   const isDecided = (version: VersionId): boolean =>
     all.filter((each) => hasCounted(each, version)).length >= quorum;
   const decided = all.flatMap(({ counted }) => counted).filter(isDecided);
-  const chains = decided.map((version) => ({ version, end: followChain(readings, version, attempt) }));
+  const chains = decided.map((version) => {
+    // The readings are not simultaneous: a voter that is behind this version may have granted it since.
+    const later = all.filter(
+      (each) =>
+        hasCounted(each, version) ||
+        (each.record.base !== null && compareVersions(each.record.base, version) >= 0),
+    );
+    return { version, end: followChain({ size, all: later }, version, attempt) };
+  });
   if (chains.some(({ end }) => end === "passes")) return "made";
   if (informedOf(readings, attempt.first).length < quorum) return "unknown";
   const own = plausibleGrants(readings, ({ attempt: id }) => id === attempt.id);
@@ -29,27 +37,35 @@ export function judgeAttempt(readings: Readings, attempt: ChangeAttempt): Change
   if (last === null) return "lost";
   if (chains.some(({ version, end }) => end === "skips" && compareVersions(version, last) >= 0))
     return "lost";
-  const mayCount = all.filter((each) => each.record.reserved <= last.timestamp || hasCounted(each, last));
+  const mayCount = all.filter((each) => !isOvertaken(each.record, last) || hasCounted(each, last));
   return mayCount.length >= quorum ? "open" : "blocked";
 }
 
-/** Follows the bases from a decided version until it reaches the attempt, or a version from before it. */
+/**
+ * Follows the bases from a decided version until it reaches the attempt, or a version from before it. New voters also
+ * inherit the grants of minorities, so a version can have several. The result is clear if all branches agree.
+ */
 function followChain(
   readings: Readings,
   from: VersionId,
   attempt: ChangeAttempt,
 ): "passes" | "skips" | "unclear" {
-  let version = from;
-  while (version.timestamp >= attempt.first) {
-    const [grant, rival] = grantsOf(readings, version);
-    if (rival !== undefined || informedOf(readings, version.timestamp).length < majorityOf(readings.size))
+  const ends = new Set<"passes" | "skips">();
+  const versions = [from];
+  for (const version of versions) {
+    const isBefore = version.timestamp < attempt.first;
+    if (!isBefore && informedOf(readings, version.timestamp).length < majorityOf(readings.size))
       return "unclear";
-    if (grant === undefined) return "skips"; // an unconditional upload
-    if (grant.attempt === attempt.id) return "passes";
-    if (compareVersions(grant.base, version) >= 0) return "unclear";
-    version = grant.base;
+    const grants = isBefore ? [] : grantsOf(readings, version); // an unconditional upload has none
+    if (grants.length === 0) ends.add("skips");
+    for (const { attempt: id, base } of grants) {
+      if (id === attempt.id) ends.add("passes");
+      else if (compareVersions(base, version) >= 0) return "unclear";
+      else if (versions.every((each) => compareVersions(each, base) !== 0)) versions.push(base);
+    }
   }
-  return "skips";
+  const [end, other] = ends;
+  return end === undefined || other !== undefined ? "unclear" : end;
 }
 
 /** Returns the reservations under which a version may have been published. Equal changes can have several. */

@@ -92,13 +92,15 @@ export function countCommitted(node: NodeState, path: VPath): void {
   if (directory === undefined || record === undefined || committed === null || !isActiveVoter(directory))
     return;
   if (sparseMetadataAt(node.catalog.sparse, path).isMissing) return;
-  const isOvertaken =
-    record.reserved > committed.timestamp ||
-    record.grants.some(({ version }) => compareVersions(version, committed) > 0);
-  if (isOvertaken) return;
+  if (isOvertaken(record, committed)) return;
   const activity = activityOf(directory, path);
   if (activity.counted.some((each) => compareVersions(each, committed) === 0)) return;
   activity.counted = [...activity.counted, versionIdOf(committed)].slice(-COUNTED_MAX);
+}
+
+/** Returns true if something later than the version is reserved. An inherited grant may share its timestamp. */
+export function isOvertaken({ reserved, grants }: VoteRecord, version: VersionId): boolean {
+  return reserved > version.timestamp || grants.some((grant) => compareVersions(grant.version, version) > 0);
 }
 
 /** Returns the record of a path, with `base` raised to every version that this server has committed there. */

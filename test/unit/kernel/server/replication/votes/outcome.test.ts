@@ -29,6 +29,21 @@ const [V10, V12] = [version(10), version(12)];
 test.each([
   ["made", "a majority has counted it", [voter([OURS], [V10]), voter([], [V10])]],
   ["made", "a decided version descends from it", [voter([OURS, CHILD], [V12]), voter([CHILD], [V12])]],
+  [
+    "made",
+    "one voter was read before it granted the decided descendant",
+    [voter([OURS]), voter([OURS, CHILD], [V12]), voter([OURS], [V12])],
+  ],
+  [
+    "made",
+    "new voters have inherited two grants of a descendant",
+    [1, 2].map(() => voter([OURS, CHILD, grant(12, 10, "twin")], [V12])),
+  ],
+  [
+    "blocked",
+    "new voters have inherited a greater rival with its timestamp",
+    [1, 2].map(() => voter([OURS, grant(10, 2, "rival", "zz")])),
+  ],
   ["open", "only a minority has counted it", [voter([OURS], [V10]), voter([OURS])]],
   [
     "blocked",
