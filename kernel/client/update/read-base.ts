@@ -91,7 +91,10 @@ export function* readBaseVersion(
           : null;
     if (notice?.kind === "awaiting_rollout" && waitedMs >= waitMs && waitMs > 0)
       return { ok: false, code: "deadline", detail: `the canary rollout of ${index.image} has not ended` };
-    if (notice === null || waitedMs >= waitMs) return { ...result, entryPoints };
+    // With voters, any server can take over the change if the one that has the version fails.
+    const fallbacks = isRedirected && origin.newest !== undefined ? target.entryPoints : [];
+    if (notice === null || waitedMs >= waitMs)
+      return { ...result, entryPoints: [...entryPoints, ...fallbacks] };
     if (!hasNotified && waitedMs >= WAIT_NOTICE_DELAY_MS) {
       hasNotified = true;
       yield* notify(notice);
