@@ -1,5 +1,10 @@
 /** `ciruela voters`: shows or changes the servers that decide the conditional changes of a base directory. */
-import { createVotersClient, step, wakeAt } from "../../../kernel/client/voters/voters-client.ts";
+import {
+  createVotersClient,
+  step,
+  type VotersView,
+  wakeAt,
+} from "../../../kernel/client/voters/voters-client.ts";
 import { assert } from "../../../kernel/core/base/assert.ts";
 import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { keyOf, parseVPath, type VPath } from "../../../kernel/core/model/ids.ts";
@@ -9,10 +14,13 @@ import { parseEntryPoints } from "../args/hosts.ts";
 import { accessOptions, deadlineOption, dirOption, type OptionValues } from "../args/options.ts";
 import { combineResults, invalidDirError } from "../args/path-arguments.ts";
 import { type CommandContext, defineCommand, type ParsedCommand } from "../command.ts";
-import { jsonObject } from "../output/json/json-schema.ts";
-import { formatUnreadyServers, printVotersResult } from "../output/outcome/voters-result.ts";
-import type { Reporter } from "../output/reporter.ts";
-import { printable } from "../output/text-formatting.ts";
+import {
+  formatObstacle,
+  printResetWarning,
+  printVotersResult,
+  type VotersOutcome,
+} from "../output/outcome/voters-result.ts";
+import { quoted } from "../output/text-formatting.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { loadSigningKeys, withClusterAccess, withoutKeyBanner } from "../session/load-credentials.ts";
 
@@ -49,7 +57,7 @@ export default defineCommand({
     "A conditional change, such as `edit` or `patch`, needs a majority of the voters of its base directory. The servers choose and replace the voters automatically until you change the list with this command. After that, they do so only if `voter-count` is set in server.yaml.",
     "`add`, `remove` and `replace` need a majority of the current voters. SERVER, OLD and NEW are host names, addresses, machine IDs or ID prefixes. A new voter must be running and in peers.txt.",
     "`init` creates the first list, and `reset` replaces a list whose majority is permanently lost. For both, the hosts are the new voters. `reset` can lose changes that only the lost voters had, and asks for confirmation in a terminal.",
-    "Every subcommand except `list` needs a key from master.key, and returns once the former voters can be switched off. See docs/reference/voters.md.",
+    "Every subcommand except `list` needs a key from master.key. `remove` and `replace` return once the former voters can be switched off. See docs/reference/voters.md.",
   ],
   statuses: {
     ...DEFAULT_STATUSES,
@@ -64,7 +72,9 @@ export default defineCommand({
   },
   locateHosts(_, words) {
     const args = words.filter((word) => word !== "--");
-    const count = 1 + (SUBCOMMANDS.find(({ name }) => name === args[0])?.operands.length ?? Infinity);
+    // An unknown subcommand takes every argument, so that a target still supplies `--dir` and `parse` reports the mistake.
+    const operands = SUBCOMMANDS.find(({ name }) => name === args[0])?.operands ?? args.slice(1);
+    const count = 1 + operands.length;
     return args.length < count ? null : { before: args.slice(0, count), hosts: args.slice(count) };
   },
   parse,
@@ -77,15 +87,18 @@ function parse({ dir }: OptionValues<typeof OPTIONS>, words: readonly string[]) 
   if (subcommand === undefined)
     return errorResult(
       "see_help",
-      `missing subcommand: use one of ${SUBCOMMANDS.map(({ name }) => name).join(", ")}`,
+      `${verb === undefined ? "missing subcommand" : `unknown subcommand ${quoted(verb)}`}: use one of ${SUBCOMMANDS.map(({ name }) => name).join(", ")}`,
     );
   const { name, action, operands } = subcommand;
-  if (args.length < operands.length)
+  const hosts = args.slice(operands.length);
+  if (operands.length > 0 && hosts.length === 0) {
+    const problem = args.length < operands.length ? "missing argument" : "no server given";
+    const readings = args.map((arg, at) => `${quoted(arg)} was read as ${operands[at]}`).join(", ");
     return errorResult(
       "see_help",
-      `missing argument: use \`ciruela voters ${name} ${operands.join(" ")} HOST\``,
+      `${problem}${readings === "" ? "" : ` (${readings})`}: use \`ciruela voters ${name} ${operands.join(" ")} HOST\``,
     );
-  const hosts = args.slice(operands.length);
+  }
   const remove = args.slice(0, name === "remove" || name === "replace" ? 1 : 0);
   const path = parseVPath(`/${dir.replaceAll(/^\/|\/$/g, "")}`);
   return combineResults({
@@ -105,43 +118,63 @@ function parse({ dir }: OptionValues<typeof OPTIONS>, words: readonly string[]) 
 async function run(command: VotersArguments, context: CommandContext): Promise<number> {
   const { reporter, exits } = context;
   if (command.action === "list")
-    return withClusterAccess(command, context, true, () => runClient(command, context, []));
+    return withClusterAccess(command, context, true, () => perform(command, context, []));
   const { keys, problems } = await loadSigningKeys(command, withoutKeyBanner(reporter));
   for (const problem of problems) reporter.error("keys", problem);
   if (problems.length > 0) return exits.keys;
   if (keys.length === 0)
     return reporter.fail("keys", "no private key was found: give a master key with -i", exits.keys);
-  if (command.action === "reset" && !(await confirmReset(command, reporter)))
-    return reporter.fail("interrupted", "the voters were not reset", SYSEXIT.refused);
-  return withClusterAccess(command, context, true, () => runClient(command, context, keys), keys);
+  return withClusterAccess(command, context, true, () => perform(command, context, keys), keys);
 }
 
-async function confirmReset({ path, add, json }: VotersArguments, reporter: Reporter): Promise<boolean> {
-  const { isInteractive, promptYesNo } = await import("../workflows/local/editor-and-prompts.ts");
-  const message = `${printable(path)}: a reset can lose conditional changes that only the unreachable voters have; if those voters are still running, the two groups can erase each other's changes`;
-  reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "voters_reset", message, path }));
-  return json || !isInteractive() || promptYesNo(`Reset the voters to ${add.join(", ")}?`);
+async function perform(
+  command: VotersArguments,
+  context: CommandContext,
+  keys: readonly SigningKey[],
+): Promise<number> {
+  const { reporter } = context;
+  if (command.action === "reset") {
+    const { isInteractive, promptYesNo } = await import("../workflows/local/editor-and-prompts.ts");
+    const current = await runClient({ ...command, action: "list" }, context, keys);
+    if (current.view === null) return printVotersResult(command, current, reporter);
+    printResetWarning(command.path, current.view, reporter);
+    if (
+      !command.json &&
+      isInteractive() &&
+      !(await promptYesNo(`Reset the voters to ${command.add.join(", ")}?`))
+    )
+      return reporter.fail("interrupted", "the voters were not reset", SYSEXIT.refused);
+  }
+  return printVotersResult(command, await runClient(command, context, keys), reporter);
 }
 
 async function runClient(
   command: VotersArguments,
   { reporter, stop }: CommandContext,
   keys: readonly SigningKey[],
-): Promise<number> {
+): Promise<VotersOutcome> {
   const { runClientMachine } = await import("../workflows/cluster/client-driver.ts");
   const { createSourceStorage } = await import("../workflows/local/source-storage.ts");
   const storage = await createSourceStorage(1);
   const state = createVotersClient(command, now());
+  let firstView: VotersView | null = null;
   let printed = "";
   const progress = setInterval(() => {
-    const line = formatUnreadyServers(state.obstacle?.servers ?? []);
+    const line = state.obstacle === null ? "" : formatObstacle(state.obstacle);
     if (line !== "" && line !== printed) reporter.note(`Waiting: ${line}.`);
     printed = line;
   }, PROGRESS_INTERVAL_MS);
   await runClientMachine(
-    { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
+    {
+      step(event, at) {
+        const effects = step(state, event, at);
+        firstView ??= state.view;
+        return effects;
+      },
+      wakeAt: () => wakeAt(state),
+    },
     { port: command.port, features: command.features, storage, keys, report: () => {}, stop },
   ).finally(() => clearInterval(progress));
   assert(state.result !== null, "a client that has stopped has a result");
-  return printVotersResult(command, state.result, reporter);
+  return { ...state.result, firstView };
 }

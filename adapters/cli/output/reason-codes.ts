@@ -469,16 +469,20 @@ export const WARNING_REASONS = {
     "upgrade all servers",
   ],
   voters_at_risk: [
-    "`status`: one more failure of a voter would block conditional changes",
+    "`status`, `voters`: one more failure of a voter would block conditional changes",
     "start or replace the voters in `hosts`, or add voters",
   ],
   voters_blocked: [
-    "`status`: no majority of the voters is available",
+    "`status`, `voters`: no majority of the voters is available",
     "start the voters in `hosts`, or run `ciruela voters reset` if they are permanently lost",
+  ],
+  voters_shrunk: [
+    "`voters replace` shortened the list, because the new server was already a voter",
+    "add another voter",
   ],
   voters_reset: [
     "`voters reset` can lose changes that only the unreachable voters have",
-    "keep those voters stopped, and check the files afterwards",
+    "keep those voters stopped unless you reset a test copy, and check the files afterwards",
   ],
   canary_skipped: [
     "`release retry` deploys to all servers at once, although the failed rollout had canary steps",
@@ -582,7 +586,7 @@ export const UPLOAD_OUTCOME_TEXTS = {
   hook: "the servers have the version, but the `after` hook failed on at least one",
   may_not_read:
     "--confirm needs read access to this path, which none of your keys has: add a key with -i, or omit --confirm",
-  no_majority: "no majority of the voters became available before the deadline, so nothing was changed",
+  no_majority: "too few servers became available for a vote before the deadline, so nothing was changed",
   canary_left:
     "a canary server has left the cluster, so the rollout cannot finish: deploy again, or run `ciruela release stop`",
 } as const;

@@ -1,10 +1,23 @@
 /** Messages about the voters of a conditional change: a missing majority, and a change without the guarantee. */
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
-import type { MissingMajority, MissingVoter, UnguardedReason } from "../../../../kernel/core/model/votes.ts";
+import {
+  majorityOf,
+  type MissingMajority,
+  type MissingVoter,
+  type UnguardedReason,
+} from "../../../../kernel/core/model/votes.ts";
 import { isConflict } from "../../../../kernel/client/upload/replace-outcome.ts";
-import { printable } from "../text-formatting.ts";
+import { printable, shellQuote } from "../text-formatting.ts";
 
 export type VoterReport = Extract<UploaderReport, { type: "unguarded" | "voters" }>;
+
+export type VoterRisk = {
+  readonly reason: "voters_at_risk" | "voters_blocked";
+  readonly message: string;
+  readonly remedy: string;
+  /** The voters that are not available. */
+  readonly hosts: readonly string[];
+};
 
 const UNGUARDED_TEXTS: Readonly<
   Record<Exclude<UnguardedReason, "no_majority">, readonly [cause: string, remedy: string]>
@@ -59,30 +72,81 @@ export function formatVoterWarning(report: VoterReport): string {
 }
 
 function formatMissingVoters({ epoch, size, missing }: MissingMajority): string {
-  const voters = missing.map(({ name, cause }) => `${printable(name)} ${ABSENCE_TEXTS[cause]}`);
+  const voters = missing.map(
+    (voter) =>
+      `${printable(voter.name)} ${epoch > 0 && isUnlisted(voter) ? "is not listed" : ABSENCE_TEXTS[voter.cause]}`,
+  );
   // Without an epoch, `missing` may be truncated, so the number of available servers is unknown.
   if (epoch === 0) return voters.join(", ");
   return `${size - missing.length} of ${size} available; ${voters.join(", ")}`;
 }
 
+function isUnlisted({ address, cause }: MissingVoter): boolean {
+  return address === null && cause === "unreachable";
+}
+
 function remediesFor({ epoch, missing }: MissingMajority): readonly string[] {
-  const has = (cause: MissingVoter["cause"]): boolean => missing.some((voter) => voter.cause === cause);
-  const isDown = has("unreachable") || has("never_seen");
+  const unlisted = epoch === 0 ? [] : missing.filter(isUnlisted);
+  const isDown = missing.some((voter) => voter.cause !== "abstains" && !unlisted.includes(voter));
   const remedies =
     epoch === 0
       ? [
           isDown
             ? "start the missing servers, or correct peers.txt"
             : "run `ciruela doctor` to see whether the servers list each other and belong to one cluster",
-          "to choose the voters yourself, run `ciruela voters init`",
+          "to choose the voters yourself, run `ciruela voters init` with the running servers",
         ]
       : [
-          isDown
-            ? "start the missing servers"
-            : "run `ciruela doctor` to see whether the voters accept your key, and check the voters' configuration and logs",
+          ...(isDown ? ["start the missing servers"] : []),
+          ...(unlisted.length > 0
+            ? [
+                "the server's peers.txt omits the unlisted voters, or other machines have their addresses, so correct it unless this is a test copy",
+              ]
+            : []),
+          ...(isDown || unlisted.length > 0
+            ? []
+            : [
+                "run `ciruela doctor` to see whether the voters accept your key, and check the voters' configuration and logs",
+              ]),
           "if most voters are permanently lost, or this is a restored copy, run `ciruela voters reset`",
         ];
   return [...remedies, "--without-majority proceeds at the risk of losing a change"];
+}
+
+/** Returns the warning for a list that is blocked or tolerates no failure while the voters in `hosts` are missing. */
+export function voterRiskOf(
+  {
+    path,
+    mode,
+    voters,
+  }: { readonly path: string; readonly mode: string; readonly voters: readonly unknown[] },
+  hosts: readonly string[],
+  serverCount: number,
+): VoterRisk | null {
+  const available = voters.length - hosts.length;
+  const spare = available - majorityOf(voters.length);
+  if (spare > 0 || (spare === 0 && serverCount === 1)) return null;
+  const missing = hosts.length === 0 ? "" : `; missing: ${hosts.join(", ")}`;
+  const count = printable(`${available} of ${voters.length} voters available${missing}`);
+  const command = (verb: string, operands: string): string =>
+    `\`ciruela voters ${verb} -d ${printable(shellQuote(path))} ${operands}\``;
+  if (spare < 0)
+    return {
+      reason: "voters_blocked",
+      message: `conditional changes of ${printable(path)} are blocked (${count})`,
+      remedy: `start the missing voters; if they are permanently lost, or this is a restored copy, run ${command("reset", "HOST...")}`,
+      hosts,
+    };
+  const addition = `use three voters, which ${command("add", "SERVER HOST")} adds one at a time`;
+  const growth =
+    serverCount > 2 ? addition : `add a third server${mode === "automatic" ? "" : `, and ${addition}`}`;
+  return {
+    reason: "voters_at_risk",
+    message: `one more failure would block conditional changes of ${printable(path)} (${count})`,
+    remedy:
+      hosts.length === 0 ? growth : `start the missing voters, or run ${command("replace", "OLD NEW HOST")}`,
+    hosts,
+  };
 }
 
 export const UNKNOWN_OUTCOME_TEXT =

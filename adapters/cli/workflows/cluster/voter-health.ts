@@ -1,10 +1,10 @@
 /** Combines the voter lists on the servers' diagnostics pages into the summary that `status` and `doctor` print. */
 import type { Diagnostics, VoterDiagnostics } from "../../../../kernel/boundary/status/diagnostics-page.ts";
 import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
-import { majorityOf } from "../../../../kernel/core/model/votes.ts";
 import type { JsonFields, NestedJsonFields } from "../../output/json/json-schema.ts";
+import { type VoterRisk, voterRiskOf } from "../../output/notices/voter-messages.ts";
 import { compareNames, joinWithAnd } from "../../output/terminal/format.ts";
-import { printable, shellQuote } from "../../output/text-formatting.ts";
+import { printable } from "../../output/text-formatting.ts";
 import type { SurveyedServerAccess } from "./access-denials.ts";
 
 export type DiagnosedServer = {
@@ -20,13 +20,6 @@ export type VoterHealth = {
   /** For example, "/site: web1, web2 and web3 (automatic)". */
   readonly summary: string;
   readonly risk: VoterRisk | null;
-};
-type VoterRisk = {
-  readonly reason: "voters_at_risk" | "voters_blocked";
-  readonly message: string;
-  readonly remedy: string;
-  /** The voters that are not available. */
-  readonly hosts: readonly string[];
 };
 
 /** Returns the newest voter list of each base directory that has one, or only that of `path`. */
@@ -55,7 +48,8 @@ export function assessVoters(
       );
     const list = { path: `/${key}`, cluster_id, epoch, mode, guarded: true, voters };
     const summary = printable(`/${key}: ${joinWithAnd(voters.map(nameOf))} (${mode})`);
-    return { list, summary, risk: riskOf(list, servers.length) };
+    const missing = voters.filter(({ state }) => state !== "voting").map(nameOf);
+    return { list, summary, risk: voterRiskOf(list, missing, servers.length) };
   });
 }
 
@@ -70,33 +64,6 @@ function stateOf(server: DiagnosedServer | undefined, key: string, cluster: stri
   return own === undefined || (own?.is_voting === true && own.cluster_id === cluster)
     ? "voting"
     : "not_voting";
-}
-
-function riskOf({ path, voters }: VoterHealth["list"], serverCount: number): VoterRisk | null {
-  const hosts = voters.filter(({ state }) => state !== "voting").map(nameOf);
-  const available = voters.length - hosts.length;
-  const spare = available - majorityOf(voters.length);
-  if (spare > 0 || (spare === 0 && serverCount === 1)) return null;
-  const missing = hosts.length === 0 ? "" : `; missing: ${hosts.join(", ")}`;
-  const count = printable(`${available} of ${voters.length} voters available${missing}`);
-  const command = (verb: string, operands: string): string =>
-    `\`ciruela voters ${verb} -d ${printable(shellQuote(path))} ${operands}\``;
-  if (spare < 0)
-    return {
-      reason: "voters_blocked",
-      message: `conditional changes of ${printable(path)} are blocked (${count})`,
-      remedy: `start the missing voters; if they are permanently lost, or this is a restored copy, run ${command("reset", "HOST...")}`,
-      hosts,
-    };
-  return {
-    reason: "voters_at_risk",
-    message: `one more failure would block conditional changes of ${printable(path)} (${count})`,
-    remedy:
-      hosts.length === 0
-        ? `use three voters, which ${command("add", "SERVER HOST")} adds one at a time`
-        : `start the missing voters, or run ${command("replace", "OLD NEW HOST")}`,
-    hosts,
-  };
 }
 
 function nameOf({ name, hostname }: NestedJsonFields<"voter">): string {

@@ -1,10 +1,12 @@
 /** The check of `ciruela doctor` that each base directory has one voter list, with a majority to spare. */
+import { NOT_SET } from "../../../../kernel/boundary/status/diagnostics-page.ts";
 import { printable } from "../../output/text-formatting.ts";
 import { assessVoters } from "../cluster/voter-health.ts";
 import type { ClusterFacts } from "./cluster-facts.ts";
 import { type CheckResult, failure, type Finding, groupsOf, namesOf, skipped, warning } from "./findings.ts";
 
-export function checkVoters({ servers, up, path }: ClusterFacts): CheckResult {
+export function checkVoters(facts: ClusterFacts): CheckResult {
+  const { servers, up, path } = facts;
   const directories = up.flatMap(({ diagnostics }) => Object.values(diagnostics?.directories ?? {}));
   if (directories.every(({ voters }) => voters === undefined))
     return skipped("the servers do not report their voters");
@@ -29,5 +31,21 @@ export function checkVoters({ servers, up, path }: ClusterFacts): CheckResult {
     const missing = risk.hosts.map((name) => ({ name }));
     return [(risk.reason === "voters_blocked" ? failure : warning)(missing, risk.message, risk.remedy)];
   });
-  return { findings, summary: all.map(({ summary }) => summary).join("; ") || "none have been chosen yet" };
+  return {
+    findings,
+    summary:
+      all.map(({ summary }) => summary).join("; ") || `none have been chosen yet${formatOutlook(facts)}`,
+  };
+}
+
+/** Explains why the first conditional change will not create an automatic list. */
+function formatOutlook({ servers, up }: ClusterFacts): string {
+  const isPinned = up.some(({ settings }) =>
+    [...settings.values()].some((each) => (each["voters"] ?? NOT_SET) !== NOT_SET),
+  );
+  if (isPinned) return "";
+  const listed = new Set(up.flatMap(({ peers }) => peers ?? []).map(({ addr }) => addr));
+  const down = servers.filter(({ isUp, survey }) => !isUp && listed.has(survey.address));
+  if (up.length + down.length === 2) return "; with two servers, conditional changes are unguarded";
+  return down.length === 0 ? "" : `; the first conditional change will wait for ${namesOf(down)}`;
 }

@@ -86,7 +86,7 @@ test("reports nothing on a healthy cluster, using only the project file and its 
       "ok    target    the settings of the target production suit this cluster",
       "ok    hooks     no hook is missing or not executable",
       "ok    data      nothing is deployed yet",
-      "ok    voters    none have been chosen yet",
+      "ok    voters    none have been chosen yet; with two servers, conditional changes are unguarded",
       "ok    problems  the servers report no other problems",
       "All checks passed.",
       "",

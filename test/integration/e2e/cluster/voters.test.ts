@@ -216,7 +216,11 @@ describe.each(["open", "closed"])("`ciruela voters` in %s mode", (mode) => {
     await own.stop(4);
     expect(await run("status", 1)).toMatchObject({ status: 0, warnings: ["voters_blocked"] });
     const reset = await run("voters", "reset", 1, 3);
-    expect(reset).toMatchObject({ status: 0, names: ["n1", "n3"], warnings: ["voters_reset"] });
+    expect(reset).toMatchObject({
+      status: 0,
+      names: ["n1", "n3"],
+      warnings: ["voters_reset", "voters_at_risk"],
+    });
     expect(await run("voters", "list", 3)).toMatchObject({
       status: 0,
       list: { cluster_id: reset.list?.["cluster_id"] },

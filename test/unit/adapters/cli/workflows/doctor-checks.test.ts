@@ -13,6 +13,7 @@ import {
 import { checkData } from "../../../../../adapters/cli/workflows/doctor/server-checks.ts";
 import { checkSource } from "../../../../../adapters/cli/workflows/doctor/source-check.ts";
 import type { TargetSettings } from "../../../../../adapters/cli/workflows/doctor/target-check.ts";
+import { checkVoters } from "../../../../../adapters/cli/workflows/doctor/voter-check.ts";
 import { parseDiagnostics } from "../../../../../kernel/boundary/status/diagnostics-page.ts";
 import { parseRelayRequest, printRelayResponse } from "../../../../../kernel/boundary/status/relay.ts";
 import { parseServerStatus } from "../../../../../kernel/boundary/status/server-status.ts";
@@ -347,6 +348,13 @@ test.each([
   expect(findingsOf(up, { path: "/site" as VPath })).toEqual(
     expected.map((each) => expect.stringMatching(each)),
   );
+});
+
+test("says that the first conditional change will wait for a server that is down", () => {
+  const all = createServers([{ directory: { voters: null } }]);
+  const servers = all.map((each) => ({ ...each, isUp: each.name !== "web3" }));
+  const facts = { servers, up: all.slice(0, 2), path: null } as unknown as ClusterFacts;
+  expect(checkVoters(facts).summary).toMatch(/will wait for web3$/);
 });
 
 test("accepts a single server as its own voter", () => {
