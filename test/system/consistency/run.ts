@@ -35,6 +35,9 @@ const cluster = new Cluster(rig, Number(count), { isClosed: faults.includes("clo
 const entryOf = (client) => cluster.servers[(client - 1) % cluster.servers.length];
 const changes = [];
 let isOperating = true;
+let startedOperations = 0;
+const untilOperationStarts = (number) =>
+  until("an operation starts", () => startedOperations >= number || !isOperating, Infinity);
 const isRunning = (endAt) => isOperating || Date.now() < endAt;
 
 function runClient(client, ...words) {
@@ -46,6 +49,10 @@ function runClient(client, ...words) {
     skewMs: faults.includes("skew") ? SKEWS_MS[client - 1] : 0,
     gid: FIRST_GROUP + client,
   });
+}
+
+function printOutput({ word, stdout }) {
+  writeFileSync(2, `${word}: ${[...new Set(stdout.split("\n"))].slice(-12).join("\n")}`);
 }
 
 async function work(client, endAt) {
@@ -72,14 +79,14 @@ async function work(client, endAt) {
       ...(base === null ? [] : [["sync", "--replace", [tree, PATH, base].join(":")]]),
     ];
     const { status, stdout } = await runClient(client, ...commands[randomBelow(prng, commands.length)]);
-    const isUnguarded = stdout.includes('"unguarded"');
-    if (status === null || isUnguarded) writeFileSync(2, `${word}: ${stdout.slice(-2_000)}`);
+    if (status === null) printOutput({ word, stdout });
     changes.push({
       client,
       word,
       base,
       status,
-      isUnguarded,
+      stdout,
+      isUnguarded: stdout.includes('"unguarded"'),
       isSuperseded: status !== 0 && /"outcome":"(superseded|not_made)"[^\n]*\n$/.test(stdout),
     });
   }
@@ -105,12 +112,15 @@ function partition(minority, withClients) {
   setFirewall(rules);
 }
 
+/** A run with operations has one fault per operation, so that the voters can settle in between. */
 async function injectFaults(endAt) {
   const prng = keyedPrng(seed, "faults");
   const kinds = faults.filter((kind) => !["skew", "closed", "none"].includes(kind));
   let injected = 0;
   for (; kinds.length > 0 && isRunning(endAt - 10_000); injected++) {
-    await pause(3_000 + randomBelow(prng, 4_000));
+    if (operations.length === 0) await pause(3_000 + randomBelow(prng, 4_000));
+    else await untilOperationStarts(injected + 1);
+    if (!isRunning(endAt)) break;
     const kind = kinds[injected % kinds.length];
     const { servers } = cluster;
     const minority = sample(prng, servers, 1 + randomBelow(prng, Math.max(1, (servers.length - 1) >> 1)));
@@ -173,6 +183,7 @@ const OPERATIONS = {
 
 async function operate(operation) {
   writeFileSync(2, `${new Date().toISOString()} ${operation}\n`);
+  startedOperations += 1;
   await OPERATIONS[operation]();
   await cluster.untilVotersAre(cluster.servers);
   await untilProgress();
@@ -229,6 +240,8 @@ try {
     unguarded: wordsOf(changes.filter(({ isUnguarded }) => isUnguarded)),
     hung: wordsOf(changes.filter(({ status }) => status === null)),
   };
+  const suspects = [summary.lost, summary.refusedButPresent, summary.secondWinners, summary.unguarded].flat();
+  for (const change of changes) if (suspects.includes(change.word)) printOutput(change);
   writeFileSync(1, `${JSON.stringify(summary)}\n`);
 } catch (error) {
   for (const server of cluster.servers)
@@ -237,7 +250,7 @@ try {
       `server ${server}:\n${
         rig
           .logOf(server)
-          .match(/^.*voter.*\n/gm)
+          .match(/^.*"voters?_.*\n/gm)
           ?.slice(-20)
           .join("") ?? ""
       }`,
