@@ -11,7 +11,6 @@
  * Times are simulated microseconds. Timestamps and wall clocks are Unix milliseconds.
  */
 import type { HookEvent } from "../../kernel/core/model/hook-events.ts";
-import type { VoterState } from "../../kernel/core/model/votes.ts";
 import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import type { SigningKey } from "../scenarios/script/operator-verbs.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
@@ -53,6 +52,36 @@ export type Change = {
   readonly endedAt: number;
   /** The timestamp of the first signature of its last attempt, or 0 if it has signed nothing. */
   readonly timestamp: number;
+};
+
+/** A seat in a list of voters. The token identifies a database. */
+export type Member = { readonly machine: string | null; readonly token: string | null };
+
+/** An agreed list of voters. It is forced unless a majority of the previous list has chosen it. */
+export type Epoch = {
+  readonly number: number;
+  readonly id: string;
+  readonly cluster: string | null;
+  readonly members: readonly Member[];
+  readonly previous: Pick<Epoch, "id" | "members"> | null;
+  readonly isForced: boolean;
+  readonly isManual: boolean;
+};
+
+/** A server's stored voters. `activeIn` is the ID of the last epoch whose records it has copied. */
+export type VoterState = {
+  readonly token: string;
+  readonly epoch: Epoch | null;
+  readonly activeIn: string | null;
+};
+
+/** The start of a cluster: a first epoch, or a reset. */
+export type Founding = {
+  readonly at: number;
+  /** The servers that had to agree to it. */
+  readonly servers: readonly string[];
+  /** True if the guarantee of conditional changes does not span this cluster and the earlier ones. */
+  readonly isSeparate: boolean;
 };
 
 /** What an application finds at a path. */

@@ -4,17 +4,10 @@
  * The model learns from the databases which voter lists exist. Whether a list may start a cluster of its own depends only
  * on what operators and faults have done.
  */
-import type { Epoch, Member } from "../../kernel/core/model/votes.ts";
+import type { Epoch, Fact, Founding, Member } from "./facts.ts";
 import type { Model } from "./model.ts";
 
-/** The start of a cluster: a first epoch, or a reset. */
-export type Founding = {
-  readonly at: number;
-  /** The servers that had to agree to it. */
-  readonly servers: readonly string[];
-  /** True if the guarantee of conditional changes does not span this cluster and the earlier ones. */
-  readonly isSeparate: boolean;
-};
+export const AUTOMATIC_VOTERS_MAX = 5;
 
 /** Returns true if `host` has listed `peer` since `time`. A process may remember every address that it has listed. */
 export function hasListed(model: Model, host: string, peer: string, time: number): boolean {
@@ -48,8 +41,19 @@ export function foundingOf(model: Model, host: string): Founding | undefined {
   return model.foundings.get(model.host(host).votes?.epoch?.id ?? "");
 }
 
+/** Assigns a stored epoch to its cluster. Call it before the model applies the fact. */
+export function recordCluster(
+  model: Model,
+  { host, state: { epoch } }: Fact<"votes_loaded" | "votes_stored">,
+): void {
+  if (epoch === null) return;
+  const founding = model.foundings.get(epoch.id) ?? traceFounding(model, host, epoch);
+  model.foundings.set(epoch.id, founding);
+  model.host(host).clusters.add(founding);
+}
+
 /** Returns the cluster of a new epoch, which `host` is the first to store. */
-export function traceFounding(model: Model, host: string, epoch: Epoch): Founding {
+function traceFounding(model: Model, host: string, epoch: Epoch): Founding {
   const inherited = epoch.isForced ? undefined : model.foundings.get(epoch.previous?.id ?? "");
   if (inherited !== undefined) return inherited;
   const [at, { peers, settings }] = [model.env.now(), model.config(host)];

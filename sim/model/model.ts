@@ -7,14 +7,22 @@
  */
 import { unreachable } from "../../kernel/core/base/assert.ts";
 import type { HookEvent } from "../../kernel/core/model/hook-events.ts";
-import type { VoterState } from "../../kernel/core/model/votes.ts";
 import { getOrCreate } from "../invariants/tables.ts";
 import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
 import { imageOf, isOlder, isSame, isSameTree, newestOf } from "./facts.ts";
-import type { Change, Fact, Impairment, Records, Signature, Tree, Version } from "./facts.ts";
+import type {
+  Change,
+  Fact,
+  Founding,
+  Impairment,
+  Records,
+  Signature,
+  Tree,
+  Version,
+  VoterState,
+} from "./facts.ts";
 import { serves, trusts } from "./configuration.ts";
-import { type Founding, traceFounding } from "./membership.ts";
 
 /** One path on one server. */
 export class Replica {
@@ -279,8 +287,6 @@ export class Model {
       case "votes_loaded":
       case "votes_stored": {
         const { epoch } = fact.state;
-        if (epoch !== null)
-          state.clusters.add(getOrCreate(this.foundings, epoch.id, () => traceFounding(this, host, epoch)));
         if (epoch?.id === fact.state.activeIn) state.votedIn.add(epoch.number);
         state.votes = fact.state;
         return;

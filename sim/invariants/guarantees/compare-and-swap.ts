@@ -4,8 +4,8 @@
  * Every change leaves its own file in the tree, so a version shows which changes it descends from, and no search for an
  * order is needed. An upload without the guarantee counts as unconditional: it may replace any earlier signature.
  */
-import { type Change, type Fact, isSame, type Signature } from "../../model/facts.ts";
-import { type Founding, foundingOf, linkedServers } from "../../model/membership.ts";
+import { type Change, type Fact, type Founding, isSame, type Signature } from "../../model/facts.ts";
+import { foundingOf, linkedServers } from "../../model/membership.ts";
 import { countChangeFiles } from "../../world/disk/content/change-files.ts";
 import { changedEntries, type Content } from "../../world/disk/content/generated-trees.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";

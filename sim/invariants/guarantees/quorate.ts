@@ -4,9 +4,14 @@
  * A live majority of the voters must suffice. That alone would let the servers choose a list that has none, so a list must
  * also never shrink by itself, and an automatic one must replace its dead members and grow with the cluster.
  */
-import { AUTOMATIC_VOTERS_MAX, type Epoch } from "../../../kernel/core/model/votes.ts";
-import { type Fact, isSame } from "../../model/facts.ts";
-import { foundingOf, hasCommand, holderOf, listEachOther } from "../../model/membership.ts";
+import { type Epoch, type Fact, isSame } from "../../model/facts.ts";
+import {
+  AUTOMATIC_VOTERS_MAX,
+  foundingOf,
+  hasCommand,
+  holderOf,
+  listEachOther,
+} from "../../model/membership.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import { SITE_KEY } from "../../world/network/addresses.ts";
 import { cborFieldOf } from "../frame-decoder.ts";

@@ -8,7 +8,7 @@ import {
 import type { Signature } from "../../model/facts.ts";
 import type { Model } from "../../model/model.ts";
 import { FUTURE_SIGNATURE_MAX_MS } from "../../model/configuration.ts";
-import { CLUSTER_NAME } from "../../runner/cluster/peer-resolution.ts";
+import { CLUSTER_NAME } from "../../world/network/addresses.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 import { contentBytes } from "../../world/disk/content/generated-trees.ts";
 import { cborFieldOf } from "../frame-decoder.ts";

@@ -4,11 +4,11 @@ import { mergeResolvedAddresses, unexpiredAddresses } from "../../../kernel/goss
 import { getOrCreate } from "../../invariants/tables.ts";
 import type { MonoMs } from "../../../kernel/core/model/ids.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
+import { CLUSTER_NAME } from "../../world/network/addresses.ts";
 import type { SimulatedCluster } from "./cluster-state.ts";
 
 /** A host name that does not resolve. */
 export const UNRESOLVABLE_NAME = "n9999";
-export const CLUSTER_NAME = "cluster.test";
 
 export function resolvePeers({ script, model, dnsCaches }: SimulatedCluster, host: string): Event {
   const { peers, address: own, hasUnresolvedName = false } = model.config(host);

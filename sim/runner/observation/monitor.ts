@@ -6,6 +6,7 @@ import { GUARANTEES, TREE_GUARANTEES } from "../../invariants/guarantees/all.ts"
 import type { CheckedRun, Invariant } from "../../invariants/invariant.ts";
 import { PROTOCOL_INVARIANTS } from "../../invariants/protocol/all.ts";
 import type { Fact, Impairment } from "../../model/facts.ts";
+import { recordCluster } from "../../model/membership.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
 import { recordServerStep } from "./server-facts.ts";
@@ -37,6 +38,7 @@ export function createMonitor(run: CheckedRun, runsKernel: boolean): Monitor {
 
   function record(fact: Fact): void {
     onFact(fact);
+    if (fact.kind === "votes_loaded" || fact.kind === "votes_stored") recordCluster(model, fact);
     model.apply(fact);
     // An operator may have created a directory at the path before its first upload.
     if (fact.kind === "signed" && model.signatures.get(fact.signature.path)?.length === 1)

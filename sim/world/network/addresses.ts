@@ -7,6 +7,8 @@ export const DB_ROOT = "/var/db" as RootName;
 /** The image directory that every server has. `SITE_KEY` is its name in virtual paths. */
 export const IMAGES_ROOT = "/srv/site" as RootName;
 export const SITE_KEY = "site";
+/** The DNS name of all servers in a cluster with `dns=yes`. */
+export const CLUSTER_NAME = "cluster.test";
 const PORT = 24_783;
 
 /** Interns addresses, so that a thousand peer files share the same strings and comparisons are fast. */
