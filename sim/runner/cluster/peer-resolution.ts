@@ -11,7 +11,7 @@ import type { SimulatedCluster } from "./cluster-state.ts";
 export const UNRESOLVABLE_NAME = "n9999";
 
 export function resolvePeers({ script, model, dnsCaches }: SimulatedCluster, host: string): Event {
-  const { peers, address: own, hasUnresolvedName = false } = model.config(host);
+  const { peers, address: ownAddress, isOld, hasUnresolvedName = false } = model.config(host);
   const failure = (name: string) =>
     ({
       troubles: [{ name, what: "the name leads to no address" }],
@@ -24,8 +24,10 @@ export function resolvePeers({ script, model, dnsCaches }: SimulatedCluster, hos
     getOrCreate(dnsCaches, host, () => new Map()),
     (model.env.now() / MILLISECOND) as MonoMs,
   ];
+  // An emulated 0.6.12 would not recognise itself in its own status page.
+  const own = isOld === true ? [] : [ownAddress];
   if (peers.length > 0 || !hasUnresolvedName)
-    mergeResolvedAddresses(cache, [own, ...peers.map(({ address }) => address)], now, Infinity);
+    mergeResolvedAddresses(cache, [...own, ...peers.map(({ address }) => address)], now, Infinity);
   return {
     kind: "peers_resolved",
     peers: unexpiredAddresses(cache, now).map(([address, left]) => ({
