@@ -44,7 +44,8 @@ function runClient(client, ...words) {
   // A client whose only host is destroyed during its offer waits for that host until the deadline, so it gets a second one.
   const mayLoseHost = operations.some((each) => /replace|remove/.test(each));
   const hosts = new Set([entryOf(client), ...(mayLoseHost ? [entryOf(client + 1)] : [])]);
-  return cluster.client([...hosts], words, {
+  const asOneCluster = hosts.size > 1 && words[0] !== "cat" ? ["--multiple"] : [];
+  return cluster.client([...hosts], [...words, ...asOneCluster], {
     programs: client % 2 === 0 ? programs : undefined,
     skewMs: faults.includes("skew") ? SKEWS_MS[client - 1] : 0,
     gid: FIRST_GROUP + client,
