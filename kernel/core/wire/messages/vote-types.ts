@@ -139,7 +139,7 @@ export const CHANGE_VERDICTS = [
   "lost", // no signature of the attempt is in the result, or ever will be
   "open",
   "blocked", // open, and a later reservation prevents the voters from counting the change
-  "unknown", // the voters have forgotten the grants
+  "unknown", // the voters have forgotten the grants, or cannot tell them from those of an equal change
 ] as const;
 export type ChangeVerdict = (typeof CHANGE_VERDICTS)[number];
 

@@ -28,7 +28,11 @@ export function judgeAttempt(readings: Readings, attempt: ChangeAttempt): Change
         hasCounted(each, version) ||
         (each.record.base !== null && compareVersions(each.record.base, version) >= 0),
     );
-    return { version, end: followChain({ size, all: later }, version, attempt) };
+    return {
+      version,
+      end: followChain({ size, all: later }, version, attempt),
+      isFinal: later.length === size,
+    };
   });
   if (chains.some(({ end }) => end === "passes")) return "made";
   if (informedOf(readings, attempt.first).length < quorum) return "unknown";
@@ -37,6 +41,8 @@ export function judgeAttempt(readings: Readings, attempt: ChangeAttempt): Change
   if (last === null) return "lost";
   if (chains.some(({ version, end }) => end === "skips" && compareVersions(version, last) >= 0))
     return "lost";
+  // If new voters have inherited the grants of two equal changes, no later reading can tell which one was published.
+  if (chains.some(({ version, isFinal }) => isFinal && compareVersions(version, last) >= 0)) return "unknown";
   const mayCount = all.filter((each) => !isOvertaken(each.record, last) || hasCounted(each, last));
   return mayCount.length >= quorum ? "open" : "blocked";
 }

@@ -64,4 +64,5 @@ test("of two equal changes with one timestamp, only the one that a majority gran
   expect(judge(voter([OURS], [V10]), voter([twin], [V10]))).toBe("open");
   expect(judge(voter([OURS], [V10]), voter([twin], [V10]), voter([twin], [V10]))).toBe("lost");
   expect(judge(voter([OURS], [V10]), voter([twin], [V10]), voter([OURS], [V10]))).toBe("made");
+  expect(judge(...[1, 2, 3].map(() => voter([OURS, twin], [V10])))).toBe("unknown");
 });
