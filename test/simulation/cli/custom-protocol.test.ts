@@ -43,7 +43,7 @@ test("the replay command for a failing custom protocol includes the --cast optio
     file,
     `import { toyCast } from ${JSON.stringify(example)};\nexport const cast = toyCast("no_gossip");\n`,
   );
-  const { code, out } = await sim("--seed", "2", "--cast", file);
+  const { code, out } = await sim("--seeds", "1..20", "--jobs", "1", "--cast", file);
   expect(code).toBe(1);
   expect(out).toContain(`npm run sim -- --script - --cast ${file} <<'END'`);
 });
