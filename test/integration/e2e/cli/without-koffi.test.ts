@@ -91,6 +91,10 @@ test("upload, history, diff, rollback, release and audit work", async () => {
   expect(release.stdout).toMatch(/no rollout|nothing/);
 });
 
+test("voters signs a command", async () => {
+  expect((await run("voters", "reset", "-d", DEST, host())).stdout).toContain("manual");
+});
+
 test("watch runs its command for the current version", async () => {
   const client = start(["watch", "-d", DEST, host(), "--", "cat", deployed("link")]);
   const ended = collectOutput(client);
