@@ -93,7 +93,7 @@ export type VoterState = {
 
 /** Why a conditional change proceeds without a reservation. The names are frozen: `--json` prints them. */
 export const UNGUARDED_REASONS = [
-  "older_server", // the entry server lacks the feature, or a peer does and there is no epoch
+  "older_server", // the feature is missing on the entry server, or on a peer while there is no epoch
   "two_voters", // a list of two has no majority when one server is down
   "voters_disagree", // only older releases report this
   "duplicate_machine_id",

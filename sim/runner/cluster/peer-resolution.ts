@@ -14,7 +14,7 @@ export function resolvePeers({ script, model, dnsCaches }: SimulatedCluster, hos
   const { peers, address: ownAddress, isOld, hasUnresolvedName = false } = model.config(host);
   const failure = (name: string) =>
     ({
-      troubles: [{ name, what: "the name leads to no address" }],
+      troubles: [{ name, what: "the name does not resolve" }],
       isPartial: true,
       unresolved: [name],
     }) as const;

@@ -61,11 +61,11 @@ export function formatVoterWarning(report: VoterReport): string {
   const risk = "a concurrent change can erase this one, or be erased by it";
   if (reason !== "no_majority")
     return `${path}: ${UNGUARDED_TEXTS[reason][0]}, so ${risk}: ${UNGUARDED_TEXTS[reason][1]}`;
-  const lack =
+  const obstacle =
     noMajority?.epoch === 0
       ? "there are no voters yet, and choosing them needs every listed server"
       : "no majority of the voters is available";
-  const cause = `${lack}${noMajority === null ? "" : ` (${formatMissingVoters(noMajority)})`}`;
+  const cause = `${obstacle}${noMajority === null ? "" : ` (${formatMissingVoters(noMajority)})`}`;
   return isUnconditional
     ? `${path}: ${cause}, so this is sent as an unconditional upload, which replaces any earlier change; it goes live on the reachable servers now, and the command then waits for the others, unless --confirm N is met`
     : `${path}: ${cause}, so ${risk}`;

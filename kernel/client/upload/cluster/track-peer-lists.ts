@@ -109,7 +109,7 @@ export function updateMembership(
   // tracked by machine ID.
   for (const address of survey.sightings.keys()) membership.members.delete(address as Address);
 
-  // A machine that has taken over a server's address speaks for it, once nobody lists that server any more.
+  // Once no peer lists a server any more, use the peer list of the machine that has taken over its address.
   const present = presentIn(membership, survey);
   for (const [lister, address] of membership.listAddresses) {
     const list = listOf.get(address);

@@ -64,7 +64,7 @@ export const VOTERS_REFUSALS = [
   "not_initialised",
   "pinned", // `voters` in `server.yaml` would undo the change
   "below_voter_count", // `voter-count` in `server.yaml` would undo the change
-  "no_majority", // of the current list
+  "no_majority", // no majority of the current voters is available
   "no_new_majority",
   "server_not_ready", // the state of `machine` in the response gives the cause
   "duplicate_machine_id",

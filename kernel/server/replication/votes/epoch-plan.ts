@@ -23,7 +23,10 @@ import {
 import { isSameList, isUnusedPair, voterListOf } from "./voter-list.ts";
 
 export type EpochChange = {
-  /** A majority of the members chooses a `successor`, all peers that responded a `forced` epoch, and nobody a `reset`. */
+  /**
+   * A `successor` needs a majority of the members, and a `forced` epoch needs every peer that responded. A `reset` is
+   * adopted without an election.
+   */
   readonly kind: "successor" | "forced" | "reset";
   readonly members: readonly Member[];
   readonly isManual: boolean;

@@ -1,7 +1,7 @@
 /**
- * Orders the epochs of one cluster, and tells them from those of other clusters. It has no side effects.
+ * Orders the epochs of one cluster, and distinguishes them from those of other clusters. It has no side effects.
  *
- * A server changes its cluster only at the word of a peer that lists it in turn. A copy of a database or a reused address
+ * A server changes its cluster only if it and the sender list each other. A copy of a database or a reused address
  * gives one server a route to another, but does not make both list each other.
  */
 import { compareText } from "../../../core/base/text.ts";

@@ -30,7 +30,7 @@ export function holdsVersion({ catalog }: NodeState, { path, version }: PathVers
   return held !== null && covers(held, version);
 }
 
-function lacksImage({ catalog }: NodeState, { path, base }: VoteRecord): boolean {
+function isImageMissing({ catalog }: NodeState, { path, base }: VoteRecord): boolean {
   return (
     !covers(heldVersionAt(catalog, path), base) && !covers(sparseMetadataAt(catalog.sparse, path).floor, base)
   );
@@ -42,15 +42,17 @@ export function isObsolete({ catalog, now }: NodeState, { path, base, reserved }
   return covers(floor, base) && reserved <= Math.min(floor.timestamp, now.wall - RECORD_AGE_MS_MIN);
 }
 
-export function lacksImages(node: NodeState, { records }: DirectoryVotes): boolean {
-  return [...records.values()].some((record) => lacksImage(node, record));
+export function hasMissingImages(node: NodeState, { records }: DirectoryVotes): boolean {
+  return [...records.values()].some((record) => isImageMissing(node, record));
 }
 
 export function awaitsImages(node: NodeState, directory: DirectoryVotes): boolean {
-  return directory.stored?.needsImages === true && isActiveVoter(directory) && lacksImages(node, directory);
+  return (
+    directory.stored?.needsImages === true && isActiveVoter(directory) && hasMissingImages(node, directory)
+  );
 }
 
-/** Returns true while this server lacks the images of its records, or versions that it found when it started. */
+/** Returns true while this server is missing the images of its records, or versions that it found when it started. */
 export function isFetching(node: NodeState, directory: DirectoryVotes): boolean {
   const { isDone, reports } = node.antiEntropy.catchUp;
   if (awaitsImages(node, directory)) return true;
@@ -65,7 +67,7 @@ export function isFetching(node: NodeState, directory: DirectoryVotes): boolean 
 export function unbackedVersionsOf(node: NodeState, directory: DirectoryVotes): readonly PathVersion[] {
   const isAwaiting = awaitsImages(node, directory);
   const records = [...directory.records.values()].filter((record) =>
-    (isAwaiting ? lacksImage : isObsolete)(node, record),
+    (isAwaiting ? isImageMissing : isObsolete)(node, record),
   );
   return sample(node.runtime.prng, records, STATUS_VERSIONS_MAX).map(({ path, base }) => ({
     path,

@@ -24,7 +24,7 @@ import { authorisedKeysFor } from "../admission/authorised-keys.ts";
 import { type LoadedVotes, respondWhenDurable, respondWithError, updateVoterState } from "./persistence.ts";
 import { currentRecordOf, isActiveVoter, readPath, release, reserve } from "./register.ts";
 import { clusterOf, compareEpochs, type EpochOrder, holdsSeat, isAmong, isFirstEpoch } from "./lineage.ts";
-import { holdsVersion, isFetching, lacksImages } from "./unbacked-records.ts";
+import { holdsVersion, isFetching, hasMissingImages } from "./unbacked-records.ts";
 import { listedMachinesOf, voterCountOf, wantedListOf } from "./voter-list.ts";
 
 const NO_RESULT: VoteResult = { kind: "none" };
@@ -222,7 +222,7 @@ export function adoptEpoch(node: NodeState, directory: LoadedVotes, chosen: Epoc
 
 /** Makes this server a voter. Call it only when it has all the records that the epoch inherits. */
 export function activateVoter(node: NodeState, directory: LoadedVotes, { id, number }: Epoch): void {
-  updateVoterState(directory, { activeIn: id, needsImages: lacksImages(node, directory) });
+  updateVoterState(directory, { activeIn: id, needsImages: hasMissingImages(node, directory) });
   logEvent(node, "voter_active", { directory: directory.key, epoch: number });
 }
 
