@@ -12,6 +12,7 @@ import type { MonoMs, OpId, UnixMs, VPath } from "../core/model/ids.ts";
 import type { PackedIndex } from "../core/index/packed.ts";
 import type { LogLine } from "../boundary/log-events.ts";
 import type { Prng } from "../core/base/prng.ts";
+import type { CompressedData } from "../core/wire/compression.ts";
 import type { PersistedHookState } from "../core/wire/files/hook-file.ts";
 import type { Request } from "../core/wire/messages/message-types.ts";
 import { MASK_INDEX, MASK_WHOLE } from "../core/wire/packets/packet-codec.ts";
@@ -152,6 +153,8 @@ export type Download = {
    * True if no local data was reused, so that our slices match those of every other server that started from scratch.
    */
   isFromScratch: boolean;
+  /** True once a response has compressed well, here or at a neighbour. Blocks are then requested in long pieces. */
+  isCompressible: boolean;
   readonly sources: DownloadSources;
   /**
    * The sources that the scheduler (`scheduler.ts`) uses. They are cached because every event reads them, and rebuilt
@@ -270,6 +273,8 @@ export type DownloadDiskPurpose =
       readonly op: OpId;
       readonly holder: BlockSourceId;
       readonly bytes: number;
+      /** The compressed form of exactly these blocks, if neighbours may request them. */
+      readonly stream?: CompressedData;
     }
   | { readonly kind: "basis"; readonly op: OpId }
   | { readonly kind: "delta"; readonly batch: OpId }
@@ -322,6 +327,13 @@ export type DownloadOutput =
     }
   /** Asks the server to choose and follow neighbours, because the image is large enough to justify the connections. */
   | { readonly kind: "follow"; readonly download: Download }
+  /** Storage has verified all blocks of a compressed response, so the server may forward it. */
+  | {
+      readonly kind: "verified_stream";
+      readonly image: PackedIndex["image"];
+      readonly blocks: readonly number[];
+      readonly stream: CompressedData;
+    }
   /** Many blocks were stored at once, so followers should be sent a bitmap. */
   | { readonly kind: "stored_many"; readonly download: Download }
   /** The download's index is now available. */
@@ -348,6 +360,7 @@ export type DownloadContext = {
   supportsLongResponses(holder: BlockSourceId): boolean;
   /** Returns the maximum number of blocks in a long request to the source. */
   longRequestCountOf(holder: BlockSourceId): number;
+  supportsCompression(holder: BlockSourceId): boolean;
   /** Returns the factor by which compression has shrunk the source's recent responses. */
   compressionRatioOf(holder: BlockSourceId): number;
   /** Returns the speed of the link to the source in bytes per millisecond, or null if it has not been measured. */

@@ -26,7 +26,8 @@ import { bytesOfIndex } from "../core/index/cache.ts";
 import type { PackedIndex } from "../core/index/packed.ts";
 import { findNonUtf8File } from "../core/index/format/non-utf8-names.ts";
 import { logLine } from "../boundary/log-events.ts";
-import type { BlockAvailability, Response } from "../core/wire/messages/message-types.ts";
+import type { CompressedData } from "../core/wire/compression.ts";
+import type { Notification, Response } from "../core/wire/messages/message-types.ts";
 import { MASK_WHOLE } from "../core/wire/packets/packet-codec.ts";
 import {
   requestCommit,
@@ -58,7 +59,7 @@ import { handleBasis } from "./deltas/prepare-basis.ts";
 import { handleDuplicateCopyResult, createDeduplication } from "./blocks/deduplication.ts";
 import { type BlockSourceId, SLOT_BYTES } from "./blocks/block-states.ts";
 import { type DownloadSource, recordSourceFailure } from "./sources/source-selection.ts";
-import { createThroughputEstimate } from "./sources/request-sizing.ts";
+import { createThroughputEstimate, markCompressible } from "./sources/request-sizing.ts";
 import {
   type DownloadRequestPurpose,
   type DownloadDiskPurpose,
@@ -149,6 +150,7 @@ export function startDownload(
     deltaTransfer: createDeltaTransfer(),
     deltas: { kind: "undecided" },
     isFromScratch: false,
+    isCompressible: false,
     sources: new Map(),
     scheduler: {
       clients: [],
@@ -439,11 +441,12 @@ export function handleDataResponse(
   data: Uint8Array,
   view: DownloadContext,
   presentBits: Uint8Array | null = null,
+  stream?: CompressedData,
 ): readonly DownloadOutput[] {
   const out: DownloadOutput[] = [];
   if (purpose.kind === "index") startVerifyingIndex(download, purpose.holder, data, out);
   else if (purpose.kind === "delta") handleDeltaData(download, purpose.batch, data, view, out);
-  else handleBlockResponse(download, purpose, presentBits, data, view, out);
+  else handleBlockResponse(download, purpose, { presentBits, data, stream }, view, out);
   planDownload(download, view, out);
   return out;
 }
@@ -654,9 +657,10 @@ export function handleNeighboursChosen(download: Download, view: DownloadContext
 export function handleBlockAnnouncement(
   download: Download,
   holder: BlockSourceId,
-  have: BlockAvailability,
+  { have, isCompressible }: Pick<Extract<Notification, { type: "Have" }>, "have" | "isCompressible">,
   view: DownloadContext,
 ): readonly DownloadOutput[] {
+  if (isCompressible === true) markCompressible(download);
   const isFirst = download.neighbours.all.get(holder)?.hasIndex === false;
   recordAnnouncement(download.neighbours, holder, have);
   if (isFirst) download.sourcesAt = (view.now - SOURCES_FRESH_MS) as MonoMs;

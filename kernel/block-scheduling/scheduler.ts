@@ -13,15 +13,11 @@
  * Neighbours and blocks are chosen from small random samples, which is nearly as good as a full search and costs the
  * same for any image size. All randomness must come from `view.prng`, or simulations will not be reproducible.
  */
-import { assert } from "../core/base/assert.ts";
 import type { PackedIndex } from "../core/index/packed.ts";
-import { locateBlock } from "../core/index/accessors.ts";
 import type { MonoMs } from "../core/model/ids.ts";
 import { type Prng, randomBelow } from "../core/base/prng.ts";
-import { BLOCKS_RESPONSE_BYTES_MAX, BLOCKS_PER_REQUEST_MAX, CREDIT_UNIT_BYTES } from "../core/wire/limits.ts";
-import { requestSlots, buildBlockRequest, markSlotRequested } from "./blocks/block-transfer.ts";
-import { startDeltaBatch } from "./deltas/delta-batch.ts";
-import { deltaTimeoutMsOf, isDeltaCandidate, suppliesDeltas } from "./deltas/delta-policy.ts";
+import { buildBatch } from "./blocks/request-batches.ts";
+import { deltaTimeoutMsOf } from "./deltas/delta-policy.ts";
 import { type Neighbour, hasBlock } from "./sources/neighbours.ts";
 import {
   type PieceLayout,
@@ -66,10 +62,6 @@ const BLOCK_SAMPLES = 10;
 const SCAN_STEPS_MAX = 64;
 /** With at most this many wanted blocks, the scheduler examines all of them instead of sampling. */
 const EXHAUSTIVE_SEARCH_BLOCKS_MAX = 128;
-/** Blocks up to this size count as small, and one request may carry more of them than of full-size blocks. */
-const SMALL_BLOCK_BYTES = CREDIT_UNIT_BYTES / 2;
-/** Maximum number of consecutive unavailable blocks that a run in a long request may skip. */
-const RUN_GAP_SLOTS_MAX = 32;
 /**
  * How long the number of blocks per request to a neighbour is cached. Recomputing it on every event would scan all
  * neighbours.
@@ -113,16 +105,25 @@ function requestOwnShare(
     batchSizeForLatency(index, source.responseMs),
     view,
   );
+  // The first response decides between short and long pieces. More requests before it would fragment the long ones.
+  const isProbing =
+    !source.hasResponded &&
+    !download.isCompressible &&
+    download.deltas.kind !== "active" &&
+    view.supportsCompression(source.holder);
   while (hasClientCapacity(source, batchSize) && !isFull(download, slots, view)) {
-    const pieces = (source.pieces ??= pieceLayoutOf(index, source.part));
+    if (isProbing && source.inflight > 0) return;
+    const pieces = (source.pieces ??= pieceLayoutOf(index, source.part, download.isCompressible));
     const nextSlot = (): number | null => nextInOwnShare(download, slots, source, pieces);
     const slot = nextSlot();
     if (slot === null) return;
     // If the whole image is our share, runs may cross pieces. Adjacent blocks compress better and need fewer writes.
+    const isRare = (block: number): boolean => download.neighbours.copies[block] === 0;
+    const pieceOf = (block: number): number => Math.floor(block / pieces.blocks);
     const runs =
       pieces.part.parts === 1 && batchSize > batchSizeOf(index)
-        ? { isAvailable: (block: number): boolean => download.neighbours.copies[block] === 0 }
-        : { isAvailable: () => true, pieceOf: (block: number): number => Math.floor(block / pieces.blocks) };
+        ? { isAvailable: isRare }
+        : { isAvailable: download.isCompressible ? isRare : () => true, pieceOf };
     out.push(buildBatch(download, slots, slot, { source, batchSize, nextSlot, ...runs }, view));
   }
 }
@@ -139,7 +140,7 @@ function batchSizeForSource(
   view: DownloadContext,
 ): number {
   const long = longRequestBlocks(download, slots, view, view.compressionRatioOf(source.holder));
-  return long > usual && acceptsLongRequests(source, view) ? long : usual;
+  return long > usual && acceptsLongRequests(download, source, view) ? long : usual;
 }
 
 function hasClientCapacity({ inflight }: DownloadSource, batchSize: number): boolean {
@@ -198,7 +199,7 @@ function requestOtherShares(
     const next = pickRarestBlock(download, slots, null, view.prng);
     return next !== null && copiesOf(download.blocks[next] ?? 0) === 0 ? next : null;
   };
-  const pieces = (source.pieces ??= pieceLayoutOf(index, source.part));
+  const pieces = (source.pieces ??= pieceLayoutOf(index, source.part, download.isCompressible));
   const pieceOf = (block: number): number => Math.floor(block / pieces.blocks);
   const batchSize = batchSizeForSource(
     download,
@@ -371,79 +372,4 @@ function sampleWantedBlock(
     }
   }
   return null;
-}
-
-type BatchOptions = {
-  readonly source: DownloadSource;
-  /** Number of full-size blocks that the request may contain. */
-  readonly batchSize: number;
-  readonly isAvailable: (block: number) => boolean;
-  /**
-   * Returns the piece that a block belongs to. A run of adjacent blocks never crosses a piece boundary. Absent if
-   * pieces do not apply.
-   */
-  readonly pieceOf?: (block: number) => number;
-  /** Returns the slot of another block to add to the same request, or null if there is none. */
-  readonly nextSlot: () => number | null;
-};
-
-/**
- * Requests the chosen block together with its adjacent blocks, and adds further runs of blocks until the batch is full.
- */
-function buildBatch(
-  download: Download,
-  slots: BlockSlots,
-  chosen: number,
-  { source, batchSize, isAvailable, pieceOf, nextSlot }: BatchOptions,
-  view: DownloadContext,
-): DownloadOutput {
-  const { index, blocks } = download;
-  assert(index !== null, "blocks are only requested once the index is loaded");
-  const hasDeltas = suppliesDeltas(download, source.holder, view);
-  if (hasDeltas && isDeltaCandidate(download, chosen)) {
-    const isShared = (source.part?.parts ?? 1) > 1;
-    const mayExtend = (first: number, slot: number): boolean =>
-      isAvailable(blocks[slot] ?? 0) &&
-      (!isShared || pieceOf?.(blocks[slot] ?? 0) === pieceOf?.(blocks[first] ?? 0));
-    return startDeltaBatch(download, chosen, source, { mayExtend, nextSlot }, view);
-  }
-  if (source.needsSingleRequests || !view.supportsBatches(source.holder))
-    return requestSlots(download, slots, [chosen], source, view);
-  const lengthOf = (slot: number): number => locateBlock(index, blocks[slot] ?? 0).length;
-  const isLong = batchSize * CREDIT_UNIT_BYTES > BLOCKS_RESPONSE_BYTES_MAX;
-  const countMax = isLong ? view.longRequestCountOf(source.holder) : BLOCKS_PER_REQUEST_MAX;
-  // Runs start at a multiple of this, so that they leave few short gaps between them.
-  const alignment = lengthOf(chosen) <= SMALL_BLOCK_BYTES ? countMax : batchSize;
-  const blocksMax = isLong ? countMax : alignment;
-  // A long run skips short gaps, such as duplicate files, because nearby files tend to compress well together.
-  const gapMax = isLong ? RUN_GAP_SLOTS_MAX : 0;
-  const batch: number[] = [];
-  let bytesLeft = Math.max(BLOCKS_RESPONSE_BYTES_MAX, batchSize * CREDIT_UNIT_BYTES);
-  for (let next: number | null = chosen; next !== null && bytesLeft >= lengthOf(next); ) {
-    const piece = pieceOf?.(blocks[next] ?? 0);
-    const isOpen = (slot: number): boolean =>
-      isWanted(slots, slot) &&
-      !(hasDeltas && isDeltaCandidate(download, slot)) &&
-      isAvailable(blocks[slot] ?? 0) &&
-      pieceOf?.(blocks[slot] ?? 0) === piece;
-    const before = batch.length;
-    let first = next;
-    const boundary = next - (next % alignment);
-    for (let slot = next - 1; slot >= boundary && first - slot <= gapMax + 1; slot--)
-      if (isOpen(slot)) first = slot;
-    for (
-      let slot = first, end = first;
-      batch.length < blocksMax && slot < slots.count && slot - end <= gapMax;
-      slot++
-    ) {
-      if (!isOpen(slot)) continue;
-      if (lengthOf(slot) > bytesLeft) break;
-      bytesLeft -= lengthOf(slot);
-      markSlotRequested(download, slots, slot, source, false);
-      batch.push(slot);
-      end = slot + 1;
-    }
-    next = batch.length > before && batch.length < blocksMax ? nextSlot() : null;
-  }
-  return buildBlockRequest(download, batch, source, view);
 }

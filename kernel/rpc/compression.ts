@@ -17,7 +17,7 @@ import type { Effect } from "../boundary/effect.ts";
 import type { Event } from "../boundary/event.ts";
 import { registerOperation, takeOperation } from "../boundary/pending-operations.ts";
 import type { ConnId, MonoMs } from "../core/model/ids.ts";
-import { type DataResponse, isCompressible } from "../core/wire/compression.ts";
+import { type CompressedData, type DataResponse, isCompressible } from "../core/wire/compression.ts";
 import { COMPRESSION_LEVEL_MAX, LONG_RESPONSE_BYTES_MAX } from "../core/wire/limits.ts";
 import type { RequestId, Response, ResponseMessage } from "../core/wire/messages/message-types.ts";
 import { type ConnectionTable, connSupports, sendRpcMessage } from "./connections.ts";
@@ -64,14 +64,17 @@ export function compressionLevelFor<Tag>(
   response: Response,
   uploadRate: RateLimit = null,
 ): number {
-  if (!isCompressible(response)) return 0;
-  const { data } = response;
-  const compression = table.conns.get(id)?.compression;
-  if (compression === undefined || !connSupports(table, id, "compression")) return 0;
-  if (data.length < DATA_BYTES_MIN) return 0;
-  const level = Math.max(compression.sendLevel, uploadRate === null ? 0 : levelForSpeed(uploadRate / 1000));
+  if (!isCompressible(response) || response.data.length < DATA_BYTES_MIN) return 0;
+  const level = sendLevelOf(table, id, uploadRate);
   const isIndex = response.type === "GetIndex" || response.type === "GetIndexAt";
   return isIndex ? Math.min(level, INDEX_LEVEL_MAX) : level;
+}
+
+/** Returns the level at which blocks are compressed on this connection. */
+export function sendLevelOf<Tag>(table: ConnectionTable<Tag>, id: ConnId, uploadRate: RateLimit): number {
+  const compression = table.conns.get(id)?.compression;
+  if (compression === undefined || !connSupports(table, id, "compression")) return 0;
+  return Math.max(compression.sendLevel, uploadRate === null ? 0 : levelForSpeed(uploadRate / 1000));
 }
 
 /** Applies the level that the remote side has asked for. */
@@ -92,7 +95,7 @@ export function recordRequestArrival<Tag>(
 
 /**
  * Builds the message for a response.
- * @param compressed  the result of the `compress` effect for its data, or null to send the data as it is
+ * @param compressed  the stream that replaces its data, or null to send the data as it is
  * @param now  null to report no held time, so that the requester treats our delays as those of a slow link
  */
 export function responseMessageOf<Tag>(
@@ -100,19 +103,19 @@ export function responseMessageOf<Tag>(
   conn: ConnId,
   id: RequestId,
   response: Response,
-  compressed: Uint8Array | null,
+  compressed: Omit<CompressedData, "level"> | null,
   now: MonoMs | null,
 ): ResponseMessage {
   const message = { kind: "response", id, response } as const;
-  if (!isCompressible(response) || response.data.length < DATA_BYTES_MIN) return message;
+  if (!isCompressible(response) || (compressed ?? response.data).length < DATA_BYTES_MIN) return message;
   if (!connSupports(table, conn, "compression")) return message;
   const heldMs =
     now === null ? 0 : Math.floor(now - (table.conns.get(conn)?.compression.arrivals.get(id) ?? now));
   if (compressed === null) return { ...message, encoding: { heldMs, decompressedBytes: null } };
   return {
     ...message,
-    response: { ...response, data: compressed },
-    encoding: { heldMs, decompressedBytes: response.data.length },
+    response: { ...response, data: compressed.bytes },
+    encoding: { heldMs, decompressedBytes: compressed.length },
   };
 }
 
@@ -124,6 +127,8 @@ export type ResponseOutcome =
       readonly id: RequestId;
       readonly response: Response;
       readonly wireBytes: number;
+      /** The data as it arrived, if it was compressed. */
+      readonly compressed?: CompressedData;
     }
   /** The request has failed. `busy` means that we are decompressing too much, which is not the responder's fault. */
   | {
@@ -169,6 +174,7 @@ export function receiveResponse<Tag>(
     if (length !== expected)
       return rejectData(table, conn, id, `declared ${length} bytes instead of ${expected}`, out);
   }
+  const level = connection.compression.receiveLevel;
   if (call.sentAt !== null) {
     const sample = { wireBytes, dataBytes: length ?? wireBytes, readyAt: call.sentAt + heldMs };
     recordResponse(connection.compression.link, sample, now);
@@ -179,7 +185,8 @@ export function receiveResponse<Tag>(
   // Blocks are exempt, because the windows of their requesters already limit them.
   if (length > LONG_RESPONSE_BYTES_MAX && decompression.bytes + length > DECOMPRESSING_BYTES_MAX)
     return { kind: "failed", conn, id, code: "busy", detail: "too many indexes are being decompressed" };
-  const pending = { conn, id, response: { ...response, data: NO_BYTES }, length, wireBytes };
+  const compressed = { bytes: response.data, length, level };
+  const pending = { conn, id, response: { ...response, data: NO_BYTES }, compressed };
   const op = registerOperation(decompression, pending);
   decompression.bytes += length;
   call.isDecompressing = true;
@@ -187,7 +194,7 @@ export function receiveResponse<Tag>(
   return { kind: "none" };
 }
 
-const NO_BYTES = new Uint8Array();
+export const NO_BYTES = new Uint8Array();
 
 export function handleDecompressed<Tag>(
   table: ConnectionTable<Tag>,
@@ -197,11 +204,19 @@ export function handleDecompressed<Tag>(
   const { decompression } = table;
   const pending = takeOperation(decompression, op);
   if (pending === null) return { kind: "none" };
-  const { conn, id, response, length, wireBytes } = pending;
+  const { conn, id, response, compressed } = pending;
+  const { length, bytes: stream } = compressed;
   decompression.bytes -= length;
   if (table.conns.get(conn)?.calls.has(id) !== true) return { kind: "none" };
   if (bytes === null) return rejectData(table, conn, id, `not a brotli stream of ${length} bytes`, out);
-  return { kind: "ready", conn, id, response: { ...response, data: bytes }, wireBytes };
+  return {
+    kind: "ready",
+    conn,
+    id,
+    response: { ...response, data: bytes },
+    wireBytes: stream.length,
+    compressed,
+  };
 }
 
 /** Fails a request because of its compressed data, and asks the responder to stop compressing. */

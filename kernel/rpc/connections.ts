@@ -20,7 +20,7 @@ import { type Feature, type Features, commonFeatures, supportsFeature } from "..
 import { parseFeaturesHeader } from "../core/features/handshake-header.ts";
 import type { Address, ConnId, MonoMs } from "../core/model/ids.ts";
 import { encodeFrame } from "../core/wire/messages/frame-codec.ts";
-import type { DataResponse } from "../core/wire/compression.ts";
+import type { CompressedData, DataResponse } from "../core/wire/compression.ts";
 import {
   BLOCKS_RESPONSE_BYTES_MAX,
   COMPRESSION_LEVEL_MAX,
@@ -58,8 +58,7 @@ type Decompression = {
   readonly conn: ConnId;
   readonly id: RequestId;
   readonly response: DataResponse;
-  readonly length: number;
-  readonly wireBytes: number;
+  readonly compressed: CompressedData;
 };
 
 type Conn<Tag> = {

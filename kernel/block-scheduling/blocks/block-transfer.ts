@@ -16,6 +16,7 @@ import {
   BLOCKS_PER_REQUEST_MAX,
   CREDIT_UNIT_BYTES,
 } from "../../core/wire/limits.ts";
+import { type CompressedData, compressesWell } from "../../core/wire/compression.ts";
 import type { Request } from "../../core/wire/messages/message-types.ts";
 import { MASK_WHOLE } from "../../core/wire/packets/packet-codec.ts";
 import { printHintPath } from "../../core/index/blocks/location-hint.ts";
@@ -32,7 +33,12 @@ import {
 } from "./block-states.ts";
 import { retractBlock, resetExhaustedNeighbours } from "../sources/neighbours.ts";
 import { type DownloadSource, recordValidBlocks, recordSourceFailure } from "../sources/source-selection.ts";
-import { recordThroughputSample, longRequestBlocks, acceptsLongRequests } from "../sources/request-sizing.ts";
+import {
+  recordThroughputSample,
+  longRequestBlocks,
+  acceptsLongRequests,
+  markCompressible,
+} from "../sources/request-sizing.ts";
 import {
   type DownloadRequestPurpose,
   type DownloadDiskPurpose,
@@ -72,7 +78,7 @@ export function requestBlockBatch(
   assert(index !== null, "blocks are only requested once the index is loaded");
   const blockOf = (slot: number): number => download.blocks[slot] ?? 0;
   const { window, inflight } = source;
-  const long = acceptsLongRequests(source, view)
+  const long = acceptsLongRequests(download, source, view)
     ? longRequestBlocks(download, slots, view, view.compressionRatioOf(source.holder))
     : 0;
   const usual = Math.min((window - inflight) * CREDIT_UNIT_BYTES, BLOCKS_RESPONSE_BYTES_MAX);
@@ -178,15 +184,19 @@ function creditUnitsOf(bytes: number): number {
   return Math.max(1, Math.ceil(bytes / CREDIT_UNIT_BYTES));
 }
 
-/**
- * Handles a response to a block request: writes the blocks that arrived and requeues the missing ones.
- * @param presentBits bitmap of the requested blocks that the response contains; null for a response to a single-block request
- */
+type BlockResponse = {
+  /** Bitmap of the requested blocks that the response contains. Null for a response to a single-block request. */
+  readonly presentBits: Uint8Array | null;
+  readonly data: Uint8Array;
+  /** The data as it arrived, if it was compressed. */
+  readonly stream: CompressedData | undefined;
+};
+
+/** Handles a response to a block request: writes the blocks that arrived and requeues the missing ones. */
 export function handleBlockResponse(
   download: Download,
   purpose: BlockRequestPurpose,
-  presentBits: Uint8Array | null,
-  data: Uint8Array,
+  { presentBits, data, stream }: BlockResponse,
   view: DownloadContext,
   out: DownloadOutput[],
 ): void {
@@ -196,8 +206,10 @@ export function handleBlockResponse(
     releaseWindow(download, source, creditUnits);
     const ms = Math.max(RESPONSE_MS_MIN, view.now - purpose.sentAt);
     source.responseMs += (ms - source.responseMs) * RESPONSE_SAMPLE_WEIGHT;
+    source.hasResponded = true;
     recordThroughputSample(download.speed, source, data.length, view);
   }
+  if (stream !== undefined && compressesWell(stream)) markCompressible(download);
   const { index, slots, phase } = download;
   if (index === null || slots === null || phase.kind !== "blocks") return;
   const parts: ReceivedBlock[] = [];
@@ -231,7 +243,7 @@ export function handleBlockResponse(
         source?.mask === MASK_WHOLE ? "refusal" : "not_yet",
       );
   }
-  writeReceivedBlocks(download, index, slots, { holder, parts, data }, out);
+  writeReceivedBlocks(download, index, slots, { holder, parts, data, stream }, out);
 }
 
 /** Requeues blocks that a source did not deliver. Returns how many of them were still assigned to that source. */
@@ -254,6 +266,7 @@ type ReceivedBatch = {
   readonly holder: BlockSourceId;
   readonly parts: readonly ReceivedBlock[];
   readonly data: Uint8Array;
+  readonly stream: CompressedData | undefined;
 };
 
 /**
@@ -264,7 +277,7 @@ function writeReceivedBlocks(
   download: Download,
   index: PackedIndex,
   slots: BlockSlots,
-  { holder, parts, data }: ReceivedBatch,
+  { holder, parts, data, stream }: ReceivedBatch,
   out: DownloadOutput[],
 ): void {
   const op = (download.writes + 1) as OpId;
@@ -278,7 +291,9 @@ function writeReceivedBlocks(
   if (fresh.length === 0) return;
   download.writes += 1;
   const bytes = fresh.length === parts.length ? data : concatBlocks(fresh, data);
-  const purpose: DownloadDiskPurpose = { kind: "write", slots: ownSlots, op, holder, bytes: bytes.length };
+  const isForwarded = stream !== undefined && bytes === data && download.neighbours.all.size > 0;
+  const write = { kind: "write", slots: ownSlots, op, holder, bytes: bytes.length } as const;
+  const purpose: DownloadDiskPurpose = isForwarded ? { ...write, stream } : write;
   const request = buildWriteRequest(download, index, fresh, bytes);
   if (download.early === null) out.push({ kind: "disk", download, purpose, request });
   else download.early.held.push({ purpose, request });
@@ -335,7 +350,7 @@ function buildWriteRequest(
 /** Handles the result of a block write. Returns false if the disk failed. */
 export function handleWriteResult(
   download: Download,
-  { slots: ownSlots, op, holder, bytes }: Extract<DownloadDiskPurpose, { kind: "write" }>,
+  { slots: ownSlots, op, holder, bytes, stream }: Extract<DownloadDiskPurpose, { kind: "write" }>,
   result: DiskResult,
   view: DownloadContext,
   out: DownloadOutput[],
@@ -353,6 +368,8 @@ export function handleWriteResult(
   const blocks = recordStoredBlocks(download, slots, ownSlots, op, view, out);
   if (blocks.length === 0) return true;
   for (const block of blocks) queueDuplicateCopies(download, block);
+  if (stream !== undefined && blocks.length === ownSlots.length)
+    out.push({ kind: "verified_stream", image: download.pending.image, blocks, stream });
   download.fetchedBytes += bytes;
   recordValidBlocks(download.sources, holder, view.limits, creditUnitsOf(bytes));
   out.push({ kind: "moved", amount: { fetched: { bytes, blocks: blocks.length } } });
@@ -420,7 +437,8 @@ export function queueDuplicateCopies({ duplicates }: Download, block: number): v
 }
 
 /** Rewinds the scheduler's search positions, so that a requeued block can be requested from any source again. */
-export function rewindScheduler({ index, neighbours, sources, crossZone }: Download, block: number): void {
+export function rewindScheduler(download: Download, block: number): void {
+  const { index, neighbours, sources, crossZone, isCompressible } = download;
   resetExhaustedNeighbours(neighbours);
   if (index === null) return;
   rewindCrossZoneScan(crossZone, index, block);
@@ -428,6 +446,6 @@ export function rewindScheduler({ index, neighbours, sources, crossZone }: Downl
     if (source.client && source.scanPosition > 0)
       source.scanPosition = Math.min(
         source.scanPosition,
-        positionInShare(pieceLayoutOf(index, source.part), block),
+        positionInShare(pieceLayoutOf(index, source.part, isCompressible), block),
       );
 }

@@ -5,7 +5,7 @@
  * announces the block to just a few followers. They pass it on to the others over links that would otherwise be idle.
  */
 import type { MonoMs } from "../../core/model/ids.ts";
-import { batchSizeOf } from "./image-shares.ts";
+import { batchSizeOf, longPieceBlocksOf } from "./image-shares.ts";
 import { typicalResponseMs } from "./source-selection.ts";
 import type { Download } from "../download-state.ts";
 
@@ -67,7 +67,8 @@ export function takeDueAnnouncements(
   download.partlyAnnounced = [...partlyAnnounced.filter(isRare), ...rare];
   download.announcedAt = now;
   // Blocks that will be requested in one batch are announced to the same followers.
-  const batchSize = download.index === null ? 1 : batchSizeOf(download.index);
+  const sizeOf = download.isCompressible ? longPieceBlocksOf : batchSizeOf;
+  const batchSize = download.index === null ? 1 : sizeOf(download.index);
   const byFollower = Array.from({ length: followers }, (_, at) => [
     ...common,
     ...rare.filter((block) => (Math.floor(block / batchSize) + at) % followers < fanout),

@@ -5,9 +5,16 @@
  * The image is divided into pieces of a few blocks, which are assigned to the uploader's servers round-robin. Pieces
  * are visited with a golden-ratio stride instead of sequentially. The blocks that have arrived are therefore always
  * spread evenly over the image, and random sampling finds each of them about equally often.
+ *
+ * A compressible image has long pieces, and a request covers one of them. Their size must depend only on the index:
+ * all servers then send the same requests, and can forward each response as it arrived (`rpc/compressed-cache.ts`).
  */
 import type { PackedIndex } from "../../core/index/packed.ts";
-import { BLOCKS_PER_REQUEST_MAX, CREDIT_UNIT_BYTES } from "../../core/wire/limits.ts";
+import {
+  BLOCKS_PER_LONG_REQUEST_MAX,
+  BLOCKS_PER_REQUEST_MAX,
+  CREDIT_UNIT_BYTES,
+} from "../../core/wire/limits.ts";
 import type { UploadShare } from "../../core/wire/messages/message-types.ts";
 
 /**
@@ -23,6 +30,8 @@ const BATCH_BLOCKS_MAX = 8;
  * pieces, so that every server gets some.
  */
 const PIECES_MIN = 16;
+/** Mean size of a long piece, in full-size blocks. File sizes vary, so this leaves a quarter of a response to spare. */
+const LONG_PIECE_UNITS = 24;
 const GOLDEN_RATIO_FRACTION = 0.618_034;
 const WHOLE_IMAGE: UploadShare = { part: 0, parts: 1 };
 
@@ -56,12 +65,31 @@ export type PieceLayout = {
   readonly part: UploadShare;
 };
 
-export function pieceLayoutOf(index: PackedIndex, part: UploadShare | null): PieceLayout {
-  const { blockCount, totalBytes } = index;
+function blocksPerCreditUnitOf({ blockCount, totalBytes }: PackedIndex): number {
+  return (blockCount * CREDIT_UNIT_BYTES) / Math.max(1, totalBytes);
+}
+
+/** Returns the number of blocks in a long piece. */
+export function longPieceBlocksOf(index: PackedIndex): number {
+  const limit = Math.min(BLOCKS_PER_LONG_REQUEST_MAX, LONG_PIECE_UNITS * blocksPerCreditUnitOf(index));
+  return Math.max(1, Math.floor(Math.min(limit, index.blockCount / PIECES_MIN)));
+}
+
+/** Returns the mean size of a long piece, in full-size blocks. */
+export function longPieceUnitsOf(index: PackedIndex): number {
+  return Math.ceil(longPieceBlocksOf(index) / Math.max(1, blocksPerCreditUnitOf(index)));
+}
+
+export function pieceLayoutOf(index: PackedIndex, part: UploadShare | null, isLong = false): PieceLayout {
+  const { blockCount } = index;
   const { parts } = part ?? WHOLE_IMAGE;
-  const blocksPerCreditUnit = (blockCount * CREDIT_UNIT_BYTES) / Math.max(1, totalBytes);
-  const limit = Math.min(BLOCKS_PER_REQUEST_MAX, Math.round(batchSizeOf(index) * blocksPerCreditUnit));
-  const blocks = Math.max(1, Math.min(limit, Math.floor(blockCount / (PIECES_MIN * parts))));
+  const limit = Math.min(
+    BLOCKS_PER_REQUEST_MAX,
+    Math.round(batchSizeOf(index) * blocksPerCreditUnitOf(index)),
+  );
+  const blocks = isLong
+    ? longPieceBlocksOf(index)
+    : Math.max(1, Math.min(limit, Math.floor(blockCount / (PIECES_MIN * parts))));
   const count = Math.ceil(blockCount / blocks);
   for (let stride = Math.max(1, Math.round(count * GOLDEN_RATIO_FRACTION)); ; stride++) {
     const inverseStride = modularInverse(stride, count);

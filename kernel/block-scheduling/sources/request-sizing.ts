@@ -14,13 +14,15 @@
  * Data that compresses well gets long requests on any link, because a longer brotli stream has a better ratio.
  */
 import type { MonoMs } from "../../core/model/ids.ts";
+import { COMPRESSIBLE_RATIO_MIN } from "../../core/wire/compression.ts";
 import {
   BLOCKS_RESPONSE_BYTES_MAX,
   CREDIT_UNIT_BYTES,
   LONG_RESPONSE_BYTES_MAX,
 } from "../../core/wire/limits.ts";
 import type { BlockSlots } from "../blocks/block-states.ts";
-import type { DownloadSource } from "./source-selection.ts";
+import { longPieceUnitsOf } from "./image-shares.ts";
+import { type DownloadSource, restartShare } from "./source-selection.ts";
 import type { Download, DownloadContext, ThroughputEstimate } from "../download-state.ts";
 
 const BLOCKS_MAX = LONG_RESPONSE_BYTES_MAX / CREDIT_UNIT_BYTES;
@@ -54,13 +56,20 @@ const SLOW_SOURCE_MS = 500;
 const BUSY_SOURCE_MS = 2_000;
 /** A link of at least this many bytes per millisecond (100 Mbit/s) carries a long response in under 100 ms. */
 const FAST_LINK_SPEED = 12_500;
-/** Below this compression ratio, a longer stream saves too little to justify a longer request. */
-const RATIO_MIN = 1.5;
-/**
- * A compressed download is split into at least this many requests, times the square of the number of servers. Short
- * requests cost bytes here, so a small swarm accepts a larger forwarding delay than `longRequestsMin` allows.
- */
+/** A compressed download without neighbours is split into at least this many requests. */
 const COMPRESSED_REQUESTS_MIN = 2;
+
+/** Switches a download to long pieces, which changes the shares of its uploaders. */
+export function markCompressible(download: Download): void {
+  if (download.isCompressible) return;
+  download.isCompressible = true;
+  for (const source of download.sources.values()) restartShare(source);
+}
+
+/** Returns true if the download's requests cover whole long pieces, so that neighbours can forward the responses. */
+export function usesLongPieces({ isCompressible, neighbours }: Download): boolean {
+  return isCompressible && neighbours.all.size > 0;
+}
 
 export function createThroughputEstimate(now: MonoMs): ThroughputEstimate {
   return { blocks: 1, ratio: 1, bytes: 0, since: now };
@@ -102,11 +111,12 @@ export function recordThroughputSample(
  * @param ratio  the compression ratio of the source. The default yields the longest request to any source.
  */
 export function longRequestBlocks(
-  { speed, scheduler, neighbours }: Download,
+  download: Download,
   slots: BlockSlots,
   { limits }: DownloadContext,
-  ratio = speed.ratio,
+  ratio = download.speed.ratio,
 ): number {
+  const { index, speed, scheduler, neighbours } = download;
   const capacity = Math.min(limits.longInflightMax, slots.inFlightBytesMax / CREDIT_UNIT_BYTES);
   const capacityPerRequest = capacity / IN_FLIGHT_REQUESTS / Math.max(1, scheduler.clients.length);
   const servers = Math.min(SERVERS_COUNTED_MAX, neighbours.all.size + 1);
@@ -114,19 +124,30 @@ export function longRequestBlocks(
   // Compressed, such a response is no larger than an ordinary one.
   const forRatio = Math.min(
     BLOCKS_MAX,
-    ratio < RATIO_MIN ? 0 : (ratio * BLOCKS_RESPONSE_BYTES_MAX) / CREDIT_UNIT_BYTES,
-    slots.count / (COMPRESSED_REQUESTS_MIN * servers ** 2),
+    ratio < COMPRESSIBLE_RATIO_MIN || servers > 1
+      ? 0
+      : (ratio * BLOCKS_RESPONSE_BYTES_MAX) / CREDIT_UNIT_BYTES,
+    slots.count / COMPRESSED_REQUESTS_MIN,
   );
-  return Math.floor(Math.min(Math.max(forSpeed, forRatio), capacityPerRequest));
+  const forPieces = index !== null && usesLongPieces(download) ? longPieceUnitsOf(index) : 0;
+  return Math.floor(Math.min(Math.max(forSpeed, forRatio, forPieces), capacityPerRequest));
 }
 
 /**
  * Returns true if the source is fast enough for long multi-block requests and supports them (see `longRequestBlocks`).
  */
-export function acceptsLongRequests({ holder, responseMs }: DownloadSource, view: DownloadContext): boolean {
+export function acceptsLongRequests(
+  download: Download,
+  { holder, responseMs, failures }: DownloadSource,
+  view: DownloadContext,
+): boolean {
+  if (!view.supportsLongResponses(holder)) return false;
+  // A shorter request would make a busy source read and compress blocks that it could have forwarded.
+  if (usesLongPieces(download)) return failures === 0 && responseMs < view.limits.requestMs;
   const isCpuBound =
-    view.compressionRatioOf(holder) >= RATIO_MIN || (view.linkSpeedOf(holder) ?? 0) >= FAST_LINK_SPEED;
-  return responseMs < (isCpuBound ? BUSY_SOURCE_MS : SLOW_SOURCE_MS) && view.supportsLongResponses(holder);
+    view.compressionRatioOf(holder) >= COMPRESSIBLE_RATIO_MIN ||
+    (view.linkSpeedOf(holder) ?? 0) >= FAST_LINK_SPEED;
+  return responseMs < (isCpuBound ? BUSY_SOURCE_MS : SLOW_SOURCE_MS);
 }
 
 /** Returns the maximum number of bytes that a download may have requested but not yet written. */

@@ -47,6 +47,8 @@ export type DownloadSource = SourceCandidate & {
   needsSingleRequests: boolean;
   /** Number of times that the source sent blocks with the wrong content. */
   wrongBlocks: number;
+  /** True if the source has ever responded with blocks, which may not be verified yet. */
+  hasResponded: boolean;
   /** True if the source has ever delivered a valid block. */
   hasDelivered: boolean;
   /** Number of backoffs since the source last delivered a valid block. */
@@ -250,14 +252,16 @@ export function updateSources(
     // If the source reports a different set of completed slices, it has new blocks, so end its backoff.
     if (known.mask !== candidate.mask && known.wrongBlocks < WRONG_BLOCKS_MAX) known.notBefore = now;
     const [before, part] = [known.part, candidate.part];
-    if (before?.part !== part?.part || before?.parts !== part?.parts)
-      Object.assign(known, {
-        pieces: null,
-        scanPosition: 0,
-        shareDoneAt: null,
-      } satisfies Partial<DownloadSource>);
+    if (before?.part !== part?.part || before?.parts !== part?.parts) restartShare(known);
     Object.assign(known, candidate);
   }
+}
+
+/** Restarts the scan of a client's share, because the share now consists of other blocks. */
+export function restartShare(source: DownloadSource): void {
+  source.pieces = null;
+  source.scanPosition = 0;
+  source.shareDoneAt = null;
 }
 
 function createSource({ holder, client, mask, connected, announces, part }: SourceCandidate): DownloadSource {
@@ -281,6 +285,7 @@ function createSource({ holder, client, mask, connected, announces, part }: Sour
     hasRefused: false,
     needsSingleRequests: false,
     wrongBlocks: 0,
+    hasResponded: false,
     hasDelivered: false,
     backoffs: 0,
   };

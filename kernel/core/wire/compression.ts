@@ -18,6 +18,16 @@ export const COMPRESSIBLE_RESPONSES: ReadonlyMap<string, number> = new Map<Respo
 
 export type DataResponse = Extract<Response, { readonly data: unknown }> & { readonly data: Uint8Array };
 
+/** A brotli stream, the length of its decompressed data, and the level at which it was requested or made. */
+export type CompressedData = { readonly bytes: Uint8Array; readonly length: number; readonly level: number };
+
+/** Below this compression ratio, a longer stream saves too little to justify a longer request. */
+export const COMPRESSIBLE_RATIO_MIN = 1.5;
+
+export function compressesWell({ bytes, length }: CompressedData): boolean {
+  return length >= COMPRESSIBLE_RATIO_MIN * bytes.length;
+}
+
 export function isCompressible(response: Response): response is DataResponse {
   return COMPRESSIBLE_RESPONSES.has(response.type) && "data" in response && response.data !== null;
 }

@@ -145,7 +145,7 @@ export function routeResponse(node: NodeState, outcome: ResponseOutcome): void {
   if (tag.kind === "listing") handleListingResponse(node, tag.key, outcome.response);
   else if (tag.kind === "legacy_push") handleLegacyPushResponse(node, conn, tag, outcome.response);
   else if (tag.kind === "vote") handleVoteResponse(node, tag, outcome.response);
-  else handleSourceResponse(node, tag, outcome.response, outcome.wireBytes);
+  else handleSourceResponse(node, tag, outcome);
 }
 
 function handleNotification(node: NodeState, conn: ConnId, notification: Notification): void {
@@ -160,13 +160,12 @@ function handleNotification(node: NodeState, conn: ConnId, notification: Notific
   if (notification.type === "Index") return handlePushedIndex(node, conn, notification);
   if (notification.type === "Unfollow") return handleUnfollow(node, conn, notification.number);
   if (notification.type === "Have") {
-    const { number, have } = notification;
-    const subscription = findSubscription(node, conn, number);
+    const subscription = findSubscription(node, conn, notification.number);
     if (subscription === null) return;
     const actions = handleBlockAnnouncement(
       subscription.download,
       subscription.address,
-      have,
+      notification,
       schedulerView(node),
     );
     return applyDownloadActions(node, actions);

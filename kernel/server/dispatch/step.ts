@@ -100,7 +100,7 @@ import { processListing, readBaseDirsPage } from "../replication/anti-entropy/an
 import { createConnectionTable, handleConnOpened } from "../../rpc/connections.ts";
 import { recordPeerClock } from "../cluster/membership/clock-skew.ts";
 import { handleDecompressed } from "../../rpc/compression.ts";
-import { transmitResponse } from "../replication/serving/send-response.ts";
+import { handleCompressed } from "../replication/serving/send-response.ts";
 import { markFrameSent } from "../../rpc/flow-control.ts";
 import { handleDeltaRead } from "../replication/serving/serve-deltas.ts";
 import { handleChecksumsRead } from "../replication/serving/serve-checksums.ts";
@@ -248,8 +248,7 @@ function handle(node: NodeState, event: Event): void {
     }
     case "compressed": {
       const waiting = takeOperation(node.runtime.operations, event.op);
-      if (waiting?.kind === "serve_compress")
-        transmitResponse(node, waiting.requester, waiting.response, event.bytes);
+      if (waiting?.kind === "serve_compress") handleCompressed(node, waiting, event.bytes);
       return;
     }
     case "decompressed":

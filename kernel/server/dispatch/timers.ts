@@ -37,6 +37,7 @@ import { deleteOldTrees } from "../maintenance/gc/deferred-deletion.ts";
 import { enforceVersionLimits } from "../releases/history/retained-versions.ts";
 import { logResolvedProblems } from "../monitoring/problems/logging.ts";
 import { nextUint32 } from "../../core/base/prng.ts";
+import { evictCompressed } from "../../rpc/compressed-cache.ts";
 import { expireRpcRequests, hasOutstandingRequests } from "../../rpc/connections.ts";
 import { checkPeerClocks } from "../cluster/membership/clock-skew.ts";
 import { retryCleanups } from "../maintenance/gc/delete-queue.ts";
@@ -124,6 +125,7 @@ function runRound(node: NodeState): void {
   recheckStartupProblems(node);
   rescanPartlyRead(node);
   closeStuckConnections(node);
+  evictCompressed(node.downloads.compressed, node.now.mono);
   runRetention(node);
   enforceVersionLimits(node);
   collectIndexes(node);

@@ -1,18 +1,30 @@
 /**
  * Finds the buffers in a node's state that hold file contents or index texts. A recording stores only their lengths.
  */
+import type { DownloadDiskPurpose } from "../../block-scheduling/download-state.ts";
 import type { NodeState } from "../state/node-state.ts";
 
-export function payloadBuffersOf({ downloads, runtime }: NodeState): ReadonlySet<object> {
+export function payloadBuffersOf({ connections, downloads, runtime }: NodeState): ReadonlySet<object> {
   const { recent, pushedIndexes, running, early } = downloads;
   const all = new Set<object>(recent.values());
+  const addStreamOf = (purpose: DownloadDiskPurpose): void => {
+    if (purpose.kind === "write" && purpose.stream !== undefined) all.add(purpose.stream.bytes);
+  };
   for (const { text } of pushedIndexes.values()) all.add(text);
   for (const { text, uploadedIndex, early: earlyStart } of [...running.values(), ...early.values()]) {
     if (text !== null) all.add(text);
     if (uploadedIndex !== null) all.add(uploadedIndex.text);
-    for (const { request } of earlyStart?.held ?? []) if ("bytes" in request) all.add(request.bytes);
+    for (const { request, purpose } of earlyStart?.held ?? []) {
+      if ("bytes" in request) all.add(request.bytes);
+      addStreamOf(purpose);
+    }
   }
-  for (const operation of runtime.operations.waiting.values())
+  for (const operation of runtime.operations.waiting.values()) {
     if (operation.kind === "serve_compress") all.add(operation.response.data);
+    if (operation.kind === "fetch") addStreamOf(operation.purpose);
+  }
+  for (const { compressed } of connections.decompression.waiting.values()) all.add(compressed.bytes);
+  for (const { streams } of downloads.compressed.images.values())
+    for (const { bytes } of streams.values()) all.add(bytes);
   return all;
 }

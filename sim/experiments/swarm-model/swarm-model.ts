@@ -284,7 +284,7 @@ export function simulateBlockTransfer(
       if (follower.doneAt === null)
         perform(
           follower,
-          handleBlockAnnouncement(follower.download, server.start.address, have, follower.view),
+          handleBlockAnnouncement(follower.download, server.start.address, { have }, follower.view),
         );
     });
   }
@@ -405,6 +405,7 @@ function createFetchView(
     supportsBatches: () => true,
     supportsLongResponses: () => true,
     longRequestCountOf: () => 256,
+    supportsCompression: () => true,
     compressionRatioOf: () => 1,
     linkSpeedOf: () => null,
     supportsNonUtf8Names: () => true,

@@ -31,7 +31,7 @@ const COMMON_LAWS: Laws<Observed & Tables> = {
     all(dialled, ([address, conn]) => conns.get(conn)?.address === address) &&
     all(conns, ([conn, { side, address }]) => side === "accepted" || dialled.get(address) === conn),
   decompressions: ({ links: { decompression } }) =>
-    decompression.bytes === sum(decompression.waiting.values(), ({ length }) => length),
+    decompression.bytes === sum(decompression.waiting.values(), ({ compressed }) => compressed.length),
 };
 
 const UPLOADER_LAWS: Laws<UploaderState> = {

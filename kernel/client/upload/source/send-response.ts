@@ -33,7 +33,9 @@ export function transmitResponse(
   compressed: Uint8Array | null,
   out: Effect[],
 ): void {
-  const message = responseMessageOf(state.links, conn, request, response, compressed, state.now);
+  const stream =
+    compressed && isCompressible(response) ? { bytes: compressed, length: response.data.length } : null;
+  const message = responseMessageOf(state.links, conn, request, response, stream, state.now);
   sendRpcMessage(state.links, conn, message, out);
   const data = "data" in message.response ? message.response.data : null;
   for (const transfer of transfersServedBy(state, source, conn)) transfer.sentBytes += data?.length ?? 0;

@@ -240,7 +240,13 @@ export type Notification =
   | { readonly type: "Unfollow"; readonly number: number }
   /** Asks for later responses to be compressed at this level, or not at all if it is 0. Requires `compression`. */
   | { readonly type: "Compression"; readonly level: number }
-  | { readonly type: "Have"; readonly number: number; readonly have: BlockAvailability }
+  /** `isCompressible` advises the follower to request long pieces, which the sender can forward without compressing. */
+  | {
+      readonly type: "Have";
+      readonly number: number;
+      readonly have: BlockAvailability;
+      readonly isCompressible?: true;
+    }
   | ({ readonly type: "ReceivedImage" } & Receipt)
   /**
    * `detail` explains the cause and remedy to the user. Only sent to clients that support `hooks`; older ones ignore

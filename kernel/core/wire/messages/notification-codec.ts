@@ -9,7 +9,7 @@ import { cborOfCanaryPlan, readCanaryPlan } from "../canary-plan.ts";
 import { type Cbor, cborMap } from "../cbor/codec.ts";
 import { cborOfHookReport, readHookReport } from "../hook-report.ts";
 import { DETAIL_LENGTH_MAX, PUSHED_INDEX_BYTES_MAX, PARTS_MAX } from "../limits.ts";
-import type { BlockAvailability, Notification, UploadShare, Receipt } from "./message-types.ts";
+import type { Notification, UploadShare, Receipt } from "./message-types.ts";
 import {
   type CborFields,
   bytesOfBlockNumbers,
@@ -98,16 +98,21 @@ function readFollowUpdate(type: "Have" | "Unfollow", fields: CborFields): Notifi
   const number = readUnsigned(fields.get("number"));
   if (number === null) return "bad_field";
   if (type === "Unfollow") return { type, number };
-  if (fields.get("whole") === true) return { type, number, have: { kind: "whole" } };
+  const base = {
+    type,
+    number,
+    ...(fields.get("compressible") === true ? { isCompressible: true as const } : {}),
+  };
+  if (fields.get("whole") === true) return { ...base, have: { kind: "whole" } };
   if (fields.has("blocks")) {
     const blocks = readBlockNumbers(fields.get("blocks"));
-    return blocks === null ? "bad_field" : { type, number, have: { kind: "blocks", blocks } };
+    return blocks === null ? "bad_field" : { ...base, have: { kind: "blocks", blocks } };
   }
   const from = readUnsigned(fields.get("first"));
   const bits = readData(fields.get("bits"));
   if (from === null || bits === null || from % 8 !== 0 || from + bits.length * 8 > BLOCKS_MAX)
     return "bad_field";
-  return { type, number, have: { kind: "bits", from, bits } };
+  return { ...base, have: { kind: "bits", from, bits } };
 }
 
 export function cborOfNotification(notification: Notification): Cbor {
@@ -134,20 +139,24 @@ export function cborOfNotification(notification: Notification): Cbor {
     case "Unfollow":
       return cborMap({ number: notification.number });
     case "Have":
-      return cborOfHave(notification.number, notification.have);
+      return cborOfHave(notification);
     default:
       return cborOfReceipt(notification);
   }
 }
 
-function cborOfHave(number: number, have: BlockAvailability): Cbor {
+function cborOfHave({
+  number,
+  have,
+  isCompressible: compressible,
+}: Extract<Notification, { type: "Have" }>): Cbor {
   switch (have.kind) {
     case "whole":
-      return cborMap({ number, whole: true });
+      return cborMap({ number, whole: true, compressible });
     case "bits":
-      return cborMap({ number, first: have.from, bits: have.bits });
+      return cborMap({ number, first: have.from, bits: have.bits, compressible });
     case "blocks":
-      return cborMap({ number, blocks: bytesOfBlockNumbers(have.blocks) });
+      return cborMap({ number, blocks: bytesOfBlockNumbers(have.blocks), compressible });
     default:
       return unreachable(have);
   }

@@ -57,6 +57,8 @@ import {
 } from "../../../core/model/ids.ts";
 import { isUploader } from "../../state/replication/receipts.ts";
 import { sendRpcRequest, connectionTo, isAtRequestLimit, mayDial } from "../../../rpc/connections.ts";
+import { cacheCompressed } from "../../../rpc/compressed-cache.ts";
+import type { ResponseOutcome } from "../../../rpc/compression.ts";
 import { blockTimeoutMsOf } from "../../../rpc/request-timeout.ts";
 import { reserveTransfer, finishTransfer } from "../../../rpc/rate-limiter.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
@@ -65,7 +67,6 @@ import {
   INDEX_OVER_LIMIT,
   type Notification,
   type Request,
-  type Response,
 } from "../../../core/wire/messages/message-types.ts";
 import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 import {
@@ -308,14 +309,13 @@ function reportDiskResult(
 }
 
 /**
- * Handles a server's or client's response to a download's request.
- * @param wireBytes  the size of the response's data before decompression, which is what `download-rate` limits
+ * Handles a server's or client's response to a download's request. `download-rate` limits the size of its data before
+ * decompression.
  */
 export function handleSourceResponse(
   node: NodeState,
   tag: DownloadTag,
-  message: Response,
-  wireBytes: number,
+  { response: message, wireBytes, compressed }: Extract<ResponseOutcome, { kind: "ready" }>,
 ): void {
   const { purpose } = tag;
   const download = findDownloadByStage(node.downloads, tag.path, tag.stage);
@@ -350,7 +350,10 @@ export function handleSourceResponse(
       handleDeltaResponse(download, purpose, message.data, schedulerView(node)),
     );
   const given = "given" in message ? message.given : null;
-  applyDownloadActions(node, handleDataResponse(download, purpose, message.data, schedulerView(node), given));
+  applyDownloadActions(
+    node,
+    handleDataResponse(download, purpose, message.data, schedulerView(node), given, compressed),
+  );
 }
 
 export function handleSourceFailure(node: NodeState, tag: DownloadTag, cause: "refused" | "lost"): void {
@@ -422,6 +425,9 @@ export function applyDownloadActions(node: NodeState, actions: readonly Download
         broadcastChange(node.gossip.view, path, message, node.runtime.prng, node.effects);
         break;
       }
+      case "verified_stream":
+        cacheCompressed(node.downloads.compressed, each.image, each.blocks, each.stream, node.now.mono);
+        break;
       case "stored_many":
         announceBitmap(node, each.download);
         break;

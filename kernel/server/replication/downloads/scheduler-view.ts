@@ -41,6 +41,7 @@ export function schedulerView(node: NodeState, blocks = 0): DownloadContext {
     supportsLongResponses: (holder) => sourceSupports(node, holder, "long-answers"),
     longRequestCountOf: (holder) =>
       sourceSupports(node, holder, "compression") ? BLOCKS_PER_LONG_REQUEST_MAX : BLOCKS_PER_REQUEST_MAX,
+    supportsCompression: (holder) => sourceSupports(node, holder, "compression"),
     compressionRatioOf: (holder) => receivedRatioOf(node.connections, connOf(node, holder)),
     linkSpeedOf: (holder) => linkSpeedOf(node.connections, connOf(node, holder)),
     isDeltaTransferEnabled: node.config.features.includes("moved-blocks"),

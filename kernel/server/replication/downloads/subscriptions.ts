@@ -97,6 +97,17 @@ function notify(node: NodeState, conn: ConnId, notification: Notification): void
   sendRpcMessage(node.connections, conn, { kind: "notification", notification }, node.effects);
 }
 
+function sendHave(
+  node: NodeState,
+  conn: ConnId,
+  number: number,
+  image: ImageId,
+  have: BlockAvailability,
+): void {
+  const advice = node.downloads.compressed.images.has(image) ? ({ isCompressible: true } as const) : {};
+  notify(node, conn, { type: "Have", number, have, ...advice });
+}
+
 /**
  * Handles a peer's subscription to an image: announces the blocks stored so far, and registers the peer for updates.
  */
@@ -118,7 +129,7 @@ export function handleFollow(
   const isComplete =
     getEntry(node.catalog, path).committed?.image === image &&
     !sparseMetadataAt(node.catalog.sparse, path).isMissing;
-  if (isComplete) return notify(node, conn, { type: "Have", number, have: { kind: "whole" } });
+  if (isComplete) return sendHave(node, conn, number, image, { kind: "whole" });
   const subscribers = incoming.get(image) ?? new Map<ConnId, number>();
   subscribers.set(conn, number);
   incoming.set(image, subscribers);
@@ -127,16 +138,15 @@ export function handleFollow(
   );
   if (download === undefined || download.index === null) return;
   const { stored } = download;
-  if (stored.every((byte) => byte === 0))
-    return notify(node, conn, { type: "Have", number, have: INDEX_ONLY });
+  if (stored.every((byte) => byte === 0)) return sendHave(node, conn, number, image, INDEX_ONLY);
   for (const have of bitmapChunksOf(stored))
-    if (have.bits.some((byte) => byte !== 0)) notify(node, conn, { type: "Have", number, have });
+    if (have.bits.some((byte) => byte !== 0)) sendHave(node, conn, number, image, have);
 }
 
 /** Sends subscribers the full block bitmap. Used when many blocks were stored at once. */
 export function announceBitmap(node: NodeState, { pending, stored }: Download): void {
   for (const [conn, number] of node.downloads.subscriptions.incoming.get(pending.image) ?? [])
-    for (const have of bitmapChunksOf(stored)) notify(node, conn, { type: "Have", number, have });
+    for (const have of bitmapChunksOf(stored)) sendHave(node, conn, number, pending.image, have);
 }
 
 function* bitmapChunksOf(stored: Uint8Array): Generator<Extract<BlockAvailability, { kind: "bits" }>> {
@@ -185,7 +195,7 @@ export function announceNewBlocks(node: NodeState): void {
     const { byFollower, nextAt } = takeDueAnnouncements(download, subscribers.length, isBusy, node.now.mono);
     for (const [at, [conn, number]] of subscribers.entries())
       for (const have of announcementsOf(byFollower[at] ?? []))
-        notify(node, conn, { type: "Have", number, have });
+        sendHave(node, conn, number, download.pending.image, have);
     if (nextAt !== null && (subscriptions.announceAt === null || nextAt < subscriptions.announceAt))
       subscriptions.announceAt = nextAt;
   }
@@ -208,7 +218,7 @@ function announcementsOf(blocks: readonly number[]): readonly BlockAvailability[
 
 function notifySubscribers(node: NodeState, image: ImageId, have: BlockAvailability): void {
   for (const [conn, number] of node.downloads.subscriptions.incoming.get(image) ?? [])
-    notify(node, conn, { type: "Have", number, have });
+    sendHave(node, conn, number, image, have);
 }
 
 /**

@@ -3,17 +3,26 @@
  * exactly one response.
  */
 import { registerOperation } from "../../../boundary/pending-operations.ts";
-import { isCompressible } from "../../../core/wire/compression.ts";
+import { type CompressedData, isCompressible } from "../../../core/wire/compression.ts";
+import { cacheCompressed } from "../../../rpc/compressed-cache.ts";
 import { compressionLevelFor, responseMessageOf } from "../../../rpc/compression.ts";
 import { markResponseQueued } from "../../../rpc/flow-control.ts";
 import { endIncomingRequest, sendRpcMessage } from "../../../rpc/connections.ts";
 import { finishTransfer } from "../../../rpc/rate-limiter.ts";
 import type { Response } from "../../../core/wire/messages/message-types.ts";
-import type { Requester } from "../../state/replication/serving.ts";
+import type { ImageBlocks, Requester, ServingOperation } from "../../state/replication/serving.ts";
 import type { NodeState } from "../../state/node-state.ts";
 
-/** Sends a response, after compressing its data if the connection calls for that. It keeps its credit meanwhile. */
-export function sendResponse(node: NodeState, requester: Requester, response: Response): void {
+/**
+ * Sends a response, after compressing its data if the connection calls for that. It keeps its credit meanwhile.
+ * @param contents  the blocks in the response, if other peers may request the same ones
+ */
+export function sendResponse(
+  node: NodeState,
+  requester: Requester,
+  response: Response,
+  contents: ImageBlocks | null = null,
+): void {
   const level = compressionLevelFor(
     node.connections,
     requester.conn,
@@ -21,16 +30,29 @@ export function sendResponse(node: NodeState, requester: Requester, response: Re
     node.config.settings.uploadRate,
   );
   if (level === 0 || !isCompressible(response)) return transmitResponse(node, requester, response, null);
-  const op = registerOperation(node.runtime.operations, { kind: "serve_compress", requester, response });
+  const waiting = { kind: "serve_compress", requester, response, level, contents } as const;
+  const op = registerOperation(node.runtime.operations, waiting);
   node.effects.push({ kind: "compress", op, bytes: response.data, level });
 }
 
-/** @param compressed  the compressed data of the response, or null to send it as it is */
+/** @param bytes  the compressed data of the response, or null if it did not shrink */
+export function handleCompressed(
+  node: NodeState,
+  { requester, response, level, contents }: Extract<ServingOperation, { kind: "serve_compress" }>,
+  bytes: Uint8Array | null,
+): void {
+  const compressed = bytes && { bytes, length: response.data.length, level };
+  if (compressed !== null && contents !== null)
+    cacheCompressed(node.downloads.compressed, contents.image, contents.blocks, compressed, node.now.mono);
+  transmitResponse(node, requester, response, compressed);
+}
+
+/** @param compressed  the stream that replaces the response's data, or null to send the data as it is */
 export function transmitResponse(
   node: NodeState,
   { conn, request, credit }: Requester,
   response: Response,
-  compressed: Uint8Array | null,
+  compressed: CompressedData | null,
 ): void {
   endIncomingRequest(node.connections, conn);
   // Waiting for `upload-rate` must look like a slow link, or the requester would send long requests.

@@ -16,6 +16,8 @@ import type { PackedIndex } from "../../../core/index/packed.ts";
 import { bitmapOf, blockLocationArrays, countWholeBlocks } from "../../../core/index/blocks/block-batch.ts";
 import { pathOf, locateBlock } from "../../../core/index/accessors.ts";
 import { isLegacyPeerStuckOn } from "../../cluster/membership/legacy-downloads.ts";
+import { findCompressed } from "../../../rpc/compressed-cache.ts";
+import { NO_BYTES, sendLevelOf } from "../../../rpc/compression.ts";
 import { responseBytesMaxOf } from "../../../rpc/connections.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import {
@@ -24,10 +26,10 @@ import {
   NO_SUCH_BLOCK,
   type Request,
 } from "../../../core/wire/messages/message-types.ts";
-import { sendResponse, sendErrorResponse } from "./send-response.ts";
+import { sendResponse, sendErrorResponse, transmitResponse } from "./send-response.ts";
 import { readDeltaRanges } from "./serve-deltas.ts";
 import { countTransfer } from "../../maintenance/gc/transfer-counters.ts";
-import type { Requester, BlockQuery, IndexWaiter } from "../../state/replication/serving.ts";
+import type { Requester, BlockQuery, ImageBlocks, IndexWaiter } from "../../state/replication/serving.ts";
 import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
 
 export function serveBlocks(
@@ -183,13 +185,15 @@ function serveFrom(
   const [first] = parts;
   if (first === undefined) return false;
   const blocks = given.map((at) => requested[at] ?? 0);
+  const contents = { image: index.image, blocks };
+  if (query.kind === "many" && forwardCompressed(node, requester, contents, given)) return true;
   const data = download === null ? null : readCachedBlocks(node.downloads.recent, index, blocks);
   if (data !== null) {
-    respondWithBlocks(node, requester, query.kind === "one" ? null : given, data);
+    respondWithBlocks(node, requester, contents, query.kind === "one" ? null : given, data);
     return true;
   }
   const ranges = blockLocationArrays(index, parts);
-  const waiting = { requester, lengths: ranges.lengths, path, image: index.image, stage } as const;
+  const waiting = { requester, lengths: ranges.lengths, path, ...contents, stage } as const;
   if (query.kind === "one") {
     const { entry, offset, length } = first.location;
     const file = pathOf(index, entry);
@@ -208,6 +212,26 @@ function serveFrom(
   return true;
 }
 
+/** Responds with a cached stream of exactly these blocks. Returns false if there is none. */
+function forwardCompressed(
+  node: NodeState,
+  requester: Requester,
+  { image, blocks }: ImageBlocks,
+  given: readonly number[],
+): boolean {
+  const level = sendLevelOf(node.connections, requester.conn, node.config.settings.uploadRate);
+  const compressed = findCompressed(node.downloads.compressed, image, blocks, level);
+  if (compressed === null) return false;
+  countTransfer(node.gc, { served: { bytes: compressed.length, blocks: blocks.length } });
+  transmitResponse(
+    node,
+    requester,
+    { type: "GetBlocks", given: bitmapOf(given), data: NO_BYTES },
+    compressed,
+  );
+  return true;
+}
+
 function requestedBlockNumbers(
   index: PackedIndex,
   question: Exclude<BlockQuery, { kind: "ranges" }>,
@@ -223,12 +247,13 @@ export function handleBlocksRead(
   waiting: Extract<PendingOperation, { kind: "serve_blocks" }>,
   result: DiskResult,
 ): void {
-  const { requester, lengths, given } = waiting;
+  const { requester, image, blocks, lengths, given } = waiting;
   const data = result.ok && result.value.kind === "bytes" ? result.value.bytes : null;
   const count = data === null ? 0 : countWholeBlocks(lengths, data.length);
   if (data === null || count === 0 || !isReadFromImage(node, waiting))
     return sendErrorResponse(node, requester, result.ok ? BLOCK_NOT_FOUND : result.code);
-  respondWithBlocks(node, requester, given?.slice(0, count) ?? null, data);
+  const contents = { image, blocks: blocks.slice(0, count) };
+  respondWithBlocks(node, requester, contents, given?.slice(0, count) ?? null, data);
 }
 
 /**
@@ -237,12 +262,20 @@ export function handleBlocksRead(
 function respondWithBlocks(
   node: NodeState,
   requester: Requester,
+  contents: ImageBlocks,
   given: readonly number[] | null,
   data: Uint8Array,
 ): void {
   countTransfer(node.gc, { served: { bytes: data.length, blocks: given?.length ?? 1 } });
   if (given === null) return sendResponse(node, requester, { type: "GetBlock", data });
-  sendResponse(node, requester, { type: "GetBlocks", given: bitmapOf(given), data });
+  // Only the requests of peers recur, and a client must not evict their entries.
+  const isPeer = node.serving.credit.accounts.get(requester.conn)?.isPeer === true;
+  sendResponse(
+    node,
+    requester,
+    { type: "GetBlocks", given: bitmapOf(given), data },
+    isPeer ? contents : null,
+  );
 }
 
 /**

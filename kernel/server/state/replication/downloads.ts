@@ -7,6 +7,7 @@ import type {
   Download,
 } from "../../../block-scheduling/download-state.ts";
 import type { Address, ConnId, ImageId, MonoMs, Now, VPath } from "../../../core/model/ids.ts";
+import { type CompressedCache, createCompressedCache } from "../../../rpc/compressed-cache.ts";
 import { createRateLimiter, type RateLimiter } from "../../../rpc/rate-limiter.ts";
 
 export type DownloadsState = {
@@ -17,6 +18,7 @@ export type DownloadsState = {
   readonly pushedIndexes: Map<ConnId, { readonly image: ImageId; readonly text: Uint8Array }>;
   readonly subscriptions: BlockSubscriptions;
   readonly recent: RecentBlockCache;
+  readonly compressed: CompressedCache;
   /** Recently aborted images, which are not downloaded again until their backoff expires. */
   readonly backoffs: Map<string, RetryBackoff>;
   /** For each path, the number of times that the disk has failed the download into `stage` since it last made progress. */
@@ -90,6 +92,7 @@ export function createDownloadsState(): DownloadsState {
     pushedIndexes: new Map(),
     subscriptions: { outgoing: new Map(), nextNumber: 1, incoming: new Map(), announceAt: null },
     recent: new Map(),
+    compressed: createCompressedCache(),
     backoffs: new Map(),
     failedAttempts: new Map(),
     refusals: new Map(),

@@ -54,6 +54,7 @@ export type BlockQuery =
       readonly image: ImageId;
       readonly blocks: readonly number[];
     };
+export type ImageBlocks = { readonly image: ImageId; readonly blocks: readonly number[] };
 export type IndexWaiter = { readonly requester: Requester; readonly query: BlockQuery };
 
 export type ServingOperation =
@@ -63,12 +64,19 @@ export type ServingOperation =
       readonly image: ImageId;
       readonly query: IndexQuery;
     }
-  | { readonly kind: "serve_compress"; readonly requester: Requester; readonly response: DataResponse }
+  | {
+      readonly kind: "serve_compress";
+      readonly requester: Requester;
+      readonly response: DataResponse;
+      readonly level: number;
+      readonly contents: ImageBlocks | null;
+    }
   | { readonly kind: "serve_load"; readonly image: ImageId }
   | {
       readonly kind: "serve_blocks";
       readonly requester: Requester;
-      /** The length of each block being read. */
+      /** The number and the length of each block being read. */
+      readonly blocks: readonly number[];
       readonly lengths: readonly number[];
       /**
        * For a batch request, the position in that request of each block being read. Null for a single-block request.
