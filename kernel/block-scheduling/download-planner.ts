@@ -27,13 +27,9 @@ import {
   endDeltaBatches,
   startDeltaBatch,
 } from "./deltas/delta-batch.ts";
-import {
-  deltaTimeoutMsOf,
-  hasDeltaSupplier,
-  isDeltaCandidate,
-  suppliesDeltas,
-} from "./deltas/delta-policy.ts";
+import { hasDeltaSupplier, isDeltaCandidate, suppliesDeltas } from "./deltas/delta-policy.ts";
 import { awaitsBasis } from "./deltas/prepare-basis.ts";
+import { neighbourTimeoutMsOf, recordStepTime } from "./sources/neighbour-timeout.ts";
 import { countCopies } from "./sources/neighbours.ts";
 import { deferDuplicateBlocks, planDuplicateCopies } from "./blocks/deduplication.ts";
 import {
@@ -56,7 +52,6 @@ import { awaitsSharedIndex, indexLimitFor } from "./sources/index-sharing.ts";
 import { inFlightLimitOf } from "./sources/request-sizing.ts";
 import { scheduleRequests } from "./scheduler.ts";
 import {
-  SOURCE_FALLBACK_MS,
   type BlockSchedulerState,
   type Download,
   type DownloadOutput,
@@ -236,6 +231,7 @@ export function handlePreparedStage(
   if (early !== null) early.isPreparing = false;
   if (!awaitsStage(download)) return;
   assert(index !== null, "a stage is only prepared once the index is loaded");
+  if (download.failures === 0) recordStepTime(download, view.now - download.startedAt);
   download.early = null;
   download.afresh = false;
   download.pendingCopies = stage.pendingCopies ?? null;
@@ -275,6 +271,7 @@ export function openSlots(download: Download, index: PackedIndex, view: Download
   download.isFromScratch = blocks.length === index.blockCount;
   deferDuplicateBlocks(download, download.slots);
   deferShiftedBlocks(download, download.slots, index, view.now);
+  if (download.slowestStepMs === 0) recordStepTime(download, view.now - download.startedAt);
   download.lastProgressAt = view.now;
   download.phase = { kind: "blocks" };
   countCopies(download.neighbours, index);
@@ -301,7 +298,7 @@ function planBlocks(download: Download, view: DownloadContext, out: DownloadOutp
   const { all: neighbours } = download.neighbours;
   if (neighbours.size > 0) scheduleRequests(download, slots, view, out);
   // Fall back to other sources if the neighbours have not supplied a block for a while.
-  const fallbackAfterMs = Math.max(SOURCE_FALLBACK_MS, deltaTimeoutMsOf(download));
+  const fallbackAfterMs = neighbourTimeoutMsOf(download);
   const isFallback =
     neighbours.size === 0 || (!isBusy() && view.now - download.lastProgressAt >= fallbackAfterMs);
   const isExcluded = (source: DownloadSource): boolean => !isFallback && (source.client || source.announces);

@@ -29,7 +29,7 @@ import type { SourceCandidate, DownloadSource, DownloadSources } from "./sources
 import type { CrossZoneState } from "./sources/zones.ts";
 
 /**
- * After this long without a new block, a download also tries servers that have announced nothing or are in other zones.
+ * After at least this long without a new block, a download also tries servers that have announced nothing or are in other zones.
  */
 export const SOURCE_FALLBACK_MS = 300;
 
@@ -177,6 +177,9 @@ export type Download = {
   fullyAnnouncedAt: MonoMs;
   announcedAt: MonoMs;
   sourcesAt: MonoMs;
+  readonly startedAt: MonoMs;
+  /** The longest time that preparing the stage, a block request or a delta batch has taken. */
+  slowestStepMs: number;
   lastProgressAt: MonoMs;
   /**
    * Total time that this download has spent without receiving a block. It is updated whenever the download drops its

@@ -170,6 +170,8 @@ export function startDownload(
     fullyAnnouncedAt: view.now,
     announcedAt: -SOURCES_FRESH_MS as MonoMs,
     sourcesAt: -SOURCES_FRESH_MS as MonoMs,
+    startedAt: view.now,
+    slowestStepMs: 0,
     lastProgressAt: view.now,
     idleMs: 0,
     arrivals: 0,

@@ -17,7 +17,7 @@ import type { PackedIndex } from "../core/index/packed.ts";
 import type { MonoMs } from "../core/model/ids.ts";
 import { type Prng, randomBelow } from "../core/base/prng.ts";
 import { buildBatch } from "./blocks/request-batches.ts";
-import { deltaTimeoutMsOf } from "./deltas/delta-policy.ts";
+import { neighbourTimeoutMsOf, otherSharesDelayMsOf } from "./sources/neighbour-timeout.ts";
 import { type Neighbour, hasBlock } from "./sources/neighbours.ts";
 import {
   type PieceLayout,
@@ -30,7 +30,6 @@ import { type BlockSlots, countSlots, isWanted, wantedSlots } from "./blocks/blo
 import { type DownloadSource, typicalResponseMs } from "./sources/source-selection.ts";
 import { longRequestBlocks, inFlightLimitOf, acceptsLongRequests } from "./sources/request-sizing.ts";
 import {
-  SOURCE_FALLBACK_MS,
   type BlockSchedulerState,
   type Download,
   type DownloadOutput,
@@ -67,11 +66,6 @@ const EXHAUSTIVE_SEARCH_BLOCKS_MAX = 128;
  * neighbours.
  */
 const BATCH_SIZE_CACHE_MS = 10;
-/**
- * After finishing its own share, a server waits this many response times before it requests other servers' shares from
- * the uploader.
- */
-const OTHER_SHARES_DELAY_FACTOR = 4;
 
 type FollowedSource = BlockSchedulerState["followed"][number];
 
@@ -188,12 +182,14 @@ function requestOtherShares(
 ): void {
   if (source.inflight > 0 || isFull(download, slots, view)) return;
   source.shareDoneAt ??= view.now;
-  const delayMs = Math.max(OTHER_SHARES_DELAY_FACTOR * source.responseMs, deltaTimeoutMsOf(download));
+  const delayMs = otherSharesDelayMsOf(download, source.responseMs);
   if (view.now - source.shareDoneAt < delayMs) return;
   const slot = pickRarestBlock(download, slots, null, view.prng);
   if (slot === null) return;
   const copiesOf = (block: number): number => download.neighbours.copies[block] ?? 0;
   const fewest = copiesOf(download.blocks[slot] ?? 0);
+  // A neighbour forwards a long piece for less than it costs the uploader to send it again.
+  if (fewest > 0 && download.isCompressible) return;
   const isAvailable = (block: number): boolean => copiesOf(block) <= fewest;
   const nextSlot = (): number | null => {
     const next = pickRarestBlock(download, slots, null, view.prng);
@@ -233,7 +229,7 @@ function requestFromNeighbours(
   if (download.peerBlocksInFlight >= scheduler.windowBlocks) return "enough";
   const perNeighbourMax = Math.max(largestBatch, Math.ceil(windowBlocks / Math.max(1, neighbours.all.size)));
   const free: FollowedSource[] = [];
-  const fallbackAfterMs = Math.max(SOURCE_FALLBACK_MS, deltaTimeoutMsOf(download));
+  const fallbackAfterMs = neighbourTimeoutMsOf(download);
   const isStuck = slots.inFlightBytes === 0 && view.now - download.lastProgressAt >= fallbackAfterMs;
   const isOpen = isCrossZoneUnrestricted(crossZone, isStuck, view.now);
   for (const pair of scheduler.followed) {

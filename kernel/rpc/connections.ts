@@ -77,9 +77,8 @@ type Conn<Tag> = {
   readonly waiting: (Uint8Array | Message)[];
   readonly calls: Map<RequestId, OutstandingRequest<Tag>>;
   nextRequest: RequestId;
-  /** For `request-timeout.ts`: the current backoff, and whether a request has timed out since the last response. */
-  timeoutFactor: number;
-  hasTimedOut: boolean;
+  /** The slowest recent response time, for `request-timeout.ts`. */
+  slowestResponseMs: number;
   /** Number of incoming requests that we have not responded to yet. */
   incomingRequests: number;
   /** Number of malformed frames received. A few are tolerated, but many indicate an attack. */
@@ -107,6 +106,8 @@ export type ConnectionTable<Tag> = {
 
 /** Maximum number of addresses for which we remember a reconnection backoff. The oldest is evicted first. */
 const FAILURES_MAX = 4_096;
+/** How long after its timeout the response to a request is still awaited. */
+const LATE_RESPONSE_MS = 80_000;
 /** A connection is closed after this many malformed frames. */
 export const MALFORMED_FRAMES_MAX = 8;
 
@@ -292,17 +293,27 @@ export function completeRpcRequest<Tag>(
   return call.tag;
 }
 
-/** Removes the requests that have timed out and returns their tags. Late responses to them are ignored. */
-export function expireRpcRequests<Tag>(table: ConnectionTable<Tag>, now: MonoMs): readonly Tag[] {
+/**
+ * Removes the requests that have timed out and returns their tags. Late responses to them are ignored.
+ * @param lateTagOf  returns a second tag for a request whose late response is still wanted. The request then stays
+ *   outstanding under that tag for `LATE_RESPONSE_MS`.
+ */
+export function expireRpcRequests<Tag>(
+  table: ConnectionTable<Tag>,
+  now: MonoMs,
+  lateTagOf?: (tag: Tag) => Tag | null,
+): readonly Tag[] {
   const tags: Tag[] = [];
   if (table.calls === 0) return tags;
   for (const conn of table.conns.values()) {
     for (const [request, call] of conn.calls) {
       if (now < call.until) continue;
-      conn.hasTimedOut = true;
-      conn.calls.delete(request);
-      table.calls -= 1;
       tags.push(call.tag);
+      const tag = lateTagOf?.(call.tag) ?? null;
+      if (tag === null) {
+        conn.calls.delete(request);
+        table.calls -= 1;
+      } else conn.calls.set(request, { ...call, tag, until: (now + LATE_RESPONSE_MS) as MonoMs });
     }
   }
   return tags;
@@ -381,8 +392,7 @@ function newConn<Tag>(address: Address, side: ConnSide, open: boolean, openedAt:
     waiting: [],
     calls: new Map(),
     nextRequest: 1,
-    timeoutFactor: 1,
-    hasTimedOut: false,
+    slowestResponseMs: 0,
     incomingRequests: 0,
     malformedFrames: 0,
     compression: {

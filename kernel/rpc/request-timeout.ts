@@ -1,36 +1,34 @@
 /**
- * Exponential backoff of a connection's timeout for block requests, like TCP's retransmission timeout.
+ * Adapts a connection's timeout for block requests to its measured response times, like TCP's retransmission timeout.
  *
- * If a link needs longer than the timeout for a response, every response is discarded as late and every retry lengthens
- * the queue, so a fixed timeout would stall the download permanently. The timeout grows only when a response follows
- * a timeout. A source that stays silent is therefore replaced as quickly as ever.
+ * With a fixed timeout, a slow link or a busy source would have every request repeated, and every retry would lengthen
+ * the queue. Only responses raise the timeout, including late ones. A source that stays silent is therefore replaced as
+ * quickly as ever.
  */
 import type { ConnId, MonoMs } from "../core/model/ids.ts";
 import type { RequestId } from "../core/wire/messages/message-types.ts";
 import type { ConnectionTable } from "./connections.ts";
 
+/** The timeout is this multiple of the slowest recent response, between 1 and `TIMEOUT_FACTOR_MAX` times `requestMs`. */
+const RESPONSE_TIME_FACTOR = 3;
 const TIMEOUT_FACTOR_MAX = 8;
+/** Each faster response lowers the estimate by this factor, so that one small response does not reset it. */
+const DECAY = 0.75;
 
 export function blockTimeoutMsOf<Tag>({ conns, limits }: ConnectionTable<Tag>, id: ConnId | null): number {
-  return limits.requestMs * (id === null ? 1 : (conns.get(id)?.timeoutFactor ?? 1));
+  const measuredMs = RESPONSE_TIME_FACTOR * (id === null ? 0 : (conns.get(id)?.slowestResponseMs ?? 0));
+  return Math.min(TIMEOUT_FACTOR_MAX * limits.requestMs, Math.max(limits.requestMs, measuredMs));
 }
 
-/** Doubles the timeout if a request has timed out since the last response. Call it for late responses too. */
-export function backOffTimeout<Tag>({ conns }: ConnectionTable<Tag>, id: ConnId): void {
-  const conn = conns.get(id);
-  if (conn?.hasTimedOut !== true) return;
-  conn.hasTimedOut = false;
-  conn.timeoutFactor = Math.min(TIMEOUT_FACTOR_MAX, 2 * conn.timeoutFactor);
-}
-
-/** Restores the normal timeout if the response to this request has arrived well within it. */
-export function resetTimeoutIfPrompt<Tag>(
-  { conns, limits }: ConnectionTable<Tag>,
+/** Records the response time of a request whose response has just arrived. */
+export function recordResponseTime<Tag>(
+  { conns }: ConnectionTable<Tag>,
   id: ConnId,
   request: RequestId,
   now: MonoMs,
 ): void {
   const conn = conns.get(id);
-  const sentAt = conn?.calls.get(request)?.sentAt ?? -Infinity;
-  if (conn !== undefined && now - sentAt < limits.requestMs / 2) conn.timeoutFactor = 1;
+  const sentAt = conn?.calls.get(request)?.sentAt ?? null;
+  if (conn === undefined || sentAt === null) return;
+  conn.slowestResponseMs = Math.max(now - sentAt, Math.floor(DECAY * conn.slowestResponseMs));
 }

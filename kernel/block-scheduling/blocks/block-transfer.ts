@@ -31,6 +31,7 @@ import {
   markWriteFailed,
   markStored,
 } from "./block-states.ts";
+import { recordStepTime } from "../sources/neighbour-timeout.ts";
 import { retractBlock, resetExhaustedNeighbours } from "../sources/neighbours.ts";
 import { type DownloadSource, recordValidBlocks, recordSourceFailure } from "../sources/source-selection.ts";
 import {
@@ -207,6 +208,7 @@ export function handleBlockResponse(
     const ms = Math.max(RESPONSE_MS_MIN, view.now - purpose.sentAt);
     source.responseMs += (ms - source.responseMs) * RESPONSE_SAMPLE_WEIGHT;
     source.hasResponded = true;
+    recordStepTime(download, ms);
     recordThroughputSample(download.speed, source, data.length, view);
   }
   if (stream !== undefined && compressesWell(stream)) markCompressible(download);

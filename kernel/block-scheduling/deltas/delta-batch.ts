@@ -6,7 +6,7 @@
  * `rounds.ts` describes the rounds. A step with nothing to do is skipped. The schedulers choose the source and the
  * blocks exactly as they do for whole blocks, so shares, zones and rarest-first selection apply to deltas too.
  *
- * Any failure returns the blocks to the scheduler, to be fetched whole. A wrong result is not held against the source,
+ * Any failure returns the blocks to the scheduler, mostly to be fetched whole. A wrong result is not held against the source,
  * because a checksum collision or an edited old file has the same effect. The source is only used for fewer deltas.
  */
 import { assert, unreachable } from "../../core/base/assert.ts";
@@ -40,6 +40,7 @@ import {
   type DownloadOutput,
   slotOf,
 } from "../download-state.ts";
+import { recordStepTime } from "../sources/neighbour-timeout.ts";
 import { inFlightLimitOf } from "../sources/request-sizing.ts";
 import { type DownloadSource, recordSourceFailure, recordValidBlocks } from "../sources/source-selection.ts";
 import {
@@ -434,7 +435,8 @@ function recordRebuiltBlocks(
 }
 
 /**
- * Ends a batch whose request failed. Its blocks are fetched whole, unless the request was never sent.
+ * Ends a batch whose request failed. After a refusal, its blocks are fetched whole. After a timeout they remain delta
+ * candidates, because whole blocks would add to the load that caused it.
  * @param cause  `refused` also covers a response of the wrong type or length
  */
 export function handleDeltaFailure(
@@ -455,7 +457,8 @@ export function handleDeltaFailure(
       break;
     case "lost":
       recordSourceFailure(download.sources, batch.holder, view, "failure");
-      fetchWhole(scope, plans);
+      addStrikes(scope, 1);
+      requeueBlocks(download, slots, blocksOf(plans), batch.holder);
       break;
     case "unsent":
       recordSourceFailure(download.sources, batch.holder, view, "unsent");
@@ -511,7 +514,7 @@ function giveUpNewBlocks(scope: BatchScope, plans: readonly BlockPlan[]): void {
 
 function endBatch({ download, deltas, batch, view }: BatchScope): void {
   deltas.batches.delete(batch.id);
-  deltas.slowestMs = Math.max(deltas.slowestMs, view.now - batch.startedAt);
+  recordStepTime(download, view.now - batch.startedAt);
   const source = download.sources.get(batch.holder);
   if (source !== undefined) releaseWindow(download, source, BATCH_CREDIT_UNITS);
 }

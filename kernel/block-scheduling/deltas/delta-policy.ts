@@ -1,17 +1,10 @@
-/** The queries with which the schedulers decide when to use block deltas, and how long to wait for them. */
+/** The queries with which the schedulers decide when to use block deltas. */
 import { MASK_WHOLE } from "../../core/wire/packets/packet-codec.ts";
 import type { BlockSourceId } from "../blocks/block-states.ts";
 import type { Download, DownloadContext } from "../download-state.ts";
 
 /** After this many refused or useless responses, a source is used only for whole blocks. */
 export const STRIKES_MAX = 3;
-/**
- * How long a download waits for its neighbours before it turns to the uploader or another zone: a base time, plus the
- * duration of several batches. A neighbour announces a batch only after all of its rounds.
- */
-const PATIENCE_BASE_MS = 500;
-const PATIENCE_BATCHES = 4;
-const PATIENCE_MS_MAX = 15_000;
 
 /** Returns true if the source supports block deltas and has not failed at them too often. */
 export function suppliesDeltas({ deltas }: Download, holder: BlockSourceId, view: DownloadContext): boolean {
@@ -30,10 +23,4 @@ export function hasDeltaSupplier(download: Download, view: DownloadContext): boo
   for (const { holder, mask, notBefore } of download.sources.values())
     if (mask === MASK_WHOLE && view.now >= notBefore && suppliesDeltas(download, holder, view)) return true;
   return false;
-}
-
-/** Returns the minimum time to wait for neighbours, which is 0 for a download without deltas. */
-export function deltaTimeoutMsOf({ deltas }: Download): number {
-  if (deltas.kind !== "active") return 0;
-  return Math.min(PATIENCE_MS_MAX, PATIENCE_BASE_MS + PATIENCE_BATCHES * deltas.slowestMs);
 }

@@ -25,8 +25,6 @@ export type ActiveDeltas = {
   readonly strikes: Map<BlockSourceId, number>;
   /** For each index entry, the number of its blocks that were given up since old data was last found for one. */
   readonly misses: Map<number, number>;
-  /** The longest time that building the basis, or one batch, has taken. */
-  slowestMs: number;
 };
 
 /** A batch of blocks that one source supplies as a delta. It has at most one network or disk request in flight. */

@@ -84,6 +84,5 @@ export function handleBasis(download: Download, op: OpId, result: DiskResult, vi
     whole: new Uint8Array(slots.count),
     strikes: new Map(),
     misses: new Map(),
-    slowestMs: view.now - deltas.since,
   };
 }

@@ -39,7 +39,7 @@ import {
   proofOf,
   sendRpcMessage,
 } from "../../rpc/connections.ts";
-import { backOffTimeout, resetTimeoutIfPrompt } from "../../rpc/request-timeout.ts";
+import { recordResponseTime } from "../../rpc/request-timeout.ts";
 import {
   receiveResponse,
   recordRequestArrival,
@@ -84,7 +84,6 @@ export function handleConnectionClosed(node: NodeState, conn: ConnId): void {
 export function handleFrame(node: NodeState, conn: ConnId, bytes: Uint8Array): void {
   // Ignore frames during shutdown, because the server may already have reported that no work is in flight.
   if (node.runtime.phase !== "running" || !isConnOpen(node.connections, conn)) return;
-  if (isResponse(bytes)) backOffTimeout(node.connections, conn);
   // Drop unsolicited responses without decoding them, which could be as expensive as decoding an index.
   if (isResponse(bytes) && !awaitsResponse(node.connections, conn)) return;
   const decoded = decodeFrame(bytes);
@@ -115,7 +114,7 @@ export function handleFrame(node: NodeState, conn: ConnId, bytes: Uint8Array): v
       return handleRequest(node, conn, message.id, message.request);
     case "response": {
       recordPeerResponse(node, conn, bytes.length);
-      resetTimeoutIfPrompt(node.connections, conn, message.id, node.now.mono);
+      recordResponseTime(node.connections, conn, message.id, node.now.mono);
       const policy = responsePolicyOf(node);
       return routeResponse(
         node,

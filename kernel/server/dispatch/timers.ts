@@ -20,7 +20,7 @@ import { advanceRound, sendRound } from "../../gossip/rounds.ts";
 import { expirePeerState } from "../../gossip/peer-activity.ts";
 import type { MonoMs } from "../../core/model/ids.ts";
 import { fetchUnknownConfigs } from "../cluster/membership/config-lists.ts";
-import { SWEEP_INTERVAL_MS, sweepDownloads } from "../replication/downloads/downloads.ts";
+import { SWEEP_INTERVAL_MS, lateTagOf, sweepDownloads } from "../replication/downloads/downloads.ts";
 import { gossipStorageFailures } from "../replication/downloads/storage-failures.ts";
 import { gossipPayloadOf } from "./datagrams.ts";
 import { checkDuplicateIds } from "../cluster/membership/duplicate-ids.ts";
@@ -81,7 +81,7 @@ export function handleWake(node: NodeState): void {
 
 function runSweep(node: NodeState): void {
   node.runtime.sweepAt = (node.now.mono + SWEEP_INTERVAL_MS) as MonoMs;
-  for (const tag of expireRpcRequests(node.connections, node.now.mono))
+  for (const tag of expireRpcRequests(node.connections, node.now.mono, lateTagOf))
     handleRequestFailure(node, tag, "lost");
   sweepDownloads(node);
   deleteOldTrees(node);

@@ -331,6 +331,7 @@ export function handleSourceResponse(
   if (purpose.kind === "index" && isOverLimit && download.sharedIndexUntil === null)
     return applyDownloadActions(node, handleIndexOverLimit(download, schedulerView(node)));
   if (purpose.kind === "delta") {
+    if (tag.isLate === true) return finishRequest(node, purpose, wireBytes);
     const data = message.type === purpose.type && "data" in message ? message.data : null;
     if (data?.length !== purpose.bytes) return handleSourceFailure(node, tag, "refused");
     finishRequest(node, purpose, data.length);
@@ -340,7 +341,7 @@ export function handleSourceResponse(
   const wanted = purpose.kind === "index" ? "GetIndex" : isNumbered ? "GetBlocks" : "GetBlock";
   if (message.type !== wanted || !("data" in message) || message.data === null) {
     const isBusy = message.type === "Error" && message.text === BUSY;
-    if (!isBusy) noteRefusal(node, download, purpose, message);
+    if (!isBusy && tag.isLate !== true) noteRefusal(node, download, purpose, message);
     return handleSourceFailure(node, tag, isBusy ? "lost" : "refused");
   }
   finishRequest(node, purpose, wireBytes);
@@ -359,8 +360,20 @@ export function handleSourceResponse(
 export function handleSourceFailure(node: NodeState, tag: DownloadTag, cause: "refused" | "lost"): void {
   finishRequest(node, tag.purpose, 0);
   const download = findDownloadByStage(node.downloads, tag.path, tag.stage);
-  if (download === undefined) return;
+  if (download === undefined || tag.isLate === true) return;
   applyDownloadActions(node, handleRequestFailure(download, tag.purpose, cause, schedulerView(node)));
+}
+
+/**
+ * Returns the tag under which a request that has timed out still awaits its response. Late blocks are stored, because
+ * their cost has been paid. A late part of a delta serves only to measure the response time.
+ */
+export function lateTagOf(tag: RequestTag): RequestTag | null {
+  if (tag.kind !== "fetch" || tag.isLate === true) return null;
+  const { purpose } = tag;
+  if (purpose.kind === "blocks")
+    return { ...tag, isLate: true, purpose: { ...purpose, creditUnits: 0, bytes: 0 } };
+  return purpose.kind === "delta" ? { ...tag, isLate: true, purpose: { ...purpose, bytes: 0 } } : null;
 }
 
 /** Updates the bandwidth limiter when a request completes or fails. `receivedBytes` is the number of bytes received. */

@@ -13,7 +13,8 @@ const CROSS_ZONE_SPEED_MAX = 25_000;
 export function responsePolicyOf({ downloads, config }: NodeState): ResponsePolicy<RequestTag> {
   return {
     expectedBytes(tag, response) {
-      if (tag.kind === "fetch" && tag.purpose.kind === "delta") return tag.purpose.bytes;
+      if (tag.kind === "fetch" && tag.purpose.kind === "delta")
+        return tag.isLate === true ? null : tag.purpose.bytes;
       if (tag.kind !== "fetch" || tag.purpose.kind !== "blocks") return null;
       const index = findDownloadByStage(downloads, tag.path, tag.stage)?.index ?? null;
       if (index === null) return null;

@@ -292,11 +292,13 @@ function hasUploadAllowance({ serving, config, now }: NodeState): boolean {
 }
 
 /**
- * Returns true if a block request has been queued behind the bandwidth limit for too long. The requester tries another
- * server after `requestMs`, so a late response would only take bandwidth from responses that are still wanted.
+ * Returns true if a peer's block request has been queued for too long, because this server is overloaded or its
+ * bandwidth is limited. Shedding it sends the peer to another source before its timeout, so no block is sent twice.
  */
 function isExpired(node: NodeState, { requester, request: { type }, at }: QueuedRequest): boolean {
-  if (node.config.settings.uploadRate === null || (type !== "GetBlock" && type !== "GetBlocks")) return false;
+  if (type !== "GetBlock" && type !== "GetBlocks") return false;
+  if (node.config.settings.uploadRate === null && classifyRequester(node, requester.conn) !== "follower")
+    return false;
   return (
     node.now.mono - at > node.config.limits.requestMs / 2 &&
     connSupports(node.connections, requester.conn, "follow")

@@ -77,6 +77,8 @@ export type DownloadTag = {
   readonly path: VPath;
   readonly stage: string;
   readonly purpose: DownloadRequestPurpose;
+  /** Set once the request has timed out. The download has then released everything that the request occupied. */
+  readonly isLate?: true;
 };
 export type DownloadOperation = {
   readonly kind: "fetch";
