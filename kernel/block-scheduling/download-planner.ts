@@ -28,7 +28,7 @@ import {
   startDeltaBatch,
 } from "./deltas/delta-batch.ts";
 import { hasDeltaSupplier, isDeltaCandidate, suppliesDeltas } from "./deltas/delta-policy.ts";
-import { awaitsBasis } from "./deltas/prepare-basis.ts";
+import { decideOnDeltas } from "./deltas/prepare-basis.ts";
 import { neighbourTimeoutMsOf, recordStepTime } from "./sources/neighbour-timeout.ts";
 import { countCopies } from "./sources/neighbours.ts";
 import { deferDuplicateBlocks, planDuplicateCopies } from "./blocks/deduplication.ts";
@@ -291,7 +291,7 @@ function planBlocks(download: Download, view: DownloadContext, out: DownloadOutp
   if (download.index !== null) planDuplicateCopies(download, slots, download.index, out);
   if (view.limits.blocksInflightMax === 0) return; // The bandwidth limit is reached.
   refreshSources(download, view);
-  if (download.index !== null && awaitsBasis(download, slots, download.index, view, out)) return;
+  if (download.index !== null) decideOnDeltas(download, slots, download.index, view);
   advanceDeltaBatches(download, view, out);
   const inFlightLimit = inFlightLimitOf(download, slots, view);
   const isBusy = (): boolean => slots.inFlightBytes > 0;
@@ -331,7 +331,7 @@ function planBlocks(download: Download, view: DownloadContext, out: DownloadOutp
       if (!has) download.probeAt = (view.now + PROBE_MS) as MonoMs;
       if (has && wantsDelta && !isWithoutDeltas(source)) {
         out.push(
-          startDeltaBatch(download, slot, source, deltaCandidatesOf(download, slots, source, slice), view),
+          ...startDeltaBatch(download, slot, source, deltaCandidatesOf(download, slots, source, slice), view),
         );
         continue;
       }

@@ -9,6 +9,7 @@ import type {
   TransferCounters,
 } from "../storage/disk-requests.ts";
 import type { MonoMs, OpId, UnixMs, VPath } from "../core/model/ids.ts";
+import type { RecipeTable } from "../core/delta/recipes.ts";
 import type { PackedIndex } from "../core/index/packed.ts";
 import type { LogLine } from "../boundary/log-events.ts";
 import type { Prng } from "../core/base/prng.ts";
@@ -149,6 +150,8 @@ export type Download = {
   readonly deltaTransfer: DeltaTransferState;
   /** State for rebuilding blocks from pieces of the old version. It is reset together with `slots`. */
   deltas: BlockDeltas;
+  /** The recipes from which blocks were rebuilt, for peers with the same old version. Null without block deltas. */
+  recipes: RecipeTable | null;
   /**
    * True if no local data was reused, so that our slices match those of every other server that started from scratch.
    */
@@ -288,7 +291,7 @@ export type DownloadDiskPurpose =
 export type DownloadRequestPurpose =
   | { readonly kind: "index"; readonly holder: BlockSourceId; readonly hasSums?: true }
   | { readonly kind: "sums"; readonly holder: BlockSourceId; readonly range: number }
-  /** A request of a delta batch. The response must have the same `type`, and exactly `bytes` bytes of data. */
+  /** A request of a delta batch. The response must have the same `type`, and exactly `bytes` bytes of data, unless it carries recipes. */
   | {
       readonly kind: "delta";
       readonly holder: BlockSourceId;
@@ -376,6 +379,8 @@ export type DownloadContext = {
   readonly areBlockDeltasEnabled: boolean;
   /** Returns true if the source supports the `block-deltas` feature. */
   supportsDeltas(holder: BlockSourceId): boolean;
+  /** Returns true if the source is a server that supports the `shared-deltas` feature. */
+  sharesDeltas(holder: BlockSourceId): boolean;
   /** Returns true if every listed server supports non-UTF-8 file names. */
   supportsNonUtf8Names(): boolean;
   /** Returns true if the indexes of all running downloads fit the memory budget. */

@@ -149,6 +149,7 @@ export function startDownload(
     duplicates: createDeduplication(),
     deltaTransfer: createDeltaTransfer(),
     deltas: { kind: "undecided" },
+    recipes: null,
     isFromScratch: false,
     isCompressible: false,
     sources: new Map(),

@@ -118,7 +118,7 @@ function requestOwnShare(
       pieces.part.parts === 1 && batchSize > batchSizeOf(index)
         ? { isAvailable: isRare }
         : { isAvailable: download.isCompressible ? isRare : () => true, pieceOf };
-    out.push(buildBatch(download, slots, slot, { source, batchSize, nextSlot, ...runs }, view));
+    out.push(...buildBatch(download, slots, slot, { source, batchSize, nextSlot, ...runs }, view));
   }
 }
 
@@ -204,7 +204,7 @@ function requestOtherShares(
     batchSizeForLatency(index, source.responseMs),
     view,
   );
-  out.push(buildBatch(download, slots, slot, { source, batchSize, isAvailable, pieceOf, nextSlot }, view));
+  out.push(...buildBatch(download, slots, slot, { source, batchSize, isAvailable, pieceOf, nextSlot }, view));
 }
 
 /** Requests blocks from neighbours. Returns "enough" if that filled the request window. */
@@ -247,7 +247,7 @@ function requestFromNeighbours(
       const isAvailable = (block: number): boolean => hasBlock(neighbour, block);
       const nextSlot = (): number | null => pickRarestBlock(download, slots, neighbour, view.prng);
       const batchSize = batchSizeForSource(download, slots, source, scheduler.batchSize, view);
-      out.push(buildBatch(download, slots, slot, { source, batchSize, isAvailable, nextSlot }, view));
+      out.push(...buildBatch(download, slots, slot, { source, batchSize, isAvailable, nextSlot }, view));
       if (source.inflight < perNeighbourMax) continue;
     }
     free[at] = free.at(-1) as FollowedSource;
@@ -285,7 +285,7 @@ function requestFromOtherZone(
         hasBlock(neighbour, other) && Math.floor(other / pieces.blocks) === first / pieces.blocks;
       const batchSize = index === null ? 1 : batchSizeForLatency(index, source.responseMs);
       out.push(
-        buildBatch(download, slots, slot, { source, batchSize, isAvailable, nextSlot: () => null }, view),
+        ...buildBatch(download, slots, slot, { source, batchSize, isAvailable, nextSlot: () => null }, view),
       );
     }
     if (isHead && !hasWanted) crossZone.scanPosition = at + 1;

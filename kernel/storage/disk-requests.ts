@@ -10,6 +10,7 @@
  *   sums       weak or section checksums       stamps     stat fingerprints
  *   descent    file ages of a tree             heritage   trees that a new stage can be built from
  */
+import type { OldCopy } from "../core/delta/recipes.ts";
 import type { UploadMode } from "../reconciliation/version.ts";
 import type { BlockHash, ImageId, UnixMs, VPath } from "../core/model/ids.ts";
 import type { Basis } from "../core/delta/basis.ts";
@@ -497,13 +498,6 @@ export type BlockRanges = {
 
 /** The position of a block in the stage, and the ranges of it that an old version supplies, in ascending order. */
 export type BlockRecipe = FileRange & { readonly copies: readonly OldCopy[] };
-/** The bytes [`start`, `end`) of a block, which an old version has at `offset` in `file`. */
-export type OldCopy = {
-  readonly start: number;
-  readonly end: number;
-  readonly file: ByteString;
-  readonly offset: number;
-};
 /** For each piece: the number of the window in which it was found, counted from 1 (or 0), and its offset there. */
 export type PieceMatches = { readonly windows: Uint8Array; readonly offsets: Uint32Array };
 

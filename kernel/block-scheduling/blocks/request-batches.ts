@@ -50,7 +50,7 @@ export function buildBatch(
   chosen: number,
   { source, batchSize, isAvailable, pieceOf, nextSlot }: BatchOptions,
   view: DownloadContext,
-): DownloadOutput {
+): readonly DownloadOutput[] {
   const { index, blocks } = download;
   assert(index !== null, "blocks are only requested once the index is loaded");
   const hasDeltas = suppliesDeltas(download, source.holder, view);
@@ -62,14 +62,14 @@ export function buildBatch(
     return startDeltaBatch(download, chosen, source, { mayExtend, nextSlot }, view);
   }
   if (source.needsSingleRequests || !view.supportsBatches(source.holder))
-    return requestSlots(download, slots, [chosen], source, view);
+    return [requestSlots(download, slots, [chosen], source, view)];
   const isOpen = (slot: number): boolean =>
     isWanted(slots, slot) &&
     !(hasDeltas && isDeltaCandidate(download, slot)) &&
     isAvailable(blocks[slot] ?? 0);
   if (usesLongPieces(download) && batchSize >= longPieceUnitsOf(index)) {
     const piece = gatherLongPiece(download, index, slots, chosen, { source, nextSlot, isOpen }, view);
-    return buildBlockRequest(download, piece, source, view);
+    return [buildBlockRequest(download, piece, source, view)];
   }
   const lengthOf = (slot: number): number => locateBlock(index, blocks[slot] ?? 0).length;
   const isLong = batchSize * CREDIT_UNIT_BYTES > BLOCKS_RESPONSE_BYTES_MAX;
@@ -103,7 +103,7 @@ export function buildBatch(
     }
     next = batch.length > before && batch.length < blocksMax ? nextSlot() : null;
   }
-  return buildBlockRequest(download, batch, source, view);
+  return [buildBlockRequest(download, batch, source, view)];
 }
 
 /**

@@ -8,10 +8,11 @@
 import type { ByteString } from "../../core/base/text.ts";
 import type { OldPosition } from "../../core/delta/basis.ts";
 import { countPieces, pieceStartOf } from "../../core/delta/ranges.ts";
+import type { OldCopy } from "../../core/delta/recipes.ts";
 import { locateBlock, pathOf } from "../../core/index/accessors.ts";
 import type { FileRange } from "../../core/index/blocks/file-ranges.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
-import type { BlockRecipe, OldCopy, PieceMatches } from "../../storage/disk-requests.ts";
+import type { BlockRecipe, PieceMatches } from "../../storage/disk-requests.ts";
 
 /** Maximum number of alignments per block. */
 const ALIGNMENTS_MAX = 12;

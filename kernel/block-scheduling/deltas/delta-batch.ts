@@ -1,9 +1,12 @@
 /**
  * Block deltas: fetches a batch of blocks from one source by rebuilding them from the old version.
  *
- *   locate -> guess (copy shifted blocks whole) -> coarse -> probe -> fine -> literals (fetch the gaps and rebuild)
+ *   shared -> locate -> guess (copy shifted blocks whole) -> coarse -> probe -> fine -> literals (fetch and rebuild)
  *
- * `rounds.ts` describes the rounds. A step with nothing to do is skipped. The schedulers choose the source and the
+ * The first step requests the recipes that the source itself used. Only blocks without one go through the search, whose
+ * rounds `rounds.ts` describes, so a cluster searches for each block about once.
+ *
+ * A step with nothing to do is skipped. The schedulers choose the source and the
  * blocks exactly as they do for whole blocks, so shares, zones and rarest-first selection apply to deltas too.
  *
  * Any failure returns the blocks to the scheduler, mostly to be fetched whole. A wrong result is not held against the source,
@@ -12,6 +15,7 @@
 import { assert, unreachable } from "../../core/base/assert.ts";
 import { logLine } from "../../boundary/log-events.ts";
 import { type BlockRange, countPieces, RANGES_MAX, SUMMARISED_BYTES_MAX } from "../../core/delta/ranges.ts";
+import { addRecipe, decodeRecipes } from "../../core/delta/recipes.ts";
 import { summaryBytesOf } from "../../core/delta/summaries.ts";
 import { firstBlockOf, locateBlock } from "../../core/index/accessors.ts";
 import { hashesOfBlocks } from "../../core/index/blocks/block-batch.ts";
@@ -56,7 +60,8 @@ import {
 } from "./block-plan.ts";
 import { isDeltaCandidate, STRIKES_MAX } from "./delta-policy.ts";
 import type { ActiveDeltas, DeltaBatch } from "./delta-state.ts";
-import { recordAnchors, type RoundName, ROUNDS, selectRelatedBlocks } from "./rounds.ts";
+import { declineDeltas, requestBasis } from "./prepare-basis.ts";
+import { type IndexedBasis, recordAnchors, type RoundName, ROUNDS, selectRelatedBlocks } from "./rounds.ts";
 
 /** Maximum number of blocks in a batch. Its total size is limited by `SUMMARISED_BYTES_MAX`. */
 const BATCH_BLOCKS_MAX = 512;
@@ -76,6 +81,7 @@ const LITERAL_BYTES_IN_FLIGHT_MAX = 1024 * 1024;
 const MISSES_BEFORE_SKIP = 64;
 
 const NEXT_STEP = {
+  shared: "locate",
   locate: "guess",
   guess: "coarse",
   coarse: "probe",
@@ -108,24 +114,27 @@ export type BatchCandidates = {
   readonly nextSlot: () => number | null;
 };
 
-/** Starts a batch with the block in slot `chosen`, which must be a wanted delta candidate. Returns its first request. */
+/** Starts a batch with the block in slot `chosen`, which must be a wanted delta candidate. Returns its first request, if any. */
 export function startDeltaBatch(
   download: Download,
   chosen: number,
   source: DownloadSource,
   candidates: BatchCandidates,
   view: DownloadContext,
-): DownloadOutput {
+): readonly DownloadOutput[] {
   const { deltas, slots, index } = download;
-  assert(deltas.kind === "active" && slots !== null && index !== null, "a delta batch starts from a basis");
+  assert(
+    deltas.kind === "active" && slots !== null && index !== null,
+    "a delta batch starts only while deltas are active",
+  );
   download.writes += 1;
   const batch: DeltaBatch = {
     id: download.writes as OpId,
     holder: source.holder,
     startedAt: view.now,
     plans: [],
-    unrelated: [],
-    step: "locate",
+    settled: [],
+    step: view.sharesDeltas(source.holder) ? "shared" : "locate",
     pending: null,
   };
   const scope: BatchScope = { download, deltas, slots, index, batch, view };
@@ -134,8 +143,7 @@ export function startDeltaBatch(
   source.inflight += BATCH_CREDIT_UNITS;
   if (!source.client) download.peerBlocksInFlight += BATCH_CREDIT_UNITS;
   const request = nextRequestOf(scope, Infinity);
-  assert(request !== null, "a new delta batch has something to request");
-  return request;
+  return request === null ? [] : [request];
 }
 
 /** Marks runs of wanted blocks as requested until the batch is full, and returns their numbers in ascending order. */
@@ -193,9 +201,15 @@ function literalBytesInFlight({ batches }: ActiveDeltas): number {
   return bytes;
 }
 
-/** Returns the batch's next request. Returns null if the batch has ended, or must wait until `literalBytesMax` grows. */
+/** Returns the batch's next request. Returns null if the batch has ended, or waits for the basis or `literalBytesMax`. */
 function nextRequestOf(scope: BatchScope, literalBytesMax: number): DownloadOutput | null {
-  const { batch } = scope;
+  const { download, deltas, batch } = scope;
+  if (batch.step === "shared") return requestRecipes(scope);
+  if (batch.step === "locate" && deltas.basis === null && batch.plans.length > 0) {
+    if (!deltas.isExhausted) return requestBasis(download, deltas);
+    fetchWhole(scope, batch.plans);
+    batch.plans = [];
+  }
   for (; batch.step !== "literals"; completeStep(scope)) {
     const request = batch.step === "guess" ? requestGuesses(scope) : requestSummary(scope, batch.step);
     if (request !== null) return request;
@@ -211,8 +225,8 @@ function completeStep(scope: BatchScope): void {
   if (batch.step === "literals") return;
   batch.step = NEXT_STEP[batch.step];
   if (batch.step !== "literals") return;
-  batch.plans = [...batch.plans, ...batch.unrelated].sort((a, b) => a.block - b.block);
-  batch.unrelated = [];
+  batch.plans = [...batch.plans, ...batch.settled].sort((a, b) => a.block - b.block);
+  batch.settled = [];
   const fresh = batch.plans.filter(({ copies }) => copies.length === 0);
   for (const { entry, copies } of batch.plans) if (copies.length > 0) scope.deltas.misses.delete(entry);
   if (bytesOf(fresh) <= NEW_BYTES_MAX) return;
@@ -222,6 +236,32 @@ function completeStep(scope: BatchScope): void {
 
 function bytesOf(plans: readonly BlockPlan[]): number {
   return plans.reduce((sum, { length }) => sum + length, 0);
+}
+
+function requestRecipes(scope: BatchScope): DownloadOutput {
+  const { download, deltas, index, batch } = scope;
+  batch.pending = { kind: "recipes" };
+  return ask(scope, 0, {
+    type: "GetRecipes",
+    image: index.image,
+    path: download.path,
+    base: deltas.older.image,
+    blocks: blocksOf(batch.plans),
+  });
+}
+
+/** Takes the blocks that have a recipe out of the search. A malformed response counts as one without recipes. */
+function adoptRecipes(scope: BatchScope, data: Uint8Array): void {
+  const { batch } = scope;
+  const recipes = decodeRecipes(data, batch.plans) ?? [];
+  batch.plans = batch.plans.filter((plan, at) => {
+    const copies = recipes[at] ?? null;
+    if (copies === null) return true;
+    plan.copies = copies;
+    batch.settled.push(plan);
+    return false;
+  });
+  completeStep(scope);
 }
 
 function requestSummary(scope: BatchScope, name: RoundName): DownloadOutput | null {
@@ -332,14 +372,16 @@ export function handleDeltaData(
   const source = download.sources.get(batch.holder);
   if (source !== undefined) source.busySince = view.now;
   if (pending?.kind === "literals") return void out.push(requestRebuild(scope, pending.plans, data.slice()));
+  if (step === "shared") return adoptRecipes(scope, data);
+  const { basis } = deltas;
   assert(
-    pending?.kind === "summary" && step !== "guess" && step !== "literals",
+    pending?.kind === "summary" && step !== "guess" && step !== "literals" && basis !== null,
     "the batch awaits a summary",
   );
   const { kind, size, marginBytes } = ROUNDS[step];
   if (kind === "anchors") {
-    recordAnchors(deltas.basis, pending.ranges, size, data);
-    if (step === "locate") setAsideUnrelatedBlocks(scope, pending.ranges);
+    recordAnchors(basis, pending.ranges, size, data);
+    if (step === "locate") setAsideUnrelatedBlocks(scope, basis, pending.ranges);
     return completeStep(scope);
   }
   const searches = planSearches(pending.ranges, marginBytes);
@@ -359,12 +401,16 @@ export function handleDeltaData(
 }
 
 /** Keeps only the related blocks in the batch's rounds. Much new data goes back to the scheduler at once. */
-function setAsideUnrelatedBlocks(scope: BatchScope, sampled: readonly PlanRange[]): void {
-  const { deltas, batch } = scope;
-  const related = new Set(selectRelatedBlocks(deltas.basis, batch.plans, sampled));
+function setAsideUnrelatedBlocks(
+  scope: BatchScope,
+  basis: IndexedBasis,
+  sampled: readonly PlanRange[],
+): void {
+  const { batch } = scope;
+  const related = new Set(selectRelatedBlocks(basis, batch.plans, sampled));
   const unrelated = batch.plans.filter((plan) => !related.has(plan));
   batch.plans = [...related];
-  if (bytesOf(unrelated) <= NEW_BYTES_MAX) batch.unrelated = unrelated;
+  if (bytesOf(unrelated) <= NEW_BYTES_MAX) batch.settled.push(...unrelated);
   else giveUpNewBlocks(scope, unrelated);
 }
 
@@ -414,6 +460,7 @@ function recordRebuiltBlocks(
   const blocks = new Set(recordStoredBlocks(download, slots, ownSlots, op, view, out));
   for (const plan of stored.filter(({ block }) => blocks.has(block))) {
     queueDuplicateCopies(download, plan.block);
+    shareRecipe(download, plan);
     const copiedBytes = copiedBytesOf(plan);
     if (copiedBytes > 0) deltas.misses.delete(plan.entry);
     (copiedBytes === plan.length ? reused : fetched).blocks += 1;
@@ -448,7 +495,7 @@ export function handleDeltaFailure(
   const scope = scopeOf(download, id, view);
   if (scope === null) return;
   const { slots, batch } = scope;
-  const plans = [...batch.plans, ...batch.unrelated];
+  const plans = [...batch.plans, ...batch.settled];
   switch (cause) {
     case "refused":
       // There is no backoff, because the requests for the whole blocks will show whether the source has them.
@@ -468,6 +515,10 @@ export function handleDeltaFailure(
       unreachable(cause);
   }
   endBatch(scope);
+}
+
+function shareRecipe({ recipes }: Download, plan: BlockPlan): void {
+  if (recipes !== null) addRecipe(recipes, plan.block, plan, plan.copies);
 }
 
 function blocksOf(plans: readonly BlockPlan[]): readonly number[] {
@@ -491,6 +542,7 @@ function fetchWhole({ download, deltas, slots, batch }: BatchScope, plans: reado
 function giveUpNewBlocks(scope: BatchScope, plans: readonly BlockPlan[]): void {
   const { download, deltas, slots, index, batch } = scope;
   fetchWhole(scope, plans);
+  for (const plan of plans) shareRecipe(download, plan);
   const related = new Set(batch.plans.map(({ entry }) => entry));
   for (const [at, { entry, block }] of plans.entries()) {
     const end = firstBlockOf(index, entry + 1);
@@ -505,6 +557,7 @@ function giveUpNewBlocks(scope: BatchScope, plans: readonly BlockPlan[]): void {
       )
         if (isWanted(slots, slot) && deltas.whole[slot] === 0) {
           deltas.whole[slot] = 1;
+          shareRecipe(download, createBlockPlan(index, download.blocks[slot] ?? 0));
           misses += 1;
         }
     }
@@ -514,6 +567,7 @@ function giveUpNewBlocks(scope: BatchScope, plans: readonly BlockPlan[]): void {
 
 function endBatch({ download, deltas, batch, view }: BatchScope): void {
   deltas.batches.delete(batch.id);
+  if (deltas.isExhausted && deltas.batches.size === 0) declineDeltas(download);
   recordStepTime(download, view.now - batch.startedAt);
   const source = download.sources.get(batch.holder);
   if (source !== undefined) releaseWindow(download, source, BATCH_CREDIT_UNITS);

@@ -9,8 +9,6 @@ export type BlockDeltas =
   | { readonly kind: "undecided" }
   /** Deltas cannot help: there is too little to fetch, or the old version has no unused data. */
   | { readonly kind: "unused" }
-  /** Storage is building the basis. No blocks are requested meanwhile. */
-  | { readonly kind: "building"; readonly op: OpId; readonly older: OlderImage; readonly since: MonoMs }
   | ActiveDeltas;
 
 export type OlderImage = { readonly path: VPath; readonly image: ImageId };
@@ -18,9 +16,15 @@ export type OlderImage = { readonly path: VPath; readonly image: ImageId };
 export type ActiveDeltas = {
   readonly kind: "active";
   readonly older: OlderImage;
-  readonly basis: IndexedBasis;
+  /** Null until storage has built it, which only a block without a shared recipe requires. */
+  basis: IndexedBasis | null;
+  /** The disk request that is building the basis. */
+  basisOp: OpId | null;
+  /** True if the basis turned out to be empty. Deltas end with the batches that are in flight. */
+  isExhausted: boolean;
+  readonly basisBytesMax: number;
   readonly batches: Map<OpId, DeltaBatch>;
-  /** One byte per slot: 1 if the block must be fetched whole. Each block therefore gets at most one failed attempt. */
+  /** One byte per slot: 1 if the block must be fetched whole. Each block therefore gets at most one refused attempt. */
   readonly whole: Uint8Array;
   readonly strikes: Map<BlockSourceId, number>;
   /** For each index entry, the number of its blocks that were given up since old data was last found for one. */
@@ -34,11 +38,12 @@ export type DeltaBatch = {
   readonly startedAt: MonoMs;
   /** The blocks that are still searched for, in ascending order. */
   plans: readonly BlockPlan[];
-  /** The blocks that appear to be new, and so take no part in further rounds. */
-  unrelated: readonly BlockPlan[];
+  /** The blocks that take no part in further rounds, because they have a shared recipe or appear to be new. */
+  settled: BlockPlan[];
   /** The step that is in flight, or else the one that comes next. */
-  step: RoundName | "guess" | "literals";
+  step: "shared" | RoundName | "guess" | "literals";
   pending:
+    | { readonly kind: "recipes" }
     | { readonly kind: "summary"; readonly ranges: readonly PlanRange[] }
     | { readonly kind: "search"; readonly searches: readonly BlockSearch[] }
     | { readonly kind: "literals"; readonly plans: readonly BlockPlan[]; readonly bytes: number }

@@ -1,5 +1,6 @@
-/** Decides whether a download uses block deltas, and has storage build the basis before the first block is requested. */
+/** Decides whether a download uses block deltas, and has storage build the basis when a search first needs it. */
 import { firstExtentsOf } from "../../core/delta/basis.ts";
+import { createRecipeTable } from "../../core/delta/recipes.ts";
 import { locateBlock } from "../../core/index/accessors.ts";
 import { BLOCK_BYTES, type PackedIndex } from "../../core/index/packed.ts";
 import type { OpId } from "../../core/model/ids.ts";
@@ -12,6 +13,7 @@ import {
   type DownloadOutput,
   hasStored,
 } from "../download-state.ts";
+import type { ActiveDeltas } from "./delta-state.ts";
 
 /**
  * The basis may be this many times larger than the missing data, plus an eighth of `basisBytesMax`, so that a small
@@ -19,44 +21,58 @@ import {
  */
 const BASIS_BYTES_PER_MISSING_BYTE = 16;
 
-/** Requests the basis if deltas have become possible. Returns true while it is being built. */
-export function awaitsBasis(
+/** Activates deltas once they have become possible, or rules them out. */
+export function decideOnDeltas(
   download: Download,
   slots: BlockSlots,
   index: PackedIndex,
   view: DownloadContext,
-  out: DownloadOutput[],
-): boolean {
-  if (download.deltas.kind !== "undecided") return download.deltas.kind === "building";
+): void {
+  if (download.deltas.kind !== "undecided") return;
   const [older] = download.reuse;
   if (older === undefined || index.blockBytes !== BLOCK_BYTES) return declineDeltas(download);
-  if (countSlots(slots, "wanted") === 0 || download.early !== null) return false;
-  if (![...download.sources.keys()].some((holder) => view.supportsDeltas(holder))) return false;
+  if (countSlots(slots, "wanted") === 0 || download.early !== null) return;
+  if (![...download.sources.keys()].some((holder) => view.supportsDeltas(holder))) return;
   const { deltaBytesMin, basisBytesMax } = view.limits;
   const missingBytes = missingBytesOf(download, index, Math.max(deltaBytesMin, basisBytesMax));
   if (missingBytes < deltaBytesMin) return declineDeltas(download);
+  download.recipes ??= createRecipeTable(older.image);
+  download.deltas = {
+    kind: "active",
+    older,
+    basis: null,
+    basisOp: null,
+    isExhausted: false,
+    basisBytesMax: Math.min(basisBytesMax, basisBytesMax / 8 + BASIS_BYTES_PER_MISSING_BYTE * missingBytes),
+    batches: new Map(),
+    whole: new Uint8Array(slots.count),
+    strikes: new Map(),
+    misses: new Map(),
+  };
+}
+
+export function declineDeltas(download: Download): void {
+  download.deltas = { kind: "unused" };
+}
+
+/** Returns the request that builds the basis, or null if it is already in flight. */
+export function requestBasis(download: Download, deltas: ActiveDeltas): DownloadOutput | null {
+  if (deltas.basisOp !== null) return null;
   download.writes += 1;
-  const op = download.writes as OpId;
-  download.deltas = { kind: "building", op, older, since: view.now };
-  out.push({
+  deltas.basisOp = download.writes as OpId;
+  return {
     kind: "disk",
     download,
-    purpose: { kind: "basis", op },
+    purpose: { kind: "basis", op: deltas.basisOp },
     request: {
       kind: "build_basis",
       place: downloadLocationOf(download),
-      image: index.image,
-      older,
+      image: download.pending.image,
+      older: deltas.older,
       stored: download.stored.slice(),
-      bytesMax: Math.min(basisBytesMax, basisBytesMax / 8 + BASIS_BYTES_PER_MISSING_BYTE * missingBytes),
+      bytesMax: deltas.basisBytesMax,
     },
-  });
-  return true;
-}
-
-function declineDeltas(download: Download): false {
-  download.deltas = { kind: "unused" };
-  return false;
+  };
 }
 
 /** Returns the size of the missing blocks, but stops counting at `enough`. */
@@ -69,20 +85,16 @@ function missingBytesOf(download: Download, index: PackedIndex, enough: number):
   return bytes;
 }
 
-/** Activates deltas. After a disk error, or if the basis is empty, the download fetches whole blocks instead. */
+/** Installs the basis. After a disk error, or if the basis is empty, the remaining blocks are fetched whole instead. */
 export function handleBasis(download: Download, op: OpId, result: DiskResult, view: DownloadContext): void {
-  const { deltas, slots } = download;
-  if (deltas.kind !== "building" || deltas.op !== op || slots === null) return;
+  const { deltas } = download;
+  if (deltas.kind !== "active" || deltas.basisOp !== op) return;
   download.lastProgressAt = view.now; // The sources were sent no requests in the meantime.
-  if (!result.ok || result.value.kind !== "basis" || result.value.keys.length === 0)
-    return void declineDeltas(download);
-  download.deltas = {
-    kind: "active",
-    older: deltas.older,
-    basis: { ...result.value, firstExtents: firstExtentsOf(result.value) },
-    batches: new Map(),
-    whole: new Uint8Array(slots.count),
-    strikes: new Map(),
-    misses: new Map(),
-  };
+  deltas.basisOp = null;
+  if (result.ok && result.value.kind === "basis" && result.value.keys.length > 0)
+    deltas.basis = { ...result.value, firstExtents: firstExtentsOf(result.value) };
+  else {
+    deltas.isExhausted = true;
+    deltas.whole.fill(1);
+  }
 }

@@ -8,6 +8,7 @@
 import { type BlockLocation, locateBlock } from "../index/accessors.ts";
 import { BLOCKS_MAX } from "../index/limits.ts";
 import { BLOCK_BYTES, type PackedIndex } from "../index/packed.ts";
+import { appendVarint, readVarint } from "./varint.ts";
 
 /** Ranges start at multiples of this size, which is also the size of the smallest piece. */
 export const RANGE_UNIT_BYTES = 256;
@@ -17,7 +18,6 @@ export const RANGES_MAX = 4_096;
 export const SUMMARISED_BYTES_MAX = 4 * 1024 * 1024;
 
 const UNITS_PER_BLOCK = BLOCK_BYTES / RANGE_UNIT_BYTES;
-const VARINT_BYTES_MAX = 5;
 
 /** The bytes [`start`, `end`) of a block. On the wire, `end` may lie beyond the end of a short block. */
 export type BlockRange = { readonly block: number; readonly start: number; readonly end: number };
@@ -56,29 +56,17 @@ export function encodeRanges(ranges: readonly BlockRange[]): Uint8Array {
     position = first + units;
   }
   const bytes: number[] = [];
-  for (let rest of numbers) {
-    for (; rest >= 128; rest = Math.floor(rest / 128)) bytes.push(128 + (rest % 128));
-    bytes.push(rest);
-  }
+  for (const number of numbers) appendVarint(bytes, number);
   return Uint8Array.from(bytes);
 }
 
 /** Decodes the ranges of a request, splitting runs at block boundaries. Returns null if they are malformed or too many. */
 export function decodeRanges(bytes: Uint8Array): readonly BlockRange[] | null {
   const ranges: BlockRange[] = [];
-  let at = 0;
-  const readNumber = (): number | null => {
-    let value = 0;
-    for (let count = 0; count < VARINT_BYTES_MAX && at < bytes.length; count++) {
-      const byte = bytes[at++] ?? 0;
-      value += (byte & 127) * 128 ** count;
-      if (byte < 128) return value;
-    }
-    return null;
-  };
-  for (let position = 0; at < bytes.length; ) {
-    const skipped = readNumber();
-    const units = readNumber();
+  const cursor = { bytes, at: 0 };
+  for (let position = 0; cursor.at < bytes.length; ) {
+    const skipped = readVarint(cursor);
+    const units = readVarint(cursor);
     if (skipped === null || units === null || units === 0) return null;
     if (skipped === 0 && ranges.length > 0) return null; // Adjacent runs must be merged.
     position += skipped;

@@ -406,6 +406,7 @@ function createFetchView(
     supportsLongResponses: () => true,
     longRequestCountOf: () => 256,
     supportsCompression: () => true,
+    sharesDeltas: () => false,
     compressionRatioOf: () => 1,
     linkSpeedOf: () => null,
     supportsNonUtf8Names: () => true,

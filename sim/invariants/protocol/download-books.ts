@@ -70,7 +70,7 @@ const LAWS: Laws<Books> = {
   }) =>
     phase.kind !== "blocks" ||
     (all(
-      [...duplicates.running, searching, deltas.kind === "building" ? deltas.op : null],
+      [...duplicates.running, searching, deltas.kind === "active" ? deltas.basisOp : null],
       (op) => op === null || disk.some((each) => "op" in each && each.op === op),
     ) &&
       (pendingRequest === null || requests.some(({ kind }) => kind === "sums"))),

@@ -60,6 +60,10 @@ export function makeByzantine(
       return behaviours.includes("blocks")
         ? withData(bytes, data, forgeDeltaData(frame.type, data, draw("delta")))
         : bytes;
+    if (frame.type === "GetRecipes")
+      return behaviours.includes("blocks") && data.length > 0
+        ? withData(bytes, data, flipBit(data, "delta"))
+        : bytes;
     const isBlock = frame.type.startsWith("GetBlock");
     if (!behaviours.includes(isBlock ? "blocks" : "index")) return bytes;
     if (isBlock) return withData(bytes, data, flipBit(data, "block"));

@@ -21,7 +21,7 @@ import { readDataEncoding, withDataEncoding } from "../compression.ts";
 import type { CborError } from "../cbor/validator.ts";
 import { cborOfHostDetails, cborOfHosts, readHostDetails } from "./host-details.ts";
 import { BLOCKS_MAX, ENTRIES_MAX as INDEX_ENTRIES_MAX } from "../../index/limits.ts";
-import { WEAK_CHECKSUM_BYTES, MTIME_BYTES } from "../../index/packed.ts";
+import { BLOCK_BYTES, WEAK_CHECKSUM_BYTES, MTIME_BYTES } from "../../index/packed.ts";
 import { SECTION_SUMS_BYTES_MAX } from "../../index/format/delta.ts";
 import {
   CBOR_ITEMS_MAX,
@@ -232,6 +232,12 @@ function readRequest(type: string, fields: CborFields): Request | FrameError {
       const isValid = ranges !== null && size !== null && isPieceSize(size);
       return withImageAndPath(fields, isValid ? { type, ranges, size } : null);
     }
+    case "GetRecipes": {
+      const encoded = readData(fields.get("ranges"));
+      const blocks = encoded && decodeRanges(encoded)?.map(({ block }) => block);
+      const base = readImageId(fields.get("base"));
+      return withImageAndPath(fields, blocks && base !== null ? { type, base, blocks } : null);
+    }
     case "GetTimes": {
       const from = readUnsigned(fields.get("from"));
       return withImageAndPath(fields, from === null || from >= INDEX_ENTRIES_MAX ? null : { type, from });
@@ -325,6 +331,7 @@ function readResponse(type: string, body: unknown): Response | FrameError {
     case "GetAnchors":
     case "GetPieceSums":
     case "GetPieces":
+    case "GetRecipes":
     case "GetBlock": {
       const data = readData(fields.get("data"));
       return data === null ? "bad_field" : { type, data };
@@ -490,6 +497,13 @@ function cborOfRequest(request: Request): Cbor {
         ranges: encodeRanges(request.ranges),
         size: request.type === "GetPieces" ? undefined : request.size,
       });
+    case "GetRecipes":
+      return cborMap({
+        image: fromHex(request.image),
+        path: request.path,
+        base: fromHex(request.base),
+        ranges: encodeRanges(request.blocks.map((block) => ({ block, start: 0, end: BLOCK_BYTES }))),
+      });
     case "GetTimes":
       return cborMap({ image: fromHex(request.image), path: request.path, from: request.from });
     default:
@@ -525,6 +539,7 @@ function cborOfResponse(response: Response): Cbor {
     case "GetAnchors":
     case "GetPieceSums":
     case "GetPieces":
+    case "GetRecipes":
     case "GetTimes":
       return cborMap({ data: response.data });
     case "GetIndexAt":

@@ -71,6 +71,14 @@ export type DeltaRequest = {
 
 export type Request =
   | DeltaRequest
+  /** Requests the recipes of whole blocks against the image `base`. Requires the `shared-deltas` feature. */
+  | {
+      readonly type: "GetRecipes";
+      readonly image: ImageId;
+      readonly path: VPath;
+      readonly base: ImageId;
+      readonly blocks: readonly number[];
+    }
   | ({ readonly type: "AppendDir" } & Upload)
   | ({
       readonly type: "ReplaceDir";
@@ -165,7 +173,7 @@ export type Response =
       readonly isOwing?: true;
     }
   | { readonly type: "GetBlock"; readonly data: Uint8Array }
-  | { readonly type: DeltaRequest["type"]; readonly data: Uint8Array }
+  | { readonly type: DeltaRequest["type"] | "GetRecipes"; readonly data: Uint8Array }
   /**
    * `given` is a bitmap over the requested blocks, least significant bit first. `data` concatenates the blocks whose
    * bit is set.

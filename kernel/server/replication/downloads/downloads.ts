@@ -333,7 +333,8 @@ export function handleSourceResponse(
   if (purpose.kind === "delta") {
     if (tag.isLate === true) return finishRequest(node, purpose, wireBytes);
     const data = message.type === purpose.type && "data" in message ? message.data : null;
-    if (data?.length !== purpose.bytes) return handleSourceFailure(node, tag, "refused");
+    if (data === null || (data.length !== purpose.bytes && purpose.type !== "GetRecipes"))
+      return handleSourceFailure(node, tag, "refused");
     finishRequest(node, purpose, data.length);
     return applyDownloadActions(node, handleDataResponse(download, purpose, data, schedulerView(node)));
   }

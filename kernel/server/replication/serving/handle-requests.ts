@@ -45,6 +45,7 @@ import { sendResponse, sendErrorResponse } from "./send-response.ts";
 import { serveBlocks, serveRanges } from "./serve-blocks.ts";
 import { trimQueuedRequest, serveIndex } from "./serve-indexes.ts";
 import { handleChecksumRequest } from "./serve-checksums.ts";
+import { serveRecipes } from "./serve-deltas.ts";
 import { serveTimes } from "./serve-mtimes.ts";
 import type { Requester, BulkRequest, QueuedRequest } from "../../state/replication/serving.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
@@ -99,12 +100,15 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
     case "GetAnchors":
     case "GetPieceSums":
     case "GetPieces":
+    case "GetRecipes":
     case "GetBaseDir": {
       const requesterKind = classifyRequester(node, conn);
       // Only servers may request deltas, because a short request and response can require reading megabytes.
+      const feature =
+        message.type === "GetRecipes" ? "shared-deltas" : "ranges" in message ? "block-deltas" : null;
       if (
-        "ranges" in message &&
-        (requesterKind === "unlisted" || !connSupports(node.connections, conn, "block-deltas"))
+        feature !== null &&
+        (requesterKind === "unlisted" || !connSupports(node.connections, conn, feature))
       )
         return sendErrorResponse(node, requester, "not for clients");
       const credit = creditFor(message, responseBytesMaxOf(node.connections, conn));
@@ -190,6 +194,7 @@ function isAllowed(node: NodeState, conn: ConnId, message: Request): boolean {
     case "GetAnchors":
     case "GetPieceSums":
     case "GetPieces":
+    case "GetRecipes":
       return hasFullAccess(node, proof); // only servers send these
     default:
       return unreachable(message);
@@ -322,6 +327,8 @@ function serve(node: NodeState, queued: QueuedRequest): void {
     case "GetPieceSums":
     case "GetPieces":
       return serveRanges(node, requester, message);
+    case "GetRecipes":
+      return serveRecipes(node, requester, message);
     case "GetTimes":
       return serveTimes(node, requester, message);
     case "GetBaseDir": {

@@ -1,13 +1,20 @@
 /**
  * Serves the requests of the `block-deltas` feature: the anchors, checksums or literal bytes of block ranges.
  * `serve-blocks.ts` chooses the tree to read from. A request is served completely or not at all.
+ *
+ * Also serves the recipes of the `shared-deltas` feature, which are kept in memory.
  */
 import { type Download, hasStored } from "../../../block-scheduling/download-state.ts";
 import { locateRanges } from "../../../core/delta/ranges.ts";
+import { encodeRecipes } from "../../../core/delta/recipes.ts";
 import { rangeBytesMaxOf, responseBytesOf, summaryFormatOf } from "../../../core/delta/requests.ts";
 import { blockLocationArrays } from "../../../core/index/blocks/block-batch.ts";
 import type { PackedIndex } from "../../../core/index/packed.ts";
-import { BLOCK_NOT_FOUND, type DeltaRequest } from "../../../core/wire/messages/message-types.ts";
+import {
+  BLOCK_NOT_FOUND,
+  type DeltaRequest,
+  type Request,
+} from "../../../core/wire/messages/message-types.ts";
 import type { DiskRequest, DiskResult, ImageLocation } from "../../../storage/disk-requests.ts";
 import { countTransfer } from "../../maintenance/gc/transfer-counters.ts";
 import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
@@ -56,4 +63,18 @@ export function handleDeltaRead(
   if (data?.length !== bytes || !isFromImage) return sendErrorResponse(node, requester, BLOCK_NOT_FOUND);
   if (type === "GetPieces") countTransfer(node.gc, { served: { bytes, blocks: 0 } });
   sendResponse(node, requester, { type, data });
+}
+
+/** Responds with the recipes that this server has used. The response is empty if it had another old version. */
+export function serveRecipes(
+  node: NodeState,
+  requester: Requester,
+  { type, path, image, base, blocks }: Extract<Request, { type: "GetRecipes" }>,
+): void {
+  const download = node.downloads.running.get(path);
+  const table = download?.pending.image === image ? download.recipes : node.downloads.recipes.get(image);
+  sendResponse(node, requester, {
+    type,
+    data: table?.base === base ? encodeRecipes(table, blocks) : new Uint8Array(0),
+  });
 }

@@ -6,6 +6,8 @@ import type {
   DownloadDiskPurpose,
   Download,
 } from "../../../block-scheduling/download-state.ts";
+import { setNewest } from "../../../core/base/bounded-map.ts";
+import type { RecipeTable } from "../../../core/delta/recipes.ts";
 import type { Address, ConnId, ImageId, MonoMs, Now, VPath } from "../../../core/model/ids.ts";
 import { type CompressedCache, createCompressedCache } from "../../../rpc/compressed-cache.ts";
 import { createRateLimiter, type RateLimiter } from "../../../rpc/rate-limiter.ts";
@@ -19,6 +21,8 @@ export type DownloadsState = {
   readonly subscriptions: BlockSubscriptions;
   readonly recent: RecentBlockCache;
   readonly compressed: CompressedCache;
+  /** The recipes of the last downloads that used block deltas, for peers that are still missing those images. */
+  readonly recipes: Map<ImageId, RecipeTable>;
   /** Recently aborted images, which are not downloaded again until their backoff expires. */
   readonly backoffs: Map<string, RetryBackoff>;
   /** For each path, the number of times that the disk has failed the download into `stage` since it last made progress. */
@@ -95,6 +99,7 @@ export function createDownloadsState(): DownloadsState {
     subscriptions: { outgoing: new Map(), nextNumber: 1, incoming: new Map(), announceAt: null },
     recent: new Map(),
     compressed: createCompressedCache(),
+    recipes: new Map(),
     backoffs: new Map(),
     failedAttempts: new Map(),
     refusals: new Map(),
@@ -111,8 +116,12 @@ export function findDownloadByStage(
   return [running.get(path), early.get(path)].find((each) => each?.pending.stage === stage);
 }
 
-export function endDownload({ running }: DownloadsState, { path }: Download): void {
-  running.delete(path);
+const RECIPE_TABLES_MAX = 4;
+
+export function endDownload({ running, recipes }: DownloadsState, download: Download): void {
+  running.delete(download.path);
+  if (download.recipes !== null)
+    setNewest(recipes, download.pending.image, download.recipes, RECIPE_TABLES_MAX);
 }
 
 /** Discards a client's buffered index once its upload is accepted or rejected, or its connection closes. */

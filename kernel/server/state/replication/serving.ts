@@ -36,7 +36,9 @@ export type BulkRequest =
   | DeltaRequest
   | Extract<
       Request,
-      { type: "GetIndex" | "GetIndexAt" | "GetBlock" | "GetBlocks" | "GetTimes" | "GetBaseDir" }
+      {
+        type: "GetIndex" | "GetIndexAt" | "GetBlock" | "GetBlocks" | "GetRecipes" | "GetTimes" | "GetBaseDir";
+      }
     >;
 export type QueuedRequest = {
   readonly requester: Requester;
