@@ -13,6 +13,7 @@ import {
   stringFieldOf,
 } from "./status-page-parser.ts";
 import { asArray, asObject } from "./json-values.ts";
+import { parsePeerDigest } from "./peer-digest.ts";
 
 export type ReportedProblem = { readonly about: string; readonly what: string };
 
@@ -84,6 +85,8 @@ export type ServerStatus = {
   readonly hasSeenNoPeers: boolean;
   /** The number of peers that the server has seen, or null if its release does not report that. */
   readonly knownPeers: number | null;
+  /** The digest of the server's `/peers/` page, or null if its release does not report one. */
+  readonly peerDigest: string | null;
   readonly copies: readonly DuplicateIdPeer[];
   /** Whether every name in the server's `peers.txt` has resolved, or null if its release does not report that. */
   readonly isListResolved: boolean | null;
@@ -107,7 +110,7 @@ export function asHostname(text: string | null): string | null {
 
 export function parseServerStatus(page: JsonPage): ServerStatus {
   const { problems, features } = page;
-  const { silent, copies, known, resolved, unresolved } = asObject(page["peers"]);
+  const { silent, copies, known, resolved, unresolved, digest } = asObject(page["peers"]);
   const { start_time: startedAt, timestamp: at } = asObject(page["process"]);
   return {
     isOurs: isNonLegacyStatus(page),
@@ -130,6 +133,7 @@ export function parseServerStatus(page: JsonPage): ServerStatus {
       : null,
     hasSeenNoPeers: known === 0,
     knownPeers: typeof known === "number" ? known : null,
+    peerDigest: parsePeerDigest(digest),
     isListResolved: typeof resolved === "boolean" ? resolved : null,
     unresolved: Array.isArray(unresolved) ? asArray(unresolved).slice(0, ROWS_MAX).filter(isText) : null,
     afterPending: rowsOf(page["after_pending"]).flatMap((row) => {

@@ -50,6 +50,7 @@ export function advanceSurveyRequests(
   // Compare the set sizes before calling `missingPages`, which is slow: this runs on every event, and a server may have
   // thousands of listings.
   if (server.needed.size <= server.unavailable.size && missingPages(server).length === 0) {
+    if (server.peerList.kind === "deferred") return;
     if (server.listings.size === 0 || server.isBalancer || server.hasRecheckedDownloads)
       return finish(state, server, "done");
     // A listing also names images that are still downloading. A download that started after `/downloading/` was served
@@ -63,6 +64,7 @@ export function advanceSurveyRequests(
   if (isRelaying || !hasFailed(server.direct)) return;
   // A history request that timed out must not be mistaken for an empty history.
   const isComplete = !server.isHistoryLate && missingPages(server).every(isOptionalPage);
+  if (isComplete && server.peerList.kind === "deferred") return;
   finish(state, server, isComplete ? "done" : "silent");
 }
 

@@ -2,6 +2,7 @@
 import type { Address, ImageId, MachineId, MonoMs, OpId, UnixMs, VPath } from "../../core/model/ids.ts";
 import type { JsonPage } from "../../boundary/status/status-page-parser.ts";
 import type { PageResponse, RelayTarget } from "../../boundary/status/relay.ts";
+import type { DigestedPeer } from "../../boundary/status/peer-digest.ts";
 import type { CommitHold } from "./download-status.ts";
 import type { ListedVersion, RefusedVersion } from "./history-page.ts";
 import type {
@@ -109,6 +110,11 @@ export type SurveyRoute = {
   hasTimedOut: boolean;
 };
 
+/** How a survey obtains a server's `/peers/` page. See `peer-lists.ts`. */
+export type PeerListState =
+  | { readonly kind: "deferred" | "requested" | "copied" }
+  | { readonly kind: "read"; readonly peers: readonly DigestedPeer[]; readonly digest: string };
+
 export type SurveyTarget = {
   readonly address: Address;
   /** The names and addresses by which the user and other servers refer to this server. */
@@ -161,6 +167,7 @@ export type SurveyTarget = {
   keys: ReadonlySet<string> | null;
   /** The machines on the server's `/peers/` page. */
   readonly peers: Set<MachineId>;
+  peerList: PeerListState;
   /** The contents of the server's `/downloading/` page. */
   downloading: JsonPage;
   /** True once `/downloading/` has been requested again, after the last listing arrived. */

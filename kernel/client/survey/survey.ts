@@ -7,8 +7,8 @@
  *
  *   per server:  status, configuration, base directories, downloads, peers -> listings -> done | silent
  *
- * `routing.ts` decides whether each page is fetched directly, retried or relayed. `docs/reference/server.md`
- * documents the pages.
+ * `routing.ts` decides whether each page is fetched directly, retried or relayed, and `peer-lists.ts` which peer lists
+ * are fetched at all. `docs/reference/server.md` documents the pages.
  */
 import type { Effect } from "../../boundary/effect.ts";
 import type { Event } from "../../boundary/event.ts";
@@ -40,6 +40,8 @@ import {
 } from "../../boundary/status/server-status.ts";
 import { advanceSurveyRequests, createRoute, isPastFirstAttempts, refetchPage } from "./routing.ts";
 import { type HttpResponseEvent, receiveSurveyResponse } from "./record-responses.ts";
+import { isSmallCluster, PEERS_PAGE, planPeerLists, recordPeerList } from "./peer-lists.ts";
+import type { DigestedPeer } from "../../boundary/status/peer-digest.ts";
 import { parseRefusedVersion, parseListedVersions } from "./history-page.ts";
 import type {
   SurveyOperation,
@@ -73,7 +75,7 @@ export type { ServerHolding, SurveyedServer, SurveyConfig, SurveyState } from ".
 /** Maximum number of servers to query. A cluster has at most a few thousand. */
 const SERVERS_MAX = 10_000;
 const CONCURRENT_SERVERS_MAX = 32;
-/** Number of servers from which we fetch `/cluster/configs/`. The page is large, with one entry per server. */
+/** Number of servers from which we fetch `/cluster/configs/` and, in any case, `/peers/`. Both have an entry per server. */
 const CONFIG_REQUESTS_MAX = 3;
 const TICK_MS = 250;
 /**
@@ -202,6 +204,7 @@ function handleResolved(
 function plan(state: SurveyState, now: Now, out: Effect[]): void {
   const servers = [...state.servers.values()];
   let active = 0;
+  planPeerLists(state);
   for (const server of servers) {
     if (server.phase === "asked") advanceSurveyRequests(state, server, now, out);
     if (server.phase === "asked") active += 1;
@@ -212,7 +215,9 @@ function plan(state: SurveyState, now: Now, out: Effect[]): void {
     active += 1;
     server.phase = "asked";
     server.firstRequestAt = now.mono;
-    const pages = ["/status/", "/peers/", "/configs/"];
+    const isListWanted = state.configRequests < CONFIG_REQUESTS_MAX || isSmallCluster(state);
+    if (isListWanted) server.peerList = { kind: "requested" };
+    const pages = ["/status/", ...(isListWanted ? [PEERS_PAGE] : []), "/configs/"];
     if (state.config.holdings !== false) pages.push("/downloading/", "/base-dirs/");
     if (state.config.history === true && state.config.path !== null)
       pages.push(historyPagePath(state.config.path));
@@ -264,12 +269,16 @@ function applyPage(
       // A download that ended after the listing was served may have been aborted, so it still counts as running.
       server.downloading = server.hasRecheckedDownloads ? { ...server.downloading, ...body } : body;
       return;
-    case "/peers/":
+    case PEERS_PAGE: {
+      const peers: DigestedPeer[] = [];
       for (const [id, peer] of Object.entries(body)) {
         const addr = stringFieldOf(peer, "addr");
         if (addr === null || !discoverAddress(state, addr, out)) continue;
         const machine = parseMachineId(id.toLowerCase());
-        if (machine !== null) server.peers.add(machine);
+        if (machine !== null) {
+          server.peers.add(machine);
+          peers.push({ machine, address: addr });
+        }
         const hostname = asHostname(stringFieldOf(peer, "hostname"));
         const name = stringFieldOf(peer, "name") ?? addr;
         recordSighting(state, server, addr, {
@@ -279,7 +288,9 @@ function applyPage(
           lastHeard: stringFieldOf(peer, "last_heard"),
         });
       }
+      recordPeerList(server, peers);
       return;
+    }
     case "/configs/":
       server.keys = new Set(Object.keys(body).map((key) => `/${key}`));
       return;
@@ -320,7 +331,7 @@ function recheckPeerLists(state: SurveyState, out: Effect[]): void {
     0,
     PEER_RECHECKS_MAX,
   ))
-    refetchPage(state, server, "/peers/", out);
+    refetchPage(state, server, PEERS_PAGE, out);
 }
 
 type SightingDetails = Omit<PeerSighting, "witnessCount" | "by" | "isSpeaking">;
@@ -436,6 +447,7 @@ function addServer(state: SurveyState, address: Address, name: string): void {
     aheadMs: null,
     keys: null,
     peers: new Set(),
+    peerList: { kind: "deferred" },
     downloading: {},
     hasRecheckedDownloads: false,
     versions: null,

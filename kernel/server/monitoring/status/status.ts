@@ -32,6 +32,7 @@ import {
   parsePathParameters,
   percentDecode,
 } from "../../../boundary/status/status-page-parser.ts";
+import { digestOfPeers } from "../../../boundary/status/peer-digest.ts";
 import { CONFIRMATION_ROUTE } from "../../../boundary/status/relay.ts";
 import { confirmationPage } from "../../replication/serving/confirmation.ts";
 import { compareText, toBase64 } from "../../../core/base/text.ts";
@@ -118,6 +119,7 @@ function summaryPage(node: NodeState): Json {
     peers: {
       listed: view.listed.size,
       known: countServers(view),
+      digest: digestOfPeers(peersOf(view)),
       resolved: node.auth.isPeerListResolved,
       unresolved: node.auth.unresolvedPeerNames.slice(0, SILENT_MAX),
       silent: silentPeers(node),
