@@ -259,6 +259,8 @@ export type ConfirmPoll = {
   reported: boolean;
   /** The number of confirmation requests sent to the server. The count is reset when the server's receipt arrives. */
   tries: number;
+  /** The outcome of the last request for the server's `/confirmation/` page. After a failure, we poll over a connection. */
+  page: "untried" | "working" | "failed";
 };
 
 /** The state of `--confirm` requests to one server through a relay. */
@@ -329,6 +331,8 @@ export type UploadTransfer = {
    */
   readonly confirmedMachines: Set<MachineId>;
   readonly confirmedAt: Map<Address, MachineId>;
+  /** The digest of each confirming server's whole peer list, with the address at which the server reported it. */
+  readonly peerDigests: Map<MachineId, { readonly address: Address; readonly digest: string }>;
   readonly relayedPolls: Map<Address, RelayedPoll>;
   /** Servers in closed mode that refuse to confirm, because none of the user's keys may read the path. */
   readonly unreadable: Set<Address>;
@@ -344,6 +348,8 @@ export type UploadTransfer = {
   /** The result of the latest `/downloading/` poll of each server. */
   readonly polls: Map<Address, DownloadPoll>;
   readonly waitLog: WaitLog;
+  /** A number that changes whenever the transfer advances, and the time of its last change. */
+  activity: { readonly count: number; readonly at: MonoMs };
   /** The overall progress that was last reported, in percent, or null until it is known. */
   percent: number | null;
   servedBytes: number;
@@ -453,6 +459,7 @@ export type UploaderOperation =
       readonly taken: readonly UploadTransfer[];
       readonly isRelayed: boolean;
     }
+  | { readonly kind: "confirmation_page"; readonly transfer: UploadTransfer; readonly address: Address }
   | {
       readonly kind: "relayed_confirm";
       readonly transfer: UploadTransfer;

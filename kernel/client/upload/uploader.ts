@@ -41,7 +41,12 @@ import {
   handleUploadResponse,
 } from "./offers/offer-upload.ts";
 import { createSurveys, surveyWhenDue, handleSurveyResponse } from "./cluster/periodic-surveys.ts";
-import { pollForConfirmations, handleConfirmResponse } from "./progress/poll-confirmation.ts";
+import { recordActivity } from "./cluster/large-cluster.ts";
+import {
+  pollForConfirmations,
+  handleConfirmationPage,
+  handleConfirmResponse,
+} from "./progress/poll-confirmation.ts";
 import { pollThroughRelays, handleRelayedPollResponse } from "./progress/relayed-confirm.ts";
 import { placeholderIndexFor } from "./source/re-sign.ts";
 import { createClusterMembership } from "./cluster/track-peer-lists.ts";
@@ -241,6 +246,7 @@ function newTransfer(
     confirmed: new Set(),
     confirmedMachines: new Set(),
     confirmedAt: new Map(),
+    peerDigests: new Map(),
     relayedPolls: new Map(),
     unreadable: new Set(),
     clocks: "alike",
@@ -248,6 +254,7 @@ function newTransfer(
     serverProgress: new Map(),
     polls: new Map(),
     waitLog: createWaitLog(),
+    activity: { count: 0, at: now.mono },
     percent: null,
     servedBytes: 0,
     sentBytes: 0,
@@ -316,6 +323,7 @@ function handle(state: UploaderState, event: Event, now: Now, out: Effect[]): vo
       const pending = takeOperation(state, event.op);
       if (pending?.kind === "page") handleTimestampPage(state, pending, event.body, now, out);
       if (pending?.kind === "survey") handleSurveyResponse(state, pending, event, now, out);
+      if (pending?.kind === "confirmation_page") handleConfirmationPage(pending, event, now, out);
       if (pending?.kind === "relayed_confirm") handleRelayedPollResponse(pending, event.body, now, out);
       if (pending?.kind === "share") handleProgressResponse(state, pending, event.body, out);
       return;
@@ -393,6 +401,7 @@ function plan(state: UploaderState, now: Now, out: Effect[]): void {
   }
   // Send no upload request until every source is signed, because one unreadable source fails the whole command.
   if (state.transfers.some((transfer) => transfer.signed === null)) return connectEarly(state, now, out);
+  for (const transfer of activeTransfers(state)) recordActivity(transfer, now.mono);
   for (const cluster of state.clusters) surveyWhenDue(state, cluster, isAdvancingNormally, now, out);
   for (const batch of state.batches) beginBatch(state, batch, now);
   for (const transfer of activeTransfers(state)) {

@@ -6,7 +6,8 @@
  *
  *   idle -> surveying -> results stored -> idle, with exponential backoff
  *
- * `progress/poll-schedule.ts` explains why a repeated survey is postponed while the upload advances normally.
+ * `progress/poll-schedule.ts` explains why a repeated survey is postponed while the upload advances normally, and
+ * `large-cluster.ts` why a large cluster is not surveyed at all during that time.
  */
 import type { Effect } from "../../../boundary/effect.ts";
 import type { Event } from "../../../boundary/event.ts";
@@ -30,6 +31,7 @@ import {
   dropDepartedServers,
 } from "./apply-membership-changes.ts";
 import { sharedNames } from "./discovery.ts";
+import { arePeerListsKnown, isLargeAndActive } from "./large-cluster.ts";
 import type {
   ClusterSurveys,
   UploadCluster,
@@ -109,13 +111,18 @@ function startSurvey(state: UploaderState, cluster: UploadCluster, now: Now, out
   stepSurvey(state, cluster, { kind: "wake" }, now, out);
 }
 
-function needsSurvey({ config }: UploaderState, transfer: UploadTransfer, now: Now): boolean {
+function needsSurvey(state: UploaderState, transfer: UploadTransfer, now: Now): boolean {
+  const { config } = state;
   const { signed, finished, accepted, rejected, clocks, startedAt } = transfer;
   if (signed === null || finished !== null || accepted.size + rejected.size === 0) return false;
+  if (clocks === "wanted") return true;
+  if (isLargeAndActive(state, transfer)) return false;
+  // The confirmation that completes the digests normally ends the upload.
+  if (transfer.activity.at === now.mono && arePeerListsKnown(transfer)) return false;
   const isMade = transfer.condition?.outcome?.kind === "made";
   const isLong = now.mono - startedAt >= (isMade ? MADE_SURVEY_DELAY_MS : FIRST_SURVEY_DELAY_MS);
   const countsServers = config.confirm === "all" || config.confirm === "majority";
-  return countsServers || clocks === "wanted" || isLong || hasSingleServer(transfer);
+  return countsServers || isLong || hasSingleServer(transfer);
 }
 
 /**

@@ -4,7 +4,7 @@
  *
  * The total comes from a finished survey, never from the responses to the upload, because those omit the peers that a
  * server has not seen since it started. A server of unknown configuration counts towards the total, so missing
- * information can delay success but cannot cause it.
+ * information can delay success but cannot cause it. No survey is needed if the confirmations satisfy `--confirm all`.
  *
  * A server is down if it responded neither directly nor through a relay, and its peers received no gossip from it during
  * the survey. We wait for a server that is merely slow, so a healthy cluster behaves as with `--confirm all`.
@@ -15,13 +15,20 @@ import { type SurveyedServer, unlistedEntryPointsOf } from "../../survey/survey.
 import { hasDialFailed, machineIdentifiedAt } from "../cluster/addresses.ts";
 import { serversWithImage } from "../cluster/report-server-lists.ts";
 import type { UploaderState, UploadTransfer } from "../state.ts";
-import { confirmerFor, hasFailedAt, mayStillAdopt, serversToConfirm } from "./poll-confirmation.ts";
+import {
+  confirmerFor,
+  hasFailedAt,
+  isUploadConfirmed,
+  mayStillAdopt,
+  serversToConfirm,
+} from "./poll-confirmation.ts";
 import { confirmerOf } from "./record-confirmations.ts";
 
 /** The number of the path's servers in each state. A `failed` server has rejected or aborted the upload. */
 type ServerTally = Record<"confirmed" | "down" | "failed" | "pending", number>;
 
 export function hasConfirmedMajority(state: UploaderState, transfer: UploadTransfer): boolean {
+  if (transfer.cluster.surveys.seen.size === 0) return isUploadConfirmed(transfer, "all");
   const tally = tallyServers(state, transfer);
   return tally !== null && tally.pending + tally.failed === 0 && tally.confirmed > tally.down;
 }

@@ -9,9 +9,18 @@
  * - were offered the upload
  * - are in a peer list but have never been seen, because they may be configured for the path
  *
+ * In a large cluster we request each server's `/confirmation/PATH/` page instead, because a response to `GetIndexAt` lists
+ * all peers. A server is still polled for its index if it fails to serve the page, or has the image but sent no receipt.
+ *
  * `relayed-confirm.ts` polls the servers that the client cannot reach directly.
  */
 import type { Effect } from "../../../boundary/effect.ts";
+import type { Event } from "../../../boundary/event.ts";
+import { registerOperation } from "../../../boundary/pending-operations.ts";
+import { parsePeerDigest } from "../../../boundary/status/peer-digest.ts";
+import { confirmationPagePath } from "../../../boundary/status/relay.ts";
+import { parseJsonPage, stringFieldOf } from "../../../boundary/status/status-page-parser.ts";
+import { arePeerListsKnown, isLargeAndActive, isLargeCluster } from "../cluster/large-cluster.ts";
 import type { Address, ConnId, MachineId, MonoMs, Now } from "../../../core/model/ids.ts";
 import { sendRpcRequest, connectionTo, isConnOpen, connSupports } from "../../../rpc/connections.ts";
 import { isIndexOf } from "../source/re-sign.ts";
@@ -25,10 +34,12 @@ import { duplicateIdServersOf, surveyedServerAt } from "../cluster/periodic-surv
 import { addressesOfMachine } from "../cluster/addresses.ts";
 import { discoverHosts, resolveCandidate, sharedNames } from "../cluster/discovery.ts";
 import {
+  type ConfirmPoll,
   type ConfirmRequirement,
   emitReport,
   reportSubjectOf,
   type UploadTransfer,
+  type UploaderOperation,
   type UploaderState,
 } from "../state.ts";
 
@@ -55,40 +66,53 @@ export function pollForConfirmations(
   const { confirmPolls, receipts, doneAt } = transfer;
   for (const name of transfer.discovered.values()) resolveCandidate(state, transfer.cluster, name, out);
   let inFlight = [...confirmPolls.values()].filter((poll) => poll.open && now.mono < poll.until).length;
+  const needsReceipt = isLargeAndActive(state, transfer);
   for (const [server, serverAddresses] of serversToConfirm(transfer)) {
     const reported =
       receipts.has(server as MachineId) || serverAddresses.some((address) => doneAt.has(address));
+    if (needsReceipt && !reported) continue;
     for (const address of serverAddresses) {
       if (inFlight >= POLLS_IN_FLIGHT_MAX) return;
       if (transfer.confirmed.has(address)) continue;
-      const before = confirmPolls.get(address) ?? {
+      const before: ConfirmPoll = confirmPolls.get(address) ?? {
         open: false,
         until: nextPollTime(now, 1),
         reported: false,
         tries: 0,
+        page: "untried",
       };
       confirmPolls.set(address, before);
       const hasNewReceipt = reported && !before.reported;
       if (now.mono < before.until && (before.open || !hasNewReceipt)) continue;
-      const conn = connectionTo(state.links, address, now.mono, out);
-      if (conn === null || !isConnOpen(state.links, conn)) continue;
       const until = (now.mono + state.config.limits.requestMs * 3) as MonoMs;
-      const tag = { kind: "confirm", at: state.transfers.indexOf(transfer), conn } as const;
-      if (
-        !sendRpcRequest(
-          state.links,
-          conn,
-          { type: "GetIndexAt", path: transfer.job.path, idOnly: true },
-          until,
-          tag,
-          out,
-        )
-      )
-        continue;
-      confirmPolls.set(address, { open: true, until, reported, tries: hasNewReceipt ? 1 : before.tries + 1 });
+      if (isLargeCluster(transfer) && before.page !== "failed") requestPage(state, transfer, address, out);
+      else if (!requestIndex(state, transfer, address, until, out)) continue;
+      const tries = hasNewReceipt ? 1 : before.tries + 1;
+      confirmPolls.set(address, { ...before, open: true, until, reported, tries });
       inFlight += 1;
     }
   }
+}
+
+function requestPage(state: UploaderState, transfer: UploadTransfer, address: Address, out: Effect[]): void {
+  const op = registerOperation(state, { kind: "confirmation_page", transfer, address });
+  const path = confirmationPagePath(transfer.job.path);
+  out.push({ kind: "http_get", op, address, path, extendedTimeout: true });
+}
+
+/** Returns false if the request cannot be sent yet, usually because the connection is not open. */
+function requestIndex(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  address: Address,
+  until: MonoMs,
+  out: Effect[],
+): boolean {
+  const conn = connectionTo(state.links, address, state.now, out);
+  if (conn === null || !isConnOpen(state.links, conn)) return false;
+  const request = { type: "GetIndexAt", path: transfer.job.path, idOnly: true } as const;
+  const tag = { kind: "confirm", at: state.transfers.indexOf(transfer), conn } as const;
+  return sendRpcRequest(state.links, conn, request, until, tag, out);
 }
 
 /**
@@ -97,6 +121,36 @@ export function pollForConfirmations(
  */
 function nextPollTime(now: Now, tries: number): MonoMs {
   return (now.mono + Math.min(POLL_BACKOFF_MS_MAX, POLL_BACKOFF_MS * 2 ** Math.min(tries - 1, 16))) as MonoMs;
+}
+
+export function handleConfirmationPage(
+  { transfer, address }: Extract<UploaderOperation, { kind: "confirmation_page" }>,
+  { body, machine }: Extract<Event, { kind: "http_got" }>,
+  now: Now,
+  out: Effect[],
+): void {
+  const poll = transfer.confirmPolls.get(address);
+  const page = parseJsonPage(body);
+  if (poll === undefined || transfer.finished !== null) return;
+  // Leave every unusual case to `handleConfirmResponse`, such as an older server, a denial or an unknown machine.
+  if (page === null || machine === undefined || !transfer.discovered.has(machine)) {
+    Object.assign(poll, { open: false, until: now.mono, page: "failed" });
+    return;
+  }
+  Object.assign(poll, { open: false, until: nextPollTime(now, poll.tries), page: "working" });
+  const { book } = transfer.cluster;
+  book.machineAt.set(address, machine);
+  const hostname = stringFieldOf(page, "hostname");
+  if (hostname !== null) book.hostnames.set(machine, hostname);
+  if (stringFieldOf(page, "image") !== transfer.source.index?.image) return;
+  // Only a receipt shows that the server has written or verified the index during this upload.
+  if (!poll.reported) {
+    Object.assign(poll, { until: now.mono, page: transfer.receipts.has(machine) ? "working" : "failed" });
+    return;
+  }
+  const digest = parsePeerDigest(page["peers_digest"]);
+  if (digest !== null) transfer.peerDigests.set(machine, { address, digest });
+  confirmAt(transfer, address, machine, out);
 }
 
 export function handleConfirmResponse(
@@ -125,9 +179,19 @@ export function handleConfirmResponse(
   if (message.data === null || message.isOwing === true) return;
   const isId = text === null || connSupports(state.links, conn, "index-differences");
   if (isId ? !isIndexOf(message.data, subject.image) : !equalBytes(message.data, text)) return;
+  confirmAt(transfer, address, responder, out);
+}
+
+function confirmAt(
+  transfer: UploadTransfer,
+  address: Address,
+  responder: MachineId | null,
+  out: Effect[],
+): void {
+  const subject = reportSubjectOf(transfer);
   const isFirstConfirmation = responder === null || confirmerOf(transfer, responder, []) === null;
   recordConfirmation(transfer, address, responder);
-  if (isFirstConfirmation)
+  if (isFirstConfirmation && subject !== null)
     emitReport(out, {
       type: "confirmed",
       host: address,
@@ -179,7 +243,8 @@ export function isUploadConfirmed(
  */
 function haveAllListedConfirmed(transfer: UploadTransfer): boolean {
   const { seen, completedCount } = transfer.cluster.surveys;
-  const machines = seen.get(transfer.job.path)?.machines ?? [];
+  const machines = seen.get(transfer.job.path)?.machines;
+  if (machines === undefined) return arePeerListsKnown(transfer);
   const isAccountedFor = ({ machine, addresses, answered }: SurveyedServer): boolean =>
     confirmerOf(transfer, machine, addresses) !== null && (answered || completedCount >= SURVEYS_MIN);
   return machines.length > 0 && machines.every(isAccountedFor);

@@ -5,16 +5,24 @@
  * a small update itself. Both exist mainly to explain a wait. A server that is fetching needs no explanation, so such
  * servers are polled in rotation, and surveys are postponed while all servers are fetching and the upload advances. Any
  * other server is polled in every round, and restores the normal interval between surveys.
+ *
+ * While an upload to a large cluster advances, only a small sample of servers is polled, from which the progress of the
+ * others is estimated.
  */
 import type { Address, MonoMs } from "../../../core/model/ids.ts";
 import type { OutstandingServer } from "../../../boundary/upload-events.ts";
 import type { PollSchedule } from "../cluster/cluster-view.ts";
 import { serversMissingImage } from "../cluster/report-server-lists.ts";
-import type { UploadTransfer } from "../state.ts";
+import { isLargeAndActive } from "../cluster/large-cluster.ts";
+import type { UploaderState, UploadTransfer } from "../state.ts";
 
-/** Maximum number of servers polled per round. Larger clusters are polled in rotation. */
-const POLLS_PER_ROUND_MAX = 16;
-/** Number of rounds in which every fetching server is polled once, unless `POLLS_PER_ROUND_MAX` prevents it. */
+/** Maximum number of polls in flight, so that slow servers are polled less often. Larger clusters are polled in rotation. */
+const POLLS_IN_FLIGHT_MAX = 16;
+/** The number of servers in the sample of a large cluster. Each round polls one of them. */
+const SAMPLE_SIZE = 2;
+/** Number of consecutive failed polls after which a server counts as unreachable. A single response may just be late. */
+export const POLL_FAILURES_MAX = 2;
+/** Number of rounds in which every fetching server is polled once, unless `POLLS_IN_FLIGHT_MAX` prevents it. */
 const ROTATION_ROUNDS = 4;
 const FETCHING_POLLS_MIN = 2;
 /** A round may poll one fetching server for each such amount of image data sent, which adds at most 2 % to it. */
@@ -30,14 +38,21 @@ export function createPollSchedule(now: MonoMs): PollSchedule {
 
 /** Chooses the servers for one round of polls, starting with those that have waited longest. */
 export function choosePolledServers(
+  state: UploaderState,
   schedule: PollSchedule,
   transfers: readonly UploadTransfer[],
-  candidates: readonly Address[],
-  now: MonoMs,
+  missing: readonly Address[],
+  inFlight: ReadonlySet<Address>,
 ): readonly Address[] {
+  const { now } = state;
   const { polledAt } = schedule;
   const sentBytes = transfers.reduce((sum, each) => sum + each.sentBytes, 0);
   if (sentBytes !== schedule.sentBytes) schedule.advancedAt = now;
+  const isSampled = transfers.every((each) => isLargeAndActive(state, each));
+  const candidates = (isSampled ? sampleOf(transfers, missing) : missing).filter(
+    (each) => !inFlight.has(each),
+  );
+  const busyCount = missing.filter((each) => inFlight.has(each)).length;
   const fetching = new Set(
     candidates.filter((address) => transfers.some((each) => isFetching(each, address))),
   );
@@ -50,9 +65,16 @@ export function choosePolledServers(
   const chosen = candidates
     .toSorted((a, b) => (polledAt.get(a) ?? -1) - (polledAt.get(b) ?? -1))
     .filter((address) => !fetching.has(address) || allowance-- > 0)
-    .slice(0, POLLS_PER_ROUND_MAX);
+    .slice(0, isSampled ? 1 : Math.max(0, POLLS_IN_FLIGHT_MAX - busyCount));
   for (const address of chosen) polledAt.set(address, now);
   return chosen;
+}
+
+/** Returns the same servers in each round, until they have the image or stop responding. A stale share would distort the mean. */
+function sampleOf(transfers: readonly UploadTransfer[], missing: readonly Address[]): readonly Address[] {
+  const isDown = (address: Address): boolean =>
+    transfers.some(({ polls }) => (polls.get(address)?.failures ?? 0) >= POLL_FAILURES_MAX);
+  return missing.toSorted((a, b) => Number(isDown(a)) - Number(isDown(b))).slice(0, SAMPLE_SIZE);
 }
 
 /** Returns true if the transfer is advancing, and waits only for servers that responded to the last survey and are fetching. */

@@ -23,6 +23,7 @@ import {
 import { isConnOpen } from "../../../rpc/connections.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
 import { addressesOfMachine, machineIdentifiedAt } from "../cluster/addresses.ts";
+import { isLargeAndActive } from "../cluster/large-cluster.ts";
 import { countConfirmedServers } from "./poll-confirmation.ts";
 import { confirmerOf, recordConfirmation } from "./record-confirmations.ts";
 import {
@@ -54,12 +55,14 @@ export function pollThroughRelays(
   if (state.config.confirm === null || transfer.receipts.size === 0) return;
   const { cluster, job, relayedPolls } = transfer;
   let inFlight = [...relayedPolls.values()].filter(({ isInFlight }) => isInFlight).length;
+  const needsReceipt = isLargeAndActive(state, transfer);
   for (const server of cluster.surveys.seen.get(job.path)?.machines ?? []) {
     if (inFlight >= IN_FLIGHT_MAX) return;
     const { address, addresses, machine, relayRoute } = server;
     if (relayRoute === undefined || machine === null || confirmerOf(transfer, machine, addresses) !== null)
       continue;
-    if (isConnected(state, transfer, server)) {
+    if (needsReceipt && !transfer.receipts.has(machine as MachineId)) continue;
+    if (isPolledDirectly(state, transfer, server)) {
       if (relayedPolls.get(address)?.attempts === 0) relayedPolls.delete(address);
       continue;
     }
@@ -115,12 +118,17 @@ function createPoll({ relayedBy }: SurveyedServer, now: Now): RelayedPoll {
   return { isInFlight: false, nextAt, attempts: 0, hadReceipt: false, isOlderServer: false };
 }
 
-/** Returns true if `poll-confirmation.ts` is polling this same machine over an open connection. */
-function isConnected({ links }: UploaderState, transfer: UploadTransfer, server: SurveyedServer): boolean {
+/** Returns true if `poll-confirmation.ts` is polling this same machine, over an open connection or by its status page. */
+function isPolledDirectly(
+  { links }: UploaderState,
+  transfer: UploadTransfer,
+  server: SurveyedServer,
+): boolean {
   const machine = server.machine as MachineId;
   const reaches = (address: Address): boolean => {
     const conn = links.dialled.get(address);
-    if (conn === undefined || !isConnOpen(links, conn)) return false;
+    const isConnected = conn !== undefined && isConnOpen(links, conn);
+    if (!isConnected && transfer.confirmPolls.get(address)?.page !== "working") return false;
     const isPolled = transfer.confirmPolls.has(address) && !transfer.confirmed.has(address);
     return isPolled && (machineIdentifiedAt(transfer, address) ?? machine) === machine;
   };

@@ -47,8 +47,8 @@ export function pollServerProgress(state: UploaderState, out: Effect[]): void {
           : [address],
       ),
     );
-    const candidates = [...new Set(addresses)].filter((each) => !inFlight.has(each));
-    for (const address of choosePolledServers(cluster.pollSchedule, transfers, candidates, state.now)) {
+    const missing = [...new Set(addresses)];
+    for (const address of choosePolledServers(state, cluster.pollSchedule, transfers, missing, inFlight)) {
       const acceptedTransfers = transfers.filter(({ accepted }) => accepted.has(address));
       const [seen] = transfers.slice(0, 1).map((transfer) => surveyedServerAt(transfer, address));
       const route = seen?.relayedBy === undefined ? undefined : seen.relayRoute;

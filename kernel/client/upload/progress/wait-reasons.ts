@@ -14,6 +14,8 @@ import { addressesOfMachine, hasDialFailed, machineAtAddress } from "../cluster/
 import type { DownloadPoll, WaitLog } from "../cluster/cluster-view.ts";
 import { majorityNoticeOf, unaddressedServersOf } from "./majority.ts";
 import { countConfirmedServers } from "./poll-confirmation.ts";
+import { isLargeAndActive } from "../cluster/large-cluster.ts";
+import { POLL_FAILURES_MAX } from "./poll-schedule.ts";
 import { confirmerOf } from "./record-confirmations.ts";
 import { serversWithImage, serversMissingImage } from "../cluster/report-server-lists.ts";
 import { emitReport, reportSubjectOf, type UploadTransfer, type UploaderState } from "../state.ts";
@@ -51,18 +53,18 @@ export function reportWait(state: UploaderState, transfer: UploadTransfer, now: 
   if (subject === null || begunAt === null || finished !== null) return;
   if (now.mono < Math.max(begunAt + FIRST_EVALUATION_MS, log.evaluateAt)) return;
   log.evaluateAt = (now.mono + EVALUATION_INTERVAL_MS) as MonoMs;
-  const isSending = transfer.servedBytes > log.servedBytes;
+  const isActive = transfer.servedBytes > log.servedBytes || isLargeAndActive(state, transfer);
   log.servedBytes = transfer.servedBytes;
 
   const awaited = awaitedServers(state, transfer);
   const stable = awaited.filter((server) => log.previous.get(keyOf(server)) === server.cause);
   log.previous = new Map(awaited.map((server) => [keyOf(server), server.cause ?? "pending"]));
-  // While the client is sending blocks, do not report servers that are merely unfinished, because the progress report
-  // already covers them.
+  // While the client is sending blocks or a large cluster is advancing, do not report servers that are merely unfinished,
+  // because the progress report already covers them.
   const isWorthReporting = ({ cause, address }: OutstandingServer): boolean =>
     cause === "pending"
-      ? !isSending && (hasResponded(transfer, address) || now.mono >= begunAt + CAUSE_FOUND_MS)
-      : cause !== "fetching" || !isSending;
+      ? !isActive && (hasResponded(transfer, address) || now.mono >= begunAt + CAUSE_FOUND_MS)
+      : cause !== "fetching" || !isActive;
   const changed = stable.filter(
     (server) => log.reported.get(keyOf(server)) !== summaryOf(transfer, server) && isWorthReporting(server),
   );
@@ -188,11 +190,6 @@ function explain(
     ...progress,
   };
 }
-
-/**
- * Number of consecutive failed polls after which a server counts as unreachable. A single response may just be late.
- */
-const POLL_FAILURES_MAX = 2;
 
 function isUnreachable(
   transfer: UploadTransfer,

@@ -1,12 +1,14 @@
 /**
- * Decides whether a server may confirm an image to a client, either directly in `GetIndexAt` or through a relay at
- * `/confirmation/PATH/`.
+ * Decides whether a server may confirm an image to a client, either in `GetIndexAt` or at `/confirmation/PATH/`.
  */
 import { heldVersionAt } from "../../../reconciliation/catalog.ts";
 import { hasPendingHook } from "../../releases/hooks/persistent-state.ts";
 import { type ImageId, levelOf, parseVPath, type VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
+import { digestOfPeers } from "../../../boundary/status/peer-digest.ts";
+import { peersOf } from "../../../gossip/peer-table.ts";
+import { silentPeerEntries } from "../../cluster/membership/failure-detector.ts";
 import { mayBeDisplaced } from "../../state/maintenance/gc.ts";
 import { isDamagedOrRechecking } from "../../state/maintenance/scrub.ts";
 
@@ -22,12 +24,29 @@ export function mayConfirm(node: NodeState, path: VPath, image: ImageId): boolea
   );
 }
 
-export function confirmationPage(
-  node: NodeState,
-  encodedPath: string,
-): { readonly path: VPath; readonly image: ImageId | null } | null {
+type ConfirmationPage = {
+  readonly path: VPath;
+  readonly image: ImageId | null;
+  readonly hostname: string;
+  readonly peers_digest: string | null;
+};
+
+export function confirmationPage(node: NodeState, encodedPath: string): ConfirmationPage | null {
   const path = parseVPath(percentDecode(encodedPath.replace(/\/$/, "")));
   if (path === null || levelOf(path) === 0) return null;
   const held = heldVersionAt(node.catalog, path);
-  return { path, image: held !== null && mayConfirm(node, path, held.image) ? held.image : null };
+  return {
+    path,
+    image: held !== null && mayConfirm(node, path, held.image) ? held.image : null,
+    hostname: node.config.hostname,
+    peers_digest: areAllPeersIdentified(node) ? digestOfPeers(peersOf(node.gossip.view)) : null,
+  };
+}
+
+/** Returns true if `/peers/` accounts for every entry of the peer list, so that `/status/` would reveal no further server. */
+function areAllPeersIdentified(node: NodeState): boolean {
+  const { auth, gossip } = node;
+  return (
+    auth.isPeerListResolved && gossip.view.duplicateIds.size === 0 && silentPeerEntries(node).length === 0
+  );
 }
