@@ -23,6 +23,7 @@ const VERBS_BY_LANE: Readonly<Record<string, readonly string[]>> = {
   down: ["crash"],
   paused: ["pause"],
   links: ["link", "rate", "reset", "halve", "stall"],
+  processors: ["starve"],
   clocks: ["clock"],
   disks: ["slow", "fail", "hang", "rot", "edit", "litter", "mount", "unmount", "remove", "save"],
   members: ["config", "join", "leave", "peers"],
@@ -32,7 +33,7 @@ const VERBS_BY_LANE: Readonly<Record<string, readonly string[]>> = {
 const LANE_ORDER = Object.keys(VERBS_BY_LANE);
 
 /** The verbs that start a lasting fault. `heal all` ends all of these faults except `betray`. */
-const LASTING_VERBS = ["link", "flap", "split", "rate", "slow", "betray"];
+const LASTING_VERBS = ["link", "flap", "split", "rate", "slow", "starve", "betray"];
 
 export function computeFaultLanes(entries: readonly RecordingEntry[]): readonly FaultLane[] {
   const lanes = new Map<string, FaultSpan[]>();

@@ -32,6 +32,7 @@ export function healCluster(cluster: SimulatedCluster): void {
     if (host === undefined || !shouldHeal(name)) continue;
     host.resume();
     host.setSlowness(1);
+    host.starve(0, 0);
     host.unhang();
     restoreFreeSpace(cluster, host);
     unmountVolumes(cluster, host);

@@ -87,7 +87,10 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
     default:
       break;
   }
-  if ((verb.kind === "crash" || verb.kind === "start" || verb.kind === "keep") && verb.host === "*")
+  if (
+    (verb.kind === "crash" || verb.kind === "start" || verb.kind === "keep" || verb.kind === "starve") &&
+    verb.host === "*"
+  )
     return applyToAllServers(cluster, verb);
   if (verb.kind === "keys" && verb.host === "*") return changeKeys(cluster, verb);
   if (verb.kind === "secure" && verb.host === "*") return changeSecurity(cluster, verb);
@@ -157,6 +160,9 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
       recordHit();
       host.setSlowness(verb.factor);
       return true;
+    case "starve":
+      host.starve(verb.factor, verb.factor * verb.compression);
+      return true;
     case "hang":
       host.hang(verb.call, verb.lasting, () => recordHang(world.timeline.now() + verb.lasting));
       return true;
@@ -192,7 +198,10 @@ export function stepClock({ monitor }: SimulatedCluster, host: Host, ms: number)
   host.clock.stepWall(ms);
 }
 
-function applyToAllServers(cluster: SimulatedCluster, verb: VerbOf<"crash" | "start" | "keep">): boolean {
+function applyToAllServers(
+  cluster: SimulatedCluster,
+  verb: VerbOf<"crash" | "start" | "keep" | "starve">,
+): boolean {
   const results = Array.from(cluster.nodes.keys(), (name) => {
     const host = cluster.world.host(name);
     if (verb.kind === "crash" && (host === undefined || host.state() === "down")) return false;

@@ -121,6 +121,12 @@ function writeScript(seed: number, plan: WorldPlan): Script {
     );
     lines.push(...linesOf(FIRST_UPLOAD_MS + below(timeMs - FIRST_UPLOAD_MS + 1), [fault]));
   }
+  if (plan.isStarved === true) {
+    const random = randomFor("starve");
+    const factors = `factor=${random.pick(5, 30, 200)} compression=${random.pick(1, 100)}`;
+    const fault = `starve ${random.pick("*", random.pick(...servers))} ${factors}`;
+    lines.push(...linesOf(FIRST_UPLOAD_MS, [fault]));
+  }
   const lastsMs = Math.max(...features.map((each) => each.lastsMs ?? 0));
   if (lastsMs > 0) lines.push(...linesOf(lastsMs, ["run"]));
   return {

@@ -31,6 +31,8 @@ export type WorldPlan = {
   /** The enabled features by name. The first is the focus. */
   readonly features: ReadonlyMap<string, Feature>;
   readonly faults: readonly string[];
+  /** True if CPU time is scarce from the first upload until the faults end. */
+  readonly isStarved?: boolean;
   /** Options of the `cluster` line. */
   readonly settings: string;
   readonly trees: (random: Random) => TreeFamily;
@@ -56,6 +58,8 @@ export const WORLD_FEATURES: FeatureTable = {
 
 /** One in this many seeds is a large world. The number is prime, so that every shard of a range gets its share. */
 const LARGE_WORLD_INTERVAL = 19;
+/** One in this many seeds has servers with scarce CPU time. The number is prime for the same reason. */
+const STARVED_WORLD_INTERVAL = 23;
 const LARGE_WORLD_MIN = { nodes: 5, lines: 30 };
 /** More servers than one server tracks or considers as block sources. */
 const CROWDED_NODES = 18;
@@ -114,6 +118,7 @@ export function planWorld(seed: number): WorldPlan {
     nodes,
     features,
     faults,
+    isStarved: seed % STARVED_WORLD_INTERVAL === STARVED_WORLD_INTERVAL - 1,
     settings: mergeOptions(
       ...randomSettings(seed),
       ...enabled.toReversed().map(({ settings }) => settings?.(random) ?? ""),

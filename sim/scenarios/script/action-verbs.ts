@@ -441,6 +441,17 @@ export const ACTIONS = {
     printedOption("step", SIGNED_TIME, 0),
     printedOption("drift", integerWord(-500_000, 500_000), 0),
   ),
+  starve: defineGrammar(
+    "makes CPU time scarce: messages and compression queue up, and take this many times as long as on an idle core",
+    hostOrAllArg,
+    requiredOption("factor", integerWord(0, 100_000)),
+    defaultedOption(
+      "compression",
+      integerWord(1, 1_000),
+      1,
+      "a further factor for compression, so that a small image costs as much as a large one",
+    ),
+  ),
   fail: defineGrammar(
     "makes the next disk calls of this kind fail",
     hostArg,

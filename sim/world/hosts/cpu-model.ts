@@ -1,4 +1,4 @@
-/** Models a server with one CPU core, which processes messages in arrival order and spends simulated time on each. */
+/** Models a thread of a server, which processes its work in arrival order and spends simulated time on each item. */
 import type { Timeline } from "./timeline.ts";
 
 /** CPU costs in microseconds, summed over all threads of a server. */
@@ -14,6 +14,12 @@ export type CpuModel = {
   take(bytes: number, run: () => void): void;
   /** Queues an event that costs no CPU time, but must stay in order with the messages. */
   follow(run: () => void): void;
+  /** Queues work that takes this long on an idle core. */
+  work(micros: number, run: () => void): void;
+  /** Multiplies the duration of work that is queued from now on. With 0, such work only waits for the backlog. */
+  setFactor(factor: number): void;
+  /** Forgets the backlog of a process that has exited. The caller must ignore its callbacks. */
+  clear(): void;
   /** Returns the total CPU time used so far, in microseconds. */
   spent(): number;
 };
@@ -28,16 +34,20 @@ export const MEGABYTE_MICROS = 6_000;
 export function createCpuModel(timeline: Timeline, { message, megabyte }: CpuCosts): CpuModel {
   let freeAt = 0;
   let spent = 0;
+  let factor = 1;
 
   function work(micros: number, run: () => void): void {
     spent += micros;
-    freeAt = Math.max(freeAt, timeline.now()) + micros;
+    freeAt = Math.max(freeAt, timeline.now()) + micros * factor;
     timeline.at(freeAt, run);
   }
 
   return {
     take: (bytes, run) => work(message + Math.round((bytes * megabyte) / 1e6), run),
     follow: (run) => work(0, run),
+    work,
+    setFactor: (next) => void (factor = next),
+    clear: () => void (freeAt = 0),
     spent: () => spent,
   };
 }

@@ -147,6 +147,11 @@ export type Host = {
   setTamper(tamper: TrafficInterceptor): void;
   /** Installs a CPU model, so that the process takes simulated time to handle each input. */
   setProcessor(processor: CpuModel): void;
+  /**
+   * Makes CPU time scarce: messages take `factor` times as long as on an idle core, and compression `codecFactor`
+   * times. Each waits in its own queue. With 0, new work takes no time.
+   */
+  starve(factor: number, codecFactor: number): void;
   /** Sets the factor by which the latency of disk calls is multiplied. */
   setSlowness(factor: number): void;
   /** Delays the next disk call of this kind (`*` for any) by `micros`. `onTriggered` is called when that call occurs. */

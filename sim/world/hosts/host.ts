@@ -24,7 +24,7 @@ import type { Crypto } from "../determinism/cached-crypto.ts";
 import { createSimDisk } from "../disk/disk.ts";
 import type { RandomStreams } from "./random-streams.ts";
 import { MachineFailure } from "./machine-failure.ts";
-import type { CpuModel } from "./cpu-model.ts";
+import { type CpuModel, createCpuModel, MEGABYTE_MICROS, MESSAGE_MICROS } from "./cpu-model.ts";
 import type { ConnectionTable } from "../network/connections.ts";
 import type { Network } from "../network/network.ts";
 import { Violation } from "../../invariants/violation.ts";
@@ -86,6 +86,8 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
   let paused = false;
   let slowness = 1;
   let processor: CpuModel | null = null;
+  /** The thread that compresses and decompresses while CPU time is scarce. Otherwise, such jobs run in parallel. */
+  let codecThread: CpuModel | null = null;
   let deferred: (() => void)[] = [];
   let hangs: { readonly call: FsCall["call"] | "*"; readonly micros: number; readonly met: () => void }[] =
     [];
@@ -200,6 +202,11 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
     endpoint.turns.at(timeline.now() + delay, inThisProcess(run));
   }
 
+  function scheduleCodec(bytes: number, level: number, run: () => void): void {
+    if (codecThread === null) schedule(codecMicros(bytes, level), run);
+    else codecThread.work(codecMicros(bytes, level), inThisProcess(run));
+  }
+
   function withEventContext<T>(event: Event, run: () => T): T {
     try {
       return run();
@@ -308,10 +315,10 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
           const compressed = fakeCompress(bytes);
           // Like the real port, recognise incompressible data without delay.
           if (compressed === null) done(null);
-          else schedule(codecMicros(bytes.length, level), () => done(compressed));
+          else scheduleCodec(bytes.length, level, () => done(compressed));
         }),
         decompress: counting((bytes, length, done) =>
-          schedule(codecMicros(length, 0), () => done(fakeDecompress(bytes, length))),
+          scheduleCodec(length, 0, () => done(fakeDecompress(bytes, length))),
         ),
       },
       verifier: {
@@ -396,6 +403,8 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
     ready = false;
     paused = false;
     deferred = [];
+    processor?.clear();
+    codecThread?.clear();
     dialling.clear();
     clock.boot();
     // Drop the connections first. The endpoint's new state (`closed` or `off`) then determines whether the peers learn
@@ -485,6 +494,15 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
     feed: deliver,
     setProcessor(next) {
       processor = next;
+    },
+    starve(factor, codecFactor) {
+      if (factor === 0 && codecThread === null) return;
+      const costs = { message: MESSAGE_MICROS, megabyte: MEGABYTE_MICROS };
+      // The processor stays after the fault, so that new messages cannot overtake its backlog.
+      processor ??= createCpuModel(timeline, costs);
+      processor.setFactor(factor);
+      codecThread = factor === 0 ? null : (codecThread ?? createCpuModel(timeline, costs));
+      codecThread?.setFactor(codecFactor);
     },
     setTamper(next) {
       tamper = next;

@@ -23,6 +23,22 @@ test("the simulated CPU handles messages one at a time, charging a cost per mess
   expect(processor.spent()).toBe(1_300);
 });
 
+test("a factor slows new work, which never overtakes the backlog unless that is cleared", () => {
+  const timeline = createTimeline();
+  const processor = createCpuModel(timeline, { message: 100, megabyte: 0 });
+  const done: string[] = [];
+  const note = (name: string) => (): void => void done.push(`${name} ${timeline.now()}`);
+  processor.setFactor(10);
+  processor.work(30, note("job"));
+  processor.take(0, note("starved"));
+  processor.setFactor(0);
+  processor.take(0, note("healed"));
+  processor.clear();
+  processor.take(0, note("restarted"));
+  timeline.runUntil(SECOND);
+  expect(done).toEqual(["restarted 0", "job 300", "starved 1300", "healed 1300"]);
+});
+
 test.each([runSwarm, runSwarmModel])(
   "the servers' CPU cost limits how fast an image spreads: %#",
   async (run) => {
