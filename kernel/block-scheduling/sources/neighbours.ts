@@ -2,10 +2,11 @@
  * Neighbour selection and block availability: which servers a download follows, and which blocks each of them has
  * announced.
  *
- * Each server follows its successor and predecessor on seven hash rings that are derived from the image ID. All servers
- * compute the same rings, so following is mutual, and an announcement crosses the cluster in a few hops.
+ * Each server follows its successor and predecessor on up to seven hash rings. All servers compute the same rings, so
+ * following is mutual, and an announcement crosses the cluster in a few hops. The rings are the same for every image, so
+ * that successive deployments reuse their connections.
  */
-import type { ImageId, MachineId } from "../../core/model/ids.ts";
+import type { MachineId } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import type { BlockAvailability } from "../../core/wire/messages/message-types.ts";
 import type { BlockSourceId } from "../blocks/block-states.ts";
@@ -15,6 +16,9 @@ import type { BlockSourceId } from "../blocks/block-states.ts";
  * fewer, a server knows of too few blocks to request.
  */
 export const NEIGHBOURS_MAX = 14;
+/** The number for a download of up to `SMALL_SWARM_BYTES_MAX`, for which further connections cost more than they gain. */
+const NEIGHBOURS_MIN = 6;
+const SMALL_SWARM_BYTES_MAX = 32 * 1024 * 1024;
 
 export type Neighbour = {
   /** Bitmap of the blocks that this neighbour has announced. */
@@ -42,24 +46,28 @@ export function newNeighbour(isInOtherZone = false): Neighbour {
   return { have: new Uint8Array(0), hasWholeImage: false, isInOtherZone, hasIndex: false, isExhausted: true };
 }
 
-/** Returns the servers that this server follows for an image. In a small cluster, it follows all of them. */
+/**
+ * Returns the servers that this server follows. In a small cluster, it follows all of them.
+ * @param bytes  the size of the download. A larger one has the same neighbours, and further ones.
+ */
 export function selectNeighbours<T extends { readonly machine: MachineId }>(
   self: MachineId,
   members: readonly T[],
-  image: ImageId,
+  bytes: number,
 ): readonly T[] {
-  if (members.length <= NEIGHBOURS_MAX) return members;
+  const count = bytes > SMALL_SWARM_BYTES_MAX ? NEIGHBOURS_MAX : Math.min(NEIGHBOURS_MAX, NEIGHBOURS_MIN);
+  if (members.length <= Math.min(NEIGHBOURS_MAX, count + 2)) return members;
   const chosen = new Set<T>();
-  const seed = idPrefixOf(image);
-  for (let ring = 0; ring < NEIGHBOURS_MAX / 2; ring++) {
-    const salt = mixHash(seed, ring + 1);
-    const own = mixHash(idPrefixOf(self), salt);
+  const hashes = members.map(({ machine }) => hashOfId(machine));
+  for (let ring = 0; ring < count / 2; ring++) {
+    const salt = mixHash(0x9e3779b1, ring + 1);
+    const own = mixHash(hashOfId(self), salt);
     let successor: T | undefined;
     let predecessor: T | undefined;
     let successorDistance = Infinity;
     let predecessorDistance = Infinity;
-    for (const member of members) {
-      const ahead = (mixHash(idPrefixOf(member.machine), salt) - own) >>> 0;
+    for (const [at, member] of members.entries()) {
+      const ahead = (mixHash(hashes[at] ?? 0, salt) - own) >>> 0;
       if (ahead < successorDistance) [successor, successorDistance] = [member, ahead];
       if (2 ** 32 - ahead < predecessorDistance)
         [predecessor, predecessorDistance] = [member, 2 ** 32 - ahead];
@@ -70,8 +78,11 @@ export function selectNeighbours<T extends { readonly machine: MachineId }>(
   return [...chosen];
 }
 
-function idPrefixOf(id: string): number {
-  return Number.parseInt(id.slice(0, 8), 16);
+/** Hashes the whole ID, because IDs that an operator has numbered differ only in their last digits. */
+function hashOfId(id: MachineId): number {
+  let hash = 0;
+  for (let at = 0; at < id.length; at += 8) hash = mixHash(Number.parseInt(id.slice(at, at + 8), 16), hash);
+  return hash;
 }
 
 function mixHash(a: number, b: number): number {

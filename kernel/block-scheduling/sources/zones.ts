@@ -5,7 +5,7 @@
  * shares. Each requests only its own share from other zones, and gets the rest from its local neighbours. A server that
  * receives nothing for a while may request any block from any zone.
  */
-import type { ImageId, MachineId, MonoMs } from "../../core/model/ids.ts";
+import type { MachineId, MonoMs } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import type { UploadShare } from "../../core/wire/messages/message-types.ts";
 import { selectNeighbours } from "./neighbours.ts";
@@ -56,17 +56,17 @@ export type ZoneNeighbours<T> = {
 export function selectZoneNeighbours<T extends ZonedServer>(
   { machine, zone }: ZonedServer,
   members: readonly T[],
-  image: ImageId,
+  bytes: number,
 ): ZoneNeighbours<T> {
   const own = zone?.toLowerCase();
   const isNear = (each: ZonedServer): boolean => each.zone?.toLowerCase() === own;
   const near = members.filter(isNear);
-  const followed = selectNeighbours(machine, near, image);
+  const followed = selectNeighbours(machine, near, bytes);
   if (near.length === members.length) return { near: followed, far: [], part: null };
   const far = selectNeighbours(
     machine,
     members.filter((each) => !isNear(each)),
-    image,
+    bytes,
   ).slice(0, OTHER_ZONE_NEIGHBOURS);
   const part = near.filter((each) => each.machine < machine).length;
   return { near: followed, far, part: { part, parts: near.length + 1 } };

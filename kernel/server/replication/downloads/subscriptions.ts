@@ -45,7 +45,9 @@ export function subscribeToNeighbours(node: NodeState, download: Download): void
   const { path, pending, neighbours } = download;
   const members = peersServing(node.gossip.view, path).filter((peer) => supportsFeature(peer, "follow"));
   const self = { machine: node.config.machine, zone: node.config.settings.zone };
-  const { near, far, part } = selectZoneNeighbours(self, members, pending.image);
+  const { index, blocks } = download;
+  const bytes = index === null ? 0 : (blocks.length * index.totalBytes) / Math.max(1, index.blockCount);
+  const { near, far, part } = selectZoneNeighbours(self, members, bytes);
   setCrossZoneShare(download.crossZone, part);
   for (const peer of [...near, ...far]) {
     const { address } = peer;
