@@ -46,6 +46,7 @@ import {
   bestSource,
   hasViableSource,
   mayHaveSlice,
+  restartShare,
   updateSources,
 } from "./sources/source-selection.ts";
 import { awaitsSharedIndex, indexLimitFor } from "./sources/index-sharing.ts";
@@ -275,7 +276,7 @@ export function openSlots(download: Download, index: PackedIndex, view: Download
   download.lastProgressAt = view.now;
   download.phase = { kind: "blocks" };
   countCopies(download.neighbours, index);
-  for (const source of download.sources.values()) source.scanPosition = 0;
+  download.sources.forEach(restartShare);
 }
 
 function planBlocks(download: Download, view: DownloadContext, out: DownloadOutput[]): void {

@@ -17,6 +17,7 @@ import type { PackedIndex } from "../core/index/packed.ts";
 import type { MonoMs } from "../core/model/ids.ts";
 import { type Prng, randomBelow } from "../core/base/prng.ts";
 import { buildBatch } from "./blocks/request-batches.ts";
+import { isDeltaCandidate } from "./deltas/delta-policy.ts";
 import { neighbourTimeoutMsOf, otherSharesDelayMsOf } from "./sources/neighbour-timeout.ts";
 import { type Neighbour, hasBlock } from "./sources/neighbours.ts";
 import {
@@ -28,7 +29,12 @@ import {
 } from "./sources/image-shares.ts";
 import { type BlockSlots, countSlots, isWanted, wantedSlots } from "./blocks/block-states.ts";
 import { type DownloadSource, typicalResponseMs } from "./sources/source-selection.ts";
-import { longRequestBlocks, inFlightLimitOf, acceptsLongRequests } from "./sources/request-sizing.ts";
+import {
+  hasLongPieces,
+  longRequestBlocks,
+  inFlightLimitOf,
+  acceptsLongRequests,
+} from "./sources/request-sizing.ts";
 import {
   type BlockSchedulerState,
   type Download,
@@ -101,16 +107,12 @@ function requestOwnShare(
   );
   // The first response decides between short and long pieces. More requests before it would fragment the long ones.
   const isProbing =
-    !source.hasResponded &&
-    !download.isCompressible &&
-    download.deltas.kind !== "active" &&
-    view.supportsCompression(source.holder);
+    !source.hasResponded && !download.isCompressible && view.supportsCompression(source.holder);
   while (hasClientCapacity(source, batchSize) && !isFull(download, slots, view)) {
-    if (isProbing && source.inflight > 0) return;
-    const pieces = (source.pieces ??= pieceLayoutOf(index, source.part, download.isCompressible));
+    const pieces = (source.pieces ??= pieceLayoutOf(index, source.part, hasLongPieces(download)));
     const nextSlot = (): number | null => nextInOwnShare(download, slots, source, pieces);
     const slot = nextSlot();
-    if (slot === null) return;
+    if (slot === null || (isProbing && source.inflight > 0 && !isDeltaCandidate(download, slot))) return;
     // If the whole image is our share, runs may cross pieces. Adjacent blocks compress better and need fewer writes.
     const isRare = (block: number): boolean => download.neighbours.copies[block] === 0;
     const pieceOf = (block: number): number => Math.floor(block / pieces.blocks);
@@ -195,7 +197,7 @@ function requestOtherShares(
     const next = pickRarestBlock(download, slots, null, view.prng);
     return next !== null && copiesOf(download.blocks[next] ?? 0) === 0 ? next : null;
   };
-  const pieces = (source.pieces ??= pieceLayoutOf(index, source.part, download.isCompressible));
+  const pieces = (source.pieces ??= pieceLayoutOf(index, source.part, hasLongPieces(download)));
   const pieceOf = (block: number): number => Math.floor(block / pieces.blocks);
   const batchSize = batchSizeForSource(
     download,

@@ -22,6 +22,7 @@ import { MASK_WHOLE } from "../../core/wire/packets/packet-codec.ts";
 import { printHintPath } from "../../core/index/blocks/location-hint.ts";
 import { pieceLayoutOf, positionInShare } from "../sources/image-shares.ts";
 import {
+  allStored,
   markWriting,
   markRequestFailed,
   type BlockSourceId,
@@ -39,6 +40,7 @@ import {
   longRequestBlocks,
   acceptsLongRequests,
   markCompressible,
+  hasLongPieces,
 } from "../sources/request-sizing.ts";
 import {
   type DownloadRequestPurpose,
@@ -428,7 +430,9 @@ export function recordStoredBlocks(
   // A block arrived, so restart the timer that runs after the download loses its source. The servers may still be able
   // to complete the image among themselves.
   if (download.sourceLostSince !== null) download.sourceLostSince = view.now;
-  if (isSliceDone) out.push({ kind: "progress", download });
+  // Followers learn of blocks from announcements, so the next gossip round is soon enough for a slice.
+  const isAnnounced = download.neighbours.all.size > 0 && download.scheduler.coversAllSources;
+  if (isSliceDone && (!isAnnounced || allStored(slots))) out.push({ kind: "progress", download });
   return blocks;
 }
 
@@ -440,7 +444,7 @@ export function queueDuplicateCopies({ duplicates }: Download, block: number): v
 
 /** Rewinds the scheduler's search positions, so that a requeued block can be requested from any source again. */
 export function rewindScheduler(download: Download, block: number): void {
-  const { index, neighbours, sources, crossZone, isCompressible } = download;
+  const { index, neighbours, sources, crossZone } = download;
   resetExhaustedNeighbours(neighbours);
   if (index === null) return;
   rewindCrossZoneScan(crossZone, index, block);
@@ -448,6 +452,6 @@ export function rewindScheduler(download: Download, block: number): void {
     if (source.client && source.scanPosition > 0)
       source.scanPosition = Math.min(
         source.scanPosition,
-        positionInShare(pieceLayoutOf(index, source.part, isCompressible), block),
+        positionInShare(pieceLayoutOf(index, source.part, hasLongPieces(download)), block),
       );
 }

@@ -15,7 +15,7 @@ import { startDeltaBatch } from "../deltas/delta-batch.ts";
 import { isDeltaCandidate, suppliesDeltas } from "../deltas/delta-policy.ts";
 import { type Download, type DownloadContext, type DownloadOutput, slotOf } from "../download-state.ts";
 import { longPieceBlocksOf, longPieceUnitsOf } from "../sources/image-shares.ts";
-import { usesLongPieces } from "../sources/request-sizing.ts";
+import { requestsWholePieces } from "../sources/request-sizing.ts";
 import type { DownloadSource } from "../sources/source-selection.ts";
 import { type BlockSlots, isWanted } from "./block-states.ts";
 import { buildBlockRequest, markSlotRequested, requestSlots } from "./block-transfer.ts";
@@ -67,7 +67,7 @@ export function buildBatch(
     isWanted(slots, slot) &&
     !(hasDeltas && isDeltaCandidate(download, slot)) &&
     isAvailable(blocks[slot] ?? 0);
-  if (usesLongPieces(download) && batchSize >= longPieceUnitsOf(index)) {
+  if (requestsWholePieces(download) && batchSize >= longPieceUnitsOf(index)) {
     const piece = gatherLongPiece(download, index, slots, chosen, { source, nextSlot, isOpen }, view);
     return [buildBlockRequest(download, piece, source, view)];
   }

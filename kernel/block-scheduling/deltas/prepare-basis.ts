@@ -13,6 +13,7 @@ import {
   type DownloadOutput,
   hasStored,
 } from "../download-state.ts";
+import { restartShare } from "../sources/source-selection.ts";
 import type { ActiveDeltas } from "./delta-state.ts";
 
 /**
@@ -49,9 +50,11 @@ export function decideOnDeltas(
     strikes: new Map(),
     misses: new Map(),
   };
+  download.sources.forEach(restartShare);
 }
 
 export function declineDeltas(download: Download): void {
+  if (download.deltas.kind === "active") download.sources.forEach(restartShare);
   download.deltas = { kind: "unused" };
 }
 

@@ -5,6 +5,7 @@
  * that have the data, and slow those further. The timeout is therefore a multiple of this download's slowest step.
  */
 import { type Download, SOURCE_FALLBACK_MS } from "../download-state.ts";
+import { hasLongPieces } from "./request-sizing.ts";
 
 /** A block may pass several servers before a neighbour announces it. */
 const STEPS_AWAITED = 4;
@@ -12,20 +13,16 @@ const STEPS_AWAITED = 4;
 const LARGE_STEP_MS = 500;
 const TIMEOUT_MS_MAX = 15_000;
 
-function hasLargeSteps({ deltas, isCompressible }: Download): boolean {
-  return deltas.kind === "active" || isCompressible;
-}
-
 /** Returns how long a download may go without a new block before it also uses sources that announced none. */
 export function neighbourTimeoutMsOf(download: Download): number {
-  const ms = (hasLargeSteps(download) ? LARGE_STEP_MS : 0) + STEPS_AWAITED * download.slowestStepMs;
+  const ms = (hasLongPieces(download) ? LARGE_STEP_MS : 0) + STEPS_AWAITED * download.slowestStepMs;
   return Math.min(TIMEOUT_MS_MAX, Math.max(SOURCE_FALLBACK_MS, ms));
 }
 
 /** Returns how long a server that has its own share waits before it requests other shares from the uploader. */
 export function otherSharesDelayMsOf(download: Download, uploaderResponseMs: number): number {
   const ms = STEPS_AWAITED * uploaderResponseMs;
-  return hasLargeSteps(download) ? Math.max(ms, neighbourTimeoutMsOf(download)) : ms;
+  return hasLongPieces(download) ? Math.max(ms, neighbourTimeoutMsOf(download)) : ms;
 }
 
 export function recordStepTime(download: Download, ms: number): void {

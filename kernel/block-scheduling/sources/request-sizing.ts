@@ -63,11 +63,16 @@ const COMPRESSED_REQUESTS_MIN = 2;
 export function markCompressible(download: Download): void {
   if (download.isCompressible) return;
   download.isCompressible = true;
-  for (const source of download.sources.values()) restartShare(source);
+  download.sources.forEach(restartShare);
+}
+
+/** Returns true if the uploader's shares consist of long pieces. Call `restartShare` whenever the result may change. */
+export function hasLongPieces({ isCompressible, deltas }: Download): boolean {
+  return isCompressible || deltas.kind === "active";
 }
 
 /** Returns true if the download's requests cover whole long pieces, so that neighbours can forward the responses. */
-export function usesLongPieces({ isCompressible, neighbours }: Download): boolean {
+export function requestsWholePieces({ isCompressible, neighbours }: Download): boolean {
   return isCompressible && neighbours.all.size > 0;
 }
 
@@ -129,7 +134,7 @@ export function longRequestBlocks(
       : (ratio * BLOCKS_RESPONSE_BYTES_MAX) / CREDIT_UNIT_BYTES,
     slots.count / COMPRESSED_REQUESTS_MIN,
   );
-  const forPieces = index !== null && usesLongPieces(download) ? longPieceUnitsOf(index) : 0;
+  const forPieces = index !== null && requestsWholePieces(download) ? longPieceUnitsOf(index) : 0;
   return Math.floor(Math.min(Math.max(forSpeed, forRatio, forPieces), capacityPerRequest));
 }
 
@@ -143,7 +148,7 @@ export function acceptsLongRequests(
 ): boolean {
   if (!view.supportsLongResponses(holder)) return false;
   // A shorter request would make a busy source read and compress blocks that it could have forwarded.
-  if (usesLongPieces(download)) return failures === 0 && responseMs < view.limits.requestMs;
+  if (requestsWholePieces(download)) return failures === 0 && responseMs < view.limits.requestMs;
   const isCpuBound =
     view.compressionRatioOf(holder) >= COMPRESSIBLE_RATIO_MIN ||
     (view.linkSpeedOf(holder) ?? 0) >= FAST_LINK_SPEED;
