@@ -46,8 +46,10 @@ import {
 } from "../../crypto/tls/dialler.ts";
 
 const CLOSE_GRACE_MS = 1_000; // A busy 0.6.12 client may need this long to register a new connection.
-const PING_MS = 1_000; // Version 0.6.12 drops a connection after 5 s of silence.
-const SILENCE_TIMEOUT_MS = 5_000; // We drop silent connections after the same time as 0.6.12.
+const PING_MS = 1_000; // The interval at which connections are examined.
+/** One ping and its pong prove to both sides that the connection is alive, so neither pings again for this long. */
+const PING_AGE_MS = 1_500;
+const SILENCE_TIMEOUT_MS = 5_000; // Both 0.6.12 and we drop a connection after this much silence.
 const HANDSHAKE_TIMEOUT_MS = 3_000; // Allows for two retransmissions of a lost SYN.
 const SEND_QUEUE_BYTES = 512 * 1024; // With more queued than this, we stop reading new requests.
 const SEND_QUEUE_FRAMES = 64; // A separate limit, because each frame has a memory overhead.
@@ -135,6 +137,8 @@ type WebSocketConnection = {
   /** The remote host. Incoming IPv6 addresses are grouped by /64 prefix, since one machine may own the whole prefix. */
   readonly host: string;
   lastSeenAt: number;
+  /** When either side last sent a ping. */
+  pingedAt: number;
   /** Total bytes sent on this connection when the ping timer last fired. */
   sentBytes: number;
   /** Number of bytes received so far of the current, incomplete message, not counting pings and pongs. */
@@ -181,8 +185,12 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
   /** When we last accepted a connection from a client that offers no features, as 0.6.12 does. */
   let lastLegacyAcceptAt = Number.NEGATIVE_INFINITY;
 
+  let lastPingRoundAt = performance.now();
   const pingTimer = setInterval(() => {
     const now = performance.now();
+    // While this process did not run, it read nothing, so that time is not the peers' silence.
+    const pausedMs = Math.max(0, now - lastPingRoundAt - 2 * PING_MS);
+    lastPingRoundAt = now;
     for (const link of links.values()) {
       if (link.socket.readyState !== WebSocket.OPEN) continue;
       if (link.partialBytes > PARTIAL_ALLOWANCE_BYTES && now - link.lastSeenAt < PING_MS)
@@ -193,9 +201,11 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       // We have paused reading from this peer, but it is still consuming what we send, so it is alive.
       if (link.socket.isPaused && sentBytes > link.sentBytes) link.lastSeenAt = now;
       link.sentBytes = sentBytes;
+      link.lastSeenAt = Math.min(now, link.lastSeenAt + pausedMs);
       if (now - link.lastSeenAt > SILENCE_TIMEOUT_MS) {
         terminate(link, "silent");
-      } else {
+      } else if (now - link.pingedAt >= PING_AGE_MS) {
+        link.pingedAt = now;
         link.socket.ping();
       }
     }
@@ -315,6 +325,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       conn,
       host,
       lastSeenAt: performance.now(),
+      pingedAt: performance.now(),
       sentBytes: 0,
       partialBytes: 0,
       budget: unsolicitedBudget,
@@ -325,6 +336,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     const control = (data: Buffer) =>
       setPartialBytes(link, link.partialBytes - data.length - CONTROL_HEAD_BYTES);
     socket.on("ping", control);
+    socket.on("ping", () => (link.pingedAt = performance.now()));
     socket.on("ping", createPonger(socket));
     socket.on("pong", control);
     socket.on("message", (data, isBinary) => {

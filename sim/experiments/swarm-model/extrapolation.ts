@@ -51,7 +51,7 @@ export function extrapolateStartup(measured: SwarmStartup, options: SwarmOptions
     const { near, far } = selectZoneNeighbours(
       member,
       members.filter((each) => each !== member),
-      index.image,
+      index.totalBytes,
     );
     for (const { address: of } of [...near, ...far]) {
       const at = timeline.now() + sample(delays.follows);

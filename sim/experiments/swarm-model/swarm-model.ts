@@ -291,7 +291,7 @@ export function simulateBlockTransfer(
 
   for (const { start, download } of servers) {
     const others = starts.filter((each) => each !== start);
-    setCrossZoneShare(download.crossZone, selectZoneNeighbours(start, others, index.image).part);
+    setCrossZoneShare(download.crossZone, selectZoneNeighbours(start, others, index.totalBytes).part);
   }
   for (const { by, of, at } of follows) {
     const [server, other] = [byAddress.get(by), byAddress.get(of)];
