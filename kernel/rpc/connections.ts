@@ -79,6 +79,8 @@ type Conn<Tag> = {
   nextRequest: RequestId;
   /** The slowest recent response time, for `request-timeout.ts`. */
   slowestResponseMs: number;
+  /** Number of calls to `takeIdleConnections` since we last sent a message. */
+  idleRounds: number;
   /** Number of incoming requests that we have not responded to yet. */
   incomingRequests: number;
   /** Number of malformed frames received. A few are tolerated, but many indicate an attack. */
@@ -106,6 +108,9 @@ export type ConnectionTable<Tag> = {
 
 /** Maximum number of addresses for which we remember a reconnection backoff. The oldest is evicted first. */
 const FAILURES_MAX = 4_096;
+/** This many outgoing connections stay open while idle, which covers the neighbours of a small download. */
+const IDLE_CONNECTIONS_MAX = 8;
+const IDLE_ROUNDS_MIN = 10;
 /** How long after its timeout the response to a request is still awaited. */
 const LATE_RESPONSE_MS = 80_000;
 /** A connection is closed after this many malformed frames. */
@@ -152,6 +157,29 @@ export function connectionTo<Tag>(
   table.dialled.set(address, conn);
   out.push({ kind: "dial", conn, address });
   return conn;
+}
+
+/**
+ * Returns the outgoing connections to close, longest idle first. Call it once per gossip round. Every open connection
+ * costs keep-alive traffic, so a server must not accumulate one to each of its peers.
+ * @param isNeeded  returns true for a connection on which notifications are awaited
+ */
+export function takeIdleConnections<Tag>(
+  { conns, dialled }: ConnectionTable<Tag>,
+  isNeeded: (id: ConnId) => boolean,
+): readonly ConnId[] {
+  if (dialled.size <= IDLE_CONNECTIONS_MAX) return [];
+  const idle: { readonly id: ConnId; readonly rounds: number }[] = [];
+  for (const id of dialled.values()) {
+    const conn = conns.get(id);
+    if (conn?.open !== true || conn.calls.size > 0 || isNeeded(id)) continue;
+    conn.idleRounds += 1;
+    if (conn.idleRounds >= IDLE_ROUNDS_MIN) idle.push({ id, rounds: conn.idleRounds });
+  }
+  return idle
+    .sort((a, b) => b.rounds - a.rounds)
+    .slice(0, dialled.size - IDLE_CONNECTIONS_MAX)
+    .map(({ id }) => id);
 }
 
 export function mayDial<Tag>(table: ConnectionTable<Tag>, address: Address, now: MonoMs): boolean {
@@ -249,6 +277,7 @@ export function sendRpcMessage<Tag>(
 ): number {
   const conn = table.conns.get(id);
   if (conn === undefined) return 0;
+  conn.idleRounds = 0;
   const bytes = encodeFrame(downgradeForPeer(conn, message));
   if (message.kind === "response" && supportsFeature(conn, "compression"))
     conn.compression.arrivals.delete(message.id);
@@ -393,6 +422,7 @@ function newConn<Tag>(address: Address, side: ConnSide, open: boolean, openedAt:
     calls: new Map(),
     nextRequest: 1,
     slowestResponseMs: 0,
+    idleRounds: 0,
     incomingRequests: 0,
     malformedFrames: 0,
     compression: {

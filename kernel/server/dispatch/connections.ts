@@ -38,6 +38,7 @@ import {
   isConnOpen,
   proofOf,
   sendRpcMessage,
+  takeIdleConnections,
 } from "../../rpc/connections.ts";
 import { recordResponseTime } from "../../rpc/request-timeout.ts";
 import {
@@ -79,6 +80,16 @@ export function handleConnectionClosed(node: NodeState, conn: ConnId): void {
     }
   }
   if (images.length > 0) trackOrphanedDownloads(node);
+}
+
+/** Closes surplus idle connections. They are forgotten at once, so that no request is sent on a closing connection. */
+export function closeIdleConnections(node: NodeState): void {
+  const isFollowed = (conn: ConnId): boolean =>
+    [...node.downloads.subscriptions.outgoing.values()].some((each) => each.conn === conn);
+  for (const conn of takeIdleConnections(node.connections, isFollowed)) {
+    node.effects.push({ kind: "close", conn });
+    handleConnectionClosed(node, conn);
+  }
 }
 
 export function handleFrame(node: NodeState, conn: ConnId, bytes: Uint8Array): void {

@@ -47,7 +47,7 @@ import { checkPeerModes } from "../cluster/auth/peer-modes.ts";
 import { checkPeerKeys } from "../cluster/auth/key-problems.ts";
 import { closeExpiredConnections } from "../cluster/auth/revocation.ts";
 import { reviewVoters } from "../replication/votes/votes.ts";
-import { handleRequestFailure } from "./connections.ts";
+import { closeIdleConnections, handleRequestFailure } from "./connections.ts";
 
 /** Returns the earliest time at which the server has timed work to do and needs a `wake` event. */
 export function wakeAt(node: NodeState): MonoMs {
@@ -125,6 +125,7 @@ function runRound(node: NodeState): void {
   recheckStartupProblems(node);
   rescanPartlyRead(node);
   closeStuckConnections(node);
+  closeIdleConnections(node);
   evictCompressed(node.downloads.compressed, node.now.mono);
   runRetention(node);
   enforceVersionLimits(node);
