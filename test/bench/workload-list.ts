@@ -13,6 +13,7 @@ import { rateLimitedLinksBenchmark } from "./rows/rate-limited-links.ts";
 import { fileCountBenchmark } from "./rows/file-count-scaling.ts";
 import { realDataBenchmarks } from "./rows/real-data-traffic.ts";
 import { clusterUpdateBenchmark } from "./rows/cluster-update-traffic.ts";
+import { clusterSizeBenchmarks } from "./rows/cluster-size-scaling.ts";
 import { mountBenchmarks } from "./rows/mount-reads.ts";
 import { serverCountBenchmarks } from "./rows/server-count-scaling.ts";
 import { smallUploadBenchmarks } from "./rows/small-upload-latency.ts";
@@ -31,6 +32,7 @@ export const BENCHMARK_GROUPS: readonly BenchmarkGroup[] = [
   insertionBenchmark,
   ...realDataBenchmarks,
   clusterUpdateBenchmark,
+  ...clusterSizeBenchmarks,
   smallUploadBenchmarks,
   serverStartupBenchmarks,
   serverCountBenchmarks,

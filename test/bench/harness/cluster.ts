@@ -21,7 +21,7 @@ import {
 } from "./process-usage.ts";
 import { type RunCost, sumCosts } from "../results.ts";
 
-const PEER_DISCOVERY_TIMEOUT_MS = 60_000;
+const PEER_DISCOVERY_TIMEOUT_MS = 120_000;
 const IMAGES_TIMEOUT_MS = 600_000; // Long enough to start with 100,000 images, or to download several hundred.
 const SETTLE_MS = 300; // Wait this long after the client exits, so that the servers' remaining work is measured too.
 /** Client flags that treat all servers as one cluster and wait until every server has the image. */
@@ -272,7 +272,7 @@ export class BenchCluster extends ServerProcesses {
       const page = (await this.page(server)) as { peers?: { known?: number } };
       if ((page.peers?.known ?? 0) >= count) return;
       if (performance.now() > deadline) throw new Error(`server ${server} has not discovered its peers`);
-      await pause(50);
+      await pause(Math.max(50, 10 * count)); // All servers are polled at once.
     }
   }
 }

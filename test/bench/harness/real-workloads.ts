@@ -26,11 +26,19 @@ const TIME_BEFORE = 1_700_000_000;
 const TIME_AFTER = TIME_BEFORE + 86_400;
 
 export const REAL_WORKLOADS: Readonly<Record<string, RealWorkload>> = {
-  docs: { title: "Python 3.11 HTML documentation, then one line changed in every page", create: pythonDocs },
+  docs: {
+    title: "Python 3.11 HTML documentation, then one line changed in every page",
+    create: debianDocs("python3.11-doc", "python3.11", "</title>", " (build 2)</title>"),
+  },
   javascript: npmReleases("typescript", "5.6.3", "5.7.2"),
   bundles: npmReleases("mermaid", "11.4.0", "11.4.1", "dist/chunks/mermaid.esm.min", ".mjs"),
   json: npmReleases("@mdn/browser-compat-data", "5.6.20", "5.6.21", "", "data.json"),
   translations: npmReleases("cldr-localenames-modern", "44.1.0", "45.0.0", "main"),
+};
+
+export const POSTGRESQL_DOCS: RealWorkload = {
+  title: "PostgreSQL 15 HTML documentation, then a comment inserted into every page",
+  create: debianDocs("postgresql-doc-15", "postgresql-doc-15", "<body", "<!-- built on 2 March --><body"),
 };
 
 /** Creates both versions. Unchanged files keep their modification time, which is the best case for rsync. */
@@ -71,14 +79,22 @@ function npmReleases(name: string, first: string, second: string, directory = ""
   };
 }
 
-function pythonDocs(before: string, after: string, scratch: string): void {
-  const archive = download(scratch, "python3.11-doc_", "apt-get", "download", "python3.11-doc");
-  run(scratch, "dpkg-deb", "--extract", archive, "unpacked");
-  const site = join(scratch, "unpacked/usr/share/doc/python3.11/html");
-  for (const target of [before, after])
-    cpSync(site, target, { recursive: true, filter: (path) => !lstatSync(path).isSymbolicLink() });
-  for (const page of filesIn(after).filter((file) => file.endsWith(".html")))
-    writeFileSync(page, readFileSync(page, "latin1").replace("</title>", " (build 2)</title>"), "latin1");
+/** Takes the HTML manual from a Debian package. The second version replaces the first `text` in every page. */
+function debianDocs(
+  name: string,
+  directory: string,
+  text: string,
+  replacement: string,
+): RealWorkload["create"] {
+  return (before, after, scratch) => {
+    const archive = download(scratch, `${name}_`, "apt-get", "download", name);
+    run(scratch, "dpkg-deb", "--extract", archive, "unpacked");
+    const site = join(scratch, "unpacked/usr/share/doc", directory, "html");
+    for (const target of [before, after])
+      cpSync(site, target, { recursive: true, filter: (path) => !lstatSync(path).isSymbolicLink() });
+    for (const page of filesIn(after).filter((file) => file.endsWith(".html")))
+      writeFileSync(page, readFileSync(page, "latin1").replace(text, replacement), "latin1");
+  };
 }
 
 /** Returns the path of the archive whose name starts with `prefix`, and runs the command first if it is missing. */

@@ -1,11 +1,12 @@
 /**
  * Builds a virtual network of hosts joined by a bridge. Each host has its own network namespace and a link that is
- * rate-limited in both directions.
+ * rate-limited in both directions, unless the caller needs only the byte counters.
  *
  * Use it only within the namespaces of `inside.ts`: nothing here cleans up, because Linux does so when those namespaces
  * are destroyed.
  */
 import { execFileSync, spawnSync } from "node:child_process";
+import { readFileSync } from "node:fs";
 import type { BenchNetwork } from "../harness/cluster.ts";
 
 export const LINK_BITS_PER_SECOND = 50e6;
@@ -29,28 +30,63 @@ export type RateLimitedNetwork = BenchNetwork & {
   clientResent(): number;
 };
 
+/** The total bytes that a host has sent and received over its link, including headers. */
+export type LinkTraffic = { readonly sent: number; readonly received: number };
+
 export function createRateLimitedNetwork(servers: number): RateLimitedNetwork {
+  const delays = createBridge(servers).flatMap((host) => [
+    limitRate(["tc"], portOf(host)),
+    limitRate(["tc", "-n", namespaceOf(host)], "eth0"),
+  ]);
+  return {
+    addressOf,
+    commandPrefix,
+    hub: addressOf(HUB),
+    hasDelay: delays.every(Boolean),
+    clientSent: () => trafficOf(0).sent,
+    clientResent: () => countRetransmits(namespaceOf(0)) * SEGMENT_BYTES,
+  };
+}
+
+/** Creates links without a rate limit, for up to 251 servers. */
+export function createUnlimitedNetwork(servers: number): BenchNetwork {
+  const hosts = createBridge(servers);
+  for (const host of hosts) pinNeighbours(host, hosts);
+  return { addressOf, commandPrefix };
+}
+
+/** Reads the counters of the host's bridge port, which receives what the host sends. */
+export function trafficOf(host: Host): LinkTraffic {
+  const line = new RegExp(`^ *${portOf(host)}: *(.*)`, "m").exec(readFileSync("/proc/net/dev", "latin1"));
+  const fields = line?.[1]?.split(/ +/) ?? [];
+  return { sent: Number(fields[0]), received: Number(fields[8]) };
+}
+
+const HUB: Host = 253;
+
+function createBridge(servers: number): readonly Host[] {
   ip("link", "set", "lo", "up");
   ip("link", "add", "br0", "type", "bridge");
   ip("address", "add", `${addressOf(HUB)}/24`, "dev", "br0");
   ip("link", "set", "br0", "up");
   const hosts = Array.from({ length: servers + 1 }, (_, host) => host);
   for (const host of hosts) attachHost(host);
-  const delays = hosts.flatMap((host) => [
-    limitRate(["tc"], portOf(host)),
-    limitRate(["tc", "-n", namespaceOf(host)], "eth0"),
-  ]);
-  return {
-    addressOf,
-    commandPrefix: (where) => ["ip", "netns", "exec", namespaceOf(where === "client" ? 0 : where)],
-    hub: addressOf(HUB),
-    hasDelay: delays.every(Boolean),
-    clientSent: () => bytesReceivedBy(portOf(0)),
-    clientResent: () => countRetransmits(namespaceOf(0)) * SEGMENT_BYTES,
-  };
+  return hosts;
 }
 
-const HUB: Host = 253;
+function commandPrefix(where: Host | "client"): readonly string[] {
+  return ["ip", "netns", "exec", namespaceOf(where === "client" ? 0 : where)];
+}
+
+/** All namespaces share one ARP table of 1,024 dynamic entries, which 33 hosts overflow. Permanent entries do not count. */
+function pinNeighbours(host: Host, hosts: readonly Host[]): void {
+  const macOf = (each: Host): string => `02:00:00:00:00:${each.toString(16).padStart(2, "0")}`;
+  const entries = hosts
+    .filter((each) => each !== host)
+    .map((each) => `neigh replace ${addressOf(each)} lladdr ${macOf(each)} dev eth0 nud permanent\n`);
+  const input = `link set eth0 address ${macOf(host)}\n${entries.join("")}`;
+  execFileSync("ip", ["-n", namespaceOf(host), "-batch", "-"], { input });
+}
 
 /** Returns a host's IP address. The client (host 0) uses 10.78.0.252. */
 function addressOf(host: Host): string {
@@ -83,14 +119,6 @@ function limitRate(command: readonly [string, ...string[]], device: string): boo
   const rate = ["tbf", "rate", String(LINK_BITS_PER_SECOND), "burst", BURST, "latency", QUEUE_LATENCY];
   execFileSync(program, [...args, ...parentArgs, ...rate]);
   return delay.status === 0;
-}
-
-/** Returns the bytes received by a bridge port, which equals the bytes sent by the host attached to it. */
-function bytesReceivedBy(device: string): number {
-  const [link] = JSON.parse(ip("-s", "-j", "link", "show", "dev", device)) as readonly [
-    { readonly stats64: { readonly rx: { readonly bytes: number } } },
-  ];
-  return link.stats64.rx.bytes;
 }
 
 function countRetransmits(namespace: string): number {
