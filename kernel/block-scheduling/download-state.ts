@@ -426,6 +426,11 @@ export function commitStatusOf(download: Download | undefined): "running" | "fai
   return download?.phase.kind === "resting" && download.phase.again === "commit" ? "failed" : null;
 }
 
+/** Returns true if the download has neighbours, and all servers among its sources exchange block announcements. */
+export function isAnnouncing({ neighbours, scheduler }: Download): boolean {
+  return neighbours.all.size > 0 && scheduler.coversAllSources;
+}
+
 export function hasStored(download: Download, block: number): boolean {
   return ((download.stored[block >> 3] ?? 0) & (1 << (block & 7))) !== 0;
 }

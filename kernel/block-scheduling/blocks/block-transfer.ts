@@ -49,6 +49,7 @@ import {
   type DownloadOutput,
   type DownloadContext,
   downloadLocationOf,
+  isAnnouncing,
   slotOf,
 } from "../download-state.ts";
 import { isDeltaCandidate, suppliesDeltas } from "../deltas/delta-policy.ts";
@@ -431,8 +432,7 @@ export function recordStoredBlocks(
   // to complete the image among themselves.
   if (download.sourceLostSince !== null) download.sourceLostSince = view.now;
   // Followers learn of blocks from announcements, so the next gossip round is soon enough for a slice.
-  const isAnnounced = download.neighbours.all.size > 0 && download.scheduler.coversAllSources;
-  if (isSliceDone && (!isAnnounced || allStored(slots))) out.push({ kind: "progress", download });
+  if (isSliceDone && (!isAnnouncing(download) || allStored(slots))) out.push({ kind: "progress", download });
   return blocks;
 }
 

@@ -6,7 +6,7 @@ import { unreachable } from "../../core/base/assert.ts";
 import { basesOf, stableImageAt, getEntry, headOf } from "../../reconciliation/catalog.ts";
 import type { Event } from "../../boundary/event.ts";
 import { type Features, supportsFeature } from "../../core/features/feature.ts";
-import { progressMask } from "../../block-scheduling/download-state.ts";
+import { isAnnouncing, progressMask } from "../../block-scheduling/download-state.ts";
 import { setInSyncMessage } from "../../gossip/state.ts";
 import { type LocalGossipState, isIdleMessage, sendConfig, sendTo } from "../../gossip/rounds.ts";
 import {
@@ -104,6 +104,9 @@ export function gossipPayloadOf(node: NodeState): LocalGossipState {
   }
   return {
     inProgress,
+    isProgressAnnounced: [...node.downloads.running.values()].every(
+      (download) => isAnnouncing(download) && download.sourceLostSince === null,
+    ),
     watching: [...node.receipts.paths.keys()],
     ...deletedImages(node),
     baseDirs: basesOf(node.catalog).flatMap((base) => {
