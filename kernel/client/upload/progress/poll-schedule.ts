@@ -16,13 +16,16 @@ import { serversMissingImage } from "../cluster/report-server-lists.ts";
 import { isLargeAndActive } from "../cluster/large-cluster.ts";
 import type { UploaderState, UploadTransfer } from "../state.ts";
 
-/** Maximum number of polls in flight, so that slow servers are polled less often. Larger clusters are polled in rotation. */
-const POLLS_IN_FLIGHT_MAX = 16;
+/**
+ * Maximum number of polls per round, including those still in flight, so that slow servers are polled less often. Larger
+ * clusters are polled in rotation.
+ */
+const POLLS_PER_ROUND_MAX = 16;
 /** The number of servers in the sample of a large cluster. Each round polls one of them. */
 const SAMPLE_SIZE = 2;
 /** Number of consecutive failed polls after which a server counts as unreachable. A single response may just be late. */
 export const POLL_FAILURES_MAX = 2;
-/** Number of rounds in which every fetching server is polled once, unless `POLLS_IN_FLIGHT_MAX` prevents it. */
+/** Number of rounds in which every fetching server is polled once, unless `POLLS_PER_ROUND_MAX` prevents it. */
 const ROTATION_ROUNDS = 4;
 const FETCHING_POLLS_MIN = 2;
 /** A round may poll one fetching server for each such amount of image data sent, which adds at most 2 % to it. */
@@ -65,7 +68,7 @@ export function choosePolledServers(
   const chosen = candidates
     .toSorted((a, b) => (polledAt.get(a) ?? -1) - (polledAt.get(b) ?? -1))
     .filter((address) => !fetching.has(address) || allowance-- > 0)
-    .slice(0, isSampled ? 1 : Math.max(0, POLLS_IN_FLIGHT_MAX - busyCount));
+    .slice(0, isSampled ? 1 : Math.max(0, POLLS_PER_ROUND_MAX - busyCount));
   for (const address of chosen) polledAt.set(address, now);
   return chosen;
 }
