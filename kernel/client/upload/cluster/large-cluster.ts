@@ -17,7 +17,7 @@ const QUIET_MS_MIN = 2_000;
 /** A conditional change that is decided waits only for the servers that are up, so it finds out sooner which are. */
 const MADE_QUIET_MS_MIN = 500;
 /** If many servers are late, they are more likely to be busy than broken. */
-const QUIET_MS_PER_SERVER = 200;
+const QUIET_MS_PER_SERVER = 500;
 const QUIET_MS_MAX = 10_000;
 
 export function isLargeCluster({ discovered }: UploadTransfer): boolean {
@@ -35,10 +35,10 @@ export function recordActivity(transfer: UploadTransfer, now: MonoMs): void {
 export function isLargeAndActive({ config, now }: UploaderState, transfer: UploadTransfer): boolean {
   const { discovered, receipts, confirmedMachines, confirmed, activity, condition, cluster } = transfer;
   const done = config.confirm === null ? receipts.size : Math.max(confirmedMachines.size, confirmed.size);
-  const outstanding = discovered.size - done;
-  if (!isLargeCluster(transfer) || outstanding <= 0) return false;
+  if (!isLargeCluster(transfer) || done >= discovered.size) return false;
+  const late = discovered.size - receipts.size;
   const quietMsMin = condition?.outcome?.kind === "made" ? MADE_QUIET_MS_MIN : QUIET_MS_MIN;
-  const quietMs = Math.min(QUIET_MS_MAX, Math.max(quietMsMin, outstanding * QUIET_MS_PER_SERVER));
+  const quietMs = Math.min(QUIET_MS_MAX, Math.max(quietMsMin, late * QUIET_MS_PER_SERVER));
   return now - Math.max(activity.at, cluster.pollSchedule.advancedAt) < quietMs;
 }
 

@@ -45,6 +45,7 @@ import {
 
 const POLL_BACKOFF_MS = 2_000;
 const POLL_BACKOFF_MS_MAX = 30_000; // matches the longest reconnection backoff
+const PAGE_ATTEMPTS_MAX = 3; // a timeout usually means that the server is busy, and a connection would cost it more
 const POLLS_IN_FLIGHT_MAX = 8; // each response may be an index of several megabytes
 /**
  * Number of surveys that try to read a confirming server's status pages before we give up, since a proxy may block
@@ -125,13 +126,17 @@ function nextPollTime(now: Now, tries: number): MonoMs {
 
 export function handleConfirmationPage(
   { transfer, address }: Extract<UploaderOperation, { kind: "confirmation_page" }>,
-  { body, machine }: Extract<Event, { kind: "http_got" }>,
+  { body, machine, timedOut }: Extract<Event, { kind: "http_got" }>,
   now: Now,
   out: Effect[],
 ): void {
   const poll = transfer.confirmPolls.get(address);
   const page = parseJsonPage(body);
   if (poll === undefined || transfer.finished !== null) return;
+  if (timedOut === true && poll.tries < PAGE_ATTEMPTS_MAX) {
+    Object.assign(poll, { open: false, until: nextPollTime(now, poll.tries) });
+    return;
+  }
   // Leave every unusual case to `handleConfirmResponse`, such as an older server, a denial or an unknown machine.
   if (page === null || machine === undefined || !transfer.discovered.has(machine)) {
     Object.assign(poll, { open: false, until: now.mono, page: "failed" });
