@@ -101,6 +101,7 @@ const LOWER_BOUNDS: Readonly<Record<string, Readonly<Record<string, number>>>> =
   "offer-upload": { BUSY_RETRY_MS: 500 },
   "parsed-index-cache": { CACHE_BYTES_MAX: 1_000, SHARED_BYTES_MIN: 1 },
   "partial-listing": { DIVERGENCE_MAX_MS: 2_000, PEERS_MAX: 1 },
+  "peer-lists": { SMALL_CLUSTER_SERVERS_MAX: 1 },
   "peer-modes": { QUERIES_IN_FLIGHT_MAX: 1 },
   "periodic-surveys": { FIRST_SURVEY_DELAY_MS: 200, PAUSE_MS_MAX: 4_000 },
   persistence: { LOAD_RETRY_MS: 500 },
