@@ -1,5 +1,5 @@
 /**
- * Recipes for the `shared-deltas` feature. A block's recipe lists the ranges of it that an old version contains, and
+ * Recipes for the `delta-recipes` feature. A block's recipe lists the ranges of it that an old version contains, and
  * where. One server searches for them, and servers with the same old version use its result, as with OSTree's static
  * deltas. `docs/dev/protocol.md` specifies the encoding.
  *

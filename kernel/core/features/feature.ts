@@ -19,7 +19,7 @@ export const FEATURES = [
   "votes", // a conditional change is reserved at a majority of voters before it is published
   "disk-reports", // a client is notified of a server whose disk keeps refusing a version
   "membership", // epochs have a cluster ID, travel with versions, and can be changed by `ciruela voters`
-  "shared-deltas", // a server reuses the block deltas that a peer with the same old version has found
+  "delta-recipes", // a server reuses the block deltas that a peer with the same old version has found
 ] as const;
 
 export type Feature = (typeof FEATURES)[number];

@@ -32,7 +32,7 @@ export { ValueTooLargeError } from "./encoder.ts";
  * Version of the recording format. Recordings with any other version cannot be read. Snapshots store fields by name, so
  * renaming a field of `NodeState` requires a new version.
  */
-export const RECORDING_FORMAT_VERSION = 6;
+export const RECORDING_FORMAT_VERSION = 5;
 
 const ITEM = { index: 1, snapshot: 2, event: 3, outcome: 4, ended: 5 } as const;
 const KEY_TEXT_LENGTH = 64;

@@ -26,7 +26,7 @@ const TYPES_BY_FEATURE: Readonly<Record<string, readonly string[]>> = {
   follow: ["Index", "Follow", "Unfollow", "Have"],
   "moved-blocks": ["GetSums"],
   "block-deltas": DELTA_MESSAGE_TYPES,
-  "shared-deltas": ["GetRecipes"],
+  "delta-recipes": ["GetRecipes"],
   times: ["GetTimes"],
   votes: ["Vote", "Outcome"],
   membership: ["Epoch", "Voters"],

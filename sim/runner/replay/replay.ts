@@ -89,6 +89,9 @@ export function replay(
   return { steps, first, last, ended, endedInStep, failed, divergentSteps };
 }
 
+const DOWNLOAD_DEFAULTS = { recipes: null, isCompressible: false, slowestStepMs: 0 };
+const CONNECTION_DEFAULTS = { slowestResponseMs: 0, idleRounds: 0 };
+
 /** Upgrades a snapshot from an earlier release by giving missing fields their initial values. */
 function upgradeSnapshot(node: NodeState, now: Now): NodeState {
   const config = {
@@ -100,6 +103,10 @@ function upgradeSnapshot(node: NodeState, now: Now): NodeState {
   const fresh = createNode(config, "", now);
   const view = { ...fresh.gossip.view, ...node.gossip.view };
   const gc = { ...node.gc, space: upgradeSpace({ ...fresh.gc.space, ...node.gc.space }) };
+  for (const download of [...node.downloads.running.values(), ...node.downloads.early.values()])
+    Object.assign(download, { ...DOWNLOAD_DEFAULTS, startedAt: now.mono, ...(download as object) });
+  for (const conn of node.connections.conns.values())
+    Object.assign(conn, { ...CONNECTION_DEFAULTS, ...(conn as object) });
   const restored = { ...node, config, gc, gossip: { ...node.gossip, view } };
   return withDefaults(fresh, restored) as NodeState;
 }

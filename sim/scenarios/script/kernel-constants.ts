@@ -54,7 +54,7 @@ const LOWER_BOUNDS: Readonly<Record<string, Readonly<Record<string, number>>>> =
     LITERAL_BYTES_IN_FLIGHT_MAX: 131_072,
     MISSES_BEFORE_SKIP: 1,
   },
-  "delta-policy": { PATIENCE_MS_MAX: 500 },
+  "neighbour-timeout": { TIMEOUT_MS_MAX: 500 },
   "delta-transfer": {
     CHECKSUM_TIMEOUT_MS: 200,
     NO_SOURCE_TIMEOUT_MS: 50,
@@ -131,10 +131,10 @@ const LOWER_BOUNDS: Readonly<Record<string, Readonly<Record<string, number>>>> =
   routing: { HEAD_START_MS: 10 },
   "scan-cache": { STATS_PER_CHECKPOINT: 2 },
   review: { REVIEW_DELAY_MS_MAX: 2_000 },
+  "request-batches": { RUN_GAP_SLOTS_MAX: 1 },
   scheduler: {
     SCAN_STEPS_MAX: 2,
     EXHAUSTIVE_SEARCH_BLOCKS_MAX: 2,
-    RUN_GAP_SLOTS_MAX: 1,
     BATCH_SIZE_CACHE_MS: 1,
   },
   "shifted-block-search": {

@@ -71,7 +71,7 @@ export type DeltaRequest = {
 
 export type Request =
   | DeltaRequest
-  /** Requests the recipes of whole blocks against the image `base`. Requires the `shared-deltas` feature. */
+  /** Requests the recipes of whole blocks against the image `base`. Requires the `delta-recipes` feature. */
   | {
       readonly type: "GetRecipes";
       readonly image: ImageId;

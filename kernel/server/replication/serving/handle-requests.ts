@@ -105,7 +105,7 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
       const requesterKind = classifyRequester(node, conn);
       // Only servers may request deltas, because a short request and response can require reading megabytes.
       const feature =
-        message.type === "GetRecipes" ? "shared-deltas" : "ranges" in message ? "block-deltas" : null;
+        message.type === "GetRecipes" ? "delta-recipes" : "ranges" in message ? "block-deltas" : null;
       if (
         feature !== null &&
         (requesterKind === "unlisted" || !connSupports(node.connections, conn, feature))

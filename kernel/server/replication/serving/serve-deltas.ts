@@ -2,7 +2,7 @@
  * Serves the requests of the `block-deltas` feature: the anchors, checksums or literal bytes of block ranges.
  * `serve-blocks.ts` chooses the tree to read from. A request is served completely or not at all.
  *
- * Also serves the recipes of the `shared-deltas` feature, which are kept in memory.
+ * Also serves the recipes of the `delta-recipes` feature, which are kept in memory.
  */
 import { type Download, hasStored } from "../../../block-scheduling/download-state.ts";
 import { locateRanges } from "../../../core/delta/ranges.ts";

@@ -125,7 +125,14 @@ describe("the responder", () => {
   test("reports how long it held a request, and forgets the request once it has responded", () => {
     const { table, out } = connect();
     recordRequestArrival(table, CONN, 1, at(10));
-    const message = responseMessageOf(table, CONN, 1, blocks(1_000), new Uint8Array(30), at(52));
+    const message = responseMessageOf(
+      table,
+      CONN,
+      1,
+      blocks(1_000),
+      { bytes: new Uint8Array(30), length: 1_000 },
+      at(52),
+    );
     expect(message).toEqual(blocksMessage(1, 30, 1_000, 42));
     sendRpcMessage(table, CONN, message, out);
     expect(table.conns.get(CONN)?.compression.arrivals.size).toBe(0);

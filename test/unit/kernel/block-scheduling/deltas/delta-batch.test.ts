@@ -102,3 +102,20 @@ test("serves summaries to servers only, and refuses ranges beyond the image or t
   expect(ask(PEER, 199, 2)).toMatchObject([{ response: { type: "Error" } }]);
   expect(ask(PEER, 0, 129)).toMatchObject([{ response: { type: "Error" } }]);
 });
+
+test("stores blocks that arrive after their request has timed out", () => {
+  const { rig, out } = startUpload(8, "many-blocks");
+  const [first] = requestsIn(out);
+  rig.wait(10_500);
+  const data = new Uint8Array(8 * 32_768);
+  const late = rig.respond(CLIENT, first!.id, { type: "GetBlocks", given: Uint8Array.of(255), data });
+  expect(late).toContainEqual(
+    expect.objectContaining({ request: expect.objectContaining({ kind: "write_blocks" }) }),
+  );
+});
+
+test("repeats a delta request that has timed out, instead of requesting whole blocks", () => {
+  const { rig } = startUpload(8);
+  rig.done("build_basis", BASIS);
+  expect(typesIn([...rig.wait(10_500), ...rig.wait(1_500)])).toEqual(["GetAnchors"]);
+});

@@ -24,7 +24,7 @@ test("servers choose their neighbours so that each zone requests each block from
     const requestCounts = new Uint8Array(BLOCK_COUNT);
     for (const self of servers.filter((each) => each.zone === zone)) {
       const others = servers.filter((each) => each !== self);
-      const { near, far, part } = selectZoneNeighbours(self, others, imageOf(7));
+      const { near, far, part } = selectZoneNeighbours(self, others, 2 ** 30);
       expect(near.length).toBeGreaterThan(NEIGHBOURS_MAX / 2);
       expect(near.every((each) => each.zone === zone)).toBe(true);
       expect(far).toHaveLength(6);
@@ -44,13 +44,13 @@ test("servers choose their neighbours so that each zone requests each block from
 test("a server selects no neighbours from other zones when no zones are configured", () => {
   const [self, ...others] = servers.map(({ machine }) => ({ machine, zone: null }));
   if (self === undefined) throw new Error("the server list must not be empty");
-  expect(selectZoneNeighbours(self, others, imageOf(7))).toMatchObject({ far: [], part: null });
+  expect(selectZoneNeighbours(self, others, 2 ** 30)).toMatchObject({ far: [], part: null });
 });
 
 test("compares zone names case-insensitively", () => {
   const others = servers.slice(1).map(({ machine }) => ({ machine, zone: "frankfurt" }));
   const self = { machine: machineOf(99), zone: "Frankfurt" };
-  expect(selectZoneNeighbours(self, others, imageOf(7))).toMatchObject({ far: [], part: null });
+  expect(selectZoneNeighbours(self, others, 2 ** 30)).toMatchObject({ far: [], part: null });
 });
 
 test("a gossip packet carries the sender's zone name, which the decoder discards if it has invalid characters", () => {

@@ -4,7 +4,7 @@ import { type ByteString, byteString, bytesOf } from "../../../../../kernel/core
 import { findAnchor } from "../../../../../kernel/core/delta/basis.ts";
 import { anchorAt, type SummaryFormat } from "../../../../../kernel/core/delta/summaries.ts";
 import { BLOCK_BYTES } from "../../../../../kernel/core/index/packed.ts";
-import type { OldCopy } from "../../../../../kernel/storage/disk-requests.ts";
+import type { OldCopy } from "../../../../../kernel/core/delta/recipes.ts";
 import {
   createSeededRandom,
   locationAt,

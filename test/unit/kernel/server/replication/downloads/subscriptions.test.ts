@@ -37,7 +37,7 @@ describe("neighbour selection", () => {
       const others = servers.filter((each) => each.machine !== machine);
       return [
         machine,
-        new Set(selectNeighbours(machine, others, SWARM_IMAGE).map((each) => each.machine)),
+        new Set(selectNeighbours(machine, others, 2 ** 30).map((each) => each.machine)),
       ] as const;
     }),
   );
@@ -60,6 +60,24 @@ describe("neighbour selection", () => {
       ]);
     expect(reached.size).toBe(servers.length);
   });
+
+  test("spreads followers evenly if the machine IDs differ only in their last digits", () => {
+    const numbered = range(100).map((at) => ({
+      machine: (0xabc0 + at).toString(16).padStart(32, "0") as MachineId,
+    }));
+    const followed = numbered.flatMap((self) =>
+      selectNeighbours(
+        self.machine,
+        numbered.filter((each) => each !== self),
+        0,
+      ),
+    );
+    for (const server of numbered) {
+      const followers = followed.filter((each) => each === server).length;
+      expect(followers).toBeGreaterThanOrEqual(2);
+      expect(followers).toBeLessThanOrEqual(6);
+    }
+  });
 });
 
 test.each([
@@ -68,6 +86,7 @@ test.each([
   { type: "Follow", number: 5, ...SWARM_VERSION },
   { type: "Unfollow", number: 5 },
   { type: "Have", number: 5, have: { kind: "whole" } },
+  { type: "Have", number: 5, have: { kind: "whole" }, isCompressible: true },
   { type: "Have", number: 5, have: { kind: "blocks", blocks: [0, 70_000, 3] } },
   { type: "Have", number: 5, have: { kind: "bits", from: 16, bits: Uint8Array.of(1, 0, 128) } },
 ] satisfies readonly Notification[])("round-trips a $type notification", (notification) => {
