@@ -379,7 +379,7 @@ export type DownloadContext = {
   readonly areBlockDeltasEnabled: boolean;
   /** Returns true if the source supports the `block-deltas` feature. */
   supportsDeltas(holder: BlockSourceId): boolean;
-  /** Returns true if the source is a server that supports the `delta-recipes` feature. */
+  /** Returns true if the source supports the `delta-recipes` feature. */
   sharesDeltas(holder: BlockSourceId): boolean;
   /** Returns true if every listed server supports non-UTF-8 file names. */
   supportsNonUtf8Names(): boolean;

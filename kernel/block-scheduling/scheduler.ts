@@ -17,20 +17,14 @@ import type { PackedIndex } from "../core/index/packed.ts";
 import type { MonoMs } from "../core/model/ids.ts";
 import { type Prng, randomBelow } from "../core/base/prng.ts";
 import { buildBatch } from "./blocks/request-batches.ts";
-import { isDeltaCandidate } from "./deltas/delta-policy.ts";
+import { hasOneSearcher, isDeltaCandidate } from "./deltas/delta-policy.ts";
 import { neighbourTimeoutMsOf, otherSharesDelayMsOf } from "./sources/neighbour-timeout.ts";
 import { type Neighbour, hasBlock } from "./sources/neighbours.ts";
-import {
-  type PieceLayout,
-  pieceAt,
-  pieceLayoutOf,
-  batchSizeForLatency,
-  batchSizeOf,
-} from "./sources/image-shares.ts";
+import { type PieceLayout, pieceAt, batchSizeForLatency, batchSizeOf } from "./sources/image-shares.ts";
 import { type BlockSlots, countSlots, isWanted, wantedSlots } from "./blocks/block-states.ts";
 import { type DownloadSource, typicalResponseMs } from "./sources/source-selection.ts";
 import {
-  hasLongPieces,
+  shareLayoutOf,
   longRequestBlocks,
   inFlightLimitOf,
   acceptsLongRequests,
@@ -98,6 +92,7 @@ function requestOwnShare(
   view: DownloadContext,
   out: DownloadOutput[],
 ): void {
+  if (hasOneSearcher(download) && (source.part?.part ?? 0) > 0) return;
   const batchSize = batchSizeForSource(
     download,
     slots,
@@ -109,7 +104,7 @@ function requestOwnShare(
   const isProbing =
     !source.hasResponded && !download.isCompressible && view.supportsCompression(source.holder);
   while (hasClientCapacity(source, batchSize) && !isFull(download, slots, view)) {
-    const pieces = (source.pieces ??= pieceLayoutOf(index, source.part, hasLongPieces(download)));
+    const pieces = (source.pieces ??= shareLayoutOf(download, index, source));
     const nextSlot = (): number | null => nextInOwnShare(download, slots, source, pieces);
     const slot = nextSlot();
     if (slot === null || (isProbing && source.inflight > 0 && !isDeltaCandidate(download, slot))) return;
@@ -197,7 +192,7 @@ function requestOtherShares(
     const next = pickRarestBlock(download, slots, null, view.prng);
     return next !== null && copiesOf(download.blocks[next] ?? 0) === 0 ? next : null;
   };
-  const pieces = (source.pieces ??= pieceLayoutOf(index, source.part, hasLongPieces(download)));
+  const pieces = (source.pieces ??= shareLayoutOf(download, index, source));
   const pieceOf = (block: number): number => Math.floor(block / pieces.blocks);
   const batchSize = batchSizeForSource(
     download,

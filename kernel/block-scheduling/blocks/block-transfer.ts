@@ -20,7 +20,7 @@ import { type CompressedData, compressesWell } from "../../core/wire/compression
 import type { Request } from "../../core/wire/messages/message-types.ts";
 import { MASK_WHOLE } from "../../core/wire/packets/packet-codec.ts";
 import { printHintPath } from "../../core/index/blocks/location-hint.ts";
-import { pieceLayoutOf, positionInShare } from "../sources/image-shares.ts";
+import { positionInShare } from "../sources/image-shares.ts";
 import {
   allStored,
   markWriting,
@@ -40,7 +40,7 @@ import {
   longRequestBlocks,
   acceptsLongRequests,
   markCompressible,
-  hasLongPieces,
+  shareLayoutOf,
 } from "../sources/request-sizing.ts";
 import {
   type DownloadRequestPurpose,
@@ -452,6 +452,6 @@ export function rewindScheduler(download: Download, block: number): void {
     if (source.client && source.scanPosition > 0)
       source.scanPosition = Math.min(
         source.scanPosition,
-        positionInShare(pieceLayoutOf(index, source.part, hasLongPieces(download)), block),
+        positionInShare(shareLayoutOf(download, index, source), block),
       );
 }

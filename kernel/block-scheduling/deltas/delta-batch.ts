@@ -134,7 +134,7 @@ export function startDeltaBatch(
     startedAt: view.now,
     plans: [],
     settled: [],
-    step: view.sharesDeltas(source.holder) ? "shared" : "locate",
+    step: !source.client && view.sharesDeltas(source.holder) ? "shared" : "locate",
     pending: null,
   };
   const scope: BatchScope = { download, deltas, slots, index, batch, view };

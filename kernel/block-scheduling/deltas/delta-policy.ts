@@ -24,3 +24,8 @@ export function hasDeltaSupplier(download: Download, view: DownloadContext): boo
     if (mask === MASK_WHOLE && view.now >= notBefore && suppliesDeltas(download, holder, view)) return true;
   return false;
 }
+
+/** Returns true if the server with the first share of the upload searches for the whole delta, and the others wait. */
+export function hasOneSearcher({ deltas }: Download): boolean {
+  return deltas.kind === "active" && deltas.hasOneSearcher;
+}

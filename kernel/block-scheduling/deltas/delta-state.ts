@@ -23,6 +23,7 @@ export type ActiveDeltas = {
   /** True if the basis turned out to be empty. Deltas end with the batches that are in flight. */
   isExhausted: boolean;
   readonly basisBytesMax: number;
+  readonly hasOneSearcher: boolean;
   readonly batches: Map<OpId, DeltaBatch>;
   /** One byte per slot: 1 if the block must be fetched whole. Each block therefore gets at most one refused attempt. */
   readonly whole: Uint8Array;

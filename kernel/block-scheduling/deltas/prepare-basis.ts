@@ -21,6 +21,11 @@ import type { ActiveDeltas } from "./delta-state.ts";
  * addition does not pay for reading a large removal.
  */
 const BASIS_BYTES_PER_MISSING_BYTE = 16;
+/**
+ * One server searches for this much missing data in about a second. Only more is divided among the uploader's servers,
+ * because each of them has to build the whole basis.
+ */
+const ONE_SEARCHER_BYTES_MAX = 32 * 1024 * 1024;
 
 /** Activates deltas once they have become possible, or rules them out. */
 export function decideOnDeltas(
@@ -33,9 +38,14 @@ export function decideOnDeltas(
   const [older] = download.reuse;
   if (older === undefined || index.blockBytes !== BLOCK_BYTES) return declineDeltas(download);
   if (countSlots(slots, "wanted") === 0 || download.early !== null) return;
-  if (![...download.sources.keys()].some((holder) => view.supportsDeltas(holder))) return;
+  const holders = [...download.sources.keys()];
+  if (!holders.some((holder) => view.supportsDeltas(holder))) return;
   const { deltaBytesMin, basisBytesMax } = view.limits;
-  const missingBytes = missingBytesOf(download, index, Math.max(deltaBytesMin, basisBytesMax));
+  const missingBytes = missingBytesOf(
+    download,
+    index,
+    Math.max(deltaBytesMin, basisBytesMax, ONE_SEARCHER_BYTES_MAX + 1),
+  );
   if (missingBytes < deltaBytesMin) return declineDeltas(download);
   download.recipes ??= createRecipeTable(older.image);
   download.deltas = {
@@ -44,6 +54,8 @@ export function decideOnDeltas(
     basis: null,
     basisOp: null,
     isExhausted: false,
+    hasOneSearcher:
+      missingBytes <= ONE_SEARCHER_BYTES_MAX && holders.some((holder) => view.sharesDeltas(holder)),
     basisBytesMax: Math.min(basisBytesMax, basisBytesMax / 8 + BASIS_BYTES_PER_MISSING_BYTE * missingBytes),
     batches: new Map(),
     whole: new Uint8Array(slots.count),

@@ -13,6 +13,7 @@
  *
  * Data that compresses well gets long requests on any link, because a longer brotli stream has a better ratio.
  */
+import type { PackedIndex } from "../../core/index/packed.ts";
 import type { MonoMs } from "../../core/model/ids.ts";
 import { COMPRESSIBLE_RATIO_MIN } from "../../core/wire/compression.ts";
 import {
@@ -21,7 +22,8 @@ import {
   LONG_RESPONSE_BYTES_MAX,
 } from "../../core/wire/limits.ts";
 import type { BlockSlots } from "../blocks/block-states.ts";
-import { longPieceUnitsOf } from "./image-shares.ts";
+import { hasOneSearcher } from "../deltas/delta-policy.ts";
+import { longPieceUnitsOf, type PieceLayout, pieceLayoutOf } from "./image-shares.ts";
 import { type DownloadSource, restartShare } from "./source-selection.ts";
 import type { Download, DownloadContext, ThroughputEstimate } from "../download-state.ts";
 
@@ -69,6 +71,11 @@ export function markCompressible(download: Download): void {
 /** Returns true if the uploader's shares consist of long pieces. Call `restartShare` whenever the result may change. */
 export function hasLongPieces({ isCompressible, deltas }: Download): boolean {
   return isCompressible || deltas.kind === "active";
+}
+
+/** Returns the pieces that this server requests from an uploader. The only searcher of a delta requests all of them. */
+export function shareLayoutOf(download: Download, index: PackedIndex, { part }: DownloadSource): PieceLayout {
+  return pieceLayoutOf(index, hasOneSearcher(download) ? null : part, hasLongPieces(download));
 }
 
 /** Returns true if the download's requests cover whole long pieces, so that neighbours can forward the responses. */

@@ -48,7 +48,7 @@ export function schedulerView(node: NodeState, blocks = 0): DownloadContext {
     supportsChecksums: (holder) => sourceSupports(node, holder, "moved-blocks"),
     areBlockDeltasEnabled: node.config.features.includes("block-deltas"),
     supportsDeltas: (holder) => sourceSupports(node, holder, "block-deltas"),
-    sharesDeltas: (holder) => !holder.startsWith("conn:") && sourceSupports(node, holder, "delta-recipes"),
+    sharesDeltas: (holder) => sourceSupports(node, holder, "delta-recipes"),
     hasIndexMemory: () => fitsIndexBudget(node.downloads.running.values(), node.config.limits),
     waitsForCheck: (download) => mustHoldBeforeCommit(node, download),
     hookStateOf: (download) => hookStateForCommit(node, download),
