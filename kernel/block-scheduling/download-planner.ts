@@ -58,6 +58,7 @@ import {
   type DownloadOutput,
   type DownloadContext,
   hasStored,
+  isAnnouncing,
   downloadLocationOf,
 } from "./download-state.ts";
 
@@ -67,6 +68,8 @@ import {
  */
 export const SMALL_DOWNLOAD_BLOCKS = 64;
 const PROBE_MS = 200;
+const PROBE_MS_MAX = 3_000;
+const PROBES_PER_WAIT = 4;
 export const MASK_SLICES = MASK_WHOLE & ~MASK_INDEX;
 
 /** A download rebuilds its list of sources after this time, even if it was not notified of any change. */
@@ -122,7 +125,7 @@ function planIndex(
   const source = chosen.length === 0 ? undefined : chosen[randomBelow(view.prng, chosen.length)];
   if (source !== undefined) {
     const { holder } = source;
-    if (known.length === 0) download.probeAt = (view.now + PROBE_MS) as MonoMs;
+    if (known.length === 0) scheduleProbe(download, view);
     if (timedOutSource !== null) download.indexTimeouts += 1;
     const timeoutMs = Math.min(requestMs * 2 ** download.indexTimeouts, indexFetchMs);
     download.phase = { kind: "asking", holder, until: (view.now + timeoutMs) as MonoMs };
@@ -313,23 +316,28 @@ function planBlocks(download: Download, view: DownloadContext, out: DownloadOutp
       const slot = nextWanted(slots, slice);
       if (slot === null) break;
       const aligned = download.isFromScratch;
-      const probing = isFallback && (!isSmall || view.now >= download.probeAt);
+      const probing = isFallback && ((!isSmall && !isAnnouncing(download)) || view.now >= download.probeAt);
       // A delta is worth waiting for, so other sources are not used while a complete source supplies deltas.
       const wantsDelta = isDeltaCandidate(download, slot);
       const isWithoutDeltas = ({ holder }: DownloadSource): boolean =>
         !suppliesDeltas(download, holder, view);
       const isDeltaOnly = wantsDelta && hasDeltaSupplier(download, view);
+      // A neighbour would refuse a delta that it has not announced, and all its blocks would then be fetched whole.
+      const isUnannounced = ({ holder, mask }: DownloadSource): boolean =>
+        wantsDelta && neighbours.has(holder) && mask !== MASK_WHOLE;
       const criteria = {
         aligned,
         isSmall,
         probing: probing && !isDeltaOnly,
         isExcluded: (source: DownloadSource) =>
-          isExcluded(source) || (isDeltaOnly && isWithoutDeltas(source)),
+          isExcluded(source) ||
+          (isDeltaOnly && isWithoutDeltas(source)) ||
+          (!probing && isUnannounced(source)),
       };
       const source = bestSource(download.sources, slice, criteria, view);
       if (source === null) break;
-      const has = mayHaveSlice(source, slice, aligned);
-      if (!has) download.probeAt = (view.now + PROBE_MS) as MonoMs;
+      const has = mayHaveSlice(source, slice, aligned) && !isUnannounced(source);
+      if (!has) scheduleProbe(download, view);
       if (has && wantsDelta && !isWithoutDeltas(source)) {
         out.push(
           ...startDeltaBatch(download, slot, source, deltaCandidatesOf(download, slots, source, slice), view),
@@ -346,6 +354,16 @@ function planBlocks(download: Download, view: DownloadContext, out: DownloadOutp
   if (idleMs >= view.limits.abandonMs && !hasViableSource(download.sources, missingSlicesOf(download))) {
     out.push({ kind: "aborted", download, reason: "cluster_abort_no_file_source" });
   }
+}
+
+/**
+ * Sets the time of the next request to a server that is not known to have anything. The interval grows with the wait,
+ * because each probe may open a connection, and all waiting servers of a busy cluster send them.
+ */
+function scheduleProbe(download: Download, { now }: DownloadContext): void {
+  const waitedMs = now - download.lastProgressAt;
+  download.probeAt = (now +
+    Math.min(PROBE_MS_MAX, Math.max(PROBE_MS, Math.floor(waitedMs / PROBES_PER_WAIT)))) as MonoMs;
 }
 
 /** Lets a delta batch span all slices if its source has the whole image, because each batch costs several round trips. */

@@ -11,7 +11,7 @@ import { hasLongPieces } from "./request-sizing.ts";
 const STEPS_AWAITED = 4;
 /** Added for deltas and long pieces, which a neighbour announces only after much work. */
 const LARGE_STEP_MS = 500;
-const TIMEOUT_MS_MAX = 15_000;
+const TIMEOUT_MS_MAX = 60_000;
 
 /** Returns how long a download may go without a new block before it also uses sources that announced none. */
 export function neighbourTimeoutMsOf(download: Download): number {
