@@ -43,7 +43,7 @@ export function planPeerLists(state: SurveyState): void {
   for (const server of deferred) {
     const digest = clusterDigestOf(state, server);
     const source = digest === null ? undefined : sources.get(digest);
-    // A source that needs a retry may be down, so nobody waits for it.
+    // A source that needs a retry may be down, so the client does not wait for it.
     const isAwaited = source?.direct.state === "working" && source.direct.attempts === 1;
     if (source?.peerList.kind === "read")
       copyPeerList(state, server, [...source.peerList.peers, ...ownEntryOf(state, source)]);
