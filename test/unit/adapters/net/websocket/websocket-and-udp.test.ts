@@ -1,7 +1,7 @@
 /** Tests the WebSocket and UDP transports on loopback sockets: delivery, size limits, liveness and back-pressure. */
 import { createServer, type Server } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, test, vi } from "vitest";
 import { WebSocket } from "ws";
 import { formatAddress, splitAddress } from "../../../../../adapters/net/address.ts";
 import { openUdp, type UdpPort } from "../../../../../adapters/net/udp/socket.ts";
@@ -156,6 +156,18 @@ test("a WebSocket connection reports progress while a large message keeps arrivi
   clearInterval(drip);
   await until(() => side.events.includes("closed 2 silent"));
   expect(arriving()).toBeLessThanOrEqual(3);
+});
+
+test("keeps its WebSocket connections after a pause of this process that is longer than the silence timeout", async () => {
+  const side = await openEndpoint("127.0.0.1");
+  const { client } = await connectClient(side.address);
+  let pings = 0;
+  client.on("ping", () => (pings += 1));
+  const now = performance.now.bind(performance);
+  const clock = vi.spyOn(performance, "now").mockImplementation(() => now() + 20_000);
+  cleanups.push(() => clock.mockRestore());
+  await until(() => pings > 0 || side.events.length > 1);
+  expect(side.events).toEqual(["open 2 accepted 127.0.0.1"]);
 });
 
 test("reports a dial to a closed port as refused", async () => {

@@ -362,3 +362,21 @@ test("a server ignores a `Follow` notification for a path that cannot hold an im
   const follow: Notification = { type: "Follow", number: 1, ...SWARM_VERSION, path: "/site" as VPath };
   expect(sentFrames(rig.frame(8, { kind: "notification", notification: follow }), 8)).toEqual([]);
 });
+
+test("probes silent neighbours less often the longer it waits for them", () => {
+  const { rig, effects } = startDownload();
+  const conns = [0, 1].map((at) => openDialled(rig, effects, at).conn);
+  rig.feed({ kind: "conn_closed", conn: CLIENT as ConnId, why: "closed" });
+  let probes = 0;
+  for (let tick = 0; tick < 120; tick++) {
+    const out = rig.wait(250);
+    for (const conn of conns)
+      for (const frame of sentFrames(out, conn)) {
+        if (frame.kind !== "request" || !frame.request.type.startsWith("GetBlock")) continue;
+        probes += 1;
+        rig.respond(conn, frame.id, { type: "Error", text: "block not found" });
+      }
+  }
+  expect(probes).toBeGreaterThan(5);
+  expect(probes).toBeLessThan(25);
+});
