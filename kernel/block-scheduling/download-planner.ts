@@ -70,6 +70,8 @@ export const SMALL_DOWNLOAD_BLOCKS = 64;
 const PROBE_MS = 200;
 const PROBE_MS_MAX = 3_000;
 const PROBES_PER_WAIT = 4;
+/** The fraction of `abandonMs` after which probes no longer back off. */
+const PROBE_BACKOFF_FRACTION = 0.75;
 export const MASK_SLICES = MASK_WHOLE & ~MASK_INDEX;
 
 /** A download rebuilds its list of sources after this time, even if it was not notified of any change. */
@@ -310,13 +312,14 @@ function planBlocks(download: Download, view: DownloadContext, out: DownloadOutp
   if (isBusy() && inFlightLimit - slots.inFlightBytes < view.limits.blocksTogether * CREDIT_UNIT_BYTES)
     return;
   const isSmall = slots.count <= SMALL_DOWNLOAD_BLOCKS;
+  const isProbingPaced = isSmall || (isAnnouncing(download) && !isAboutToAbandon(download, view));
   for (const slice of slots.order) {
     for (;;) {
       if (slots.inFlightBytes >= inFlightLimit) return;
       const slot = nextWanted(slots, slice);
       if (slot === null) break;
       const aligned = download.isFromScratch;
-      const probing = isFallback && ((!isSmall && !isAnnouncing(download)) || view.now >= download.probeAt);
+      const probing = isFallback && (!isProbingPaced || view.now >= download.probeAt);
       // A delta is worth waiting for, so other sources are not used while a complete source supplies deltas.
       const wantsDelta = isDeltaCandidate(download, slot);
       const isWithoutDeltas = ({ holder }: DownloadSource): boolean =>
@@ -360,10 +363,17 @@ function planBlocks(download: Download, view: DownloadContext, out: DownloadOutp
  * Sets the time of the next request to a server that is not known to have anything. The interval grows with the wait,
  * because each probe may open a connection, and all waiting servers of a busy cluster send them.
  */
-function scheduleProbe(download: Download, { now }: DownloadContext): void {
-  const waitedMs = now - download.lastProgressAt;
-  download.probeAt = (now +
-    Math.min(PROBE_MS_MAX, Math.max(PROBE_MS, Math.floor(waitedMs / PROBES_PER_WAIT)))) as MonoMs;
+function scheduleProbe(download: Download, view: DownloadContext): void {
+  // Without neighbours, probes are the only way to find blocks.
+  const isUrgent =
+    isAboutToAbandon(download, view) || (download.phase.kind === "blocks" && !isAnnouncing(download));
+  const backoffMs = isUrgent ? 0 : (view.now - download.lastProgressAt) / PROBES_PER_WAIT;
+  download.probeAt = (view.now + Math.min(PROBE_MS_MAX, Math.max(PROBE_MS, Math.floor(backoffMs)))) as MonoMs;
+}
+
+/** A download is abandoned only after its sources have refused many probes, so a backoff must not delay those. */
+function isAboutToAbandon({ idleMs, lastProgressAt }: Download, { now, limits }: DownloadContext): boolean {
+  return idleMs + now - lastProgressAt >= PROBE_BACKOFF_FRACTION * limits.abandonMs;
 }
 
 /** Lets a delta batch span all slices if its source has the whole image, because each batch costs several round trips. */

@@ -7,7 +7,7 @@ import { BLOCK_BYTES, type PackedIndex } from "../../../../../kernel/core/index/
 import { keyedPrng, nextUint32 } from "../../../../../kernel/core/base/prng.ts";
 import { decodePacket, encodePacket } from "../../../../../kernel/core/wire/packets/packet-codec.ts";
 import type { MachineId } from "../../../../../kernel/core/model/ids.ts";
-import { imageOf, machineOf, EMPTY_GOSSIP } from "../../node-rig.ts";
+import { machineOf, EMPTY_GOSSIP } from "../../node-rig.ts";
 
 const BLOCK_COUNT = 3_052;
 const INDEX = { blockCount: BLOCK_COUNT, totalBytes: BLOCK_COUNT * BLOCK_BYTES } as PackedIndex;

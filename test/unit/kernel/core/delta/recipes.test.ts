@@ -1,4 +1,4 @@
-/** Tests the encoding of shared recipes against the protocol's specification, and its decoder against invalid input. */
+/** Tests the encoding of shared recipes against `docs/dev/protocol.md`, and its decoder against invalid input. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { type ByteString, bytesOf } from "../../../../../kernel/core/base/text.ts";
