@@ -188,9 +188,13 @@ test("`sync` exits with status 3 and prints the rejection reason when all server
     const run = await runClient(["sync", ...options, host]);
     expect(run.status, reason).toBe(3);
     expect(run.stderr).toContain("some hosts rejected the download"); // not a deadline error
+    // A conditional replace is offered to both servers at once, and the line names the first that responds.
+    const servers = reason === "replace_doesnt_match_index" ? [host, rig.addressOf(2)] : [host];
     const line = run.stderr
       .split("\n")
-      .filter((each) => each.includes(`rejected by ${host}:${rig.port}: ${reason}: `));
+      .filter((each) =>
+        servers.some((server) => each.includes(`rejected by ${server}:${rig.port}: ${reason}: `)),
+      );
     expect(line, run.stderr).toHaveLength(1);
     if (reason === "signature_mismatch")
       expect(line[0]).toContain(unknownKey.publicKey.split(" ", 2).join(" "));
