@@ -164,7 +164,7 @@ export const DEFAULT_LIMITS = {
   // Number of random peers contacted per gossip round once there has been no update for `quietAfterMs`. Only applies if
   // more than `gossipFanout` peers are known.
   quietFanout: 1,
-  quietAfterMs: 5_000, // lets each server gossip an update for five rounds
+  quietAfterMs: 1_500, // two rounds of gossip repair a lost broadcast, even with 20% packet loss
   packetBytesMax: 1_400, // fits one Ethernet frame, including IPv6 and tunnel headers
   peersMax: 10_000, // the largest cluster size that the design targets
   configListMax: 1_000, // maximum directories recorded per peer that are not configured here

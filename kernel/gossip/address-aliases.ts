@@ -64,6 +64,21 @@ function newNonce(entry: PeerListEntry, now: MonoMs, prng: Prng): string {
 }
 
 /**
+ * Pings a known peer. Every release with features echoes the nonce, which takes one packet. Any other peer responds only
+ * to a challenge.
+ */
+export function sendPing(
+  view: PeerTable,
+  entry: PeerListEntry,
+  now: MonoMs,
+  prng: Prng,
+  out: Effect[],
+): void {
+  if ((entry.currentPeer?.features ?? []).length === 0) sendChallenge(view, entry, now, prng, out);
+  else send(view, entry, { ask: newNonce(entry, now, prng) }, out);
+}
+
+/**
  * Sends a peer the hash of our config list (the directories that we serve), together with a nonce. The peer
  * acknowledges the hash by echoing the nonce.
  */

@@ -57,7 +57,7 @@ export function setSealOverhead({ view, rounds }: GossipState, sealBytes: number
   if (view.sealBytes === sealBytes) return;
   view.sealBytes = sealBytes;
   rounds.lastRound = { messages: [], zone: null, packets: new Map() };
-  rounds.config = { paths: new Set(), digest: null, packets: new Map() };
+  rounds.config = { paths: new Set(), digest: null, zone: null, packets: new Map() };
 }
 
 /**

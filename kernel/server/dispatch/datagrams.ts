@@ -6,7 +6,7 @@ import { unreachable } from "../../core/base/assert.ts";
 import { basesOf, stableImageAt, getEntry, headOf } from "../../reconciliation/catalog.ts";
 import type { Event } from "../../boundary/event.ts";
 import { type Features, supportsFeature } from "../../core/features/feature.ts";
-import { isAnnouncing, progressMask } from "../../block-scheduling/download-state.ts";
+import { progressMask } from "../../block-scheduling/download-state.ts";
 import { setInSyncMessage } from "../../gossip/state.ts";
 import { type LocalGossipState, isIdleMessage, sendConfig, sendTo } from "../../gossip/rounds.ts";
 import {
@@ -24,6 +24,7 @@ import {
   countUndecodable,
   belongsToOtherMachine,
   isLargeCluster,
+  peersOf,
   tryReserveConfigSync,
 } from "../../gossip/peer-table.ts";
 import {
@@ -83,6 +84,14 @@ function completeImageAt(node: NodeState, path: VPath): ImageId | null {
   return image === null || hasPendingHook(node, path, image) ? null : image;
 }
 
+/** Returns true if a download has lost its source, or a peer cannot subscribe to blocks and has only gossip to find them. */
+function dependsOnGossip({ downloads, gossip }: NodeState): boolean {
+  return (
+    [...downloads.running.values()].some(({ sourceLostSince }) => sourceLostSince !== null) ||
+    peersOf(gossip.view).some((peer) => peer.features !== null && !supportsFeature(peer, "follow"))
+  );
+}
+
 export function gossipPayloadOf(node: NodeState): LocalGossipState {
   const inProgress = [...node.downloads.running.values()].map(
     (download) =>
@@ -104,9 +113,7 @@ export function gossipPayloadOf(node: NodeState): LocalGossipState {
   }
   return {
     inProgress,
-    isProgressAnnounced: [...node.downloads.running.values()].every(
-      (download) => isAnnouncing(download) && download.sourceLostSince === null,
-    ),
+    isProgressUrgent: inProgress.length > 0 && dependsOnGossip(node),
     watching: [...node.receipts.paths.keys()],
     ...deletedImages(node),
     baseDirs: basesOf(node.catalog).flatMap((base) => {
@@ -147,8 +154,8 @@ function handlePacket(node: NodeState, from: Address, bytes: Uint8Array): void {
     echoNonce(node.gossip.view, entry, packet.ask, node.effects);
   if (entry !== null && packet.answers !== undefined) handleEchoedNonces(entry, packet.answers);
   if (peer !== null && packet.config !== undefined) handleConfigDigest(node, peer, packet.config);
-  // A packet without features resets the peer's features, since the peer may now be running a different release.
-  if (peer !== null && packet.message.type === "BaseDirs") {
+  // `BaseDirs` without features resets the peer's features, since the peer may now be running a different release.
+  if (peer !== null && (packet.message.type === "BaseDirs" || packet.features !== undefined)) {
     if (packet.features === undefined && peer.features?.length !== 0) forgetPeerVersion(node, peer.address);
     peer.features = packet.features ?? NO_FEATURES;
     peer.zone = packet.zone ?? null;
@@ -167,7 +174,7 @@ function handlePacket(node: NodeState, from: Address, bytes: Uint8Array): void {
       node.gossip.view,
       node.gossip.rounds,
       entry,
-      node.directories.paths,
+      { configs: node.directories.paths, features: node.config.features, zone: node.config.settings.zone },
       node.now.mono,
       node.runtime.prng,
       node.effects,

@@ -129,11 +129,11 @@ export type Packet = {
    */
   readonly config?: Digest;
   /**
-   * The sender's protocol features, in the format of the handshake header. Only sent with `BaseDirs`, and omitted if
-   * empty.
+   * The sender's protocol features, in the format of the handshake header. Only sent with `BaseDirs` and
+   * `ConfigSync`, and omitted if empty.
    */
   readonly features?: Features;
-  /** The sender's zone. Only sent with `BaseDirs`. */
+  /** The sender's zone. Only sent with `BaseDirs` and `ConfigSync`. */
   readonly zone?: string;
 };
 

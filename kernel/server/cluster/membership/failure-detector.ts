@@ -24,7 +24,7 @@ import {
   formatConnectivityError,
 } from "../../../boundary/status/connectivity-errors.ts";
 import type { Event } from "../../../boundary/event.ts";
-import { sendChallenge, recentUnlistedSenders } from "../../../gossip/address-aliases.ts";
+import { sendChallenge, sendPing, recentUnlistedSenders } from "../../../gossip/address-aliases.ts";
 import {
   lastSeenAtAddress,
   isLargeCluster,
@@ -97,7 +97,7 @@ export function detectSilentPeers(node: NodeState): void {
       }
       pingsLeft -= 1;
       entry.probes = newSilence("udp", node.now.mono, PROBE_INTERVAL_MS);
-      sendChallenge(node.gossip.view, entry, node.now.mono, node.runtime.prng, node.effects);
+      sendPing(node.gossip.view, entry, node.now.mono, node.runtime.prng, node.effects);
       continue;
     }
     const silence = (entry.probes ??= newSilence("udp", node.now.mono, FIRST_PROBE_DELAY_MS));

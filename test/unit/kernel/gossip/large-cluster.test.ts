@@ -4,6 +4,7 @@ import { DEFAULT_LIMITS } from "../../../../kernel/boundary/config.ts";
 import type { Effect } from "../../../../kernel/boundary/effect.ts";
 import type { Digest, VPath } from "../../../../kernel/core/model/ids.ts";
 import { encodePacket } from "../../../../kernel/core/wire/packets/packet-codec.ts";
+import { gossipPayloadOf } from "../../../../kernel/server/dispatch/datagrams.ts";
 import {
   addressOf,
   createRig,
@@ -130,3 +131,56 @@ test("a server ignores repeated gossip whose digests match its own, but examines
   rig.commit(imageOf(2));
   expect(rig.gossip(3, matching)).not.toEqual([]);
 });
+
+test("two servers know each other's features and zone after the greeting, before any periodic gossip", () => {
+  const features = ["follow"] as const;
+  const rig = createRig({ peers: 1 });
+  rig.start();
+  const [greeting] = sentPackets(rig.wait(gossipIntervalMs));
+  expect(greeting?.packet).toMatchObject({
+    message: { type: "ConfigSync" },
+    features: rig.node.config.features,
+  });
+  const message = { type: "ConfigSync", paths: [SITE] } as const;
+  const greet = (extra: object) => {
+    const bytes = encodePacket({ machine: machineOf(1), yourConfig: null, message, ...extra });
+    rig.feed({ kind: "datagram", from: addressOf(1), bytes });
+    return rig.node.gossip.view.peers.get(machineOf(1));
+  };
+  expect(greet({ features, zone: "east" })).toMatchObject({ features, zone: "east" });
+  // A list that leaves no space for the features does not mean that the peer has none.
+  expect(greet({})).toMatchObject({ features, zone: "east" });
+});
+
+test.each([
+  { features: ["follow"], asksForList: false },
+  { features: [], asksForList: true },
+] as const)(
+  "the first ping to a silent peer with the features $features requests its config list: $asksForList",
+  ({ features, asksForList }) => {
+    const rig = createRig({ peers: 1 });
+    rig.start();
+    rig.gossip(1, { type: "ConfigSync", paths: [SITE] });
+    const bytes = encodePacket({ machine: machineOf(1), yourConfig: null, message: EMPTY_GOSSIP, features });
+    rig.feed({ kind: "datagram", from: addressOf(1), bytes });
+    const pings = sentPackets(rig.wait(DEFAULT_LIMITS.silentAfterMs)).filter(
+      ({ packet }) => packet.ask !== undefined,
+    );
+    expect(pings.map(({ packet }) => packet.yourConfig === null)).toEqual([asksForList]);
+  },
+);
+
+test.each([
+  { features: ["follow"], isUrgent: false },
+  { features: [], isUrgent: true },
+] as const)(
+  "a download beside peers with the features $features keeps the full fan-out: $isUrgent",
+  ({ features, isUrgent }) => {
+    const rig = rigWithPeers(LARGE_PEER_COUNT);
+    for (const peer of rig.node.gossip.view.peers.values()) peer.features = features;
+    rig.open(2);
+    rig.upload(2, 1, "x", imageOf(2), START_WALL_MS + 1);
+    rig.done("put_promise");
+    expect(gossipPayloadOf(rig.node).isProgressUrgent).toBe(isUrgent);
+  },
+);
