@@ -34,6 +34,7 @@ import {
 import type { Address, MonoMs } from "../../../core/model/ids.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
+import { sample } from "../../../core/base/prng.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import { unseenServers } from "../../../core/model/multi-address-hosts.ts";
 import { compareText } from "../../../core/base/text.ts";
@@ -198,21 +199,29 @@ export function addressesOfServers(node: NodeState): ReadonlySet<PeerListEntry> 
   return new Set([...identified.values(), ...unidentified].filter((entry) => !isOwnPeerEntry(node, entry)));
 }
 
-/**
- * Starts TCP probes after a request failed to a peer whose datagrams still arrive. A few other peers are probed too,
- * because their responses show on which side the port is closed.
- */
+/** Starts TCP probes after a request failed to a peer whose datagrams still arrive. */
 export function handleTcpFailure(node: NodeState, address: Address): void {
-  const { listed } = node.gossip.view;
-  const isHealthy = (each: PeerListEntry): boolean =>
-    each.currentPeer !== null && each.probes === null && isSeenRecently(node, each);
-  const entry = listed.get(address);
-  if (entry === undefined || !isHealthy(entry)) return;
-  const others = [...listed.values()]
-    .filter((each) => each !== entry && isHealthy(each))
+  const entry = node.gossip.view.listed.get(address);
+  if (entry !== undefined && isHealthy(node, entry))
+    entry.probes = newSilence("tcp", node.now.mono, PROBE_INTERVAL_MS);
+}
+
+/**
+ * Probes a few other peers, because their responses show on which side a port is closed. They are chosen at random: when
+ * a cluster is overloaded, all servers see timeouts, and the probes of all would overwhelm a fixed choice.
+ */
+function probeWitnesses(node: NodeState): void {
+  const entries = [...node.gossip.view.listed.values()];
+  const wanted = WITNESSES_MIN + 1 - entries.filter(({ probes }) => probes?.of === "tcp").length;
+  const healthy = entries
+    .filter((entry) => isHealthy(node, entry))
     .toSorted((a, b) => compareText(a.address, b.address));
-  for (const each of [entry, ...others.slice(0, WITNESSES_MIN)])
-    each.probes = newSilence("tcp", node.now.mono, PROBE_INTERVAL_MS);
+  for (const entry of sample(node.runtime.prng, healthy, Math.max(0, wanted)))
+    entry.probes = newSilence("tcp", node.now.mono, 0);
+}
+
+function isHealthy(node: NodeState, entry: PeerListEntry): boolean {
+  return entry.currentPeer !== null && entry.probes === null && isSeenRecently(node, entry);
 }
 
 /**
@@ -319,6 +328,8 @@ export function handleSilenceProbe(node: NodeState, address: Address, body: Uint
   silence.isInFlight = false;
   const hasResponded = silence.of === "tcp" ? body !== null : parseJsonPage(body) !== null;
   if (hasResponded && silence.of === "tcp") return clearSilence(node, entry);
+  // A response from any peer since the first failure has already shown that our own port is open.
+  if (silence.of === "tcp" && silence.since > node.membership.lastPageAt) probeWitnesses(node);
   // A failure says nothing about the TCP port unless the server has sent a packet since the previous failure.
   if (silence.of === "tcp" && (entry.lastSeenAt ?? 0) <= silence.failedAt) {
     silence.failedAt = node.now.mono;

@@ -42,7 +42,10 @@ const PACKET_BYTES_MAX = 1_500;
 const PROBE_PATHS = { short: "/livez", long: "/metrics" } as const;
 const LEGACY_PROBE_PATH = "/configs/";
 
-/** Starts probing a peer after a TCP connection or request to it failed. */
+/**
+ * Starts probing a peer after a TCP connection or request to it failed. The first probe waits for one interval, because
+ * most failures are timeouts of a busy peer, which an immediate probe would slow down further.
+ */
 export function startProbingPeer(node: NodeState, address: Address): void {
   const { probes } = node.stalls;
   const entry = node.gossip.view.listed.get(address);
@@ -53,8 +56,18 @@ export function startProbingPeer(node: NodeState, address: Address): void {
     !isLivePeer(node, entry)
   )
     return;
-  const initial = { since: node.now.mono, probedAt: null, nextAt: node.now.mono, failures: 0, inFlight: 0 };
+  const initial = {
+    since: node.now.mono,
+    probedAt: null,
+    nextAt: nextProbeTime(node),
+    failures: 0,
+    inFlight: 0,
+  };
   probes.set(address, { fault: null, suspected: null, dialFailures: 0, ...initial, received: new Set() });
+}
+
+function nextProbeTime({ now, config }: NodeState): MonoMs {
+  return (now.mono + config.limits.stillMs / PROBES_PER_PERIOD) as MonoMs;
 }
 
 function isLivePeer(node: NodeState, entry: PeerListEntry): boolean {
@@ -99,7 +112,7 @@ export function runConnectivityProbes(node: NodeState): void {
     if (probe.probedAt !== null) evaluateProbe(node, entry, probe, probe.probedAt);
     if (!probes.has(address)) continue;
     probe.probedAt = node.now.mono;
-    probe.nextAt = (node.now.mono + node.config.limits.stillMs / PROBES_PER_PERIOD) as MonoMs;
+    probe.nextAt = nextProbeTime(node);
     probe.received.clear();
     probe.dialFailures = countDialFailures(node, address);
     connectionTo(node.connections, address, node.now.mono, node.effects);

@@ -86,16 +86,17 @@ start peers=3; watch problems=what log:problem; pages; heard n1 n2 n3; wait 1min
   after 19s: problem: network: other servers are reachable over UDP, but none is reachable over TCP: open port 24783 for TCP in both directions, starting with this server's firewall
 pages n1 n2; wait 90s
 ----
-  after 5s: problem over: network
-  after 18s: log problem
-  after 18s: problem: peer 10.0.0.3:24783: n3 (10.0.0.3:24783) is reachable over UDP but not over TCP: open its port 24783 for TCP in every firewall along the route
+  after 7s: problem over: network
+  after 20s: log problem
+  after 20s: problem: peer 10.0.0.3:24783: n3 (10.0.0.3:24783) is reachable over UDP but not over TCP: open its port 24783 for TCP in every firewall along the route
 
 # blames the individual peers when two of five have a closed TCP port
 start peers=5; watch problems log:problem; pages n3 n4 n5; heard n1 n2 n3 n4 n5; wait 200s
 ----
-  after 19s: log problem (2 times)
-  after 19s: problem: peer 10.0.0.1:24783
+  after 19s: log problem
   after 19s: problem: peer 10.0.0.2:24783
+  after 23s: log problem
+  after 23s: problem: peer 10.0.0.1:24783
 
 # reports both times when its clock is behind those of all peers, until the clock is corrected
 start; watch problems=what; pages n1={ahead=10min} n2={ahead=10min}; heard n1 n2; wait 30s; clock 10min; wait 1s
