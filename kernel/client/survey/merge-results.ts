@@ -323,6 +323,7 @@ function holdingsOf(
         since: newestSignatureTime(entry),
         state: activeDownload === null ? "complete" : "downloading",
         ...(activeDownload?.hold ? { hold: activeDownload.hold } : {}),
+        ...(activeDownload?.hasSource === false && activeDownload.hold === null ? { hasSource: false } : {}),
       });
     }
   }

@@ -39,6 +39,8 @@ export type ServerHolding = {
   readonly state: "complete" | "downloading";
   /** Why a fully downloaded image has not been committed yet. */
   readonly hold?: CommitHold;
+  /** False if the server reports that no client or peer can supply the missing blocks. */
+  readonly hasSource?: false;
 };
 
 /** The survey result for one machine, which may have several addresses. */

@@ -79,9 +79,12 @@ export function currentScreen(): Screen {
 }
 
 function drawBar(upload: UploadStatus, screen: Screen): string {
-  const { bytes, bytesTotal, bytesPerSecond, remainingMs } = upload;
+  const { bytes, bytesTotal, sentBytes, bytesPerSecond, remainingMs } = upload;
   const held = percentOnServers(upload);
-  const rate = bytesPerSecond > 0 ? ` ${formatBytes(bytesPerSecond)}/s` : "";
+  // The uploader measures its rate before compression. Beside the bytes sent, show the rate after compression.
+  const shownRate =
+    held === null ? bytesPerSecond : Math.floor((bytesPerSecond * sentBytes) / Math.max(1, bytes));
+  const rate = shownRate > 0 ? ` ${formatBytes(shownRate)}/s` : "";
   const remaining = remainingMs === null ? "" : ` ${formatClock(remainingMs)}`;
   if (held === null)
     return drawLine(
@@ -91,7 +94,7 @@ function drawBar(upload: UploadStatus, screen: Screen): string {
       formatAmount(bytes, bytesTotal) + rate + remaining,
       screen,
     );
-  const numbers = `${held}% on the servers, ${formatBytes(bytes)} sent${rate}${remaining}`;
+  const numbers = `${held}% on the servers, ${formatBytes(sentBytes)} sent${rate}${remaining}`;
   return drawLine(formatUploadName(upload), held, 100, numbers, screen);
 }
 

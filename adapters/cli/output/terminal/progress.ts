@@ -4,7 +4,7 @@ import type { UploadStatus } from "../upload-state.ts";
 import { drawScan, drawUploads, truncateToWidth, type Screen } from "../plain/progress-view.ts";
 import { UPLOAD_IN_PROGRESS } from "../plain/messages.ts";
 import { compareNames, groupBy } from "./format.ts";
-import { describeMissingServer } from "./server-state.ts";
+import { describeMissingServer, withSubject } from "./server-state.ts";
 import { serverNamesOf } from "./server-names.ts";
 import { adviseFewerServers } from "./upload-summary.ts";
 
@@ -48,7 +48,7 @@ function describeWait(upload: UploadStatus, nowMs: number): readonly string[] {
   return [
     ...(isQueued ? ["Waiting for another upload to this path to finish."] : []),
     ...[...stuck]
-      .map(([state, servers]) => `Waiting for ${names.list(servers)}: ${state}`)
+      .map(([state, servers]) => `Waiting for ${names.list(servers)}: ${withSubject(state, servers.length)}`)
       .toSorted(compareNames),
     ...adviseFewerServers(upload),
   ];

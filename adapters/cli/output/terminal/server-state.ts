@@ -60,6 +60,11 @@ export function describeUnusualOutage(
   return isDown ? null : describeConnectivity(server);
 }
 
+/** Turns a phrase that starts with a verb, and normally follows a server's name, into a clause that can follow a colon. */
+export function withSubject(phrase: string, serverCount: number): string {
+  return /^(?:is|has|does|cannot) /.test(phrase) ? `${serverCount === 1 ? "it" : "each"} ${phrase}` : phrase;
+}
+
 function lastSeen(silence: SilenceReport | null, nowMs: number): string {
   const timeMs = Date.parse(silence?.since ?? "");
   return Number.isNaN(timeMs) ? "" : ` (last seen ${relativeTime(timeMs, nowMs)})`;
@@ -74,7 +79,7 @@ export function describeUnresponsiveServers(
   const causeOf = (server: SurveyedServer): string | null =>
     server.denial === null ? describeUnusualOutage(server) : describeDenial(server.denial);
   return [...groupBy(silent, causeOf)].map(([cause, servers]) => {
-    if (cause !== null) return `${names.list(servers)}: ${cause}.`;
+    if (cause !== null) return `${names.list(servers)}: ${withSubject(cause, servers.length)}.`;
     const ports = new Set(servers.map(({ address }) => address.slice(address.lastIndexOf(":") + 1)));
     const portClause = ports.size === 1 ? `port ${[...ports].join("")} is open` : "their ports are open";
     return servers.length === 1

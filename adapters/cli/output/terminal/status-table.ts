@@ -1,5 +1,5 @@
 /** The concise output of `ciruela status`: a table with a row for each version of each path, followed by whatever needs attention. */
-import type { CommitHold, ServerHolding } from "../../../../kernel/client/survey/survey.ts";
+import type { ServerHolding } from "../../../../kernel/client/survey/survey.ts";
 import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
 import { problemsRelevantTo } from "../../../../kernel/boundary/status/server-status.ts";
@@ -13,6 +13,7 @@ import {
   describeUnresponsiveServers,
   type SurveyedServer,
   describeUnusualOutage,
+  withSubject,
 } from "./server-state.ts";
 
 const HEADERS = ["PATH", "VERSION", "DEPLOYED", "BY", "SERVERS", "STATE"];
@@ -74,6 +75,7 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
     ...describeProblems(responding, names),
     ...(reverted === null ? [] : [describeRevertedRollout(reverted, names, nowMs)]),
     ...describeOutdated(paths, names),
+    ...describeOrphanedDownloads(copies),
     ...describeUnresponsiveServers(
       shown.filter(({ answered }) => !answered),
       names,
@@ -130,7 +132,7 @@ function statusOfPath(
     const live = group.filter(({ state }) => state === "complete");
     const pending = groupBy(
       group.filter(({ state }) => state !== "complete"),
-      ({ hold }) => describeHold(hold, names),
+      (copy) => describeDownload(copy, names),
     );
     const listOf = (some: readonly ImageReplica[]): string => names.list(some.map(({ server }) => server));
     const states = [
@@ -155,8 +157,8 @@ function statusOfPath(
   return { rows, outdated: expected.filter((server) => server.answered && !current.has(server)) };
 }
 
-function describeHold(hold: CommitHold | undefined, names: ServerNames): string {
-  if (hold === undefined) return "downloading";
+function describeDownload({ hold, hasSource }: ServerHolding, names: ServerNames): string {
+  if (hold === undefined) return hasSource === false ? "stalled" : "downloading";
   if (hold.isChecked) return "running the check hook";
   const step = hold.step === null ? "" : ` (canary step ${hold.step} of ${hold.steps})`;
   return `waiting for ${names.listEntries(hold.waitsFor)}${step}`;
@@ -173,6 +175,15 @@ function describeOutdated(
   });
 }
 
+/** Explains downloads that cannot finish by themselves, which is the state after an interrupted upload. */
+function describeOrphanedDownloads(copies: readonly ImageReplica[]): readonly string[] {
+  return [...groupBy(copies, signerKey).values()].flatMap(([first, ...others]) =>
+    first !== undefined && [first, ...others].every(({ hasSource }) => hasSource === false)
+      ? `No reachable server has all of ${shortId(first.image)} for ${printable(first.path)}. If its upload was interrupted, run the same command again to resume it.`
+      : [],
+  );
+}
+
 /** Lists the problems that servers report, merging identical problems from several servers into one line. */
 function describeProblems(servers: readonly SurveyedServer[], names: ServerNames): readonly string[] {
   const problems = servers.flatMap((server) => {
@@ -184,7 +195,8 @@ function describeProblems(servers: readonly SurveyedServer[], names: ServerNames
     }));
   });
   const lines = [...groupBy(problems, ({ text }) => text)].map(
-    ([text, group]) => `Problem on ${names.list(group.map(({ server }) => server))}: ${text}`,
+    ([text, group]) =>
+      `Problem on ${names.list(group.map(({ server }) => server))}: ${withSubject(text, group.length)}`,
   );
   const omitted = lines.length - PROBLEMS_MAX;
   if (omitted <= 0) return lines;

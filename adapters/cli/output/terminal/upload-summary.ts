@@ -60,7 +60,9 @@ export function summariseUpload(upload: UploadStatus, context: UploadContext): U
     const advice =
       finished.why === "deadline" && !hasEnded(outcome)
         ? adviseFewerServers(upload)
-        : describeUnreportedServers(upload, names);
+        : finished.why === "unreachable"
+          ? adviseOtherHosts(upload)
+          : describeUnreportedServers(upload, names);
     return { details: [...details, advice], outcome: `Error: ${line}` };
   }
   // For a rollback or redeployment, omit the note that servers did not run a `check` hook, because they ran the hook
@@ -83,6 +85,15 @@ export function adviseFewerServers(upload: UploadStatus): readonly string[] {
   const isBlocked = missing.length > 0 && missing.every(({ cause }) => cause === "unreachable");
   if (!isBlocked || unmet.length === 0) return [];
   return [`Use --confirm ${holders.length} to succeed with ${pluralise(holders.length, "server")}.`];
+}
+
+/** The client learns of other servers only from one that responds, so the rest of the cluster may be running. */
+function adviseOtherHosts({ accepted, denial }: UploadStatus): readonly string[] {
+  return accepted.length > 0 || denial !== null
+    ? []
+    : [
+        "The client tried only the hosts that you named. Any other server of the cluster accepts the deployment too.",
+      ];
 }
 
 /**

@@ -3,13 +3,17 @@ import type { MonoMs } from "../../../core/model/ids.ts";
 
 type ThroughputSample = { readonly at: MonoMs; readonly bytes: number };
 
-/** Samples of the total number of bytes sent, oldest first. */
-export type ThroughputMeter = { readonly samples: ThroughputSample[] };
+export type ThroughputMeter = {
+  /** Samples of the total number of bytes sent, oldest first. */
+  readonly samples: ThroughputSample[];
+  /** The time of the first sample, which may have left the window. */
+  startedAt: MonoMs | null;
+};
 
 const WINDOW_MS = 8_000; // Longer than a server's pause for fsync, but short enough to show a stall quickly.
 
 export function createThroughputMeter(): ThroughputMeter {
-  return { samples: [] };
+  return { samples: [], startedAt: null };
 }
 
 /**
@@ -17,6 +21,7 @@ export function createThroughputMeter(): ThroughputMeter {
  */
 export function recordThroughputSample(meter: ThroughputMeter, bytes: number, at: MonoMs): void {
   const { samples } = meter;
+  meter.startedAt ??= at;
   samples.push({ at, bytes });
   while (samples.length > 2 && at - (samples[1]?.at ?? at) >= WINDOW_MS) samples.shift();
 }
@@ -29,7 +34,8 @@ export function bytesPerSecond({ samples }: ThroughputMeter): number {
 }
 
 /**
- * Estimates the time left. Returns null if the transfer is stalled, or if every byte has already been sent once.
+ * Estimates the time left. Returns null if the transfer is stalled, if every byte has already been sent once, or if
+ * the servers report no progress yet.
  *
  * @param percentDone the percentage of new data that the servers have, if known. For an update, most of the image is never
  *   sent.
@@ -40,9 +46,12 @@ export function estimateRemainingMs(
   percentDone: number | null,
 ): number | null {
   const rate = bytesPerSecond(meter);
-  const sent = meter.samples.at(-1)?.bytes ?? 0;
-  const newBytesLeft =
-    percentDone === null ? Infinity : (sent * (100 - percentDone)) / Math.max(1, percentDone);
-  const left = Math.min(bytesTotal - sent, newBytesLeft);
-  return rate === 0 || left <= 0 ? null : Math.ceil((left * 1_000) / rate);
+  const last = meter.samples.at(-1);
+  if (last === undefined || rate === 0 || last.bytes >= bytesTotal) return null;
+  const wholeImageMs = ((bytesTotal - last.bytes) * 1_000) / rate;
+  if (percentDone === null) return Math.ceil(wholeImageMs);
+  if (percentDone === 0 || percentDone === 100) return null;
+  // Extrapolate from the elapsed time, not from the rate: once a delta is sent, the rate falls while the servers advance.
+  const elapsedMs = last.at - (meter.startedAt ?? last.at);
+  return Math.ceil(Math.min(wholeImageMs, (elapsedMs * (100 - percentDone)) / percentDone));
 }

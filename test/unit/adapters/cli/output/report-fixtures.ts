@@ -15,6 +15,7 @@ export function progress(changes: Partial<UploadProgress> = {}): UploaderReport 
     type: "progress",
     ...REPORT_SUBJECT,
     bytes: 50 * MIB,
+    sentBytes: 50 * MIB,
     bytesTotal: 200 * MIB,
     accepted: [ADDRESS],
     received: [],

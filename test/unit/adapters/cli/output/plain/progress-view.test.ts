@@ -39,6 +39,11 @@ test("the progress view draws each upload as a bar with its transfer statistics,
   ]);
 });
 
+test("shows the bytes sent and their rate after compression, as the summary does", () => {
+  const [bar] = drawUploads(uploadsOf(progress({ held: 25, sentBytes: 5 * 2 ** 20 })), PLAIN_SCREEN);
+  expect(bar).toMatch(/ 25% on the servers, 5.0 MiB sent 1.0 MiB\/s 0:15$/);
+});
+
 test("draws a full bar when the servers have the version before the first progress report", () => {
   const uploads = uploadsOf(SCANNED, ACCEPTED, ...received(1, []));
   expect(drawUploads(uploads, PLAIN_SCREEN)[0]).toMatch(/ \[#+\] 100% on the servers, 0 B sent$/);

@@ -251,6 +251,7 @@ test("the terminal output prints a cause that several uploads share only once, a
   );
   expect(screen).toMatchInlineSnapshot(`
     "  web3  unreachable (last seen 2 minutes ago); it will catch up when it returns
+    The client tried only the hosts that you named. Any other server of the cluster accepts the deployment too.
     Deployed abababab to web1:/site/a on 2 of 3 servers in 1.2 s (nothing new to upload).
     Deployed abababab to web1:/site/b on 2 of 3 servers in 1.2 s (nothing new to upload).
     Error: abababab was not deployed to eu1:/site/current: no server is reachable.
@@ -323,6 +324,24 @@ test.each([
   const view = { mode: null, signers: new Map(), configured: new Map(), servers, nowMs: NOW };
   expect(renderStatus({ ...view, path: REPORT_SUBJECT.path }, 80).at(-1)).toMatch(line);
 });
+
+test.each([
+  ["no server has a source", { state: "downloading", hasSource: false }, true],
+  ["another server still has a source", { state: "downloading" }, false],
+  ["another server has the version", {}, false],
+] as const)(
+  "status advises resuming an interrupted upload only if it cannot finish: %s",
+  (_, other, isAdvised) => {
+    const servers = [
+      surveyedServer(1, [holding(IMAGE, 1, { state: "downloading", hasSource: false })]),
+      surveyedServer(2, [holding(IMAGE, 1, other)]),
+    ];
+    const view = { mode: null, signers: new Map(), configured: new Map(), servers, path: null, nowMs: NOW };
+    const text = renderStatus(view, 120).join("\n");
+    expect(text).toMatch(/web1(?: and web2)?: stalled/);
+    expect(text.includes("run the same command again to resume it")).toBe(isAdvised);
+  },
+);
 
 test("status reports a reverted rollout, and does not show the revert as a deployment", () => {
   const signing = (timestamp: number) => ({
@@ -528,5 +547,5 @@ test("a retired host that only the project file names is not counted, and is not
   ];
   const details = { mode: null, signers: new Map(), configured: new Map() };
   const lines = renderStatus({ ...details, servers, path: null, nowMs: NOW }, 80);
-  expect([lines[0], lines.at(-1)]).toEqual(["Cluster: 1 of 1 server reachable", `10.0.0.2: ${advice}.`]);
+  expect([lines[0], lines.at(-1)]).toEqual(["Cluster: 1 of 1 server reachable", `10.0.0.2: it ${advice}.`]);
 });

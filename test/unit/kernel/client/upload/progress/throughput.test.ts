@@ -13,6 +13,14 @@ test("estimates the remaining time from the percentage of new data that the serv
   recordThroughputSample(meter, 1_000, 1_000 as MonoMs);
   const estimate = (percentOnServers: number | null): number | null =>
     estimateRemainingMs(meter, 1_000_000, percentOnServers);
-  expect([null, 0, 25, 100].map(estimate)).toEqual([999_000, 100_000, 3_000, null]);
+  expect([null, 0, 25, 100].map(estimate)).toEqual([999_000, null, 3_000, null]);
   expect(estimateRemainingMs(meter, 2_000, 25)).toBe(1_000);
+});
+
+test("the estimate for an update does not grow when the client has sent the delta and the servers still replicate it", () => {
+  const meter = createThroughputMeter();
+  recordThroughputSample(meter, 0, 0 as MonoMs);
+  for (let second = 1; second <= 10; second++)
+    recordThroughputSample(meter, 100_000 + second, (second * 1_000) as MonoMs);
+  expect(estimateRemainingMs(meter, 1_000_000_000, 50)).toBe(10_000);
 });
