@@ -27,6 +27,8 @@ import {
   voterListModeOf,
 } from "./voter-list.ts";
 
+const LARGE_CLUSTER_SILENCE_FACTOR = 6;
+
 export type ServerSummary = PolledServer & {
   readonly response: VoterResponse | null;
   /** Null if the server did not respond, or does not have the `membership` feature. */
@@ -125,7 +127,7 @@ export function summarisePoll(node: NodeState, directory: DirectoryVotes, round:
     epoch?.members.map((seat) => ({
       ...describeVoter(seat, epoch),
       seat,
-      isSilent: isSilent(node, directory, seat),
+      isSilent: isSilent(node, directory, seat, replacementDelayMsOf(node)),
     })) ?? [];
   const polled = [own, ...entries.filter(({ address }) => round.replies.has(address))].map(describePeer);
   const copies = [...round.replies.values()].flatMap((reply) =>
@@ -162,11 +164,20 @@ function absenceOf(reply: RoundReply | undefined): ServerState {
   return reply?.kind === "not_served" ? "not_served" : "unreachable";
 }
 
-/** Returns true if neither gossip nor a response has come from a member recently. */
+/**
+ * Returns the silence after which a voter is replaced. In a large cluster, gossip between two voters is so rare that
+ * silence only starts the polls. Replacing the voter after the first of them would punish one slow response.
+ */
+function replacementDelayMsOf({ config, gossip }: NodeState): number {
+  return config.limits.silenceMs * (gossip.view.peers.size > VOTERS_MAX ? LARGE_CLUSTER_SILENCE_FACTOR : 1);
+}
+
+/** Returns true if neither gossip nor a response has come from a member for `silenceMs`. */
 export function isSilent(
   { config, gossip, now }: NodeState,
   { respondedAt, loadAt }: DirectoryVotes,
   { machine }: Member,
+  silenceMs = config.limits.silenceMs,
 ): boolean {
   if (machine === null || machine === config.machine) return machine === null;
   const seenAt = Math.max(
@@ -174,7 +185,7 @@ export function isSilent(
     respondedAt.get(machine) ?? 0,
     gossip.view.peers.get(machine)?.lastSeenAt ?? 0,
   );
-  return now.mono - seenAt >= config.limits.silenceMs;
+  return now.mono - seenAt >= silenceMs;
 }
 
 /** Returns true for a voter that votes, and for a peer that could be given a seat. */
