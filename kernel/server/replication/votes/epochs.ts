@@ -211,6 +211,7 @@ function beginElection(
 function concludeElection(node: NodeState, directory: LoadedVotes, epoch: Epoch): void {
   directory.pollsAllPeers ||= epoch.cluster !== directory.stored.epoch?.cluster;
   adoptEpoch(node, directory, epoch);
+  schedulePollOfVoters(node.votes, directory, node.now.mono);
 }
 
 function advanceElection(

@@ -10,7 +10,7 @@ import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { unreachable } from "../../../core/base/assert.ts";
 import { compareText, fromHex } from "../../../core/base/text.ts";
 import { compareVPath, keyOf, type MachineId } from "../../../core/model/ids.ts";
-import type { Ballot, Epoch } from "../../../core/model/votes.ts";
+import { type Ballot, type Epoch, VOTERS_MAX } from "../../../core/model/votes.ts";
 import {
   RECORDS_PER_COPY,
   type VoteOperation,
@@ -185,11 +185,23 @@ export function learnEpoch(
     const isReset = ours !== null && theirs.replaces.length > 0 && theirs.cluster !== ours.cluster;
     if (isReset && !isAmong(theirs.members, sender) && !isMemberOf(node, directory, theirs)) return "foreign";
     adoptEpoch(node, directory, theirs);
+    // Every server learns of the epoch, and the polls of a large cluster would overload its few voters.
+    if (!isBystander(node, directory, theirs)) schedulePollOfVoters(node.votes, directory, node.now.mono);
   }
   // An older release drops the cluster ID from the epochs that it passes on.
   if (order === "same" && ours?.cluster === null && theirs.cluster !== null)
     updateVoterState(directory, { epoch: theirs });
   return order;
+}
+
+/** Returns true for a server of a large cluster that neither has nor had a seat, and lists every voter. */
+function isBystander(node: NodeState, directory: LoadedVotes, { members, previous }: Epoch): boolean {
+  if (node.gossip.view.peers.size <= VOTERS_MAX) return false;
+  const listed = listedMachinesOf(node, directory);
+  return (
+    !isAmong([...members, ...(previous?.members ?? [])], node.config) &&
+    members.every(({ machine }) => listed.has(machine))
+  );
 }
 
 export function adoptEpoch(node: NodeState, directory: LoadedVotes, chosen: Epoch): void {
@@ -217,7 +229,6 @@ export function adoptEpoch(node: NodeState, directory: LoadedVotes, chosen: Epoc
     });
   // The first epoch has no records to inherit.
   if (isFirstEpoch(epoch) && isMemberOf(node, directory, epoch)) activateVoter(node, directory, epoch);
-  schedulePollOfVoters(node.votes, directory, node.now.mono);
 }
 
 /** Makes this server a voter. Call it only when it has all the records that the epoch inherits. */

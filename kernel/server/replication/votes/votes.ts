@@ -7,7 +7,7 @@
 import { directoryAt } from "../../../boundary/config.ts";
 import type { Event } from "../../../boundary/event.ts";
 import { type Address, type ConnId, hostOf, type MonoMs, type VPath } from "../../../core/model/ids.ts";
-import { type Epoch, VOTERS_MAX } from "../../../core/model/votes.ts";
+import { VOTERS_MAX } from "../../../core/model/votes.ts";
 import type { EpochAnnouncement } from "../../../core/wire/messages/membership-types.ts";
 import type { VoteResponse } from "../../../core/wire/messages/vote-types.ts";
 import type { Response } from "../../../core/wire/messages/message-types.ts";
@@ -40,7 +40,6 @@ import {
 import { advanceConsultation, fail } from "./proposer.ts";
 import { ABSTENTIONS, endRound, NOT_SERVED, recordReply, sendDialledRequests } from "./rounds.ts";
 import { answerVoteRequest, learnEpoch } from "./voter.ts";
-import { listedMachinesOf } from "./voter-list.ts";
 
 /** Minimum delay of a poll that a peer's packet or response triggers. */
 const TRIGGERED_POLL_DELAY_MS = 1_000;
@@ -96,25 +95,15 @@ function useAnnouncements(node: NodeState, directory: LoadedVotes): void {
     const isFirst = directory.stored.epoch === null;
     if (isFirst && !isMutual && !hasVersion) continue;
     directory.announcements.delete(host);
-    const { pollAt } = directory;
-    const order = learnEpoch(node, directory, epoch, { machine: null, isMutual: isMutual || isFirst });
-    // Every server receives the announcement, and the polls of a large cluster would overload its few voters.
-    if (order === "newer" && isBystander(node, directory, epoch)) directory.pollAt = pollAt;
-    if (order !== "foreign" || directory.foreign.size > 0) continue;
+    if (
+      learnEpoch(node, directory, epoch, { machine: null, isMutual: isMutual || isFirst }) !== "foreign" ||
+      directory.foreign.size > 0
+    )
+      continue;
     // A poll finds either a member that vouches for a reset, or the address to report.
     directory.pollsAllPeers = true;
     schedulePollOfVoters(node.votes, directory, node.now.mono + TRIGGERED_POLL_DELAY_MS);
   }
-}
-
-/** Returns true for a server of a large cluster that neither has nor had a seat, and lists every voter. */
-function isBystander(node: NodeState, directory: LoadedVotes, { members, previous }: Epoch): boolean {
-  const listed = listedMachinesOf(node, directory);
-  return (
-    node.gossip.view.peers.size > VOTERS_MAX &&
-    !isAmong([...members, ...(previous?.members ?? [])], node.config) &&
-    members.every(({ machine }) => listed.has(machine))
-  );
 }
 
 function isServed({ config }: NodeState, { key }: DirectoryVotes): boolean {

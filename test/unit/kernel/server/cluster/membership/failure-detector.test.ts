@@ -6,7 +6,10 @@ import { expect, test } from "vitest";
 import type { Effect } from "../../../../../../kernel/boundary/effect.ts";
 import type { Address, MachineId } from "../../../../../../kernel/core/model/ids.ts";
 import { connectionTo } from "../../../../../../kernel/rpc/connections.ts";
-import { handleTcpFailure } from "../../../../../../kernel/server/cluster/membership/failure-detector.ts";
+import {
+  handleTcpFailure,
+  recordTcpResponse,
+} from "../../../../../../kernel/server/cluster/membership/failure-detector.ts";
 import { statusPage } from "../../../../../../kernel/server/monitoring/status/status.ts";
 import { legacyStatus } from "../../../../../support/rig/legacy/status-pages.ts";
 import { encodePacket } from "../../../../../../kernel/core/wire/packets/packet-codec.ts";
@@ -206,4 +209,20 @@ test("corrects the diagnosis of a closed UDP port soon after the peer stops", ()
   expect(problemsOf(rig)[`peer ${addressOf(2)}`]).toContain("not over UDP");
   advance(rig, 75, [1]);
   expect(problemsOf(rig)[`peer ${addressOf(2)}`]).toContain("is not responding");
+});
+
+test("one slow peer causes no probes of other peers while any peer responds over TCP", () => {
+  const rig = createRig({ peers: 6 });
+  const all = [1, 2, 3, 4, 5, 6];
+  rig.start();
+  advance(rig, 5, all);
+  handleTcpFailure(rig.node, addressOf(6));
+  advance(rig, 1, all);
+  recordTcpResponse(rig.node, addressOf(3));
+  const from = rig.all.length;
+  advance(rig, 20, all, (address) => (numberAt(address) === 6 ? null : statusOfServer(numberAt(address))));
+  const probed = rig.all
+    .slice(from)
+    .flatMap((effect) => (effect.kind === "http_get" && effect.path === "/livez" ? [effect.address] : []));
+  expect(new Set(probed)).toEqual(new Set([addressOf(6)]));
 });
