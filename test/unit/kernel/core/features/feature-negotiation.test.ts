@@ -111,7 +111,7 @@ describe("feature advertisement in gossip", () => {
   const peerStatus = (rig: Rig) =>
     (statusPage(rig.node, "/status/") as { peers: { other_features: unknown } }).peers;
 
-  test("lists a server's features only in its periodic `BaseDirs` packets", () => {
+  test("lists a server's features only in its greeting and its periodic `BaseDirs` packets", () => {
     const rig = createRig();
     rig.start();
     for (const from of [1, 2]) gossipFrom(rig, from);
@@ -121,7 +121,8 @@ describe("feature advertisement in gossip", () => {
     rig.wait(1_000);
     const sent = sentPackets(rig.all).map(({ packet }) => [packet.message.type, packet.features] as const);
     expect(new Set(sent.map(([type]) => type))).toEqual(new Set(["ConfigSync", "CompleteAck", "BaseDirs"]));
-    for (const [type, features] of sent) expect(features).toEqual(type === "BaseDirs" ? FEATURES : undefined);
+    for (const [type, features] of sent)
+      expect(features).toEqual(type === "CompleteAck" ? undefined : FEATURES);
   });
 
   test("tracks a peer's most recently advertised features, even after a downgrade to 0.6.12", () => {
