@@ -20,6 +20,7 @@ import { Violation } from "../violation.ts";
 
 /** The time after the last fault in which servers reconnect and finish a change of the voters. */
 const RECOVERY_MICROS = 90 * SECOND;
+const ADDRESS_GRACE_MICROS = 600 * SECOND;
 
 export function quorate({ model, world }: CheckedRun): Invariant {
   /** The epoch that a server had when it received each request of a client. */
@@ -53,11 +54,26 @@ export function quorate({ model, world }: CheckedRun): Invariant {
   const seatedAmong = (servers: readonly string[], { members }: Pick<Epoch, "members">): readonly string[] =>
     servers.filter((name) => members.some((member) => holderOf(model, member) === name));
 
+  /** Such a DNS name may show only one side of a partition, so its former addresses still count as listed. */
+  function hasLostMostAddresses(host: string): boolean {
+    const { peers, hasDnsName } = model.config(host);
+    const recent = model
+      .configsSince(host, model.env.now() - ADDRESS_GRACE_MICROS)
+      .flatMap((each) => each.peers);
+    return hasDnsName === true && 2 * (peers.length + 1) < new Set(recent.map(({ name }) => name)).size + 1;
+  }
+
   /** Creation needs every listed server. A new list also needs a source for the records of the previous one. */
   function hasQuorum(host: string): boolean {
     const [partners, { peers, hasUnresolvedName }] = [partnersOf(host), model.config(host)];
     const epoch = epochOf(host);
-    if (epoch === null) return partners.length > peers.length && hasUnresolvedName !== true && !wasPinned();
+    if (epoch === null)
+      return (
+        partners.length > peers.length &&
+        hasUnresolvedName !== true &&
+        !wasPinned() &&
+        !hasLostMostAddresses(host)
+      );
     const hasMajority = (list: Pick<Epoch, "members">): boolean =>
       2 * seatedAmong(partners, list).length > list.members.length;
     const isHandedOver = seatedAmong(partners, epoch).some(

@@ -53,6 +53,7 @@ export function addNode(
     clean: rules,
     keepList: rules?.list === true ? "" : null,
     peers: peerFileOf(name, peers),
+    ...(script.cluster.hasDnsName === true ? { hasDnsName: true } : {}),
     keys: [...cluster.commonKeys].reduce<readonly SigningKeyRule[]>(
       (rules, [key, rule]) => withKeyRule(rules, key, rule),
       keys.map((key) => ({ key, publicKey: cluster.publicKeyOf(key), until: null, uploads: true })),

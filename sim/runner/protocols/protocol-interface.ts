@@ -44,6 +44,8 @@ export type NodeSpec = {
   readonly keepList: string | null;
   /** The servers in this server's peer file. */
   readonly peers: readonly { readonly name: string; readonly address: Address }[];
+  /** True if the peer file is one DNS name for this server and its peers. */
+  readonly hasDnsName?: boolean;
   /** True if the peer file also has a name that does not resolve. */
   readonly hasUnresolvedName?: boolean;
   /** The signing keys that may upload, or that could until they expired. */
