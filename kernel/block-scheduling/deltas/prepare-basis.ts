@@ -54,8 +54,11 @@ export function decideOnDeltas(
     basis: null,
     basisOp: null,
     isExhausted: false,
+    // Another path often has unrelated content, and one server would then have to forward all of it.
     hasOneSearcher:
-      missingBytes <= ONE_SEARCHER_BYTES_MAX && holders.some((holder) => view.sharesDeltas(holder)),
+      older.path === download.path &&
+      missingBytes <= ONE_SEARCHER_BYTES_MAX &&
+      holders.some((holder) => view.sharesDeltas(holder)),
     basisBytesMax: Math.min(basisBytesMax, basisBytesMax / 8 + BASIS_BYTES_PER_MISSING_BYTE * missingBytes),
     batches: new Map(),
     whole: new Uint8Array(slots.count),
