@@ -61,7 +61,8 @@ import { finaliseStage } from "./finalise-stage.ts";
 import { FailureBeforeSwitch, StorageRefusal, refuse } from "../io/storage-error.ts";
 import type { DiskRequest, DiskValue } from "../disk-requests.ts";
 import { isDurableImage, isWriteLoss } from "./sync-tree.ts";
-import { committedImageOf, foreignNameFor } from "./foreign-content.ts";
+import { treeMatchesImage } from "../recovery/verify-tree.ts";
+import { committedImageOf, foreignNameFor, unusedForeignName } from "./foreign-content.ts";
 
 export type CommitRequest = DiskRequest<"commit">;
 type FinaliseRequest = DiskRequest<"ready_stage">;
@@ -216,7 +217,7 @@ function* commitIn(
   else if (finalised !== null) yield* switchIntoPlace(base, name, stage, mode, hasStateFile, index);
   // The image is already in place, but an earlier attempt may have stopped before it preserved the foreign tree that
   // the image replaced.
-  else if (!hasStateFile) yield* preserveForeignTree(base, name, stage);
+  else if (!hasStateFile) yield* preserveUnlessImage(base, name, stage, index);
   if (!hasStateFile && (yield* orElse(null, statName(base, foreignName(name, stage)))) !== null)
     progress.foreign = foreignName(name, stage);
   yield* recordCommit(base, states, name, state);
@@ -312,7 +313,7 @@ function* switchIntoPlace(
   if (swapped === null) refuse("exchange_unsupported", name);
   if (hasStateFile) return;
   try {
-    yield* preserveForeignTree(base, name, stage);
+    yield* preserveUnlessImage(base, name, stage, index);
   } catch (failure) {
     // The replaced foreign tree could not be preserved, so swap it back into place. If it stayed under the stage's
     // name, it would be deleted as soon as a newer upload replaces this one.
@@ -339,10 +340,22 @@ function* switchAndPreserve(
   }
 }
 
+/** A replaced copy of the image itself, such as one that an earlier attempt could not sync, holds nothing to preserve. */
+function* preserveUnlessImage(
+  base: Handle,
+  name: string,
+  stage: string,
+  index: PackedIndex,
+): StorageRoutine<void> {
+  if (!(yield* orElse(false, treeMatchesImage(base, stageName(name, stage), index))))
+    yield* preserveForeignTree(base, name, stage);
+}
+
 /**
  * Renames a replaced tree that had no state file from the stage's name to a foreign name, so that its owner can recover
  * it. The rename becomes durable before the state file does; until then, recovery repeats it.
  */
 export function* preserveForeignTree(base: Handle, name: string, stage: string): StorageRoutine<void> {
-  yield* unless("missing", rename(base, stageName(name, stage), base, foreignName(name, stage), "keep"));
+  const foreign = yield* unusedForeignName(base, name, stage);
+  yield* unless("missing", rename(base, stageName(name, stage), base, foreign, "keep"));
 }

@@ -79,6 +79,11 @@ export function* foreignNameFor(
     if (!(failure instanceof FsFailure || failure instanceof StorageRefusal)) throw failure;
     if (next === null && failure.code === "io") throw failure; // unlike a commit, a removal can wait for a retry
   }
+  return yield* unusedForeignName(base, name, stage);
+}
+
+/** A commit keeps its stage's tag when it is retried, so an earlier attempt may already have preserved a tree. */
+export function* unusedForeignName(base: Handle, name: string, stage: string): StorageRoutine<FileName> {
   for (let attempt = 0; ; attempt++) {
     const unused = foreignName(name, attempt === 0 ? stage : `${stage}${attempt}`);
     if ((yield* unless("missing", statName(base, unused))) === null) return unused;
