@@ -424,7 +424,7 @@ function mergeSorted(some: readonly Peer[], others: readonly Peer[]): readonly P
  * Returns true if there are more peers than one gossip round reaches. In a small cluster, servers send each other every
  * update, as ciruela 0.6.12 does. In a large one, that would dominate the traffic.
  */
-export function isLargeCluster({ peers, limits }: PeerTable): boolean {
+export function exceedsGossipFanout({ peers, limits }: PeerTable): boolean {
   return peers.size > limits.gossipFanout;
 }
 

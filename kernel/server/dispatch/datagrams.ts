@@ -23,7 +23,7 @@ import {
   recordPeerSeen,
   countUndecodable,
   belongsToOtherMachine,
-  isLargeCluster,
+  exceedsGossipFanout,
   peersOf,
   tryReserveConfigSync,
 } from "../../gossip/peer-table.ts";
@@ -241,7 +241,7 @@ function handleGossipMessage(
         // Wait for the peer's `Complete` message, which carries its hook results. Otherwise the client would think that
         // no hooks ran.
         const isEarly = known.get(path) !== image && supportsFeature(peer, "hooks");
-        if (isEarly && !isLargeCluster(node.gossip.view)) continue;
+        if (isEarly && !exceedsGossipFanout(node.gossip.view)) continue;
         // This list has no timestamps, so only an equal digest shows that the peer has our latest signature.
         const [head, base] = [headOf(getEntry(node.catalog, path)), parentOf(path) ?? path];
         const signed = message.baseDirs.get(base) === ownDigest(node, base) ? head : (head?.first ?? head);
@@ -249,7 +249,7 @@ function handleGossipMessage(
         const results = isDated ? { timestamp: signed.timestamp } : {};
         // Peers repeat their completed images in every gossip round. In a large cluster, send an acknowledgement only
         // if the peer may think that a client is waiting here.
-        if (!isLargeCluster(node.gossip.view) || mayBeAwaited(node.receipts, path, node.now.mono))
+        if (!exceedsGossipFanout(node.gossip.view) || mayBeAwaited(node.receipts, path, node.now.mono))
           handleComplete(node, peer, path, image, results);
         else forwardReceipt(node, peer, path, image, results);
       }

@@ -27,7 +27,7 @@ import type { Event } from "../../../boundary/event.ts";
 import { sendChallenge, sendPing, recentUnlistedSenders } from "../../../gossip/address-aliases.ts";
 import {
   lastSeenAtAddress,
-  isLargeCluster,
+  exceedsGossipFanout,
   type PeerListEntry,
   type ProbeState,
 } from "../../../gossip/peer-table.ts";
@@ -309,7 +309,8 @@ function sendProbe(node: NodeState, entry: PeerListEntry, silence: ProbeState): 
   const { address } = entry;
   // Also ping the peer over UDP: if only its TCP responses arrive, datagrams are being lost. When we are diagnosing TCP
   // in a small cluster, the regular gossip of the next round serves the same purpose.
-  const shouldPing = entry.currentPeer !== null && (silence.of === "udp" || isLargeCluster(node.gossip.view));
+  const shouldPing =
+    entry.currentPeer !== null && (silence.of === "udp" || exceedsGossipFanout(node.gossip.view));
   if (shouldPing) sendChallenge(node.gossip.view, entry, node.now.mono, node.runtime.prng, node.effects);
   node.effects.push({
     kind: "http_get",

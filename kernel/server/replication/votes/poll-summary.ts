@@ -25,9 +25,10 @@ import {
   type NamedServer,
   targetOf,
   voterListModeOf,
+  hasMorePeersThanSeats,
 } from "./voter-list.ts";
 
-const LARGE_CLUSTER_SILENCE_FACTOR = 6;
+const MANY_PEERS_SILENCE_FACTOR = 6;
 
 export type ServerSummary = PolledServer & {
   readonly response: VoterResponse | null;
@@ -165,11 +166,11 @@ function absenceOf(reply: RoundReply | undefined): ServerState {
 }
 
 /**
- * Returns the silence after which a voter is replaced. In a large cluster, gossip between two voters is so rare that
+ * Returns the silence after which a voter is replaced. Among many servers, gossip between two voters is so rare that
  * silence only starts the polls. Replacing the voter after the first of them would punish one slow response.
  */
-function replacementDelayMsOf({ config, gossip }: NodeState): number {
-  return config.limits.silenceMs * (gossip.view.peers.size > VOTERS_MAX ? LARGE_CLUSTER_SILENCE_FACTOR : 1);
+function replacementDelayMsOf(node: NodeState): number {
+  return node.config.limits.silenceMs * (hasMorePeersThanSeats(node) ? MANY_PEERS_SILENCE_FACTOR : 1);
 }
 
 /** Returns true if neither gossip nor a response has come from a member for `silenceMs`. */

@@ -195,3 +195,8 @@ export function targetsOf(
 export function listedAddress({ gossip }: NodeState, address: Address | null | undefined): Address | null {
   return address !== null && address !== undefined && gossip.view.listed.has(address) ? address : null;
 }
+
+/** Returns true if the cluster is so large that most servers never vote, and two voters rarely gossip with each other. */
+export function hasMorePeersThanSeats({ gossip }: NodeState): boolean {
+  return gossip.view.peers.size > VOTERS_MAX;
+}

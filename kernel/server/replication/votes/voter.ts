@@ -10,7 +10,7 @@ import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { unreachable } from "../../../core/base/assert.ts";
 import { compareText, fromHex } from "../../../core/base/text.ts";
 import { compareVPath, keyOf, type MachineId } from "../../../core/model/ids.ts";
-import { type Ballot, type Epoch, VOTERS_MAX } from "../../../core/model/votes.ts";
+import { type Ballot, type Epoch } from "../../../core/model/votes.ts";
 import {
   RECORDS_PER_COPY,
   type VoteOperation,
@@ -25,7 +25,7 @@ import { type LoadedVotes, respondWhenDurable, respondWithError, updateVoterStat
 import { currentRecordOf, isActiveVoter, readPath, release, reserve } from "./register.ts";
 import { clusterOf, compareEpochs, type EpochOrder, holdsSeat, isAmong, isFirstEpoch } from "./lineage.ts";
 import { holdsVersion, isFetching, hasMissingImages } from "./unbacked-records.ts";
-import { listedMachinesOf, voterCountOf, wantedListOf } from "./voter-list.ts";
+import { hasMorePeersThanSeats, listedMachinesOf, voterCountOf, wantedListOf } from "./voter-list.ts";
 
 const NO_RESULT: VoteResult = { kind: "none" };
 
@@ -194,9 +194,9 @@ export function learnEpoch(
   return order;
 }
 
-/** Returns true for a server of a large cluster that neither has nor had a seat, and lists every voter. */
+/** Returns true for one of many servers that neither has nor had a seat, and lists every voter. */
 function isBystander(node: NodeState, directory: LoadedVotes, { members, previous }: Epoch): boolean {
-  if (node.gossip.view.peers.size <= VOTERS_MAX) return false;
+  if (!hasMorePeersThanSeats(node)) return false;
   const listed = listedMachinesOf(node, directory);
   return (
     !isAmong([...members, ...(previous?.members ?? [])], node.config) &&
