@@ -72,10 +72,13 @@ export function formatVoterWarning(report: VoterReport): string {
 }
 
 function formatMissingVoters({ epoch, size, missing }: MissingMajority): string {
-  const voters = missing.map(
-    (voter) =>
-      `${printable(voter.name)} ${epoch > 0 && isUnlisted(voter) ? "is not listed" : ABSENCE_TEXTS[voter.cause]}`,
-  );
+  // An epoch lists its voters in the order in which they got their seats, which means nothing to a reader.
+  const voters = missing
+    .map(
+      (voter) =>
+        `${printable(voter.name)} ${epoch > 0 && isUnlisted(voter) ? "is not listed" : ABSENCE_TEXTS[voter.cause]}`,
+    )
+    .sort();
   // Without an epoch, `missing` may be truncated, so the number of available servers is unknown.
   if (epoch === 0) return voters.join(", ");
   return `${size - missing.length} of ${size} available; ${voters.join(", ")}`;

@@ -95,3 +95,15 @@ test.each([
     detail: expect.stringMatching(expected),
   });
 });
+
+test("lists missing voters by name, whatever the order of their seats", () => {
+  const missing = ["c", "b"].map((name) => ({ name, address: name, cause: "unreachable" }));
+  const report = {
+    type: "voters",
+    path: "/site",
+    notice: { kind: "no_majority", epoch: 1, size: 3, missing },
+  };
+  expect(formatVoterWarning(report as unknown as VoterReport)).toContain(
+    "(1 of 3 available; b is unreachable, c is unreachable)",
+  );
+});
