@@ -6,7 +6,7 @@ import { existsSync, statSync, writeSync } from "node:fs";
 import { resolve } from "node:path";
 import { featuresWithout } from "../../kernel/core/features/feature.ts";
 import type { RootName } from "../../kernel/storage/io/syscall-types.ts";
-import { formatConfigProblem, type ConfigProblem, fileProblem } from "./config/values/config-problem.ts";
+import { formatConfigProblem, type ConfigProblem, fileProblem } from "../config/config-problem.ts";
 import { EXIT_CONFIG, parseServerOptions, type ServerOptions } from "./config/command-line/server-options.ts";
 import { describeOsError, errnoOf } from "../process/io/os-error.ts";
 import { readVersion } from "../process/package-version.ts";

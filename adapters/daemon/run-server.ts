@@ -35,7 +35,7 @@ import {
 import type { RootName } from "../../kernel/storage/io/syscall-types.ts";
 import { now } from "../runtime/clock.ts";
 import { createLineSink } from "../process/io/line-sink.ts";
-import { createLog, logLevel } from "../process/io/log.ts";
+import { createLog, logLevel } from "./monitoring/log.ts";
 import { openChangeLog } from "./dashboard/change-log-file.ts";
 import { type Recording, openRecording } from "./recording/triggers.ts";
 import type { Keyring } from "../crypto/auth/keyring.ts";

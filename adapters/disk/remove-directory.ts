@@ -6,6 +6,7 @@
 import { existsSync, readdirSync, realpathSync, rmSync } from "node:fs";
 import { constants } from "node:os";
 import { basename, dirname, join } from "node:path";
+import { ignoreOsError } from "../process/io/os-error.ts";
 import { IS_LINUX } from "../process/platform.ts";
 import { readMountTable } from "./linux/mount-table.ts";
 
@@ -23,6 +24,11 @@ export function removeRecursively(path: string): void {
   if (first === undefined) return;
   const message = `EBUSY: ${bytesOf(first).toString()} is a mount point, and was not deleted`;
   throw Object.assign(new Error(message), { code: "EBUSY", errno: -constants.errno.EBUSY, syscall: "rmdir" });
+}
+
+/** Removes a temporary file or directory, ignoring I/O errors so that they do not mask the result of the operation. */
+export function removeQuietly(path: string): void {
+  ignoreOsError(() => removeRecursively(path));
 }
 
 /** Removes everything under `path` except the given mount points. Paths are byte strings, as in the mount table. */

@@ -10,7 +10,7 @@ import type { PackedIndex } from "../../kernel/core/index/packed.ts";
 import type { CachedIndex } from "../../kernel/storage/database/parsed-index-cache.ts";
 import { requestSpecOf } from "../../kernel/storage/request-table.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
-import { freeBuffer } from "../net/websocket/frame-transfer.ts";
+import { freeBuffer } from "../process/frame-transfer.ts";
 
 /**
  * Memory limit for indexes cached for the next update: enough for 500,000 small files, or two versions of half that

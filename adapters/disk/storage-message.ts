@@ -10,7 +10,7 @@ import { consumedBytesOf } from "../../kernel/storage/buffer-ownership.ts";
 import type { StorageRoutine } from "../../kernel/storage/io/syscall-types.ts";
 import type { CachedIndex } from "../../kernel/storage/database/parsed-index-cache.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
-import { exclusiveBufferOf } from "../net/websocket/frame-transfer.ts";
+import { exclusiveBufferOf } from "../process/frame-transfer.ts";
 import type { PoolAllocation } from "./buffer-pool.ts";
 
 /** The interface of `kernel/storage/request-table.ts`: a module that turns a disk request into a storage routine. */

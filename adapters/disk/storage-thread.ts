@@ -24,7 +24,7 @@ import { flattenRoutine, resumeRoutine } from "../../kernel/storage/io/interpret
 import { createBufferReleaser, type TrackedBuffer } from "../process/buffer-release.ts";
 import { selectFileSystem } from "./select-file-system.ts";
 import { indexSizeBytes, resultIndexBytes, shareIndex } from "./shared-index-cache.ts";
-import { freeBuffer } from "../net/websocket/frame-transfer.ts";
+import { freeBuffer } from "../process/frame-transfer.ts";
 import { viewOfAllocation } from "./buffer-pool.ts";
 import {
   type StorageResultBatch,

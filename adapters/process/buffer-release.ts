@@ -9,7 +9,7 @@
  */
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { freeBuffer } from "../net/websocket/frame-transfer.ts";
+import { freeBuffer } from "./frame-transfer.ts";
 
 const COLLECT_THRESHOLD_BYTES = 24 * 1024 * 1024;
 /** Buffers below this size are left to V8's normal garbage collection. */

@@ -9,7 +9,7 @@ import * as fs from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
 import { cachedDataVersionTag } from "node:v8";
 import * as zlib from "node:zlib";
-import { closeQuietly, removeQuietly } from "./io/os-error.ts";
+import { closeQuietly, ignoreOsError } from "./io/os-error.ts";
 import { cacheDirectoryOf } from "./user-directories.ts";
 
 const DISABLE_VARIABLE = "CIRUELA_NO_CODE_CACHE";
@@ -155,6 +155,6 @@ function writeAndPrune(directory: string, name: string, parts: readonly Buffer[]
     const old = times.toSorted(([, a], [, b]) => b - a).slice(FILES_MAX);
     for (const [each] of old) fs.rmSync(join(directory, each), { force: true });
   } catch {
-    removeQuietly(temporary); // The next start will try again.
+    ignoreOsError(() => fs.rmSync(temporary, { force: true })); // The next start will try again.
   }
 }

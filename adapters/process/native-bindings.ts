@@ -24,7 +24,7 @@ export function hasNativeBindings(): Promise<boolean> {
 
 async function detectNativeBindings(): Promise<boolean> {
   // The module binds all of its functions as it loads, so it also throws with musl, which lacks some of them.
-  const isLoaded = IS_LINUX && (await import("../disk/linux/libc.ts").catch(() => null)) !== null;
+  const isLoaded = IS_LINUX && (await import("./libc.ts").catch(() => null)) !== null;
   setEnvironmentData(PORTABLE_KEY, !isLoaded);
   return isLoaded;
 }

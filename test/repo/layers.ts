@@ -100,6 +100,22 @@ export const UPWARD_IMPORTS: readonly { readonly from: string; readonly to: stri
   UPWARD,
 ).flatMap(([to, importers]) => importers.map((from) => ({ from: SERVER + from, to: SERVER + to })));
 
+/**
+ * The directories of `adapters/`, lowest first. A directory may import those in earlier rows, those in its own row, and the
+ * files at the top level.
+ */
+const ADAPTER_LAYERS: readonly (readonly string[])[] = [
+  ["runtime"],
+  ["process"],
+  ["config"],
+  ["crypto"],
+  ["disk"],
+  ["net"],
+  ["daemon"],
+  ["mount", "cli"],
+  ["demo"],
+];
+
 /** The parts of the kernel that adapters may import. They exclude the wire format and the internals of the state machines. */
 const KERNEL_INTERFACE = [
   "api.ts",
@@ -176,7 +192,8 @@ export function mayImportFile(from: string, to: string): boolean {
     case "readers":
       return false; // Applications copy a reader as a single file.
     case "adapters":
-      return startsWithAny(to, [...KERNEL_INTERFACE, "adapters/", "readers/"]);
+      if (to.startsWith("adapters/")) return followsAdapterOrder(from, to);
+      return startsWithAny(to, [...KERNEL_INTERFACE, "readers/"]);
     case "sim":
       // The reference model shares no decision with the kernel, and no invariant can see the script.
       if (from.startsWith("sim/model/") && to.startsWith("kernel/"))
@@ -207,6 +224,12 @@ function mayImportWithinKernel(from: string, to: string): boolean {
     to,
     [`${layer}/`, ...lower].map((prefix) => `kernel/${prefix}`),
   );
+}
+
+function followsAdapterOrder(from: string, to: string): boolean {
+  const rankOf = (path: string): number =>
+    ADAPTER_LAYERS.findIndex((row) => row.some((name) => path.startsWith(`adapters/${name}/`)));
+  return to.split("/").length === 2 || (rankOf(to) >= 0 && rankOf(to) <= rankOf(from));
 }
 
 /** Returns true if both files belong to listed server modules, and `to` is not in a higher module than `from`. */

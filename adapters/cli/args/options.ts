@@ -6,7 +6,7 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { assert } from "../../../kernel/core/base/assert.ts";
 import type { ClusterJob, ConfirmRequirement } from "../../../kernel/client/upload/uploader.ts";
 import type { Features } from "../../../kernel/core/features/feature.ts";
-import { parseDuration } from "../../daemon/config/values/duration.ts";
+import { parseDuration } from "../../config/duration.ts";
 import type { SelectedTarget } from "../project/target.ts";
 import { findPatternMistake } from "./exclude-pattern.ts";
 

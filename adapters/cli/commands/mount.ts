@@ -5,7 +5,7 @@
 import { InvalidArgumentError } from "commander";
 import type { ClusterJob } from "../../../kernel/client/upload/uploader.ts";
 import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
-import { parseSize } from "../../daemon/config/values/integer.ts";
+import { parseSize } from "../../config/integer.ts";
 import { hasNativeBindings, NEEDS_NATIVE_BINDINGS } from "../../process/native-bindings.ts";
 import { defineCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";

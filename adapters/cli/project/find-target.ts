@@ -13,8 +13,8 @@ import {
   fileProblem,
   formatConfigProblem,
   quoteForMessage,
-} from "../../daemon/config/values/config-problem.ts";
-import { readTextFile } from "../../daemon/config/values/text-file.ts";
+} from "../../config/config-problem.ts";
+import { readTextFile } from "../../config/text-file.ts";
 import { pathWithin } from "../../process/io/path-within.ts";
 import { homeDirectoryOf } from "../../process/user-directories.ts";
 import { quoted } from "../output/text-formatting.ts";

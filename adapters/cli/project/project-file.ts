@@ -12,12 +12,8 @@ import type { ConfirmRequirement } from "../../../kernel/client/upload/uploader.
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { linesOf } from "../../../kernel/core/base/text.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
-import { parseFingerprints } from "../../crypto/auth/known-clusters.ts";
-import {
-  type ConfigProblem,
-  fileProblem,
-  quoteForMessage,
-} from "../../daemon/config/values/config-problem.ts";
+import { parseFingerprints } from "../../net/tls/known-clusters.ts";
+import { type ConfigProblem, fileProblem, quoteForMessage } from "../../config/config-problem.ts";
 import {
   createOptionLocator,
   type ListedName,
@@ -27,7 +23,7 @@ import {
   type OptionValues,
   type ProblemReporter,
   readOptions,
-} from "../../daemon/config/values/yaml-options.ts";
+} from "../../config/yaml-options.ts";
 import { parseProxyUrl } from "../../net/proxy/proxy-url.ts";
 import { findPatternMistake } from "../args/exclude-pattern.ts";
 import { HOST_EXAMPLES, validateHost } from "../args/hosts.ts";

@@ -18,12 +18,8 @@ import {
 } from "node:crypto";
 import type { KeyId } from "../../../kernel/boundary/security-mode.ts";
 import { linesOf } from "../../../kernel/core/base/text.ts";
-import {
-  type ConfigProblem,
-  quoteForMessage,
-  fileProblem,
-} from "../../daemon/config/values/config-problem.ts";
-import { decodeText, markdownFenceProblem } from "../../daemon/config/values/text-file.ts";
+import { type ConfigProblem, quoteForMessage, fileProblem } from "../../config/config-problem.ts";
+import { decodeText, markdownFenceProblem } from "../../config/text-file.ts";
 
 export type ClusterKey = {
   readonly id: KeyId;

@@ -8,7 +8,7 @@
  */
 import { createCipheriv, createDecipheriv, randomBytes } from "node:crypto";
 import { type KeyId, type DatagramSeal, SEAL_BYTES } from "../../../kernel/boundary/security-mode.ts";
-import { BoundedMap } from "../../net/bounded-map.ts";
+import { BoundedMap } from "../../process/bounded-map.ts";
 import { type ClusterKey, deriveKey } from "./cluster-key.ts";
 
 /** The first byte of a sealed datagram. A plaintext packet is a CBOR array, which never starts with this byte. */

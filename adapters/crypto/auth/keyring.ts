@@ -3,7 +3,7 @@
  * a changed file takes effect without a restart.
  */
 import type { SecurityMode } from "../../../kernel/boundary/security-mode.ts";
-import type { TlsCertificate } from "../tls/self-signed-certificate.ts";
+import type { TlsCertificate } from "./self-signed-certificate.ts";
 import type { ClusterKey } from "./cluster-key.ts";
 import type { NamedToken } from "./page-token.ts";
 

@@ -4,7 +4,7 @@
  */
 import { createHash, createPublicKey, type KeyObject, verify } from "node:crypto";
 import type { SignatureCheck } from "../../../kernel/signatures/payload.ts";
-import { BoundedMap } from "../../net/bounded-map.ts";
+import { BoundedMap } from "../../process/bounded-map.ts";
 import type { Verifier } from "../../runtime/ports.ts";
 import { tryOr } from "../../process/io/os-error.ts";
 

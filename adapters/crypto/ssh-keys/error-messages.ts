@@ -3,7 +3,7 @@
  * existing file.
  */
 import { existsSync } from "node:fs";
-import { truncateMessage } from "../../daemon/config/values/config-problem.ts";
+import { truncateMessage } from "../../config/config-problem.ts";
 import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
 

@@ -4,11 +4,7 @@
  */
 import { statSync } from "node:fs";
 import { openReadStream } from "../../process/io/open-read-stream.ts";
-import {
-  TEXT_FILE_BYTES_MAX,
-  type TextFileResult,
-  readTextFile,
-} from "../../daemon/config/values/text-file.ts";
+import { TEXT_FILE_BYTES_MAX, type TextFileResult, readTextFile } from "../../config/text-file.ts";
 import { errnoOf, tryOr } from "../../process/io/os-error.ts";
 
 const pipeContents = new Map<string, TextFileResult>();

@@ -1,7 +1,7 @@
 /** Parses the text of a private key file into usable keys, passphrase-protected keys, or an error message. */
 import { createPrivateKey, createPublicKey, type KeyObject, sign } from "node:crypto";
 import { type PublicKey, parsePublicKey } from "../../../kernel/signatures/public-key.ts";
-import { quoteForMessage } from "../../daemon/config/values/config-problem.ts";
+import { quoteForMessage } from "../../config/config-problem.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import {
   damagedKeyMessage,

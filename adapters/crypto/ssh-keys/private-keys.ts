@@ -5,7 +5,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
-import { utf16Problem } from "../../daemon/config/values/text-file.ts";
+import { utf16Problem } from "../../config/text-file.ts";
 import { keygenCommand } from "./error-messages.ts";
 import { readKeyFile } from "./piped-keys.ts";
 import { type LockedKey, parsePrivateKeys } from "./private-key-parser.ts";

@@ -8,17 +8,9 @@
 import { createHash } from "node:crypto";
 import { type PublicKey, parsePublicKey } from "../../../kernel/signatures/public-key.ts";
 import { linesOf } from "../../../kernel/core/base/text.ts";
-import { BoundedMap } from "../../net/bounded-map.ts";
-import {
-  type ConfigProblem,
-  quoteForMessage,
-  fileProblem,
-} from "../../daemon/config/values/config-problem.ts";
-import {
-  markdownFenceProblem,
-  nonTextProblem,
-  unusualWhitespaceProblem,
-} from "../../daemon/config/values/text-file.ts";
+import { BoundedMap } from "../../process/bounded-map.ts";
+import { type ConfigProblem, quoteForMessage, fileProblem } from "../../config/config-problem.ts";
+import { markdownFenceProblem, nonTextProblem, unusualWhitespaceProblem } from "../../config/text-file.ts";
 import { pluralise } from "../../plural.ts";
 import { encodeSshString } from "./ssh-encoding.ts";
 

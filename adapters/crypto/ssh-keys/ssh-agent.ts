@@ -7,7 +7,7 @@
  * Source: draft-ietf-sshm-ssh-agent, sections 3.5 and 3.6.
  */
 import { connect } from "node:net";
-import { truncateMessage, quoteForMessage } from "../../daemon/config/values/config-problem.ts";
+import { truncateMessage, quoteForMessage } from "../../config/config-problem.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { createSshReader, encodeSshString, encodeSshUint32 } from "./ssh-encoding.ts";
 import { AgentRefused, type SigningKey } from "./private-keys.ts";

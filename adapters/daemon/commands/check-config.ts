@@ -18,7 +18,7 @@ import type { LoadedConfig } from "../config/load-config.ts";
 import { keepListProblems } from "../config/keep-list.ts";
 import { readKeyFiles } from "../config/credentials/key-files.ts";
 import { unreachablePeerWarnings } from "../config/peers-file.ts";
-import { type ConfigProblem, fileProblem } from "../config/values/config-problem.ts";
+import { type ConfigProblem, fileProblem } from "../../config/config-problem.ts";
 import { referencedKeyNames } from "../config/warnings/misnamed-files.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { escapeForTerminal } from "../../process/io/terminal-escaping.ts";

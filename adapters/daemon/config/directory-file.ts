@@ -4,7 +4,7 @@ import { isScalar } from "yaml";
 import { type DirectoryConfig, directoryConfig } from "../../../kernel/boundary/config.ts";
 import { type Result, errorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
-import { parseDuration } from "./values/duration.ts";
+import { parseDuration } from "../../config/duration.ts";
 import {
   warnIfMeantToDisable,
   type ListedName,
@@ -16,14 +16,14 @@ import {
   readOptions,
   optionReaders,
   optionSpellings,
-} from "./values/yaml-options.ts";
+} from "../../config/yaml-options.ts";
 import {
   NOT_EXPANDED_MESSAGE,
   type ConfigProblem,
   quoteForMessage,
   SHELL_EXPANSION,
-} from "./values/config-problem.ts";
-import { parseSize } from "./values/integer.ts";
+} from "../../config/config-problem.ts";
+import { parseSize } from "../../config/integer.ts";
 
 /** A key name and its position in the YAML file. The caller checks whether the key file exists. */
 export type KeyReference = { readonly name: string; readonly line: number; readonly col: number };

@@ -9,7 +9,7 @@ import {
   type HookEvent,
 } from "../../../kernel/core/model/hook-events.ts";
 import { okResult, type Result, errorResult } from "../../../kernel/core/base/result.ts";
-import { parseDuration } from "./values/duration.ts";
+import { parseDuration } from "../../config/duration.ts";
 import {
   warnIfMeantToDisable,
   isDisablingWord,
@@ -17,8 +17,8 @@ import {
   optionReaders,
   optionSpellings,
   type OptionValues,
-} from "./values/yaml-options.ts";
-import { quoteForMessage } from "./values/config-problem.ts";
+} from "../../config/yaml-options.ts";
+import { quoteForMessage } from "../../config/config-problem.ts";
 import { readVoterSettings, VOTER_OPTIONS, type VoterSettings } from "./voter-settings.ts";
 
 export const IMAGE_OPTIONS = [

@@ -16,8 +16,8 @@ import {
 } from "../../../kernel/core/model/keep-list.ts";
 import { isMarkdownFence, MARKDOWN_FENCE } from "../../../kernel/core/base/text.ts";
 import { resolveRealPath } from "./warnings/directory-overlap.ts";
-import { type ConfigProblem, quoteForMessage, fileProblem } from "./values/config-problem.ts";
-import { decodeText, readTextFile } from "./values/text-file.ts";
+import { type ConfigProblem, quoteForMessage, fileProblem } from "../../config/config-problem.ts";
+import { decodeText, readTextFile } from "../../config/text-file.ts";
 import { tryOr } from "../../process/io/os-error.ts";
 
 /** Returns the context that is needed to resolve the paths in a directory's keep list. */

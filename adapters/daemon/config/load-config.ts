@@ -15,17 +15,17 @@ import { compareText, linesOf } from "../../../kernel/core/base/text.ts";
 import { type KeyReference, parseDirectoryFile } from "./directory-file.ts";
 import { RETIRED_KEYS_DIRECTORY, readKeyFiles, buildKeyRing } from "./credentials/key-files.ts";
 import { hintMisplacedServerOptions, hintMisplacedDirectoryOptions } from "./warnings/misplaced-options.ts";
-import type { OptionLocator, OptionPath } from "./values/yaml-options.ts";
+import type { OptionLocator, OptionPath } from "../../config/yaml-options.ts";
 import { overlapOf, resolveRealPath } from "./warnings/directory-overlap.ts";
 import { type PeerEntry, parsePeers } from "./peers-file.ts";
-import { type ConfigProblem, quoteForMessage, fileProblem } from "./values/config-problem.ts";
+import { type ConfigProblem, quoteForMessage, fileProblem } from "../../config/config-problem.ts";
 import {
   DEFAULT_SECURITY_OPTIONS,
   parseServerFile,
   type SecurityOptions,
   type ParsedServerFile,
 } from "./server-file.ts";
-import { nonTextProblem, listSortedNames, readTextFile } from "./values/text-file.ts";
+import { nonTextProblem, listSortedNames, readTextFile } from "../../config/text-file.ts";
 import { misnamedFileWarnings, misnamedKeyWarnings } from "./warnings/misnamed-files.ts";
 
 export type LoadedConfig = {

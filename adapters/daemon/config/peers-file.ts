@@ -7,8 +7,8 @@
  */
 import { isIP } from "node:net";
 import { isIPv6, isMalformedIPv4, normaliseHost } from "../../net/address.ts";
-import { type ConfigProblem, quoteForMessage, fileProblem } from "./values/config-problem.ts";
-import { markdownFenceProblem } from "./values/text-file.ts";
+import { type ConfigProblem, quoteForMessage, fileProblem } from "../../config/config-problem.ts";
+import { markdownFenceProblem } from "../../config/text-file.ts";
 
 export type PeerEntry = {
   /** The entry as the operator wrote it. This exact text is sent to 0.6.12 clients. */

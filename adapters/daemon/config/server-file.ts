@@ -14,9 +14,9 @@ import {
   optionReaders,
   optionSpellings,
   type OptionValues,
-} from "./values/yaml-options.ts";
+} from "../../config/yaml-options.ts";
 import { IMAGE_OPTIONS, readImageSettings } from "./image-settings.ts";
-import { type ConfigProblem, quoteForMessage } from "./values/config-problem.ts";
+import { type ConfigProblem, quoteForMessage } from "../../config/config-problem.ts";
 import { parseRate } from "./values/bandwidth.ts";
 
 /** Keep this list in sync with `docs/reference/configuration.md`. */

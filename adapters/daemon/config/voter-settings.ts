@@ -3,8 +3,8 @@ import { isScalar } from "yaml";
 import type { DirectorySettings } from "../../../kernel/boundary/config.ts";
 import { errorResult, okResult, type Result } from "../../../kernel/core/base/result.ts";
 import { VOTERS_MAX } from "../../../kernel/core/model/votes.ts";
-import { quoteForMessage } from "./values/config-problem.ts";
-import { optionReaders, type OptionValues, type ProblemReporter } from "./values/yaml-options.ts";
+import { quoteForMessage } from "../../config/config-problem.ts";
+import { optionReaders, type OptionValues, type ProblemReporter } from "../../config/yaml-options.ts";
 
 export const VOTER_OPTIONS = ["voters", "voter-count", "force-voters"] as const;
 export type VoterSettings = Pick<DirectorySettings, "voters" | "voterCount" | "forceVoters">;

@@ -6,7 +6,7 @@
  *                                                        `-> `given_up`
  */
 import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
-import { BoundedMap } from "../../net/bounded-map.ts";
+import { BoundedMap } from "../../process/bounded-map.ts";
 import { fingerprintOf } from "../../crypto/ssh-keys/public-keys.ts";
 import type { Tracer } from "../../runtime/ports.ts";
 import { tryOr } from "../../process/io/os-error.ts";

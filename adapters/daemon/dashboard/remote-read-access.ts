@@ -1,7 +1,7 @@
 /** Asks other servers which of their base directories a user may read. See `kernel/server/cluster/auth/remote-authorisation.ts`. */
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import { parseJsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";
-import { BoundedMap } from "../../net/bounded-map.ts";
+import { BoundedMap } from "../../process/bounded-map.ts";
 import type { HttpPort } from "../../runtime/ports.ts";
 
 /**

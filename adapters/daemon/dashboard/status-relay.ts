@@ -14,6 +14,7 @@ import type { RelayPlan } from "../../../kernel/server/monitoring/status/status.
 import { startTimeout } from "../../net/pause-aware-timeout.ts";
 import type { HttpPort } from "../../runtime/ports.ts";
 import { jsonLine } from "../../process/io/terminal-escaping.ts";
+import type { RelayReply, StatusRelay } from "../../net/http/http-server.ts";
 
 /** Maximum number of relayed requests in flight, in total and (below) per peer. */
 const REQUESTS_MAX = 512;
@@ -23,19 +24,6 @@ const BUFFERED_BYTES_MAX = 32 * 1024 * 1024;
 
 const STATUS_OF = { not_relayable: 400, not_listed: 403 } as const;
 const BUSY: RelayReply = { status: 503, body: "Too many relayed requests. Try again later.\n" };
-
-/** `body` is JSON if the status is 200, and plain text otherwise. */
-export type RelayReply = { readonly status: number; readonly body: string };
-
-/**
- * Relays one request. The caller must call the returned function once, when the reply is sent or the client
- * disconnects.
- */
-export type StatusRelay = (
-  userKeys: readonly PublicKey[] | null,
-  url: string,
-  reply: (reply: RelayReply) => void,
-) => () => void;
 
 export type StatusRelayOptions = {
   readonly plan: (

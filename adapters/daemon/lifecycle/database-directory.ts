@@ -4,8 +4,8 @@
  */
 import { constants, fchmodSync, fstatSync, openSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { type ConfigProblem, fileProblem } from "../config/values/config-problem.ts";
-import { openat } from "../../disk/linux/libc.ts";
+import { type ConfigProblem, fileProblem } from "../../config/config-problem.ts";
+import { openat } from "../../process/libc.ts";
 import { closeQuietly, osErrorName, isAccessDenied } from "../../process/io/os-error.ts";
 
 /**

@@ -4,7 +4,7 @@
  */
 import { getHeapStatistics } from "node:v8";
 import { LONG_RESPONSE_BYTES_MAX } from "../../../kernel/core/wire/limits.ts";
-import { releaseMemory, setMallocThresholds } from "../../disk/linux/libc.ts";
+import { releaseMemory, setMallocThresholds } from "../../process/libc.ts";
 import { collectGarbage } from "../../process/buffer-release.ts";
 import { memoryBytes } from "../../process/process-stats.ts";
 import { createSoftMemoryLimit, type ProcessMemory, type SoftMemoryLimit } from "./soft-memory-limit.ts";

@@ -7,7 +7,7 @@
  */
 import { constants, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { type ConfigProblem, fileProblem } from "../config/values/config-problem.ts";
+import { type ConfigProblem, fileProblem } from "../../config/config-problem.ts";
 import { listDatabaseDirectory, readDatabaseFile, storeDatabaseFile } from "../../disk/database-file.ts";
 import { errnoOf, tryOr, isAccessDenied } from "../../process/io/os-error.ts";
 import type { PreviousMode, SavedMode } from "./security-mode.ts";

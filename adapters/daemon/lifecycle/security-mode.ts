@@ -16,9 +16,9 @@ import {
   type LoadResult,
   readClusterKeys,
 } from "../config/credentials/cluster-key-file.ts";
-import { type ConfigProblem, fileProblem } from "../config/values/config-problem.ts";
+import { type ConfigProblem, fileProblem } from "../../config/config-problem.ts";
 import type { SecurityOptions, ConfiguredMode } from "../config/server-file.ts";
-import type { TlsCertificate } from "../../crypto/tls/self-signed-certificate.ts";
+import type { TlsCertificate } from "../../crypto/auth/self-signed-certificate.ts";
 import type { ClusterKey } from "../../crypto/auth/cluster-key.ts";
 import type { ServerCredentials } from "../../crypto/auth/keyring.ts";
 

@@ -12,7 +12,7 @@ import {
   type Json,
   signedBytes,
 } from "../../../kernel/server/monitoring/status/status.ts";
-import { BoundedMap } from "../../net/bounded-map.ts";
+import { BoundedMap } from "../../process/bounded-map.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import type { KeyComments } from "./known-keys.ts";
 

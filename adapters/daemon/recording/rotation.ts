@@ -7,7 +7,7 @@
  */
 import { closeSync, mkdirSync, openSync, readdirSync, renameSync, rmSync, writevSync } from "node:fs";
 import { join } from "node:path";
-import { removeQuietly } from "../../process/io/os-error.ts";
+import { removeQuietly } from "../../disk/remove-directory.ts";
 import {
   END_OF_RECORDING,
   encodeRecordingHeader,

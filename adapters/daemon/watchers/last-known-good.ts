@@ -4,9 +4,9 @@
  */
 import type { Event, OperatorFiles } from "../../../kernel/boundary/event.ts";
 import type { LogEvent } from "../../../kernel/boundary/log-events.ts";
-import { type ConfigProblem, formatConfigProblem } from "../config/values/config-problem.ts";
+import { type ConfigProblem, formatConfigProblem } from "../../config/config-problem.ts";
 import { escapeForTerminal } from "../../process/io/terminal-escaping.ts";
-import type { Log } from "../../process/io/log.ts";
+import type { Log } from "../monitoring/log.ts";
 
 export type FileErrorTracker = {
   /**

@@ -25,13 +25,13 @@ import {
 import { findHookErrors, hookWarnings } from "../config/warnings/hook-warnings.ts";
 import { keepListContext, readKeepList } from "../config/keep-list.ts";
 import { memoiseLast } from "../config/values/memoise.ts";
-import { type ConfigProblem, formatConfigProblem, fileProblem } from "../config/values/config-problem.ts";
+import { type ConfigProblem, formatConfigProblem, fileProblem } from "../../config/config-problem.ts";
 import { PEER_ENTRIES_MAX, type PeerEntry, unreachablePeerWarnings } from "../config/peers-file.ts";
 import { baseDirectoryWarnings } from "../config/warnings/directory-warnings.ts";
 import type { SecurityOptions } from "../config/server-file.ts";
 import { misnamedFileWarnings, misnamedKeyWarnings } from "../config/warnings/misnamed-files.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
-import type { Log } from "../../process/io/log.ts";
+import type { Log } from "../monitoring/log.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { createFileErrorTracker, createLastKnownGood } from "./last-known-good.ts";
 import { createLiveKeys } from "./live-keys.ts";

@@ -13,7 +13,7 @@ import {
   type KeyFiles,
   buildKeyRing,
 } from "../config/credentials/key-files.ts";
-import { type ConfigProblem, quoteForMessage } from "../config/values/config-problem.ts";
+import { type ConfigProblem, quoteForMessage } from "../../config/config-problem.ts";
 import { MISSING_NEWLINE_WARNING, printFingerprint } from "../../crypto/ssh-keys/public-keys.ts";
 
 export type LiveKeys = {

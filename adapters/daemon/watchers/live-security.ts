@@ -6,10 +6,10 @@
 import { dirname, resolve } from "node:path";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import type { KeyedMode } from "../../../kernel/boundary/security-mode.ts";
-import type { ConfigProblem } from "../config/values/config-problem.ts";
+import type { ConfigProblem } from "../../config/config-problem.ts";
 import type { SecurityOptions } from "../config/server-file.ts";
 import { readTokens } from "../config/credentials/tokens-file.ts";
-import type { Log } from "../../process/io/log.ts";
+import type { Log } from "../monitoring/log.ts";
 import type { Keyring, ServerCredentials } from "../../crypto/auth/keyring.ts";
 import { createFileErrorTracker, createLastKnownGood } from "./last-known-good.ts";
 import { hasNoImages, readSavedMode, writeSavedMode } from "../lifecycle/security-mode-file.ts";

@@ -5,7 +5,14 @@
  * That cost matters, because a client stats every source file, and a server stats every file of an image several times.
  */
 import type { FileKind, FileStat } from "../../../kernel/storage/io/syscall-types.ts";
-import { statxAt, statxCached, statxOpen, statxFollowingLinks, tryStatx, tryStatxOfBytes } from "./libc.ts";
+import {
+  statxAt,
+  statxCached,
+  statxOpen,
+  statxFollowingLinks,
+  tryStatx,
+  tryStatxOfBytes,
+} from "../../process/libc.ts";
 
 const STATX_BYTES = 256;
 /** Field offsets in `struct statx` (linux/stat.h), in 32-bit words. Times and sizes take two words, low word first. */

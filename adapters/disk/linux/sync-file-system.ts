@@ -7,7 +7,7 @@
  */
 import { fsyncSync, statfsSync } from "node:fs";
 import { release } from "node:os";
-import { ErrnoError, syncfs, waitForWriteBack } from "./libc.ts";
+import { ErrnoError, syncfs, waitForWriteBack } from "../../process/libc.ts";
 
 /**
  * The `f_type` values from statfs(2) on which syncfs is reliable. ZFS is excluded because its syncfs can report success

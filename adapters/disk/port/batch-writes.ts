@@ -3,7 +3,7 @@ import * as fs from "node:fs";
 import type { BatchWriteCall, FileName, FilePart } from "../../../kernel/storage/io/syscall-types.ts";
 import type { Blake2b } from "../../crypto/primitives/blake2b.ts";
 import { osErrorName } from "../../process/io/os-error.ts";
-import { setTimes, setTimesAt, tryOpenat } from "../linux/libc.ts";
+import { setTimes, setTimesAt, tryOpenat } from "../../process/libc.ts";
 import { lastStat, loadStatByFd } from "../linux/stat.ts";
 
 const { O_CREAT, O_EXCL, O_NOFOLLOW, O_WRONLY } = fs.constants;

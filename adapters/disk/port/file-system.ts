@@ -19,7 +19,7 @@ import { type ByteString, byteString } from "../../../kernel/core/base/text.ts";
 import { createBlake2b } from "../../crypto/primitives/blake2b.ts";
 import { closeQuietly, osErrorName } from "../../process/io/os-error.ts";
 import { codeOfErrno } from "../linux/errno.ts";
-import * as libc from "../linux/libc.ts";
+import * as libc from "../../process/libc.ts";
 import { createBatchCallHandler } from "./batch-calls.ts";
 import { digestRanges, setTimesOfNames, writeNames } from "./batch-writes.ts";
 import * as verifiedCalls from "./verified-file-calls.ts";

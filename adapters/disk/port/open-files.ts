@@ -10,7 +10,7 @@ import {
 } from "../../../kernel/storage/io/syscall-types.ts";
 import { byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { closeQuietly, osErrorName } from "../../process/io/os-error.ts";
-import { openat } from "../linux/libc.ts";
+import { openat } from "../../process/libc.ts";
 import type { MountGuard } from "../linux/mount-guard.ts";
 
 type OpenCall = Extract<FsCall, { readonly call: "open_directory" | "open_file" | "open_for_write" }>;

@@ -8,7 +8,7 @@
 import { constants, fstatSync } from "node:fs";
 import type { Handle } from "../../../kernel/storage/io/syscall-types.ts";
 import { closeQuietly, tryOr } from "../../process/io/os-error.ts";
-import { openat } from "../linux/libc.ts";
+import { openat } from "../../process/libc.ts";
 
 /** Flags for opening a directory. 0o2000000 is O_CLOEXEC, which Node's `fs.constants` does not include. */
 const FLAGS = constants.O_RDONLY | constants.O_DIRECTORY | 0o2000000;

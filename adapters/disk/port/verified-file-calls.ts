@@ -24,7 +24,7 @@ import {
 import { hasFraction } from "../../../kernel/storage/source/stat-fingerprints.ts";
 import { closeQuietly } from "../../process/io/os-error.ts";
 import type { TimestampTrust } from "../linux/file-system-types.ts";
-import * as libc from "../linux/libc.ts";
+import * as libc from "../../process/libc.ts";
 import { lastStat, loadStatAt, loadStatByFd, tryLoadStat, tryLoadStatOfBytes } from "../linux/stat.ts";
 
 const O_PATH_NOFOLLOW_CLOEXEC = 0o10000000 | constants.O_NOFOLLOW | 0o2000000; // Node has only the second flag.

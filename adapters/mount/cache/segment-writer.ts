@@ -3,7 +3,8 @@ import { randomBytes } from "node:crypto";
 import { openSync, write, writeSync, writev, writevSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { closeQuietly, removeQuietly } from "../../process/io/os-error.ts";
+import { closeQuietly } from "../../process/io/os-error.ts";
+import { removeQuietly } from "../../disk/remove-directory.ts";
 import { SEGMENT_RECORD_BYTES } from "./segments.ts";
 import { HASH_BYTES } from "./block-location-table.ts";
 

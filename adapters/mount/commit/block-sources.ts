@@ -8,7 +8,7 @@ import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import { findFile, firstBlockOf } from "../../../kernel/core/index/accessors.ts";
 import type { DiskResult } from "../../../kernel/storage/disk-requests.ts";
 import { type ByteString, equalBytes } from "../../../kernel/core/base/text.ts";
-import { ErrnoError } from "../../disk/linux/libc.ts";
+import { ErrnoError } from "../../process/libc.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import type { ChangedTree } from "./changed-tree.ts";
 import type { VersionReader } from "../reader/version-reader.ts";

@@ -26,7 +26,7 @@ import { EXIT_BY_READ_ERROR, SYSEXIT } from "../../cli/session/exit-status.ts";
 import type { ClientErrorCode } from "../../cli/output/reason-codes.ts";
 import type { Reporter } from "../../cli/output/reporter.ts";
 import type { ClusterOptions } from "../../cli/args/options.ts";
-import { ErrnoError } from "../../disk/linux/libc.ts";
+import { ErrnoError } from "../../process/libc.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import { localBlocks, withDownloadedBlocks } from "./block-sources.ts";

@@ -5,7 +5,7 @@
 import { constants } from "node:os";
 import { type ByteString, bytesOf } from "../../../kernel/core/base/text.ts";
 import { NAME_BYTES_MAX } from "../../../kernel/core/index/limits.ts";
-import { ErrnoError } from "../../disk/linux/libc.ts";
+import { ErrnoError } from "../../process/libc.ts";
 import { errnoNumber, osErrorName } from "../../process/io/os-error.ts";
 import type {
   MaybePromise,

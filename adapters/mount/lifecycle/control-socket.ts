@@ -10,7 +10,8 @@ import { connect, createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { ImageId } from "../../../kernel/core/model/ids.ts";
-import { closeQuietly, removeQuietly } from "../../process/io/os-error.ts";
+import { closeQuietly } from "../../process/io/os-error.ts";
+import { removeQuietly } from "../../disk/remove-directory.ts";
 
 /** A control request. On the wire, the field `ask` holds the request type. */
 export type ControlRequest =

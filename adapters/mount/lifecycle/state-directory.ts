@@ -19,8 +19,8 @@ import {
 import { homedir } from "node:os";
 import { basename, dirname, isAbsolute, join, resolve } from "node:path";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
-import { removeRecursively } from "../../disk/remove-directory.ts";
-import { removeQuietly, tryOr } from "../../process/io/os-error.ts";
+import { removeRecursively, removeQuietly } from "../../disk/remove-directory.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 import { readUtf8, writeUtf8 } from "../../process/io/utf8-file.ts";
 import { CONTROL_SOCKET_NAME } from "./control-socket.ts";
 import { type StateDirectoryLock, openStateLock } from "./state-lock.ts";

@@ -7,7 +7,7 @@
  */
 import { fstatSync, mkdirSync, openSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { flockExclusive, flockShared } from "../../disk/linux/libc.ts";
+import { flockExclusive, flockShared } from "../../process/libc.ts";
 import { closeQuietly, osErrorName } from "../../process/io/os-error.ts";
 
 export type StateDirectoryLock = {

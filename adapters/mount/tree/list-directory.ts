@@ -2,7 +2,7 @@
  * Lists a directory of the mounted tree, merging the version's entries with local changes, in byte order of the names.
  */
 import type { ByteString } from "../../../kernel/core/base/text.ts";
-import { ErrnoError } from "../../disk/linux/libc.ts";
+import { ErrnoError } from "../../process/libc.ts";
 import { directoryOfEntry, type TreeNode, type NodeTable } from "./nodes.ts";
 
 export type TreeChild = { readonly name: ByteString; readonly found: TreeNode | number };

@@ -9,7 +9,7 @@ import { assert } from "../../../kernel/core/base/assert.ts";
 import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { kindOf, sizeOf } from "../../../kernel/core/index/accessors.ts";
 import { type ByteString, byteString } from "../../../kernel/core/base/text.ts";
-import { ErrnoError } from "../../disk/linux/libc.ts";
+import { ErrnoError } from "../../process/libc.ts";
 import type { DataRange } from "../commit/draft.ts";
 import { type InodeAttributes, type Ino, ROOT_INO } from "../file-system-interface.ts";
 import type { VersionReader } from "../reader/version-reader.ts";

@@ -1,7 +1,7 @@
 /** The tree that a mount serves: a read-only version, overlaid with the local changes. */
 import { assert } from "../../../kernel/core/base/assert.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";
-import { ErrnoError } from "../../disk/linux/libc.ts";
+import { ErrnoError } from "../../process/libc.ts";
 import type { MountFileSystem, Ino } from "../file-system-interface.ts";
 import type { VersionReader } from "../reader/version-reader.ts";
 import { createWriteOperations } from "./changes/namespace-operations.ts";

@@ -11,11 +11,11 @@ import type { AuthProof } from "../../../kernel/boundary/security-mode.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import type { Verifier } from "../../runtime/ports.ts";
 import type { Keyring } from "../../crypto/auth/keyring.ts";
-import { CLUSTERS_HEADER } from "../../crypto/tls/dialler.ts";
+import { CLUSTERS_HEADER } from "../tls/dialler.ts";
 import { kindOfToken } from "../../crypto/auth/page-token.ts";
 import { PROOF_HEADER } from "../../crypto/auth/proof-header.ts";
 import { createProofCheck } from "../../crypto/auth/verify-proof.ts";
-import { createSessionWatch } from "../../crypto/tls/session-revocation.ts";
+import { createSessionWatch } from "../tls/session-revocation.ts";
 
 export type AccessOptions = {
   readonly keyring: Keyring;

@@ -10,7 +10,7 @@ import type { AddressInfo, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import type { Address, MachineId } from "../../../kernel/core/model/ids.ts";
 import { isRelayRequest, MACHINE_HEADER } from "../../../kernel/boundary/status/relay.ts";
-import type { StatusRelay } from "../../daemon/dashboard/status-relay.ts";
+import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import { acceptInBatches } from "../tcp/batch-accept.ts";
 import {
   type AccessOptions,
@@ -24,14 +24,14 @@ import { descriptorOf } from "../tcp/socket-internals.ts";
 import { isOwnHost } from "./dns-rebinding-guard.ts";
 import { formatHealth, type Health } from "../../../kernel/server/monitoring/status/status.ts";
 import type { AuthProof } from "../../../kernel/boundary/security-mode.ts";
-import { type CertificateStore, createCertificateStore } from "../../crypto/tls/stored-certificate.ts";
+import { type CertificateStore, createCertificateStore } from "../tls/stored-certificate.ts";
 import { createKeyring } from "../../crypto/auth/keyring.ts";
-import { createTlsServer } from "../../crypto/tls/tls-server.ts";
+import { createTlsServer } from "../tls/tls-server.ts";
 import { createVerifier } from "../../crypto/primitives/signature-verifier.ts";
 import { sniffTls } from "../tcp/tls-sniffing.ts";
 import { rawSocketOf } from "../tcp/raw-socket.ts";
 import { replyAndClose } from "./reply-and-close.ts";
-import { ErrnoError, limitUnsent } from "../../disk/linux/libc.ts";
+import { ErrnoError, limitUnsent } from "../../process/libc.ts";
 import { createPageQueue, type PageQueue } from "./page-queue.ts";
 
 const HEADERS_TIMEOUT_MS = 5_000; // The same first-byte timeout as in 0.6.12.
@@ -46,6 +46,19 @@ const CONNECTIONS_MAX = 2_000; // 1,000 for status pages, as in 0.6.12, plus 1,0
 const CONNECTIONS_PER_ADDRESS_MAX = 250; // An eighth of the total, so that one client cannot use it all.
 const UNSENT_BYTES_MAX = 128 * 1024; // Per socket, in the kernel. By default, a client that does not read pins 4 MB.
 const BACKLOG = 1_024; // Enough for a whole cluster that starts at once.
+
+/** `body` is JSON if the status is 200, and plain text otherwise. */
+export type RelayReply = { readonly status: number; readonly body: string };
+
+/**
+ * Relays one request. The caller must call the returned function once, when the reply is sent or the client
+ * disconnects.
+ */
+export type StatusRelay = (
+  userKeys: readonly PublicKey[] | null,
+  url: string,
+  reply: (reply: RelayReply) => void,
+) => () => void;
 
 export type HttpServer = {
   readonly address: Address;

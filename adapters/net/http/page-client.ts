@@ -12,8 +12,8 @@ import { isUsablePort, splitAddress, normaliseAddress } from "../address.ts";
 import type { Tunnel } from "../proxy/tunnel.ts";
 import { startTimeout } from "../pause-aware-timeout.ts";
 import type { HttpPort } from "../../runtime/ports.ts";
-import { isHandshakeTimeout } from "../../crypto/tls/connect.ts";
-import { type Dialler, learnClusterKeys, shouldRetryRequest } from "../../crypto/tls/dialler.ts";
+import { isHandshakeTimeout } from "../tls/connect.ts";
+import { type Dialler, learnClusterKeys, shouldRetryRequest } from "../tls/dialler.ts";
 import { PROOF_HEADER } from "../../crypto/auth/proof-header.ts";
 
 export const PAGE_TIMEOUT_MS = 2_000;

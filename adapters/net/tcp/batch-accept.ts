@@ -8,7 +8,7 @@ import { closeQuietly } from "../../process/io/os-error.ts";
 import { unmapIPv4 } from "../address.ts";
 import type { ConnectionLimiter, ConnectionSlot } from "./connection-limiter.ts";
 import { descriptorOf } from "./socket-internals.ts";
-import { accept } from "../../disk/linux/libc.ts";
+import { accept } from "../../process/libc.ts";
 
 const BATCH_MS = 2; // Longest time that accepting may delay existing connections.
 

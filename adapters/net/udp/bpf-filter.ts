@@ -4,7 +4,7 @@
  */
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import { splitAddress } from "../address.ts";
-import { addressBytes } from "../../disk/linux/libc.ts";
+import { addressBytes } from "../../process/libc.ts";
 
 const INSTRUCTIONS_MAX = 4_096; // Linux rejects longer BPF programs.
 const NETWORK_HEADER = 0xfff0_0000; // Offsets above this base are relative to the IP header.

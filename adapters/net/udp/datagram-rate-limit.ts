@@ -7,7 +7,7 @@ import type { Socket } from "node:dgram";
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import { buildSourceFilter } from "./bpf-filter.ts";
 import { descriptorOf } from "../tcp/socket-internals.ts";
-import { attachFilter, detachFilter, ErrnoError } from "../../disk/linux/libc.ts";
+import { attachFilter, detachFilter, ErrnoError } from "../../process/libc.ts";
 
 const UNLISTED_DATAGRAMS_MAX = 2_000; // Per window. Even a large cluster that lists us by mistake sends fewer.
 const WINDOW_MS = 1_000;

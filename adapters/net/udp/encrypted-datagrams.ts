@@ -4,7 +4,7 @@
  */
 import type { Event } from "../../../kernel/boundary/event.ts";
 import type { Address } from "../../../kernel/core/model/ids.ts";
-import { BoundedMap } from "../bounded-map.ts";
+import { BoundedMap } from "../../process/bounded-map.ts";
 import { plainBytes } from "../../process/io/buffer-to-uint8array.ts";
 import type { DatagramPort } from "../../runtime/ports.ts";
 import type { Keyring } from "../../crypto/auth/keyring.ts";

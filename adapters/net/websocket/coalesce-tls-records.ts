@@ -5,7 +5,7 @@
  */
 import type { Readable } from "node:stream";
 import { markBufferShared } from "../../../kernel/core/base/shared-buffers.ts";
-import { SHARED_BYTES_MAX } from "./frame-transfer.ts";
+import { SHARED_BYTES_MAX } from "../../process/frame-transfer.ts";
 
 /**
  * Maximum size of a coalesced chunk. It is larger than one read of a plaintext socket, so there are fewer chunks and

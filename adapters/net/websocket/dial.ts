@@ -6,7 +6,7 @@ import { WebSocket } from "ws";
 import { FEATURES_HEADER } from "../../../kernel/core/features/handshake-header.ts";
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import { FRAME_BYTES_MAX } from "../../../kernel/core/wire/limits.ts";
-import type { TlsSession } from "../../crypto/tls/dialler.ts";
+import type { TlsSession } from "../tls/dialler.ts";
 import { PROOF_HEADER } from "../../crypto/auth/proof-header.ts";
 import type { Tunnel } from "../proxy/tunnel.ts";
 

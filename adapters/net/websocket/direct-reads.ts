@@ -10,7 +10,7 @@
 import type { Socket } from "node:net";
 import { LONG_RESPONSE_BYTES_MAX } from "../../../kernel/core/wire/limits.ts";
 import { readIntoOwnBuffers } from "../tcp/socket-internals.ts";
-import { SHARED_BYTES_MAX } from "./frame-transfer.ts";
+import { SHARED_BYTES_MAX } from "../../process/frame-transfer.ts";
 
 const DIRECT_BYTES_MIN = 2 * SHARED_BYTES_MAX;
 /** A longer payload is not allocated in advance, because its header alone proves nothing. */

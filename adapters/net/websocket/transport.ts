@@ -30,20 +30,15 @@ import {
 } from "../../../kernel/core/wire/limits.ts";
 import { coalesceTlsRecords } from "./coalesce-tls-records.ts";
 import { enableDirectReads } from "./direct-reads.ts";
-import { freeSentFrame } from "./frame-transfer.ts";
+import { freeSentFrame } from "../../process/frame-transfer.ts";
 import { createMessageQueue } from "./fair-message-queue.ts";
 import { rawSocketOf } from "../tcp/raw-socket.ts";
 import { replyAndClose } from "../http/reply-and-close.ts";
 import { upgradeRejectionOf } from "./origin-check.ts";
 import { plainBytes } from "../../process/io/buffer-to-uint8array.ts";
 import type { ConnectionPort } from "../../runtime/ports.ts";
-import { isHandshakeTimeout } from "../../crypto/tls/connect.ts";
-import {
-  type Dialler,
-  learnClusterKeys,
-  shouldRetryRequest,
-  type TlsSession,
-} from "../../crypto/tls/dialler.ts";
+import { isHandshakeTimeout } from "../tls/connect.ts";
+import { type Dialler, learnClusterKeys, shouldRetryRequest, type TlsSession } from "../tls/dialler.ts";
 
 const CLOSE_GRACE_MS = 1_000; // A busy 0.6.12 client may need this long to register a new connection.
 const PING_MS = 1_000; // The interval at which connections are examined.

@@ -8,7 +8,6 @@
  */
 import { accessSync, closeSync, constants as fsConstants } from "node:fs";
 import { constants } from "node:os";
-import { removeRecursively } from "../../disk/remove-directory.ts";
 import { IS_LINUX } from "../platform.ts";
 
 /**
@@ -116,11 +115,6 @@ export function ignoreOsError(run: () => void): void {
   } catch (error) {
     if (osErrorName(error) === null) throw error;
   }
-}
-
-/** Removes a temporary file or directory, ignoring I/O errors so that they do not mask the result of the operation. */
-export function removeQuietly(path: string): void {
-  ignoreOsError(() => removeRecursively(path));
 }
 
 /**

@@ -195,7 +195,7 @@ export const TESTED_ELSEWHERE: readonly (readonly [id: string, file: string, tex
   ],
   [
     "BE3",
-    "test/unit/adapters/process/io/log.test.ts",
+    "test/unit/adapters/daemon/monitoring/log.test.ts",
     "escapes control characters in untrusted fields, and truncates long values",
   ],
   [

@@ -9,7 +9,7 @@ import { connect as connectPlain } from "node:net";
 import { connect, type ConnectionOptions } from "node:tls";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parseDirectoryFile } from "../../../adapters/daemon/config/directory-file.ts";
-import { formatConfigProblem } from "../../../adapters/daemon/config/values/config-problem.ts";
+import { formatConfigProblem } from "../../../adapters/config/config-problem.ts";
 import { encodePacket } from "../../../kernel/core/wire/packets/packet-codec.ts";
 import { build } from "../../support/ensure-built.ts";
 import { collectOutput } from "../../support/rig/child-processes.ts";

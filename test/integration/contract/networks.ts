@@ -4,7 +4,7 @@ import { onTestFinished } from "vitest";
 import type { ClusterKey } from "../../../adapters/crypto/auth/cluster-key.ts";
 import { createKeyring } from "../../../adapters/crypto/auth/keyring.ts";
 import { createVerifier } from "../../../adapters/crypto/primitives/signature-verifier.ts";
-import { createPeerDialler } from "../../../adapters/crypto/tls/peer-dialler.ts";
+import { createPeerDialler } from "../../../adapters/net/tls/peer-dialler.ts";
 import { splitAddress } from "../../../adapters/net/address.ts";
 import { openHttpServer } from "../../../adapters/net/http/http-server.ts";
 import { createSealedDatagrams } from "../../../adapters/net/udp/encrypted-datagrams.ts";

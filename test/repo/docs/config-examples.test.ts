@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { parseDirectoryFile } from "../../../adapters/daemon/config/directory-file.ts";
-import { formatConfigProblem } from "../../../adapters/daemon/config/values/config-problem.ts";
+import { formatConfigProblem } from "../../../adapters/config/config-problem.ts";
 import { parseServerFile } from "../../../adapters/daemon/config/server-file.ts";
 import { parseMarkdown } from "./markdown-parser.ts";
 

@@ -108,15 +108,12 @@ test.each([
   [
     "Configuration",
     "Size of `configs/NAME.yaml`",
-    formatNumber(
-      valueOf("OPTIONS_FILE_BYTES_MAX", "adapters/daemon/config/values/yaml-options.ts") / 1024,
-      "KiB",
-    ),
+    formatNumber(valueOf("OPTIONS_FILE_BYTES_MAX", "adapters/config/yaml-options.ts") / 1024, "KiB"),
   ],
   [
     "Configuration",
     "Size of `peers.txt`, a key file or a keep list",
-    formatNumber(valueOf("TEXT_FILE_BYTES_MAX", "adapters/daemon/config/values/text-file.ts") / MIB, "MiB"),
+    formatNumber(valueOf("TEXT_FILE_BYTES_MAX", "adapters/config/text-file.ts") / MIB, "MiB"),
   ],
 ])('the %s table documents "%s" as %s', (heading, limit, value) => {
   const row = tableBelow(REFERENCE_DOC, heading).find(([name]) => name === limit);

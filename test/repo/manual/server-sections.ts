@@ -1,7 +1,7 @@
 /** The generated sections of `docs/reference/server.md`: metrics, problems, disk codes and log events. */
 import { processMetrics } from "../../../adapters/daemon/monitoring/process-metrics.ts";
 import { securityMetrics } from "../../../adapters/daemon/monitoring/security-metrics.ts";
-import { generateCertificate } from "../../../adapters/crypto/tls/self-signed-certificate.ts";
+import { generateCertificate } from "../../../adapters/crypto/auth/self-signed-certificate.ts";
 import { PROBLEMS } from "../../../kernel/boundary/status/problem-catalog.ts";
 import { logEventSpecOf } from "../../../kernel/boundary/log-events.ts";
 import { metricsOf } from "../../../kernel/server/monitoring/status/status.ts";

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { parse } from "yaml";
 import { processMetrics } from "../../../adapters/daemon/monitoring/process-metrics.ts";
 import { securityMetrics } from "../../../adapters/daemon/monitoring/security-metrics.ts";
-import { generateCertificate } from "../../../adapters/crypto/tls/self-signed-certificate.ts";
+import { generateCertificate } from "../../../adapters/crypto/auth/self-signed-certificate.ts";
 import { type Metric, metricsOf } from "../../../kernel/server/monitoring/status/status.ts";
 import { createRig } from "../../unit/kernel/node-rig.ts";
 import { codeSpansOf, tableBelow } from "../../support/doc-tables.ts";

@@ -6,7 +6,7 @@
  */
 import type { ReadErrorCode } from "../../../../kernel/client/read/reader.ts";
 import type { Address } from "../../../../kernel/core/model/ids.ts";
-import type { TrustFailure, TrustNotice } from "../../../crypto/tls/client-dialler.ts";
+import type { TrustFailure, TrustNotice } from "../../../net/tls/client-dialler.ts";
 import { READ_REASONS, type ClientErrorCode, type ReasonText } from "../reason-codes.ts";
 import { withProxyAdvice } from "./proxy-advice.ts";
 

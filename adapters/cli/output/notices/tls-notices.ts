@@ -4,7 +4,7 @@
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import { NO_KEY_CAUSE } from "../plain/messages.ts";
 import { printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
-import type { TrustNotice } from "../../../crypto/tls/client-dialler.ts";
+import type { TrustNotice } from "../../../net/tls/client-dialler.ts";
 import type { COMMAND_REASONS, WARNING_REASONS } from "../reason-codes.ts";
 import { printable, quoted } from "../text-formatting.ts";
 

@@ -17,7 +17,7 @@ import {
   parseIgnoreFile,
   type PatternList,
 } from "../../../../kernel/storage/source/exclusions.ts";
-import { readTextFile } from "../../../daemon/config/values/text-file.ts";
+import { readTextFile } from "../../../config/text-file.ts";
 import { pathWithin } from "../../../process/io/path-within.ts";
 import type { Storage } from "../../../runtime/ports.ts";
 import { findPatternMistake, type PatternMistake } from "../../args/exclude-pattern.ts";

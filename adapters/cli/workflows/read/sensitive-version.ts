@@ -6,7 +6,7 @@
 import { writeFileSync } from "node:fs";
 import { findFile, firstBlockOf } from "../../../../kernel/core/index/accessors.ts";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
-import { removeQuietly } from "../../../process/io/os-error.ts";
+import { removeQuietly } from "../../../disk/remove-directory.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 import { jsonObject } from "../../output/json/json-schema.ts";
 import type { Reporter } from "../../output/reporter.ts";

@@ -12,12 +12,7 @@ import type { ReadResult } from "../../../../kernel/client/read/reader.ts";
 import type { ListedVersion } from "../../../../kernel/client/survey/survey.ts";
 import { type ImageId, keyOf } from "../../../../kernel/core/model/ids.ts";
 import { printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
-import {
-  addTrustedKey,
-  type TrustScope,
-  trustedKeysFile,
-  formatTrustedLine,
-} from "../../../crypto/auth/trusted-keys.ts";
+import { addTrustedKey, type TrustScope, trustedKeysFile, formatTrustedLine } from "./trusted-keys-file.ts";
 import { jsonObject } from "../../output/json/json-schema.ts";
 import { READ_REASONS, formatReasonText } from "../../output/reason-codes.ts";
 import { printable, quoted, shortId } from "../../output/text-formatting.ts";

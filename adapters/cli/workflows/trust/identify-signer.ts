@@ -16,7 +16,7 @@ import type { ImageId } from "../../../../kernel/core/model/ids.ts";
 import { historyPagePath } from "../../../../kernel/boundary/status/status-page-parser.ts";
 import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { parsePublicKeys, printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
-import type { TrustScope } from "../../../crypto/auth/trusted-keys.ts";
+import type { TrustScope } from "./trusted-keys-file.ts";
 import { createVerifier } from "../../../crypto/primitives/signature-verifier.ts";
 import type { NamedKey } from "../../output/notices/version-origin.ts";
 import { quoted } from "../../output/text-formatting.ts";

@@ -8,7 +8,7 @@ import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import { type Result, okResult, errorResult } from "../../../../kernel/core/base/result.ts";
 import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { openReadStream } from "../../../process/io/open-read-stream.ts";
-import { formatConfigProblem } from "../../../daemon/config/values/config-problem.ts";
+import { formatConfigProblem } from "../../../config/config-problem.ts";
 import { isPipe } from "../../../crypto/ssh-keys/piped-keys.ts";
 import {
   findPrivateKeys,
@@ -17,13 +17,13 @@ import {
 } from "../../../crypto/ssh-keys/private-keys.ts";
 import { parsePublicKeys } from "../../../crypto/ssh-keys/public-keys.ts";
 import { errnoOf } from "../../../process/io/os-error.ts";
-import { knownClustersFile, readKnownClusters } from "../../../crypto/auth/known-clusters.ts";
+import { knownClustersFile, readKnownClusters } from "../../../net/tls/known-clusters.ts";
 import {
   readTrustedKeys,
   type TrustScope,
   type TrustedSigners,
   trustedKeysFile,
-} from "../../../crypto/auth/trusted-keys.ts";
+} from "./trusted-keys-file.ts";
 import { quoted } from "../../output/text-formatting.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 

@@ -23,7 +23,8 @@ import { areAllConflicts } from "../../../../kernel/client/upload/replace-outcom
 import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
 import { type ByteString, textOfByteString } from "../../../../kernel/core/base/text.ts";
 import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
-import { errnoOf, removeQuietly } from "../../../process/io/os-error.ts";
+import { errnoOf } from "../../../process/io/os-error.ts";
+import { removeQuietly } from "../../../disk/remove-directory.ts";
 import { EXIT, EXIT_BY_ERROR } from "../../session/exit-status.ts";
 import { combineResults, parseFileOption } from "../../args/path-arguments.ts";
 import { promptToTrustSigner, checkBaseSigner, describeRefusedBase } from "../trust/check-base-signer.ts";

@@ -7,7 +7,7 @@ import {
   linesOf,
   MARKDOWN_FENCE,
 } from "../../../../kernel/core/base/text.ts";
-import { nonTextProblem } from "../../../daemon/config/values/text-file.ts";
+import { nonTextProblem } from "../../../config/text-file.ts";
 import { quoted, textOfPath } from "../../output/text-formatting.ts";
 import { parseImageFilePath } from "../../args/path-arguments.ts";
 import { findPathSeparator } from "../../args/windows-paths.ts";

@@ -12,7 +12,7 @@ import {
   RETIRED_KEYS_DIRECTORY,
 } from "../../config/credentials/key-files.ts";
 import { PAGE_TOKENS_FILE } from "../../config/credentials/tokens-file.ts";
-import { readTextFile } from "../../config/values/text-file.ts";
+import { readTextFile } from "../../../config/text-file.ts";
 import type { FileOwner } from "./inputs.ts";
 import { tryOr } from "../../../process/io/os-error.ts";
 

@@ -10,7 +10,7 @@ import { DEFAULT_CONFIG_DIRECTORY, type InitCommand } from "../../config/command
 import { CLUSTER_KEY_FILE, readClusterKeys } from "../../config/credentials/cluster-key-file.ts";
 import { loadConfigDirectory } from "../../config/load-config.ts";
 import { unreachablePeerWarnings } from "../../config/peers-file.ts";
-import { type ConfigProblem, fileProblem, formatConfigProblem } from "../../config/values/config-problem.ts";
+import { type ConfigProblem, fileProblem, formatConfigProblem } from "../../../config/config-problem.ts";
 import { findObstacle, listConfigEntries, READ, WRITE } from "./config-entries.ts";
 import { type FileOwner, findOwner, readDeployKeys, readGivenClusterKeys } from "./inputs.ts";
 import { type InitPlan, PACKAGED_ROOT, planInit } from "./plan.ts";

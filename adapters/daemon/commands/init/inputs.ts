@@ -7,8 +7,8 @@ import { isPipe } from "../../../crypto/ssh-keys/piped-keys.ts";
 import { parsePublicKeys } from "../../../crypto/ssh-keys/public-keys.ts";
 import { openReadStream } from "../../../process/io/open-read-stream.ts";
 import { errnoOf } from "../../../process/io/os-error.ts";
-import { type ConfigProblem, fileProblem } from "../../config/values/config-problem.ts";
-import { readTextFile, TEXT_FILE_BYTES_MAX } from "../../config/values/text-file.ts";
+import { type ConfigProblem, fileProblem } from "../../../config/config-problem.ts";
+import { readTextFile, TEXT_FILE_BYTES_MAX } from "../../../config/text-file.ts";
 import type { DeployKey } from "./plan.ts";
 
 export type FileOwner = { readonly uid: number; readonly gid: number; readonly groups: readonly number[] };

@@ -25,8 +25,8 @@ import { MASTER_KEY_FILE } from "../../config/credentials/key-files.ts";
 import { parseDirectoryFile } from "../../config/directory-file.ts";
 import { type LoadedConfig, loadConfigDirectory } from "../../config/load-config.ts";
 import { parseServerFile, type SecurityOptions } from "../../config/server-file.ts";
-import { type ConfigProblem, fileProblem, quoteForMessage } from "../../config/values/config-problem.ts";
-import { readTextFile } from "../../config/values/text-file.ts";
+import { type ConfigProblem, fileProblem, quoteForMessage } from "../../../config/config-problem.ts";
+import { readTextFile } from "../../../config/text-file.ts";
 import { overlapOf, resolveRealPath } from "../../config/warnings/directory-overlap.ts";
 import { readSavedMode } from "../../lifecycle/security-mode-file.ts";
 

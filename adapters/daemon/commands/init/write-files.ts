@@ -21,7 +21,7 @@ import {
 } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { errnoOf } from "../../../process/io/os-error.ts";
-import { type ConfigProblem, fileProblem } from "../../config/values/config-problem.ts";
+import { type ConfigProblem, fileProblem } from "../../../config/config-problem.ts";
 import type { FileOwner } from "./inputs.ts";
 import type { PlannedFile } from "./plan.ts";
 import { syncDirectory } from "../../../process/io/open-file.ts";

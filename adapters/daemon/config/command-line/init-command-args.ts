@@ -2,7 +2,7 @@
 import { Argument, type Command, InvalidArgumentError, Option } from "commander";
 import { addExamples } from "../help-examples.ts";
 import { type PeerEntry, parsePeer } from "../peers-file.ts";
-import { quoteForMessage } from "../values/config-problem.ts";
+import { quoteForMessage } from "../../../config/config-problem.ts";
 
 export type InitCommand = {
   readonly kind: "init";

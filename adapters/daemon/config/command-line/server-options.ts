@@ -11,8 +11,8 @@ import { watchRepeatedOptions } from "../../../process/repeated-options.ts";
 import { addExamples } from "../help-examples.ts";
 import { DEFAULT_CONFIG_DIRECTORY, type InitCommand, registerInitCommand } from "./init-command-args.ts";
 import { registerKeyCommands, type KeyCommand } from "./key-command-args.ts";
-import { parseDuration } from "../values/duration.ts";
-import { quoteForMessage } from "../values/config-problem.ts";
+import { parseDuration } from "../../../config/duration.ts";
+import { quoteForMessage } from "../../../config/config-problem.ts";
 
 export type ServerOptions = {
   readonly configBaseDir: string;

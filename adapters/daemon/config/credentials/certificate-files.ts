@@ -6,13 +6,13 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { resolve } from "node:path";
 import { createSecureContext } from "node:tls";
-import type { TlsCertificate } from "../../../crypto/tls/self-signed-certificate.ts";
+import type { TlsCertificate } from "../../../crypto/auth/self-signed-certificate.ts";
 import { type CertificateChain, buildCertificateChain } from "./certificate-chain.ts";
 import { type LoadResult, permissionWarnings } from "./cluster-key-file.ts";
 import { memoiseLast } from "../values/memoise.ts";
-import { truncateMessage, type ConfigProblem, fileProblem } from "../values/config-problem.ts";
+import { truncateMessage, type ConfigProblem, fileProblem } from "../../../config/config-problem.ts";
 import type { CertificateFiles } from "../server-file.ts";
-import { readTextFile, utf16Problem } from "../values/text-file.ts";
+import { readTextFile, utf16Problem } from "../../../config/text-file.ts";
 
 /** Matches a PEM certificate, including the form that `openssl x509 -trustout` writes. */
 const PEM_CERTIFICATE = /-----BEGIN ((?:X509 |TRUSTED )?CERTIFICATE)-----[^-]*-----END \1-----/g;

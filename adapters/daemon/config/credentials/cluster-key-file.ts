@@ -2,8 +2,8 @@
 import { join } from "node:path";
 import { type ClusterKey, type ClusterKeys, parseClusterKeys } from "../../../crypto/auth/cluster-key.ts";
 import { memoiseLast } from "../values/memoise.ts";
-import { type ConfigProblem, fileProblem } from "../values/config-problem.ts";
-import { readTextFile } from "../values/text-file.ts";
+import { type ConfigProblem, fileProblem } from "../../../config/config-problem.ts";
+import { readTextFile } from "../../../config/text-file.ts";
 
 export const CLUSTER_KEY_FILE = "cluster.key";
 

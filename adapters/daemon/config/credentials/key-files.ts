@@ -7,8 +7,8 @@ import type { ExpiringKey, KeyRing } from "../../../../kernel/boundary/config.ts
 import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { type PublicKeys, parsePublicKeys } from "../../../crypto/ssh-keys/public-keys.ts";
 import { createChangeDetector, type ChangeDetector } from "../values/change-detection.ts";
-import { type ConfigProblem, fileProblem } from "../values/config-problem.ts";
-import { listSortedNames, type TextFileResult, readTextFile } from "../values/text-file.ts";
+import { type ConfigProblem, fileProblem } from "../../../config/config-problem.ts";
+import { listSortedNames, type TextFileResult, readTextFile } from "../../../config/text-file.ts";
 
 export const MASTER_KEY_FILE = "master.key";
 export const KEY_FILE_SUFFIX = ".key";

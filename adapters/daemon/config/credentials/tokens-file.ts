@@ -8,8 +8,8 @@
 import { join } from "node:path";
 import { linesOf } from "../../../../kernel/core/base/text.ts";
 import { type NamedToken, TOKEN_KINDS } from "../../../crypto/auth/page-token.ts";
-import { type ConfigProblem, fileProblem } from "../values/config-problem.ts";
-import { markdownFenceProblem, readTextFile } from "../values/text-file.ts";
+import { type ConfigProblem, fileProblem } from "../../../config/config-problem.ts";
+import { markdownFenceProblem, readTextFile } from "../../../config/text-file.ts";
 
 export const PAGE_TOKENS_FILE = "page-tokens.txt";
 export const TOKEN_NAME = /^\w[\w.@-]{0,63}$/;

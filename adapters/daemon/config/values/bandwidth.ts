@@ -1,6 +1,6 @@
 /** Parses a bandwidth limit in bytes per second. `10MB`, `10M` and `10_000k` are equal, and `10MiB` is 1024-based. */
 import { type Result, okResult, errorResult } from "../../../../kernel/core/base/result.ts";
-import { parseSize } from "./integer.ts";
+import { parseSize } from "../../../config/integer.ts";
 
 /**
  * The lowest bandwidth limit that we accept, about three blocks per second. At a lower rate, requests between servers

@@ -11,7 +11,7 @@ import {
   type ConfigProblem,
   quoteForMessage,
   SHELL_EXPANSION,
-} from "../values/config-problem.ts";
+} from "../../../config/config-problem.ts";
 
 /** Returns a warning for each unusable base directory. `path` is the configuration directory. */
 export function baseDirectoryWarnings(

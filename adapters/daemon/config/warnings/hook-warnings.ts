@@ -12,7 +12,7 @@ import {
   type ConfigProblem,
   quoteForMessage,
   SHELL_EXPANSION,
-} from "../values/config-problem.ts";
+} from "../../../config/config-problem.ts";
 
 /** Returns a warning for each hook that cannot be started. `path` is the configuration directory. */
 export function hookWarnings(

@@ -8,8 +8,8 @@ import { join, resolve } from "node:path";
 import type { DirectoryConfig } from "../../../../kernel/boundary/config.ts";
 import { CLUSTER_KEY_FILE } from "../credentials/cluster-key-file.ts";
 import { KEY_FILE_SUFFIX, MASTER_KEY_FILE, RETIRED_KEYS_DIRECTORY } from "../credentials/key-files.ts";
-import { type ConfigProblem, quoteForMessage, fileProblem } from "../values/config-problem.ts";
-import { listSortedNames } from "../values/text-file.ts";
+import { type ConfigProblem, quoteForMessage, fileProblem } from "../../../config/config-problem.ts";
+import { listSortedNames } from "../../../config/text-file.ts";
 import { PAGE_TOKENS_FILE } from "../credentials/tokens-file.ts";
 import { tryOr } from "../../../process/io/os-error.ts";
 

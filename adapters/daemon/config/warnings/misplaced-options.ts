@@ -4,8 +4,8 @@
  */
 import { basename } from "node:path";
 import { DIRECTORY_OPTIONS } from "../directory-file.ts";
-import { readOptions, optionSpellings, unknownOptionMessage } from "../values/yaml-options.ts";
-import { type ConfigProblem, fileProblem } from "../values/config-problem.ts";
+import { readOptions, optionSpellings, unknownOptionMessage } from "../../../config/yaml-options.ts";
+import { type ConfigProblem, fileProblem } from "../../../config/config-problem.ts";
 import { SERVER_OPTIONS } from "../server-file.ts";
 
 const ALL_OPTION_SPELLINGS = optionSpellings([...DIRECTORY_OPTIONS, ...SERVER_OPTIONS]);

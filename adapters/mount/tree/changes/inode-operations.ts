@@ -1,7 +1,7 @@
 /** Implements the write operations on a single inode: write, truncate, set mode, set mtime and sync. */
 import { BLOCKS_MAX } from "../../../../kernel/core/index/limits.ts";
 import type { ByteString } from "../../../../kernel/core/base/text.ts";
-import { ErrnoError } from "../../../disk/linux/libc.ts";
+import { ErrnoError } from "../../../process/libc.ts";
 import type { WriteOperations, Ino } from "../../file-system-interface.ts";
 import { nowNs } from "../../timestamps.ts";
 import { journalRecordOfFile, applyResize, applyWrite } from "./file-node-updates.ts";

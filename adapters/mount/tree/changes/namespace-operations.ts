@@ -4,7 +4,7 @@
  */
 import { TARGET_BYTES_MAX } from "../../../../kernel/core/index/limits.ts";
 import type { ByteString } from "../../../../kernel/core/base/text.ts";
-import { ErrnoError } from "../../../disk/linux/libc.ts";
+import { ErrnoError } from "../../../process/libc.ts";
 import type { InodeAttributes, WriteOperations, Ino } from "../../file-system-interface.ts";
 import { nowNs } from "../../timestamps.ts";
 import { createInodeOperations } from "./inode-operations.ts";

@@ -1,7 +1,7 @@
 /** Links and unlinks nodes in the tree, and enforces the index's limits on path length and depth. */
 import { DEPTH_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX } from "../../../../kernel/core/index/limits.ts";
 import type { ByteString } from "../../../../kernel/core/base/text.ts";
-import { ErrnoError } from "../../../disk/linux/libc.ts";
+import { ErrnoError } from "../../../process/libc.ts";
 import type { DirectoryNode, TreeNode, NodeTable, NodeLink, MountedVersion } from "../nodes.ts";
 
 /** Links a node under a name, which must be unused. The node's other links are kept. */

@@ -2,7 +2,7 @@
 import * as fs from "node:fs";
 import { dirname } from "node:path";
 import type { ImageId } from "../../../../kernel/core/model/ids.ts";
-import { flockExclusive } from "../../../disk/linux/libc.ts";
+import { flockExclusive } from "../../../process/libc.ts";
 import { closeQuietly, isDiskFull, osErrorName } from "../../../process/io/os-error.ts";
 import { type DataFiles, openDataFiles } from "./data-files.ts";
 import { fsyncDirectory, journalChangesFor, openJournal, readJournal } from "./journal.ts";

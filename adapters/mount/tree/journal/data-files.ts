@@ -8,7 +8,7 @@
 import * as fs from "node:fs";
 import { join } from "node:path";
 import { syncFileSystem } from "../../../disk/linux/sync-file-system.ts";
-import { ErrnoError } from "../../../disk/linux/libc.ts";
+import { ErrnoError } from "../../../process/libc.ts";
 import { closeQuietly, osErrorName } from "../../../process/io/os-error.ts";
 import { fsyncDirectory } from "./journal.ts";
 import { syscall, writeAll } from "./fs-errors.ts";

@@ -1,6 +1,6 @@
 /** Runs calls of `node:fs` and converts their operating-system errors to `ErrnoError`. */
 import { ftruncateSync, writeSync } from "node:fs";
-import { ErrnoError } from "../../../disk/linux/libc.ts";
+import { ErrnoError } from "../../../process/libc.ts";
 import { osErrorName, ignoreOsError } from "../../../process/io/os-error.ts";
 
 export function syscall<T>(run: () => T): T {

@@ -11,7 +11,7 @@
 import { crc32 } from "node:zlib";
 import type { ImageId } from "../../../../kernel/core/model/ids.ts";
 import type { ByteString } from "../../../../kernel/core/base/text.ts";
-import { ErrnoError } from "../../../disk/linux/libc.ts";
+import { ErrnoError } from "../../../process/libc.ts";
 import { msToNanoseconds, splitTime } from "../../timestamps.ts";
 
 /**

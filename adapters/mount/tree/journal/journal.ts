@@ -7,14 +7,9 @@ import * as fs from "node:fs";
 import { join } from "node:path";
 import { assert } from "../../../../kernel/core/base/assert.ts";
 import type { ImageId } from "../../../../kernel/core/model/ids.ts";
-import { ErrnoError } from "../../../disk/linux/libc.ts";
-import {
-  closeQuietly,
-  isDiskFull,
-  osErrorName,
-  removeQuietly,
-  ignoreOsError,
-} from "../../../process/io/os-error.ts";
+import { ErrnoError } from "../../../process/libc.ts";
+import { closeQuietly, isDiskFull, osErrorName, ignoreOsError } from "../../../process/io/os-error.ts";
+import { removeQuietly } from "../../../disk/remove-directory.ts";
 import {
   type JournalRecord,
   encodeJournalHeader,

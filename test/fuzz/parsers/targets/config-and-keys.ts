@@ -1,10 +1,7 @@
 /** Fuzz targets for the files that an operator writes: the YAML configuration of a base directory, and key files. */
 import { readFileSync } from "node:fs";
 import { parseDirectoryFile } from "../../../../adapters/daemon/config/directory-file.ts";
-import {
-  formatConfigProblem,
-  type ConfigProblem,
-} from "../../../../adapters/daemon/config/values/config-problem.ts";
+import { formatConfigProblem, type ConfigProblem } from "../../../../adapters/config/config-problem.ts";
 import { parsePrivateKeys } from "../../../../adapters/crypto/ssh-keys/private-key-parser.ts";
 import { parsePublicKeys, printPublicKey } from "../../../../adapters/crypto/ssh-keys/public-keys.ts";
 import type { FuzzTarget } from "../engine.ts";
@@ -43,8 +40,8 @@ export const yaml: FuzzTarget = {
     "parseDirectoryFile: returns a configuration within its limits, or problems with a location and advice",
   files: [
     "adapters/daemon/config/directory-file.ts",
-    "adapters/daemon/config/values/duration.ts",
-    "adapters/daemon/config/values/integer.ts",
+    "adapters/config/duration.ts",
+    "adapters/config/integer.ts",
   ],
   // A slow parser is acceptable here, because the file has at most 64 KiB and is read only at startup and on reload.
   msPerMiB: 16_000,

@@ -25,7 +25,7 @@ import { readImage } from "../../../../adapters/cli/workflows/read/read-image.ts
 import { NO_TRUST } from "../../../../adapters/cli/workflows/trust/trusted-keys.ts";
 import { stubReporter } from "../../../unit/adapters/cli/output/report-fixtures.ts";
 import { digestTree } from "../../../../adapters/demo/tree-digest.ts";
-import { ErrnoError } from "../../../../adapters/disk/linux/libc.ts";
+import { ErrnoError } from "../../../../adapters/process/libc.ts";
 import { findPrivateKeys } from "../../../../adapters/crypto/ssh-keys/private-keys.ts";
 import { commitChanges, type CommitOutcome } from "../../../../adapters/mount/commit/commit.ts";
 import type { Draft, DraftEntry } from "../../../../adapters/mount/commit/draft.ts";

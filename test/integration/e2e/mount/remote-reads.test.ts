@@ -6,7 +6,7 @@ import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { NO_TRUST } from "../../../../adapters/cli/workflows/trust/trusted-keys.ts";
-import { ErrnoError } from "../../../../adapters/disk/linux/libc.ts";
+import { ErrnoError } from "../../../../adapters/process/libc.ts";
 import { openVersion } from "../../../../adapters/mount/reader/open-version.ts";
 import type { VersionReader } from "../../../../adapters/mount/reader/version-reader.ts";
 import { FEATURES } from "../../../../kernel/core/features/feature.ts";

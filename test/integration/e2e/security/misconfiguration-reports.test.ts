@@ -6,7 +6,7 @@ import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { clusterKeyOf } from "../../../../adapters/crypto/auth/cluster-key.ts";
-import { makeCertificate } from "../../../unit/adapters/crypto/tls/test-certificates.ts";
+import { makeCertificate } from "../../../unit/adapters/net/tls/test-certificates.ts";
 import { build } from "../../../support/ensure-built.ts";
 import { configureClosedMode, fetchSecurePage } from "../../../support/rig/closed-mode.ts";
 import { until } from "../../../support/rig/child-processes.ts";

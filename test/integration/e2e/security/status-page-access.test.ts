@@ -6,7 +6,7 @@ import { join } from "node:path";
 import type { TLSSocket } from "node:tls";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { printPublicKey } from "../../../../adapters/crypto/ssh-keys/public-keys.ts";
-import { connectTls } from "../../../../adapters/crypto/tls/connect.ts";
+import { connectTls } from "../../../../adapters/net/tls/connect.ts";
 import {
   keyingMaterialOf,
   PROOF_HEADER,

@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { parseMountTable } from "../../../../adapters/disk/linux/mount-table.ts";
-import { removeRecursively } from "../../../../adapters/disk/remove-directory.ts";
-import { osErrorName, removeQuietly } from "../../../../adapters/process/io/os-error.ts";
+import { removeRecursively, removeQuietly } from "../../../../adapters/disk/remove-directory.ts";
+import { osErrorName } from "../../../../adapters/process/io/os-error.ts";
 import { bindMount, canMountVolumes, unmountBelow } from "../../../support/rig/bind-mounts.ts";
 
 let home: string;

@@ -5,7 +5,7 @@ import type { AddressInfo } from "node:net";
 import type { Duplex } from "node:stream";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { WebSocketServer } from "ws";
-import type { Dialler } from "../../../../adapters/crypto/tls/dialler.ts";
+import type { Dialler } from "../../../../adapters/net/tls/dialler.ts";
 import { createPageClient } from "../../../../adapters/net/http/page-client.ts";
 import type { Proxy } from "../../../../adapters/net/proxy/proxy-url.ts";
 import { openTunnel } from "../../../../adapters/net/proxy/tunnel.ts";

@@ -7,7 +7,7 @@ import { normaliseHost } from "../../../../adapters/net/address.ts";
 import { createConnectionLimiter } from "../../../../adapters/net/tcp/connection-limiter.ts";
 import { createPageClient } from "../../../../adapters/net/http/page-client.ts";
 import { openUdp } from "../../../../adapters/net/udp/socket.ts";
-import { connectTls } from "../../../../adapters/crypto/tls/connect.ts";
+import { connectTls } from "../../../../adapters/net/tls/connect.ts";
 import type { Address } from "../../../../kernel/core/model/ids.ts";
 
 const HOST = "127.0.113.1";

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { afterAll, afterEach, expect, test, vi } from "vitest";
 import type { SignatureCheck } from "../../../../kernel/signatures/payload.ts";
 import { formatAddress } from "../../../../adapters/net/address.ts";
-import { BoundedMap } from "../../../../adapters/net/bounded-map.ts";
+import { BoundedMap } from "../../../../adapters/process/bounded-map.ts";
 import { createClock } from "../../../../adapters/runtime/clock.ts";
 import { createDigester } from "../../../../adapters/crypto/primitives/digester.ts";
 import { startFakeDnsServer } from "../net/dns/fake-dns-server.ts";

@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { X509Certificate } from "node:crypto";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { generateCertificate } from "../../../../../adapters/crypto/tls/self-signed-certificate.ts";
+import { generateCertificate } from "../../../../../adapters/crypto/auth/self-signed-certificate.ts";
 import {
   CLUSTER_KEYS_MAX,
   clusterKeyOf,

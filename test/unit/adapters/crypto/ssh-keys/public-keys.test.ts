@@ -12,7 +12,7 @@ import {
   parsePublicKeys,
   printPublicKey,
 } from "../../../../../adapters/crypto/ssh-keys/public-keys.ts";
-import { formatConfigProblem } from "../../../../../adapters/daemon/config/values/config-problem.ts";
+import { formatConfigProblem } from "../../../../../adapters/config/config-problem.ts";
 
 const VECTOR_1 =
   "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAOhB7/zzhC+HXDdGOdLwJln5NYwm6UNXx3chmQSVTG4 spec-test-key-1";

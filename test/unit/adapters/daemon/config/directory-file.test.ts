@@ -9,7 +9,7 @@ import {
   type ParsedDirectoryFile,
   parseDirectoryFile,
 } from "../../../../../adapters/daemon/config/directory-file.ts";
-import { formatConfigProblem } from "../../../../../adapters/daemon/config/values/config-problem.ts";
+import { formatConfigProblem } from "../../../../../adapters/config/config-problem.ts";
 import { compareText } from "../../../../../kernel/core/base/text.ts";
 import { codeSpansOf, tableBelow } from "../../../../support/doc-tables.ts";
 

@@ -8,7 +8,7 @@ import {
   keepListContext,
   readKeepList,
 } from "../../../../../adapters/daemon/config/keep-list.ts";
-import { formatConfigProblem } from "../../../../../adapters/daemon/config/values/config-problem.ts";
+import { formatConfigProblem } from "../../../../../adapters/config/config-problem.ts";
 import type { RootName } from "../../../../../kernel/storage/io/syscall-types.ts";
 import { directoryOf } from "../../../kernel/node-rig.ts";
 

@@ -10,7 +10,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { loadConfigDirectory, readPeers } from "../../../../../adapters/daemon/config/load-config.ts";
 import { readKeyFiles, buildKeyRing } from "../../../../../adapters/daemon/config/credentials/key-files.ts";
 import { describeAccessError } from "../../../../../adapters/daemon/config/warnings/directory-warnings.ts";
-import { formatConfigProblem } from "../../../../../adapters/daemon/config/values/config-problem.ts";
+import { formatConfigProblem } from "../../../../../adapters/config/config-problem.ts";
 
 const KEY_1 = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAOhB7/zzhC+HXDdGOdLwJln5NYwm6UNXx3chmQSVTG4 one\n";
 const HEX_1 = "03a107bff3ce10be1d70dd18e74bc09967e4d6309ba50d5f1ddc8664125531b8";

@@ -17,7 +17,7 @@ import {
 import { createLiveSecurity } from "../../../../../adapters/daemon/watchers/live-security.ts";
 import { formatClusterKey } from "../../../../../adapters/crypto/auth/cluster-key.ts";
 import { createKeyring, type Keyring } from "../../../../../adapters/crypto/auth/keyring.ts";
-import { createLog } from "../../../../../adapters/process/io/log.ts";
+import { createLog } from "../../../../../adapters/daemon/monitoring/log.ts";
 
 const base = mkdtempSync(join(tmpdir(), "ciruela-live-"));
 afterAll(() => rmSync(base, { recursive: true, force: true }));

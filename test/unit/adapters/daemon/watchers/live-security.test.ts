@@ -11,7 +11,7 @@ import {
   DEFAULT_SECURITY_OPTIONS,
   type SecurityOptions,
 } from "../../../../../adapters/daemon/config/server-file.ts";
-import { formatConfigProblem } from "../../../../../adapters/daemon/config/values/config-problem.ts";
+import { formatConfigProblem } from "../../../../../adapters/config/config-problem.ts";
 import {
   createLiveSecurity,
   type LiveSecurity,
@@ -22,10 +22,10 @@ import {
   loadSecurity,
   toCredentials,
 } from "../../../../../adapters/daemon/lifecycle/security-mode.ts";
-import { createLog } from "../../../../../adapters/process/io/log.ts";
+import { createLog } from "../../../../../adapters/daemon/monitoring/log.ts";
 import { parseClusterKeys, formatClusterKey } from "../../../../../adapters/crypto/auth/cluster-key.ts";
 import { createKeyring, type Keyring } from "../../../../../adapters/crypto/auth/keyring.ts";
-import { makeCertificate, type TestCertificate } from "../../crypto/tls/test-certificates.ts";
+import { makeCertificate, type TestCertificate } from "../../net/tls/test-certificates.ts";
 
 const base = mkdtempSync(join(tmpdir(), "ciruela-security-"));
 afterAll(() => rmSync(base, { recursive: true, force: true }));

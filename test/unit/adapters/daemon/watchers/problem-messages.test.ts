@@ -13,7 +13,7 @@ import { createLiveConfig, type LiveConfig } from "../../../../../adapters/daemo
 import { createLiveSecurity } from "../../../../../adapters/daemon/watchers/live-security.ts";
 import { loadSecurity, toCredentials } from "../../../../../adapters/daemon/lifecycle/security-mode.ts";
 import { newKeyPair } from "../../../../../adapters/crypto/ssh-keys/generate-key-pair.ts";
-import { createLog } from "../../../../../adapters/process/io/log.ts";
+import { createLog } from "../../../../../adapters/daemon/monitoring/log.ts";
 import { formatClusterKey } from "../../../../../adapters/crypto/auth/cluster-key.ts";
 import { createKeyring } from "../../../../../adapters/crypto/auth/keyring.ts";
 import { type ProblemKind, PROBLEMS } from "../../../../../kernel/boundary/status/problem-catalog.ts";

@@ -2,7 +2,7 @@
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
-import { releaseMemory } from "../../../../../adapters/disk/linux/libc.ts";
+import { releaseMemory } from "../../../../../adapters/process/libc.ts";
 
 const BUFFER_BYTES = 64 * 1024; // malloc releases larger buffers by itself
 const BUFFERS = 2_000;

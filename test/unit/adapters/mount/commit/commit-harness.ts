@@ -12,7 +12,7 @@ import { locally } from "../../../../../adapters/cli/workflows/update/run-routin
 import type { ReplaceResult } from "../../../../../kernel/client/update/replace.ts";
 import { stubReporter } from "../../cli/output/report-fixtures.ts";
 import { createBlake2b } from "../../../../../adapters/crypto/primitives/blake2b.ts";
-import { ErrnoError } from "../../../../../adapters/disk/linux/libc.ts";
+import { ErrnoError } from "../../../../../adapters/process/libc.ts";
 import { commitChanges } from "../../../../../adapters/mount/commit/commit.ts";
 import { type Ino, ROOT_INO } from "../../../../../adapters/mount/file-system-interface.ts";
 import {

@@ -11,7 +11,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import fc from "fast-check";
 import { afterAll, expect, test } from "vitest";
-import { ErrnoError } from "../../../../../adapters/disk/linux/libc.ts";
+import { ErrnoError } from "../../../../../adapters/process/libc.ts";
 import type { Ino } from "../../../../../adapters/mount/file-system-interface.ts";
 import {
   InMemoryCluster,

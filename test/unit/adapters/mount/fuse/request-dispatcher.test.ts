@@ -1,7 +1,7 @@
 /** Tests sequences of FUSE requests that Linux generates internally and that an application cannot observe directly. */
 import { constants } from "node:os";
 import { expect, test } from "vitest";
-import { ErrnoError } from "../../../../../adapters/disk/linux/libc.ts";
+import { ErrnoError } from "../../../../../adapters/process/libc.ts";
 import type { MountFileSystem } from "../../../../../adapters/mount/file-system-interface.ts";
 import { OPERATION, putUint64, REQUEST_HEADER_BYTES } from "../../../../../adapters/mount/fuse/protocol.ts";
 import { createFuseDispatcher } from "../../../../../adapters/mount/fuse/request-dispatcher.ts";

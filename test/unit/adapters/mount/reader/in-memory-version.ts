@@ -8,7 +8,7 @@ import {
   createBuilder,
 } from "../../../../../kernel/core/index/builder.ts";
 import type { ByteString } from "../../../../../kernel/core/base/text.ts";
-import { ErrnoError } from "../../../../../adapters/disk/linux/libc.ts";
+import { ErrnoError } from "../../../../../adapters/process/libc.ts";
 import { timesOfSignature } from "../../../../../adapters/mount/tree/versions/mtimes.ts";
 import type { DatedVersion } from "../../../../../adapters/mount/tree/overlay-tree.ts";
 import type { VersionReader } from "../../../../../adapters/mount/reader/version-reader.ts";

@@ -13,7 +13,7 @@ import {
   RENAME_EXCHANGE,
   RENAME_NOREPLACE,
   renameat2,
-} from "../../../../../adapters/disk/linux/libc.ts";
+} from "../../../../../adapters/process/libc.ts";
 import type { Draft, DraftEntry } from "../../../../../adapters/mount/commit/draft.ts";
 import {
   type InodeAttributes,

@@ -8,11 +8,11 @@ import { expect, onTestFinished, test } from "vitest";
 import { splitAddress } from "../../../../../adapters/net/address.ts";
 import { openHttpServer } from "../../../../../adapters/net/http/http-server.ts";
 import { createPageClient } from "../../../../../adapters/net/http/page-client.ts";
-import type { Dialler } from "../../../../../adapters/crypto/tls/dialler.ts";
+import type { Dialler } from "../../../../../adapters/net/tls/dialler.ts";
 import { createKeyring } from "../../../../../adapters/crypto/auth/keyring.ts";
 import { createVerifier } from "../../../../../adapters/crypto/primitives/signature-verifier.ts";
 import type { Address } from "../../../../../kernel/core/model/ids.ts";
-import { CLUSTER_KEY_ONE } from "../../crypto/tls/test-server.ts";
+import { CLUSTER_KEY_ONE } from "../tls/test-server.ts";
 
 const PAGE_COUNT = 5;
 /**

@@ -5,7 +5,7 @@ import {
   coalesceTlsRecords,
   COALESCED_BYTES_MAX,
 } from "../../../../../adapters/net/websocket/coalesce-tls-records.ts";
-import { exclusiveBufferOf, SHARED_BYTES_MAX } from "../../../../../adapters/net/websocket/frame-transfer.ts";
+import { exclusiveBufferOf, SHARED_BYTES_MAX } from "../../../../../adapters/process/frame-transfer.ts";
 
 const RECORD_BYTES = 16_384;
 

@@ -12,9 +12,9 @@ import {
   optionReaders,
   readOptions,
   optionSpellings,
-} from "../../../../../../adapters/daemon/config/values/yaml-options.ts";
+} from "../../../../../../adapters/config/yaml-options.ts";
 import { parsePeers } from "../../../../../../adapters/daemon/config/peers-file.ts";
-import type { ConfigProblem } from "../../../../../../adapters/daemon/config/values/config-problem.ts";
+import type { ConfigProblem } from "../../../../../../adapters/config/config-problem.ts";
 import {
   PAGE_TOKENS_FILE,
   readTokens,

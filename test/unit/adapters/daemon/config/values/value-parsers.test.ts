@@ -5,14 +5,11 @@
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { parseDuration } from "../../../../../../adapters/daemon/config/values/duration.ts";
-import {
-  formatConfigProblem,
-  quoteForMessage,
-} from "../../../../../../adapters/daemon/config/values/config-problem.ts";
-import { parseSize } from "../../../../../../adapters/daemon/config/values/integer.ts";
+import { parseDuration } from "../../../../../../adapters/config/duration.ts";
+import { formatConfigProblem, quoteForMessage } from "../../../../../../adapters/config/config-problem.ts";
+import { parseSize } from "../../../../../../adapters/config/integer.ts";
 import { parsePeers } from "../../../../../../adapters/daemon/config/peers-file.ts";
-import { readTextFile } from "../../../../../../adapters/daemon/config/values/text-file.ts";
+import { readTextFile } from "../../../../../../adapters/config/text-file.ts";
 
 const DAY_MS = 86_400_000;
 const DURATION_HINT = 'use a number and a unit, such as "2 days" or "1h 30min"';

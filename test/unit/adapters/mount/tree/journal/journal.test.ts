@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
 import { afterAll, expect, test } from "vitest";
-import { ErrnoError } from "../../../../../../adapters/disk/linux/libc.ts";
+import { ErrnoError } from "../../../../../../adapters/process/libc.ts";
 import { ROOT_INO } from "../../../../../../adapters/mount/file-system-interface.ts";
 import { parseJournal } from "../../../../../../adapters/mount/tree/journal/journal-format.ts";
 import { createOverlayTree, type OverlayTree } from "../../../../../../adapters/mount/tree/overlay-tree.ts";

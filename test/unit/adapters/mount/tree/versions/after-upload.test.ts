@@ -6,7 +6,7 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { ErrnoError } from "../../../../../../adapters/disk/linux/libc.ts";
+import { ErrnoError } from "../../../../../../adapters/process/libc.ts";
 import {
   type WriteOperations,
   type Ino,

@@ -1,6 +1,6 @@
 /** Tests a read-only mount: names, inode numbers, content, and switching to another version. */
 import { expect, test } from "vitest";
-import { ErrnoError } from "../../../../../../adapters/disk/linux/libc.ts";
+import { ErrnoError } from "../../../../../../adapters/process/libc.ts";
 import { type Ino, ROOT_INO } from "../../../../../../adapters/mount/file-system-interface.ts";
 import { msToNanoseconds } from "../../../../../../adapters/mount/timestamps.ts";
 import { createOverlayTree, type OverlayTree } from "../../../../../../adapters/mount/tree/overlay-tree.ts";

@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { WebSocketServer } from "ws";
 import { createPageClient } from "../../../../../adapters/net/http/page-client.ts";
 import { createWebSocketLinks } from "../../../../../adapters/net/websocket/transport.ts";
-import { CLUSTERS_HEADER, type Dialler } from "../../../../../adapters/crypto/tls/dialler.ts";
+import { CLUSTERS_HEADER, type Dialler } from "../../../../../adapters/net/tls/dialler.ts";
 import type { Address, ConnId } from "../../../../../kernel/core/model/ids.ts";
 import { until } from "../../../../support/poll-until.ts";
 

@@ -4,8 +4,8 @@
  * time for a large file.
  */
 import { MessageChannel } from "node:worker_threads";
-import { takenBufferOf } from "../../../kernel/core/base/headroom.ts";
-import { isShared } from "../../../kernel/core/base/shared-buffers.ts";
+import { takenBufferOf } from "../../kernel/core/base/headroom.ts";
+import { isShared } from "../../kernel/core/base/shared-buffers.ts";
 
 /** The size of one socket read, whose buffer several frames may share. A longer frame has a buffer of its own. */
 export const SHARED_BYTES_MAX = 65_536;

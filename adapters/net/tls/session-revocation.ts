@@ -1,6 +1,6 @@
 /** Closes a kept-alive TLS session as soon as the key or token that authenticated it is revoked. */
 import type { Duplex } from "node:stream";
-import type { Keyring, ServerCredentials } from "../auth/keyring.ts";
+import type { Keyring, ServerCredentials } from "../../crypto/auth/keyring.ts";
 
 type ValidityCheck = (credentials: ServerCredentials) => boolean;
 

@@ -2,7 +2,7 @@
  * Parses durations in the grammar of humantime 1.1.1: one or more NUMBER UNIT pairs, with optional spaces. The whole
  * text must match. Existing libraries read "2 days 10 parsecs" as two days, and a wrong retention time deletes data.
  */
-import { type Result, okResult, errorResult } from "../../../../kernel/core/base/result.ts";
+import { type Result, okResult, errorResult } from "../../kernel/core/base/result.ts";
 
 const NANOSECONDS_PER_UNIT: ReadonlyMap<string, bigint> = new Map(
   (

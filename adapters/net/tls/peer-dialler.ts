@@ -1,8 +1,8 @@
 /** Opens a server's TLS sessions to its peers. Both sides prove that they hold one of the cluster's keys. */
 import type { Dialler } from "./dialler.ts";
 import { connectTls } from "./connect.ts";
-import type { Keyring } from "../auth/keyring.ts";
-import { clusterProof, keyingMaterialOf } from "../auth/proof-header.ts";
+import type { Keyring } from "../../crypto/auth/keyring.ts";
+import { clusterProof, keyingMaterialOf } from "../../crypto/auth/proof-header.ts";
 import { serverNameOf } from "./sni-name.ts";
 import { createSessionWatch } from "./session-revocation.ts";
 

@@ -8,15 +8,15 @@
  */
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { KeyId } from "../../../kernel/boundary/security-mode.ts";
-import { formatConfigProblem } from "../../daemon/config/values/config-problem.ts";
-import { KeysWrong, type SigningKey } from "../ssh-keys/private-keys.ts";
-import type { AgentWarning } from "../ssh-keys/key-signer.ts";
+import { formatConfigProblem } from "../../config/config-problem.ts";
+import { KeysWrong, type SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import type { AgentWarning } from "../../crypto/ssh-keys/key-signer.ts";
 import { type TlsConnection, connectTls, NO_SESSION } from "./connect.ts";
 import type { Dialler } from "./dialler.ts";
-import { type KnownClusters, parseFingerprints } from "../auth/known-clusters.ts";
+import { type KnownClusters, parseFingerprints } from "./known-clusters.ts";
 import { FIRST_KEY_NAME, serverNameOf } from "./sni-name.ts";
-import type { Tunnel } from "../../net/proxy/tunnel.ts";
-import { createSessionProver } from "../auth/proof-signer.ts";
+import type { Tunnel } from "../proxy/tunnel.ts";
+import { createSessionProver } from "./proof-signer.ts";
 
 /** Where the expected cluster keys come from: `--cluster`, the project file, `known_clusters`, or this command. */
 type KeyOrigin = "named" | "project" | "known" | "met";

@@ -6,17 +6,17 @@ import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { formatConfigProblem } from "../../../../../adapters/daemon/config/values/config-problem.ts";
-import { newKeyPair } from "../../../../../adapters/crypto/ssh-keys/generate-key-pair.ts";
-import { parsePublicKeys } from "../../../../../adapters/crypto/ssh-keys/public-keys.ts";
-import { readKnownClusters } from "../../../../../adapters/crypto/auth/known-clusters.ts";
+import { formatConfigProblem } from "../../../../../../adapters/config/config-problem.ts";
+import { newKeyPair } from "../../../../../../adapters/crypto/ssh-keys/generate-key-pair.ts";
+import { parsePublicKeys } from "../../../../../../adapters/crypto/ssh-keys/public-keys.ts";
+import { readKnownClusters } from "../../../../../../adapters/net/tls/known-clusters.ts";
 import {
   addTrustedKey,
   readTrustedKeys,
   type TrustScope,
-} from "../../../../../adapters/crypto/auth/trusted-keys.ts";
-import type { VPath } from "../../../../../kernel/core/model/ids.ts";
-import type { PublicKey } from "../../../../../kernel/signatures/public-key.ts";
+} from "../../../../../../adapters/cli/workflows/trust/trusted-keys-file.ts";
+import type { VPath } from "../../../../../../kernel/core/model/ids.ts";
+import type { PublicKey } from "../../../../../../kernel/signatures/public-key.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "ciruela-trusted-"));
 afterAll(() => rmSync(directory, { recursive: true }));

@@ -2,7 +2,7 @@
  * Parses integers as quire, the YAML library of 0.6.12, does: `_` between digits, the prefixes 0x, 0o and 0b, and the
  * suffixes k, M, G (powers of 1000) or ki, Mi, Gi (powers of 1024).
  */
-import { type Result, okResult, errorResult } from "../../../../kernel/core/base/result.ts";
+import { type Result, okResult, errorResult } from "../../kernel/core/base/result.ts";
 
 const FACTORS: ReadonlyMap<string, bigint> = new Map([
   ["", 1n],

@@ -9,11 +9,11 @@ import {
   type WebSocketLinks,
 } from "../../../../../adapters/net/websocket/transport.ts";
 import type { HttpPort } from "../../../../../adapters/runtime/ports.ts";
-import type { TlsCertificate } from "../../../../../adapters/crypto/tls/self-signed-certificate.ts";
+import type { TlsCertificate } from "../../../../../adapters/crypto/auth/self-signed-certificate.ts";
 import { type ClusterKey, clusterKeyOf } from "../../../../../adapters/crypto/auth/cluster-key.ts";
-import type { Dialler } from "../../../../../adapters/crypto/tls/dialler.ts";
+import type { Dialler } from "../../../../../adapters/net/tls/dialler.ts";
 import { createKeyring, type Keyring } from "../../../../../adapters/crypto/auth/keyring.ts";
-import { createPeerDialler } from "../../../../../adapters/crypto/tls/peer-dialler.ts";
+import { createPeerDialler } from "../../../../../adapters/net/tls/peer-dialler.ts";
 import { createVerifier } from "../../../../../adapters/crypto/primitives/signature-verifier.ts";
 import type { Features } from "../../../../../kernel/core/features/feature.ts";
 import type { AuthProof, SecurityMode } from "../../../../../kernel/boundary/security-mode.ts";

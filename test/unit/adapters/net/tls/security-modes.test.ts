@@ -9,9 +9,9 @@ import { connect } from "node:net";
 import { connect as secure, type TLSSocket } from "node:tls";
 import { afterEach, expect, test } from "vitest";
 import { splitAddress } from "../../../../../adapters/net/address.ts";
-import { generateCertificate } from "../../../../../adapters/crypto/tls/self-signed-certificate.ts";
+import { generateCertificate } from "../../../../../adapters/crypto/auth/self-signed-certificate.ts";
 import { type ClusterKey, clusterFingerprintOf } from "../../../../../adapters/crypto/auth/cluster-key.ts";
-import { connectTls } from "../../../../../adapters/crypto/tls/connect.ts";
+import { connectTls } from "../../../../../adapters/net/tls/connect.ts";
 import { derivePageToken } from "../../../../../adapters/crypto/auth/page-token.ts";
 import {
   clusterProof,
@@ -20,7 +20,7 @@ import {
   proofPayload,
   userProof,
 } from "../../../../../adapters/crypto/auth/proof-header.ts";
-import { serverNameOf } from "../../../../../adapters/crypto/tls/sni-name.ts";
+import { serverNameOf } from "../../../../../adapters/net/tls/sni-name.ts";
 import type { ConnId } from "../../../../../kernel/core/model/ids.ts";
 import type { SecurityMode } from "../../../../../kernel/boundary/security-mode.ts";
 import type { PublicKey } from "../../../../../kernel/signatures/public-key.ts";

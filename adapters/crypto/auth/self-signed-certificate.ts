@@ -19,7 +19,7 @@ import {
   SubjectAlternativeNameExtension,
   X509CertificateGenerator,
 } from "@peculiar/x509";
-import type { ClusterKey } from "../auth/cluster-key.ts";
+import type { ClusterKey } from "./cluster-key.ts";
 
 const CURVE = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
 /** A reserved name that no real host can have (RFC 6761, section 6.4). */

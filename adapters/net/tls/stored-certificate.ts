@@ -5,8 +5,12 @@
  */
 import { X509Certificate } from "node:crypto";
 import { readDatabaseFile, replaceDatabaseFile } from "../../disk/database-file.ts";
-import { type TlsCertificate, generateCertificate, attachPrivateKey } from "./self-signed-certificate.ts";
-import type { ClusterKey } from "../auth/cluster-key.ts";
+import {
+  type TlsCertificate,
+  generateCertificate,
+  attachPrivateKey,
+} from "../../crypto/auth/self-signed-certificate.ts";
+import type { ClusterKey } from "../../crypto/auth/cluster-key.ts";
 import { tryOr } from "../../process/io/os-error.ts";
 
 const FILE_NAME = "certificate.pem";

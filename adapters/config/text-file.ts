@@ -10,8 +10,8 @@ import {
   linesOf,
   MARKDOWN_FENCE,
   utf8Decode,
-} from "../../../../kernel/core/base/text.ts";
-import { closeQuietly, errnoOf, tryOr } from "../../../process/io/os-error.ts";
+} from "../../kernel/core/base/text.ts";
+import { closeQuietly, errnoOf, tryOr } from "../process/io/os-error.ts";
 import { type ConfigProblem, fileProblem } from "./config-problem.ts";
 
 export type TextFileResult =

@@ -8,31 +8,31 @@
  */
 import { mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { keyOf, parseVPath, type VPath } from "../../../kernel/core/model/ids.ts";
-import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
-import { linesOf } from "../../../kernel/core/base/text.ts";
+import { keyOf, parseVPath, type VPath } from "../../../../kernel/core/model/ids.ts";
+import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
+import { linesOf } from "../../../../kernel/core/base/text.ts";
 import {
   type ConfigProblem,
   formatConfigProblem,
   quoteForMessage,
   fileProblem,
-} from "../../daemon/config/values/config-problem.ts";
+} from "../../../config/config-problem.ts";
 import {
   markdownFenceProblem,
   nonTextProblem,
   readTextFile,
   unusualWhitespaceProblem,
-} from "../../daemon/config/values/text-file.ts";
+} from "../../../config/text-file.ts";
 import {
   joinedKeyWarnings,
   type PublicKeys,
   parsePublicKeys,
   printPublicKey,
-} from "../ssh-keys/public-keys.ts";
-import { isIPv6, normaliseHost, normaliseDnsName } from "../../net/address.ts";
-import { errnoOf } from "../../process/io/os-error.ts";
-import { writeUtf8 } from "../../process/io/utf8-file.ts";
-import { type KnownClusters, knownClustersFile } from "./known-clusters.ts";
+} from "../../../crypto/ssh-keys/public-keys.ts";
+import { isIPv6, normaliseHost, normaliseDnsName } from "../../../net/address.ts";
+import { errnoOf } from "../../../process/io/os-error.ts";
+import { writeUtf8 } from "../../../process/io/utf8-file.ts";
+import { type KnownClusters, knownClustersFile } from "../../../net/tls/known-clusters.ts";
 
 /** The cluster and virtual path for which a signing key is trusted, exactly as the user specified them. */
 export type TrustScope = {

@@ -11,20 +11,20 @@ import { join } from "node:path";
 import { createSecureContext, createServer, type TLSSocket } from "node:tls";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import type { SigningKey } from "../../../../../adapters/crypto/ssh-keys/private-keys.ts";
-import { generateCertificate } from "../../../../../adapters/crypto/tls/self-signed-certificate.ts";
+import { generateCertificate } from "../../../../../adapters/crypto/auth/self-signed-certificate.ts";
 import {
   type ClientTrustOptions,
   createClientDialler,
   type TrustNotice,
-} from "../../../../../adapters/crypto/tls/client-dialler.ts";
+} from "../../../../../adapters/net/tls/client-dialler.ts";
 import { type ClusterKey, clusterKeyOf } from "../../../../../adapters/crypto/auth/cluster-key.ts";
-import { knownClustersFile, readKnownClusters } from "../../../../../adapters/crypto/auth/known-clusters.ts";
+import { knownClustersFile, readKnownClusters } from "../../../../../adapters/net/tls/known-clusters.ts";
 import {
   keyingMaterialOf,
   parseProof,
   proofPayload,
 } from "../../../../../adapters/crypto/auth/proof-header.ts";
-import { serverNameOf } from "../../../../../adapters/crypto/tls/sni-name.ts";
+import { serverNameOf } from "../../../../../adapters/net/tls/sni-name.ts";
 import type { Address } from "../../../../../kernel/core/model/ids.ts";
 import type { PublicKey } from "../../../../../kernel/signatures/public-key.ts";
 import { until } from "../../../../support/poll-until.ts";

@@ -3,16 +3,16 @@ import { once } from "node:events";
 import { type AddressInfo, createServer as createPlain, type Server, type Socket } from "node:net";
 import { createServer, type TLSSocket } from "node:tls";
 import { afterEach, expect, test } from "vitest";
-import { generateCertificate } from "../../../../../adapters/crypto/tls/self-signed-certificate.ts";
+import { generateCertificate } from "../../../../../adapters/crypto/auth/self-signed-certificate.ts";
 import { type ClusterKey, clusterKeyOf } from "../../../../../adapters/crypto/auth/cluster-key.ts";
 import { createKeyring } from "../../../../../adapters/crypto/auth/keyring.ts";
-import { createPeerDialler } from "../../../../../adapters/crypto/tls/peer-dialler.ts";
+import { createPeerDialler } from "../../../../../adapters/net/tls/peer-dialler.ts";
 import {
   verifyClusterMac,
   keyingMaterialOf,
   parseProof,
 } from "../../../../../adapters/crypto/auth/proof-header.ts";
-import { serverNameOf } from "../../../../../adapters/crypto/tls/sni-name.ts";
+import { serverNameOf } from "../../../../../adapters/net/tls/sni-name.ts";
 import type { Address } from "../../../../../kernel/core/model/ids.ts";
 import { until } from "../../../../support/poll-until.ts";
 

@@ -16,8 +16,8 @@ import {
   parseAllDocuments,
   type YAMLMap,
 } from "yaml";
-import type { Result } from "../../../../kernel/core/base/result.ts";
-import { linesOf } from "../../../../kernel/core/base/text.ts";
+import type { Result } from "../../kernel/core/base/result.ts";
+import { linesOf } from "../../kernel/core/base/text.ts";
 import { truncateMessage, type ConfigProblem, quoteForMessage, fileProblem } from "./config-problem.ts";
 import { decodeText, markdownFenceProblem, unusualWhitespaceProblem } from "./text-file.ts";
 

@@ -6,10 +6,15 @@
  * retried, because an agent that had to be unlocked signs at once afterwards. A second late signature in a row fails
  * the command.
  */
-import { KeysWrong, type SigningKey } from "../ssh-keys/private-keys.ts";
-import { type AgentWarning, createKeySigner } from "../ssh-keys/key-signer.ts";
-import type { TlsConnection } from "../tls/connect.ts";
-import { keyingMaterialOf, proofPayload, PROOF_SIGNATURES_MAX, userProof } from "./proof-header.ts";
+import { KeysWrong, type SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import { type AgentWarning, createKeySigner } from "../../crypto/ssh-keys/key-signer.ts";
+import type { TlsConnection } from "./connect.ts";
+import {
+  keyingMaterialOf,
+  proofPayload,
+  PROOF_SIGNATURES_MAX,
+  userProof,
+} from "../../crypto/auth/proof-header.ts";
 
 /** How long a server waits for the first request in a session. */
 const PROOF_TIMEOUT_MS = 5_000;

@@ -5,11 +5,11 @@
  */
 import type { Socket } from "node:net";
 import { createSecureContext, createServer, type Server, type TLSSocket } from "node:tls";
-import { rawSocketOf } from "../../net/tcp/raw-socket.ts";
-import { type TlsCertificate, generateCertificate } from "./self-signed-certificate.ts";
+import { rawSocketOf } from "../tcp/raw-socket.ts";
+import { type TlsCertificate, generateCertificate } from "../../crypto/auth/self-signed-certificate.ts";
 import { NO_AUTHORITIES, TLS_CIPHERS, TLS_VERSION } from "./connect.ts";
 import type { CertificateStore } from "./stored-certificate.ts";
-import type { Keyring, ServerCredentials } from "../auth/keyring.ts";
+import type { Keyring, ServerCredentials } from "../../crypto/auth/keyring.ts";
 import { isKeyName, serverNameOf } from "./sni-name.ts";
 
 const HANDSHAKE_TIMEOUT_MS = 5_000; // Longer than the handshake timeout of our own clients.

@@ -15,11 +15,12 @@ import { chmodSync, mkdirSync, renameSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { KeyId } from "../../../kernel/boundary/security-mode.ts";
 import { linesOf } from "../../../kernel/core/base/text.ts";
-import { type ConfigProblem, quoteForMessage } from "../../daemon/config/values/config-problem.ts";
-import { nonTextProblem, readTextFile } from "../../daemon/config/values/text-file.ts";
-import { isIPv6, isMalformedIPv4, normaliseHost, normaliseDnsName } from "../../net/address.ts";
-import { splitHostPort } from "../../net/dns/host-lookup.ts";
-import { errnoOf, removeQuietly } from "../../process/io/os-error.ts";
+import { type ConfigProblem, quoteForMessage } from "../../config/config-problem.ts";
+import { nonTextProblem, readTextFile } from "../../config/text-file.ts";
+import { isIPv6, isMalformedIPv4, normaliseHost, normaliseDnsName } from "../address.ts";
+import { splitHostPort } from "../dns/host-lookup.ts";
+import { errnoOf } from "../../process/io/os-error.ts";
+import { removeQuietly } from "../../disk/remove-directory.ts";
 import { writeUtf8 } from "../../process/io/utf8-file.ts";
 import { configDirectoryOf } from "../../process/user-directories.ts";
 

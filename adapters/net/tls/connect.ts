@@ -7,10 +7,10 @@ import { connect } from "node:net";
 import { connect as secure, type SecureVersion, type TLSSocket } from "node:tls";
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { KeyId } from "../../../kernel/boundary/security-mode.ts";
-import { splitAddress } from "../../net/address.ts";
-import { startTimeout } from "../../net/pause-aware-timeout.ts";
-import type { Tunnel } from "../../net/proxy/tunnel.ts";
-import { clusterFingerprintOf } from "../auth/cluster-key.ts";
+import { splitAddress } from "../address.ts";
+import { startTimeout } from "../pause-aware-timeout.ts";
+import type { Tunnel } from "../proxy/tunnel.ts";
+import { clusterFingerprintOf } from "../../crypto/auth/cluster-key.ts";
 
 /** Time limit for the TCP and TLS handshakes together. It allows for two retransmissions of a lost SYN. */
 const HANDSHAKE_TIMEOUT_MS = 3_000;

@@ -11,8 +11,8 @@ import {
   type LogEvent,
   logEventSpecOf,
 } from "../../../kernel/boundary/log-events.ts";
-import { BoundedMap } from "../../net/bounded-map.ts";
-import { escapeForTerminal } from "./terminal-escaping.ts";
+import { BoundedMap } from "../../process/bounded-map.ts";
+import { escapeForTerminal } from "../../process/io/terminal-escaping.ts";
 import { fingerprintOf } from "../../crypto/ssh-keys/public-keys.ts";
 import type { Tracer } from "../../runtime/ports.ts";
 

@@ -6,7 +6,7 @@ import type { IncomingMessage } from "node:http";
 import type { TLSSocket } from "node:tls";
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { AuthProof } from "../../../kernel/boundary/security-mode.ts";
-import type { Tunnel } from "../../net/proxy/tunnel.ts";
+import type { Tunnel } from "../proxy/tunnel.ts";
 
 /**
  * Response header for authenticated clients: the space-separated fingerprints of all cluster keys that the server

@@ -1,6 +1,6 @@
 /** Tests the JSON log: line format, levels, escaping of untrusted text, and rate limiting. */
 import { expect, test } from "vitest";
-import { createLog, logLevel, type LogLevel } from "../../../../../adapters/process/io/log.ts";
+import { createLog, logLevel, type LogLevel } from "../../../../../adapters/daemon/monitoring/log.ts";
 
 function createTestLog(level: LogLevel, machine: string | null = null) {
   const lines: string[] = [];

@@ -1,5 +1,5 @@
 /** An error or warning in a configuration file: its position, what is wrong, and how to fix it. */
-import { escapeForTerminal } from "../../../process/io/terminal-escaping.ts";
+import { escapeForTerminal } from "../process/io/terminal-escaping.ts";
 
 export type ConfigProblem = {
   readonly file: string;

@@ -6,8 +6,8 @@
  */
 import { constants } from "node:os";
 import koffi from "koffi";
-import { guardExit } from "../../process/ffi-exit-guard.ts";
-import { ErrnoError, errnoName } from "../../process/io/os-error.ts";
+import { guardExit } from "./ffi-exit-guard.ts";
+import { ErrnoError, errnoName } from "./io/os-error.ts";
 
 export { ErrnoError };
 
