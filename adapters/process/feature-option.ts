@@ -9,6 +9,7 @@ export function disableFeatureOption(): Option {
     "--disable-feature <FEATURE>",
     `disable an extension to the 0.6.12 protocol (${NAMES}); can be repeated`,
   )
+    .hideHelp()
     .default([], "none")
     .argParser((text: string, previous: Features): Features => {
       if (!isFeature(text)) throw new InvalidArgumentError(`Known features: ${NAMES}.`);

@@ -4,7 +4,7 @@ import { type Features, featuresWithout } from "../../../kernel/core/features/fe
 import { type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { disableFeatureOption } from "../../process/feature-option.ts";
 import { watchRepeatedOptions } from "../../process/repeated-options.ts";
-import { COMMANDS, findCommandName, loadCommand } from "../command-list.ts";
+import { COMMAND_GROUPS, COMMANDS, findCommandName, loadCommand } from "../command-list.ts";
 import type { ClientCommand } from "../command.ts";
 import type { ErrorClass } from "../session/exit-status.ts";
 import { quoted } from "../output/text-formatting.ts";
@@ -117,8 +117,12 @@ function describeProgram(version: string, write: Write): Command {
     .helpCommand(false)
     .configureOutput({ writeOut: write, writeErr: () => {} })
     .exitOverride();
-  for (const [name, [description]] of Object.entries(COMMANDS))
-    program.command(name).description(description);
+  for (const [group, commands] of Object.entries(COMMAND_GROUPS))
+    for (const [name, [description]] of Object.entries(commands))
+      program
+        .command(name, { hidden: group === "hidden" })
+        .description(description)
+        .helpGroup(`${group}:`);
   return addOptions(addHelp(program, PROGRAM_HELP), GLOBAL_OPTIONS).addOption(disableFeatureOption());
 }
 

@@ -1,6 +1,6 @@
 /**
  * Extracts a program's `--help` as structured data. Shell completions and manual pages are generated from this model,
- * so they cannot disagree with `--help`.
+ * so they cannot disagree with `--help`. Unlike `--help`, the model includes hidden commands and options.
  */
 import type { Argument, Command, Option } from "commander";
 import { FEATURES } from "../../../kernel/core/features/feature.ts";
@@ -72,7 +72,9 @@ export function buildHelpModel(describe: (write: (text: string) => void) => Comm
         argument === undefined
           ? null
           : { value: argumentCompletionOf(argument), about: argument.description },
-      options: command.createHelp().visibleOptions(command).map(optionModelOf),
+      options: [...new Set([...command.options, ...command.createHelp().visibleOptions(command)])].map(
+        optionModelOf,
+      ),
       commands: command.commands.map(modelOf),
       after,
     };

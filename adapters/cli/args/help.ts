@@ -19,7 +19,9 @@ export const PROGRAM_HELP: CommandHelp = {
     "ciruela status web1                                 # see what each server has",
     "ciruela rollback -d /site/current web1              # roll back",
   ],
-  remarks: ["Run `ciruela help COMMAND` for the examples, options and exit statuses of a command."],
+  remarks: [
+    "Run `ciruela help COMMAND` for the examples, options and exit statuses of a command. The manual pages also list the options that are rarely needed.",
+  ],
   statuses: {
     [EXIT.ok]: "the help or the version was printed, or no command was given",
     [EXIT.usage]: "the command or an option is unknown",
@@ -33,7 +35,7 @@ export function addHelp(command: Command, help: CommandHelp): Command {
   const formatHelp = (target: Command, formatter: Formatter): string => {
     const standard = Formatter.prototype.formatHelp.call(formatter, target, formatter);
     const [usage, description, ...lists] = standard.trimEnd().split("\n\n");
-    const commands = lists.filter((list) => list.startsWith("Commands:"));
+    const commands = lists.filter((list) => !/^(Arguments|Options|Common options):/.test(list));
     const others = lists
       .filter((list) => !commands.includes(list))
       .map((list) => (help.common === undefined ? list : list.replace(/^Options:/, "Other options:")));

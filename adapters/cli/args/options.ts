@@ -91,9 +91,10 @@ export function repeated(
   };
 }
 
-/** Declares an option that `--help` does not list, kept for scripts written for 0.6.12. */
-export function hidden(flags: string, description: string): Option {
-  return new Option(flags, description).hideHelp();
+/** Omits a rarely needed or obsolete option from `--help`. It keeps working, and the reference still lists it. */
+export function hidden<Value>(spec: OptionSpec<Value>): OptionSpec<Value> {
+  for (const option of spec.options) option.hideHelp();
+  return spec;
 }
 
 export function integerParser(min: number, max: number): Parser<number> {
@@ -152,11 +153,13 @@ export const GLOBAL_OPTIONS = {
     "TCP port for hosts that are given without one",
     integerParser(1, 65_535),
   ),
-  diskThreads: withDefault(
-    "4",
-    "--disk-threads <N>",
-    "maximum number of threads for reading large directories",
-    integerParser(0, THREADS_MAX),
+  diskThreads: hidden(
+    withDefault(
+      "4",
+      "--disk-threads <N>",
+      "maximum number of threads for reading large directories",
+      integerParser(0, THREADS_MAX),
+    ),
   ),
 };
 /** The values of the global options, plus the protocol features that have not been disabled. */
@@ -254,28 +257,34 @@ export type ReadOptions = GlobalOptions &
 
 /** Options that determine when enough servers have the image for an upload to succeed. */
 export const SUCCESS_CRITERIA_OPTIONS = {
-  earlyMs: withDefault(
-    "30s",
-    "-e, --early-timeout <DUR>",
-    "after this time, succeed without the remaining servers if --early-fraction and --early-hosts are both met",
-    parseDurationOption,
+  earlyMs: hidden(
+    withDefault(
+      "30s",
+      "-e, --early-timeout <DUR>",
+      "after this time, succeed without the remaining servers if --early-fraction and --early-hosts are both met",
+      parseDurationOption,
+    ),
   ),
-  earlyShare: withDefault(
-    "0.75",
-    "--early-fraction <F>",
-    "fraction of the known servers that must have the version for an early success",
-    parseThousandths,
+  earlyShare: hidden(
+    withDefault(
+      "0.75",
+      "--early-fraction <F>",
+      "fraction of the known servers that must have the version for an early success",
+      parseThousandths,
+    ),
   ),
-  earlyHosts: withDefault(
-    "3",
-    "--early-hosts <N>",
-    "number of servers that must have the version for an early success, or all servers in a smaller cluster",
-    integerParser(0, HOSTS_MAX),
+  earlyHosts: hidden(
+    withDefault(
+      "3",
+      "--early-hosts <N>",
+      "number of servers that must have the version for an early success, or all servers in a smaller cluster",
+      integerParser(0, HOSTS_MAX),
+    ),
   ),
   deadlineMs: deadlineOption("30min"),
   confirm: optional(
     "--confirm <all|majority|N>",
-    "succeed only when all servers configured for the path, or N of them, confirm that they have the version; majority needs more than half, and every server that is up; disables early success",
+    "succeed only when all servers configured for the path, or N of them, confirm that they have the version; majority needs more than half, and every server that is up (default: all servers or, after 30s, three quarters of them and at least three)",
     parseConfirmCount,
   ),
   progressMs: optional(
@@ -294,9 +303,8 @@ export const UPLOAD_OPTIONS = {
 };
 export const ONE_CLUSTER_OPTIONS = {
   ...UPLOAD_OPTIONS,
-  multiple: flag(
-    "-m, --multiple",
-    "has no effect, because this command always treats its hosts as one cluster",
+  multiple: hidden(
+    flag("-m, --multiple", "has no effect, because this command always treats its hosts as one cluster"),
   ),
   dir: DIR_OPTION,
 };

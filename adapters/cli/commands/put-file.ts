@@ -12,6 +12,7 @@ import {
   CONDITIONAL_REMARK,
   DIR_OPTION,
   hidden,
+  optional,
   OLD_IMAGE_OPTION,
   PLAIN_OPTION,
   REDO_OPTION,
@@ -47,7 +48,10 @@ export default defineCommand({
     dir: DIR_OPTION,
     local: {
       ...SOURCE_OPTION,
-      options: [...SOURCE_OPTION.options, hidden("--source-file <FILE>", "same as --source")],
+      options: [
+        ...SOURCE_OPTION.options,
+        ...hidden(optional("--source-file <FILE>", "same as --source")).options,
+      ],
     },
     file: required("-f, --file <PATH>", "destination within the deployed directory, such as /data.json"),
     redo: REDO_OPTION,

@@ -35,6 +35,7 @@ import { combineResults, invalidDirError } from "../args/path-arguments.ts";
 import { parseEntryPoints } from "../args/hosts.ts";
 import {
   ALL_PATHS_OPTION,
+  hidden,
   optional,
   PLAIN_OPTION,
   readOptions,
@@ -46,7 +47,7 @@ import { failRead, READ_ACCESS_DENIED, surveyWithRetry } from "../workflows/read
 
 const OPTIONS = {
   ...readOptions("30s"),
-  trustedKeys: trustedKeysOption("has no effect, because `status` does not verify signatures"),
+  trustedKeys: hidden(trustedKeysOption("has no effect, because `status` does not verify signatures")),
   dir: optional(
     "-d, --dir <PATH>",
     "show only this path, such as /site/current, or this base directory, such as /site (default: the target's destination; with HOST, every path)",

@@ -18,6 +18,7 @@ import {
   EXCLUDE_OPTION,
   EXECUTABLE_OPTION,
   flag,
+  hidden,
   optional,
   PLAIN_OPTION,
   repeated,
@@ -38,9 +39,11 @@ const OPTIONS = {
     "--append <SRC:DEST>",
     "deploy the directory SRC to the new path DEST; fail if DEST already has a different version",
   ),
-  append_weak: repeated(
-    "--append-weak <SRC:DEST>",
-    "like --append, but if DEST already has a different version, keep it and succeed",
+  append_weak: hidden(
+    repeated(
+      "--append-weak <SRC:DEST>",
+      "like --append, but if DEST already has a different version, keep it and succeed",
+    ),
   ),
   replace: repeated(
     "--replace <SRC:DEST[:OLD_ID]>",

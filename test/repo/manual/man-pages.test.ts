@@ -48,7 +48,7 @@ test("includes each command's options, examples and exit statuses in its man pag
       .replace(/\\f[BIR]/g, "");
   for (const command of describeClient("1.2.3", () => {}).commands) {
     const page = pages.find(({ file }) => file === `ciruela-${command.name()}.1`)?.text ?? "";
-    for (const { long, hidden } of command.options) expect(stripRoff(page).includes(`${long}`)).toBe(!hidden);
+    for (const { long } of command.options) expect(stripRoff(page)).toContain(long);
     expect(stripRoff(page)).toContain(`\nciruela ${command.name()} `);
     expect(page).toMatch(/\n\.SH EXIT STATUS\n\.TP\n\\fB0\\fR\n[A-Z`]/);
     for (const line of page.trimEnd().split("\n"))

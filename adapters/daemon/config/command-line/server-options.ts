@@ -226,11 +226,21 @@ export function defineServerCommand(
     .helpCommand(false)
     .enablePositionalOptions() // A subcommand's option may share a name with a server option.
     .action(() => {}); // With no subcommand, the server itself runs.
+  for (const option of program.options) if (HIDDEN_OPTIONS.includes(option.name())) option.hideHelp();
   addExamples(program, EXAMPLES);
   registerInitCommand(program, nonEmptyArgument, onSubcommand);
   registerKeyCommands(program, nonEmptyArgument, onSubcommand);
   return program;
 }
+
+/** Rarely needed or obsolete options, which only the reference lists. */
+const HIDDEN_OPTIONS = [
+  "metadata-threads",
+  "disk-threads",
+  "cantal",
+  "aggressive-index-gc",
+  "override-clock",
+];
 
 const EXAMPLES = [
   "ciruela-server init --deploy-key id_ciruela.pub web1 web2 web3",

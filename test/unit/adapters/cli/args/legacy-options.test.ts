@@ -215,9 +215,21 @@ describe("client options", () => {
     },
   );
 
+  const EARLY = ["--early-timeout", "--early-fraction", "--early-hosts"];
+  const HIDDEN: Readonly<Record<string, readonly string[]>> = {
+    ciruela: ["--disk-threads", "--disable-feature"],
+    sync: [...EARLY, "--append-weak"],
+    rollback: ["--multiple", ...EARLY],
+    release: ["--multiple", ...EARLY],
+    patch: ["--multiple", ...EARLY],
+    status: ["--trusted-keys"],
+    "put-file": [...EARLY, "--source-file"],
+    edit: [...EARLY, "--editor"],
+    upload: EARLY,
+  };
   const rootCommand = describeClient("1.2.3", () => {});
   test.each([rootCommand, ...rootCommand.commands].map((command) => [command.name(), command] as const))(
-    "the help of %s lists every option with all spellings and a description",
+    "the help of %s lists every option that is not hidden, with all spellings and a description",
     async (name, command) => {
       const help = await parseCommandLine(command === rootCommand ? ["--help"] : [name, "--help"], "1.2.3");
       if (!help.ok || !("text" in help.value)) throw new Error("no help");
@@ -229,9 +241,7 @@ describe("client options", () => {
           description.length < 5 ||
           !text.includes(`${flags} ${description.replace(/\s+/g, " ")}`),
       );
-      // Two options are hidden on purpose: `--editor` has no effect, and `--source-file` is an old spelling.
-      const hidden: Readonly<Record<string, string>> = { edit: "--editor", "put-file": "--source-file" };
-      expect(undocumented.map(({ long }) => long)).toEqual(hidden[name] === undefined ? [] : [hidden[name]]);
+      expect(undocumented.map(({ long }) => long)).toEqual(HIDDEN[name] ?? []);
       expect(lines.some((line) => line.startsWith("-h, --help "))).toBe(true);
     },
   );

@@ -113,6 +113,9 @@ test("prints --version and --help even without a machine ID", () => {
     "0   the server was stopped by SIGTERM",
   ])
     expect(help).toMatchObject({ text: expect.stringContaining(word) });
+  expect(help).toMatchObject({
+    text: expect.not.stringMatching(/-threads|--cantal|-index-gc|--override-clock/),
+  });
 });
 
 test.each<[readonly string[], string]>([
