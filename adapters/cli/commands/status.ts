@@ -25,6 +25,7 @@ import {
   noteFeatureDifferences,
   noteIncompleteServerList,
 } from "../output/notices/server-descriptions.ts";
+import { findStalledDownloads, STALLED_DOWNLOAD_REMEDY } from "../output/notices/stalled-downloads.ts";
 import { renderStatus } from "../output/terminal/status-table.ts";
 import { formatUntrustedSigner } from "../output/notices/version-origin.ts";
 import { printable, shortId } from "../output/text-formatting.ts";
@@ -88,6 +89,7 @@ export default defineCommand({
     if (reporter.terminal === undefined) {
       const newest = latestSignatureTimes(servers);
       for (const server of servers) printServer(server, newest, reporter);
+      warnAboutStalledDownloads(servers, reporter);
       await warnAboutRevokedVersions(servers, command.port, reporter);
     } else {
       const { fetchClusterDetails } = await import("../workflows/cluster/fetch-status-details.ts");
@@ -108,6 +110,15 @@ function parse({ dir }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) 
   const checked =
     dir !== null && path === null ? invalidDirError(dir, "is not a path", "/site") : okResult(path);
   return combineResults({ entryPoints: parseEntryPoints(hosts), path: checked });
+}
+
+/** The lines on stdout show a stalled download as `downloading`, which scripts rely on. */
+function warnAboutStalledDownloads(servers: readonly SurveyedServer[], reporter: Reporter): void {
+  const reason: keyof typeof WARNING_REASONS = "download_stalled";
+  for (const stalled of findStalledDownloads(servers)) {
+    const message = `${stalled.message}: ${STALLED_DOWNLOAD_REMEDY}`;
+    reporter.note(`warning: ${message}`, jsonObject("warning", { reason, ...stalled, message }));
+  }
 }
 
 /** The lines on stdout do not name the signer, so a revoked one gets a warning. */

@@ -536,6 +536,10 @@ export const WARNING_REASONS = {
     "the servers are too old to report which servers in peers.txt are unreachable",
     "check by other means that no server is down",
   ],
+  download_stalled: [
+    "the servers are downloading a version, but no reachable server or client has its remaining blocks",
+    "run the interrupted command again, or `ciruela release stop`; otherwise the servers abandon the version after two minutes",
+  ],
   paths_hidden: [
     "`status` shows only the destination of the target, but the servers have other paths",
     "use `--all` to show every path",

@@ -80,11 +80,12 @@ export function currentScreen(): Screen {
 
 function drawBar(upload: UploadStatus, screen: Screen): string {
   const { bytes, bytesTotal, sentBytes, bytesPerSecond, remainingMs } = upload;
-  const held = percentOnServers(upload);
+  // Until the servers request blocks, the size of the image says nothing about the size of the upload.
+  const held = percentOnServers(upload) ?? (bytes === 0 ? 0 : null);
   // The uploader measures its rate before compression. Beside the bytes sent, show the rate after compression.
   const shownRate =
     held === null ? bytesPerSecond : Math.floor((bytesPerSecond * sentBytes) / Math.max(1, bytes));
-  const rate = shownRate > 0 ? ` ${formatBytes(shownRate)}/s` : "";
+  const rate = shownRate > 0 && !upload.safe ? ` ${formatBytes(shownRate)}/s` : "";
   const remaining = remainingMs === null ? "" : ` ${formatClock(remainingMs)}`;
   if (held === null)
     return drawLine(

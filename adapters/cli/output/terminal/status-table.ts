@@ -4,6 +4,7 @@ import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
 import { problemsRelevantTo } from "../../../../kernel/boundary/status/server-status.ts";
 import { pluralise } from "../../../plural.ts";
+import { findStalledDownloads, STALLED_DOWNLOAD_REMEDY } from "../notices/stalled-downloads.ts";
 import { printable, shortId } from "../text-formatting.ts";
 import { compareNames, groupBy, joinNames, relativeTime, renderTable } from "./format.ts";
 import { describeRevertedRollout, findRevertedRollout, type RevertedRollout } from "./reverted-rollout.ts";
@@ -75,7 +76,9 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
     ...describeProblems(responding, names),
     ...(reverted === null ? [] : [describeRevertedRollout(reverted, names, nowMs)]),
     ...describeOutdated(paths, names),
-    ...describeOrphanedDownloads(copies),
+    ...findStalledDownloads(responding).map(
+      ({ message }) => `Warning: ${message}: ${STALLED_DOWNLOAD_REMEDY}.`,
+    ),
     ...describeUnresponsiveServers(
       shown.filter(({ answered }) => !answered),
       names,
@@ -173,15 +176,6 @@ function describeOutdated(
     const verb = group[0]?.outdated.length === 1 ? "is" : "are";
     return `${servers} ${verb} not serving the newest version of ${joinNames(group.map(({ path }) => printable(path)))}.`;
   });
-}
-
-/** Explains downloads that cannot finish by themselves, which is the state after an interrupted upload. */
-function describeOrphanedDownloads(copies: readonly ImageReplica[]): readonly string[] {
-  return [...groupBy(copies, signerKey).values()].flatMap(([first, ...others]) =>
-    first !== undefined && [first, ...others].every(({ hasSource }) => hasSource === false)
-      ? `No reachable server has all of ${shortId(first.image)} for ${printable(first.path)}. If its upload was interrupted, run the same command again to resume it.`
-      : [],
-  );
 }
 
 /** Lists the problems that servers report, merging identical problems from several servers into one line. */

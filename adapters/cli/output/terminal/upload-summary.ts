@@ -92,7 +92,7 @@ function adviseOtherHosts({ accepted, denial }: UploadStatus): readonly string[]
   return accepted.length > 0 || denial !== null
     ? []
     : [
-        "The client tried only the hosts that you named. Any other server of the cluster accepts the deployment too.",
+        "The client tried only the hosts that you named. Other servers may be running: name several with -m, or in ciruela.yaml.",
       ];
 }
 

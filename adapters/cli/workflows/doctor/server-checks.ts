@@ -2,6 +2,7 @@
 import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import { formatBytes } from "../../../format-bytes.ts";
 import { pluralise } from "../../../plural.ts";
+import { findStalledDownloads, STALLED_DOWNLOAD_REMEDY } from "../../output/notices/stalled-downloads.ts";
 import { printable } from "../../output/text-formatting.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { unwritableDirectoriesOf } from "./directory-checks.ts";
@@ -91,7 +92,7 @@ export function checkReleases({ up }: ClusterFacts, ownRelease: string): CheckRe
   return { findings, summary: `${printable(common)} on all servers${client}` };
 }
 
-/** Checks that every server has the newest version of each path. A download is not a fault unless it is blocked. */
+/** Checks that every server has the newest version of each path. A download is not a fault unless it is blocked or stalled. */
 export function checkData({ up, unauthorisedPaths }: ClusterFacts): CheckResult {
   const readable = up.filter(({ survey }) => survey.answered);
   if (readable.length === 0) return skipped("your keys may not read the deployed paths");
@@ -123,6 +124,8 @@ export function checkData({ up, unauthorisedPaths }: ClusterFacts): CheckResult 
       "fix any other failure first; `ciruela status` shows the progress",
     ),
   );
+  for (const { message } of findStalledDownloads(readable.map(({ survey }) => survey)))
+    findings.push(warning([], message, STALLED_DOWNLOAD_REMEDY));
   if (unauthorisedPaths.length > 0)
     findings.push(
       warning(

@@ -55,11 +55,18 @@ test("the current version stays readable while a newer upload is stalled, and `p
   expect(readdirSync(`${rig.rootOf(1)}/current`).toSorted()).toEqual(["large", "more.json", "small"]);
 });
 
-test("applies a patch to the current version when the uploader of a newer version has been killed", async () => {
+test("warns about the stalled download, and patches the current version, when the uploader of a newer version has been killed", async () => {
   const first = writeFileTree(rig.path("third"), { "flags.json": "{}" });
   expect((await rig.sync("--replace", `${first}:/site/current`, rig.addressOf(1))).status).toBe(0);
   const uploader = await startLargeUpload("fourth");
   uploader.kill("SIGKILL");
+  const outputOf = async (...args: readonly string[]): Promise<string> =>
+    (await rig.client([...args, ...DIRECTORY, rig.addressOf(1)])).stdout;
+  await until("`status` warns", async () =>
+    (await outputOf("status", "--json")).includes('"download_stalled"'),
+  );
+  const warning = /WARN +data +no reachable server has all of .*release stop/s;
+  await until("`doctor` warns", async () => warning.test(await outputOf("doctor")));
   const change = rig.signed("patch", ...DIRECTORY, "--set-exec", "/flags.json", rig.addressOf(2));
   const changed = await rig.client(change);
   expect(changed, changed.stderr).toMatchObject({ status: 0 });

@@ -270,7 +270,7 @@ test("redraws the progress bar in place below the messages, and erases it at the
     "Done abababab. Indexed 2 dirs, 3 files, 1 symlinks (200.0 MiB) in 0.500s.",
     `safe to disconnect: 1 servers hold all blocks of ${IMAGE}`,
     expect.stringMatching(/^n1.example.org:\/site\/current: rejected by/),
-    "n1.example.or~ [######------] 50% on the servers, 50.0 MiB sent 10.0 MiB/s 0:15",
+    "n1.example.org:/sit~ [########---------] 50% on the servers, 50.0 MiB sent 0:15",
     "  live: n1; waiting for: n2; rejected: 10.0.0.1:24783",
   ]);
   reporter.report(finished(false));

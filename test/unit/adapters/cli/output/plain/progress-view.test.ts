@@ -34,7 +34,7 @@ test("the progress view draws each upload as a bar with its transfer statistics,
     "n1.example.org:/s~ [####------------] 25% 50.0 MiB of 200.0 MiB 10.0 MiB/s 0:15",
   );
   expect(drawUploads(uploadsOf(...reports), PLAIN_SCREEN)).toEqual([
-    expect.stringMatching(/ \[#+-+\] 33% on the servers, 50.0 MiB sent 10.0 MiB\/s 0:15$/),
+    expect.stringMatching(/ \[#+-+\] 33% on the servers, 50.0 MiB sent 0:15$/),
     "  live: n1; waiting for: n2, n3; rejected: 10.0.0.1:24783",
   ]);
 });
@@ -50,7 +50,9 @@ test("draws a full bar when the servers have the version before the first progre
 });
 
 test("draws an empty bar for an accepted upload that has sent nothing yet", () => {
-  expect(drawUploads(uploadsOf(SCANNED, ACCEPTED), PLAIN_SCREEN)[0]).toMatch(/ \[-+\] 0% 0 B of 200.0 MiB$/);
+  expect(drawUploads(uploadsOf(SCANNED, ACCEPTED), PLAIN_SCREEN)[0]).toMatch(
+    / \[-+\] 0% on the servers, 0 B sent$/,
+  );
 });
 
 test("the progress view lists a server that aborted the download, and omits an upload that has finished", () => {

@@ -251,7 +251,7 @@ test("the terminal output prints a cause that several uploads share only once, a
   );
   expect(screen).toMatchInlineSnapshot(`
     "  web3  unreachable (last seen 2 minutes ago); it will catch up when it returns
-    The client tried only the hosts that you named. Any other server of the cluster accepts the deployment too.
+    The client tried only the hosts that you named. Other servers may be running: name several with -m, or in ciruela.yaml.
     Deployed abababab to web1:/site/a on 2 of 3 servers in 1.2 s (nothing new to upload).
     Deployed abababab to web1:/site/b on 2 of 3 servers in 1.2 s (nothing new to upload).
     Error: abababab was not deployed to eu1:/site/current: no server is reachable.
