@@ -79,6 +79,7 @@ import { countCommitted } from "../replication/votes/register.ts";
 import { refreshMounts } from "../monitoring/problems/mount-points.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
 import { reportIfMissing, resolveMissing } from "../maintenance/scrub/missing-paths.ts";
+import { resumeRepair } from "../maintenance/scrub/repairs.ts";
 
 export type DomainEvent =
   /** A download was committed, and its image is now live. */
@@ -125,6 +126,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateDownloads,
     updateCatalog,
     updateMissing,
+    updateRepairs,
     updateGc,
     updateGossip,
     logDomainEvent,
@@ -308,6 +310,10 @@ function updateMissing(
   if (event.kind === "removed") return resolveMissing(node, event.removal.path);
   for (const path of node.presence.restores.keys())
     if (keyOf(path) === event.directory.key) resolveMissing(node, path);
+}
+
+function updateRepairs(node: NodeState, { download }: EventOfKind<"given_up">): void {
+  resumeRepair(node, download.path, download.pending.image);
 }
 
 function updateProblems(

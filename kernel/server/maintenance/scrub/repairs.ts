@@ -96,6 +96,15 @@ export function deferRepair(node: NodeState, path: VPath): void {
   rescheduleScrub(node.scrub, path, (node.now.mono + REPAIR_RETRY_MS) as MonoMs);
 }
 
+/**
+ * Resumes the repair of a damaged image after the download of another image at its path was aborted. That download
+ * replaced or delayed the repair, because it would have replaced the image.
+ */
+export function resumeRepair(node: NodeState, path: VPath, aborted: ImageId): void {
+  if (isKnownDamaged(node.scrub, path) && getEntry(node.catalog, path).committed?.image !== aborted)
+    rescheduleScrub(node.scrub, path, node.now.mono);
+}
+
 function repairOrDefer(node: NodeState, path: VPath): void {
   if (hasRepairSlot(node, "active")) repair(node, path);
   else deferRepair(node, path);
