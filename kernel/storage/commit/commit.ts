@@ -61,7 +61,7 @@ import { finaliseStage } from "./finalise-stage.ts";
 import { FailureBeforeSwitch, StorageRefusal, refuse } from "../io/storage-error.ts";
 import type { DiskRequest, DiskValue } from "../disk-requests.ts";
 import { isDurableImage, isWriteLoss } from "./sync-tree.ts";
-import { treeMatchesImage } from "../recovery/verify-tree.ts";
+import { firstDifference } from "../recovery/verify-tree.ts";
 import { committedImageOf, foreignNameFor, unusedForeignName } from "./foreign-content.ts";
 
 export type CommitRequest = DiskRequest<"commit">;
@@ -340,15 +340,20 @@ function* switchAndPreserve(
   }
 }
 
-/** A replaced copy of the image itself, such as one that an earlier attempt could not sync, holds nothing to preserve. */
+/**
+ * A replaced copy of the image itself, such as one that an earlier attempt could not sync, holds nothing to preserve. The
+ * comparison must not skip mount points, because they may hide an operator's files.
+ */
 function* preserveUnlessImage(
   base: Handle,
   name: string,
   stage: string,
   index: PackedIndex,
 ): StorageRoutine<void> {
-  if (!(yield* orElse(false, treeMatchesImage(base, stageName(name, stage), index))))
-    yield* preserveForeignTree(base, name, stage);
+  const comparison = using(openDirectory(base, stageName(name, stage)), (tree) =>
+    firstDifference(tree, index),
+  );
+  if ((yield* orElse("unreadable", comparison)) !== null) yield* preserveForeignTree(base, name, stage);
 }
 
 /**

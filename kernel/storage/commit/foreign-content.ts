@@ -3,7 +3,8 @@
  *
  * A repair is automatic, so it preserves any tree in which another program has added or edited something. A new
  * version or a removal discards such changes, as it must for applications that write caches, unless the tree no longer
- * is the deployed one: it has lost a top-level entry, or has none of its files. A tree that cannot be read is preserved.
+ * is the deployed one: it has lost a top-level entry, or has none of its files. What cannot be read, or is hidden by a
+ * mount point, counts as another program's.
  */
 import { equalBytes } from "../../core/base/text.ts";
 import { hashesOf, kindOf, sizeOf } from "../../core/index/accessors.ts";
@@ -119,7 +120,10 @@ function* hasEntry(
   const directories = new Map(subdirectoriesIn(directory).map((each) => [each.name, each]));
   for (const name of yield* list(dir)) {
     const [at, inner] = [files.get(name), directories.get(name)];
-    if ((inner === undefined ? leadsToMount : isMounted)(walk.mounts, directory, name)) continue;
+    if ((inner === undefined ? leadsToMount : isMounted)(walk.mounts, directory, name)) {
+      if (wanted === "foreign") return true; // A mount point may hide anything.
+      continue;
+    }
     yield* checkpoint();
     const status = yield* statName(dir, name);
     if (inner !== undefined && status.kind === "directory") {
