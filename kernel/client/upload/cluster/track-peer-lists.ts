@@ -5,7 +5,8 @@
  *
  * - The latest survey found it in no peer list, and it did not respond at an entry point.
  * - Every server that listed it has since omitted it in two surveys, or is leaving too.
- * - At least one of those servers also reports listed peers that it has never seen, which older releases do not.
+ * - At least one of those servers also reports listed peers that it has never seen, which older releases do not, or has
+ *   replaced it with a new machine of the same name.
  *
  * A late or failed response therefore removes no server, and when lists disagree the longer one wins. An omission
  * counts only once the server has resolved its `peers.txt`. It must occur twice because a list is read from two pages,
@@ -124,6 +125,7 @@ export function updateMembership(
       if (hasMember(list, member)) member.listers.set(lister, 0);
       else if (list.isResolved && before + 1 < OMISSIONS_REQUIRED) {
         member.listers.set(lister, before + 1);
+        member.isRemoved ||= hasSuccessor(membership, survey, list, lister, member);
         isUndecided = true;
       } else if (list.isResolved) {
         member.listers.delete(lister);
@@ -140,6 +142,24 @@ export function updateMembership(
  */
 function canProveRemoval({ silent, knownPeers }: ServerStatus, { machine }: ClusterMember): boolean {
   return silent !== null && (machine === null || knownPeers !== null);
+}
+
+/** Returns true if a machine with the member's name has just joined a list, as after the member's reinstallation. */
+function hasSuccessor(
+  { members }: ClusterMembership,
+  { sightings }: SurveyState,
+  { server }: SurveyedPeerList,
+  lister: MemberKey,
+  member: ClusterMember,
+): boolean {
+  return [...sightings.values()].some(
+    ({ machine, name }) =>
+      name !== null &&
+      name === member.name &&
+      machine !== null &&
+      server.peers.has(machine) &&
+      members.get(machine)?.listers.has(lister) !== true,
+  );
 }
 
 function peerListOf({ runs }: ClusterMembership, server: SurveyTarget, now: Now): SurveyedPeerList | null {
