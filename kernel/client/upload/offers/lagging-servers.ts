@@ -3,7 +3,7 @@
  *
  * A server that does not have the expected old image rejects a conditional replace. Before re-signing, the client has
  * already checked that condition across the cluster, so such a server is merely behind and will get the version from
- * its peers. The rejection is reported only if no server receives the upload.
+ * its peers. The rejection is reported only if it fails the upload, or no server receives it.
  */
 import type { Effect } from "../../../boundary/effect.ts";
 import type { UploadSubject } from "../../../boundary/upload-events.ts";
@@ -15,10 +15,7 @@ export function isLaggingRejection({ job }: UploadTransfer, reason: string): boo
   return reason === OLD_IMAGE_MISMATCH && job.known !== undefined;
 }
 
-/**
- * Reports the rejections from lagging servers, which were withheld earlier, if the upload has ended without any server
- * receiving it.
- */
+/** Reports the rejections from lagging servers, which were withheld earlier. */
 export function reportLaggingRejections(
   transfer: UploadTransfer,
   subject: UploadSubject,

@@ -109,7 +109,8 @@ export function reportOutcome(state: UploaderState, transfer: UploadTransfer, no
   transfer.unreportedSince = null;
   const subject = reportSubjectOf(transfer);
   assert(subject !== null, "a finished transfer has an index");
-  if (transfer.receipts.size === 0) reportLaggingRejections(transfer, subject, out);
+  if (transfer.receipts.size === 0 || finished.why === "rejected")
+    reportLaggingRejections(transfer, subject, out);
   emitReport(out, {
     type: "finished",
     ...finished,
