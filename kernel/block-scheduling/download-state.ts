@@ -57,9 +57,14 @@ type DownloadPhase =
   | { readonly kind: "readying" }
   /**
    * The tree is complete as of `since` (file system time) and waits for a check hook or a canary step. `isTouched` is
-   * true if a hook may have modified it.
+   * true if a hook may have modified it. `rejection` is the reason code of a rejection that is being persisted.
    */
-  | { readonly kind: "held"; readonly since: number; readonly isTouched: boolean }
+  | {
+      readonly kind: "held";
+      readonly since: number;
+      readonly isTouched: boolean;
+      readonly rejection?: string;
+    }
   | { readonly kind: "committing" }
   /** Backing off after a disk error. `again` is the step to retry at `until`. */
   | { readonly kind: "resting"; readonly until: MonoMs; readonly again: "load" | "commit" };

@@ -231,8 +231,10 @@ function dropDownload(node: NodeState, download: Download): void {
   // next crash recovery will sort that out.
   const request = { kind: "abort", place: downloadLocationOf(download), stage: pending.stage } as const;
   if (commitStatusOf(download) === null) requestCleanup(node, "abort", request);
-  logEvent(node, "download_aborted", { path, image: pending.image, reason: NO_CONFIG });
-  notifyAborted(node, path, pending.image, NO_CONFIG);
+  // A rejection outlasts the reload, so it is the reason that matters.
+  const reason = (download.phase.kind === "held" ? download.phase.rejection : undefined) ?? NO_CONFIG;
+  logEvent(node, "download_aborted", { path, image: pending.image, reason });
+  notifyAborted(node, path, pending.image, reason);
 }
 
 /**

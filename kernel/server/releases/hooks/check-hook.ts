@@ -87,6 +87,7 @@ export function finishCheckHook(node: NodeState, download: Download, outcome: Ho
   // The hook did not run to completion. That may be transient, so the version is retried when a peer offers it again.
   if (kind === "failed") return abortCheckedDownload(node, download, reason);
   const hookState = { ...(node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE), refused };
+  if (download.phase.kind === "held") download.phase = { ...download.phase, rejection: reason };
   cacheHookState(node, path, hookState);
   persistHookState(node, { path, image, stage }, hookState, directory);
 }
