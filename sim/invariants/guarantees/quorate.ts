@@ -125,6 +125,16 @@ export function quorate({ model, world }: CheckedRun): Invariant {
       );
   }
 
+  /** Returns true if the operator has cut off every holder of a change since before the latest list of voters. */
+  function isStranded(voters: readonly string[], holders: readonly string[]): boolean {
+    const isWithinReach = (holder: string, voter: string): boolean =>
+      model.config(voter).peers.some(({ name }) => name === holder) ||
+      seatedAmong([holder], epochOf(voter)?.previous ?? { members: [] }).length > 0;
+    return (
+      holders.length > 0 && !holders.some((holder) => voters.some((voter) => isWithinReach(holder, voter)))
+    );
+  }
+
   /** The operator may now switch off every other server. */
   function checkHandover({ host, machines, epoch, startedAt }: Fact<"voters_confirmed">): void {
     const voters = [...model.servers.keys()].filter(
@@ -142,7 +152,12 @@ export function quorate({ model, world }: CheckedRun): Invariant {
       const hasChange = (name: string): boolean =>
         (model.replica(name, path).floor?.timestamp ?? 0) >= timestamp ||
         model.host(name).diskReplacedAt >= startedAt;
-      if (ending === "made" && isGuarded && endedAt < startedAt && !voters.some(hasChange))
+      const isDecided = ending === "made" && isGuarded && endedAt < startedAt;
+      if (
+        isDecided &&
+        !voters.some(hasChange) &&
+        !isStranded(voters, [...model.servers.keys()].filter(hasChange))
+      )
         throw new Violation(
           "handover_early",
           `${host} succeeded before any new voter had the change of ${client}`,
