@@ -109,7 +109,7 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
       .canariesBefore(signature, model.config(host).machine)
       .map((id) => [...healthyNames].find((name) => model.config(name).machine === id));
     return canaries.some((canary) => {
-      if (canary === undefined) return true;
+      if (canary === undefined || !serves(model.config(canary), signature.path)) return true;
       const { version, aborts } = model.replica(canary, signature.path);
       return !isSame(version, signature) && aborts.get(signature.image) !== "check_refused";
     });
