@@ -161,6 +161,7 @@ function* isCommitted(
   record: PathRecords,
   pending: StoredUploadRecord,
 ): StorageRoutine<boolean> {
+  if (yield* isPreviousTree(base, record, pending)) return false;
   const isSame = record.committed === null ? isDurableImage : treeMatchesImage;
   try {
     return yield* isSame(
@@ -173,6 +174,20 @@ function* isCommitted(
     if (failure instanceof StorageRefusal) return false;
     throw failure;
   }
+}
+
+/**
+ * Returns true if the tree still has the mtime that the previous commit recorded. Its content is not enough to tell,
+ * because a mount may hide the only file in which the two images differ.
+ */
+function* isPreviousTree(
+  base: Handle,
+  { path, committed, published, treeTime }: PathRecords,
+  { state }: StoredUploadRecord,
+): StorageRoutine<boolean> {
+  if (committed === null || committed.image === state.image || published?.image !== committed.image)
+    return false;
+  return (yield* unless("missing", statName(base, imageName(nameOf(path)))))?.modified === treeTime;
 }
 
 function addToInventory(
