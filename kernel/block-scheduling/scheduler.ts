@@ -325,18 +325,20 @@ function pickRarestBlock(
     fewest = count;
     if (ties === 1 || randomBelow(prng, ties) === 0) best = slot;
   };
-  if (countSlots(slots, "wanted") <= EXHAUSTIVE_SEARCH_BLOCKS_MAX) {
-    for (const slot of wantedSlots(slots)) {
-      const block = download.blocks[slot] ?? 0;
-      if (neighbour === null || hasBlock(neighbour, block)) consider(slot, block);
+  if (countSlots(slots, "wanted") > EXHAUSTIVE_SEARCH_BLOCKS_MAX)
+    for (let draw = 0; draw < BLOCK_SAMPLES; draw++) {
+      const slot = sampleWantedBlock(download, slots, neighbour, prng);
+      // Stop if the search found nothing and the image is so small that it covered every block.
+      if (slot === null && copies.length <= SCAN_STEPS_MAX * 8) return best;
+      if (slot !== null) consider(slot, download.blocks[slot] ?? 0);
     }
-    return best;
-  }
-  for (let draw = 0; draw < BLOCK_SAMPLES; draw++) {
-    const slot = sampleWantedBlock(download, slots, neighbour, prng);
-    // Stop if the search found nothing and the image is so small that it covered every block.
-    if (slot === null && copies.length <= SCAN_STEPS_MAX * 8) break;
-    if (slot !== null) consider(slot, download.blocks[slot] ?? 0);
+  if (best !== null) return best;
+  // Samples also miss a short run of wanted blocks in a large image, and a complete neighbour would then stay unused.
+  let examined = 0;
+  for (const slot of wantedSlots(slots)) {
+    if (++examined > EXHAUSTIVE_SEARCH_BLOCKS_MAX) break;
+    const block = download.blocks[slot] ?? 0;
+    if (neighbour === null || hasBlock(neighbour, block)) consider(slot, block);
   }
   return best;
 }

@@ -114,7 +114,7 @@ test.each([
  * Starts a download on a server that has no blocks yet. The client assigns it `part` of the image, and both peers
  * support `follow`.
  */
-function startDownload(part = { part: 1, parts: 3 }) {
+function startDownload(part = { part: 1, parts: 3 }, blockCount = BLOCK_COUNT, missing = range(blockCount)) {
   const rig = startRigWithPeers();
   acceptConnection(rig, CLIENT, "10.9.9.9:40000", OFFER);
   rig.frame(CLIENT, {
@@ -123,7 +123,7 @@ function startDownload(part = { part: 1, parts: 3 }) {
   });
   rig.upload(CLIENT, 1, "a", SWARM_IMAGE);
   rig.done("put_promise");
-  const effects = rig.prepare(SWARM_IMAGE, BLOCK_COUNT, range(BLOCK_COUNT));
+  const effects = rig.prepare(SWARM_IMAGE, blockCount, missing);
   return { rig, effects, dialled: effects.flatMap((each) => (each.kind === "dial" ? [each] : [])) };
 }
 
@@ -165,6 +165,13 @@ test("a downloading server requests its own share of blocks from the client, and
   expect(requestedBlocks(rig.wait(20), conn)).toEqual([]); // The neighbour has announced nothing yet.
   const requested = requestedBlocks(sendHave(rig, conn, number, { kind: "blocks", blocks: [90, 91] }), conn);
   expect(requested.toSorted((a, b) => a - b)).toEqual([90, 91]);
+});
+
+test("requests a short run of missing blocks in a large image from a neighbour as soon as it is complete", () => {
+  const missing = range(300).map((at) => 100_000 + at);
+  const { rig, effects } = startDownload(undefined, 200_000, missing);
+  const { conn, number } = openDialled(rig, effects, 0);
+  expect(requestedBlocks(sendHave(rig, conn, number, { kind: "whole" }), conn)).not.toEqual([]);
 });
 
 test("requests a block from another neighbour when the first one returns an error", () => {
