@@ -59,7 +59,7 @@ const BLOCK_SAMPLES = 10;
  * Maximum number of bytes of a block bitmap that one search for a wanted block scans. Each byte covers eight blocks.
  */
 const SCAN_STEPS_MAX = 64;
-/** With at most this many wanted blocks, the scheduler examines all of them instead of sampling. */
+/** Maximum number of wanted blocks that the scheduler examines in order: if there are no more, or sampling finds none. */
 const EXHAUSTIVE_SEARCH_BLOCKS_MAX = 128;
 /**
  * How long the number of blocks per request to a neighbour is cached. Recomputing it on every event would scan all
@@ -333,7 +333,7 @@ function pickRarestBlock(
       if (slot !== null) consider(slot, download.blocks[slot] ?? 0);
     }
   if (best !== null) return best;
-  // Samples also miss a short run of wanted blocks in a large image, and a complete neighbour would then stay unused.
+  // Sampling can miss a short run of wanted blocks in a large image, which would leave a complete neighbour unused.
   let examined = 0;
   for (const slot of wantedSlots(slots)) {
     if (++examined > EXHAUSTIVE_SEARCH_BLOCKS_MAX) break;

@@ -231,7 +231,7 @@ function dropDownload(node: NodeState, download: Download): void {
   // next crash recovery will sort that out.
   const request = { kind: "abort", place: downloadLocationOf(download), stage: pending.stage } as const;
   if (commitStatusOf(download) === null) requestCleanup(node, "abort", request);
-  // A rejection outlasts the reload, so it is the reason that matters.
+  // Report a rejection by the `check` hook instead of the reload, because it still applies if the directory returns.
   const reason = (download.phase.kind === "held" ? download.phase.rejection : undefined) ?? NO_CONFIG;
   logEvent(node, "download_aborted", { path, image: pending.image, reason });
   notifyAborted(node, path, pending.image, reason);

@@ -125,7 +125,7 @@ export function quorate({ model, world }: CheckedRun): Invariant {
       );
   }
 
-  /** Returns true if the operator has cut off every holder of a change since before the latest list of voters. */
+  /** Returns true if a change has holders, but none is a previous voter or in the peer list of a new one. */
   function isStranded(voters: readonly string[], holders: readonly string[]): boolean {
     const isWithinReach = (holder: string, voter: string): boolean =>
       model.config(voter).peers.some(({ name }) => name === holder) ||

@@ -97,8 +97,8 @@ export function deferRepair(node: NodeState, path: VPath): void {
 }
 
 /**
- * Resumes the repair of a damaged image after the download of another image at its path was aborted. That download
- * replaced or delayed the repair, because it would have replaced the image.
+ * Resumes the repair of a damaged image once the download of another image at its path is aborted. A path has one
+ * download at a time, so the repair would otherwise wait for the next scrub.
  */
 export function resumeRepair(node: NodeState, path: VPath, aborted: ImageId): void {
   if (isKnownDamaged(node.scrub, path) && getEntry(node.catalog, path).committed?.image !== aborted)

@@ -129,7 +129,7 @@ export function startPendingDownload(node: NodeState, path: VPath, directory: Di
     setRunning(node, early);
     return applyDownloadActions(node, handleRecordStored(early, schedulerView(node)));
   }
-  // A repair can start while a newer upload writes its record. That upload then starts its download afresh.
+  // A repair can start while a newer upload writes its record. That upload then starts its download again.
   if (early !== undefined) endSubscriptions(node, early, false);
   const reuse = reusableImagesFor(node, path, pending.image);
   const { download, out: actions } = startDownload(path, directory, pending, reuse, schedulerView(node));
