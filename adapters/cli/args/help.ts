@@ -20,7 +20,7 @@ export const PROGRAM_HELP: CommandHelp = {
     "ciruela rollback -d /site/current web1              # roll back",
   ],
   remarks: [
-    "Run `ciruela help COMMAND` for the examples, options and exit statuses of a command. The manual pages also list the options that are rarely needed.",
+    "Run `ciruela help COMMAND` for the examples, options and exit statuses of a command. Rarely needed options are listed only in docs/reference/cli.md.",
   ],
   statuses: {
     [EXIT.ok]: "the help or the version was printed, or no command was given",

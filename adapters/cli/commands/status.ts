@@ -25,7 +25,7 @@ import {
   noteFeatureDifferences,
   noteIncompleteServerList,
 } from "../output/notices/server-descriptions.ts";
-import { findStalledDownloads, STALLED_DOWNLOAD_REMEDY } from "../output/notices/stalled-downloads.ts";
+import { findStalledDownloads } from "../output/notices/stalled-downloads.ts";
 import { renderStatus } from "../output/terminal/status-table.ts";
 import { formatUntrustedSigner } from "../output/notices/version-origin.ts";
 import { printable, shortId } from "../output/text-formatting.ts";
@@ -116,7 +116,7 @@ function parse({ dir }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) 
 function warnAboutStalledDownloads(servers: readonly SurveyedServer[], reporter: Reporter): void {
   const reason: keyof typeof WARNING_REASONS = "download_stalled";
   for (const stalled of findStalledDownloads(servers)) {
-    const message = `${stalled.message}: ${STALLED_DOWNLOAD_REMEDY}`;
+    const message = `${stalled.message}: ${stalled.remedy}`;
     reporter.note(`warning: ${message}`, jsonObject("warning", { reason, ...stalled, message }));
   }
 }

@@ -393,7 +393,7 @@ export const COMMAND_REASONS = {
   ],
   arriving: [
     "the change was rejected because the servers are downloading a newer version",
-    "run the command again when `ciruela status` shows it as complete, or cancel a waiting rollout with `ciruela release stop`",
+    "run the command again when `ciruela status` shows it as complete, or cancel a waiting rollout with `ciruela release stop -d PATH`",
     "yes",
   ],
   unsupported_platform: ["`mount` needs Linux with glibc, and the npm package koffi", "use `ciruela get`"],
@@ -538,7 +538,7 @@ export const WARNING_REASONS = {
   ],
   download_stalled: [
     "the servers are downloading a version, but no reachable server or client has its remaining blocks",
-    "run the interrupted command again, or `ciruela release stop`; otherwise the servers abandon the version after two minutes",
+    "run the interrupted command again or, if the path has a live version, `ciruela release stop -d PATH`; otherwise the servers abandon the version after two minutes",
   ],
   paths_hidden: [
     "`status` shows only the destination of the target, but the servers have other paths",
@@ -592,7 +592,7 @@ export const UPLOAD_OUTCOME_TEXTS = {
     "--confirm needs read access to this path, which none of your keys has: add a key with -i, or omit --confirm",
   no_majority: "too few servers became available for a vote before the deadline, so nothing was changed",
   canary_left:
-    "a canary server has left the cluster, so the rollout cannot finish: deploy again, or run `ciruela release stop`",
+    "a canary server has left the cluster, so the rollout cannot finish: deploy again, or run `ciruela release stop -d PATH`",
 } as const;
 
 /** Retry advice for each upload outcome, as reported in the `reason` field of the final JSON object. */

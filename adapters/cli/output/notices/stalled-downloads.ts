@@ -1,5 +1,6 @@
 /** Finds and explains the downloads that cannot finish by themselves, which is the state after an interrupted upload. */
 import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
+import { quoteShellArgument } from "../../../../kernel/core/base/shell-quote.ts";
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import { groupBy } from "../terminal/format.ts";
 import { printable, shortId } from "../text-formatting.ts";
@@ -8,10 +9,8 @@ export type StalledDownload = {
   readonly path: VPath;
   readonly image: ImageId;
   readonly message: string;
+  readonly remedy: string;
 };
-
-export const STALLED_DOWNLOAD_REMEDY =
-  "if its upload was interrupted, run the same command again to resume it, or `ciruela release stop` to abandon it; the servers wait up to two minutes for it, and do not catch up on earlier versions meanwhile";
 
 /** A download is stalled only if no server has a source, because one server with a source supplies the others. */
 export function findStalledDownloads(servers: readonly SurveyedServer[]): readonly StalledDownload[] {
@@ -20,10 +19,18 @@ export function findStalledDownloads(servers: readonly SurveyedServer[]): readon
     const [first] = copies;
     if (first === undefined || copies.some(({ hasSource }) => hasSource !== false)) return [];
     const { path, image } = first;
+    const isLive = holdings.some((each) => each.path === path && each.state === "complete");
     return {
       path,
       image,
       message: `no reachable server has all of ${shortId(image)} for ${printable(path)}`,
+      remedy: remedyFor(path, isLive),
     };
   });
+}
+
+/** `release stop` needs a version to return to. Without `-d`, it would stop a deployment to the target's destination. */
+function remedyFor(path: VPath, hasLiveVersion: boolean): string {
+  const stop = `, or abandon it with \`ciruela release stop -d ${printable(quoteShellArgument(path))}\` and the same hosts or target`;
+  return `if its upload was interrupted, repeat that upload to resume it${hasLiveVersion ? stop : ""}; the servers wait up to two minutes for it, and fetch no earlier version of this path until then`;
 }

@@ -1,4 +1,5 @@
 /** Formats the origin of a version, as text and as JSON: which server sent its index, and which key signed it. */
+import { quoteShellArgument } from "../../../../kernel/core/base/shell-quote.ts";
 import type { IndexOrigin, ReadResult } from "../../../../kernel/client/read/reader.ts";
 import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { printFingerprint, printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
@@ -79,10 +80,10 @@ export function formatWaitingForNewerVersion(path: string, image: string): strin
 }
 
 export function formatWaitingForRollout(path: string, image: string): string {
-  return `${printable(path)}: waiting for the canary rollout of ${image} to end; \`ciruela release stop\` cancels it`;
+  return `${printable(path)}: waiting for the canary rollout of ${image} to end; \`ciruela release stop -d ${printable(quoteShellArgument(path))}\` cancels it`;
 }
 
 /** Formats the error for a change that was rejected because the servers are still downloading a newer version. */
 export function formatNewerVersionConflict(path: string, image: string): string {
-  return `${printable(path)}: not changed: the servers are downloading a newer version, ${image}: run the command again when \`ciruela status\` shows it as complete; if it is a rollout that is waiting for a canary server, \`ciruela release stop\` cancels it`;
+  return `${printable(path)}: not changed: the servers are downloading a newer version, ${image}: run the command again when \`ciruela status\` shows it as complete; if it is a rollout that is waiting for a canary server, \`ciruela release stop -d ${printable(quoteShellArgument(path))}\` cancels it`;
 }

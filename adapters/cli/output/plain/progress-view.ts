@@ -86,7 +86,7 @@ function drawBar(upload: UploadStatus, screen: Screen): string {
   const shownRate =
     held === null ? bytesPerSecond : Math.floor((bytesPerSecond * sentBytes) / Math.max(1, bytes));
   const rate = shownRate > 0 && !upload.safe ? ` ${formatBytes(shownRate)}/s` : "";
-  const remaining = remainingMs === null ? "" : ` ${formatClock(remainingMs)}`;
+  const remaining = remainingMs === null || held === 100 ? "" : ` ${formatClock(remainingMs)}`;
   if (held === null)
     return drawLine(
       formatUploadName(upload),

@@ -4,7 +4,7 @@ import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
 import { problemsRelevantTo } from "../../../../kernel/boundary/status/server-status.ts";
 import { pluralise } from "../../../plural.ts";
-import { findStalledDownloads, STALLED_DOWNLOAD_REMEDY } from "../notices/stalled-downloads.ts";
+import { findStalledDownloads } from "../notices/stalled-downloads.ts";
 import { printable, shortId } from "../text-formatting.ts";
 import { compareNames, groupBy, joinNames, relativeTime, renderTable } from "./format.ts";
 import { describeRevertedRollout, findRevertedRollout, type RevertedRollout } from "./reverted-rollout.ts";
@@ -76,9 +76,7 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
     ...describeProblems(responding, names),
     ...(reverted === null ? [] : [describeRevertedRollout(reverted, names, nowMs)]),
     ...describeOutdated(paths, names),
-    ...findStalledDownloads(responding).map(
-      ({ message }) => `Warning: ${message}: ${STALLED_DOWNLOAD_REMEDY}.`,
-    ),
+    ...findStalledDownloads(responding).map(({ message, remedy }) => `Warning: ${message}: ${remedy}.`),
     ...describeUnresponsiveServers(
       shown.filter(({ answered }) => !answered),
       names,

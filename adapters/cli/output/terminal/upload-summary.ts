@@ -92,7 +92,7 @@ function adviseOtherHosts({ accepted, denial }: UploadStatus): readonly string[]
   return accepted.length > 0 || denial !== null
     ? []
     : [
-        "The client tried only the hosts that you named. Other servers may be running: name several with -m, or in ciruela.yaml.",
+        "The client tried only the hosts that you named. Other servers may be running: name several with -m, and add --confirm majority.",
       ];
 }
 
@@ -194,5 +194,5 @@ function describeInterruption(upload: UploadStatus, { label }: UploadContext, na
     const servers = names.list(complete.map((address) => ({ machine: null, address, hostname: null })));
     return `Interrupted: ${id} was uploaded to ${servers}, so the deployment continues without this client. To cancel it, run \`ciruela release stop -d ${shellQuote(upload.path)} HOST\`.`;
   }
-  return `Interrupted: no server has confirmed ${id} for ${label} yet. Check \`ciruela status\`, or run the command again.`;
+  return `Interrupted: no server has confirmed ${id} for ${label} yet. Check \`ciruela status -d ${shellQuote(upload.path)}\`, or run the command again.`;
 }

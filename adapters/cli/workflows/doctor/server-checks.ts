@@ -2,7 +2,7 @@
 import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import { formatBytes } from "../../../format-bytes.ts";
 import { pluralise } from "../../../plural.ts";
-import { findStalledDownloads, STALLED_DOWNLOAD_REMEDY } from "../../output/notices/stalled-downloads.ts";
+import { findStalledDownloads } from "../../output/notices/stalled-downloads.ts";
 import { printable } from "../../output/text-formatting.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { unwritableDirectoriesOf } from "./directory-checks.ts";
@@ -124,8 +124,8 @@ export function checkData({ up, unauthorisedPaths }: ClusterFacts): CheckResult 
       "fix any other failure first; `ciruela status` shows the progress",
     ),
   );
-  for (const { message } of findStalledDownloads(readable.map(({ survey }) => survey)))
-    findings.push(warning([], message, STALLED_DOWNLOAD_REMEDY));
+  for (const { message, remedy } of findStalledDownloads(readable.map(({ survey }) => survey)))
+    findings.push(warning([], message, remedy));
   if (unauthorisedPaths.length > 0)
     findings.push(
       warning(

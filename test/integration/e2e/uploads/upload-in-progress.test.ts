@@ -65,7 +65,7 @@ test("warns about the stalled download, and patches the current version, when th
   await until("`status` warns", async () =>
     (await outputOf("status", "--json")).includes('"download_stalled"'),
   );
-  const warning = /WARN +data +no reachable server has all of .*release stop/s;
+  const warning = /WARN +data +no reachable server has all of .*release stop -d \/site\/current/s;
   await until("`doctor` warns", async () => warning.test(await outputOf("doctor")));
   const change = rig.signed("patch", ...DIRECTORY, "--set-exec", "/flags.json", rig.addressOf(2));
   const changed = await rig.client(change);

@@ -251,7 +251,7 @@ test("the terminal output prints a cause that several uploads share only once, a
   );
   expect(screen).toMatchInlineSnapshot(`
     "  web3  unreachable (last seen 2 minutes ago); it will catch up when it returns
-    The client tried only the hosts that you named. Other servers may be running: name several with -m, or in ciruela.yaml.
+    The client tried only the hosts that you named. Other servers may be running: name several with -m, and add --confirm majority.
     Deployed abababab to web1:/site/a on 2 of 3 servers in 1.2 s (nothing new to upload).
     Deployed abababab to web1:/site/b on 2 of 3 servers in 1.2 s (nothing new to upload).
     Error: abababab was not deployed to eu1:/site/current: no server is reachable.
@@ -339,7 +339,8 @@ test.each([
     const view = { mode: null, signers: new Map(), configured: new Map(), servers, path: null, nowMs: NOW };
     const text = renderStatus(view, 120).join("\n");
     expect(text).toMatch(/web1(?: and web2)?: stalled/);
-    expect(text.includes("run the same command again to resume it")).toBe(isAdvised);
+    expect(text.includes("repeat that upload to resume it")).toBe(isAdvised);
+    expect(text).not.toContain("release stop"); // The path has no version to return to.
   },
 );
 
