@@ -5,12 +5,12 @@
 import type { Argument } from "commander";
 import type { Result } from "../../kernel/core/base/result.ts";
 import type { ExitStatusMap, ErrorClass } from "./session/exit-status.ts";
-import type { Reporter } from "./output/reporter.ts";
+import type { Reporter } from "../client/report/reporter.ts";
 import type { CommandHelp } from "./args/help.ts";
 import type { CommandModel } from "./args/help-model.ts";
 import type { ConnectionOptions, GlobalOptions, OptionSpecs, OptionValues } from "./args/options.ts";
-import type { HostArguments } from "./project/apply-target.ts";
-import type { SelectedTarget } from "./project/target.ts";
+import type { HostArguments } from "../client/project/apply-target.ts";
+import type { SelectedTarget } from "../client/project/target.ts";
 
 export type ClientCommand<OwnOptions extends OptionSpecs = OptionSpecs, Parsed = object> = CommandHelp & {
   /** The text after the command name in the usage line of `--help`. The default shows options and hosts. */

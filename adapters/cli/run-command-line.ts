@@ -11,13 +11,13 @@ import { findCommandName, loadCommand } from "./command-list.ts";
 import type { CommandContext } from "./command.ts";
 import { EXIT, EXIT_BY_ERROR, SYSEXIT, SYSEXIT_BY_ERROR, type ErrorClass } from "./session/exit-status.ts";
 import { createOutput } from "./output/sync-writer.ts";
-import type { Reporter } from "./output/reporter.ts";
+import type { Reporter } from "../client/report/reporter.ts";
 import { onTerminationSignal } from "./session/signals.ts";
 import { loadAllCommands, parseCommandLine, type CommandInvocation } from "./args/command-line.ts";
 import { buildHelpModel } from "./args/help-model.ts";
 import type { ClusterOptions } from "./args/options.ts";
 import { checkArgumentEncoding } from "./args/raw-argv.ts";
-import type { CommandEnvironment } from "./project/apply-target.ts";
+import type { CommandEnvironment } from "../client/project/apply-target.ts";
 import { pathConversionHint } from "./args/windows-paths.ts";
 
 const STDOUT = 1;
@@ -34,7 +34,8 @@ const REDRAW_INTERVAL_MS = 250;
 const version = readVersion();
 const environment: CommandEnvironment = {
   variables: process.env,
-  findTarget: async (name) => (await import("./project/find-target.ts")).findTargetFromWorkingDirectory(name),
+  findTarget: async (name) =>
+    (await import("../client/project/find-target.ts")).findTargetFromWorkingDirectory(name),
 };
 const stop = new AbortController();
 const behaviour: CommandContext["behaviour"] = {
@@ -100,7 +101,7 @@ async function executeCommand(invocation: CommandInvocation): Promise<number> {
     ? await createConciseReporter(invocation)
     : await createReporter(invocation, uploads);
   for (const message of invocation.repeatedOptions ?? []) {
-    const { jsonObject } = await import("./output/json/json-schema.ts");
+    const { jsonObject } = await import("../client/report/json-schema.ts");
     reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "repeated_option", message }));
   }
   behaviour.reportsUploads = uploads;
@@ -131,7 +132,7 @@ async function executeCommand(invocation: CommandInvocation): Promise<number> {
     .run(invocation, { reporter, exits, stop: stop.signal, behaviour, version, loadHelpModel })
     .then(async (code) => {
       if (uploads && code !== EXIT.ok) {
-        const { surveyFailedUploads } = await import("./workflows/cluster/post-upload-queries.ts");
+        const { surveyFailedUploads } = await import("../client/upload/post-upload-queries.ts");
         await surveyFailedUploads(reporter, invocation);
       }
       await reporter.terminal?.prepareSummary();
@@ -203,7 +204,7 @@ async function createConciseReporter({
     hasSeveralClusters: clusters.length > 1,
     now: Date.now,
     async lookUpNames(servers) {
-      const { lookUpHostnames } = await import("./workflows/cluster/post-upload-queries.ts");
+      const { lookUpHostnames } = await import("../client/upload/post-upload-queries.ts");
       return lookUpHostnames(servers, port);
     },
   });
@@ -215,7 +216,7 @@ async function createReporter(
   uploads: boolean,
 ): Promise<Reporter> {
   if (json === true) {
-    const { createJsonReporter } = await import("./output/json/json-reporter.ts");
+    const { createJsonReporter } = await import("./output/json-reporter.ts");
     return createJsonReporter({ version, stdout, uploads, progressMs: progressMs ?? JSON_INTERVAL_MS });
   }
   const lines = { version, stdout, stderr, uploads, elapsedMs };

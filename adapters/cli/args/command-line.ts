@@ -7,7 +7,7 @@ import { watchRepeatedOptions } from "../../process/repeated-options.ts";
 import { COMMAND_GROUPS, COMMANDS, findCommandName, loadCommand } from "../command-list.ts";
 import type { ClientCommand } from "../command.ts";
 import type { ErrorClass } from "../session/exit-status.ts";
-import { quoted } from "../output/text-formatting.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
 import {
   applyTarget,
   chooseTarget,
@@ -15,8 +15,8 @@ import {
   type CommandEnvironment,
   type HostArguments,
   missingSettingError,
-} from "../project/apply-target.ts";
-import { PROJECT_FILE_NAME, type SelectedTarget } from "../project/target.ts";
+} from "../../client/project/apply-target.ts";
+import { PROJECT_FILE_NAME, type SelectedTarget } from "../../client/project/target.ts";
 import { checkProxy, CONNECTION_OPTIONS } from "./connection-options.ts";
 import { addHelp, PROGRAM_HELP } from "./help.ts";
 import {

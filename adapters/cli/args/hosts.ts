@@ -6,7 +6,7 @@ import { isIPv4 } from "node:net";
 import { isIPv6 } from "../../net/address.ts";
 import { type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { ClusterJob } from "../../../kernel/client/upload/uploader.ts";
-import { quoted } from "../output/text-formatting.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
 
 const HOST_NAME_LENGTH_MAX = 253; // Maximum length of a DNS name.
 const HOST_NAME_PATTERN = /^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9_])?\.?$/;

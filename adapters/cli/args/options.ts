@@ -7,8 +7,8 @@ import { assert } from "../../../kernel/core/base/assert.ts";
 import type { ClusterJob, ConfirmRequirement } from "../../../kernel/client/upload/uploader.ts";
 import type { Features } from "../../../kernel/core/features/feature.ts";
 import { parseDuration } from "../../config/duration.ts";
-import type { SelectedTarget } from "../project/target.ts";
-import { findPatternMistake } from "./exclude-pattern.ts";
+import type { SelectedTarget } from "../../client/project/target.ts";
+import { findPatternMistake } from "../../client/input/exclude-pattern.ts";
 
 /**
  * Declares one command-line setting and the flags that set it. `absent` is its value when the user gives none of the

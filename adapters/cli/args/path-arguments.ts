@@ -2,7 +2,7 @@
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { type ErrorResult, type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { type ByteString, byteStringOfText } from "../../../kernel/core/base/text.ts";
-import { quoted } from "../output/text-formatting.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
 import { parseEntryPoints } from "./hosts.ts";
 import { parseImagePath } from "./upload-argument.ts";
 

@@ -15,7 +15,7 @@ import { checkImageName } from "../../../kernel/reconciliation/image-name.ts";
 import { type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { UploadJob, UploadMode } from "../../../kernel/client/upload/uploader.ts";
-import { quoted } from "../output/text-formatting.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
 import { URL_SCHEME } from "./hosts.ts";
 import { findPathSeparator } from "./windows-paths.ts";
 

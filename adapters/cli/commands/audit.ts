@@ -13,7 +13,7 @@ import {
   resultForRelayedServer,
   stalledImageOf,
 } from "../../../kernel/client/survey/audit.ts";
-import { withTunnelTime } from "../session/cluster-access.ts";
+import { withTunnelTime } from "../../client/connection/cluster-access.ts";
 import type { ReadResult } from "../../../kernel/client/read/reader.ts";
 import { isIsolationProblem } from "../../../kernel/client/survey/survey.ts";
 import { formatConnectivityError } from "../../../kernel/boundary/status/connectivity-errors.ts";
@@ -24,8 +24,12 @@ import { errnoOf } from "../../process/io/os-error.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { withTrustedKeys } from "../session/load-credentials.ts";
-import { jsonObject } from "../output/json/json-schema.ts";
-import { originToJson, formatOrigin, type VersionSigners } from "../output/notices/version-origin.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
+import {
+  originToJson,
+  formatOrigin,
+  type VersionSigners,
+} from "../../client/report/notices/version-origin.ts";
 import {
   formatServerName,
   serverToJson,
@@ -33,10 +37,10 @@ import {
   connectivityToJson,
   describeConnectivity,
   noteIncompleteServerList,
-} from "../output/notices/server-descriptions.ts";
-import { printable, quoted, textOfPath } from "../output/text-formatting.ts";
-import { describeDenial, isCausedByUserKey, reasonOfDenial } from "../output/notices/auth-failures.ts";
-import type { Reporter } from "../output/reporter.ts";
+} from "../../client/report/notices/server-descriptions.ts";
+import { printable, quoted, textOfPath } from "../../client/report/text-formatting.ts";
+import { describeDenial, isCausedByUserKey, reasonOfDenial } from "../../client/connection/auth-failures.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseEntryPoints, parseClusters } from "../args/hosts.ts";
 import {
@@ -49,20 +53,20 @@ import {
   repeated,
   type OptionValues,
 } from "../args/options.ts";
-import { isReadAccessDenied, type SurveyedServerAccess } from "../workflows/cluster/access-denials.ts";
-import { readIndexFile, scanDirectoryIndex } from "../workflows/local/local-index.ts";
-import { excludingStorage } from "../workflows/local/source-exclusions.ts";
-import { formatEntryLine, entryToJson } from "../workflows/read/entry-output.ts";
+import { isReadAccessDenied, type SurveyedServerAccess } from "../../client/connection/access-denials.ts";
+import { readIndexFile, scanDirectoryIndex } from "../../client/local/local-index.ts";
+import { excludingStorage } from "../../client/local/source-exclusions.ts";
+import { formatEntryLine, entryToJson } from "../output/entry-output.ts";
 import {
   failRead,
   READ_ACCESS_DENIED,
   surveyWithRetry,
   readImage,
   formatReadError,
-} from "../workflows/read/read-image.ts";
-import { lookUpUntrustedSigner } from "../workflows/trust/identify-signer.ts";
-import type { TrustPolicy } from "../workflows/trust/trusted-keys.ts";
-import { markIndex, planExecutables } from "../workflows/upload/plan-executables.ts";
+} from "../../client/read/read-image.ts";
+import { lookUpUntrustedSigner } from "../../client/trust/identify-signer.ts";
+import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
+import { markIndex, planExecutables } from "../../client/upload/plan-executables.ts";
 
 const CONCURRENT_SERVERS_MAX = 8; // Maximum number of servers to read from concurrently. Each may send an index of several megabytes.
 /**

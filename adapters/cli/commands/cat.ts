@@ -3,13 +3,13 @@ import { errorResult } from "../../../kernel/core/base/result.ts";
 import { defineCommand } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { withTrustedKeys } from "../session/load-credentials.ts";
-import { jsonObject } from "../output/json/json-schema.ts";
-import { quoted, textOfPath } from "../output/text-formatting.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
+import { quoted, textOfPath } from "../../client/report/text-formatting.ts";
 import { combineResults, parseDirOption, parseFileOption } from "../args/path-arguments.ts";
 import { parseEntryPoints } from "../args/hosts.ts";
 import { DIR_OPTION, readOptions, required, type OptionValues } from "../args/options.ts";
-import { READ_STATUSES, printOrigin, VERIFICATION_REMARK } from "../workflows/read/entry-output.ts";
-import { failRead, readImage } from "../workflows/read/read-image.ts";
+import { READ_STATUSES, printOrigin, VERIFICATION_REMARK } from "../output/entry-output.ts";
+import { failRead, readImage } from "../../client/read/read-image.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),

@@ -6,8 +6,8 @@ import { SYSEXIT } from "../session/exit-status.ts";
 import { withTrustedKeys } from "../session/load-credentials.ts";
 import { parseReadArguments } from "../args/path-arguments.ts";
 import { DIR_OPTION, optional, readOptions, parseImageIdPrefix } from "../args/options.ts";
-import { changesBetween, printEntryChanges } from "../workflows/read/version-diff.ts";
-import { failRead } from "../workflows/read/read-image.ts";
+import { changesBetween, printEntryChanges } from "../../client/read/version-diff.ts";
+import { failRead } from "../../client/read/read-image.ts";
 import {
   filterTrustedVersions,
   findVersionByPrefix,
@@ -19,7 +19,7 @@ import {
   KEEP_VERSIONS_ADVICE,
   VERSION_STATUSES,
   fetchVersionHistory,
-} from "../workflows/read/version-history.ts";
+} from "../../client/read/version-history.ts";
 
 export default defineCommand({
   options: {

@@ -15,8 +15,8 @@ import {
 } from "../args/options.ts";
 import { combineResults, invalidDirError } from "../args/path-arguments.ts";
 import { defineCommand } from "../command.ts";
-import { jsonObject } from "../output/json/json-schema.ts";
-import type { Reporter } from "../output/reporter.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { loadSigningKeys, setUpReadAccess, withoutKeyBanner } from "../session/load-credentials.ts";
 import { type CheckName, type CheckResult, CHECKS } from "../workflows/doctor/findings.ts";

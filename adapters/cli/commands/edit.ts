@@ -9,8 +9,8 @@ import { proxyWithoutCredentials } from "../../net/proxy/proxy-url.ts";
 import { defineCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
-import { printable, quoted, shellQuote } from "../output/text-formatting.ts";
-import type { Reporter } from "../output/reporter.ts";
+import { printable, quoted, shellQuote } from "../../client/report/text-formatting.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
 import { formatHostArguments } from "../args/hosts.ts";
 import {
   CONDITIONAL_REMARK,
@@ -33,14 +33,14 @@ import {
   parseFileCommand,
   type StagingPaths,
   type FileChangeStrategy,
-} from "../workflows/update/change-file.ts";
+} from "../../client/update/change-file.ts";
 import {
   promptYesNo,
   renderFileDiff,
   editFile,
   isInteractive,
   mergeIntoFile,
-} from "../workflows/local/editor-and-prompts.ts";
+} from "../session/editor-and-prompts.ts";
 
 /**
  * If the editor exits within this time and the file is unchanged, it is probably a GUI editor that returned while its

@@ -6,15 +6,15 @@ import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { defineCommand } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { withTrustedKeys } from "../session/load-credentials.ts";
-import { jsonObject } from "../output/json/json-schema.ts";
-import { formatServerNames } from "../output/notices/server-descriptions.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
+import { formatServerNames } from "../../client/report/notices/server-descriptions.ts";
 import { type HistoryEntry, renderHistory } from "../output/terminal/history-table.ts";
-import type { Reporter } from "../output/reporter.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
 import { parseReadArguments } from "../args/path-arguments.ts";
 import { DIR_OPTION, PLAIN_OPTION, readOptions, type ReadOptions } from "../args/options.ts";
-import { changeTotalsOf, formatChangeTotals, changesBetween } from "../workflows/read/version-diff.ts";
-import { groupByFailureCause } from "../workflows/cluster/access-denials.ts";
-import type { TrustPolicy } from "../workflows/trust/trusted-keys.ts";
+import { changeTotalsOf, formatChangeTotals, changesBetween } from "../../client/read/version-diff.ts";
+import { groupByFailureCause } from "../../client/connection/access-denials.ts";
+import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
 import {
   filterTrustedVersions,
   failVersionLookup,
@@ -27,7 +27,7 @@ import {
   VERSION_STATUSES,
   type VersionHistory,
   fetchVersionHistory,
-} from "../workflows/read/version-history.ts";
+} from "../../client/read/version-history.ts";
 
 export default defineCommand({
   options: { ...readOptions("60s"), dir: DIR_OPTION, plain: PLAIN_OPTION },

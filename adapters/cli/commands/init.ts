@@ -16,7 +16,7 @@ import {
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseDestination } from "../args/upload-argument.ts";
 import { parseProxyUrl } from "../../net/proxy/proxy-url.ts";
-import { TARGET_NAME_PATTERN, TARGET_NAME_RULE } from "../project/target.ts";
+import { TARGET_NAME_PATTERN, TARGET_NAME_RULE } from "../../client/project/target.ts";
 
 const OPTIONS = {
   source: withDefault(".", "-s, --source <DIR>", "directory to deploy, inside this directory", String),

@@ -4,7 +4,7 @@ import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { defineCommand } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { withTrustedKeys } from "../session/load-credentials.ts";
-import { quoted, textOfPath } from "../output/text-formatting.ts";
+import { quoted, textOfPath } from "../../client/report/text-formatting.ts";
 import { combineResults, parseDirOption, parseFileOption } from "../args/path-arguments.ts";
 import { parseEntryPoints } from "../args/hosts.ts";
 import { DIR_OPTION, optional, readOptions, type OptionValues } from "../args/options.ts";
@@ -14,8 +14,8 @@ import {
   READ_STATUSES,
   printOrigin,
   VERIFICATION_REMARK,
-} from "../workflows/read/entry-output.ts";
-import { failRead, readImage } from "../workflows/read/read-image.ts";
+} from "../output/entry-output.ts";
+import { failRead, readImage } from "../../client/read/read-image.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),

@@ -10,7 +10,7 @@ import { hasNativeBindings, NEEDS_NATIVE_BINDINGS } from "../../process/native-b
 import { defineCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { type MountRequest, MOUNT_SUBCOMMANDS } from "../mount/options.ts";
-import { quoted } from "../output/text-formatting.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
 import { parseDirOption } from "../args/path-arguments.ts";
 import { parseClusters } from "../args/hosts.ts";
 import {

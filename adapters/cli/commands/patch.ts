@@ -28,11 +28,11 @@ import { defineCommand, type ParsedCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
 import { pluralise } from "../../plural.ts";
-import { jsonObject } from "../output/json/json-schema.ts";
-import { CHANGE_REASONS, READ_REASONS, formatReasonText } from "../output/reason-codes.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
+import { CHANGE_REASONS, READ_REASONS, formatReasonText } from "../../client/report/reason-codes.ts";
 import { formatDeployedThenReplaced, formatSuperseded } from "../output/plain/messages.ts";
-import { formatBytes, quoted, shortId, textOfPath } from "../output/text-formatting.ts";
-import { displayId, type Reporter } from "../output/reporter.ts";
+import { formatBytes, quoted, shortId, textOfPath } from "../../client/report/text-formatting.ts";
+import { displayId, type Reporter } from "../../client/report/reporter.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseSingleCluster } from "../args/hosts.ts";
 import {
@@ -50,46 +50,46 @@ import {
   WITHOUT_MAJORITY_OPTION,
 } from "../args/options.ts";
 import { parseDestination } from "../args/upload-argument.ts";
-import { checkSignerOfRead, describeRefusedBase } from "../workflows/trust/check-base-signer.ts";
-import { printDifferences } from "../workflows/read/version-diff.ts";
-import { scanDirectoryIndex, buildIndex } from "../workflows/local/local-index.ts";
-import { awaitRescan } from "../workflows/update/local-snapshot.ts";
+import { checkSignerOfRead, describeRefusedBase } from "../../client/trust/check-base-signer.ts";
+import { printDifferences } from "../../client/read/version-diff.ts";
+import { scanDirectoryIndex, buildIndex } from "../../client/local/local-index.ts";
+import { awaitRescan } from "../workflows/patch/local-snapshot.ts";
 import {
   type PatchChange,
   PATCH_DIRECTIVES,
   parsePatchChange,
   parseChangesFile,
-} from "../workflows/update/patch-changes.ts";
+} from "../workflows/patch/patch-changes.ts";
 import {
   expandPatch,
   type ExpandedPatch,
   stagePatchFiles,
   stageRequestedFiles,
-} from "../workflows/update/patch-staging.ts";
+} from "../workflows/patch/patch-staging.ts";
 import {
   suspiciousNameHint,
   findSuspiciousSource,
   findSuspiciousTarget,
-} from "../workflows/update/suspicious-names.ts";
-import { failRead } from "../workflows/read/read-image.ts";
+} from "../workflows/patch/suspicious-names.ts";
+import { failRead } from "../../client/read/read-image.ts";
 import {
   createReplaceSession,
   formatOldImageMismatch,
   replaceExitStatusOf,
   replaceSettingsOf,
-} from "../workflows/update/conditional-replace.ts";
-import { locally, runUpdateRoutine } from "../workflows/update/run-routine.ts";
+} from "../../client/update/conditional-replace.ts";
+import { locally, runUpdateRoutine } from "../../client/update/run-routine.ts";
 import {
   isWriteError,
   runWithCleanup,
   createTemporaryDirectory,
   formatTemporaryFileError,
-} from "../workflows/local/temporary-directory.ts";
-import { createTreeFilters, type TreeFilterFactory } from "../workflows/local/tree-filter.ts";
-import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../workflows/trust/trusted-keys.ts";
-import { areAllServersLegacy, copyFromVersion } from "../workflows/upload/legacy-block-prefetch.ts";
-import { UnstageablePath } from "../workflows/update/staged-paths.ts";
-import { warnAboutUnmarkedPrograms } from "../workflows/local/unmarked-programs.ts";
+} from "../../client/local/temporary-directory.ts";
+import { createTreeFilters, type TreeFilterFactory } from "../workflows/patch/tree-filter.ts";
+import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../../client/trust/trusted-keys.ts";
+import { areAllServersLegacy, copyFromVersion } from "../../client/upload/legacy-block-prefetch.ts";
+import { UnstageablePath } from "../../client/local/staged-paths.ts";
+import { warnAboutUnmarkedPrograms } from "../../client/local/unmarked-programs.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
 import { findFile } from "../../../kernel/core/index/accessors.ts";
 

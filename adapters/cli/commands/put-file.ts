@@ -6,8 +6,8 @@ import { errnoOf } from "../../process/io/os-error.ts";
 import { defineCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
-import { quoted } from "../output/text-formatting.ts";
-import type { Reporter } from "../output/reporter.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
 import {
   CONDITIONAL_REMARK,
   DIR_OPTION,
@@ -26,15 +26,15 @@ import {
   changeFile,
   parseFileCommand,
   describeStagingError,
-} from "../workflows/update/change-file.ts";
-import { isPrivateEntry } from "../workflows/local/permission-exposure.ts";
-import { copyContent } from "../workflows/update/copy-content.ts";
+} from "../../client/update/change-file.ts";
+import { isPrivateEntry } from "../../client/local/permission-exposure.ts";
+import { copyContent } from "../workflows/patch/copy-content.ts";
 import {
   awaitRescan,
   awaitSettling,
   hasLocalEntryChanged,
   observeLocalEntry,
-} from "../workflows/update/local-snapshot.ts";
+} from "../workflows/patch/local-snapshot.ts";
 import { setExecutable } from "../../disk/portable/file-modes.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
 

@@ -16,12 +16,12 @@ import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
-import { jsonObject } from "../output/json/json-schema.ts";
-import { formatServerNames } from "../output/notices/server-descriptions.ts";
-import { printable, shellQuote } from "../output/text-formatting.ts";
-import { displayId, type Reporter } from "../output/reporter.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
+import { formatServerNames } from "../../client/report/notices/server-descriptions.ts";
+import { printable, shellQuote } from "../../client/report/text-formatting.ts";
+import { displayId, type Reporter } from "../../client/report/reporter.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
-import { parseCanarySteps } from "../args/canary-steps.ts";
+import { parseCanarySteps } from "../../client/input/canary-steps.ts";
 import { parseSingleCluster } from "../args/hosts.ts";
 import {
   flag,
@@ -32,7 +32,7 @@ import {
   type OptionValues,
   parseImageIdPrefix,
 } from "../args/options.ts";
-import { canaryExitStatusOf, formatCanarySteps, planCanaryRollout } from "../workflows/upload/canary.ts";
+import { canaryExitStatusOf, formatCanarySteps, planCanaryRollout } from "../../client/upload/canary.ts";
 import {
   announcePlan,
   createPathFailer,
@@ -43,9 +43,9 @@ import {
   type ReleaseState,
   fetchReleaseState,
   printDryRun,
-} from "../workflows/upload/re-sign-version.ts";
-import { UNKNOWN_SIGNER } from "../workflows/trust/identify-signer.ts";
-import { findVersionByPrefix, formatSignedBy, formatLookupError } from "../workflows/read/version-history.ts";
+} from "../../client/upload/re-sign-version.ts";
+import { UNKNOWN_SIGNER } from "../../client/trust/identify-signer.ts";
+import { findVersionByPrefix, formatSignedBy, formatLookupError } from "../../client/read/version-history.ts";
 
 const SUBCOMMANDS = ["stop", "retry"] as const;
 const OPTIONS = {

@@ -13,11 +13,11 @@ import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
-import { jsonObject } from "../output/json/json-schema.ts";
-import { formatServerNames } from "../output/notices/server-descriptions.ts";
-import { printable, shortId } from "../output/text-formatting.ts";
-import type { ReleaseOperation } from "../output/terminal/operation-messages.ts";
-import { displayId, type Reporter } from "../output/reporter.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
+import { formatServerNames } from "../../client/report/notices/server-descriptions.ts";
+import { printable, shortId } from "../../client/report/text-formatting.ts";
+import type { ReleaseOperation } from "../../client/report/operation-messages.ts";
+import { displayId, type Reporter } from "../../client/report/reporter.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseSingleCluster } from "../args/hosts.ts";
 import {
@@ -34,8 +34,8 @@ import {
   formatChangeTotals,
   changesBetween,
   printEntryChanges,
-} from "../workflows/read/version-diff.ts";
-import { formatReadError } from "../workflows/read/read-image.ts";
+} from "../../client/read/version-diff.ts";
+import { formatReadError } from "../../client/read/read-image.ts";
 import {
   announcePlan,
   createPathFailer,
@@ -46,7 +46,7 @@ import {
   type ReleaseState,
   fetchReleaseState,
   printDryRun,
-} from "../workflows/upload/re-sign-version.ts";
+} from "../../client/upload/re-sign-version.ts";
 import {
   filterTrustedVersions,
   findVersionByPrefix,
@@ -55,7 +55,7 @@ import {
   formatSignedBy,
   formatLookupError,
   KEEP_VERSIONS_ADVICE,
-} from "../workflows/read/version-history.ts";
+} from "../../client/read/version-history.ts";
 
 const OPTIONS = {
   ...ONE_CLUSTER_OPTIONS,

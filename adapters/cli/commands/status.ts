@@ -1,7 +1,7 @@
 /** `ciruela status`: shows which version each server has, and why a server is missing the newest one. */
 import { existsSync } from "node:fs";
-import { formatHostHint } from "../project/apply-target.ts";
-import { PROJECT_FILE_NAME } from "../project/target.ts";
+import { formatHostHint } from "../../client/project/apply-target.ts";
+import { PROJECT_FILE_NAME } from "../../client/project/target.ts";
 import {
   affectsCurrentVersion,
   type CommitHold,
@@ -15,7 +15,7 @@ import { pluralise } from "../../plural.ts";
 import { defineCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { withTrustedKeys } from "../session/load-credentials.ts";
-import { jsonObject, type JsonFields, type NestedJsonFields } from "../output/json/json-schema.ts";
+import { jsonObject, type JsonFields, type NestedJsonFields } from "../../client/report/json-schema.ts";
 import {
   formatServerName,
   serverToJson,
@@ -24,14 +24,14 @@ import {
   describeConnectivity,
   noteFeatureDifferences,
   noteIncompleteServerList,
-} from "../output/notices/server-descriptions.ts";
+} from "../../client/report/notices/server-descriptions.ts";
 import { findStalledDownloads } from "../output/notices/stalled-downloads.ts";
 import { renderStatus } from "../output/terminal/status-table.ts";
-import { formatUntrustedSigner } from "../output/notices/version-origin.ts";
-import { printable, shortId } from "../output/text-formatting.ts";
-import { describeDenial, reasonOfDenial } from "../output/notices/auth-failures.ts";
-import type { WARNING_REASONS } from "../output/reason-codes.ts";
-import type { Reporter } from "../output/reporter.ts";
+import { formatUntrustedSigner } from "../../client/report/notices/version-origin.ts";
+import { printable, shortId } from "../../client/report/text-formatting.ts";
+import { describeDenial, reasonOfDenial } from "../../client/connection/auth-failures.ts";
+import type { WARNING_REASONS } from "../../client/report/reason-codes.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
 import { combineResults, invalidDirError } from "../args/path-arguments.ts";
 import { parseEntryPoints } from "../args/hosts.ts";
 import {
@@ -43,8 +43,8 @@ import {
   trustedKeysOption,
   type OptionValues,
 } from "../args/options.ts";
-import { isReadAccessDenied, type SurveyedServerAccess } from "../workflows/cluster/access-denials.ts";
-import { failRead, READ_ACCESS_DENIED, surveyWithRetry } from "../workflows/read/read-image.ts";
+import { isReadAccessDenied, type SurveyedServerAccess } from "../../client/connection/access-denials.ts";
+import { failRead, READ_ACCESS_DENIED, surveyWithRetry } from "../../client/read/read-image.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),

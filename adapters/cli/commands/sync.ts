@@ -7,10 +7,10 @@ import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { setUpUploadAccess, withSigningKeys } from "../session/load-credentials.ts";
-import { quoted } from "../output/text-formatting.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
 import { sameClusterHint } from "../workflows/cluster/duplicate-cluster-hint.ts";
-import type { Reporter } from "../output/reporter.ts";
-import { parseCanarySteps } from "../args/canary-steps.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
+import { parseCanarySteps } from "../../client/input/canary-steps.ts";
 import { parseClusters } from "../args/hosts.ts";
 import {
   ALLOW_EMPTY_OPTION,
@@ -29,8 +29,8 @@ import {
 } from "../args/options.ts";
 import { parseDirOption } from "../args/path-arguments.ts";
 import { checkMisplacedUpload, parseDestination, parseUploadArgument } from "../args/upload-argument.ts";
-import { missingSettingError } from "../project/apply-target.ts";
-import { PROJECT_FILE_NAME, type SelectedTarget } from "../project/target.ts";
+import { missingSettingError } from "../../client/project/apply-target.ts";
+import { PROJECT_FILE_NAME, type SelectedTarget } from "../../client/project/target.ts";
 
 const UPLOAD_MODES = ["append", "append_weak", "replace"] as const;
 const OPTIONS = {
@@ -103,7 +103,7 @@ export default defineCommand({
   parse,
   async run(command, context) {
     if (!command.dryRun) return withSigningKeys(sync)(command, context);
-    const { previewSync } = await import("../workflows/upload/dry-run.ts");
+    const { previewSync } = await import("../workflows/dry-run/dry-run.ts");
     return (await setUpUploadAccess(command, context, null)) ?? previewSync(command, context.reporter);
   },
 });
@@ -161,18 +161,18 @@ function parse(
 }
 
 async function sync(command: SyncCommand, reporter: Reporter, keys: readonly SigningKey[]): Promise<number> {
-  const { uploadExitStatusOf, uploadSources } = await import("../workflows/upload/run-upload.ts");
+  const { uploadExitStatusOf, uploadSources } = await import("../../client/upload/run-upload.ts");
   if (command.canary === null) {
     const result = await uploadSources(command.uploads, command, keys, reporter);
     const hint = sameClusterHint(result.transfers ?? []);
     if (hint !== null) reporter.note(`note: ${hint}`);
     return uploadExitStatusOf(result);
   }
-  const { canaryExitStatusOf, planCanaryRollout } = await import("../workflows/upload/canary.ts");
+  const { canaryExitStatusOf, planCanaryRollout } = await import("../../client/upload/canary.ts");
   const jobs = await planCanaryRollout(command, command.canary, keys, reporter);
   if (!jobs.ok) return reporter.fail(jobs.code, jobs.detail, canaryExitStatusOf(jobs.code));
   const rollout = await uploadSources(jobs.value, command, keys, reporter);
-  const { finaliseCanaryRollouts } = await import("../workflows/upload/finalise-canary.ts");
+  const { finaliseCanaryRollouts } = await import("../../client/upload/finalise-canary.ts");
   await finaliseCanaryRollouts(rollout, command, keys, reporter);
   return uploadExitStatusOf(rollout);
 }

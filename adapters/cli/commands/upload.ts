@@ -8,7 +8,7 @@ import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
-import { quoted } from "../output/text-formatting.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
 import { parseClusters } from "../args/hosts.ts";
 import {
   ALLOW_EMPTY_OPTION,
@@ -21,8 +21,8 @@ import {
   type OptionValues,
 } from "../args/options.ts";
 import { parseDestination } from "../args/upload-argument.ts";
-import { missingSettingError } from "../project/apply-target.ts";
-import type { SelectedTarget } from "../project/target.ts";
+import { missingSettingError } from "../../client/project/apply-target.ts";
+import type { SelectedTarget } from "../../client/project/target.ts";
 
 const OPTIONS = {
   ...UPLOAD_OPTIONS,
@@ -66,7 +66,7 @@ export default defineCommand({
   locateHosts: (_, words) => ({ hosts: words.filter((word) => word !== "--"), needsTargetOption: true }),
   parse,
   run: withSigningKeys(async (command: ParsedCommand<typeof OPTIONS, typeof parse>, reporter, keys) => {
-    const { uploadSources } = await import("../workflows/upload/run-upload.ts");
+    const { uploadSources } = await import("../../client/upload/run-upload.ts");
     const statuses: number[] = [];
     for (const { job, clusters } of command.parts) {
       const result = await uploadSources([job], { ...command, clusters }, keys, reporter);

@@ -19,8 +19,8 @@ import {
   printResetWarning,
   printVotersResult,
   type VotersOutcome,
-} from "../output/outcome/voters-result.ts";
-import { quoted } from "../output/text-formatting.ts";
+} from "../output/notices/voters-result.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { loadSigningKeys, withClusterAccess, withoutKeyBanner } from "../session/load-credentials.ts";
 
@@ -134,7 +134,7 @@ async function perform(
 ): Promise<number> {
   const { reporter } = context;
   if (command.action === "reset") {
-    const { isInteractive, promptYesNo } = await import("../workflows/local/editor-and-prompts.ts");
+    const { isInteractive, promptYesNo } = await import("../session/editor-and-prompts.ts");
     const current = await runClient({ ...command, action: "list" }, context, keys);
     if (current.view === null) return printVotersResult(command, current, reporter);
     printResetWarning(command.path, current.view, reporter);
@@ -153,8 +153,8 @@ async function runClient(
   { reporter, stop }: CommandContext,
   keys: readonly SigningKey[],
 ): Promise<VotersOutcome> {
-  const { runClientMachine } = await import("../workflows/cluster/client-driver.ts");
-  const { createSourceStorage } = await import("../workflows/local/source-storage.ts");
+  const { runClientMachine } = await import("../../client/connection/client-driver.ts");
+  const { createSourceStorage } = await import("../../client/local/source-storage.ts");
   const storage = await createSourceStorage(1);
   const state = createVotersClient(command, now());
   let firstView: VotersView | null = null;

@@ -14,17 +14,17 @@ import { errnoOf, tryOr } from "../../process/io/os-error.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT, type ErrorClass } from "../session/exit-status.ts";
 import { withClusterAccess } from "../session/load-credentials.ts";
-import { jsonObject, type JsonFields } from "../output/json/json-schema.ts";
-import { printable, quoted } from "../output/text-formatting.ts";
-import { describeLatestAuthFailure } from "../output/notices/auth-failures.ts";
-import type { Reporter } from "../output/reporter.ts";
+import { jsonObject, type JsonFields } from "../../client/report/json-schema.ts";
+import { printable, quoted } from "../../client/report/text-formatting.ts";
+import { describeLatestAuthFailure } from "../../client/connection/auth-failures.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseClusters } from "../args/hosts.ts";
 import { accessOptions, dirOption, flag, type OptionValues } from "../args/options.ts";
-import { type VersionPollResult, createVersionPoller } from "../workflows/read/poll-version.ts";
-import { READ_ACCESS_DENIED, formatReadError } from "../workflows/read/read-image.ts";
-import { runUserCommand } from "../workflows/local/run-user-command.ts";
-import { isNewerServedVersion, type ServedVersion } from "../workflows/read/served-version.ts";
+import { type VersionPollResult, createVersionPoller } from "../../client/read/poll-version.ts";
+import { READ_ACCESS_DENIED, formatReadError } from "../../client/read/read-image.ts";
+import { runUserCommand } from "../session/run-user-command.ts";
+import { isNewerServedVersion, type ServedVersion } from "../../client/read/served-version.ts";
 
 /** Minimum interval between polls. The interval grows in proportion to the server's response time. */
 const POLL_INTERVAL_MS = 1_000;

@@ -3,8 +3,8 @@ import { setTimeout } from "node:timers/promises";
 import { isServedByMajority } from "../../../kernel/client/upload/replace-outcome.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { UploadLog } from "../../mount/commit/upload-log.ts";
-import { type VersionPollOptions, createVersionPoller } from "../workflows/read/poll-version.ts";
-import { surveyCluster } from "../workflows/read/read-image.ts";
+import { type VersionPollOptions, createVersionPoller } from "../../client/read/poll-version.ts";
+import { surveyCluster } from "../../client/read/read-image.ts";
 
 const POLL_INTERVAL_MS = 1_000;
 /**

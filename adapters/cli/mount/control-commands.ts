@@ -19,13 +19,13 @@ import type { MountStateDirectory } from "../../mount/lifecycle/state-directory.
 import { detectEmptiedTree, emptiedTreeMessage } from "../../mount/commit/empty-tree-guard.ts";
 import { releaseReservedSpace } from "../../mount/commit/space-reservation.ts";
 import { createOverlayTree } from "../../mount/tree/overlay-tree.ts";
-import type { VersionReader } from "../../mount/reader/version-reader.ts";
+import type { VersionReader } from "../../client/blocks/version-reader.ts";
 import type { CommandContext } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
-import { quoted } from "../output/text-formatting.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
 import type { MountCommand, MountRequest } from "./options.ts";
-import { promptYesNo, isInteractive } from "../workflows/local/editor-and-prompts.ts";
-import { failRead } from "../workflows/read/read-image.ts";
+import { promptYesNo, isInteractive } from "../session/editor-and-prompts.ts";
+import { failRead } from "../../client/read/read-image.ts";
 import {
   failNotMounted,
   isMounted,
@@ -42,8 +42,8 @@ import {
   uploadMountChanges,
 } from "./upload-changes.ts";
 import { rebaseTree, type MountVersionSource, createMountVersionSource } from "./open-and-rebase.ts";
-import { NO_TRUST } from "../workflows/trust/trusted-keys.ts";
-import { runWithCleanup } from "../workflows/local/temporary-directory.ts";
+import { NO_TRUST } from "../../client/trust/trusted-keys.ts";
+import { runWithCleanup } from "../../client/local/temporary-directory.ts";
 
 const LOCK_RETRY_MS = 100;
 const SUCCESS_REPLY: ControlResponse = { trouble: null };

@@ -6,10 +6,10 @@ import { setTimeout } from "node:timers/promises";
 import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { Result } from "../../../kernel/core/base/result.ts";
-import type { VersionReader } from "../../mount/reader/version-reader.ts";
-import type { Reporter } from "../output/reporter.ts";
+import type { VersionReader } from "../../client/blocks/version-reader.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
 import type { MountCommand } from "./options.ts";
-import { createVersionPoller } from "../workflows/read/poll-version.ts";
+import { createVersionPoller } from "../../client/read/poll-version.ts";
 
 export type FollowOptions = {
   readonly command: MountCommand;

@@ -7,9 +7,9 @@ import { computeChangedTree } from "../../mount/commit/changed-tree.ts";
 import { listStateDirectories } from "../../mount/lifecycle/state-directory.ts";
 import type { CommandContext } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
-import { jsonObject } from "../output/json/json-schema.ts";
-import { printable, quoted } from "../output/text-formatting.ts";
-import { printDifferences } from "../workflows/read/version-diff.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
+import { printable, quoted } from "../../client/report/text-formatting.ts";
+import { printDifferences } from "../../client/read/version-diff.ts";
 import { failNotMounted, isMounted, locateMount } from "./subcommand-setup.ts";
 import { readUncommittedChanges, failDamagedChanges, type UncommittedChanges } from "./upload-changes.ts";
 

@@ -4,13 +4,13 @@ import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { errorResult, type Result } from "../../../kernel/core/base/result.ts";
 import type { MountStateDirectory } from "../../mount/lifecycle/state-directory.ts";
-import { type MtimeCache, openMtimeCache } from "../../mount/cache/mtime-cache.ts";
-import { openVersion } from "../../mount/reader/open-version.ts";
+import { type MtimeCache, openMtimeCache } from "../../mount/tree/versions/mtime-cache.ts";
+import { openVersion } from "../../client/blocks/open-version.ts";
 import type { StaleEntries } from "../../mount/tree/versions/switch-version.ts";
 import type { OverlayTree } from "../../mount/tree/overlay-tree.ts";
-import type { VersionReader } from "../../mount/reader/version-reader.ts";
+import type { VersionReader } from "../../client/blocks/version-reader.ts";
 import type { MountCommand } from "./options.ts";
-import { NO_TRUST, type TrustPolicy } from "../workflows/trust/trusted-keys.ts";
+import { NO_TRUST, type TrustPolicy } from "../../client/trust/trusted-keys.ts";
 
 const READ_TIMEOUT_MS = 60_000;
 const SHORT_READ_TIMEOUT_MS = 10_000;

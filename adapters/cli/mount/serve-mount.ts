@@ -12,17 +12,17 @@ import {
   type SpaceReservation,
   releaseReservedSpace,
 } from "../../mount/commit/space-reservation.ts";
-import { withPrefetchOnWrite } from "../../mount/reader/prefetch.ts";
+import { withPrefetchOnWrite } from "../../mount/tree/prefetch.ts";
 import type { StaleEntries } from "../../mount/tree/versions/switch-version.ts";
 import { createOverlayTree, type OverlayTree } from "../../mount/tree/overlay-tree.ts";
-import type { VersionReader } from "../../mount/reader/version-reader.ts";
+import type { VersionReader } from "../../client/blocks/version-reader.ts";
 import { osErrorName } from "../../process/io/os-error.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
-import { jsonObject } from "../output/json/json-schema.ts";
-import { formatOrigin, type VersionSigners } from "../output/notices/version-origin.ts";
-import { READ_REASONS } from "../output/reason-codes.ts";
-import { quoted } from "../output/text-formatting.ts";
-import { lookUpUntrustedSigner } from "../workflows/trust/identify-signer.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
+import { formatOrigin, type VersionSigners } from "../../client/report/notices/version-origin.ts";
+import { READ_REASONS } from "../../client/report/reason-codes.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
+import { lookUpUntrustedSigner } from "../../client/trust/identify-signer.ts";
 import { recordUploadArrival } from "./await-upload.ts";
 import { followVersions, type VersionFollower } from "./follow-new-versions.ts";
 import { finishUnmount } from "./unmount.ts";

@@ -9,9 +9,9 @@ import { readUtf8 } from "../../process/io/utf8-file.ts";
 import type { CommandContext } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { setUpReadAccess } from "../session/load-credentials.ts";
-import { quoted } from "../output/text-formatting.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
 import type { MountCommand } from "./options.ts";
-import { failRead } from "../workflows/read/read-image.ts";
+import { failRead } from "../../client/read/read-image.ts";
 import {
   type StartMountRequest,
   failStateDirectoryWrite,
@@ -27,8 +27,8 @@ import { serveMount } from "./serve-mount.ts";
 import { checkMountedSigner, mountSignatureOf } from "./verify-signer.ts";
 import { readUncommittedChanges, failDamagedChanges } from "./upload-changes.ts";
 import { createMountVersionSource } from "./open-and-rebase.ts";
-import { loadTrustPolicy } from "../workflows/trust/trusted-keys.ts";
-import { findFallbackServers } from "../workflows/cluster/fallback-servers.ts";
+import { loadTrustPolicy } from "../../client/trust/trusted-keys.ts";
+import { findFallbackServers } from "../../client/connection/fallback-servers.ts";
 
 /**
  * How long to wait for the lock on the mount's state directory. A previous mount process keeps the lock after

@@ -17,8 +17,8 @@ import { errnoOf, isDiskFull } from "../../process/io/os-error.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import type { CommandContext } from "../command.ts";
 import { setUpReadAccess, loadSigningKeys } from "../session/load-credentials.ts";
-import { quoted } from "../output/text-formatting.ts";
-import type { Reporter } from "../output/reporter.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
 import type { MountCommand, MountRequest } from "./options.ts";
 import type { MountVersionSource } from "./open-and-rebase.ts";
 

@@ -4,11 +4,11 @@
 import type { KeepReason } from "../../mount/lifecycle/state-directory.ts";
 import { isHostShuttingDown } from "../../mount/lifecycle/shutdown-detection.ts";
 import type { OverlayTree } from "../../mount/tree/overlay-tree.ts";
-import type { VersionReader } from "../../mount/reader/version-reader.ts";
+import type { VersionReader } from "../../client/blocks/version-reader.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
-import { UPLOAD_OUTCOME_TEXTS } from "../output/reason-codes.ts";
-import { quoted } from "../output/text-formatting.ts";
-import { withFail } from "../output/reporter.ts";
+import { UPLOAD_OUTCOME_TEXTS } from "../../client/report/reason-codes.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
+import { withFail } from "../../client/report/reporter.ts";
 import { loadMountKeys, type ActiveMount } from "./subcommand-setup.ts";
 import { uploadMountChanges } from "./upload-changes.ts";
 import { rebaseTree } from "./open-and-rebase.ts";

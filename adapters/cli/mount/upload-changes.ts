@@ -2,22 +2,22 @@
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
-import { type CommitOutcome, commitChanges } from "../../mount/commit/commit.ts";
+import { type CommitOutcome, commitChanges } from "./commit/commit.ts";
 import type { Draft } from "../../mount/commit/draft.ts";
 import type { MountStateDirectory, MountRecord } from "../../mount/lifecycle/state-directory.ts";
 import { readJournal } from "../../mount/tree/journal/journal.ts";
 import { readDraft } from "../../mount/tree/journal/read-draft.ts";
-import type { VersionReader } from "../../mount/reader/version-reader.ts";
+import type { VersionReader } from "../../client/blocks/version-reader.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
-import type { ClientErrorCode } from "../output/reason-codes.ts";
-import type { Reporter } from "../output/reporter.ts";
-import { quoted } from "../output/text-formatting.ts";
+import type { ClientErrorCode } from "../../client/report/reason-codes.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
 import type { MountCommand } from "./options.ts";
-import { surveyFailedUploads } from "../workflows/cluster/post-upload-queries.ts";
-import { parseTrustedIndex } from "../workflows/local/local-index.ts";
+import { surveyFailedUploads } from "../../client/upload/post-upload-queries.ts";
+import { parseTrustedIndex } from "../../client/local/local-index.ts";
 import type { MountLocation } from "./subcommand-setup.ts";
 import { checkMountedSigner } from "./verify-signer.ts";
-import { loadTrustPolicy } from "../workflows/trust/trusted-keys.ts";
+import { loadTrustPolicy } from "../../client/trust/trusted-keys.ts";
 
 export type UncommittedChanges = {
   readonly record: MountRecord;

@@ -3,12 +3,12 @@
  * signatures are stored in the mount record.
  */
 import type { MountRecord } from "../../mount/lifecycle/state-directory.ts";
-import type { VersionReader } from "../../mount/reader/version-reader.ts";
-import type { Reporter } from "../output/reporter.ts";
+import type { VersionReader } from "../../client/blocks/version-reader.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
 import type { MountCommand } from "./options.ts";
-import { checkBaseSigner } from "../workflows/trust/check-base-signer.ts";
-import { lookUpSigner } from "../workflows/trust/identify-signer.ts";
-import { trustScopeOf, type TrustPolicy } from "../workflows/trust/trusted-keys.ts";
+import { checkBaseSigner } from "../../client/trust/check-base-signer.ts";
+import { lookUpSigner } from "../../client/trust/identify-signer.ts";
+import { trustScopeOf, type TrustPolicy } from "../../client/trust/trusted-keys.ts";
 
 export type MountSignature = Pick<MountRecord, "signedMs" | "unproved">;
 

@@ -1,8 +1,8 @@
 /** Prints which target of the project file a command uses, before the command prompts or connects. */
-import { jsonObject } from "../output/json/json-schema.ts";
-import type { Reporter } from "../output/reporter.ts";
-import { printable } from "../output/text-formatting.ts";
-import type { SelectedTarget } from "./target.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
+import { printable } from "../../client/report/text-formatting.ts";
+import type { SelectedTarget } from "../../client/project/target.ts";
 
 let hasAnnounced = false;
 

@@ -16,14 +16,19 @@ import { pathWithin } from "../../process/io/path-within.ts";
 import { writeUtf8 } from "../../process/io/utf8-file.ts";
 import { homeDirectoryOf } from "../../process/user-directories.ts";
 import { DEFAULT_PORT } from "../args/options.ts";
-import { jsonObject } from "../output/json/json-schema.ts";
-import type { Reporter } from "../output/reporter.ts";
-import { printable, quoted } from "../output/text-formatting.ts";
-import { loadFingerprints } from "../session/cluster-access.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
+import { printable, quoted } from "../../client/report/text-formatting.ts";
+import { loadFingerprints } from "../../client/connection/cluster-access.ts";
 import { SYSEXIT, SYSEXIT_BY_ERROR } from "../session/exit-status.ts";
-import { findProjectFileAbove, type ProjectFile, projectError, readProjectFile } from "./find-target.ts";
-import { NO_TARGET_PROBLEM, parseProjectFile, TARGET_KEYS } from "./project-file.ts";
-import { PROJECT_FILE_NAME, type Target } from "./target.ts";
+import {
+  findProjectFileAbove,
+  type ProjectFile,
+  projectError,
+  readProjectFile,
+} from "../../client/project/find-target.ts";
+import { NO_TARGET_PROBLEM, parseProjectFile, TARGET_KEYS } from "../../client/project/project-file.ts";
+import { PROJECT_FILE_NAME, type Target } from "../../client/project/target.ts";
 import { addTarget, formatNewProject } from "./write-project-file.ts";
 
 /** The command line of `ciruela init`. Local paths are as the user typed them, and `path` is the destination. */

@@ -1,7 +1,7 @@
 /** Generates the text of `ciruela.yaml` for `ciruela init`: a new file, or an existing one with another target. */
 import { Document, isMap, isSeq, parseDocument } from "yaml";
-import { type Project, TARGET_KEYS } from "./project-file.ts";
-import type { Target } from "./target.ts";
+import { type Project, TARGET_KEYS } from "../../client/project/project-file.ts";
+import type { Target } from "../../client/project/target.ts";
 
 const HEADER = " Ciruela uses this file when a command names no host. See `ciruela help init`.";
 const FORMAT = { lineWidth: 0, flowCollectionPadding: false } as const;

@@ -8,12 +8,12 @@ import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import type { AgentWarning } from "../../crypto/ssh-keys/key-signer.ts";
 import type { CommandContext } from "../command.ts";
 import { SYSEXIT } from "./exit-status.ts";
-import { jsonObject } from "../output/json/json-schema.ts";
-import type { TlsNoticeMessage } from "../output/notices/tls-notices.ts";
-import type { Reporter } from "../output/reporter.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
+import type { TlsNoticeMessage } from "../../client/report/notices/tls-notices.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
 import type { AccessOptions, ClusterOptions, GlobalOptions, ReadOptions } from "../args/options.ts";
 import { announceTarget } from "../project/announce-target.ts";
-import type { TrustPolicy } from "../workflows/trust/trusted-keys.ts";
+import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
 
 type SigningKeys = readonly SigningKey[];
 type CommandRunner<Command> = (command: Command, context: CommandContext) => Promise<number>;
@@ -37,7 +37,7 @@ export function withTrustedKeys<Command extends ReadOptions & { readonly path: V
 ): CommandRunner<Command> {
   return (command, context) =>
     withClusterAccess(command, context, isOneCluster(command), async () => {
-      const trust = await (await import("../workflows/trust/trusted-keys.ts")).loadTrustPolicy(
+      const trust = await (await import("../../client/trust/trusted-keys.ts")).loadTrustPolicy(
         command,
         command.path,
       );
@@ -59,7 +59,7 @@ export async function withClusterAccess(
 ): Promise<number> {
   const status = (await setUpReadAccess(options, context, keys, isOneCluster)) ?? (await perform());
   if (status !== SYSEXIT.unreachable) return status;
-  const { currentClusterAccess } = await import("./cluster-access.ts");
+  const { currentClusterAccess } = await import("../../client/connection/cluster-access.ts");
   return currentClusterAccess()?.isKeyRefused() === true ? SYSEXIT.refused : status;
 }
 
@@ -142,8 +142,8 @@ async function setUpAccess(
   notify: (line: TlsNoticeMessage) => void,
 ): Promise<number | null> {
   announceTarget(project, reporter);
-  const { openClusterAccess } = await import("./cluster-access.ts");
-  const { formatTlsNotice } = await import("../output/notices/tls-notices.ts");
+  const { openClusterAccess } = await import("../../client/connection/cluster-access.ts");
+  const { formatTlsNotice } = await import("../../client/report/notices/tls-notices.ts");
   const warn = (warning: AgentWarning): void =>
     reporter.note(`warning: ${warning.message}`, jsonObject("warning", warning));
   const isClusterFromProject = project !== undefined && project.cluster !== null;

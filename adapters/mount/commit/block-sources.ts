@@ -11,7 +11,7 @@ import { type ByteString, equalBytes } from "../../../kernel/core/base/text.ts";
 import { ErrnoError } from "../../process/libc.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import type { ChangedTree } from "./changed-tree.ts";
-import type { VersionReader } from "../reader/version-reader.ts";
+import type { VersionReader } from "../../client/blocks/version-reader.ts";
 
 /**
  * Maps the locally stored block ranges onto `tree`. If `tree` is the result of a merge, ranges whose content has

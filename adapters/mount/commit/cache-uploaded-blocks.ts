@@ -2,8 +2,8 @@
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { findFile, firstBlockOf, locateBlock } from "../../../kernel/core/index/accessors.ts";
-import { acquireBlockCache } from "../cache/block-cache.ts";
-import { HASH_BYTES } from "../cache/block-location-table.ts";
+import { acquireBlockCache } from "../../client/blocks/cache/block-cache.ts";
+import { HASH_BYTES } from "../../client/blocks/cache/block-location-table.ts";
 import type { ChangedTree } from "./changed-tree.ts";
 
 const BLOCKS_AT_ONCE = 128; // 4 MiB

@@ -19,7 +19,7 @@ import { firstBlockOf, hashesOf, pathOf, sizeOf } from "../../../kernel/core/ind
 import { byteString, type ByteString } from "../../../kernel/core/base/text.ts";
 import { createBlake2b } from "../../crypto/primitives/blake2b.ts";
 import type { Draft, DraftEntry, DataRange } from "./draft.ts";
-import type { VersionReader } from "../reader/version-reader.ts";
+import type { VersionReader } from "../../client/blocks/version-reader.ts";
 
 /** A run of consecutive blocks of a changed file that are also stored consecutively in one local data file. */
 export type LocalBlockRange = {

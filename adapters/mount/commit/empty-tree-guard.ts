@@ -4,7 +4,7 @@
  */
 import { KIND_DIRECTORY, type PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { kindOf, pathOf } from "../../../kernel/core/index/accessors.ts";
-import { printable, quoted } from "../../cli/output/text-formatting.ts";
+import { printable, quoted } from "../../client/report/text-formatting.ts";
 import { pluralise } from "../../plural.ts";
 import type { Draft } from "./draft.ts";
 

@@ -9,7 +9,7 @@ import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync
 import { join } from "node:path";
 import type { CommitLog, EarlierCommit, LoggedAttempt } from "../../../kernel/client/update/mount-commit.ts";
 import type { ImageId } from "../../../kernel/core/model/ids.ts";
-import { parseTrustedIndex, type SerialisedIndex } from "../../cli/workflows/local/local-index.ts";
+import { parseTrustedIndex, type SerialisedIndex } from "../../client/local/local-index.ts";
 import { removeRecursively } from "../../disk/remove-directory.ts";
 import { osErrorName, ignoreOsError } from "../../process/io/os-error.ts";
 import { readUtf8, writeUtf8 } from "../../process/io/utf8-file.ts";

@@ -12,7 +12,7 @@ import { type ByteString, byteString } from "../../../kernel/core/base/text.ts";
 import { ErrnoError } from "../../process/libc.ts";
 import type { DataRange } from "../commit/draft.ts";
 import { type InodeAttributes, type Ino, ROOT_INO } from "../file-system-interface.ts";
-import type { VersionReader } from "../reader/version-reader.ts";
+import type { VersionReader } from "../../client/blocks/version-reader.ts";
 import { DIRECTORY_MODE, modeOfKind } from "./file-modes.ts";
 import { createNameTable, type NameTable } from "./name-table.ts";
 import { totalRangeBytes } from "./byte-ranges.ts";

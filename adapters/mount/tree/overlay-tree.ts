@@ -3,7 +3,7 @@ import { assert } from "../../../kernel/core/base/assert.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import { ErrnoError } from "../../process/libc.ts";
 import type { MountFileSystem, Ino } from "../file-system-interface.ts";
-import type { VersionReader } from "../reader/version-reader.ts";
+import type { VersionReader } from "../../client/blocks/version-reader.ts";
 import { createWriteOperations } from "./changes/namespace-operations.ts";
 import { readVersionFile, readFileNode } from "./read-file.ts";
 import { decrementLookupCount, incrementLookupCount } from "./lookup-counts.ts";

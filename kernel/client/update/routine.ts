@@ -3,7 +3,7 @@
  *
  * Such a change combines several runs of the reader, the survey and the uploader. A routine is a generator that starts
  * those runs as tasks, and waits for their results. An interpreter performs its steps, with sockets in
- * `adapters/cli/workflows/update/run-routine.ts` and in memory in the simulator.
+ * `adapters/client/update/run-routine.ts` and in memory in the simulator.
  *
  * Tasks run concurrently, but deliver their results only while the routine is suspended in a `wait` or `local` step.
  * A routine records each result in its own state, and decides from that state when it resumes.

@@ -122,7 +122,7 @@ export const TESTED_ELSEWHERE: readonly (readonly [id: string, file: string, tex
   ["BL6", CLIENT_TESTS, "fails quickly and names the servers when none is reachable"],
   [
     "BL7",
-    "test/unit/adapters/cli/output/text-formatting.test.ts",
+    "test/unit/adapters/client/report/text-formatting.test.ts",
     "printable() and quoted() never return terminal control characters",
   ],
   ["BL8", CLIENT_TESTS, "sync` completes the upload when the process reading its stdout closes the pipe"],

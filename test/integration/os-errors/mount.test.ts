@@ -7,7 +7,7 @@ import * as fs from "node:fs";
 import { constants, tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { openBlockCache } from "../../../adapters/mount/cache/block-cache.ts";
+import { openBlockCache } from "../../../adapters/client/blocks/cache/block-cache.ts";
 import { OPERATION, putUint64, REQUEST_HEADER_BYTES } from "../../../adapters/mount/fuse/protocol.ts";
 import { createFuseDispatcher } from "../../../adapters/mount/fuse/request-dispatcher.ts";
 import { openStateLock } from "../../../adapters/mount/lifecycle/state-lock.ts";
@@ -21,7 +21,7 @@ import type { ByteString } from "../../../kernel/core/base/text.ts";
 import {
   withSignatureTimes,
   createInMemoryVersion,
-} from "../../unit/adapters/mount/reader/in-memory-version.ts";
+} from "../../unit/adapters/client/blocks/in-memory-version.ts";
 
 const { EDQUOT, EINTR, EIO, ENOLCK, ENOSYS, ESTALE } = constants.errno;
 const ROOT = 1;

@@ -11,10 +11,10 @@ import {
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { markExecutables } from "../../../adapters/cli/workflows/local/executable-bits.ts";
-import { buildIndex, scanDirectoryIndex } from "../../../adapters/cli/workflows/local/local-index.ts";
-import { createSourceStorage } from "../../../adapters/cli/workflows/local/source-storage.ts";
-import { createPathStager, UnstageablePath } from "../../../adapters/cli/workflows/update/staged-paths.ts";
+import { markExecutables } from "../../../adapters/client/local/executable-bits.ts";
+import { buildIndex, scanDirectoryIndex } from "../../../adapters/client/local/local-index.ts";
+import { createSourceStorage } from "../../../adapters/client/local/source-storage.ts";
+import { createPathStager, UnstageablePath } from "../../../adapters/client/local/staged-paths.ts";
 import { setExecutable } from "../../../adapters/disk/portable/file-modes.ts";
 import { selectFileSystem } from "../../../adapters/disk/select-file-system.ts";
 import { IS_WINDOWS } from "../../../adapters/process/platform.ts";

@@ -6,7 +6,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { COMMANDS } from "../../../adapters/cli/command-list.ts";
-import { JSON_SCHEMAS, NESTED_JSON_SCHEMAS } from "../../../adapters/cli/output/json/json-schema.ts";
+import { JSON_SCHEMAS, NESTED_JSON_SCHEMAS } from "../../../adapters/client/report/json-schema.ts";
 import { SERVER_OPTIONS } from "../../../adapters/daemon/config/server-file.ts";
 import { EXIT as SERVER_EXIT } from "../../../adapters/daemon/run-server.ts";
 import { FEATURES } from "../../../kernel/core/features/feature.ts";

@@ -10,7 +10,7 @@ import {
   UPLOAD_OUTCOME_RETRY_ADVICE,
   type UPLOAD_OUTCOME_TEXTS,
   type ReasonText,
-} from "../../../adapters/cli/output/reason-codes.ts";
+} from "../../../adapters/client/report/reason-codes.ts";
 import { code, type MarkdownRow, sentence, table } from "./markdown.ts";
 
 type Reasons = Readonly<Record<string, ReasonText>>;

@@ -17,7 +17,7 @@ import { createSimDisk, type DiskImage, type SimDisk } from "../../../sim/world/
 import {
   createInMemoryVersion,
   withSignatureTimes,
-} from "../../unit/adapters/mount/reader/in-memory-version.ts";
+} from "../../unit/adapters/client/blocks/in-memory-version.ts";
 import { SIMULATED_ROOT, withSimulatedFs } from "../support/simulated-node-fs.ts";
 
 /** `JOURNAL_STATES=all` tries every crash state instead of a sample. */

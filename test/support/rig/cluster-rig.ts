@@ -2,7 +2,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { shellQuote } from "../../../adapters/cli/output/text-formatting.ts";
+import { shellQuote } from "../../../adapters/client/report/text-formatting.ts";
 import { findCommandName } from "../../../adapters/cli/command-list.ts";
 import { createLoopbackNetwork } from "./test-network.ts";
 import { type ProcessResult, collectOutput, type Environment } from "./child-processes.ts";

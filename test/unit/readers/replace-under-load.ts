@@ -1,6 +1,6 @@
 /** Runs the Node and Python load generators while a real server repeatedly replaces the directory that they read. */
 import { join } from "node:path";
-import { runUpload } from "../../../adapters/cli/workflows/upload/run-upload.ts";
+import { runUpload } from "../../../adapters/client/upload/run-upload.ts";
 import { findPrivateKeys } from "../../../adapters/crypto/ssh-keys/private-keys.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";

@@ -3,7 +3,7 @@
  * that the client does not use. A process runs a single command, so the records are global.
  */
 import type { Address } from "../../../../kernel/core/model/ids.ts";
-import { printable } from "../text-formatting.ts";
+import { printable } from "../../../client/report/text-formatting.ts";
 
 /** The variables that other programs use. The client ignores them, because its traffic is not HTTP on port 443. */
 const PROXY_VARIABLES = ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy", "HTTP_PROXY", "http_proxy"];

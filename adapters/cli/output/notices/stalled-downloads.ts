@@ -2,8 +2,8 @@
 import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
 import { quoteShellArgument } from "../../../../kernel/core/base/shell-quote.ts";
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
-import { groupBy } from "../terminal/format.ts";
-import { printable, shortId } from "../text-formatting.ts";
+import { groupBy } from "../../../client/report/format.ts";
+import { printable, shortId } from "../../../client/report/text-formatting.ts";
 
 export type StalledDownload = {
   readonly path: VPath;

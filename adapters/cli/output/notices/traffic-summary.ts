@@ -1,6 +1,6 @@
 /** Describes how many bytes an upload needed, so that users see what compression and deltas have saved. */
-import type { UploadStatus } from "../upload-state.ts";
-import { formatBytes } from "../text-formatting.ts";
+import type { UploadStatus } from "../../../client/report/upload-state.ts";
+import { formatBytes } from "../../../client/report/text-formatting.ts";
 
 /** For a smaller change, the index is most of the traffic, and the comparison would only confuse. */
 const CHANGED_BYTES_MIN = 4_096;

@@ -12,8 +12,11 @@ import {
 } from "../../../../kernel/boundary/upload-events.ts";
 import { clusterLabelOf } from "../../args/hosts.ts";
 import { formatUploadName } from "../plain/messages.ts";
-import { explainMissingServer, formatServerName } from "./server-descriptions.ts";
-import { printable } from "../text-formatting.ts";
+import {
+  explainMissingServer,
+  formatServerName,
+} from "../../../client/report/notices/server-descriptions.ts";
+import { printable } from "../../../client/report/text-formatting.ts";
 
 type WaitingReport = Extract<UploaderReport, { type: "waiting" }>;
 

@@ -3,12 +3,12 @@
  */
 import { isatty } from "node:tty";
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
-import { jsonObject } from "../json/json-schema.ts";
+import { jsonObject } from "../../../client/report/json-schema.ts";
 import { createOutput } from "../sync-writer.ts";
 import { drawDownload, currentScreen } from "./progress-view.ts";
 import { percentComplete } from "./messages.ts";
-import type { Reporter } from "../reporter.ts";
-import { formatByteProgress } from "../text-formatting.ts";
+import type { Reporter } from "../../../client/report/reporter.ts";
+import { formatByteProgress } from "../../../client/report/text-formatting.ts";
 
 const STDERR = 2;
 

@@ -5,7 +5,7 @@
  */
 import type { UploaderReport, UploadSubject } from "../../../../kernel/boundary/upload-events.ts";
 import { escapeForTerminal } from "../../../process/io/terminal-escaping.ts";
-import { createOutputState, applyReport, shouldPrintOnce } from "../upload-state.ts";
+import { createOutputState, applyReport, shouldPrintOnce } from "../../../client/report/upload-state.ts";
 import type { Output } from "../sync-writer.ts";
 import {
   formatClockSkewWarning,
@@ -27,11 +27,11 @@ import {
   formatConnectionFailure,
 } from "./messages.ts";
 import { formatOutcomeLines } from "./outcome-lines.ts";
-import { authFailureAdvice } from "../notices/auth-failures.ts";
+import { authFailureAdvice } from "../../../client/connection/auth-failures.ts";
 import { type CommandError, isAuthenticationError, splitHostError } from "../terminal/command-summary.ts";
-import { formatRescanWarning } from "../notices/rescan-warning.ts";
-import { formatVoterWarning, UNKNOWN_OUTCOME_TEXT } from "../notices/voter-messages.ts";
-import { type Reporter, withFail } from "../reporter.ts";
+import { formatRescanWarning } from "../../../client/report/notices/rescan-warning.ts";
+import { formatVoterWarning, UNKNOWN_OUTCOME_TEXT } from "../../../client/report/notices/voter-messages.ts";
+import { type Reporter, withFail } from "../../../client/report/reporter.ts";
 import {
   createOutageFilter,
   formatMembershipChange,

@@ -15,9 +15,13 @@ import {
   outstandingServersOf,
   serverCount,
   type UploadStatus,
-} from "../upload-state.ts";
-import { UPLOAD_OUTCOME_TEXTS, explainUploadReason, explainSourceReason } from "../reason-codes.ts";
-import { formatMissingServer, formatServerName } from "../notices/server-descriptions.ts";
+} from "../../../client/report/upload-state.ts";
+import {
+  UPLOAD_OUTCOME_TEXTS,
+  explainUploadReason,
+  explainSourceReason,
+} from "../../../client/report/reason-codes.ts";
+import { formatMissingServer, formatServerName } from "../../../client/report/notices/server-descriptions.ts";
 import {
   formatBytes,
   formatClock,
@@ -25,8 +29,8 @@ import {
   formatByteProgress,
   printable,
   quoted,
-} from "../text-formatting.ts";
-import { unreachableAdvice } from "../notices/auth-failures.ts";
+} from "../../../client/report/text-formatting.ts";
+import { unreachableAdvice } from "../../../client/connection/auth-failures.ts";
 
 const NAMES_MAX = 3;
 /**

@@ -6,11 +6,11 @@
  */
 import { pluralise } from "../../../plural.ts";
 import { EXIT } from "../../session/exit-status.ts";
-import { describeAuthFailure } from "../notices/auth-failures.ts";
-import { describeOutcome } from "../outcome/describe-outcome.ts";
+import { describeAuthFailure } from "../../../client/connection/auth-failures.ts";
+import { describeOutcome } from "../../../client/report/outcome/describe-outcome.ts";
 import { type CommandOutcome, hasConflictError, isAuthenticationError } from "../terminal/command-summary.ts";
-import { printable } from "../text-formatting.ts";
-import type { UploadStatus } from "../upload-state.ts";
+import { printable } from "../../../client/report/text-formatting.ts";
+import type { UploadStatus } from "../../../client/report/upload-state.ts";
 import { formatUploadName } from "./messages.ts";
 
 /** Returns no lines if the command was interrupted, or if an error message has already stated the outcome. */

@@ -3,11 +3,11 @@
  * and the concise format is off.
  */
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
-import { createOutputState, applyReport } from "../upload-state.ts";
+import { createOutputState, applyReport } from "../../../client/report/upload-state.ts";
 import { createLineReporter, type LineReporterOptions } from "./line-reporter.ts";
 import { createLiveRegion } from "../live-region.ts";
 import { drawScan, drawUploads, type Screen } from "./progress-view.ts";
-import type { Reporter } from "../reporter.ts";
+import type { Reporter } from "../../../client/report/reporter.ts";
 
 export type ProgressBarOptions = LineReporterOptions & {
   /** Returns the current terminal size, which changes when the user resizes the window. */

@@ -8,16 +8,16 @@ import {
   type ServerName,
   WAIT_CAUSES,
 } from "../../../../kernel/boundary/upload-events.ts";
-import { holderCount, type UploadStatus } from "../upload-state.ts";
+import { holderCount, type UploadStatus } from "../../../client/report/upload-state.ts";
 import { formatUploadName, percentComplete } from "./messages.ts";
-import { formatServerName } from "../notices/server-descriptions.ts";
+import { formatServerName } from "../../../client/report/notices/server-descriptions.ts";
 import {
   formatBytes,
   formatClock,
   formatByteProgress,
   printable,
   displayWidthOf,
-} from "../text-formatting.ts";
+} from "../../../client/report/text-formatting.ts";
 import { WAIT_CAUSE_LABELS } from "../notices/waiting-messages.ts";
 
 export type Screen = { readonly columns: number; readonly rows: number; readonly color: boolean };

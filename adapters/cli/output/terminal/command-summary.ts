@@ -5,12 +5,12 @@
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
 import { pluralise } from "../../../plural.ts";
 import { EXIT } from "../../session/exit-status.ts";
-import type { UploadStatus } from "../upload-state.ts";
-import type { ClientErrorCode } from "../reason-codes.ts";
-import { printable } from "../text-formatting.ts";
-import { authFailureAdvice } from "../notices/auth-failures.ts";
+import type { UploadStatus } from "../../../client/report/upload-state.ts";
+import type { ClientErrorCode } from "../../../client/report/reason-codes.ts";
+import { printable } from "../../../client/report/text-formatting.ts";
+import { authFailureAdvice } from "../../../client/connection/auth-failures.ts";
 import { withProxyAdvice } from "../notices/proxy-advice.ts";
-import { capitalise, compareNames, groupBy, joinNames } from "./format.ts";
+import { capitalise, compareNames, groupBy, joinNames } from "../../../client/report/format.ts";
 import { summariseUpload, type UploadContext, type UploadSummary } from "./upload-summary.ts";
 
 export type CommandError = { readonly reason: string; readonly message: string };

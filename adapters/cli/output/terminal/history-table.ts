@@ -2,12 +2,12 @@
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
 import { pluralise } from "../../../plural.ts";
-import { formatBytes, printable, shortId } from "../text-formatting.ts";
-import { formatSignerNames, type VersionSigners } from "../notices/version-origin.ts";
-import { relativeTime, renderTable } from "./format.ts";
-import type { SignedVersion } from "./operation-messages.ts";
-import { createServerNames } from "./server-names.ts";
-import { describeUnresponsiveServers, type SurveyedServer } from "./server-state.ts";
+import { formatBytes, printable, shortId } from "../../../client/report/text-formatting.ts";
+import { formatSignerNames, type VersionSigners } from "../../../client/report/notices/version-origin.ts";
+import { relativeTime, renderTable } from "../../../client/report/format.ts";
+import type { SignedVersion } from "../../../client/report/operation-messages.ts";
+import { createServerNames } from "../../../client/report/server-names.ts";
+import { describeUnresponsiveServers, type SurveyedServer } from "../../../client/report/server-state.ts";
 
 const HEADERS = ["VERSION", "STATE", "DEPLOYED", "BY", "SERVERS", "CHANGES"];
 

@@ -1,11 +1,11 @@
 /** The progress display of the concise format: a bar for each upload, the state of its servers, and the reasons for a wait. */
 import type { OutstandingServer, UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
-import type { UploadStatus } from "../upload-state.ts";
+import type { UploadStatus } from "../../../client/report/upload-state.ts";
 import { drawScan, drawUploads, truncateToWidth, type Screen } from "../plain/progress-view.ts";
 import { UPLOAD_IN_PROGRESS } from "../plain/messages.ts";
-import { compareNames, groupBy } from "./format.ts";
-import { describeMissingServer, withSubject } from "./server-state.ts";
-import { serverNamesOf } from "./server-names.ts";
+import { compareNames, groupBy } from "../../../client/report/format.ts";
+import { describeMissingServer, withSubject } from "../../../client/report/server-state.ts";
+import { serverNamesOf } from "../../../client/report/server-names.ts";
 import { adviseFewerServers } from "./upload-summary.ts";
 
 const WAIT_REASONS_MAX = 4;

@@ -10,9 +10,9 @@ import {
 } from "../../../../kernel/client/survey/release-history.ts";
 import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
-import { printable, shortId } from "../text-formatting.ts";
-import { relativeTime } from "./format.ts";
-import type { ServerNames } from "./server-names.ts";
+import { printable, shortId } from "../../../client/report/text-formatting.ts";
+import { relativeTime } from "../../../client/report/format.ts";
+import type { ServerNames } from "../../../client/report/server-names.ts";
 
 export type RevertedRollout = {
   readonly path: VPath;

@@ -5,17 +5,23 @@ import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts"
 import { problemsRelevantTo } from "../../../../kernel/boundary/status/server-status.ts";
 import { pluralise } from "../../../plural.ts";
 import { findStalledDownloads } from "../notices/stalled-downloads.ts";
-import { printable, shortId } from "../text-formatting.ts";
-import { compareNames, groupBy, joinNames, relativeTime, renderTable } from "./format.ts";
+import { printable, shortId } from "../../../client/report/text-formatting.ts";
+import {
+  compareNames,
+  groupBy,
+  joinNames,
+  relativeTime,
+  renderTable,
+} from "../../../client/report/format.ts";
 import { describeRevertedRollout, findRevertedRollout, type RevertedRollout } from "./reverted-rollout.ts";
-import { createServerNames, type ServerNames } from "./server-names.ts";
+import { createServerNames, type ServerNames } from "../../../client/report/server-names.ts";
 import {
   describeRelays,
   describeUnresponsiveServers,
   type SurveyedServer,
   describeUnusualOutage,
   withSubject,
-} from "./server-state.ts";
+} from "../../../client/report/server-state.ts";
 
 const HEADERS = ["PATH", "VERSION", "DEPLOYED", "BY", "SERVERS", "STATE"];
 const PROBLEMS_MAX = 10;

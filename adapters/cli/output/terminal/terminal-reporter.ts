@@ -12,12 +12,21 @@
 import type { UploaderReport, ServerName } from "../../../../kernel/boundary/upload-events.ts";
 import { pluralise } from "../../../plural.ts";
 import { escapeForTerminal } from "../../../process/io/terminal-escaping.ts";
-import { createOutputState, applyReport, shouldPrintOnce, type UploadStatus } from "../upload-state.ts";
+import {
+  createOutputState,
+  applyReport,
+  shouldPrintOnce,
+  type UploadStatus,
+} from "../../../client/report/upload-state.ts";
 import { createLiveRegion } from "../live-region.ts";
 import type { Output } from "../sync-writer.ts";
 import { GREEN, colourise, RED, type Screen, YELLOW } from "../plain/progress-view.ts";
-import { formatRescanWarning } from "../notices/rescan-warning.ts";
-import { formatVoterWarning, isOutcomeUnknown, UNKNOWN_OUTCOME_TEXT } from "../notices/voter-messages.ts";
+import { formatRescanWarning } from "../../../client/report/notices/rescan-warning.ts";
+import {
+  formatVoterWarning,
+  isOutcomeUnknown,
+  UNKNOWN_OUTCOME_TEXT,
+} from "../../../client/report/notices/voter-messages.ts";
 import {
   formatClockSkewWarning,
   NO_KEY_CAUSE,
@@ -26,14 +35,14 @@ import {
   formatSourceError,
   formatSourceWarnings,
 } from "../plain/messages.ts";
-import { formatBytes, printable, shellQuote, shortId } from "../text-formatting.ts";
-import { type Reporter, withFail } from "../reporter.ts";
+import { formatBytes, printable, shellQuote, shortId } from "../../../client/report/text-formatting.ts";
+import { type Reporter, withFail } from "../../../client/report/reporter.ts";
 import { formatMembershipChange, formatServerShortfall } from "../notices/waiting-messages.ts";
-import { capitalise, joinNames, keyName } from "./format.ts";
-import { describeStart, type ReleaseOperation } from "./operation-messages.ts";
+import { capitalise, joinNames, keyName } from "../../../client/report/format.ts";
+import { describeStart, type ReleaseOperation } from "../../../client/report/operation-messages.ts";
 import { drawProgress, type ScanProgress } from "./progress.ts";
 import { type CommandError, summariseCommand } from "./command-summary.ts";
-import { createServerNames } from "./server-names.ts";
+import { createServerNames } from "../../../client/report/server-names.ts";
 import { SERVER_ROWS_MAX, type UploadContext } from "./upload-summary.ts";
 
 const HIGHLIGHTS: readonly (readonly [start: RegExp, color: number])[] = [

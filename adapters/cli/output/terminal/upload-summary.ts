@@ -4,18 +4,41 @@
  */
 import type { OutstandingServer, ServerName } from "../../../../kernel/boundary/upload-events.ts";
 import { pluralise } from "../../../plural.ts";
-import { holderCount, outstandingServersOf, type UploadStatus } from "../upload-state.ts";
+import { holderCount, outstandingServersOf, type UploadStatus } from "../../../client/report/upload-state.ts";
 import { describeUncheckedServers } from "../plain/messages.ts";
-import { formatBytes, printable, shellQuote, shortId } from "../text-formatting.ts";
-import { authFailureAt } from "../notices/auth-failures.ts";
+import { formatBytes, printable, shellQuote, shortId } from "../../../client/report/text-formatting.ts";
+import { authFailureAt } from "../../../client/connection/auth-failures.ts";
 import { formatMajorityNotice } from "../notices/waiting-messages.ts";
-import { describeFailureCauses, hookFailuresOf, rejectionsOf } from "./failure-causes.ts";
-import { alignColumns, compareNames, formatDuration, groupBy, joinNames } from "./format.ts";
-import { deriveOutcome, hasEnded } from "../outcome/derive-outcome.ts";
-import { coverageOf, describeOutcome } from "../outcome/describe-outcome.ts";
-import { followUpAdvice, describeSuccess, type ReleaseOperation } from "./operation-messages.ts";
-import { isSameServer, serverNamesOf, type NamedServer, type ServerNames } from "./server-names.ts";
-import { describeMissingServer, type SurveyedServer, describeUnusualOutage } from "./server-state.ts";
+import {
+  describeFailureCauses,
+  hookFailuresOf,
+  rejectionsOf,
+} from "../../../client/report/outcome/failure-causes.ts";
+import {
+  alignColumns,
+  compareNames,
+  formatDuration,
+  groupBy,
+  joinNames,
+} from "../../../client/report/format.ts";
+import { deriveOutcome, hasEnded } from "../../../client/report/outcome/derive-outcome.ts";
+import { coverageOf, describeOutcome } from "../../../client/report/outcome/describe-outcome.ts";
+import {
+  followUpAdvice,
+  describeSuccess,
+  type ReleaseOperation,
+} from "../../../client/report/operation-messages.ts";
+import {
+  isSameServer,
+  serverNamesOf,
+  type NamedServer,
+  type ServerNames,
+} from "../../../client/report/server-names.ts";
+import {
+  describeMissingServer,
+  type SurveyedServer,
+  describeUnusualOutage,
+} from "../../../client/report/server-state.ts";
 import { describeTraffic } from "../notices/traffic-summary.ts";
 
 /** Maximum number of servers listed one per row. In a larger cluster, servers in the same state share a row. */

@@ -4,7 +4,7 @@
  */
 import type { UploaderState } from "../../../../kernel/client/upload/uploader.ts";
 import type { MachineId } from "../../../../kernel/core/model/ids.ts";
-import { printable } from "../../output/text-formatting.ts";
+import { printable } from "../../../client/report/text-formatting.ts";
 
 /** Returns a hint to use `-m` if the uploads to two clusters discovered the same server, or else null. */
 export function sameClusterHint(transfers: Readonly<UploaderState["transfers"]>): string | null {

@@ -21,16 +21,16 @@ import {
   parseDiagnostics,
 } from "../../../../kernel/boundary/status/diagnostics-page.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
-import { formatSignerNames } from "../../output/notices/version-origin.ts";
-import { groupBy } from "../../output/terminal/format.ts";
+import { formatSignerNames } from "../../../client/report/notices/version-origin.ts";
+import { groupBy } from "../../../client/report/format.ts";
 import { type ClusterDetails, signerKey } from "../../output/terminal/status-table.ts";
-import { createStatusClient, type StatusClient } from "./status-client.ts";
-import type { SurveyedServerAccess } from "./access-denials.ts";
+import { createStatusClient, type StatusClient } from "../../../client/connection/status-client.ts";
+import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
 import { assessVoters, type VoterHealth } from "./voter-health.ts";
 import { fetchPage } from "../doctor/examine-cluster.ts";
 import { mapConcurrently } from "../doctor/server-probes.ts";
-import { identifySigner, type VersionSigner } from "../trust/identify-signer.ts";
-import { NO_TRUST } from "../trust/trusted-keys.ts";
+import { identifySigner, type VersionSigner } from "../../../client/trust/identify-signer.ts";
+import { NO_TRUST } from "../../../client/trust/trusted-keys.ts";
 
 /** Maximum number of versions whose signer is looked up, newest first, since each lookup costs one request. */
 const SIGNERS_MAX = 32;

@@ -1,11 +1,11 @@
 /** Combines the voter lists on the servers' diagnostics pages into the summary that `status` and `doctor` print. */
 import type { Diagnostics, VoterDiagnostics } from "../../../../kernel/boundary/status/diagnostics-page.ts";
 import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
-import type { JsonFields, NestedJsonFields } from "../../output/json/json-schema.ts";
-import { type VoterRisk, voterRiskOf } from "../../output/notices/voter-messages.ts";
-import { compareNames, joinWithAnd } from "../../output/terminal/format.ts";
-import { printable } from "../../output/text-formatting.ts";
-import type { SurveyedServerAccess } from "./access-denials.ts";
+import type { JsonFields, NestedJsonFields } from "../../../client/report/json-schema.ts";
+import { type VoterRisk, voterRiskOf } from "../../../client/report/notices/voter-messages.ts";
+import { compareNames, joinWithAnd } from "../../../client/report/format.ts";
+import { printable } from "../../../client/report/text-formatting.ts";
+import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
 
 export type DiagnosedServer = {
   readonly survey: Pick<

@@ -2,7 +2,7 @@
 import { keyOf, levelOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
 import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
-import { printable } from "../../output/text-formatting.ts";
+import { printable } from "../../../client/report/text-formatting.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { type CheckResult, failure, type Finding, listOf, namesOf, skipped, subjectOf } from "./findings.ts";
 

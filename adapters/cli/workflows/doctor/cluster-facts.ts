@@ -5,7 +5,7 @@ import type {
 } from "../../../../kernel/boundary/status/diagnostics-page.ts";
 import type { ServerStatus } from "../../../../kernel/boundary/status/server-status.ts";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
-import type { SurveyedServerAccess } from "../cluster/access-denials.ts";
+import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
 
 export type ExaminedServer = {
   /** The name under which the server is printed. It is unique in the cluster. */

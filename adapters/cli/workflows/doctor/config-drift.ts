@@ -3,7 +3,7 @@ import { type Address, hostOf, keyOf } from "../../../../kernel/core/model/ids.t
 import { NOT_SET } from "../../../../kernel/boundary/status/diagnostics-page.ts";
 import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
-import { printable } from "../../output/text-formatting.ts";
+import { printable } from "../../../client/report/text-formatting.ts";
 import type { UserKey } from "./access-check.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import {

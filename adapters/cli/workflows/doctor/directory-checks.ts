@@ -1,7 +1,7 @@
 /** The checks of `ciruela doctor` that the servers can write to their base directories and start their hooks. */
 import { quoteShellArgument } from "../../../../kernel/core/base/shell-quote.ts";
 import { keyOf } from "../../../../kernel/core/model/ids.ts";
-import { printable } from "../../output/text-formatting.ts";
+import { printable } from "../../../client/report/text-formatting.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { type CheckResult, failure, groupsOf, listOf, namesOf, skipped, subjectOf } from "./findings.ts";
 

@@ -11,10 +11,10 @@ import type { Address, VPath } from "../../../../kernel/core/model/ids.ts";
 import { openTcpConnection } from "../../../net/proxy/tunnel.ts";
 import { errnoOf } from "../../../process/io/os-error.ts";
 import type { ReadOptions } from "../../args/options.ts";
-import { currentClusterAccess, withTunnelTime } from "../../session/cluster-access.ts";
-import type { SurveyedServerAccess } from "../cluster/access-denials.ts";
-import { createStatusClient, type StatusClient } from "../cluster/status-client.ts";
-import { surveyWithRetry } from "../read/read-image.ts";
+import { currentClusterAccess, withTunnelTime } from "../../../client/connection/cluster-access.ts";
+import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
+import { createStatusClient, type StatusClient } from "../../../client/connection/status-client.ts";
+import { surveyWithRetry } from "../../../client/read/read-image.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { findBlockedTcpLinks, findUnauthorisedPaths, mapConcurrently } from "./server-probes.ts";
 

@@ -2,8 +2,8 @@
 import { splitAddress } from "../../../net/address.ts";
 import { pluralise } from "../../../plural.ts";
 import { withProxyAdvice } from "../../output/notices/proxy-advice.ts";
-import { printable } from "../../output/text-formatting.ts";
-import { PROJECT_FILE_NAME } from "../../project/target.ts";
+import { printable } from "../../../client/report/text-formatting.ts";
+import { PROJECT_FILE_NAME } from "../../../client/project/target.ts";
 import type { BrokenLink, ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import {
   type CheckResult,

@@ -6,7 +6,7 @@ import { unmetCounts } from "../../../../kernel/client/upload/uploader.ts";
 import { keyOf } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
 import type { ClusterOptions } from "../../args/options.ts";
-import { printable, quoted } from "../../output/text-formatting.ts";
+import { printable, quoted } from "../../../client/report/text-formatting.ts";
 import { checkAccess, type UserKey } from "./access-check.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { checkHooks } from "./directory-checks.ts";

@@ -4,7 +4,7 @@
  */
 import { directoryOfProblem, remedyOfProblem } from "../../../../kernel/boundary/status/problem-catalog.ts";
 import type { ReportedProblem } from "../../../../kernel/boundary/status/server-status.ts";
-import { printable } from "../../output/text-formatting.ts";
+import { printable } from "../../../client/report/text-formatting.ts";
 import { unwritableDirectoriesOf } from "./directory-checks.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { type CheckName, failure, type Finding, groupsOf, subjectOf, warning } from "./findings.ts";

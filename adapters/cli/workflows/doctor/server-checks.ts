@@ -3,7 +3,7 @@ import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import { formatBytes } from "../../../format-bytes.ts";
 import { pluralise } from "../../../plural.ts";
 import { findStalledDownloads } from "../../output/notices/stalled-downloads.ts";
-import { printable } from "../../output/text-formatting.ts";
+import { printable } from "../../../client/report/text-formatting.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { unwritableDirectoriesOf } from "./directory-checks.ts";
 import {

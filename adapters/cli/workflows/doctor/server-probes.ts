@@ -5,7 +5,7 @@
 import { parseRelayResponse, printRelayRequest } from "../../../../kernel/boundary/status/relay.ts";
 import { historyPagePath, type JsonPage } from "../../../../kernel/boundary/status/status-page-parser.ts";
 import type { Address, VPath } from "../../../../kernel/core/model/ids.ts";
-import type { StatusClient } from "../cluster/status-client.ts";
+import type { StatusClient } from "../../../client/connection/status-client.ts";
 import type { BrokenLink, ExaminedServer } from "./cluster-facts.ts";
 import { groupsOf } from "./findings.ts";
 import { identitiesOf } from "./peer-links.ts";

@@ -1,8 +1,8 @@
 /** The check of `ciruela doctor` that the source of the project's target exists. It does not read the source's files. */
 import { statSync } from "node:fs";
 import { errnoOf } from "../../../process/io/os-error.ts";
-import { quoted } from "../../output/text-formatting.ts";
-import type { SelectedTarget } from "../../project/target.ts";
+import { quoted } from "../../../client/report/text-formatting.ts";
+import type { SelectedTarget } from "../../../client/project/target.ts";
 import { type CheckResult, failure, skipped } from "./findings.ts";
 
 export function checkSource(

@@ -1,6 +1,6 @@
 /** The check of `ciruela doctor` that each base directory has one voter list, with a majority to spare. */
 import { NOT_SET } from "../../../../kernel/boundary/status/diagnostics-page.ts";
-import { printable } from "../../output/text-formatting.ts";
+import { printable } from "../../../client/report/text-formatting.ts";
 import { assessVoters } from "../cluster/voter-health.ts";
 import type { ClusterFacts } from "./cluster-facts.ts";
 import { type CheckResult, failure, type Finding, groupsOf, namesOf, skipped, warning } from "./findings.ts";

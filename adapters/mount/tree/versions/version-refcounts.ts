@@ -1,7 +1,7 @@
 /**
  * Reference-counts the versions that are no longer mounted, and closes each one once Linux has forgotten all its files.
  */
-import type { VersionReader } from "../../reader/version-reader.ts";
+import type { VersionReader } from "../../../client/blocks/version-reader.ts";
 import type { TreeNode, NodeTable } from "../nodes.ts";
 
 export type VersionRefcounts = {

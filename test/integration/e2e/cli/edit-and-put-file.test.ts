@@ -17,7 +17,7 @@ import {
 } from "node:fs";
 import { spawn } from "node:child_process";
 import { dirname } from "node:path";
-import { shellQuote } from "../../../../adapters/cli/output/text-formatting.ts";
+import { shellQuote } from "../../../../adapters/client/report/text-formatting.ts";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { digestTree } from "../../../../adapters/demo/tree-digest.ts";
 import { build } from "../../../support/ensure-built.ts";

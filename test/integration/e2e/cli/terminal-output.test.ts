@@ -9,7 +9,7 @@ import type { ChildProcess } from "node:child_process";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { lookUpHostnames } from "../../../../adapters/cli/workflows/cluster/post-upload-queries.ts";
+import { lookUpHostnames } from "../../../../adapters/client/upload/post-upload-queries.ts";
 import type { Address } from "../../../../kernel/core/model/ids.ts";
 import { build } from "../../../support/ensure-built.ts";
 import { collectOutput, type Environment, until } from "../../../support/rig/child-processes.ts";

@@ -15,7 +15,7 @@ import {
 import { randomBytes } from "node:crypto";
 import { Worker } from "node:worker_threads";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { runUpload } from "../../../../adapters/cli/workflows/upload/run-upload.ts";
+import { runUpload } from "../../../../adapters/client/upload/run-upload.ts";
 import { findPrivateKeys } from "../../../../adapters/crypto/ssh-keys/private-keys.ts";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";

@@ -10,7 +10,7 @@
 import { createServer } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import { WebSocket, WebSocketServer } from "ws";
-import { parseTrustedIndex } from "../../../../adapters/cli/workflows/local/local-index.ts";
+import { parseTrustedIndex } from "../../../../adapters/client/local/local-index.ts";
 import {
   type Digest,
   type ImageId,

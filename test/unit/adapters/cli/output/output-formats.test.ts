@@ -1,10 +1,10 @@
 /** Tests the line, JSON and progress-bar output formats against the same upload reports. */
 import { expect, test } from "vitest";
 import { createProgressBarReporter } from "../../../../../adapters/cli/output/plain/progress-bar-reporter.ts";
-import { createJsonReporter } from "../../../../../adapters/cli/output/json/json-reporter.ts";
+import { createJsonReporter } from "../../../../../adapters/cli/output/json-reporter.ts";
 import { createLineReporter } from "../../../../../adapters/cli/output/plain/line-reporter.ts";
-import { formatReadError } from "../../../../../adapters/cli/workflows/read/read-image.ts";
-import type { Reporter } from "../../../../../adapters/cli/output/reporter.ts";
+import { formatReadError } from "../../../../../adapters/client/read/read-image.ts";
+import type { Reporter } from "../../../../../adapters/client/report/reporter.ts";
 import type { Address } from "../../../../../kernel/core/model/ids.ts";
 import type { UploaderReport } from "../../../../../kernel/boundary/upload-events.ts";
 import {

@@ -1,6 +1,6 @@
 /** Fixtures for reporter tests: the reports of one upload to one cluster, and an output that captures its text. */
 import type { Output } from "../../../../../adapters/cli/output/sync-writer.ts";
-import { type Reporter, withFail } from "../../../../../adapters/cli/output/reporter.ts";
+import { type Reporter, withFail } from "../../../../../adapters/client/report/reporter.ts";
 import type { Address, ImageId, MachineId, VPath } from "../../../../../kernel/core/model/ids.ts";
 import type { UploadProgress, UploaderReport } from "../../../../../kernel/boundary/upload-events.ts";
 

@@ -17,7 +17,7 @@ import {
 } from "../../../../../adapters/mount/commit/block-sources.ts";
 import { isSameTree } from "../../../../../kernel/core/index/trees/same-tree.ts";
 import type { DraftEntry } from "../../../../../adapters/mount/commit/draft.ts";
-import type { VersionReader } from "../../../../../adapters/mount/reader/version-reader.ts";
+import type { VersionReader } from "../../../../../adapters/client/blocks/version-reader.ts";
 import type { SourceBlockRange } from "../../../../../kernel/client/upload/uploader.ts";
 import {
   addDirectory,

@@ -5,15 +5,15 @@
  * Every disk write and server request of a commit is a numbered fault point, at which a test can inject a `CommitFault`.
  */
 import { mkdirSync } from "node:fs";
-import { createSourceStorage } from "../../../../../adapters/cli/workflows/local/source-storage.ts";
-import { parseTrustedIndex, serialiseTree } from "../../../../../adapters/cli/workflows/local/local-index.ts";
+import { createSourceStorage } from "../../../../../adapters/client/local/source-storage.ts";
+import { parseTrustedIndex, serialiseTree } from "../../../../../adapters/client/local/local-index.ts";
 import { rebaseTree, type MountVersionSource } from "../../../../../adapters/cli/mount/open-and-rebase.ts";
-import { locally } from "../../../../../adapters/cli/workflows/update/run-routine.ts";
+import { locally } from "../../../../../adapters/client/update/run-routine.ts";
 import type { ReplaceResult } from "../../../../../kernel/client/update/replace.ts";
 import { stubReporter } from "../../cli/output/report-fixtures.ts";
 import { createBlake2b } from "../../../../../adapters/crypto/primitives/blake2b.ts";
 import { ErrnoError } from "../../../../../adapters/process/libc.ts";
-import { commitChanges } from "../../../../../adapters/mount/commit/commit.ts";
+import { commitChanges } from "../../../../../adapters/cli/mount/commit/commit.ts";
 import { type Ino, ROOT_INO } from "../../../../../adapters/mount/file-system-interface.ts";
 import {
   stateDirectoryOf,
@@ -24,10 +24,10 @@ import type {
   CommitOptions,
   CommitServers,
   createCommitCluster,
-} from "../../../../../adapters/mount/commit/cluster-operations.ts";
+} from "../../../../../adapters/cli/mount/commit/cluster-operations.ts";
 import { readDraft } from "../../../../../adapters/mount/tree/journal/read-draft.ts";
 import { createOverlayTree, type OverlayTree } from "../../../../../adapters/mount/tree/overlay-tree.ts";
-import type { VersionReader } from "../../../../../adapters/mount/reader/version-reader.ts";
+import type { VersionReader } from "../../../../../adapters/client/blocks/version-reader.ts";
 import type { ImageId, VPath } from "../../../../../kernel/core/model/ids.ts";
 import {
   addDirectory,

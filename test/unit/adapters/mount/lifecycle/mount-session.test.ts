@@ -8,7 +8,11 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type MountSession, mountTree } from "../../../../../adapters/mount/lifecycle/mount-session.ts";
 import { createOverlayTree, type OverlayTree } from "../../../../../adapters/mount/tree/overlay-tree.ts";
 import type { ByteString } from "../../../../../kernel/core/base/text.ts";
-import { withSignatureTimes, type FixtureEntry, createInMemoryVersion } from "../reader/in-memory-version.ts";
+import {
+  withSignatureTimes,
+  type FixtureEntry,
+  createInMemoryVersion,
+} from "../../client/blocks/in-memory-version.ts";
 import { canMount } from "../../../../support/rig/fuse-mounts.ts";
 
 const RECORDS = "r".repeat(8_000);

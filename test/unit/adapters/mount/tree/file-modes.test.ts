@@ -11,7 +11,11 @@ import {
 import { readDraft } from "../../../../../adapters/mount/tree/journal/read-draft.ts";
 import { createOverlayTree, type OverlayTree } from "../../../../../adapters/mount/tree/overlay-tree.ts";
 import type { ByteString } from "../../../../../kernel/core/base/text.ts";
-import { withSignatureTimes, type FixtureEntry, createInMemoryVersion } from "../reader/in-memory-version.ts";
+import {
+  withSignatureTimes,
+  type FixtureEntry,
+  createInMemoryVersion,
+} from "../../client/blocks/in-memory-version.ts";
 
 const INITIAL_FILES: Readonly<Record<string, FixtureEntry>> = {
   guides: { directory: { x: { bytes: "x" } } },

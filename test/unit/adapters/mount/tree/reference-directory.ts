@@ -3,7 +3,7 @@
  * same operations.
  */
 import * as fs from "node:fs";
-import type { FixtureEntry } from "../reader/in-memory-version.ts";
+import type { FixtureEntry } from "../../client/blocks/in-memory-version.ts";
 
 export type FixtureDirectory = Readonly<Record<string, FixtureEntry>>;
 /** Metadata of a file. `firstPath` is the first path with the same inode, which identifies hard links. */

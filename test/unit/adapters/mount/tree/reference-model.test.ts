@@ -37,7 +37,7 @@ import {
   type FixtureEntry,
   createInMemoryVersion,
   type InMemoryVersion,
-} from "../reader/in-memory-version.ts";
+} from "../../client/blocks/in-memory-version.ts";
 import {
   bytesOfPath,
   type FixtureDirectory,

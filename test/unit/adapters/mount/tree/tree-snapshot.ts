@@ -7,7 +7,7 @@ import {
   ROOT_INO,
 } from "../../../../../adapters/mount/file-system-interface.ts";
 import type { OverlayTree } from "../../../../../adapters/mount/tree/overlay-tree.ts";
-import type { FixtureEntry } from "../reader/in-memory-version.ts";
+import type { FixtureEntry } from "../../client/blocks/in-memory-version.ts";
 import { type FixtureDirectory, type FileMetadata, normaliseMetadata } from "./reference-directory.ts";
 
 /** Like `toEqual`, but tries Node's `isDeepStrictEqual` first, which is ten times faster. */

@@ -3,7 +3,7 @@
  * still in progress.
  */
 import { expect, test } from "vitest";
-import { missingServerToJson } from "../../../../../adapters/cli/output/notices/server-descriptions.ts";
+import { missingServerToJson } from "../../../../../adapters/client/report/notices/server-descriptions.ts";
 import type { Address, MachineId } from "../../../../../kernel/core/model/ids.ts";
 import { UploaderTestBench } from "./uploader-test-bench.ts";
 

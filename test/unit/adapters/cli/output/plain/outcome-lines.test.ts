@@ -3,10 +3,10 @@ import { expect, test } from "vitest";
 import {
   authFailureAdvice,
   recordAuthFailure,
-} from "../../../../../../adapters/cli/output/notices/auth-failures.ts";
-import { formatTlsNotice } from "../../../../../../adapters/cli/output/notices/tls-notices.ts";
+} from "../../../../../../adapters/client/connection/auth-failures.ts";
+import { formatTlsNotice } from "../../../../../../adapters/client/report/notices/tls-notices.ts";
 import { createLineReporter } from "../../../../../../adapters/cli/output/plain/line-reporter.ts";
-import type { Reporter } from "../../../../../../adapters/cli/output/reporter.ts";
+import type { Reporter } from "../../../../../../adapters/client/report/reporter.ts";
 import type { OutstandingServer, UploaderReport } from "../../../../../../kernel/boundary/upload-events.ts";
 import { EMPTY_HOOK_REPORT } from "../../../../../../kernel/core/model/hook-report.ts";
 import type { Address, MachineId, VPath } from "../../../../../../kernel/core/model/ids.ts";

@@ -5,9 +5,9 @@ import {
   createOutputState,
   applyReport,
   type UploadStatus,
-} from "../../../../../../adapters/cli/output/upload-state.ts";
+} from "../../../../../../adapters/client/report/upload-state.ts";
 import { drawScan, drawUploads } from "../../../../../../adapters/cli/output/plain/progress-view.ts";
-import { displayWidthOf } from "../../../../../../adapters/cli/output/text-formatting.ts";
+import { displayWidthOf } from "../../../../../../adapters/client/report/text-formatting.ts";
 import {
   ABORTED,
   ACCEPTED,

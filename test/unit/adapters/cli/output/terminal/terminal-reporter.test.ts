@@ -7,9 +7,9 @@ import {
   formatDuration,
   relativeTime,
   renderTable,
-} from "../../../../../../adapters/cli/output/terminal/format.ts";
-import { createServerNames } from "../../../../../../adapters/cli/output/terminal/server-names.ts";
-import type { SurveyedServer } from "../../../../../../adapters/cli/output/terminal/server-state.ts";
+} from "../../../../../../adapters/client/report/format.ts";
+import { createServerNames } from "../../../../../../adapters/client/report/server-names.ts";
+import type { SurveyedServer } from "../../../../../../adapters/client/report/server-state.ts";
 import {
   renderStatus,
   type StatusView,
@@ -18,15 +18,12 @@ import {
   createTerminalReporter,
   type TerminalReporterOptions,
 } from "../../../../../../adapters/cli/output/terminal/terminal-reporter.ts";
-import { shortId, displayWidthOf } from "../../../../../../adapters/cli/output/text-formatting.ts";
-import { recordAuthFailure } from "../../../../../../adapters/cli/output/notices/auth-failures.ts";
-import { formatTlsNotice } from "../../../../../../adapters/cli/output/notices/tls-notices.ts";
-import {
-  assignCanaryGroups,
-  describeReducedSteps,
-} from "../../../../../../adapters/cli/workflows/upload/canary.ts";
-import { parseCanarySteps } from "../../../../../../adapters/cli/args/canary-steps.ts";
-import type { Reporter } from "../../../../../../adapters/cli/output/reporter.ts";
+import { shortId, displayWidthOf } from "../../../../../../adapters/client/report/text-formatting.ts";
+import { recordAuthFailure } from "../../../../../../adapters/client/connection/auth-failures.ts";
+import { formatTlsNotice } from "../../../../../../adapters/client/report/notices/tls-notices.ts";
+import { assignCanaryGroups, describeReducedSteps } from "../../../../../../adapters/client/upload/canary.ts";
+import { parseCanarySteps } from "../../../../../../adapters/client/input/canary-steps.ts";
+import type { Reporter } from "../../../../../../adapters/client/report/reporter.ts";
 import type { ListedVersion, ServerHolding } from "../../../../../../kernel/client/survey/survey.ts";
 import { EMPTY_HOOK_REPORT } from "../../../../../../kernel/core/model/hook-report.ts";
 import type { Address, ImageId, MachineId, VPath } from "../../../../../../kernel/core/model/ids.ts";

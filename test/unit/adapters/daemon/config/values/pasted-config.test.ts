@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { parseChangesFile } from "../../../../../../adapters/cli/workflows/update/patch-changes.ts";
+import { parseChangesFile } from "../../../../../../adapters/cli/workflows/patch/patch-changes.ts";
 import { keepListProblems } from "../../../../../../adapters/daemon/config/keep-list.ts";
 import {
   optionReaders,

@@ -17,7 +17,7 @@ import {
   withSignatureTimes,
   type FixtureEntry,
   createInMemoryVersion,
-} from "../../reader/in-memory-version.ts";
+} from "../../../client/blocks/in-memory-version.ts";
 
 const SIGNED_MS = 1_700_000_000_000;
 const LARGE_FILE = Uint8Array.from({ length: 1_000_000 }, (_, inRoot) => (inRoot * 7) % 251);

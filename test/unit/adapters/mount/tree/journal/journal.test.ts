@@ -11,7 +11,7 @@ import { ROOT_INO } from "../../../../../../adapters/mount/file-system-interface
 import { parseJournal } from "../../../../../../adapters/mount/tree/journal/journal-format.ts";
 import { createOverlayTree, type OverlayTree } from "../../../../../../adapters/mount/tree/overlay-tree.ts";
 import type { ByteString } from "../../../../../../kernel/core/base/text.ts";
-import { withSignatureTimes, createInMemoryVersion } from "../../reader/in-memory-version.ts";
+import { withSignatureTimes, createInMemoryVersion } from "../../../client/blocks/in-memory-version.ts";
 
 const top = fs.mkdtempSync(join(tmpdir(), "ciruela-journal-"));
 afterAll(() => fs.rmSync(top, { recursive: true, force: true }));

@@ -14,7 +14,7 @@ import {
 } from "../../../../../../adapters/mount/file-system-interface.ts";
 import { createOverlayTree, type OverlayTree } from "../../../../../../adapters/mount/tree/overlay-tree.ts";
 import type { ByteString } from "../../../../../../kernel/core/base/text.ts";
-import { withSignatureTimes, createInMemoryVersion } from "../../reader/in-memory-version.ts";
+import { withSignatureTimes, createInMemoryVersion } from "../../../client/blocks/in-memory-version.ts";
 
 const top = fs.mkdtempSync(join(tmpdir(), "ciruela-cut-"));
 const { fsyncSync, fdatasyncSync } = fs;

@@ -19,7 +19,7 @@ import {
   withSignatureTimes,
   type FixtureEntry,
   createInMemoryVersion,
-} from "../../reader/in-memory-version.ts";
+} from "../../../client/blocks/in-memory-version.ts";
 
 const SIGNED_MS = 1_700_000_000_000;
 const LATER_MS = SIGNED_MS + 60_000;

@@ -9,7 +9,7 @@ import {
   withSignatureTimes,
   type FixtureEntry,
   createInMemoryVersion,
-} from "../../reader/in-memory-version.ts";
+} from "../../../client/blocks/in-memory-version.ts";
 
 const SIGNED_MS = 1_700_000_000_123;
 const LARGE_FILE = Uint8Array.from({ length: 100_000 }, (_, at) => (at * 7) % 251);

@@ -1,6 +1,6 @@
 /** Tests an upload that is waiting for servers: it must report the cause of each wait and follow membership changes. */
 import { expect, test } from "vitest";
-import { createOutputState, applyReport } from "../../../../../../adapters/cli/output/upload-state.ts";
+import { createOutputState, applyReport } from "../../../../../../adapters/client/report/upload-state.ts";
 import { drawUploads } from "../../../../../../adapters/cli/output/plain/progress-view.ts";
 import { formatMissingServers } from "../../../../../../adapters/cli/output/plain/messages.ts";
 import {

@@ -1,0 +1,174 @@
+/** Runs the kernel's routine for a mount's commit (`kernel/client/update/mount-commit.ts`), and reports its result. */
+import { randomBytes } from "node:crypto";
+import { commitMountChanges, type MountCommitResult } from "../../../../kernel/client/update/mount-commit.ts";
+import type { UpdateNotice } from "../../../../kernel/client/update/routine.ts";
+import { unreachable } from "../../../../kernel/core/base/assert.ts";
+import type { IndexBody } from "../../../../kernel/core/index/builder.ts";
+import type { ImageId } from "../../../../kernel/core/model/ids.ts";
+import type { ByteString } from "../../../../kernel/core/base/text.ts";
+import { type SerialisedIndex, serialiseTree } from "../../../client/local/local-index.ts";
+import { describeRefusedBase } from "../../../client/trust/check-base-signer.ts";
+import { entryPointsOf } from "../../../client/update/cluster-tasks.ts";
+import { replaceExitStatusOf } from "../../../client/update/conditional-replace.ts";
+import { locally, runUpdateRoutine } from "../../../client/update/run-routine.ts";
+import { SYSEXIT } from "../../session/exit-status.ts";
+import { jsonObject } from "../../../client/report/json-schema.ts";
+import { READ_REASONS, type ClientErrorCode, formatReasonText } from "../../../client/report/reason-codes.ts";
+import { formatSuperseded } from "../../output/plain/messages.ts";
+import { printable, quoted, textOfPath } from "../../../client/report/text-formatting.ts";
+import type { ErrorDetails, Reporter } from "../../../client/report/reporter.ts";
+import type { ChangedTree } from "../../../mount/commit/changed-tree.ts";
+import { localRangesIn, withMovedBlocks } from "../../../mount/commit/block-sources.ts";
+import type { Draft } from "../../../mount/commit/draft.ts";
+import type { UploadLog } from "../../../mount/commit/upload-log.ts";
+import type { CommitError, CommitOptions, CommitServers, Replacement } from "./cluster-operations.ts";
+import type { VersionReader } from "../../../client/blocks/version-reader.ts";
+
+const PATHS_MAX = 10; // Maximum number of conflicting paths to list.
+
+export type CommitSource = {
+  /** The mount point, for use in messages. */
+  readonly directory: string;
+  /** A sentence for messages that tells the user where the changes are kept until they are uploaded. */
+  readonly keptMessage: string;
+  /** The mounted version, which supplies the unmodified bytes of partly modified blocks. */
+  readonly version: VersionReader;
+  /** The directory that stores the mount's local changes. */
+  readonly changes: string;
+  readonly draft: Draft;
+  readonly uploadLog: UploadLog;
+  /** Size limit of the local block cache. */
+  readonly cacheBytes: number;
+};
+
+/**
+ * The outcome of a commit. `made` means that the servers have the changes as `image`. Otherwise the changes remain
+ * local.
+ */
+export type CommitOutcome =
+  | { readonly kind: "made"; readonly status: 0; readonly image: ImageId }
+  /** There was nothing to upload. */
+  | { readonly kind: "unchanged"; readonly status: 0 }
+  | { readonly kind: "failed"; readonly status: number };
+
+export async function runCommit(
+  options: CommitOptions,
+  source: CommitSource,
+  changed: ChangedTree & { readonly printed: SerialisedIndex },
+  servers: CommitServers,
+  reporter: Reporter,
+): Promise<CommitOutcome> {
+  const { redo, oldImage, path } = options;
+  const mounted = source.version.index;
+  const replacementOf = (tree: IndexBody, printed: SerialisedIndex): Replacement => ({
+    tree,
+    image: printed.index.image,
+    printed,
+    runs: withMovedBlocks(tree, mounted, changed, localRangesIn(tree, changed)),
+  });
+  const notify = (notice: UpdateNotice): void => {
+    if (notice.kind === "merging")
+      reporter.note(`${formatSuperseded(path, notice.winner)}: reapplying your changes on top of it`);
+    else if (notice.kind === "uploading_again")
+      reporter.note("no more than half of the servers have the changes: uploading them again");
+    else servers.performers.notify?.(notice);
+  };
+  const earlier = await source.uploadLog.read(mounted.image);
+  const routine = commitMountChanges(
+    { entryPoints: entryPointsOf(options), redo, oldImage },
+    {
+      mounted,
+      changed: replacementOf(changed.tree, changed.printed),
+      earlier,
+      mountedAt: source.version.origin.timestamp ?? 0,
+      newAttemptId: () => randomBytes(16).toString("hex"),
+      seal: (tree) => locally(async () => replacementOf(tree, await serialiseTree(tree))),
+      log: source.uploadLog.begin(mounted.image, changed.printed),
+    },
+    servers,
+  );
+  return reportResult(
+    await runUpdateRoutine(routine, { ...servers.performers, notify }),
+    options,
+    source,
+    reporter,
+  );
+}
+
+async function reportResult(
+  result: MountCommitResult<CommitError>,
+  options: CommitOptions,
+  { directory, keptMessage }: CommitSource,
+  reporter: Reporter,
+): Promise<CommitOutcome> {
+  const { path } = options;
+  switch (result.kind) {
+    case "made":
+      return { kind: "made", status: SYSEXIT.ok, image: result.image };
+    case "present":
+      reporter.note(`the servers already have the contents of ${quoted(directory)}: nothing was uploaded`);
+      return { kind: "made", status: SYSEXIT.ok, image: result.image };
+    case "superseded": {
+      const remedy = "to reapply them on top of it, run `ciruela mount commit --redo`";
+      const message = `${formatSuperseded(path, result.by)}: ${keptMessage}; ${remedy}`;
+      return failCommit(reporter, "superseded", message, SYSEXIT.again, { winner: result.by });
+    }
+    case "mismatch": {
+      const message = `${printable(path)}: the current version is ${result.current}, but --old-image expects ${options.oldImage}; ${keptMessage}`;
+      return failCommit(reporter, "superseded", message, SYSEXIT.again, { winner: result.current });
+    }
+    case "revoked": {
+      const { code, message } = await describeRefusedBase(path, result.base, "run `ciruela mount commit`");
+      return failCommit(reporter, code, `${message}; ${keptMessage}`, SYSEXIT.data);
+    }
+    case "conflict":
+      return reportConflict(reporter, path, keptMessage, result.paths);
+    case "unsupported":
+      return failCommit(
+        reporter,
+        "unsupported",
+        `${path}: ${formatReasonText(READ_REASONS.unsupported)}`,
+        SYSEXIT.data,
+      );
+    case "unreadable": {
+      const { code, message, status } = result.failure;
+      return failCommit(reporter, code, `${message}; ${keptMessage}`, status);
+    }
+    case "failed":
+      // The cause of the failure has already been reported.
+      reporter.note(keptMessage, jsonObject("error", { reason: "text_kept", message: keptMessage }));
+      return { kind: "failed", status: replaceExitStatusOf(result.result) };
+    default:
+      return unreachable(result);
+  }
+}
+
+function reportConflict(
+  reporter: Reporter,
+  path: string,
+  keptMessage: string,
+  paths: readonly ByteString[],
+): CommitOutcome {
+  const more = paths.length > PATHS_MAX ? ", ..." : "";
+  const names = paths
+    .slice(0, PATHS_MAX)
+    .map((each) => quoted(textOfPath(each === "" ? ("/" as ByteString) : each)));
+  const description = `another deployment changed the same files or directories: ${names.join(", ")}${more}`;
+  const remedy = "copy these files elsewhere, run `ciruela mount discard` and make your changes again";
+  return failCommit(
+    reporter,
+    "conflict",
+    `${printable(path)}: ${description}; ${keptMessage}. To continue, ${remedy}`,
+    SYSEXIT.data,
+  );
+}
+
+export function failCommit(
+  reporter: Reporter,
+  code: ClientErrorCode,
+  message: string,
+  status: number,
+  more: ErrorDetails = {},
+): CommitOutcome {
+  return { kind: "failed", status: reporter.fail(code, message, status, more) };
+}

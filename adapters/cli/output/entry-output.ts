@@ -1,0 +1,57 @@
+/** Help text and output formatting shared by `ciruela ls`, `cat` and `get`. */
+import type { ReadResult } from "../../../kernel/client/read/reader.ts";
+import type { IndexEntry } from "../../../kernel/core/index/packed.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
+import { type JsonObject, jsonObject } from "../../client/report/json-schema.ts";
+import { originToJson, formatOrigin } from "../../client/report/notices/version-origin.ts";
+import { printable, textOfPath } from "../../client/report/text-formatting.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
+import { lookUpUntrustedSigner } from "../../client/trust/identify-signer.ts";
+import { type TrustPolicy, formatTrustedKeysWarning } from "../../client/trust/trusted-keys.ts";
+
+export const VERIFICATION_REMARK =
+  "The client verifies the index and every block against their hashes. To also require that the version was signed by a key that you trust, pass a file of public keys to --trusted-keys.";
+export const READ_STATUSES = {
+  ...DEFAULT_STATUSES,
+  [SYSEXIT.ok]: "everything was read",
+  [SYSEXIT.data]: "a server sent invalid data, or the version is not signed by a key in `--trusted-keys`",
+  [SYSEXIT.noInput]: "no server has the path, or the file does not exist",
+  [SYSEXIT.again]: "the deadline passed, or the version was replaced while it was being read; try again",
+};
+
+type SuccessfulRead = Extract<ReadResult, { ok: true }>;
+
+export async function printOrigin(
+  reporter: Reporter,
+  { path, port }: { readonly path: VPath; readonly port: number },
+  { index, origin }: SuccessfulRead,
+  trust: TrustPolicy,
+): Promise<void> {
+  const untrusted = await lookUpUntrustedSigner({ path, port }, index.image, origin);
+  const message = origin.signers.length === 0 ? formatTrustedKeysWarning(trust) : null;
+  if (message !== null)
+    reporter.note(message, jsonObject("warning", { reason: "trusted_keys_wrong", message }));
+  reporter.note(
+    formatOrigin(path, index.image, origin, untrusted),
+    jsonObject("image", { path, image: index.image, ...originToJson(origin) }),
+  );
+}
+
+const SIZE_COLUMNS = 12;
+
+export function formatEntryLine(entry: IndexEntry): string {
+  const name = printable(textOfPath(entry.path));
+  if (entry.kind === "directory") return `d ${"".padStart(SIZE_COLUMNS)} ${name}`;
+  if (entry.kind === "link")
+    return `l ${"".padStart(SIZE_COLUMNS)} ${name} -> ${printable(textOfPath(entry.target))}`;
+  return `${entry.executable ? "x" : "f"} ${String(entry.size).padStart(SIZE_COLUMNS)} ${name}`;
+}
+
+export function entryToJson(entry: IndexEntry): JsonObject {
+  const { kind } = entry;
+  const path = textOfPath(entry.path);
+  if (kind === "directory") return jsonObject("entry", { kind, path });
+  if (kind === "link") return jsonObject("entry", { kind, path, target: textOfPath(entry.target) });
+  return jsonObject("entry", { kind, path, size: entry.size, executable: entry.executable });
+}

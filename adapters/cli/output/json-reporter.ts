@@ -1,0 +1,304 @@
+/** The reporter for `--json`, which prints one object per line on stdout. The last object has the type `result`. */
+import { unreachable } from "../../../kernel/core/base/assert.ts";
+import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import { EXIT } from "../session/exit-status.ts";
+import {
+  createOutputState,
+  type OutputState,
+  applyReport,
+  outstandingServersOf,
+  shouldPrintOnce,
+  type UploadStatus,
+} from "../../client/report/upload-state.ts";
+import {
+  type JsonObject,
+  jsonObject,
+  formatJsonLine,
+  type JsonFields,
+  type NestedJsonFields,
+} from "../../client/report/json-schema.ts";
+import { deriveOutcome } from "../../client/report/outcome/derive-outcome.ts";
+import { describeOutcome } from "../../client/report/outcome/describe-outcome.ts";
+import type { Output } from "./sync-writer.ts";
+import {
+  type ClientErrorCode,
+  type WARNING_REASONS,
+  explainUploadReason,
+} from "../../client/report/reason-codes.ts";
+import { formatRescanWarning } from "../../client/report/notices/rescan-warning.ts";
+import { formatVoterWarning, voterWarningCodeOf } from "../../client/report/notices/voter-messages.ts";
+import {
+  formatUploadFailure,
+  formatClockSkewWarning,
+  formatInterruption,
+  formatSlowClockWarning,
+  formatSourceError,
+  formatConnectionFailure,
+} from "./plain/messages.ts";
+import { missingServerToJson, relayToJson } from "../../client/report/notices/server-descriptions.ts";
+import { type ErrorDetails, type Reporter, withFail } from "../../client/report/reporter.ts";
+import { formatMembershipChange, formatWaitingLines } from "./notices/waiting-messages.ts";
+
+export type JsonReporterOptions = {
+  readonly version: string;
+  readonly stdout: Output;
+  readonly progressMs: number;
+  /** If true, the final result object lists the uploads. */
+  readonly uploads: boolean;
+};
+
+export function createJsonReporter({ version, stdout, progressMs, uploads }: JsonReporterOptions): Reporter {
+  const state = createOutputState();
+  let publicKeys: readonly string[] = [];
+  let failure: { readonly reason: string; readonly message: string } | null = null;
+  const emit = (object?: JsonObject | null): void => {
+    if (object) stdout.write(formatJsonLine(object));
+  };
+  const reportError = (reason: string, message: string, details: ErrorDetails = {}) => {
+    failure ??= { reason, message };
+    emit(jsonObject("error", { reason, message, ...details }));
+  };
+  return withFail({
+    progressMs,
+    uploads: state.uploads,
+    keys(keys) {
+      publicKeys = keys;
+    },
+    report(report) {
+      applyReport(state, report);
+      if (report.type === "error")
+        return reportError(report.code, formatSourceError(report), { source: report.source });
+      // These reports are summarised in the final result object instead of being printed separately.
+      if (report.type === "finished" || report.type === "whole" || report.type === "hooks") return;
+      if (report.type === "fetching") return; // `ciruela get` prints its own download progress.
+      if (report.type === "slow_clock" && !shouldPrintOnce(state, report.type)) return;
+      if (report.type === "unreachable" && !shouldPrintOnce(state, `${report.cluster} ${report.host}`))
+        return;
+      if (
+        (report.type === "unguarded" || report.type === "voters") &&
+        !shouldPrintOnce(state, formatVoterWarning(report))
+      )
+        return;
+      emit(reportToJson(report, publicKeys));
+    },
+    data: (_, object) => emit(object),
+    bytes: (_, object) => emit(object?.()),
+    note: (_, object) => emit(object),
+    error: reportError,
+    interrupted: (signal) => reportError("interrupted", formatInterruption(state, signal).join("\n")),
+    result(status, elapsedMs) {
+      // If the command succeeded, leave earlier errors out of the result object. It can succeed despite them, for
+      // example when other servers accepted the upload.
+      const errorFields = status === EXIT.ok ? null : failure;
+      const commits =
+        state.uploads.size > 0 ? { uploads: [...state.uploads.values()].map(uploadToJson) } : {};
+      if (uploads)
+        emit(jsonObject("result", { version, ...buildResult(status, elapsedMs, state), ...errorFields }));
+      else
+        emit(
+          jsonObject("result of reading", {
+            version,
+            status,
+            elapsed_ms: elapsedMs,
+            ...commits,
+            ...errorFields,
+          }),
+        );
+    },
+  });
+}
+
+/** The report types that are printed as a JSON object of their own. */
+type PrintableReport = Exclude<
+  UploaderReport,
+  { type: "error" | "finished" | "fetching" | "hooks" | "whole" }
+>;
+
+function reportToJson(report: PrintableReport, publicKeys: readonly string[]): JsonObject {
+  switch (report.type) {
+    case "scan": {
+      const { source, bytes, bytesTotal, files } = report;
+      return jsonObject("scan", { done: false, source, bytes, bytes_total: bytesTotal, files });
+    }
+    case "rescan": {
+      const reason: keyof typeof WARNING_REASONS = "source_rescanned";
+      return jsonObject("warning", { reason, message: formatRescanWarning(report) });
+    }
+    case "scanned": {
+      const { bytes, closedCount, ...rest } = report;
+      const sizes = { closed_count: closedCount, bytes, bytes_total: bytes };
+      return jsonObject("scan", { done: true, ...rest, ...sizes });
+    }
+    case "progress": {
+      const {
+        bytesTotal,
+        bytesPerSecond: rate,
+        remainingMs,
+        waitingFor,
+        held: percent = null,
+        unmet: _,
+        changedBytes = 0,
+        sentBytes = 0,
+        ...rest
+      } = report;
+      const measured = {
+        bytes_total: bytesTotal,
+        changed_bytes: changedBytes,
+        sent_bytes: sentBytes,
+        percent,
+        bytes_per_second: rate,
+        remaining_ms: remainingMs,
+      };
+      return jsonObject("progress", { ...rest, ...measured, waiting_for: waitingFor });
+    }
+    case "waiting": {
+      const message = formatWaitingLines(report, report.servers).join("\n");
+      return jsonObject("waiting", { ...report, servers: report.servers.map(missingServerToJson), message });
+    }
+    case "membership": {
+      const { machine, address, hostname } = report.server;
+      const message = formatMembershipChange(report);
+      return jsonObject("membership", { ...report, machine_id: machine, address, hostname, message });
+    }
+    case "received": {
+      const { machine, waitingFor, ...rest } = report;
+      return jsonObject("received", { ...rest, machine_id: machine, waiting_for: waitingFor });
+    }
+    case "rejected":
+      return jsonObject("rejected", { ...report, ...adviceFieldsFor(report.reason, publicKeys) });
+    case "aborted": {
+      const { machine, ...rest } = report;
+      const advice = adviceFieldsFor(report.reason, publicKeys);
+      return jsonObject("aborted", { ...rest, machine_id: machine, ...advice });
+    }
+    case "unreachable": {
+      const { cluster, host } = report;
+      const reason: ClientErrorCode = "unreachable";
+      return jsonObject("error", { cluster, host, reason, message: formatConnectionFailure(report) });
+    }
+    case "slow_clock": {
+      const { type: reason, behindMs } = report;
+      return jsonObject("warning", { reason, message: formatSlowClockWarning(report), behind_ms: behindMs });
+    }
+    case "clocks": {
+      const { cluster, path, host, hostname, aheadMs, wall, wrong } = report;
+      const times = { server_time: formatIsoTime(wall + aheadMs), client_time: formatIsoTime(wall), wrong };
+      const reason: keyof typeof WARNING_REASONS = "clocks_differ";
+      const message = formatClockSkewWarning(report);
+      return jsonObject("warning", { reason, message, cluster, path, host, hostname, ...times });
+    }
+    case "unguarded":
+    case "voters": {
+      const { cluster, path, image } = report;
+      const reason: keyof typeof WARNING_REASONS = voterWarningCodeOf(report);
+      const noMajority =
+        report.type === "unguarded"
+          ? report.noMajority
+          : report.notice.kind === "no_majority"
+            ? report.notice
+            : null;
+      const hosts = noMajority === null ? {} : { hosts: noMajority.missing.map(({ name }) => name) };
+      const cause = report.type === "unguarded" ? { cause: report.reason } : {};
+      return jsonObject("warning", {
+        reason,
+        message: formatVoterWarning(report),
+        cluster,
+        path,
+        image,
+        ...cause,
+        ...hosts,
+      });
+    }
+    case "accepted":
+      return jsonObject("accepted", report);
+    case "confirmed":
+      return jsonObject("confirmed", { ...report, ...relayToJson(report) });
+    case "safe":
+      return jsonObject("safe", report);
+    default:
+      return unreachable(report);
+  }
+}
+
+function formatIsoTime(ms: number): string {
+  return new Date(ms).toISOString();
+}
+
+function adviceFieldsFor(
+  reason: string,
+  publicKeys: readonly string[],
+): Pick<JsonFields<"rejected">, "message" | "keys"> {
+  const message = explainUploadReason(reason);
+  return {
+    ...(message === null ? {} : { message }),
+    ...(reason === "signature_mismatch" ? { keys: publicKeys } : {}),
+  };
+}
+
+function buildResult(
+  status: number,
+  elapsedMs: number,
+  state: OutputState,
+): Omit<JsonFields<"result">, "version"> {
+  const uploads = [...state.uploads.values()];
+  const [first] = uploads;
+  const only = uploads.length === 1 && first !== undefined ? first : null;
+  return {
+    ok: status === EXIT.ok,
+    status,
+    partial: status !== EXIT.ok && uploads.some((upload) => upload.finished?.ok === true),
+    elapsed_ms: elapsedMs,
+    bytes: uploads.reduce((sum, { bytes }) => sum + bytes, 0),
+    sent_bytes: uploads.reduce((sum, { sentBytes }) => sum + sentBytes, 0),
+    ...(only === null ? {} : { cluster: only.cluster, path: only.path, image: only.image }),
+    ...(status !== EXIT.ok && only?.finished
+      ? { reason: only.finished.why, message: formatUploadFailure(only) }
+      : {}),
+    uploads: uploads.map(uploadToJson),
+  };
+}
+
+function uploadToJson(upload: UploadStatus): NestedJsonFields<"upload"> {
+  const { cluster, path, image, bytes, accepted, received, confirmed, safe, finished } = upload;
+  return {
+    cluster,
+    path,
+    image,
+    ok: finished?.ok === true,
+    reason: finished?.why ?? "unfinished",
+    ...(finished?.outcome === undefined ? {} : { outcome: finished.outcome.kind }),
+    ...(finished === null ? {} : outcomeToJson(upload)),
+    bytes,
+    bytes_total: upload.bytesTotal,
+    changed_bytes: upload.changedBytes,
+    sent_bytes: upload.sentBytes,
+    accepted,
+    rejected: Object.fromEntries(upload.rejected),
+    aborted: Object.fromEntries(upload.aborted),
+    received,
+    confirmed,
+    ...(upload.relayed.size === 0 ? {} : { relayed: Object.fromEntries(upload.relayed) }),
+    safe,
+    holders: upload.holders.map(({ machine, address, hostname }) => ({
+      machine_id: machine,
+      address,
+      hostname,
+      hooks: upload.hooks.get(machine ?? "") ?? null,
+    })),
+    missing: outstandingServersOf(upload).map(missingServerToJson),
+    servers: finished?.known ?? received.length,
+    elapsed_ms: finished?.elapsedMs ?? null,
+  };
+}
+
+function outcomeToJson(upload: UploadStatus): Partial<NestedJsonFields<"upload">> {
+  const outcome = deriveOutcome(upload);
+  const live = outcome.live.map(({ server: { machine, address, hostname }, image }) => ({
+    machine_id: machine,
+    address,
+    hostname,
+    image,
+  }));
+  const summary = describeOutcome(upload, upload.path, outcome);
+  return { state: outcome.state, cause: outcome.cause, may_go_live: outcome.mayGoLive, live, summary };
+}

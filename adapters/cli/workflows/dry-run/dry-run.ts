@@ -1,0 +1,268 @@
+/**
+ * Implements `ciruela sync --dry-run`: shows what would be uploaded, how much of it is new, which version each server
+ * has, and which files would be added, changed and removed.
+ */
+import { differencesBetween } from "../../../../kernel/core/index/trees/difference.ts";
+import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../../kernel/core/index/packed.ts";
+import {
+  fileCount,
+  hashOfBlock,
+  kindOf,
+  locateBlock,
+  pathOf,
+  sizeOf,
+} from "../../../../kernel/core/index/accessors.ts";
+import { type ClusterJob, SOURCE_EMPTY, type UploadJob } from "../../../../kernel/client/upload/uploader.ts";
+import { discoverSigningKeys, findKeyErrors } from "../../../crypto/ssh-keys/key-discovery.ts";
+import { readPipes } from "../../../crypto/ssh-keys/piped-keys.ts";
+import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
+import type { CanaryStep } from "../../../client/input/canary-steps.ts";
+import type { ClusterOptions } from "../../args/options.ts";
+import { pluralise } from "../../../plural.ts";
+import { EXIT } from "../../session/exit-status.ts";
+import { scanDirectoryIndex } from "../../../client/local/local-index.ts";
+import { excludingStorage, type ExclusionOptions } from "../../../client/local/source-exclusions.ts";
+import { jsonObject } from "../../../client/report/json-schema.ts";
+import { formatReadError, readSourceOf, readImage } from "../../../client/read/read-image.ts";
+import {
+  changesBetween,
+  changeTotalsOf,
+  type EntryChange,
+  entryChangeToJson,
+  formatChangeTotals,
+  formatEntryChange,
+} from "../../../client/read/version-diff.ts";
+import { NO_TRUST } from "../../../client/trust/trusted-keys.ts";
+import { formatServerName } from "../../../client/report/notices/server-descriptions.ts";
+import { formatUploadName } from "../../output/plain/messages.ts";
+import { renderSyncPreview } from "../../output/terminal/sync-preview.ts";
+import { formatBytes, quoted } from "../../../client/report/text-formatting.ts";
+import { unreachableAdvice, describeDenial } from "../../../client/connection/auth-failures.ts";
+import type { Reporter } from "../../../client/report/reporter.ts";
+import {
+  type ExecutableOptions,
+  markIndex,
+  planUploadExecutables,
+} from "../../../client/upload/plan-executables.ts";
+import { examineCluster } from "../doctor/examine-cluster.ts";
+import { predictFailure } from "./predict-failure.ts";
+
+const READ_TIMEOUT_MS = 30_000;
+
+type SyncCommand = ClusterOptions &
+  ExclusionOptions &
+  ExecutableOptions & {
+    readonly uploads: readonly UploadJob[];
+    readonly allowEmpty: boolean;
+    readonly canary: readonly CanaryStep[] | null;
+  };
+
+/** `keys` is empty unless every key could be loaded without a passphrase. */
+type UserKeys = { readonly keys: readonly SigningKey[]; readonly isUnusable: boolean };
+
+/** Previews every upload without sending it, and returns an exit status with the same meaning as for a real upload. */
+export async function previewSync(command: SyncCommand, reporter: Reporter): Promise<number> {
+  const userKeys = await loadKeys(command, reporter);
+  const marker = await planUploadExecutables(command.uploads, command, reporter);
+  if (!marker.ok) return reporter.fail(marker.code, marker.detail, EXIT.upload);
+  let status: number = EXIT.ok;
+  const indexes = new Map<string, PackedIndex>();
+  for (const job of command.uploads) {
+    const known = indexes.get(job.source);
+    const index =
+      known === undefined
+        ? await scanDirectoryIndex(job.source, reporter, excludingStorage(command, reporter))
+        : null;
+    if (index?.ok === false) return reporter.fail("source", index.detail, EXIT.destination);
+    const sourceIndex = index === null ? known : await markIndex(marker.value, job.source, index.value);
+    if (sourceIndex === undefined) continue;
+    indexes.set(job.source, sourceIndex);
+    for (const cluster of command.clusters) {
+      if (await previewUpload(command, job, cluster, sourceIndex, userKeys, reporter)) continue;
+      const uploadName = formatUploadName({ cluster: cluster.name, path: job.path });
+      const advice = unreachableAdvice("check the host and port");
+      status = reporter.fail("unreachable", `${uploadName}: no server responded: ${advice}`, EXIT.upload);
+    }
+  }
+  return status;
+}
+
+/** Warns about key problems that would make the real upload fail. A dry run needs no key, so it continues. */
+async function loadKeys(
+  { identityFiles, identityVariables }: SyncCommand,
+  reporter: Reporter,
+): Promise<UserKeys> {
+  await readPipes(identityFiles);
+  const choice = { files: identityFiles, variables: identityVariables };
+  const { keys, problems } = await discoverSigningKeys(choice, process.env, () => null);
+  if (problems.length === 0) return { keys, isUnusable: false };
+  const errors = await findKeyErrors(choice, process.env);
+  for (const problem of errors) {
+    const message = `the upload would fail: ${problem}`;
+    reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "unusable_key", message }));
+  }
+  return { keys: [], isUnusable: errors.length > 0 };
+}
+
+/** Prints the preview of one upload to one cluster. Returns false if no server responded. */
+async function previewUpload(
+  command: SyncCommand,
+  job: UploadJob,
+  cluster: ClusterJob,
+  index: PackedIndex,
+  { keys, isUnusable }: UserKeys,
+  reporter: Reporter,
+): Promise<boolean> {
+  const { path, source, mode } = job;
+  const { name } = cluster;
+  const from = readSourceOf(command, READ_TIMEOUT_MS, cluster);
+  const facts = await examineCluster(path, from, false);
+  const servers = facts.servers.map(({ survey }) => survey);
+  const currentRead = await readImage(path, { kind: "index" }, from, NO_TRUST);
+  const old = currentRead.ok ? currentRead.index : null;
+  const counts = countEntries(index);
+  const newBytes = countNewBytes(index, old);
+  const changed = old === null ? null : differencesBetween(old, index).length;
+  const uploadName = formatUploadName({ cluster: name, path });
+  const needsAllowEmpty =
+    mode === "replace" &&
+    !command.allowEmpty &&
+    fileCount(index) === 0 &&
+    (old === null ? 0 : fileCount(old)) > 0;
+  // A server that denies read access still counts as reachable, because the user's key may be allowed to upload.
+  const hasResponded = servers.some(({ answered, denial }) => answered || denial === "may_not_read");
+  const isKnown = currentRead.ok || currentRead.code === "nothing_there";
+  if (hasResponded && !isKnown)
+    reporter.note(
+      `warning: cannot list the files that would change: ${formatReadError(uploadName, currentRead)}`,
+    );
+  const obstacle = isKnown ? findObstacle(job, index, old) : null;
+  const code = mode === "append" ? "already_exists" : "replace_doesnt_match_index";
+  const conflict = obstacle === null || mode === "append_weak" ? null : { code, detail: obstacle };
+  const failure = (await predictFailure(command, job, facts, keys, reporter)) ?? conflict;
+  if (failure !== null) {
+    const message = `the upload would fail: ${failure.detail}`;
+    const fields = { reason: "would_fail", cause: failure.code, message, cluster: name, path };
+    reporter.note(`warning: ${message}`, jsonObject("warning", fields));
+  }
+  const failureCode = failure?.code ?? (isUnusable ? "keys" : null);
+  const failureText =
+    failureCode === null
+      ? null
+      : failure !== null && failure === conflict
+        ? obstacle
+        : `the upload would fail (${failureCode})`;
+  const changes = !isKnown ? null : obstacle === null ? listChanges(index, old) : [];
+  const changeLines = (changes ?? []).map(formatEntryChange);
+  const totals = changes === null ? null : formatChangeTotals(changeTotalsOf(changes));
+  if (reporter.terminal !== undefined) {
+    const label = reporter.terminal.labelOf({ cluster: name, path });
+    const sizes = { files: counts.files, bytes: index.totalBytes, newBytes };
+    const preview = { ...sizes, source, label, image: index.image, needsAllowEmpty, servers };
+    if (hasResponded)
+      reporter.terminal.conclude(
+        renderSyncPreview({ ...preview, obstacle: failureText ?? obstacle, changeLines, totals }),
+      );
+    return hasResponded;
+  }
+  const refusal = needsAllowEmpty
+    ? "; the source has no files but the current version does, so the upload needs --allow-empty"
+    : failure === null
+      ? ""
+      : `; ${failureText}`;
+  const files = `${pluralise(counts.files, "file")}, ${formatBytes(index.totalBytes)}, ${formatBytes(newBytes)} of it new${refusal}`;
+  const line = `${uploadName}: would ${mode === "replace" ? "replace the current version with" : "deploy"} ${quoted(source)}: ${files}`;
+  const object = jsonObject("dry_run of sync", {
+    cluster: name,
+    path,
+    source,
+    mode,
+    image: index.image,
+    ...counts,
+    ...(needsAllowEmpty ? { reason: SOURCE_EMPTY } : {}),
+    bytes: index.totalBytes,
+    new_bytes: newBytes,
+    present: old?.image ?? null,
+    entries_changed: changed,
+    ...(changes === null ? {} : { changes: changes.map(entryChangeToJson) }),
+    hosts: servers.map(({ address, hostname, answered, denial, holdings }) => ({
+      address,
+      hostname,
+      answered: answered || denial === "may_not_read",
+      image: holdings[0]?.image ?? null,
+      state: holdings[0]?.state ?? null,
+    })),
+  });
+  reporter.data(line, object);
+  for (const server of servers) {
+    const [holding] = server.holdings;
+    const state = !server.answered
+      ? server.denial === null
+        ? "unreachable"
+        : describeDenial(server.denial)
+      : holding === undefined
+        ? "has no version at this path"
+        : `has ${holding.image}`;
+    reporter.data(
+      `  ${formatServerName(server)}  ${holding?.image === index.image ? "already has this version" : state}`,
+      null,
+    );
+  }
+  for (const each of changeLines) reporter.data(each, null);
+  const outcome = failureText ?? (totals === null ? null : (obstacle ?? totals));
+  if (outcome !== null) reporter.note(`${uploadName}: ${outcome}; nothing was changed`);
+  return hasResponded;
+}
+
+/** Explains why the servers would keep their current version, or returns null if the upload may replace it. */
+function findObstacle(
+  { mode, oldImage }: UploadJob,
+  index: PackedIndex,
+  old: PackedIndex | null,
+): string | null {
+  if (old?.image === index.image) return null;
+  if (mode !== "replace")
+    return old === null
+      ? null
+      : `the path already has another version, which ${mode === "append" ? "--append" : "--append-weak"} does not replace`;
+  return oldImage === null || oldImage === old?.image ? null : "the current version is not the expected one";
+}
+
+/** Lists the changes to the current version. Removals come last, where a long list cannot hide them. */
+function listChanges(index: PackedIndex, old: PackedIndex | null): readonly EntryChange[] {
+  if (old !== null)
+    return changesBetween(old, index).toSorted(
+      (a, b) => Number(a.kind === "missing") - Number(b.kind === "missing"),
+    );
+  const entries = Array.from({ length: index.entryCount }, (_, at): EntryChange => {
+    const isFile = kindOf(index, at) !== KIND_DIRECTORY && kindOf(index, at) !== KIND_LINK;
+    return { kind: "extra", path: pathOf(index, at), before: null, after: isFile ? sizeOf(index, at) : null };
+  });
+  return entries.filter(({ path }) => path !== "/");
+}
+
+function countEntries(index: PackedIndex): { files: number; directories: number; links: number } {
+  const counts = { files: 0, directories: 0, links: 0 };
+  for (let at = 0; at < index.entryCount; at++) {
+    const kind = kindOf(index, at);
+    if (kind === KIND_DIRECTORY) counts.directories += 1;
+    else if (kind === KIND_LINK) counts.links += 1;
+    else counts.files += 1;
+  }
+  return counts;
+}
+
+/** Returns the total size of the distinct blocks that the current image does not have. */
+function countNewBytes(index: PackedIndex, old: PackedIndex | null): number {
+  const known = new Set<string>();
+  for (let block = 0; block < (old?.blockCount ?? 0); block++)
+    if (old !== null) known.add(hashOfBlock(old, block));
+  let bytes = 0;
+  for (let block = 0; block < index.blockCount; block++) {
+    const hash = hashOfBlock(index, block);
+    if (known.has(hash)) continue;
+    known.add(hash);
+    bytes += locateBlock(index, block).length;
+  }
+  return bytes;
+}

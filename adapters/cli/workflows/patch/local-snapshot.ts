@@ -1,0 +1,137 @@
+/**
+ * Detects changes to the local files that `patch` and `put-file` copy to a temporary directory, so that the copies form
+ * a consistent snapshot.
+ *
+ * The files may be anywhere and may be reached through symbolic links, so the kernel's scan of a single root does not
+ * cover them. The rules are those of `kernel/storage/source/verify-source.ts`: stat each entry before reading it, and check
+ * all entries again after the last copy.
+ */
+import * as fs from "node:fs";
+import { setTimeout } from "node:timers/promises";
+import { rescanDelayMs, SCANS_MAX, settleMs } from "../../../../kernel/storage/source/source-scan.ts";
+import { settledAtMs } from "../../../../kernel/storage/source/stat-fingerprints.ts";
+import { byteString, compareBytes } from "../../../../kernel/core/base/text.ts";
+import { LOCAL_FILE_SYSTEM_TYPES } from "../../../disk/linux/file-system-types.ts";
+import { closeQuietly, errnoOf } from "../../../process/io/os-error.ts";
+import { formatSourceError } from "../../output/plain/messages.ts";
+import { textOfPath } from "../../../client/report/text-formatting.ts";
+import type { Reporter } from "../../../client/report/reporter.ts";
+
+export type LocalEntry = {
+  readonly file: Buffer;
+  /** True if the user specified this path explicitly, in which case a symbolic link is followed. */
+  readonly isNamed: boolean;
+  readonly stats: fs.Stats;
+  /**
+   * True if the entry changed so recently that another write might not update its timestamps (see
+   * `kernel/storage/source/stat-fingerprints.ts`).
+   */
+  readonly isRacy: boolean;
+  /** For a directory, the names of its entries in byte order. */
+  readonly names: readonly Buffer[];
+};
+
+const COMPARE_BYTES = 1024 * 1024;
+const EXECUTABLE_BIT = 0o100;
+
+export function observeLocalEntry(file: Buffer, isNamed: boolean): LocalEntry {
+  const nowMs = Date.now();
+  const stats = isNamed ? fs.statSync(file) : fs.lstatSync(file);
+  const names = stats.isDirectory() ? namesIn(file) : [];
+  return { file, isNamed, stats, isRacy: settledAtMs(stats.ctimeMs) > nowMs, names };
+}
+
+/** Returns true if the error means that a previously seen entry was removed or changed its type. */
+export function isMissingEntryError(error: unknown): boolean {
+  return ["ENOENT", "ENOTDIR"].includes(errnoOf(error));
+}
+
+/**
+ * Returns true if the entry has changed since it was observed. `copy` is the staged copy of a file or link, if there is
+ * one.
+ */
+export function hasLocalEntryChanged(entry: LocalEntry, copy?: fs.PathLike): boolean {
+  try {
+    return !isUnchanged(entry, copy);
+  } catch (error) {
+    if (isMissingEntryError(error)) return true;
+    throw error;
+  }
+}
+
+function isUnchanged(
+  { file, isNamed, stats: before, isRacy, names }: LocalEntry,
+  copy?: fs.PathLike,
+): boolean {
+  const now = isNamed ? fs.statSync(file) : fs.lstatSync(file);
+  const modeBits = fs.constants.S_IFMT | EXECUTABLE_BIT;
+  if (now.dev !== before.dev || now.ino !== before.ino || (now.mode & modeBits) !== (before.mode & modeBits))
+    return false;
+  const isUnmodified = now.mtimeMs === before.mtimeMs && now.size === before.size;
+  if (isUnmodified && now.ctimeMs === before.ctimeMs && !isRacy) return true;
+  if (now.isDirectory()) {
+    // Some FUSE file systems report the current time as the mtime of every directory.
+    if (!isUnmodified && LOCAL_FILE_SYSTEM_TYPES.has(fs.statfsSync(file).type)) return false;
+    const listed = namesIn(file);
+    return listed.length === names.length && names.every((name, at) => listed[at]?.equals(name));
+  }
+  if (!isUnmodified || copy === undefined) return isUnmodified;
+  if (now.isSymbolicLink()) return fs.readlinkSync(file, "buffer").equals(fs.readlinkSync(copy, "buffer"));
+  // Files in /proc and /sys report a wrong size and may differ on every read, so their contents are not compared.
+  const isGenerated = now.blocks === 0 && fs.statSync(copy).size !== now.size;
+  return isGenerated || hasEqualContent(file, copy);
+}
+
+function namesIn(directory: Buffer): readonly Buffer[] {
+  return fs.readdirSync(directory, { encoding: "buffer" }).toSorted(compareBytes);
+}
+
+function hasEqualContent(file: fs.PathLike, copy: fs.PathLike): boolean {
+  const fds: number[] = [];
+  try {
+    for (const each of [file, copy]) fds.push(fs.openSync(each, "r"));
+    for (;;) {
+      const [original, copied] = fds.map(readChunk);
+      if (original === undefined || copied === undefined || !original.equals(copied)) return false;
+      if (original.length === 0) return true;
+    }
+  } finally {
+    for (const fd of fds) closeQuietly(fd);
+  }
+}
+
+const chunks: Buffer[] = [];
+
+/**
+ * Reads the next chunk of a file into the reusable buffer number `slot`. The next call with the same `slot` overwrites
+ * the result.
+ */
+function readChunk(fd: number, slot: number): Buffer {
+  const chunk = (chunks[slot] ??= Buffer.alloc(COMPARE_BYTES));
+  let length = 0;
+  for (let count = 1; count > 0 && length < chunk.length; length += count)
+    count = fs.readSync(fd, chunk, length, chunk.length - length, null);
+  return chunk.subarray(0, length);
+}
+
+/**
+ * Waits between copying the local files and checking them for changes, so that their timestamps can be trusted. There
+ * is no wait on the first attempt.
+ */
+export async function awaitSettling(attempt: number): Promise<void> {
+  const delayMs = settleMs(attempt);
+  if (delayMs > 0) await setTimeout(delayMs);
+}
+
+/**
+ * Handles a file that changed during an attempt: warns, waits, and returns null so that the caller retries. After the
+ * last attempt, returns an error message instead.
+ */
+export async function awaitRescan(file: Buffer, attempt: number, reporter: Reporter): Promise<string | null> {
+  const source = textOfPath(byteString(file));
+  const delayMs = rescanDelayMs(attempt);
+  if (delayMs === null) return formatSourceError({ source, code: "source_changed", detail: source });
+  reporter.report({ type: "rescan", source, file: "/", attempt: attempt + 1, attempts: SCANS_MAX });
+  await setTimeout(delayMs);
+  return null;
+}

@@ -1,0 +1,107 @@
+/**
+ * Applies exclusions to the directories of `ciruela patch --put`, which the client walks itself rather than through the
+ * kernel's scan. The rules and the warnings are those of `sync`.
+ */
+import { lstatSync, readlinkSync } from "node:fs";
+import { join } from "node:path";
+import { type ByteString, byteString } from "../../../../kernel/core/base/text.ts";
+import { createExclusions, IGNORE_FILE_NAME } from "../../../../kernel/storage/source/exclusions.ts";
+import type { TreeEntry } from "../../../../kernel/storage/source/link-resolution.ts";
+import { imageLinkTarget } from "../../../disk/portable/local-paths.ts";
+import type { Reporter } from "../../../client/report/reporter.ts";
+import { quoted } from "../../../client/report/text-formatting.ts";
+import { precompose } from "../../../client/local/precompose.ts";
+import type { SourceEntry } from "../../../client/local/sensitive-files.ts";
+import {
+  createExclusionReporter,
+  type ExclusionOptions,
+  loadExclusionRules,
+  readIgnoreFile,
+} from "../../../client/local/source-exclusions.ts";
+import type { ListedEntry } from "../../../client/local/source-listing.ts";
+import { tryOr } from "../../../process/io/os-error.ts";
+
+export class IgnoreFileError extends Error {}
+
+export type TreeFilter = {
+  /** Returns the names in a directory that are not excluded. Call it for a directory before its subdirectories. */
+  includedNames(directory: Buffer, names: readonly Buffer[]): readonly Buffer[];
+  /** Prints the warnings and, in a dry run, the excluded entries. */
+  finish(): void;
+};
+/**
+ * The factory and its filters throw `IgnoreFileError` if an ignore file cannot be used.
+ *
+ * @param destination the directory's path within the version, or empty for its root
+ */
+export type TreeFilterFactory = (root: Buffer, destination: ByteString) => TreeFilter;
+
+const SLASH = Buffer.from("/");
+
+export function createTreeFilters(options: ExclusionOptions, reporter: Reporter): TreeFilterFactory {
+  const report = createExclusionReporter(options, reporter);
+  return (root, destination) => {
+    const source = root.toString();
+    const rules = loadExclusionRules(source, options);
+    if (!rules.ok) throw new IgnoreFileError(rules.detail);
+    const exclusions = createExclusions(rules.value, precompose);
+    const excluded: ByteString[] = [];
+    const suspects: SourceEntry[] = [];
+    const entries: ListedEntry[] = [];
+    const links: ByteString[] = [];
+    const tree = new Map<string, TreeEntry>();
+    return {
+      includedNames(directory, names) {
+        const prefix = `${byteString(directory.subarray(root.length))}/` as ByteString;
+        if (names.some((name) => byteString(name) === IGNORE_FILE_NAME)) {
+          const patterns = readIgnoreFile(join(directory.toString(), IGNORE_FILE_NAME));
+          if (!patterns.ok) throw new IgnoreFileError(patterns.detail);
+          // The name is listed, so a missing file means that the directory's name is not UTF-8, or a concurrent change.
+          if (patterns.value === null)
+            throw new IgnoreFileError(
+              `${IGNORE_FILE_NAME} cannot be read in ${quoted(directory.toString())}: try again, or rename the directory`,
+            );
+          exclusions.addFile(prefix, patterns.value);
+        }
+        const filter = exclusions.filterIn(prefix);
+        return names.filter((bytes) => {
+          const file = Buffer.concat([directory, SLASH, bytes]);
+          const stats = lstatSync(file, { throwIfNoEntry: false });
+          const [name, isDirectory] = [byteString(bytes), stats?.isDirectory() === true];
+          const path = (prefix + name) as ByteString;
+          if (filter?.(name, isDirectory) === "excluded") {
+            excluded.push(isDirectory ? (`${path}/` as ByteString) : path);
+            return false;
+          }
+          entries.push({ directory: prefix, name, isDirectory });
+          if (isDirectory || stats?.isFile() === true) {
+            suspects.push({ path, size: isDirectory ? null : (stats?.size ?? 0) });
+            tree.set(path, { kind: isDirectory ? "directory" : "file" });
+          } else if (stats?.isSymbolicLink() === true) {
+            links.push(path);
+            tree.set(path, { kind: "link", target: readTarget(file) });
+          }
+          return true;
+        });
+      },
+      finish() {
+        const hasFiles = suspects.some(({ size }) => size !== null);
+        const listing = { entries: () => entries, links, lookup: (path: string) => tree.get(path) ?? null };
+        report({
+          source,
+          prefix: destination,
+          rules: exclusions.rules,
+          excluded,
+          listing,
+          suspects,
+          hasFiles,
+        });
+      },
+    };
+  };
+}
+
+function readTarget(link: Buffer): string {
+  // This fails if the link has just changed, which causes a rescan.
+  return tryOr("", () => imageLinkTarget(readlinkSync(link, "latin1") as ByteString));
+}

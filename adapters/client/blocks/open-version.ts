@@ -1,0 +1,132 @@
+/**
+ * Opens a version of a directory, and runs a reader that fetches its blocks from the servers until the version is
+ * closed.
+ */
+import { randomBytes } from "node:crypto";
+import {
+  createReader,
+  openedIndexOf,
+  readResultOf,
+  step,
+  wakeAt,
+  type VersionRank,
+  type ReadErrorCode,
+} from "../../../kernel/client/read/reader.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { type Result, okResult } from "../../../kernel/core/base/result.ts";
+import { runClientMachine } from "../connection/client-driver.ts";
+import { openIndexCache } from "../local/index-cache.ts";
+import { type ReadSource, refineReadFailure, withSignerDetail } from "../read/read-image.ts";
+import type { TrustPolicy } from "../trust/trusted-keys.ts";
+import { authFailureAt } from "../connection/auth-failures.ts";
+import { now } from "../../runtime/clock.ts";
+import { acquireBlockCache } from "./cache/block-cache.ts";
+import { type RequestBlocks, type BlockStore, createBlockStore } from "./block-store.ts";
+import type { VersionReader } from "./version-reader.ts";
+
+export type OpenVersionOptions = {
+  /** Time limit for fetching one block from the servers. */
+  readonly deadlineMs?: number;
+  /**
+   * The index of the version, if we already have it. The version then opens immediately, and servers are only needed
+   * for blocks.
+   */
+  readonly text?: Uint8Array;
+  /**
+   * Whether to request file modification times from a server. A `VersionRank` requests them unless the server has exactly that
+   * version.
+   */
+  readonly times?: boolean | VersionRank;
+  /** Size limit of the local disk cache. If omitted, no blocks are cached on disk. */
+  readonly cacheBytes?: number;
+};
+
+const BLOCK_TIMEOUT_MS = 30_000;
+
+/**
+ * @param from if its `version` is set, opens that current or retained version. The image ID identifies the content, so
+ *   no signature is required.
+ */
+export async function openVersion(
+  path: VPath,
+  from: ReadSource,
+  trust: TrustPolicy,
+  options: OpenVersionOptions = {},
+): Promise<Result<VersionReader, ReadErrorCode>> {
+  const { entryPoints, deadlineMs, port, features, asksOthers = true, version = null } = from;
+  const usesCache = options.text === undefined && (options.cacheBytes ?? 0) > 0;
+  const { last, storage } = await openIndexCache(path, usesCache);
+  const config = {
+    ...last,
+    path,
+    version,
+    wanted: {
+      kind: "blocks",
+      blockMs: options.deadlineMs ?? BLOCK_TIMEOUT_MS,
+      times: options.times ?? false,
+      ...(options.text === undefined ? {} : { text: options.text }),
+    },
+    entryPoints,
+    deadlineMs,
+    ...trust,
+    mustBeSigned: trust.mustBeSigned && version === null,
+    asksOthers,
+    features,
+  } as const;
+  const startedAt = performance.now();
+  const state = createReader(config, randomBytes(16).toString("hex"), now());
+  const stop = new AbortController();
+  const cache = await acquireBlockCache(options.cacheBytes ?? 0);
+  let store: BlockStore | null = null;
+  const close = (): void => {
+    store?.close();
+    void cache?.close();
+  };
+  const opened = await new Promise<VersionReader | null>((done, failed) => {
+    const ended = runClientMachine(
+      { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
+      {
+        port,
+        features,
+        storage,
+        keys: [],
+        report: () => {},
+        stop: stop.signal,
+        taker: { take: (block, given) => store?.deliver(block, given) },
+        ready(feed) {
+          const found = openedIndexOf(state);
+          if (found === null) return;
+          const { index } = found;
+          const requestBlocks: RequestBlocks = (first, count, isAhead) =>
+            feed({ kind: "want_blocks", first, count, isAhead });
+          const blocks = createBlockStore(index, cache, requestBlocks, () => {
+            const known = state.blockSources?.known ?? [];
+            const refusing = known.filter((address) => authFailureAt(address) === "key_not_allowed");
+            if (refusing.length > 0 && refusing.length === known.length) return "all";
+            // Return "some" only if the first server rejects our key. It accepted the key when it sent the index,
+            // whereas the other servers may never have listed that key.
+            return refusing.length > 0 && refusing[0] === known[0] ? "some" : "none";
+          });
+          store = blocks;
+          done({ ...found, read: (...range) => blocks.read(...range), close: () => stop.abort() });
+        },
+      },
+    );
+    ended.then(
+      () => {
+        close();
+        done(null);
+      },
+      (error: unknown) => {
+        close();
+        if (store === null) return failed(error);
+        throw error; // This is a bug, or the user's keys are no longer available.
+      },
+    );
+  });
+  if (opened !== null) return okResult(opened);
+  const reading = readResultOf(state);
+  const failure = reading?.ok === false ? reading : ({ ok: false, code: "unreachable", detail: "" } as const);
+  if (failure.code === "not_signed") return withSignerDetail(failure, path, from, trust);
+  return (await refineReadFailure(failure, startedAt)) ?? openVersion(path, from, trust, options);
+}

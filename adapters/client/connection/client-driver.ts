@@ -1,0 +1,133 @@
+/**
+ * Runs a client state machine against real sockets and disks until it stops.
+ *
+ * Commands import this module lazily, because `--help` needs neither sockets nor native code. They import it before
+ * they create the state machine, so that the loading time does not count against its deadline.
+ */
+import { assert } from "../../../kernel/core/base/assert.ts";
+import {
+  createSurvey,
+  step,
+  type SurveyConfig,
+  type SurveyState,
+  wakeAt,
+} from "../../../kernel/client/survey/survey.ts";
+import { LIST_PAGE_BYTES_MAX } from "../../../kernel/boundary/status/status-page-parser.ts";
+import type { Features } from "../../../kernel/core/features/feature.ts";
+import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import { currentClusterAccess } from "./cluster-access.ts";
+import { createClock, now } from "../../runtime/clock.ts";
+import { createDigester } from "../../crypto/primitives/digester.ts";
+import { createCompressor } from "../../net/compression/brotli.ts";
+import { createDriver, type Driver } from "../../runtime/driver.ts";
+import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import { createKeySigner } from "../../crypto/ssh-keys/key-signer.ts";
+import { createHostResolver } from "../../net/dns/host-lookup.ts";
+import { createPageClient, type PageClientOptions } from "../../net/http/page-client.ts";
+import type { Machine, Storage, BlockSink } from "../../runtime/ports.ts";
+import { createVerifier } from "../../crypto/primitives/signature-verifier.ts";
+import { createWebSocketLinks } from "../../net/websocket/transport.ts";
+import { createSourceStorage } from "../local/source-storage.ts";
+
+export type ClientDriverOptions = {
+  /** The default port, for hosts that are given without one. */
+  readonly port: number;
+  /** The protocol extensions that the client supports in addition to the 0.6.12 protocol. */
+  readonly features: Features;
+  readonly storage: Storage;
+  readonly keys: readonly SigningKey[];
+  readonly report: (report: UploaderReport) => void;
+  /** Stops the state machine early when aborted. */
+  readonly stop?: AbortSignal;
+  /**
+   * Used only by mounts. Called once the state machine accepts block requests, with the function that submits them. The
+   * fetched blocks go to `taker`.
+   */
+  readonly ready?: (feed: Driver["feed"]) => void;
+  readonly taker?: BlockSink;
+  readonly pages?: Pick<PageClientOptions, "onForbidden" | "pageMs" | "onTimeout">;
+};
+
+export async function runClientMachine(
+  machine: Machine,
+  { port, features, storage, keys, report, stop, ready, taker, pages }: ClientDriverOptions,
+): Promise<void> {
+  const clock = createClock();
+  const digester = await createDigester();
+  const access = currentClusterAccess();
+  const dialler = access === null ? {} : { dialler: access.dialler };
+  const names = createHostResolver({ port });
+  let driver: Driver | null = null;
+  const requestStop = (): void => driver?.feed({ kind: "stop" });
+  const links = createWebSocketLinks({
+    localHost: "0.0.0.0",
+    features,
+    ...dialler,
+    events: {
+      open: (conn, address, side, offer) => driver?.feed({ kind: "conn_open", conn, address, side, offer }),
+      arriving: (conn) => driver?.feed({ kind: "arriving", conn }),
+      frame: (conn, bytes) => driver?.feed({ kind: "frame", conn, bytes }),
+      closed: (conn, why) => driver?.feed({ kind: "conn_closed", conn, why }),
+    },
+  });
+  try {
+    await new Promise<void>((stopped, reject) => {
+      access?.onFailure(reject);
+      driver = createDriver(machine, {
+        clock,
+        links,
+        storage,
+        digester,
+        compressor: createCompressor(),
+        names: access?.wrapResolver(names) ?? names,
+        signer: {
+          sign: (payloads, done) => void signAll(keys, payloads).then(done, reject),
+        },
+        reporter: { report },
+        tracer: { trace: () => {} },
+        ...(taker === undefined ? {} : { taker }),
+        ready: () => ready?.((event) => driver?.feed(event)),
+        stopped,
+        verifier: createVerifier(),
+        pages: createPageClient({
+          localHost: "0.0.0.0",
+          bytesMax: LIST_PAGE_BYTES_MAX,
+          ...pages,
+          ...dialler,
+        }),
+        datagrams: { send: () => assert(false, "only servers send datagrams") },
+      });
+      stop?.addEventListener("abort", requestStop);
+      driver.feed({ kind: "wake" });
+    });
+  } finally {
+    stop?.removeEventListener("abort", requestStop);
+    driver = null;
+    links.closeAll();
+    clock.close();
+  }
+}
+
+export async function runSurveyMachine(
+  config: SurveyConfig,
+  port: number,
+  pages: ClientDriverOptions["pages"] = {},
+): Promise<SurveyState> {
+  const state = createSurvey(config, now());
+  await runClientMachine(
+    { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
+    { port, features: [], storage: await createSourceStorage(1), keys: [], report: () => {}, pages },
+  );
+  return state;
+}
+
+async function signAll(
+  keys: readonly SigningKey[],
+  payloads: readonly Uint8Array[],
+): Promise<readonly (readonly Uint8Array[])[]> {
+  const signer = createKeySigner((warning) => currentClusterAccess()?.warn(warning));
+  const all: Uint8Array[][] = [];
+  for (const payload of payloads)
+    all.push((await signer.sign(keys, payload)).map(({ signature }) => signature));
+  return all;
+}

@@ -1,0 +1,81 @@
+/**
+ * Locates and maintains the client's cache files, which store the block hashes of each source directory for its next
+ * upload.
+ *
+ * The files are in `ciruela` under the user's cache directory. They only save time, so all errors here are ignored.
+ */
+import { createHash } from "node:crypto";
+import { mkdirSync, rmSync, lutimesSync } from "node:fs";
+import { homedir } from "node:os";
+import { dirname, isAbsolute, join, resolve } from "node:path";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import type { FileName, RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { type ScanCacheLocation, SCAN_CACHE_SUFFIX } from "../../../kernel/storage/source/digest-cache.ts";
+import { cacheDirectoryOf } from "../../process/user-directories.ts";
+import { tryOr } from "../../process/io/os-error.ts";
+
+/** Returns ciruela's cache directory, or null if the user has no cache directory. */
+export function clientCacheDirectory(): string | null {
+  try {
+    const { env } = process;
+    const directory = cacheDirectoryOf(env) ?? cacheDirectoryOf({ HOME: homedir() });
+    return directory !== null && isAbsolute(directory) ? directory : null;
+  } catch {
+    return null; // HOME is unset and the user has no passwd entry.
+  }
+}
+
+/** Returns the cache file for a source directory, or null if the user has no cache directory. */
+export function scanCacheFileOf(source: RootName): ScanCacheLocation | null {
+  return tryOr(null, () => cacheFileFor(resolve(source))); // The working directory may have been removed.
+}
+
+/**
+ * Returns the cache file for the last index of a virtual path. All clusters share it, since another cluster's index
+ * only makes the delta larger.
+ */
+export function indexCacheFileOf(path: VPath): ScanCacheLocation | null {
+  return cacheFileFor(`index of ${path}`);
+}
+
+function cacheFileFor(key: string): ScanCacheLocation | null {
+  const directory = clientCacheDirectory();
+  const name = createHash("sha256").update(key).digest("hex").slice(0, FILE_NAME_HEX_DIGITS);
+  return directory === null
+    ? null
+    : { folder: directory as RootName, file: `${name}${SCAN_CACHE_SUFFIX}` as FileName };
+}
+const FILE_NAME_HEX_DIGITS = 32;
+
+/** Creates the cache directory and its parent, but never a missing home directory. */
+export function createCacheDirectory({ folder: directory }: ScanCacheLocation): void {
+  for (const each of [dirname(directory), directory]) {
+    try {
+      mkdirSync(each, { mode: 0o700 });
+    } catch {
+      // Ignore the error: either the directory already exists, or it cannot be created and the upload runs without a
+      // cache.
+    }
+  }
+}
+
+/** Updates a cache file's modification time when it is used, because the oldest files are evicted first. */
+export function touchCacheFile({ folder: directory, file }: ScanCacheLocation): void {
+  try {
+    lutimesSync(join(directory, file), new Date(), new Date());
+  } catch {
+    // The cache file does not exist yet.
+  }
+}
+
+/**
+ * Deletes a cache file after a source file changed without a change in its timestamps, since other cached hashes may be
+ * stale too.
+ */
+export function deleteCacheFile({ folder: directory, file }: ScanCacheLocation): void {
+  try {
+    rmSync(join(directory, file), { force: true });
+  } catch {
+    // If the cache file cannot be deleted, uploads keep failing until the user passes `--no-cache`.
+  }
+}

@@ -1,0 +1,164 @@
+/**
+ * The client's implementation of the storage port.
+ *
+ * Directory scans and block reads run on the main thread, which avoids message passing. Hashing also runs there, one
+ * request at a time, until a backlog justifies starting worker threads.
+ */
+import type { RootName, FlattenedRoutine } from "../../../kernel/storage/io/syscall-types.ts";
+import { routineFor } from "../../../kernel/storage/request-table.ts";
+import type { DiskRequest, DiskResult } from "../../../kernel/storage/disk-requests.ts";
+import { flattenRoutine, resumeRoutine } from "../../../kernel/storage/io/interpreter.ts";
+import { selectFileSystem } from "../../disk/select-file-system.ts";
+import type { Storage } from "../../runtime/ports.ts";
+import { precompose } from "./precompose.ts";
+import { deleteCacheFile, createCacheDirectory, touchCacheFile, scanCacheFileOf } from "./scan-cache.ts";
+import { isInRemovedWorkingDirectory } from "./working-directory.ts";
+
+/**
+ * Worker threads start only after hashing has run for this long and several 8 MiB requests are still queued, because
+ * each thread costs 150 ms of CPU time and 20 MB. A source of 200,000 small files, or of a few GiB, finishes sooner.
+ */
+const WORKER_START_DELAY_MS = 8_000;
+const WORKER_START_BACKLOG_MIN = 6;
+const REQUESTS_PER_WORKER = 2; // Requests in flight per worker thread, so that the next one is ready when one finishes.
+const CONTEXT = { db: "" as RootName }; // A client has no database directory.
+const MAIN_THREAD_CONTEXT = { ...CONTEXT, precompose }; // A function cannot be sent to a worker.
+
+type QueuedRequest = { readonly request: DiskRequest; readonly done: (result: DiskResult) => void };
+type RunningRoutine = {
+  readonly routine: FlattenedRoutine<DiskResult>;
+  readonly done: QueuedRequest["done"];
+};
+
+/**
+ * Creates the storage for reading local source directories.
+ *
+ * @param threads the number of hashing threads including the main one; 0 and 1 both mean no workers
+ * @param usesCache if true, block hashes are cached for the next upload of the same directory
+ */
+export async function createSourceStorage(threads: number, usesCache = false): Promise<Storage> {
+  const fs = await selectFileSystem();
+  const workerCount = Math.max(0, threads - 1);
+  let running: RunningRoutine[] = [];
+  let isScheduled = false;
+  const hashQueue: QueuedRequest[] = [];
+  let isHashingOnMainThread = false;
+  let workerRequestCount = 0;
+  let workers: Storage | null = null;
+  let hasStartedWorkers = false;
+  let hashingStartedAt = 0;
+
+  function resumeRoutines(): void {
+    isScheduled = false;
+    const all = running;
+    running = [];
+    const paused: RunningRoutine[] = [];
+    for (const each of all) {
+      const step = resumeRoutine(fs, each.routine);
+      if (step.kind === "paused") paused.push(each);
+      else if (step.kind === "ended") each.done(step.value);
+      else each.done({ ok: false, code: step.failure.code, detail: step.failure.message });
+    }
+    running = [...paused, ...running];
+    if (running.length > 0) scheduleResume();
+  }
+
+  /** Schedules the next round of storage work with `setImmediate`, so that network I/O can run in between. */
+  function scheduleResume(): void {
+    if (!isScheduled) setImmediate(resumeRoutines);
+    isScheduled = true;
+  }
+
+  function runOnMainThread({ request, done }: QueuedRequest): void {
+    running.push({ routine: flattenRoutine(routineFor(request, MAIN_THREAD_CONTEXT)), done });
+    scheduleResume();
+  }
+
+  /** Dispatches queued hashing requests to any free thread, and starts the workers if there is a backlog. */
+  function dispatchHashRequests(): void {
+    if (
+      workerCount > 0 &&
+      !hasStartedWorkers &&
+      hashQueue.length >= WORKER_START_BACKLOG_MIN &&
+      performance.now() - hashingStartedAt > WORKER_START_DELAY_MS
+    )
+      startWorkers().catch(() => {}); // If no worker starts, the main thread hashes everything.
+    while (hashQueue.length > 0) {
+      const threadIsFree = workers !== null && workerRequestCount < workerCount * REQUESTS_PER_WORKER;
+      if (isHashingOnMainThread && !threadIsFree) return;
+      const queued = hashQueue.shift();
+      if (queued === undefined) return;
+      if (workers !== null && threadIsFree) {
+        workerRequestCount += 1;
+        workers.run(queued.request, (result) => {
+          workerRequestCount -= 1;
+          queued.done(result);
+          dispatchHashRequests();
+        });
+      } else {
+        isHashingOnMainThread = true;
+        runOnMainThread({
+          request: queued.request,
+          done(result) {
+            isHashingOnMainThread = false;
+            queued.done(result);
+            dispatchHashRequests();
+          },
+        });
+      }
+    }
+  }
+
+  async function startWorkers(): Promise<void> {
+    hasStartedWorkers = true;
+    const { openStorageThreadPool } = await import("../../disk/storage-threads.ts");
+    workers = await openStorageThreadPool({
+      // A thread pool with several threads reserves its first thread for short requests, so add one to get
+      // `workerCount` threads for hashing.
+      threads: workerCount === 1 ? 1 : workerCount + 1,
+      context: CONTEXT,
+      died(error) {
+        throw error; // The dead worker's requests would never complete.
+      },
+    });
+    dispatchHashRequests();
+  }
+
+  /**
+   * Attaches the scan cache to a request, and deletes the cache if a source file turns out not to match its cached
+   * hashes.
+   */
+  function withScanCache(queued: QueuedRequest): QueuedRequest {
+    const { request, done } = queued;
+    if (request.kind === "keep_digests") createCacheDirectory(request.known.shelf);
+    if (request.kind !== "walk" && request.kind !== "read_source") return queued;
+    const cacheFile = scanCacheFileOf(request.root);
+    if (cacheFile === null) return queued;
+    if (request.kind === "walk") {
+      touchCacheFile(cacheFile);
+      return { request: { ...request, shelf: cacheFile }, done };
+    }
+    return {
+      request,
+      done(result) {
+        if (!result.ok && result.code === "source_changed") deleteCacheFile(cacheFile);
+        done(result);
+      },
+    };
+  }
+
+  return {
+    run(request, done) {
+      // A removed working directory would be scanned as an empty tree and then deployed, so fail instead.
+      if (request.kind === "walk" && isInRemovedWorkingDirectory(request.root)) {
+        setImmediate(done, { ok: false, code: "missing", detail: "root: the working directory was removed" });
+        return;
+      }
+      if (request.kind !== "digest_files")
+        return runOnMainThread(usesCache ? withScanCache({ request, done }) : { request, done });
+      if (hashingStartedAt === 0) hashingStartedAt = performance.now();
+      hashQueue.push({ request, done });
+      dispatchHashRequests();
+    },
+  };
+}

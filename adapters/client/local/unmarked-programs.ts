@@ -1,0 +1,47 @@
+/** Warns on Windows, which has no executable bit, about new files that look like programs but will not be executable. */
+import { openSync, type PathLike, readSync } from "node:fs";
+import type { ByteString } from "../../../kernel/core/base/text.ts";
+import { pluralise } from "../../plural.ts";
+import { closeQuietly, osErrorName } from "../../process/io/os-error.ts";
+import { jsonObject } from "../report/json-schema.ts";
+import type { Reporter } from "../report/reporter.ts";
+import { quoted, textOfPath } from "../report/text-formatting.ts";
+
+const NAMES_MAX = 3;
+/** Opening a file is slow on Windows, so we examine only names without an extension or with that of a program. */
+const PROGRAM_NAME = /\/[^/.]+$|\.(?:sh|bash|zsh|py|pl|rb|php|cgi|fcgi|run|bin|appimage)$/i;
+const PROGRAM_HEADERS = ["#!", "\x7fELF"];
+const HEADER_BYTES = 4;
+
+/**
+ * @param localPathOf  returns the local file that is uploaded to a path in the image
+ * @param remedy       the option or command that sets the bit
+ */
+export function warnAboutUnmarkedPrograms(
+  paths: readonly ByteString[],
+  localPathOf: (path: ByteString) => PathLike,
+  remedy: string,
+  reporter: Reporter,
+): void {
+  const programs = paths.filter((path) => PROGRAM_NAME.test(path) && hasProgramHeader(localPathOf(path)));
+  if (programs.length === 0) return;
+  const names = programs.slice(0, NAMES_MAX).map((path) => quoted(textOfPath(path)));
+  const list = `${names.join(", ")}${programs.length > NAMES_MAX ? ", ..." : ""}`;
+  const message = `Windows has no executable bit, so ${pluralise(programs.length, "new program")} will not be executable (${list}): set the bit with ${remedy}`;
+  reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "executable_bits", message }));
+}
+
+function hasProgramHeader(file: PathLike): boolean {
+  let fd: number | null = null;
+  try {
+    fd = openSync(file, "r");
+    const bytes = Buffer.alloc(HEADER_BYTES);
+    const header = bytes.toString("latin1", 0, readSync(fd, bytes));
+    return PROGRAM_HEADERS.some((each) => header.startsWith(each));
+  } catch (error) {
+    if (osErrorName(error) === null) throw error;
+    return false; // The upload reports a file that has become unreadable.
+  } finally {
+    if (fd !== null) closeQuietly(fd);
+  }
+}

@@ -1,0 +1,191 @@
+/** Reads images and surveys servers by running the kernel's client state machines, and reports read failures. */
+import { randomBytes } from "node:crypto";
+import type { Address, ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import {
+  READ_RESPONSE_TIMEOUT_MS,
+  createReader,
+  type ReaderConfig,
+  type ReadResult,
+  type ReadErrorCode,
+  readResultOf,
+  step,
+  type ReadTarget,
+  wakeAt,
+} from "../../../kernel/client/read/reader.ts";
+import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import { type SurveyConfig, surveyResults } from "../../../kernel/client/survey/survey.ts";
+import { now } from "../../runtime/clock.ts";
+import { currentClusterAccess, withTunnelTime } from "../connection/cluster-access.ts";
+import { type SurveyedServerAccess, annotateAccessDenials } from "../connection/access-denials.ts";
+import { PAGE_TIMEOUT_MS, type PageClientOptions } from "../../net/http/page-client.ts";
+import { EXIT_BY_READ_ERROR } from "../../cli/session/exit-status.ts";
+import type { Reporter } from "../report/reporter.ts";
+import type { ClusterOptions, ReadOptions } from "../../cli/args/options.ts";
+import { formatReasonText } from "../report/reason-codes.ts";
+import { readErrorTextOf } from "../connection/auth-failures.ts";
+import { printable } from "../report/text-formatting.ts";
+import { describeCurrentSigner } from "../trust/identify-signer.ts";
+import { trustScopeOf, type TrustPolicy, withTrustedKeysWarning } from "../trust/trusted-keys.ts";
+
+/** Specifies which servers to read from. If `asksOthers` is false, only the given hosts are contacted. */
+export type ReadSource = Pick<ReadOptions, "port" | "features" | "entryPoints" | "deadlineMs"> &
+  Pick<ReaderConfig, "wantsNewest" | "attempt"> & {
+    readonly asksOthers?: boolean;
+    /** The retained version whose index should be read. The default is the current version. */
+    readonly version?: ImageId;
+    /** If set, the index is cached locally, so that the next command downloads only the difference. */
+    readonly keepsIndex?: true;
+  };
+
+/** Reads an image's index, one of its files, or the whole tree from a cluster, and verifies the result. */
+export async function readImage(
+  path: VPath,
+  wanted: ReadTarget,
+  options: ReadSource,
+  trust: TrustPolicy,
+  stop?: AbortSignal,
+  report: (report: UploaderReport) => void = () => {},
+): Promise<ReadResult> {
+  const { runClientMachine } = await import("../connection/client-driver.ts");
+  const { openIndexCache } = await import("../local/index-cache.ts");
+  const { entryPoints, deadlineMs, port, features, asksOthers = true, version = null } = options;
+  const startedAt = performance.now();
+  const seed = randomBytes(16).toString("hex");
+  const from = { entryPoints, deadlineMs, asksOthers, features, wantsNewest: options.wantsNewest === true };
+  const { last, storage } = await openIndexCache(path, options.keepsIndex === true);
+  const attempt = options.attempt === undefined ? {} : { attempt: options.attempt };
+  const config = { path, version, wanted, ...attempt, ...trust, ...from, ...last };
+  const state = createReader(config, seed, now());
+  await runClientMachine(
+    { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
+    { port, features, storage, keys: [], report, ...(stop === undefined ? {} : { stop }) },
+  );
+  const result = readResultOf(state) ?? { ok: false, code: "unreachable", detail: "" };
+  if (result.ok || stop?.aborted === true) return result;
+  if (result.code === "not_signed" && asksOthers) return withSignerDetail(result, path, options, trust);
+  const reason = await refineReadFailure(result, startedAt);
+  return reason ?? readImage(path, wanted, options, trust, stop, report);
+}
+
+type FailedRead = Extract<ReadResult, { ok: false }>;
+
+/**
+ * Adds the actual signer to a `not_signed` error, so that the user can see which key is missing from `--trusted-keys`.
+ */
+export async function withSignerDetail(
+  result: FailedRead,
+  path: VPath,
+  options: ReadSource,
+  trust: TrustPolicy,
+): Promise<FailedRead> {
+  const detail = (await describeCurrentSigner(trustScopeOf(options, path), trust)) ?? result.detail;
+  return { ...result, detail: withTrustedKeysWarning(detail, trust) };
+}
+
+/**
+ * Refines the reason for a failed read. Returns null if a prompt used up the time, in which case the read should be
+ * retried.
+ */
+export async function refineReadFailure(result: FailedRead, startedAt: number): Promise<FailedRead | null> {
+  const access = currentClusterAccess();
+  if ((await access?.wasBlockedByPrompt(startedAt)) === true) return null;
+  const isRefused = result.code === "unreachable" && access?.isKeyRefused() === true;
+  return isRefused ? { ...result, code: "may_not_read" } : result;
+}
+
+/** Derives read options from an upload command's options, for the given cluster or else the first one. */
+export function readSourceOf(
+  options: ClusterOptions,
+  readMs: number,
+  cluster = options.clusters[0],
+): ReadSource {
+  const { port, features, deadlineMs } = options;
+  return {
+    port,
+    features,
+    entryPoints: cluster?.entryPoints ?? [],
+    deadlineMs: Math.min(withTunnelTime(readMs), deadlineMs),
+  };
+}
+
+/** Returns a copy of the command in which the first cluster's hosts are replaced by `entryPoints`. */
+export function withEntryPoints<Command extends Pick<ClusterOptions, "clusters">>(
+  command: Command,
+  entryPoints: readonly string[],
+): Command {
+  const [first, ...others] = command.clusters;
+  return first === undefined ? command : { ...command, clusters: [{ ...first, entryPoints }, ...others] };
+}
+
+type SurveyOptions = Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs"> &
+  Pick<SurveyConfig, "prefersDirect">;
+
+/**
+ * Surveys the cluster. If no server responded and at least one request timed out, repeats the survey with twice the
+ * request timeout.
+ */
+export async function surveyWithRetry(
+  path: VPath | null,
+  options: SurveyOptions,
+): Promise<readonly SurveyedServerAccess[]> {
+  const startedAt = performance.now();
+  const waitMs = Math.min(READ_RESPONSE_TIMEOUT_MS, options.deadlineMs);
+  for (let pageMs = PAGE_TIMEOUT_MS, spentMs = 0; ; pageMs = Math.min(2 * pageMs, waitMs - spentMs)) {
+    let hasTimedOut = false;
+    const remainingOptions = { ...options, deadlineMs: options.deadlineMs - spentMs };
+    const servers = await surveyCluster(path, remainingOptions, {
+      pageMs,
+      onTimeout: () => (hasTimedOut = true),
+    });
+    spentMs = Math.ceil(performance.now() - startedAt);
+    const hasResponse = servers.some(({ answered, denial }) => answered || denial !== null);
+    if (hasResponse || !hasTimedOut || spentMs >= waitMs) return servers;
+  }
+}
+
+/** Queries the status of every server that can be discovered from the given hosts. */
+export async function surveyCluster(
+  path: VPath | null,
+  options: SurveyOptions,
+  pages: Pick<PageClientOptions, "pageMs" | "onTimeout"> = {},
+): Promise<readonly SurveyedServerAccess[]> {
+  const { runSurveyMachine } = await import("../connection/client-driver.ts");
+  const { entryPoints, deadlineMs, port, prefersDirect = false } = options;
+  const startedAt = performance.now();
+  const forbiddenPages = new Set<string>();
+  const onForbidden = (address: Address, page: string): void => void forbiddenPages.add(`${address} ${page}`);
+  // Request the version history too, because that response also shows whether the user may read the path.
+  const config = { path, entryPoints, deadlineMs, history: true, prefersDirect };
+  const servers = surveyResults(await runSurveyMachine(config, port, { ...pages, onForbidden }));
+  const didAllRespond = servers.length > 0 && servers.every(({ answered }) => answered);
+  if (!didAllRespond && (await currentClusterAccess()?.wasBlockedByPrompt(startedAt)) === true)
+    return surveyCluster(path, options, pages);
+  return annotateAccessDenials(servers, path, port, (address, page) =>
+    forbiddenPages.has(`${address} ${page}`),
+  );
+}
+
+export const READ_ACCESS_DENIED = { ok: false, code: "may_not_read", detail: "" } as const;
+
+/** Read error codes whose message also includes the details of the failure. */
+const CODES_WITH_DETAILS: readonly ReadErrorCode[] = [
+  "unreachable",
+  "deadline",
+  "index_invalid",
+  "not_as_listed",
+  "not_signed",
+  "gone",
+  "incomplete",
+  "local_disk",
+  "unsupported_name",
+];
+
+/** Formats a read error. `where` is the virtual path, optionally followed by a file within it. */
+export function formatReadError(where: string, { code, detail }: Extract<ReadResult, { ok: false }>): string {
+  return `${where}: ${code}: ${formatReasonText(readErrorTextOf(code, detail))}${CODES_WITH_DETAILS.includes(code) ? ` (${printable(detail)})` : ""}`;
+}
+
+/** Reports why an image could not be read, and returns the exit status. */
+export function failRead(reporter: Reporter, where: string, result: FailedRead): number {
+  return reporter.fail(result.code, formatReadError(where, result), EXIT_BY_READ_ERROR[result.code]);
+}

@@ -1,0 +1,91 @@
+/**
+ * Warns before a command publishes a stored version that contains sensitive files, as `sync` does for a source.
+ *
+ * The check must not hold up an emergency rollback, so it skips whatever it cannot read quickly, with a warning.
+ */
+import { writeFileSync } from "node:fs";
+import { findFile, firstBlockOf } from "../../../kernel/core/index/accessors.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { removeQuietly } from "../../disk/remove-directory.ts";
+import type { ClusterOptions } from "../../cli/args/options.ts";
+import { jsonObject } from "../report/json-schema.ts";
+import type { Reporter } from "../report/reporter.ts";
+import { printable, quoted, shortId, textOfPath } from "../report/text-formatting.ts";
+import { findSensitiveEntries, type SourceEntry, suspectEntriesOf } from "../local/sensitive-files.ts";
+import { createTemporaryDirectory, runWithCleanup } from "../local/temporary-directory.ts";
+import { NO_TRUST } from "../trust/trusted-keys.ts";
+import { createPathStager } from "../local/staged-paths.ts";
+import { type ReadSource, readSourceOf } from "./read-image.ts";
+import { type HistoryVersion, readVersionIndex } from "./version-history.ts";
+
+const READ_TIMEOUT_MS = 3_000;
+const DOWNLOADS_MAX = 1_000;
+const NAMES_SHOWN_MAX = 5;
+const NO_RULES = { files: [], overrides: [] };
+
+export async function warnAboutSensitiveFiles(
+  command: ClusterOptions & { readonly path: VPath; readonly dryRun: boolean },
+  version: HistoryVersion,
+  reporter: Reporter,
+): Promise<void> {
+  const { path, dryRun } = command;
+  const name = `version ${shortId(version.image)} of ${printable(path)}`;
+  const warn = (reason: "sensitive_file" | "sensitive_unchecked", message: string): void =>
+    reporter.note(
+      `warning: ${message}`,
+      jsonObject("warning", { reason, message, path, image: version.image }),
+    );
+  const warnUnchecked = (): void =>
+    warn("sensitive_unchecked", `could not check all of ${name} for sensitive files, such as private keys`);
+  const from = readSourceOf(command, READ_TIMEOUT_MS);
+  const read = await readVersionIndex({ path, ...from }, version);
+  if (!read.ok) return warnUnchecked();
+  const suspects = [...suspectEntriesOf(read.index)];
+  if (suspects.length === 0) return;
+  const temporary = createTemporaryDirectory("ciruela-check-");
+  if (!temporary.ok) return warnUnchecked();
+  const directory = temporary.value;
+  const found = await runWithCleanup(
+    async () => {
+      const small = suspects.filter(({ size }) => size !== null && size > 0 && size <= read.index.blockBytes);
+      const source = { ...from, entryPoints: version.sources, asksOthers: false, version: version.image };
+      const files = small.slice(0, DOWNLOADS_MAX);
+      if (files.length > 0 && !(await downloadFiles(path, source, read.text, files, directory)))
+        warnUnchecked();
+      return findSensitiveEntries(directory, suspects, NO_RULES);
+    },
+    () => removeQuietly(directory),
+  );
+  for (const [{ description }, paths] of found) {
+    const names = paths.slice(0, NAMES_SHOWN_MAX).map((each) => quoted(textOfPath(each)));
+    const more = paths.length > NAMES_SHOWN_MAX ? `, ... (${paths.length} in total)` : "";
+    const files = `${names.join(", ")}${more} in ${name}`;
+    const message = `${dryRun ? "would publish" : "publishing"} ${description}: ${files}; if this is not intended, deploy a version without them, or use \`ciruela patch --remove\``;
+    warn("sensitive_file", message);
+  }
+}
+
+/** Copies files of one block each into a directory. Returns false if any of them cannot be read or written. */
+async function downloadFiles(
+  path: VPath,
+  source: ReadSource,
+  text: Uint8Array,
+  files: readonly SourceEntry[],
+  directory: string,
+): Promise<boolean> {
+  const { openVersion } = await import("../blocks/open-version.ts");
+  const opened = await openVersion(path, source, NO_TRUST, { text, deadlineMs: source.deadlineMs });
+  if (!opened.ok) return false;
+  const version = opened.value;
+  const { index } = version;
+  const localPathOf = createPathStager(directory);
+  const results = await Promise.allSettled(
+    files.map(async (file) => {
+      const block = firstBlockOf(index, findFile(index, file.path));
+      const bytes = Buffer.concat(await version.read(block, 1, block + 1));
+      writeFileSync(localPathOf(file.path), bytes);
+    }),
+  );
+  version.close();
+  return results.every(({ status }) => status === "fulfilled");
+}

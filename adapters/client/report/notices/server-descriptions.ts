@@ -1,0 +1,219 @@
+/** Describes servers as text and as JSON: their names, why a server is unreachable, and why it is missing an image. */
+import { unreachable } from "../../../../kernel/core/base/assert.ts";
+import { formatConnectivityError } from "../../../../kernel/boundary/status/connectivity-errors.ts";
+import type { OutstandingServer, ServerName } from "../../../../kernel/boundary/upload-events.ts";
+import type {
+  ReportedProblem,
+  RelayObstacle,
+  SurveyedServer,
+} from "../../../../kernel/client/survey/survey.ts";
+import { PROJECT_FILE_NAME } from "../../project/target.ts";
+import { type JsonFields, jsonObject, type NestedJsonFields } from "../json-schema.ts";
+import type { WARNING_REASONS } from "../reason-codes.ts";
+import type { Reporter } from "../reporter.ts";
+import { printable } from "../text-formatting.ts";
+import { describeDenial, authFailureAt } from "../../connection/auth-failures.ts";
+
+/** Maximum number of problems printed for each server. The server's `/status/` endpoint lists them all. */
+const PROBLEMS_MAX = 3;
+const NAMES_MAX = 3;
+
+/** Formats a server as `hostname (address)`, so that every line of output names it the same way. */
+export function formatServerName({ address, hostname }: Pick<ServerName, "address" | "hostname">): string {
+  if (hostname === null) return address ?? "an unnamed server";
+  return address === null ? printable(hostname) : `${printable(hostname)} (${address})`;
+}
+
+/** Formats a line that explains, as far as the client knows, why a server is missing an image and what to do. */
+export function formatMissingServer(server: OutstandingServer): string {
+  return `missing: ${formatServerName(server)}: ${explainMissingServer(server)}`;
+}
+
+/** Explains why a server is missing the image, without naming the server. */
+export function explainMissingServer(server: OutstandingServer): string {
+  const { refusal, problems, share, cause } = server;
+  const denial = authFailureAt(server.address);
+  const silence =
+    describeConnectivity(server) ??
+    (cause === "unreachable" ? formatConnectivityError("unreachable", server.address) : "");
+  const reasons = [
+    refusal === null ? "" : `it rejected the version: ${printable(refusal)}`,
+    denial === null ? silence : describeDenial(denial),
+    formatServerProblems(problems),
+  ].filter((each) => each !== "");
+  const activity = describeActivity(server);
+  if (activity !== null) reasons.unshift(activity);
+  else if (share === 1 && refusal === null)
+    reasons.unshift("it has all the new data, but has not confirmed the version yet");
+  else if (share !== undefined && refusal === null) {
+    const isFetching = share > 0 && reasons.length === 0 && cause !== "pending";
+    reasons.push(
+      `it has ${percentOf(share)}% of the new data${isFetching ? ", and is downloading the rest" : ""}`,
+    );
+  }
+  const unknown = server.isUnread === true ? "; `ciruela status` may show why" : ", and reports no problem";
+  return reasons.length === 0 ? `it has not confirmed the version${unknown}` : reasons.join("; ");
+}
+
+/**
+ * Describes what the server is doing. Returns null if its download progress or connectivity already explains the wait.
+ */
+function describeActivity({ cause, share = 0, waitsFor = [] }: OutstandingServer): string | null {
+  switch (cause) {
+    case "no_response":
+      return "it has not responded to the upload request";
+    case "no_source":
+      return `it has ${percentOf(share)}% of the new data, and no source for the rest`;
+    case "check":
+      return "its `check` hook is running";
+    case "after":
+      return "it has the version, but its `after` hook has not finished";
+    case "canary": {
+      const names = waitsFor.slice(0, NAMES_MAX).map(printable).join(", ");
+      return `it is waiting for the canary servers (${names}${waitsFor.length > NAMES_MAX ? ", ..." : ""})`;
+    }
+    case "unconfirmed":
+      return "it has sent a receipt, but has not confirmed the version to this client";
+    case "unreachable":
+    case "fetching":
+    case "pending":
+    case undefined:
+      return null;
+    default:
+      return unreachable(cause);
+  }
+}
+
+function percentOf(share: number): number {
+  return Math.floor(100 * share);
+}
+
+export function missingServerToJson(server: OutstandingServer): NestedJsonFields<"missing"> {
+  const { machine, address, hostname, peerName = null, refusal, problems, share, cause } = server;
+  return {
+    machine_id: machine,
+    address,
+    hostname: hostname ?? peerName,
+    ...(refusal === null ? {} : { reason: refusal }),
+    ...(cause === undefined ? {} : { cause }),
+    ...(share === undefined ? {} : { percent: percentOf(share) }),
+    ...connectivityToJson(server),
+    ...(problems.length === 0 ? {} : { problems }),
+  };
+}
+
+export function serverToJson({
+  address,
+  hostname,
+  machine,
+  ...route
+}: SurveyedServer): Pick<
+  JsonFields<"server of status">,
+  "address" | "hostname" | "machine_id" | "relayed_by"
+> {
+  return { address, hostname, machine_id: machine, ...relayToJson(route) };
+}
+
+export function relayToJson({ relayedBy }: Pick<SurveyedServer, "relayedBy">): {
+  readonly relayed_by?: string;
+} {
+  return relayedBy === undefined ? {} : { relayed_by: relayedBy };
+}
+
+const RELAY_OBSTACLES: Readonly<Record<RelayObstacle, string>> = {
+  relay_too_old:
+    "if you connect through a bastion, upgrade the reachable server: it is too old to relay requests",
+  target_too_old: "it is running, but is too old to accept relayed requests over TLS: upgrade it",
+  target_closed:
+    "it requires TLS, but the relay was contacted without it: specify the cluster key with --cluster",
+};
+
+const UNLISTED_HOST_TEXT = `does not respond, and is in no server's peers.txt; if it was retired, remove it from \`hosts\` in ${PROJECT_FILE_NAME} or from the command line`;
+
+/**
+ * Describes a server's connectivity problem as its peers see it, with a remedy. Returns null if no problem is known.
+ */
+export function describeConnectivity({
+  address,
+  silence,
+  isUnlisted,
+}: Pick<OutstandingServer, "address" | "silence" | "isUnlisted">): string | null {
+  if (isUnlisted === true) return UNLISTED_HOST_TEXT;
+  if (silence === null) return null;
+  const { since, name, contact, by, cause, isGone, relayObstacle } = silence;
+  if (cause !== undefined) return printable(cause);
+  const lastSeen =
+    by !== null
+      ? `${printable(by)} receives no gossip from it`
+      : since === null
+        ? "not seen since the other servers started"
+        : `last seen ${printable(since)}`;
+  const description = formatConnectivityError(contact, address, contact === "udp_only" ? "" : lastSeen);
+  if (relayObstacle === "relay_too_old") return `${description}; ${RELAY_OBSTACLES[relayObstacle]}`;
+  if (relayObstacle !== undefined) return `cannot be reached directly; ${RELAY_OBSTACLES[relayObstacle]}`;
+  return isGone
+    ? `${description}; if it no longer exists, remove ${printable(name)} from peers.txt`
+    : description;
+}
+
+export function connectivityToJson({
+  silence,
+}: Pick<SurveyedServer, "silence">): Pick<NestedJsonFields<"missing">, "since" | "listed_as"> {
+  const isSilent = silence !== null && silence.contact !== "tcp_only";
+  return isSilent ? { since: silence.since, listed_as: silence.name } : {};
+}
+
+/**
+ * Matches problems that one cause repeats for every peer or every directory on a disk. Only the first of each kind is
+ * printed.
+ */
+const REPEATED_PROBLEM_PATTERN = /^(?:key of|space in|disk of|frozen disk) /;
+
+export function formatServerProblems(problems: readonly ReportedProblem[]): string {
+  const kinds = problems.map(({ about }) => REPEATED_PROBLEM_PATTERN.exec(about)?.[0] ?? about);
+  const selected = problems.filter((_, at) => kinds.indexOf(kinds[at] ?? "") === at).slice(0, PROBLEMS_MAX);
+  const descriptions = selected.map(({ about, what }) => `${about}: ${what}`);
+  const more = problems.length > selected.length ? [`and ${problems.length - selected.length} more`] : [];
+  return printable([...descriptions, ...more].join("; "));
+}
+
+/**
+ * Warns that the server list may be incomplete, because all responding servers are too old to report unreachable peers.
+ */
+export function noteIncompleteServerList(servers: readonly SurveyedServer[], reporter: Reporter): void {
+  const responding = servers.filter(({ answered }) => answered);
+  const older = responding.filter(({ reportsSilentPeers }) => !reportsSilentPeers);
+  // Skip the warning if at least one responding server reports its unreachable peers.
+  if (older.length === 0 || older.length < responding.length) return;
+  const names = older.slice(0, NAMES_MAX).map(formatServerName).join(", ");
+  const all = older.length > NAMES_MAX ? `${names}, ...` : names;
+  const message = `${all}: this release does not report unreachable peers, so a server that has been down since the others started is not listed`;
+  const reason: keyof typeof WARNING_REASONS = "silent_unknown";
+  const hosts = older.map(({ address }) => address);
+  reporter.note(`note: ${message}`, jsonObject("warning", { reason, message, hosts }));
+}
+
+/** Prints a note if only some servers support a protocol extension, because such a cluster is slower. */
+export function noteFeatureDifferences(servers: readonly SurveyedServer[], reporter: Reporter): void {
+  const responding = servers.filter(({ answered }) => answered);
+  const names = [...new Set(responding.flatMap(({ features }) => features))].toSorted();
+  const unsupported = names.flatMap((feature) => {
+    const without = responding.filter(({ features }) => !features.includes(feature));
+    return without.length === 0 ? [] : [{ feature, without }];
+  });
+  if (unsupported.length === 0) return;
+  const descriptions = unsupported.map(
+    ({ feature, without }) => `${formatServerNames(without)} without ${printable(feature)}`,
+  );
+  const message = `servers differ in features: ${descriptions.join("; ")}: run the same release on every server, without --disable-feature`;
+  const reason: keyof typeof WARNING_REASONS = "features_differ";
+  const features = Object.fromEntries(
+    unsupported.map(({ feature, without }) => [feature, without.map(({ address }) => address)]),
+  );
+  reporter.note(`note: ${message}`, jsonObject("warning", { reason, message, features }));
+}
+
+export function formatServerNames(servers: readonly SurveyedServer[]): string {
+  const names = servers.slice(0, NAMES_MAX).map(formatServerName).join(", ");
+  return servers.length > NAMES_MAX ? `${names} and ${servers.length - NAMES_MAX} more` : names;
+}

@@ -1,0 +1,164 @@
+/**
+ * Derives the outcome of a finished upload: what is live where, why it failed, and whether it can still go live. Every
+ * command and output format renders this one result.
+ *
+ * A receipt shows only that a server had the version at some time, so the survey that follows a failure overrides it.
+ * Surveyed versions are matched by timestamp, because an earlier deployment of the same image may have ended differently.
+ */
+import { ATTEMPTS_BY_DISK_ERROR } from "../../../../kernel/boundary/disk-reports.ts";
+import { rollbackTimestampOf, servedImageOf } from "../../../../kernel/client/survey/release-history.ts";
+import { isConflict } from "../../../../kernel/client/upload/replace-outcome.ts";
+import type { ImageId } from "../../../../kernel/core/model/ids.ts";
+import { CANARY_FAILED, hookFailuresOf, rejectionsOf, SUPERSEDED, TAKEN_BACK } from "./failure-causes.ts";
+import { isSameServer, type NamedServer } from "../server-names.ts";
+import type { SurveyedServer } from "../server-state.ts";
+import { holderCount, type UploadStatus } from "../upload-state.ts";
+import { describeCause } from "./describe-cause.ts";
+
+export type Outcome = {
+  readonly state:
+    | "deployed"
+    | "skipped"
+    | "partial"
+    | "pending"
+    | "cancelled"
+    | "superseded"
+    | "not_deployed";
+  /** The live image of each server. Servers whose state is unknown are absent. */
+  readonly live: readonly { readonly server: NamedServer; readonly image: ImageId | null }[];
+  readonly cause: string | null;
+  /** True if a server that does not serve the version yet may activate it without another command. */
+  readonly mayGoLive: boolean;
+  /** The servers that are known to keep trying. */
+  readonly retrying: readonly NamedServer[];
+  /** A newer version that is in flight, so that `live` is about to change. */
+  readonly arriving: ImageId | null;
+  /** True while the servers are expected to leave a cancelled or superseded version shortly. */
+  readonly isReverting: boolean;
+};
+
+export function deriveOutcome(upload: UploadStatus): Outcome {
+  const { image, finished, holders, survey } = upload;
+  const receipts = holders.map((server) => ({ server, image }));
+  const change = finished?.outcome?.kind;
+  if (finished?.ok === true) {
+    const isHeld = holderCount(upload) > 0;
+    const state = isHeld || change === "made" ? "deployed" : "skipped";
+    const mayGoLive = isHeld && upload.missing.length > 0;
+    return {
+      state,
+      live: receipts,
+      cause: null,
+      mayGoLive,
+      retrying: [],
+      arriving: null,
+      isReverting: false,
+    };
+  }
+  const members = survey.filter(({ isConfigured }) => isConfigured !== false);
+  const responding = members.filter(({ answered }) => answered);
+  const rejections = rejectionsOf(upload);
+  const wasAccepted = upload.accepted.length + holderCount(upload) > 0;
+  const newer = wasAccepted ? newerVersionsOf(upload, responding) : [];
+  const isRepeated = newer[0]?.image === image; // Another command has deployed the same image since.
+  const ending = isRepeated ? null : findEnding(upload, newer);
+  const live = [
+    ...responding.map((server) => ({ server, image: servedImageOf(server) })),
+    ...receipts.filter(
+      ({ server }) => ending === null && !responding.some((each) => isSameServer(each, server)),
+    ),
+  ];
+  const isLive =
+    wasAccepted &&
+    (live.length === 0
+      ? ending === null && holderCount(upload) > 0
+      : live.some((each) => each.image === image));
+
+  // A server retries after a disk error. It also fetches any version that a peer serves, unless it refuses that version.
+  const isWilling = (server: NamedServer): boolean =>
+    !live.some((each) => each.image === image && isSameServer(each.server, server)) &&
+    rejections.every((each) => !isSameServer(each.server, server) || isRepeated || isTemporary(each.reason));
+  const hasDownload = ({ holdings }: SurveyedServer): boolean =>
+    holdings.some((each) => each.state === "downloading" && each.image === image);
+  const canSpread = isLive || responding.some((each) => hasDownload(each) && isWilling(each));
+  const retrying = canSpread ? (members.length > 0 ? members : upload.missing).filter(isWilling) : [];
+  // A server may have accepted the upload even if its response was lost.
+  const isUnobserved =
+    upload.accepted.some(
+      (address) =>
+        !responding.some(({ addresses }) => addresses.includes(address)) &&
+        isWilling({ machine: null, address, hostname: null }),
+    ) ||
+    (finished?.offer !== undefined && !wasAccepted && finished.why !== "rejected");
+  // A newer version that is live nowhere yet may still be refused.
+  const mayResume = ending === "superseded" && isLive && newer.every((each) => each.isArriving);
+  const isOver = (ending !== null && !mayResume) || change === "not_made";
+  const mayGoLive = !isOver && (retrying.length > 0 || isUnobserved || upload.isOutcomeUnknown);
+
+  const state = ending ?? (isLive ? "partial" : mayGoLive ? "pending" : "not_deployed");
+  const arriving = newer.find((each) => each.isArriving && each.image !== image)?.image ?? null;
+  const hasSuccessor = newer.length > 0 || (finished?.offer?.canary?.retreat?.image ?? image) !== image;
+  return {
+    state,
+    live,
+    cause: describeCause(upload, ending),
+    mayGoLive,
+    retrying: isOver || mayResume || finished?.why === "canary_left" ? [] : retrying,
+    arriving,
+    isReverting: ending !== null && hasSuccessor && (isLive || (ending === "cancelled" && arriving !== null)),
+  };
+}
+
+export function hasEnded({ state }: Outcome): boolean {
+  return state === "cancelled" || state === "superseded";
+}
+
+function isTemporary(reason: string): boolean {
+  return (
+    Object.hasOwn(ATTEMPTS_BY_DISK_ERROR, reason) || ["disk_full", "busy", "not_running"].includes(reason)
+  );
+}
+
+type NewerVersion = { readonly image: ImageId; readonly timestamp: number; readonly isArriving: boolean };
+
+/** Returns the versions that the servers serve or download with a later signature, newest first. */
+function newerVersionsOf(
+  { finished }: UploadStatus,
+  servers: readonly SurveyedServer[],
+): readonly NewerVersion[] {
+  return servers
+    .flatMap((server) =>
+      server.holdings.map((each) => ({
+        image: each.image,
+        timestamp: Date.parse(each.since),
+        isArriving: each.image !== servedImageOf(server),
+      })),
+    )
+    .filter((each) => each.timestamp > (finished?.offer?.timestamp ?? Infinity))
+    .toSorted((a, b) => b.timestamp - a.timestamp);
+}
+
+/** Determines whether a rollback or a newer version has ended the upload for the whole cluster. */
+function findEnding(upload: UploadStatus, newer: readonly NewerVersion[]): "cancelled" | "superseded" | null {
+  const { offer, outcome } = upload.finished ?? {};
+  const rejections = rejectionsOf(upload);
+  const hasReason = (...codes: readonly string[]): boolean =>
+    rejections.some(({ reason }) => codes.includes(reason));
+  // A failure in the last step cancels nothing, and the plan does not list those servers.
+  const failed = [
+    ...hookFailuresOf(upload),
+    ...rejections.filter(
+      ({ reason, server }) => !isConflict(reason) && upload.abortReports.has(server.machine ?? ""),
+    ),
+  ];
+  const isCancelled =
+    hasReason(CANARY_FAILED, TAKEN_BACK) ||
+    newer.some(
+      (each) =>
+        each.timestamp === rollbackTimestampOf({ image: upload.image, timestamp: offer?.timestamp ?? 0 }),
+    ) ||
+    offer?.canary?.steps.flat().some((machine) => failed.some(({ server }) => server.machine === machine)) ===
+      true;
+  if (isCancelled) return "cancelled";
+  return newer.length > 0 || outcome?.kind === "superseded" || hasReason(...SUPERSEDED) ? "superseded" : null;
+}

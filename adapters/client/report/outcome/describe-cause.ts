@@ -1,0 +1,90 @@
+/** Names the cause of a failed upload in one phrase, without the rejections that are only its consequences. */
+import { blocksDownloads } from "../../../../kernel/boundary/status/server-status.ts";
+import { unreachable } from "../../../../kernel/core/base/assert.ts";
+import { formatServerName } from "../notices/server-descriptions.ts";
+import { UPLOAD_OUTCOME_TEXTS, uploadReasonMeaningOf } from "../reason-codes.ts";
+import {
+  CANARY_FAILED,
+  hookFailuresOf,
+  SUPERSEDED,
+  TAKEN_BACK,
+  unexplainedRejectionsOf,
+} from "./failure-causes.ts";
+import { groupBy, joinWithAnd } from "../format.ts";
+import { serverNamesOf } from "../server-names.ts";
+import { printable } from "../text-formatting.ts";
+import { outstandingServersOf, type UploadStatus } from "../upload-state.ts";
+
+export function describeCause(upload: UploadStatus, ending: "cancelled" | "superseded" | null): string {
+  const why = upload.finished?.why ?? "rejected";
+  const rejections = describeRejections(
+    upload,
+    ending === "cancelled" ? [CANARY_FAILED, TAKEN_BACK, ...SUPERSEDED] : [],
+  );
+  const causes = rejections.length > 0 ? rejections : describeProblems(upload);
+  if (ending === "superseded") return rejections.join("; ") || "the servers accepted a newer version";
+  if (ending === "cancelled") return causes.join("; ") || "it was stopped, or it failed on a canary server";
+  switch (why) {
+    case "received":
+    case "rejected":
+    case "hook":
+      return causes.join("; ") || UPLOAD_OUTCOME_TEXTS[why === "hook" ? why : "rejected"];
+    case "deadline":
+      return [...causes, describeDeadline(upload)].join("; ");
+    case "unreachable":
+      if (upload.accepted.length > 0) return "the connection to the servers was lost";
+      return upload.denial ?? "no server is reachable";
+    case "source":
+      return "the source changed during the upload";
+    case "may_not_read":
+    case "no_majority":
+    case "canary_left":
+      return UPLOAD_OUTCOME_TEXTS[why];
+    default:
+      return unreachable(why);
+  }
+}
+
+/** Returns one phrase for each failed hook, and for each reason code that is not merely a consequence of one. */
+function describeRejections(upload: UploadStatus, ignored: readonly string[]): readonly string[] {
+  const names = serverNamesOf(upload);
+  const hooks = groupBy(hookFailuresOf(upload), ({ event, how }) => `${event} ${how}`);
+  const rejections = unexplainedRejectionsOf(upload).filter(({ reason }) => !ignored.includes(reason));
+  const reasons = groupBy(rejections, ({ reason }) => reason);
+  return [
+    ...[...hooks.values()].map((group) => {
+      const servers = names.list(group.map(({ server }) => server));
+      return `the ${group[0]?.event} hook failed on ${servers} (${printable(group[0]?.how ?? "")})`;
+    }),
+    ...[...reasons].map(([reason, group]) => {
+      // A server's own explanation is more specific than the meaning of its reason code.
+      const [meaning = uploadReasonMeaningOf(reason) ?? "the version was rejected"] = group.flatMap(
+        ({ server, detail }) =>
+          detail === undefined ? [] : `${formatServerName(server)}: ${printable(detail)}`,
+      );
+      return `${meaning} (${printable(reason)} from ${names.list(group.map(({ server }) => server))})`;
+    }),
+  ];
+}
+
+function describeDeadline(upload: UploadStatus): string {
+  const names = serverNamesOf(upload);
+  const awaited = outstandingServersOf(upload).filter(({ refusal }) => refusal === null);
+  const parts = [...groupBy(awaited, ({ cause }) => cause === "unreachable")].map(([isDown, servers]) => {
+    const verb = isDown ? `${servers.length === 1 ? "was" : "were"} unreachable` : "had not confirmed it";
+    return `${names.list(servers)} ${verb}`;
+  });
+  return `the deadline passed ${parts.length === 0 ? "before enough servers had confirmed it" : `while ${joinWithAnd(parts)}`}`;
+}
+
+/** Returns the first problem that keeps a server from storing the version, which may never have reached this client. */
+function describeProblems(upload: UploadStatus): readonly string[] {
+  for (const server of upload.survey) {
+    const problem = server.problems.find(blocksDownloads);
+    if (problem !== undefined && !upload.receipts.has(server.machine ?? ""))
+      return [
+        `${serverNamesOf(upload).of(server)} reports ${printable(`${problem.about}: ${problem.what}`)}`,
+      ];
+  }
+  return [];
+}

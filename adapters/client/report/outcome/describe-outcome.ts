@@ -1,0 +1,71 @@
+/** Renders an upload's outcome as the last line of every output format. */
+import { pluralise } from "../../../plural.ts";
+import { compareNames, groupBy, joinWithAnd } from "../format.ts";
+import { type ServerNames, serverNamesOf } from "../server-names.ts";
+import { shortId } from "../text-formatting.ts";
+import { holderCount, serverCount, type UploadStatus } from "../upload-state.ts";
+import { deriveOutcome, type Outcome } from "./derive-outcome.ts";
+
+/** @param path the destination as it is displayed */
+export function describeOutcome(upload: UploadStatus, path: string, outcome = deriveOutcome(upload)): string {
+  const { state, live, cause, mayGoLive, retrying, arriving } = outcome;
+  const id = shortId(upload.image);
+  if (state === "skipped") return `Skipped ${id}: ${path} already has another version.`;
+  if (state === "deployed")
+    return `Deployed ${id} to ${path}${holderCount(upload) > 0 ? ` on ${coverageOf(upload)}` : ", and a later version has replaced it"}.`;
+  const names = serverNamesOf(upload);
+  const serving = live.flatMap(({ server, image }) => (image === upload.image ? server : []));
+  const where =
+    serving.length === 0
+      ? coverageOf(upload)
+      : `${coverageOf(upload, serving.length)} (${names.list(serving)})`;
+  const { isSignedAgain = false, why } = upload.finished ?? {};
+  const hasWorked =
+    isSignedAgain && why === "deadline" && upload.survey.length > 0 && serving.length === live.length;
+  const headline = {
+    partial: `${id} was deployed to ${path} on ${where}, ${hasWorked ? "so the command took effect on every reachable server, but it is incomplete" : "but the deployment failed"}`,
+    pending: `no server has confirmed ${id} for ${path}`,
+    cancelled: `the rollout of ${id} to ${path} was cancelled`,
+    superseded: `${id} was superseded at ${path}`,
+    not_deployed: `${id} was not deployed to ${path}`,
+  }[state];
+  const sentences = [`${headline}: ${cause}.`];
+  if (state === "partial" ? serving.length < live.length : upload.survey.length > 0)
+    sentences.push(describeLiveVersions(upload, path, outcome, names));
+  if (arriving !== null) sentences.push(`${shortId(arriving)} is being deployed.`);
+  if (retrying.length > 0)
+    sentences.push(`The servers keep trying, so ${id} may still go live on ${names.list(retrying)}.`);
+  else if (mayGoLive) sentences.push(`${id} may still go live.`);
+  return sentences.join(" ");
+}
+
+/** Formats a number of the path's servers, such as "2 of 3 servers". */
+export function coverageOf(upload: UploadStatus, count = holderCount(upload)): string {
+  return `${count} of ${pluralise(Math.max(count, serverCount(upload)), "server")}`;
+}
+
+function describeLiveVersions(
+  upload: UploadStatus,
+  path: string,
+  { live, state }: Outcome,
+  names: ServerNames,
+): string {
+  if (upload.survey.every(({ isConfigured }) => isConfigured === false))
+    return `No server is configured for ${path}.`;
+  if (live.length === 0) return `Run \`ciruela status\` to see which version ${path} is serving.`;
+  const groups = [...groupBy(live, ({ image }) => image)];
+  const images = groups.flatMap(([image]) => image ?? []);
+  if (groups.length > 1) {
+    const parts = groups
+      .map(([image, holders]) => ({ image, holders: names.list(holders.map(({ server }) => server)) }))
+      .toSorted((a, b) => compareNames(a.holders, b.holders))
+      .map(({ image, holders }) => `${image === null ? "nothing" : shortId(image, images)} on ${holders}`);
+    return `${path} is serving ${parts.length === 2 ? parts.join(", and ") : joinWithAnd(parts)}.`;
+  }
+  const scope = live.length >= serverCount(upload) ? "" : ` on ${coverageOf(upload, live.length)}`;
+  const [image] = images;
+  if (image === undefined) return `${path} has no live version${scope}.`;
+  const previous = upload.finished?.offer?.canary?.retreat?.image ?? image;
+  const isUnchanged = state !== "superseded" && image === previous && image !== upload.image;
+  return `${path} is ${isUnchanged ? "still " : ""}serving ${shortId(image, [upload.image])}${scope}.`;
+}

@@ -1,0 +1,323 @@
+/**
+ * The workflow shared by `ciruela edit` and `ciruela put-file`.
+ *
+ * It downloads and verifies the index, changes one file, and uploads the result on condition that the directory has not
+ * changed meanwhile. The other files are not downloaded, because the servers already have them.
+ * `kernel/client/update/change.ts` decides when to read, upload and redo.
+ */
+import { statSync } from "node:fs";
+import { join } from "node:path";
+import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import { errorResult } from "../../../kernel/core/base/result.ts";
+import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import { unreachable } from "../../../kernel/core/base/assert.ts";
+import {
+  applyChange,
+  type ChangeSettings,
+  type PreparedChange,
+  type SupersededAttempt,
+} from "../../../kernel/client/update/change.ts";
+import type { BaseVersion } from "../../../kernel/client/update/read-base.ts";
+import type { ReplaceResult } from "../../../kernel/client/update/replace.ts";
+import { areAllConflicts } from "../../../kernel/client/upload/replace-outcome.ts";
+import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { type ByteString, textOfByteString } from "../../../kernel/core/base/text.ts";
+import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import { errnoOf } from "../../process/io/os-error.ts";
+import { removeQuietly } from "../../disk/remove-directory.ts";
+import { EXIT, EXIT_BY_ERROR } from "../../cli/session/exit-status.ts";
+import { combineResults, parseFileOption } from "../../cli/args/path-arguments.ts";
+import { promptToTrustSigner, checkBaseSigner, describeRefusedBase } from "../trust/check-base-signer.ts";
+import { parseRequiredClusters } from "../../cli/args/hosts.ts";
+import type { ClusterOptions } from "../../cli/args/options.ts";
+import { parseDestination } from "../../cli/args/upload-argument.ts";
+import { promptYesNo } from "../../cli/session/editor-and-prompts.ts";
+import { jsonObject } from "../report/json-schema.ts";
+import { formatNewerVersionConflict } from "../report/notices/version-origin.ts";
+import { formatDeployedThenReplaced, formatSuperseded } from "../../cli/output/plain/messages.ts";
+import { formatReadError } from "../read/read-image.ts";
+import { lookUpSigner } from "../trust/identify-signer.ts";
+import {
+  isWriteError,
+  runWithCleanup,
+  createTemporaryDirectory,
+  formatTemporaryFileError,
+} from "../local/temporary-directory.ts";
+import { quoted } from "../report/text-formatting.ts";
+import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../trust/trusted-keys.ts";
+import { type UploadRunResult, uploadExitStatusOf } from "../upload/run-upload.ts";
+import { displayId, type Reporter } from "../report/reporter.ts";
+import {
+  createReplaceSession,
+  formatOldImageMismatch,
+  type ReplaceSession,
+  replaceSettingsOf,
+} from "./conditional-replace.ts";
+import { locally, runUpdateRoutine } from "./run-routine.ts";
+import { setExecutable } from "../../disk/portable/file-modes.ts";
+import { createPathStager, UnstageablePath } from "../local/staged-paths.ts";
+import { warnAboutUnmarkedPrograms } from "../local/unmarked-programs.ts";
+import { IS_WINDOWS } from "../../process/platform.ts";
+
+const READ_TIMEOUT_MS = 30_000;
+
+export type FileCommand = ClusterOptions & {
+  readonly path: VPath;
+  readonly file: ByteString;
+  readonly redo: number;
+  readonly oldImage?: string | null;
+};
+
+/** The outcome of changing a file: it was left unchanged, the command failed before uploading, or an upload ran. */
+export type FileChangeResult =
+  | { readonly kind: "unchanged"; readonly message: string }
+  | {
+      readonly kind: "failed";
+      readonly code: "remote" | "source" | "keys" | "not_signed" | "revoked_signer" | "unverified_base";
+      readonly message: string;
+    }
+  | { readonly kind: "uploaded"; readonly ended: UploadRunResult };
+
+export type StagingPaths = {
+  /** The path of the file within the deployed directory. */
+  readonly name: string;
+  /** The temporary working directory. */
+  readonly directory: string;
+  /** The path of the temporary copy of the file that will be uploaded. It is the only file in the staging tree. */
+  readonly staged: string;
+};
+
+/** The command-specific part of the workflow, which produces the new contents of the file. */
+export type FileChangeStrategy = {
+  /** True if the new contents are made from the current ones, so the file must exist. */
+  readonly mustExist: boolean;
+  /** True if the user can be prompted on a terminal. */
+  readonly canPrompt: boolean;
+  /**
+   * Writes the staged copy, and resolves to null if it is ready to upload. `before` is the base version of the
+   * previous, superseded attempt.
+   */
+  readonly prepare: (
+    paths: StagingPaths,
+    before: BaseVersion | null,
+    now: BaseVersion,
+  ) => Promise<FileChangeResult | null>;
+  /** Called after a failure. If it returns a message about unsaved edits, the temporary directory is kept. */
+  readonly describeUnsavedEdits?: (paths: StagingPaths) => string | null;
+  /** Rewrites a report before it is shown to the user. */
+  readonly rewriteReport?: (report: UploaderReport) => UploaderReport;
+};
+
+type FileChangeContext = StagingPaths &
+  FileChangeStrategy & {
+    readonly command: FileCommand;
+    readonly keys: readonly SigningKey[];
+    readonly reporter: Reporter;
+  };
+
+export function parseFileCommand(
+  { dir, file, multiple }: { readonly dir: string; readonly file: string; readonly multiple: boolean },
+  hosts: readonly string[],
+) {
+  const path = parseDestination(dir);
+  return combineResults({
+    path: path.ok
+      ? path
+      : errorResult("destination", `--dir: ${path.detail}; for example: --dir ${path.code}`),
+    file: parseFileOption(file, "is not the path of a file in the directory"),
+    clusters: parseRequiredClusters(hosts, multiple),
+  });
+}
+
+/** Changes one file of a deployed image, and returns the exit status. */
+export async function changeFile(
+  command: FileCommand,
+  reporter: Reporter,
+  keys: readonly SigningKey[],
+  strategy: FileChangeStrategy,
+): Promise<number> {
+  const name = textOfByteString(command.file) ?? command.file;
+  const temporary = createTemporaryDirectory("ciruela-file-");
+  if (!temporary.ok) return reporter.fail("source", temporary.detail, EXIT_BY_ERROR.source);
+  const directory = temporary.value;
+  const context: FileChangeContext = {
+    ...strategy,
+    command,
+    keys,
+    reporter,
+    name,
+    directory,
+    staged: join(directory, "tree", name),
+  };
+  let isDone = false;
+  const attempt = async (): Promise<FileChangeResult> => {
+    try {
+      createPathStager(join(directory, "tree"))(command.file);
+      const result = await applyAndUpload(context);
+      isDone = result.kind === "unchanged" || (result.kind === "uploaded" && result.ended.succeeded);
+      return result;
+    } catch (error) {
+      const message = describeStagingError(name, error);
+      if (message === null) throw error;
+      return { kind: "failed", code: "source", message };
+    }
+  };
+  const result = await runWithCleanup(attempt, (exited) => {
+    const message = isDone ? null : (strategy.describeUnsavedEdits?.(context) ?? null);
+    if (message === null) removeQuietly(directory);
+    // After a signal, the final JSON object has already been printed, and nothing may follow it.
+    else if (!exited || !command.json)
+      reporter.note(message, jsonObject("error", { reason: "text_kept", message }));
+  });
+  if (result.kind === "uploaded") return uploadExitStatusOf(result.ended);
+  if (result.kind === "failed")
+    return reporter.fail(
+      result.code,
+      result.message,
+      result.code === "not_signed" || result.code === "revoked_signer" || result.code === "unverified_base"
+        ? EXIT.upload
+        : EXIT_BY_ERROR[result.code],
+    );
+  reporter.note(result.message);
+  return EXIT.ok;
+}
+
+/**
+ * Describes an error in writing the temporary copy of the file. Returns null for an unexpected error, which is a bug.
+ */
+export function describeStagingError(name: string, error: unknown): string | null {
+  if (error instanceof UnstageablePath) return error.message;
+  if (isWriteError(error)) return formatTemporaryFileError(error);
+  if (errnoOf(error) !== "ENAMETOOLONG") return null;
+  return `--file ${quoted(name)} is too long for the local file system (ENAMETOOLONG): choose a shorter name`;
+}
+
+async function applyAndUpload(context: FileChangeContext): Promise<FileChangeResult> {
+  const { command, reporter, keys, mustExist, rewriteReport } = context;
+  const trust = await loadTrustPolicy(command, command.path, keys);
+  if (!trust.ok) return { kind: "failed", code: trust.code, message: trust.detail };
+  const settings: ChangeSettings = {
+    ...replaceSettingsOf(command),
+    wanted: { kind: "file", file: command.file, mustExist },
+    readMs: READ_TIMEOUT_MS,
+    redo: command.redo,
+    oldImage: command.oldImage ?? null,
+    dependsOnBase: mustExist,
+  };
+  const session = createReplaceSession(command, { keys, reporter, trust: () => trust.value, rewriteReport });
+  const change = await runUpdateRoutine(
+    applyChange(settings, {
+      prepare: (base, previous) => locally(() => stageChange(context, base, previous, trust.value)),
+      beforeRedo({ winner, isIncluded }) {
+        const id = displayId(reporter, winner);
+        reporter.note(
+          isIncluded
+            ? formatDeployedThenReplaced(command.path, id)
+            : `${formatSuperseded(command.path, id)}: reapplying your change on top of it`,
+        );
+      },
+      confirmRedo: ({ winner }) => locally(() => confirmRedo(context, winner)),
+    }),
+    session.performers,
+  );
+  switch (change.kind) {
+    case "exit":
+      return change.exit;
+    case "unreadable": {
+      const message = formatReadError(`${command.path} ${quoted(context.name)}`, change.error);
+      return { kind: "failed", code: change.error.code === "not_signed" ? "not_signed" : "remote", message };
+    }
+    case "mismatch":
+      reporter.error("superseded", formatOldImageMismatch(command, change.current), {
+        winner: change.current,
+      });
+      return { kind: "uploaded", ended: { succeeded: false, sourceFailed: false } };
+    case "revoked":
+      return { kind: "failed", ...(await describeRefusedBase(command.path, change.base)) };
+    case "uploaded":
+      return reportUpload(context, session, change.result);
+    default:
+      return unreachable(change);
+  }
+}
+
+/** Writes the changed file to the staging tree, and describes the upload that adds it to the base version. */
+async function stageChange(
+  context: FileChangeContext,
+  base: BaseVersion,
+  previous: SupersededAttempt | null,
+  trust: TrustPolicy,
+): Promise<PreparedChange<FileChangeResult>> {
+  const { directory, staged } = context;
+  const { index, text, file } = base;
+  const source = join(directory, "tree") as RootName;
+  const refusal = await checkSigner(context, base, trust);
+  if (refusal === null && previous?.isIncluded === true)
+    return { kind: "ready", source: { source, prepared: { tree: index, runs: [] } } };
+  const exit = refusal ?? (await context.prepare(context, previous?.base ?? null, base));
+  if (exit !== null) return { kind: "exit", exit };
+  const isExecutable = file?.executable ?? (statSync(staged).mode & 0o100) !== 0;
+  setExecutable(staged, isExecutable);
+  if (file === null && previous === null && context.name.startsWith(`${context.command.path}/`))
+    context.reporter.note(
+      `warning: --file is relative to ${context.command.path}, so this creates ${quoted(context.command.path + context.name)}`,
+    );
+  if (IS_WINDOWS && file === null && previous === null)
+    warnAboutUnmarkedPrograms(
+      [context.command.file],
+      () => staged,
+      "`ciruela patch --set-exec PATH`",
+      context.reporter,
+    );
+  const baseText = { text, runs: [{ before: 0, after: 0, count: index.entryCount }] };
+  return { kind: "ready", source: { source, base: index, baseText } };
+}
+
+/** Checks the signer of the base version, prompting if possible. Returns null if the change may proceed. */
+async function checkSigner(
+  { command, canPrompt, reporter }: FileChangeContext,
+  { index, origin }: BaseVersion,
+  trust: TrustPolicy,
+): Promise<FileChangeResult | null> {
+  const scope = trustScopeOf(command, command.path);
+  const { image } = index;
+  const base = { scope, image, trust, signer: await lookUpSigner(scope, image, origin, trust) };
+  if (canPrompt && !trust.mustBeSigned) {
+    const message = "you do not trust the signer of the current version: nothing was changed";
+    return (await promptToTrustSigner(base, reporter)) ? null : { kind: "failed", code: "source", message };
+  }
+  const message = checkBaseSigner(base, reporter);
+  return message === null ? null : { kind: "failed", code: "not_signed", message };
+}
+
+function reportUpload(
+  { command, reporter }: FileChangeContext,
+  session: ReplaceSession,
+  result: ReplaceResult,
+): FileChangeResult {
+  const { outcome, winner, blockedBy, refusals, sourceFailed } = result;
+  if (blockedBy !== null) reporter.error("arriving", formatNewerVersionConflict(command.path, blockedBy));
+  if (outcome.kind === "failed" && areAllConflicts(refusals) && command.clusters.length > 1)
+    reporter.note(
+      `note: the change was based on the version at ${command.clusters[0]?.name}: if another cluster has a different version, run the command separately for that cluster`,
+    );
+  session.reportFinished(result);
+  const succeeded = outcome.kind === "made";
+  if (winner !== null && !("by" in outcome))
+    reporter.note(formatDeployedThenReplaced(command.path, displayId(reporter, winner)));
+  return { kind: "uploaded", ended: { succeeded, sourceFailed } };
+}
+
+/** Returns true if the user agrees to reapply the change to the winning image. */
+async function confirmRedo(
+  { command, reporter, canPrompt }: FileChangeContext,
+  winner: ImageId,
+): Promise<boolean> {
+  const message = formatSuperseded(command.path, displayId(reporter, winner));
+  if (!canPrompt) {
+    reporter.error("superseded", `${message}: run the command again, or use --redo`, { winner });
+    return false;
+  }
+  reporter.terminal?.clearProgress();
+  return promptYesNo(`${message}. Apply your change to it?`);
+}

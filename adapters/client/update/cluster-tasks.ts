@@ -1,0 +1,69 @@
+/** Performs the tasks of the kernel's update routines against a real cluster. */
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import type { Storage } from "../../runtime/ports.ts";
+import type { ClusterOptions } from "../../cli/args/options.ts";
+import { createStatusClient } from "../connection/status-client.ts";
+import { withTunnelTime } from "../connection/cluster-access.ts";
+import { readImage, surveyCluster, withEntryPoints } from "../read/read-image.ts";
+import type { TrustPolicy } from "../trust/trusted-keys.ts";
+import { runUpload } from "../upload/run-upload.ts";
+import type { StepPerformers, TaskPerformer } from "./run-routine.ts";
+
+export type UploadTaskOptions = {
+  readonly keys: readonly SigningKey[];
+  readonly progressMs: number;
+  /** How many servers receive the upload from the client. With one, the index is sent once and passed on by servers. */
+  readonly connections?: number;
+  /** Wraps the storage port, for an upload whose files do not all come from the local disk. */
+  readonly storage?: (disk: Storage) => Storage;
+};
+
+/** Returns the hosts of the first cluster, which is the one that a change reads its base version from. */
+export function entryPointsOf({ clusters }: Pick<ClusterOptions, "clusters">): readonly string[] {
+  return clusters[0]?.entryPoints ?? [];
+}
+
+/** Returns the performers that resolve names and fetch single status pages. */
+export function statusPerformers(port: number): StepPerformers {
+  const { get, resolve } = createStatusClient(port);
+  return { resolve: ({ name }) => resolve(name), page: ({ address, target }) => get(address, target) };
+}
+
+/** Returns the performers of all tasks that change nothing. */
+export function queryPerformers(
+  { path, port, features }: ClusterOptions & { readonly path: VPath },
+  trust: () => TrustPolicy,
+): StepPerformers {
+  return {
+    ...statusPerformers(port),
+    read: ({ wanted, ...from }) =>
+      readImage(path, wanted, { ...from, port, features, keepsIndex: true }, trust()),
+    survey: (from) => surveyCluster(path, { ...from, port, deadlineMs: withTunnelTime(from.deadlineMs) }),
+  };
+}
+
+export function uploadPerformer(
+  options: ClusterOptions,
+  { keys, progressMs, connections, storage }: UploadTaskOptions,
+): TaskPerformer<"upload"> {
+  const overrides = {
+    ...(connections === undefined ? {} : { connections }),
+    ...(storage === undefined ? {} : { storage }),
+  };
+  return async ({ job, entryPoints, onReport }, stop) => {
+    const target = withEntryPoints(options, entryPoints);
+    const { succeeded, sourceFailed, transfers } = await runUpload(
+      [job],
+      target,
+      progressMs,
+      keys,
+      onReport,
+      {
+        ...overrides,
+        stop,
+      },
+    );
+    return { succeeded, sourceFailed, index: transfers?.[0]?.source.index ?? null };
+  };
+}

@@ -1,0 +1,160 @@
+/** Runs the kernel's uploader in this process, with real storage and network connections. */
+import { randomBytes } from "node:crypto";
+import { availableParallelism } from "node:os";
+import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import { withTunnelTime } from "../connection/cluster-access.ts";
+import {
+  createUploader,
+  SOURCE_EMPTY,
+  step,
+  didUploadsSucceed,
+  UPLOADER_DEFAULTS,
+  type UploaderConfig,
+  type UploaderState,
+  type UploadJob,
+  wakeAt,
+} from "../../../kernel/client/upload/uploader.ts";
+import { now } from "../../runtime/clock.ts";
+import type { Storage } from "../../runtime/ports.ts";
+import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import { EXIT } from "../../cli/session/exit-status.ts";
+import type { Reporter } from "../report/reporter.ts";
+import { omitTemporaryRoot } from "../local/permission-exposure.ts";
+import { excludingStorage, type ExclusionOptions } from "../local/source-exclusions.ts";
+import type { ClusterOptions } from "../../cli/args/options.ts";
+import { NON_UTF8_NAME_CODE, withNonUtf8NameGuard } from "./legacy-servers.ts";
+import { loadTimestampSigners } from "../trust/trusted-keys.ts";
+import { type ExecutableOptions, planUploadExecutables } from "./plan-executables.ts";
+import { withExecutableBits } from "../local/executable-bits.ts";
+
+const STATUS_TIMEOUT_MS = 2_000; // Time limit for status queries during an upload, equal to the timeout of one HTTP request.
+
+export type UploadRunResult = {
+  readonly succeeded: boolean;
+  /** True if a source could not be read, either during the scan or later, when servers requested its blocks. */
+  readonly sourceFailed: boolean;
+  /** The final state of each upload. Absent if no upload was started. */
+  readonly transfers?: Readonly<UploaderState["transfers"]>;
+};
+
+/** Maps an upload result to the exit status of `ciruela sync`, `ciruela edit` and `ciruela put-file`. */
+export function uploadExitStatusOf({ succeeded, sourceFailed }: UploadRunResult): number {
+  if (sourceFailed) return EXIT.destination;
+  return succeeded ? EXIT.ok : EXIT.upload;
+}
+
+/**
+ * Uploads local directories. Unless `allowEmpty` is set, an empty source replaces an image only after a check that no
+ * files are lost unintentionally.
+ */
+export async function uploadSources(
+  jobs: readonly UploadJob[],
+  options: ClusterOptions & ExclusionOptions & ExecutableOptions & { readonly allowEmpty: boolean },
+  keys: readonly SigningKey[],
+  reporter: Reporter,
+): Promise<UploadRunResult> {
+  const marker = await planUploadExecutables(jobs, options, reporter);
+  if (!marker.ok) {
+    reporter.error(marker.code, marker.detail);
+    return { succeeded: false, sourceFailed: false };
+  }
+  const withExclusions = excludingStorage(options, reporter);
+  const storage = (disk: Storage): Storage => withExecutableBits(withExclusions(disk), marker.value);
+  const confirmedEmptySources = new Set<string>();
+  for (;;) {
+    let emptySource = null as string | null;
+    const guardedJobs = jobs.map((job) =>
+      job.mode !== "replace" || options.allowEmpty || confirmedEmptySources.has(job.source)
+        ? job
+        : { ...job, mustHaveFiles: true },
+    );
+    const result = await runUpload(
+      guardedJobs,
+      options,
+      reporter.progressMs,
+      keys,
+      (report) => {
+        if (report.type === "error" && report.code === SOURCE_EMPTY) emptySource = report.source;
+        else reporter.report(report);
+      },
+      { storage },
+    );
+    if (emptySource === null) return result;
+    const { checkEmptySource } = await import("./empty-source-guard.ts");
+    const loss = await checkEmptySource(emptySource, jobs, options, reporter);
+    if (loss !== null) return { succeeded: false, sourceFailed: loss.isKnown };
+    confirmedEmptySources.add(emptySource);
+  }
+}
+
+export async function runUpload(
+  uploads: readonly UploadJob[],
+  options: ClusterOptions,
+  progressMs: number,
+  keys: readonly SigningKey[],
+  report: (report: UploaderReport) => void,
+  overrides: {
+    readonly connections?: number;
+    readonly stop?: AbortSignal;
+    /** Wraps the storage port, to apply exclusions or to supply files that are not on the local disk. */
+    readonly storage?: (disk: Storage) => Storage;
+  } = {},
+): Promise<UploadRunResult> {
+  const { runClientMachine } = await import("../connection/client-driver.ts");
+  const { createSourceStorage } = await import("../local/source-storage.ts");
+  const jobs: UploadJob[] = [];
+  const fallback = options.withoutMajority === true ? ({ withoutMajority: "conditional" } as const) : {};
+  for (const job of uploads)
+    jobs.push({ ...fallback, ...job, trusted: await loadTimestampSigners(options, job.path, keys) });
+  const config: UploaderConfig = {
+    ...UPLOADER_DEFAULTS,
+    uploads: jobs,
+    clusters: options.clusters,
+    earlyMs: options.earlyMs,
+    earlyShare: options.earlyShare,
+    earlyHosts: options.earlyHosts,
+    deadlineMs: options.deadlineMs,
+    confirm: options.confirm,
+    progressMs,
+    features: options.features,
+    lookMs: Math.min(withTunnelTime(STATUS_TIMEOUT_MS), options.deadlineMs),
+    tunnelMs: withTunnelTime(0),
+    ...(overrides.connections === undefined ? {} : { connections: overrides.connections }),
+  };
+  const state = createUploader(config, randomBytes(16).toString("hex"), now());
+  const disk = await createSourceStorage(
+    Math.min(options.diskThreads, availableParallelism()),
+    options.cache,
+  );
+  const paths = uploads.map(({ path }) => path);
+  let sourceFailed = false;
+  await runClientMachine(
+    { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
+    {
+      port: options.port,
+      features: config.features,
+      storage: withNonUtf8NameGuard(overrides.storage?.(disk) ?? disk, paths, options),
+      keys,
+      ...(overrides.stop === undefined ? {} : { stop: overrides.stop }),
+      report(event) {
+        // A file name that is not UTF-8 is rejected because servers cannot handle it, so do not count it as a failure
+        // to read the source.
+        if (event.type === "error" && event.code !== NON_UTF8_NAME_CODE) sourceFailed = true;
+        report(event.type === "scanned" ? omitTemporaryRoot(event) : event);
+      },
+    },
+  );
+  await cacheChangedIndexes(state);
+  return { succeeded: didUploadsSucceed(state), sourceFailed, transfers: state.transfers };
+}
+
+/** After uploading a change to an existing image, stores the new image's index in the local index cache. */
+async function cacheChangedIndexes({ transfers }: UploaderState): Promise<void> {
+  const changed = new Map(
+    transfers.flatMap(({ job, source }) => (source.base === null ? [] : [[job.path, source] as const])),
+  );
+  for (const [path, { index, text }] of changed) {
+    const { cacheUploadedIndex } = await import("../local/index-cache.ts");
+    if (index !== null && text !== null) await cacheUploadedIndex(path, { index, text });
+  }
+}

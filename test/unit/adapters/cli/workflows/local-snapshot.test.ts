@@ -1,0 +1,81 @@
+/** Tests that `patch` detects local files that change after they are listed and before they have been copied. */
+import * as fs from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, test } from "vitest";
+import {
+  hasLocalEntryChanged,
+  observeLocalEntry,
+} from "../../../../../adapters/cli/workflows/patch/local-snapshot.ts";
+import { expandPatch, stagePatchFiles } from "../../../../../adapters/cli/workflows/patch/patch-staging.ts";
+import { applyEdits } from "../../../../../kernel/core/index/trees/edit.ts";
+import { SETTLE_MS } from "../../../../../kernel/storage/source/source-scan.ts";
+import { byteStringOfText } from "../../../../../kernel/core/base/text.ts";
+import { EMPTY_INDEX_BODY } from "../../../kernel/client/upload/uploader-test-bench.ts";
+
+let directory: string;
+const at = (path: string): string => join(directory, path);
+beforeEach(() => {
+  directory = fs.mkdtempSync(join(tmpdir(), "ciruela-snapshot-"));
+  fs.mkdirSync(at("tree/sub"), { recursive: true });
+  fs.writeFileSync(at("tree/sub/file"), "blue");
+  fs.symlinkSync("file", at("tree/sub/link"));
+  for (const path of ["tree", "tree/sub", "tree/sub/file"]) fs.utimesSync(at(path), 1, 1);
+});
+afterEach(() => fs.rmSync(directory, { recursive: true }));
+
+test.each<[string, () => void, string | null]>([
+  ["nothing", () => {}, null],
+  ["a hard link elsewhere", () => fs.linkSync(at("tree/sub/file"), at("elsewhere")), null],
+  ["a write of the same size", () => fs.writeFileSync(at("tree/sub/file"), "pink"), "tree/sub/file"],
+  ["a new exec bit", () => fs.chmodSync(at("tree/sub/file"), 0o755), "tree/sub/file"],
+  ["a new name", () => fs.writeFileSync(at("tree/new"), ""), "tree"],
+  ["a removal", () => fs.rmSync(at("tree/sub/file")), "tree/sub"],
+  ["a renamed root", () => fs.renameSync(at("tree"), at("old")), "tree"],
+])(
+  "`patch` reports which local entry changed, if any, when this happens between listing and copying: %s",
+  async (_, change, changed) => {
+    const expanded = await expandPatch([
+      { kind: "put", local: byteStringOfText(at("tree")), path: byteStringOfText("/to") },
+    ]);
+    const edited = expanded.ok ? applyEdits(EMPTY_INDEX_BODY, expanded.value.edits) : null;
+    if (!expanded.ok || edited?.ok !== true) throw new Error("the tree is readable");
+    change();
+    expect(await stagePatchFiles(edited.value, expanded.value, at("staged"))).toEqual({
+      ok: true,
+      value: changed === null ? null : Buffer.from(at(changed)),
+    });
+  },
+);
+
+test("`patch` detects a write to a local file that happens just after it copied the file", async () => {
+  const file = at("tree/sub/file");
+  const expanded = await expandPatch([
+    { kind: "put", local: byteStringOfText(file), path: byteStringOfText("/to") },
+  ]);
+  const edited = expanded.ok ? applyEdits(EMPTY_INDEX_BODY, expanded.value.edits) : null;
+  if (!expanded.ok || edited?.ok !== true) throw new Error("the file is readable");
+  const writer = setTimeout(() => fs.appendFileSync(file, "more"), SETTLE_MS / 2);
+  const staged = await stagePatchFiles(edited.value, expanded.value, at("staged"), 2);
+  clearTimeout(writer);
+  expect(staged).toEqual({ ok: true, value: Buffer.from(file) });
+});
+
+test("hasLocalEntryChanged compares a file's content with its copy when the file changed too recently for timestamps to be trusted", () => {
+  const entry = observeLocalEntry(Buffer.from(at("tree/sub/file")), true);
+  const changedWith = (copy: string, isRacy: boolean): boolean => {
+    fs.writeFileSync(at("copy"), copy);
+    return hasLocalEntryChanged({ ...entry, isRacy }, at("copy"));
+  };
+  expect([changedWith("blue", true), changedWith("pink", true), changedWith("pink", false)]).toEqual([
+    false,
+    true,
+    false,
+  ]);
+});
+
+test("hasLocalEntryChanged treats a /proc file as unchanged even though its content differs at each read", () => {
+  const entry = observeLocalEntry(Buffer.from("/proc/sys/kernel/random/uuid"), true);
+  fs.writeFileSync(at("copy"), fs.readFileSync(entry.file));
+  expect(hasLocalEntryChanged({ ...entry, isRacy: true }, at("copy"))).toBe(false);
+});

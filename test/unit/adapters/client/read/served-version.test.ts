@@ -1,0 +1,44 @@
+/** Tests how `ciruela watch` determines which version a server is currently serving. */
+import { expect, test } from "vitest";
+import { isNewerServedVersion, servedVersionOf } from "../../../../../adapters/client/read/served-version.ts";
+import type { ImageId, VPath } from "../../../../../kernel/core/model/ids.ts";
+
+const PATH = "/site/current" as VPath;
+const [OLD, NEW] = ["a", "b"].map((digit) => digit.repeat(64) as ImageId) as [ImageId, ImageId];
+const signed = (image: ImageId, ...seconds: readonly number[]) => ({
+  image,
+  signatures: seconds.map((each) => ({ timestamp: `2026-12-21T00:00:0${each}.000Z`, signature: "" })),
+});
+const at = (second: number): number => Date.UTC(2026, 11, 21, 0, 0, second);
+
+test.each([
+  ["the listed version when nothing is downloading", signed(NEW, 2, 3), null, { image: NEW, signed: at(3) }],
+  [
+    "the previous version while the listed one is downloading",
+    signed(NEW, 2),
+    { image_id: NEW, committed: signed(OLD, 1) },
+    { image: OLD, signed: at(1) },
+  ],
+  ["null while the first version is downloading", signed(NEW, 2), { image_id: NEW, committed: null }, null],
+  ["undefined while a 0.6.12 server is downloading", signed(NEW, 2), { image_id: NEW }, undefined],
+  ["null when the path is not listed", undefined, null, null],
+  ["timestamp 0 for an unsigned version", { image: NEW }, null, { image: NEW, signed: 0 }],
+  ["null for a malformed entry", { image: "x" }, null, null],
+])("servedVersionOf, given a server's listing and downloads, returns %s", (_, listed, download, version) => {
+  const listing = listed === undefined ? {} : { current: listed };
+  expect(servedVersionOf(PATH, listing, download === null ? {} : { [PATH]: download })).toEqual(version);
+});
+
+test("isNewerServedVersion compares signing times, so `watch` does not report a lagging server's old version as new", () => {
+  const [before, now] = [
+    { image: OLD, signed: 1 },
+    { image: NEW, signed: 2 },
+  ];
+  expect([isNewerServedVersion(now, before), isNewerServedVersion(before, now)]).toEqual([true, false]);
+  expect(isNewerServedVersion({ ...now, signed: 3 }, now)).toBe(false); // the same image, re-signed
+  expect(isNewerServedVersion({ image: OLD, signed: 3 }, now)).toBe(true); // the old image, uploaded again
+  expect([
+    isNewerServedVersion({ ...now, signed: 1 }, before),
+    isNewerServedVersion(before, { ...now, signed: 1 }),
+  ]).toEqual([true, false]);
+});
