@@ -9,8 +9,8 @@ import type { Reporter } from "../client/report/reporter.ts";
 import type { CommandHelp } from "./args/help.ts";
 import type { CommandModel } from "./args/help-model.ts";
 import type { ConnectionOptions, GlobalOptions, OptionSpecs, OptionValues } from "./args/options.ts";
-import type { HostArguments } from "../client/project/apply-target.ts";
 import type { SelectedTarget } from "../client/project/target.ts";
+import type { HostArguments } from "./project/choose-target.ts";
 
 export type ClientCommand<OwnOptions extends OptionSpecs = OptionSpecs, Parsed = object> = CommandHelp & {
   /** The text after the command name in the usage line of `--help`. The default shows options and hosts. */

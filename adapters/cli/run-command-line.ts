@@ -5,28 +5,24 @@
 import { getEventListeners } from "node:events";
 import { isatty } from "node:tty";
 import { type ErrorResult, errorResult } from "../../kernel/core/base/result.ts";
-import { describeOsError } from "../process/io/os-error.ts";
 import { readVersion } from "../process/package-version.ts";
 import { findCommandName, loadCommand } from "./command-list.ts";
 import type { CommandContext } from "./command.ts";
 import { EXIT, EXIT_BY_ERROR, SYSEXIT, SYSEXIT_BY_ERROR, type ErrorClass } from "./session/exit-status.ts";
 import { createOutput } from "./output/sync-writer.ts";
 import type { Reporter } from "../client/report/reporter.ts";
+import { ConnectionDiagnostics } from "../client/connection/diagnostics.ts";
+import { classifyError } from "../client/report/classify-error.ts";
 import { onTerminationSignal } from "./session/signals.ts";
 import { loadAllCommands, parseCommandLine, type CommandInvocation } from "./args/command-line.ts";
 import { buildHelpModel } from "./args/help-model.ts";
 import type { ClusterOptions } from "./args/options.ts";
 import { checkArgumentEncoding } from "./args/raw-argv.ts";
-import type { CommandEnvironment } from "../client/project/apply-target.ts";
 import { pathConversionHint } from "./args/windows-paths.ts";
+import type { CommandEnvironment } from "./project/choose-target.ts";
 
 const STDOUT = 1;
 const STDERR = 2;
-/**
- * Key errors are matched by name rather than by class, so that commands that sign nothing need not load the key module.
- */
-const AGENT_REFUSED_ERROR = "AgentRefused";
-const INVALID_KEYS_ERROR = "KeysWrong";
 const LINE_INTERVAL_MS = 30_000; // Default interval between progress lines, as in 0.6.12.
 const JSON_INTERVAL_MS = 1_000;
 const REDRAW_INTERVAL_MS = 250;
@@ -94,12 +90,14 @@ async function reportUsageError(
   return printResult(reporter, exits[code]);
 }
 
-async function executeCommand(invocation: CommandInvocation): Promise<number> {
+async function executeCommand(parsed: CommandInvocation): Promise<number> {
+  const { ClusterAccess } = await import("../client/connection/cluster-access.ts");
+  const invocation = { ...parsed, access: new ClusterAccess(parsed.port) };
   const command = await loadCommand(invocation.kind);
   const { exits = SYSEXIT_BY_ERROR, uploads = false } = command;
   const reporter = usesConciseFormat(invocation)
     ? await createConciseReporter(invocation)
-    : await createReporter(invocation, uploads);
+    : await createReporter(invocation, uploads, invocation.access.diagnostics);
   for (const message of invocation.repeatedOptions ?? []) {
     const { jsonObject } = await import("../client/report/json-schema.ts");
     reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "repeated_option", message }));
@@ -142,26 +140,6 @@ async function executeCommand(invocation: CommandInvocation): Promise<number> {
   return behaviour.printsResult ? printResult(reporter, signalStatus ?? status) : status;
 }
 
-/**
- * Classifies an exception that ended a command. Anything other than a key error or an operating system error is a bug.
- */
-function classifyError(error: unknown): readonly [code: "keys" | "local_disk" | "bug", message: string] {
-  const failure = describeOsError(error);
-  if (failure !== null)
-    return [
-      "local_disk",
-      `${failure}: check this machine's disks and resource limits, then run the command again`,
-    ];
-  if (error instanceof Error && error.name === INVALID_KEYS_ERROR) return ["keys", error.message];
-  if (error instanceof Error && error.name === AGENT_REFUSED_ERROR)
-    return [
-      "keys",
-      `ssh-agent did not sign (${error.message}): list its keys with \`ssh-add -l\`, and choose one with -i KEY.pub`,
-    ];
-  const details = error instanceof Error ? (error.stack ?? error.message) : String(error);
-  return ["bug", `internal error, please report it: ${details.replace(/\s*\n\s*/g, " ")}`];
-}
-
 function printResult(reporter: Reporter, status: number): number {
   reporter.result(status, elapsedMs());
   return status;
@@ -178,6 +156,7 @@ function canRedraw(progressMs: number | null): boolean {
 
 /** The options that affect the concise format. Only some commands have them. */
 type ConciseOptions = CommandInvocation &
+  Pick<ClusterOptions, "access"> &
   Partial<Pick<ClusterOptions, "clusters">> & {
     readonly plain?: boolean | null;
   };
@@ -188,7 +167,7 @@ function usesConciseFormat({ plain, json }: ConciseOptions): boolean {
 
 async function createConciseReporter({
   kind,
-  port,
+  access,
   progressMs = null,
   clusters = [],
 }: ConciseOptions): Promise<Reporter> {
@@ -197,6 +176,7 @@ async function createConciseReporter({
   return createTerminalReporter({
     stdout,
     stderr,
+    diagnostics: access.diagnostics,
     screen: currentScreen,
     canRedraw: canRedraw(progressMs),
     progressMs: canRedraw(progressMs) ? REDRAW_INTERVAL_MS : (progressMs ?? LINE_INTERVAL_MS),
@@ -205,7 +185,7 @@ async function createConciseReporter({
     now: Date.now,
     async lookUpNames(servers) {
       const { lookUpHostnames } = await import("../client/upload/post-upload-queries.ts");
-      return lookUpHostnames(servers, port);
+      return lookUpHostnames(servers, access);
     },
   });
 }
@@ -214,12 +194,19 @@ async function createConciseReporter({
 async function createReporter(
   { json, progressMs = null }: Pick<CommandInvocation, "json" | "progressMs">,
   uploads: boolean,
+  diagnostics = new ConnectionDiagnostics(),
 ): Promise<Reporter> {
   if (json === true) {
     const { createJsonReporter } = await import("./output/json-reporter.ts");
-    return createJsonReporter({ version, stdout, uploads, progressMs: progressMs ?? JSON_INTERVAL_MS });
+    return createJsonReporter({
+      version,
+      stdout,
+      uploads,
+      diagnostics,
+      progressMs: progressMs ?? JSON_INTERVAL_MS,
+    });
   }
-  const lines = { version, stdout, stderr, uploads, elapsedMs };
+  const lines = { version, stdout, stderr, uploads, elapsedMs, diagnostics };
   if (!canRedraw(progressMs)) {
     const { createLineReporter } = await import("./output/plain/line-reporter.ts");
     return createLineReporter({ ...lines, progressMs: progressMs ?? LINE_INTERVAL_MS });

@@ -3,6 +3,7 @@
  * failed operation throws an `ErrnoError` with an errno name such as `ENOENT`.
  */
 import type { ByteString } from "../../kernel/core/base/text.ts";
+import type { MaybePromise } from "../client/blocks/version-reader.ts";
 
 /**
  * An inode number, valid for as long as Linux holds a reference to it. It never refers to different content from
@@ -10,12 +11,6 @@ import type { ByteString } from "../../kernel/core/base/text.ts";
  */
 export type Ino = number;
 export const ROOT_INO: Ino = 1;
-
-/**
- * A result that is returned synchronously when possible, because allocating a promise would cost more than most
- * operations.
- */
-export type MaybePromise<T> = T | Promise<T>;
 
 export type InodeAttributes = {
   readonly ino: Ino;

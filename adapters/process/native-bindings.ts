@@ -4,7 +4,7 @@
  * The bindings need Linux, glibc 2.28 or later, and the optional koffi package. The server and `ciruela mount` require
  * them. Every other client command must import them only behind `hasNativeBindings`.
  */
-import { getEnvironmentData, isMainThread, setEnvironmentData } from "node:worker_threads";
+import { getEnvironmentData, setEnvironmentData } from "node:worker_threads";
 import { IS_LINUX } from "./platform.ts";
 
 /** Completes a sentence that begins with the name of a program which cannot run without the bindings. */
@@ -14,12 +14,14 @@ const PORTABLE_KEY = "ciruela.portable";
 let detection: Promise<boolean> | null = null;
 
 /**
- * Returns true if the native bindings can be used. Worker threads inherit the main thread's result, so a server's
+ * Returns true if the native bindings can be used. Worker threads inherit their parent's result, if it has one, so a server's
  * storage thread that cannot load them fails instead of continuing with weaker guarantees.
  */
 export function hasNativeBindings(): Promise<boolean> {
-  if (!isMainThread) return Promise.resolve(getEnvironmentData(PORTABLE_KEY) !== true);
-  return (detection ??= detectNativeBindings());
+  const isPortable: unknown = getEnvironmentData(PORTABLE_KEY);
+  return isPortable === undefined
+    ? (detection ??= detectNativeBindings())
+    : Promise.resolve(isPortable !== true);
 }
 
 async function detectNativeBindings(): Promise<boolean> {

@@ -5,12 +5,14 @@ import type { Clock } from "./ports.ts";
 /** The longest delay that Node's timers support; a longer one fires immediately. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
+/** After `close`, the clock sets no alarm, so that a late event cannot keep the process running. */
 export type SystemClock = Clock & { close(): void };
 
 /** @param wall  returns milliseconds since the Unix epoch */
 export function createClock(wall: () => number = Date.now): SystemClock {
   let timer: NodeJS.Timeout | null = null;
   let timerAt = -1;
+  let isClosed = false;
   let onAlarm: (() => void) | null = null;
 
   function cancel(): void {
@@ -31,13 +33,17 @@ export function createClock(wall: () => number = Date.now): SystemClock {
   return {
     now: () => now(wall),
     setAlarm(at, callback) {
+      if (isClosed) return;
       onAlarm = callback;
       if (timer !== null && timerAt === at) return; // Most events do not change the alarm time.
       cancel();
       timerAt = at;
       arm();
     },
-    close: cancel,
+    close() {
+      isClosed = true;
+      cancel();
+    },
   };
 }
 

@@ -100,20 +100,19 @@ export const UPWARD_IMPORTS: readonly { readonly from: string; readonly to: stri
   UPWARD,
 ).flatMap(([to, importers]) => importers.map((from) => ({ from: SERVER + from, to: SERVER + to })));
 
-/**
- * The directories of `adapters/`, lowest first. A directory may import those in earlier rows, those in its own row, and the
- * files at the top level.
- */
-const ADAPTER_LAYERS: readonly (readonly string[])[] = [
-  ["runtime"],
-  ["process"],
-  ["config"],
-  ["crypto"],
-  ["disk"],
-  ["net"],
-  ["daemon"],
-  ["mount", "cli"],
-  ["demo"],
+/** The directories of `adapters/`, lowest first. A directory may import those before it, and the files at the top level. */
+const ADAPTER_LAYERS = [
+  "runtime",
+  "process",
+  "config",
+  "crypto",
+  "disk",
+  "net",
+  "daemon",
+  "client",
+  "mount",
+  "cli",
+  "demo",
 ];
 
 /** The parts of the kernel that adapters may import. They exclude the wire format and the internals of the state machines. */
@@ -228,7 +227,7 @@ function mayImportWithinKernel(from: string, to: string): boolean {
 
 function followsAdapterOrder(from: string, to: string): boolean {
   const rankOf = (path: string): number =>
-    ADAPTER_LAYERS.findIndex((row) => row.some((name) => path.startsWith(`adapters/${name}/`)));
+    ADAPTER_LAYERS.findIndex((name) => path.startsWith(`adapters/${name}/`));
   return to.split("/").length === 2 || (rankOf(to) >= 0 && rankOf(to) <= rankOf(from));
 }
 

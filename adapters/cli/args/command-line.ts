@@ -8,15 +8,15 @@ import { COMMAND_GROUPS, COMMANDS, findCommandName, loadCommand } from "../comma
 import type { ClientCommand } from "../command.ts";
 import type { ErrorClass } from "../session/exit-status.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
+import { applyTarget } from "../../client/project/apply-target.ts";
+import { PROJECT_FILE_NAME, type SelectedTarget } from "../../client/project/target.ts";
 import {
-  applyTarget,
   chooseTarget,
   formatHostHint,
   type CommandEnvironment,
   type HostArguments,
   missingSettingError,
-} from "../../client/project/apply-target.ts";
-import { PROJECT_FILE_NAME, type SelectedTarget } from "../../client/project/target.ts";
+} from "../project/choose-target.ts";
 import { checkProxy, CONNECTION_OPTIONS } from "./connection-options.ts";
 import { addHelp, PROGRAM_HELP } from "./help.ts";
 import {
@@ -30,7 +30,7 @@ import {
 type Write = (text: string) => void;
 
 /** A parsed command. `kind` is the command name, and the other fields are the values passed to the command. */
-export type CommandInvocation = GlobalOptions & {
+export type CommandInvocation = Omit<GlobalOptions, "access"> & {
   readonly kind: string;
   readonly json?: boolean;
   readonly progressMs?: number | null;

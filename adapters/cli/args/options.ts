@@ -4,11 +4,19 @@
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { assert } from "../../../kernel/core/base/assert.ts";
-import type { ClusterJob, ConfirmRequirement } from "../../../kernel/client/upload/uploader.ts";
-import type { Features } from "../../../kernel/core/features/feature.ts";
 import { parseDuration } from "../../config/duration.ts";
 import type { SelectedTarget } from "../../client/project/target.ts";
 import { findPatternMistake } from "../../client/input/exclude-pattern.ts";
+import { CANARY_SYNTAX, canaryStepsOf } from "../../client/input/canary-steps.ts";
+import {
+  CONFIRM_SYNTAX,
+  HOSTS_MAX,
+  IMAGE_ID_PREFIX_SYNTAX,
+  confirmRequirementOf,
+  imageIdPrefixOf,
+} from "../../client/input/values.ts";
+import { DEFAULT_PORT } from "../../client/input/hosts.ts";
+import type { ReadSettings, UploadSettings } from "../../client/settings.ts";
 
 /**
  * Declares one command-line setting and the flags that set it. `absent` is its value when the user gives none of the
@@ -111,22 +119,18 @@ export function parseDurationOption(text: string): number {
   throw new InvalidArgumentError(parsed.detail);
 }
 
-/**
- * Parses an image ID or a prefix of one. Four digits are enough to distinguish a path's versions, and unlikely to match
- * by accident.
- */
-export function parseImageIdPrefix(text: string): string {
-  if (/^[0-9a-f]{4,64}$/i.test(text)) return text.toLowerCase();
-  throw new InvalidArgumentError("Expected an image ID, or a prefix of at least 4 hexadecimal digits.");
+/** Adapts a parser that returns null for invalid text. */
+function optionParser<Value>(parse: Parser<Value | null>, expected: string): Parser<Value> {
+  return (text) => {
+    const value = parse(text);
+    if (value === null) throw new InvalidArgumentError(`Expected ${expected}.`);
+    return value;
+  };
 }
 
-/** Parses `--confirm`: the number of servers that must confirm that they have the image, "all" or "majority". */
-export function parseConfirmCount(text: string): ConfirmRequirement {
-  if (text === "all" || text === "majority") return text;
-  const value = /^[0-9]{1,9}$/.test(text) ? Number(text) : 0;
-  if (value >= 1 && value <= HOSTS_MAX) return value;
-  throw new InvalidArgumentError(`Expected "all", "majority" or a whole number from 1 to ${HOSTS_MAX}.`);
-}
+export const parseImageIdPrefix = optionParser(imageIdPrefixOf, IMAGE_ID_PREFIX_SYNTAX);
+export const parseConfirmCount = optionParser(confirmRequirementOf, CONFIRM_SYNTAX);
+export const parseCanarySteps = optionParser(canaryStepsOf, CANARY_SYNTAX);
 
 /** Parses a fraction from 0 to 1 into thousandths, so that thresholds can be compared with integer arithmetic. */
 function parseThousandths(text: string): number {
@@ -135,9 +139,7 @@ function parseThousandths(text: string): number {
   throw new InvalidArgumentError("Expected a number from 0 to 1, such as 0.75.");
 }
 
-export const DEFAULT_PORT = 24_783;
 const THREADS_MAX = 64;
-const HOSTS_MAX = 1_000_000;
 const REDO_MAX = 100; // Upper limit for `--redo`. Each attempt downloads the index and uploads again.
 /**
  * Help text that lists where the client looks for SSH keys when neither `-i` nor `-k` is given. It must match
@@ -162,8 +164,8 @@ export const GLOBAL_OPTIONS = {
     ),
   ),
 };
-/** The values of the global options, plus the protocol features that have not been disabled. */
-export type GlobalOptions = OptionValues<typeof GLOBAL_OPTIONS> & { readonly features: Features };
+/** The values of the global options, plus the settings that every command receives. */
+export type GlobalOptions = OptionValues<typeof GLOBAL_OPTIONS> & Pick<ReadSettings, "features" | "access">;
 
 /**
  * Returns the options of every command that contacts servers.
@@ -312,21 +314,8 @@ export const ONE_CLUSTER_OPTIONS = {
 /** The parsed options common to all commands that upload. */
 export type ClusterOptions = GlobalOptions &
   AccessOptions &
-  OptionValues<typeof SUCCESS_CRITERIA_OPTIONS> & {
-    readonly clusters: readonly ClusterJob[];
-    /**
-     * The path given with `--trusted-keys`, or null. If it is set, the command modifies a version only if a key in that
-     * file has signed it.
-     */
-    readonly trustedKeys: string | null;
-    /**
-     * If true, reuse the block hashes that the previous upload of this source directory cached, and cache the new
-     * hashes.
-     */
-    readonly cache?: boolean;
-    /** If true, a conditional change proceeds without the guarantee when no majority of the voters is available. */
-    readonly withoutMajority?: boolean;
-  };
+  OptionValues<typeof SUCCESS_CRITERIA_OPTIONS> &
+  UploadSettings;
 
 /** A repeatable option whose values are patterns in gitignore syntax. */
 function patternOption(flags: string, about: string): OptionSpec<readonly string[]> {

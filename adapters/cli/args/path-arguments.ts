@@ -3,10 +3,8 @@ import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { type ErrorResult, type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { type ByteString, byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
+import { parseImagePath, parseImageFilePath } from "../../client/input/paths.ts";
 import { parseEntryPoints } from "./hosts.ts";
-import { parseImagePath } from "./upload-argument.ts";
-
-const FILE_PATH_BYTES_MAX = 3_072; // Maximum path length that the index format allows.
 
 type Check = Result<unknown, string>;
 type CheckedValues<Checks> = {
@@ -46,17 +44,4 @@ export function parseFileOption(
   const file = parseImageFilePath(byteStringOfText(text));
   if (file !== null) return okResult(file);
   return errorResult("destination", `--file ${quoted(text)} ${problem}; for example: --file /data.json`);
-}
-
-/**
- * Returns the path if it is absolute and has only valid components, which need not be UTF-8. Otherwise returns null.
- */
-export function parseImageFilePath(path: ByteString): ByteString | null {
-  const parts = path.split("/").slice(1);
-  const hasValidNames = parts.every(
-    (part) => part !== "" && part !== "." && part !== ".." && !part.includes("\0"),
-  );
-  return path.startsWith("/") && parts.length > 0 && hasValidNames && path.length <= FILE_PATH_BYTES_MAX
-    ? path
-    : null;
 }

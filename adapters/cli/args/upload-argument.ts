@@ -4,18 +4,12 @@
  * The source may contain colons, so the destination starts at the last `:/`. Destinations that a 0.6.12 server cannot
  * handle (too few components, `..`, a trailing slash) are rejected here, with an example of a valid argument.
  */
-import {
-  type ImageId,
-  type VPath,
-  levelOf,
-  parseImageId,
-  parseVPath,
-} from "../../../kernel/core/model/ids.ts";
-import { checkImageName } from "../../../kernel/reconciliation/image-name.ts";
+import { type ImageId, parseImageId } from "../../../kernel/core/model/ids.ts";
 import { type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { UploadJob, UploadMode } from "../../../kernel/client/upload/uploader.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
+import { examplePath, parseDestination } from "../../client/input/paths.ts";
 import { URL_SCHEME } from "./hosts.ts";
 import { findPathSeparator } from "./windows-paths.ts";
 
@@ -85,46 +79,4 @@ function imageOf(hex: string): ImageId | null {
  */
 function exampleSource(source: string): string {
   return /^[A-Za-z0-9._/-]{1,80}$/.test(source) ? source : "./build";
-}
-
-/**
- * Parses the destination of an upload. Reserved names are rejected here, because 0.6.12 servers would accept them. On
- * failure, the result's `code` field holds a valid destination to show as an example.
- */
-export function parseDestination(text: string): Result<VPath, string> {
-  const path = parseImagePath(text);
-  const rule = path.ok ? checkImageName(path.value) : null;
-  return rule === null || rule.ok
-    ? path
-    : errorResult("/site/current", `the destination ${quoted(text)} cannot be used: ${rule.detail}`);
-}
-
-/** Parses the path of an image to read. Reserved names are allowed, because an existing image may have one. */
-export function parseImagePath(text: string): Result<VPath, string> {
-  const quote = quoted(text);
-  const parts = text.split("/").filter((part) => part !== "");
-  const normalised = parts.length >= 2 ? `/${parts.join("/")}` : "/site/current";
-  const corrected =
-    parseVPath(normalised) !== null && !normalised.includes("\\") ? examplePath(normalised) : "/site/current";
-  if (parts.includes("..") || parts.includes("."))
-    return errorResult("/site/current", `the destination ${quote} contains a "." or ".." component`);
-  if (text === "/" || parts.length === 0)
-    return errorResult("/site/current", `the destination ${quote} is the root directory`);
-  if (parts.length === 1) {
-    const [key = ""] = parts;
-    const suggestion = /^[A-Za-z0-9._-]+$/.test(key) ? `/${key}/current` : "/site/current";
-    return errorResult(suggestion, `the destination ${quote} needs at least two components`);
-  }
-  if (text.endsWith("/")) return errorResult(corrected, `the destination ${quote} ends with a slash`);
-  if (text.includes("//"))
-    return errorResult(corrected, `the destination ${quote} contains an empty component`);
-  const path = parseVPath(text);
-  if (path === null) return errorResult("/site/current", `${quote} is not a valid destination`);
-  if (levelOf(path) < 1)
-    return errorResult("/site/current", `the destination ${quote} has nothing below its base directory`);
-  return okResult(path);
-}
-
-function examplePath(path: string): string {
-  return /^[A-Za-z0-9._/-]+$/.test(path) ? path : "/site/current";
 }

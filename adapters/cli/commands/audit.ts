@@ -13,7 +13,6 @@ import {
   resultForRelayedServer,
   stalledImageOf,
 } from "../../../kernel/client/survey/audit.ts";
-import { withTunnelTime } from "../../client/connection/cluster-access.ts";
 import type { ReadResult } from "../../../kernel/client/read/reader.ts";
 import { isIsolationProblem } from "../../../kernel/client/survey/survey.ts";
 import { formatConnectivityError } from "../../../kernel/boundary/status/connectivity-errors.ts";
@@ -39,7 +38,6 @@ import {
   noteIncompleteServerList,
 } from "../../client/report/notices/server-descriptions.ts";
 import { printable, quoted, textOfPath } from "../../client/report/text-formatting.ts";
-import { describeDenial, isCausedByUserKey, reasonOfDenial } from "../../client/connection/auth-failures.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseEntryPoints, parseClusters } from "../args/hosts.ts";
@@ -57,16 +55,13 @@ import { isReadAccessDenied, type SurveyedServerAccess } from "../../client/conn
 import { readIndexFile, scanDirectoryIndex } from "../../client/local/local-index.ts";
 import { excludingStorage } from "../../client/local/source-exclusions.ts";
 import { formatEntryLine, entryToJson } from "../output/entry-output.ts";
-import {
-  failRead,
-  READ_ACCESS_DENIED,
-  surveyWithRetry,
-  readImage,
-  formatReadError,
-} from "../../client/read/read-image.ts";
+import { surveyWithRetry, readImage } from "../../client/read/read-image.ts";
 import { lookUpUntrustedSigner } from "../../client/trust/identify-signer.ts";
 import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
 import { markIndex, planExecutables } from "../../client/upload/plan-executables.ts";
+import { describeDenial, isCausedByUserKey, reasonOfDenial } from "../../client/connection/diagnostics.ts";
+import { failRead } from "../output/failures.ts";
+import { READ_ACCESS_DENIED, formatReadError } from "../../client/read/read-errors.ts";
 
 const CONCURRENT_SERVERS_MAX = 8; // Maximum number of servers to read from concurrently. Each may send an index of several megabytes.
 /**
@@ -171,9 +166,9 @@ async function audit(command: AuditCommand, reporter: Reporter, trust: TrustPoli
   const rows = found.flatMap((each) => each.rows);
   const readings = (found[0]?.rows ?? []).map(({ reading }) => reading);
   if (isReadAccessDenied(rows.map(({ server }) => server)))
-    return failRead(reporter, command.path, READ_ACCESS_DENIED);
+    return failRead(command, reporter, command.path, READ_ACCESS_DENIED);
   if (readings.every(isUnreachable) && rows.every(({ server }) => server.relayedBy === undefined))
-    return failRead(reporter, command.path, errorResult("unreachable", firstErrorDetail(readings)));
+    return failRead(command, reporter, command.path, errorResult("unreachable", firstErrorDetail(readings)));
   const signers = await lookUpSigners(command, readings);
   for (const each of found) printComparison(each, signers, reporter);
   noteIfPathMissing(command.path, found[0]?.rows ?? [], reporter);
@@ -245,7 +240,10 @@ async function loadExpectedVersions(
   if (against.length > 0) {
     const other = await readImage(path, { kind: "index" }, { ...command, entryPoints: against }, trust);
     if (!other.ok)
-      return errorResult("other_cluster", formatReadError(`--against ${against.join(" ")}: ${path}`, other));
+      return errorResult(
+        "other_cluster",
+        formatReadError(`--against ${against.join(" ")}: ${path}`, other, command.access.diagnostics),
+      );
     out.push({ name: `--against ${against.join(" ")}`, image: other.index.image, index: other.index });
   }
   return okResult(out);
@@ -279,11 +277,11 @@ function withIndexFromServers(expected: ExpectedVersion, readings: readonly Read
 async function readAllIndexes(command: AuditCommand, trust: TrustPolicy): Promise<readonly AuditedServer[]> {
   const waiting = [...(await surveyWithRetry(command.path, { ...command, prefersDirect: true }))];
   const out: AuditedServer[] = [];
-  const { port, features } = command;
-  const deadlineMs = Math.min(withTunnelTime(SERVER_TIMEOUT_MS), command.deadlineMs);
+  const { access, features } = command;
+  const deadlineMs = Math.min(command.access.withTunnelTime(SERVER_TIMEOUT_MS), command.deadlineMs);
   const work = async (): Promise<void> => {
     for (let server = waiting.shift(); server !== undefined; server = waiting.shift()) {
-      const from = { port, features, entryPoints: [server.address], deadlineMs, asksOthers: false };
+      const from = { access, features, entryPoints: [server.address], deadlineMs, asksOthers: false };
       const isDown = !server.answered && server.machine === null && server.silence !== null;
       const reading: ReadResult = isDown
         ? { ok: false, code: "unreachable", detail: `${server.address}: no response` }

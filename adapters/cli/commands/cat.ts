@@ -9,7 +9,8 @@ import { combineResults, parseDirOption, parseFileOption } from "../args/path-ar
 import { parseEntryPoints } from "../args/hosts.ts";
 import { DIR_OPTION, readOptions, required, type OptionValues } from "../args/options.ts";
 import { READ_STATUSES, printOrigin, VERIFICATION_REMARK } from "../output/entry-output.ts";
-import { failRead, readImage } from "../../client/read/read-image.ts";
+import { readImage } from "../../client/read/read-image.ts";
+import { failRead } from "../output/failures.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),
@@ -30,7 +31,7 @@ export default defineCommand({
   run: withTrustedKeys(async (command, reporter, trust) => {
     const { path, file } = command;
     const result = await readImage(path, { kind: "file", file, mustExist: true }, command, trust);
-    if (!result.ok) return failRead(reporter, `${path} ${quoted(textOfPath(file))}`, result);
+    if (!result.ok) return failRead(command, reporter, `${path} ${quoted(textOfPath(file))}`, result);
     await printOrigin(reporter, command, result, trust);
     const { bytes = new Uint8Array(), executable = false } = result.file ?? {};
     const metadata = { path: textOfPath(file), executable, size: bytes.length };

@@ -18,7 +18,6 @@ import {
   flag,
   hidden,
   optional,
-  DEFAULT_PORT,
   OLD_IMAGE_OPTION,
   PLAIN_OPTION,
   REDO_OPTION,
@@ -26,14 +25,9 @@ import {
   TRUSTED_BASE_OPTION,
   UPLOAD_OPTIONS,
   WITHOUT_MAJORITY_OPTION,
+  type ClusterOptions,
 } from "../args/options.ts";
-import {
-  changeFile,
-  type FileCommand,
-  parseFileCommand,
-  type StagingPaths,
-  type FileChangeStrategy,
-} from "../../client/update/change-file.ts";
+import type { FileCommand, StagingPaths, FileChangeStrategy } from "../../client/update/change-file.ts";
 import {
   promptYesNo,
   renderFileDiff,
@@ -41,6 +35,8 @@ import {
   isInteractive,
   mergeIntoFile,
 } from "../session/editor-and-prompts.ts";
+import { DEFAULT_PORT } from "../../client/input/hosts.ts";
+import { parseFileCommand, runFileCommand } from "../workflows/file-command.ts";
 
 /**
  * If the editor exits within this time and the file is unchanged, it is probably a GUI editor that returned while its
@@ -91,12 +87,12 @@ export default defineCommand({
   parse: parseFileCommand,
   run: withSigningKeys((command, reporter, keys) => {
     const canPrompt = !command.yes && !command.json && isInteractive();
-    return changeFile(command, reporter, keys, createEditorStrategy(command, reporter, canPrompt));
+    return runFileCommand(command, reporter, keys, createEditorStrategy(command, reporter, canPrompt));
   }),
 });
 
 function createEditorStrategy(
-  command: FileCommand,
+  command: FileCommand & ClusterOptions,
   reporter: Reporter,
   canPrompt: boolean,
 ): FileChangeStrategy {
@@ -107,7 +103,7 @@ function createEditorStrategy(
   let isEditing = false; // A running editor may still save, so its file must be kept.
   return {
     mustExist: true,
-    canPrompt,
+    prompt: canPrompt ? promptYesNo : undefined,
     describeUnsavedEdits: (paths) =>
       isEditing || hasUnsavedEdits(editorCopyPath(paths), downloadedBytes)
         ? formatRecoveryHint(command, paths)
@@ -173,7 +169,7 @@ function hasUnsavedEdits(file: string, downloadedBytes: Uint8Array | null): bool
 }
 
 /** Builds a message that gives the location of the user's edits and a `put-file` command that uploads them. */
-function formatRecoveryHint(command: FileCommand, paths: StagingPaths): string {
+function formatRecoveryHint(command: FileCommand & ClusterOptions, paths: StagingPaths): string {
   const file = editorCopyPath(paths);
   const { port, identityFiles, identityVariables, path, confirm, clusters, trustedKeys, project } = command;
   const { oldImage = null } = command;

@@ -14,11 +14,12 @@ import { formatBytes, quoted } from "../../client/report/text-formatting.ts";
 import { parseReadArguments } from "../args/path-arguments.ts";
 import { DIR_OPTION, readOptions, required } from "../args/options.ts";
 import { READ_STATUSES, printOrigin, VERIFICATION_REMARK } from "../output/entry-output.ts";
-import { failRead, readImage } from "../../client/read/read-image.ts";
+import { readImage } from "../../client/read/read-image.ts";
 import { isInRemovedWorkingDirectory } from "../../client/local/working-directory.ts";
 import { pluralise } from "../../plural.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
 import { KIND_EXECUTABLE } from "../../../kernel/core/index/packed.ts";
+import { failRead } from "../output/failures.ts";
 
 export default defineCommand({
   options: {
@@ -53,7 +54,7 @@ export default defineCommand({
     const wanted = { kind: "tree", root, name: basename(target), stage } as const;
     const result = await readImage(path, wanted, command, trust, stop, (report) => progress.report(report));
     progress.end();
-    if (!result.ok) return failRead(reporter, path, result);
+    if (!result.ok) return failRead(command, reporter, path, result);
     await printOrigin(reporter, command, result, trust);
     const { totalBytes, entryCount, image } = result.index;
     const executables = IS_WINDOWS ? result.index.kinds.filter((kind) => kind === KIND_EXECUTABLE).length : 0;

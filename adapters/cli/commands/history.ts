@@ -1,33 +1,21 @@
 /** `ciruela history`: lists the current and retained versions of a path. */
-import { findPredecessor, RELEASE_END_OFFSET_MS } from "../../../kernel/client/survey/release-history.ts";
-import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
-import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { defineCommand } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { withTrustedKeys } from "../session/load-credentials.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
 import { formatServerNames } from "../../client/report/notices/server-descriptions.ts";
-import { type HistoryEntry, renderHistory } from "../output/terminal/history-table.ts";
+import { renderHistory } from "../output/terminal/history-table.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { parseReadArguments } from "../args/path-arguments.ts";
 import { DIR_OPTION, PLAIN_OPTION, readOptions, type ReadOptions } from "../args/options.ts";
-import { changeTotalsOf, formatChangeTotals, changesBetween } from "../../client/read/version-diff.ts";
 import { groupByFailureCause } from "../../client/connection/access-denials.ts";
 import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
-import {
-  filterTrustedVersions,
-  failVersionLookup,
-  explainUntrustedVersion,
-  readVersionIndex,
-  type HistoryVersion,
-  type SignatureInfo,
-  formatSignedBy,
-  formatSignature,
-  VERSION_STATUSES,
-  type VersionHistory,
-  fetchVersionHistory,
-} from "../../client/read/version-history.ts";
+import { formatSignedBy, formatSignature } from "../../client/read/version-history.ts";
+import { formatChangeTotals } from "../output/entry-changes.ts";
+import { failVersionLookup, VERSION_STATUSES } from "../output/failures.ts";
+import { type VersionEntry, listVersions } from "../../client/read/list-versions.ts";
 
 export default defineCommand({
   options: { ...readOptions("60s"), dir: DIR_OPTION, plain: PLAIN_OPTION },
@@ -48,44 +36,10 @@ async function history(
   trust: TrustPolicy,
 ): Promise<number> {
   const { path } = command;
-  const found = await fetchVersionHistory(path, command, trust, reporter);
-  if (!found.ok) return failVersionLookup(reporter, path, found);
-  const versions = filterTrustedVersions(found.value.versions, trust);
-  const indexes = new Map<ImageId, Promise<PackedIndex | null>>();
-  /**
-   * Downloads a version's index once and caches it. Resolves to null if no server sends it, for example because it was
-   * just deleted.
-   */
-  const loadIndex = (version: HistoryVersion): Promise<PackedIndex | null> => {
-    const index =
-      indexes.get(version.image) ??
-      readVersionIndex(command, version).then((read) => (read.ok ? read.index : null));
-    indexes.set(version.image, index);
-    return index;
-  };
-  const entries: HistoryEntry[] = [];
-  for (const version of versions) {
-    const before = findPredecessor({ versions }, version);
-    const [newer, older] =
-      before === null ? [null, null] : [await loadIndex(version), await loadIndex(before)];
-    const totals = newer === null || older === null ? null : changeTotalsOf(changesBetween(older, newer));
-    const entry = {
-      ...version,
-      original: originalDeploymentOf(version),
-      servers: countServers(version, found.value),
-      changes: totals,
-    };
-    if (reporter.terminal === undefined) printVersion(path, version, entry, reporter);
-    else entries.push(entry);
-  }
-  for (const untrusted of found.value.versions.filter((each) => !versions.includes(each))) {
-    const message = `--trusted-keys excludes ${untrusted.isPresent ? "the current" : "a kept"} version: ${explainUntrustedVersion(untrusted, trust)}`;
-    reporter.note(
-      `warning: ${message}`,
-      jsonObject("warning", { reason: "not_signed", message, path, image: untrusted.image }),
-    );
-  }
-  const { silent, arriving } = found.value;
+  const found = await listVersions(command, trust, reporter);
+  if (!found.ok) return failVersionLookup(reporter, found);
+  const { entries, silent, arriving } = found.value;
+  if (reporter.terminal === undefined) for (const entry of entries) printVersion(path, entry, reporter);
   if (reporter.terminal === undefined)
     for (const [cause, affected] of groupByFailureCause(silent))
       reporter.note(`note: ${formatServerNames(affected)} ${cause}, and may have other versions`);
@@ -96,38 +50,12 @@ async function history(
   return SYSEXIT.ok;
 }
 
-/**
- * Returns the first deployment of a version that was later redeployed, or null. The final signature of a canary rollout
- * does not count as a redeployment.
- */
-function originalDeploymentOf({ first, key, timestamp }: HistoryVersion): SignatureInfo | null {
-  return first === null || (first.key === key && timestamp - first.timestamp <= RELEASE_END_OFFSET_MS)
-    ? null
-    : first;
-}
-
-/**
- * Returns how many servers have the version, and out of how many. The total includes unreachable members. For a
- * retained version, it excludes servers that are too old to keep a history.
- */
-function countServers(
-  { isPresent, shownBy, holders }: HistoryVersion,
-  { servers, historyServerCount, silent }: VersionHistory,
-): HistoryEntry["servers"] {
-  const unreachable = silent.filter(({ isUnlisted }) => isUnlisted !== true).length;
-  return isPresent ? [shownBy, servers + unreachable] : [holders.length, historyServerCount + unreachable];
-}
-
-function printVersion(
-  path: VPath,
-  version: HistoryVersion,
-  {
+function printVersion(path: VPath, version: VersionEntry, reporter: Reporter): void {
+  const {
     servers: [holderCount, total],
     changes: totals,
     original,
-  }: HistoryEntry & { readonly original: SignatureInfo | null },
-  reporter: Reporter,
-): void {
+  } = version;
   const { image, isPresent, isTakenBack, afterFailed, timestamp, key, comment } = version;
   const first = version.first ?? version;
   const changesText = totals === null ? "" : `  ${formatChangeTotals(totals)}`;

@@ -14,9 +14,9 @@ import {
   withDefault,
 } from "../args/options.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
-import { parseDestination } from "../args/upload-argument.ts";
 import { parseProxyUrl } from "../../net/proxy/proxy-url.ts";
 import { TARGET_NAME_PATTERN, TARGET_NAME_RULE } from "../../client/project/target.ts";
+import { parseDestination } from "../../client/input/paths.ts";
 
 const OPTIONS = {
   source: withDefault(".", "-s, --source <DIR>", "directory to deploy, inside this directory", String),

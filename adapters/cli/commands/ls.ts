@@ -15,7 +15,8 @@ import {
   printOrigin,
   VERIFICATION_REMARK,
 } from "../output/entry-output.ts";
-import { failRead, readImage } from "../../client/read/read-image.ts";
+import { readImage } from "../../client/read/read-image.ts";
+import { failRead } from "../output/failures.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),
@@ -36,11 +37,11 @@ export default defineCommand({
   run: withTrustedKeys(async (command, reporter, trust) => {
     const { path, file } = command;
     const result = await readImage(path, { kind: "index" }, command, trust);
-    if (!result.ok) return failRead(reporter, path, result);
+    if (!result.ok) return failRead(command, reporter, path, result);
     const all = Array.from({ length: result.index.entryCount }, (_, at) => entryOf(result.index, at));
     const entries = all.filter((each) => file === null || `${each.path}/`.startsWith(`${file}/`));
     if (entries.length === 0 && file !== null)
-      return failRead(reporter, `${path} ${quoted(textOfPath(file))}`, errorResult("no_such_file"));
+      return failRead(command, reporter, `${path} ${quoted(textOfPath(file))}`, errorResult("no_such_file"));
     await printOrigin(reporter, command, result, trust);
     for (const entry of entries) reporter.data(formatEntryLine(entry), entryToJson(entry));
     return SYSEXIT.ok;

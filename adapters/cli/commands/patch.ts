@@ -25,12 +25,11 @@ import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
-import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
+import { DEFAULT_STATUSES, SYSEXIT, replaceExitStatusOf } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
 import { pluralise } from "../../plural.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
 import { CHANGE_REASONS, READ_REASONS, formatReasonText } from "../../client/report/reason-codes.ts";
-import { formatDeployedThenReplaced, formatSuperseded } from "../output/plain/messages.ts";
 import { formatBytes, quoted, shortId, textOfPath } from "../../client/report/text-formatting.ts";
 import { displayId, type Reporter } from "../../client/report/reporter.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
@@ -49,9 +48,7 @@ import {
   type OptionValues,
   WITHOUT_MAJORITY_OPTION,
 } from "../args/options.ts";
-import { parseDestination } from "../args/upload-argument.ts";
 import { checkSignerOfRead, describeRefusedBase } from "../../client/trust/check-base-signer.ts";
-import { printDifferences } from "../../client/read/version-diff.ts";
 import { scanDirectoryIndex, buildIndex } from "../../client/local/local-index.ts";
 import { awaitRescan } from "../workflows/patch/local-snapshot.ts";
 import {
@@ -71,11 +68,9 @@ import {
   findSuspiciousSource,
   findSuspiciousTarget,
 } from "../workflows/patch/suspicious-names.ts";
-import { failRead } from "../../client/read/read-image.ts";
 import {
   createReplaceSession,
   formatOldImageMismatch,
-  replaceExitStatusOf,
   replaceSettingsOf,
 } from "../../client/update/conditional-replace.ts";
 import { locally, runUpdateRoutine } from "../../client/update/run-routine.ts";
@@ -92,6 +87,10 @@ import { UnstageablePath } from "../../client/local/staged-paths.ts";
 import { warnAboutUnmarkedPrograms } from "../../client/local/unmarked-programs.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
 import { findFile } from "../../../kernel/core/index/accessors.ts";
+import { formatDeployedThenReplaced, formatSuperseded } from "../../client/report/notices/upload-messages.ts";
+import { parseDestination } from "../../client/input/paths.ts";
+import { printDifferences } from "../output/entry-changes.ts";
+import { failRead } from "../output/failures.ts";
 
 const PRIVATE_NAMES_MAX = 100; // Maximum number of private file names in a warning, the same limit as for a directory upload.
 
@@ -241,7 +240,7 @@ async function applyPatch(run: PatchRun, keys: readonly SigningKey[]): Promise<n
     session.performers,
   );
   if (change.kind === "exit") return change.exit;
-  if (change.kind === "unreadable") return failRead(reporter, path, change.error);
+  if (change.kind === "unreadable") return failRead(command, reporter, path, change.error);
   if (change.kind === "revoked") {
     const { code, message } = await describeRefusedBase(path, change.base);
     return reporter.fail(code, message, SYSEXIT.data);
@@ -314,7 +313,7 @@ function editBaseVersion(
 ): EditResult | number {
   const { path, changesFile } = command;
   if (index.hashName !== "blake2b/256" || index.blockBytes !== BLOCK_BYTES)
-    return failRead(reporter, path, errorResult("unsupported"));
+    return failRead(command, reporter, path, errorResult("unsupported"));
   const suspiciousName = findSuspiciousTarget(changes, index);
   if (suspiciousName !== null)
     return reporter.fail("usage", `--changes ${quoted(changesFile ?? "")}: ${suspiciousName}`, SYSEXIT.usage);

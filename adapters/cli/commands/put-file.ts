@@ -21,12 +21,7 @@ import {
   UPLOAD_OPTIONS,
   WITHOUT_MAJORITY_OPTION,
 } from "../args/options.ts";
-import {
-  type FileChangeResult,
-  changeFile,
-  parseFileCommand,
-  describeStagingError,
-} from "../../client/update/change-file.ts";
+import { type FileChangeResult, describeStagingError } from "../../client/update/change-file.ts";
 import { isPrivateEntry } from "../../client/local/permission-exposure.ts";
 import { copyContent } from "../workflows/patch/copy-content.ts";
 import {
@@ -37,6 +32,7 @@ import {
 } from "../workflows/patch/local-snapshot.ts";
 import { setExecutable } from "../../disk/portable/file-modes.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
+import { parseFileCommand, runFileCommand } from "../workflows/file-command.ts";
 
 const SOURCE_OPTION = required("-s, --source <FILE>", "local file to upload, or - for standard input");
 const EMPTY_PIPE_WARNING =
@@ -82,9 +78,8 @@ export default defineCommand({
     const local = command.local === "-" && !existsSync("-") ? "/dev/stdin" : command.local;
     const problem = validateSourceFile(local);
     if (problem !== null) return reporter.fail("source", problem, EXIT_BY_ERROR.source);
-    return changeFile(command, reporter, keys, {
+    return runFileCommand(command, reporter, keys, {
       mustExist: false,
-      canPrompt: false,
       // Copy the local file only on the first upload attempt, because it may be a pipe that cannot be read again.
       prepare: async ({ staged }, before) =>
         before === null ? stageLocalFile(local, staged, reporter) : null,

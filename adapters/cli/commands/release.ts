@@ -10,7 +10,7 @@ import {
   isInRollout,
 } from "../../../kernel/client/survey/release-plan.ts";
 import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
-import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import { okResult, errorResult, type ErrorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
@@ -21,7 +21,6 @@ import { formatServerNames } from "../../client/report/notices/server-descriptio
 import { printable, shellQuote } from "../../client/report/text-formatting.ts";
 import { displayId, type Reporter } from "../../client/report/reporter.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
-import { parseCanarySteps } from "../../client/input/canary-steps.ts";
 import { parseSingleCluster } from "../args/hosts.ts";
 import {
   flag,
@@ -31,21 +30,23 @@ import {
   trustedKeysOption,
   type OptionValues,
   parseImageIdPrefix,
+  parseCanarySteps,
 } from "../args/options.ts";
-import { canaryExitStatusOf, formatCanarySteps, planCanaryRollout } from "../../client/upload/canary.ts";
+import { formatCanarySteps, planCanaryRollout } from "../../client/upload/canary.ts";
 import {
   announcePlan,
-  createPathFailer,
-  failWithoutVersion,
   type ResignPlan,
   checkTarget,
   resignVersion,
   type ReleaseState,
   fetchReleaseState,
-  printDryRun,
+  missingVersionError,
 } from "../../client/upload/re-sign-version.ts";
 import { UNKNOWN_SIGNER } from "../../client/trust/identify-signer.ts";
-import { findVersionByPrefix, formatSignedBy, formatLookupError } from "../../client/read/version-history.ts";
+import { findVersionByPrefix, formatSignedBy } from "../../client/read/version-history.ts";
+import { printDryRun } from "../output/release-preview.ts";
+import type { ClientErrorCode } from "../../client/report/reason-codes.ts";
+import { failRelease } from "../output/failures.ts";
 
 const SUBCOMMANDS = ["stop", "retry"] as const;
 const OPTIONS = {
@@ -98,8 +99,8 @@ export default defineCommand({
   parse,
   run: withSigningKeys(async (command: ReleaseCommand, reporter, keys) => {
     const state = await fetchReleaseState(command, keys, reporter);
-    if (typeof state === "number") return state;
-    return (command.wanted === "stop" ? stop : retry)(command, state, reporter, keys);
+    if (!state.ok) return failRelease(reporter, command.path, state);
+    return (command.wanted === "stop" ? stop : retry)(command, state.value, reporter, keys);
   }),
 });
 
@@ -127,19 +128,21 @@ async function stop(
   keys: readonly SigningKey[],
 ): Promise<number> {
   const { path, dryRun } = command;
-  const fail = createPathFailer(reporter, path);
+  const fail = (error: ErrorResult<ClientErrorCode>): number => failRelease(reporter, path, error);
   const newest = newestReleaseIn(state);
   const isInProgress = state.arriving !== null || state.behind.length > 0 || isInRollout(state);
   if (newest === null || !isInProgress)
     return fail(
-      "nothing_open",
-      `${printable(path)}: there is nothing to stop, because every reachable server is serving ${newest === null ? "nothing" : displayId(reporter, newest.image)}; use \`ciruela rollback\` to return to the previous version`,
+      errorResult(
+        "nothing_open",
+        `${printable(path)}: there is nothing to stop, because every reachable server is serving ${newest === null ? "nothing" : displayId(reporter, newest.image)}; use \`ciruela rollback\` to return to the previous version`,
+      ),
     );
   const cancelled = findVersionRolledBackBy(state, newest);
   const before = findFallbackVersion(state, newest);
   const survivor = cancelled === null ? before : newest;
   const refusal = survivor === null ? null : await checkTarget(command, state, survivor.image, reporter);
-  if (refusal !== null) return refusal;
+  if (refusal !== null) return fail(refusal);
   if (cancelled !== null) {
     const message = `${printable(path)}: ${cancelled.image} is already cancelled; keeping ${newest.image}`;
     const target = state.versions.find(({ image }) => image === newest.image) ?? {
@@ -149,20 +152,31 @@ async function stop(
     const plan: ResignPlan = { message, operation: { kind: "stop", path, target, from: cancelled.image } };
     if (dryRun) return printDryRun(reporter, plan, { path, image: newest.image, old_image: cancelled.image });
     announcePlan(reporter, plan);
-    return resignVersion(command, newest.image, { signedAt: newest.timestamp }, reporter, keys);
+    return (await resignVersion(command, newest.image, { signedAt: newest.timestamp }, reporter, keys))
+      ? EXIT.ok
+      : EXIT.upload;
   }
   if (before === null)
-    return failWithoutVersion(
-      reporter,
-      path,
-      state,
-      `${printable(path)}: there is no version to return to, because ${displayId(reporter, newest.image)} is the first one or no server kept the previous one; deploy a corrected version instead`,
+    return fail(
+      missingVersionError(
+        command,
+        state,
+        `${printable(path)}: there is no version to return to, because ${displayId(reporter, newest.image)} is the first one or no server kept the previous one; deploy a corrected version instead`,
+      ),
     );
   const message = `${printable(path)}: cancelling ${newest.image} and keeping ${before.image}, ${formatSignedBy(before)}`;
   const plan: ResignPlan = { message, operation: { kind: "stop", path, target: before, from: newest.image } };
   if (dryRun) return printDryRun(reporter, plan, { path, image: before.image, old_image: newest.image });
   announcePlan(reporter, plan);
-  return resignVersion(command, before.image, { signedAt: rollbackTimestampOf(newest) }, reporter, keys);
+  return (await resignVersion(
+    command,
+    before.image,
+    { signedAt: rollbackTimestampOf(newest) },
+    reporter,
+    keys,
+  ))
+    ? EXIT.ok
+    : EXIT.upload;
 }
 
 async function retry(
@@ -172,30 +186,36 @@ async function retry(
   keys: readonly SigningKey[],
 ): Promise<number> {
   const { path, canary, dryRun } = command;
-  const fail = createPathFailer(reporter, path);
+  const fail = (error: ErrorResult<ClientErrorCode>): number => failRelease(reporter, path, error);
   const { refused, arriving } = state;
   if (arriving !== null)
     return fail(
-      "nothing_open",
-      `${printable(path)}: ${displayId(reporter, arriving.image)} is still being deployed: wait for it, or run \`ciruela release stop\` first`,
+      errorResult(
+        "nothing_open",
+        `${printable(path)}: ${displayId(reporter, arriving.image)} is still being deployed: wait for it, or run \`ciruela release stop\` first`,
+      ),
     );
-  const selected = command.to === null ? null : await findVersionByPrefix(state, command.to, command);
-  if (selected?.ok === false) return fail(selected.code, formatLookupError(reporter, path, selected));
+  const selected =
+    command.to === null ? null : await findVersionByPrefix(state, command.to, command, reporter);
+  if (selected?.ok === false) return fail(selected);
   const target = selected?.value ?? findVersionToRerelease(state, canary !== null);
   if (target === null && refused !== null)
-    return failWithoutVersion(
-      reporter,
-      path,
-      state,
-      `${printable(path)}: a \`check\` hook rejected ${displayId(reporter, refused.image)}, and no server has kept it: deploy it again with \`ciruela sync\``,
+    return fail(
+      missingVersionError(
+        command,
+        state,
+        `${printable(path)}: a \`check\` hook rejected ${displayId(reporter, refused.image)}, and no server has kept it: deploy it again with \`ciruela sync\``,
+      ),
     );
   if (target === null)
     return fail(
-      "nothing_open",
-      `${printable(path)}: there is nothing to retry, because no version was rejected or cancelled`,
+      errorResult(
+        "nothing_open",
+        `${printable(path)}: there is nothing to retry, because no version was rejected or cancelled`,
+      ),
     );
   const refusal = await checkTarget(command, state, target.image, reporter, "release retry");
-  if (refusal !== null) return refusal;
+  if (refusal !== null) return fail(refusal);
   // There is no current version if the path's first deployment failed.
   const current = state.versions.find(({ isPresent }) => isPresent) ?? null;
   const where =
@@ -233,7 +253,15 @@ async function retry(
     newest: Math.max(target.timestamp, current?.timestamp ?? 0),
   };
   if (canary === null)
-    return resignVersion(command, target.image, { ...job, keepsAuthor: !target.isRevoked }, reporter, keys);
+    return (await resignVersion(
+      command,
+      target.image,
+      { ...job, keepsAuthor: !target.isRevoked },
+      reporter,
+      keys,
+    ))
+      ? EXIT.ok
+      : EXIT.upload;
   const jobs = await planCanaryRollout(
     { ...command, uploads: [job] },
     canary,
@@ -241,6 +269,8 @@ async function retry(
     reporter,
     () => command.to,
   );
-  if (!jobs.ok) return fail(jobs.code, jobs.detail, canaryExitStatusOf(jobs.code));
-  return resignVersion(command, target.image, jobs.value[0] ?? job, reporter, keys);
+  if (!jobs.ok) return fail(jobs);
+  return (await resignVersion(command, target.image, jobs.value[0] ?? job, reporter, keys))
+    ? EXIT.ok
+    : EXIT.upload;
 }

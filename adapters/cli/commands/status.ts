@@ -1,6 +1,5 @@
 /** `ciruela status`: shows which version each server has, and why a server is missing the newest one. */
 import { existsSync } from "node:fs";
-import { formatHostHint } from "../../client/project/apply-target.ts";
 import { PROJECT_FILE_NAME } from "../../client/project/target.ts";
 import {
   affectsCurrentVersion,
@@ -9,7 +8,7 @@ import {
 } from "../../../kernel/client/survey/survey.ts";
 import { formatConnectivityError } from "../../../kernel/boundary/status/connectivity-errors.ts";
 import { parseVPath, type VPath } from "../../../kernel/core/model/ids.ts";
-import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import { okResult } from "../../../kernel/core/base/result.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { pluralise } from "../../plural.ts";
 import { defineCommand } from "../command.ts";
@@ -29,7 +28,6 @@ import { findStalledDownloads } from "../output/notices/stalled-downloads.ts";
 import { renderStatus } from "../output/terminal/status-table.ts";
 import { formatUntrustedSigner } from "../../client/report/notices/version-origin.ts";
 import { printable, shortId } from "../../client/report/text-formatting.ts";
-import { describeDenial, reasonOfDenial } from "../../client/connection/auth-failures.ts";
 import type { WARNING_REASONS } from "../../client/report/reason-codes.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { combineResults, invalidDirError } from "../args/path-arguments.ts";
@@ -43,8 +41,12 @@ import {
   trustedKeysOption,
   type OptionValues,
 } from "../args/options.ts";
-import { isReadAccessDenied, type SurveyedServerAccess } from "../../client/connection/access-denials.ts";
-import { failRead, READ_ACCESS_DENIED, surveyWithRetry } from "../../client/read/read-image.ts";
+import type { SurveyedServerAccess } from "../../client/connection/access-denials.ts";
+import { surveyWithRetry, surveyStatus } from "../../client/read/read-image.ts";
+import { formatHostHint } from "../project/choose-target.ts";
+import { describeDenial, reasonOfDenial } from "../../client/connection/diagnostics.ts";
+import { failRead } from "../output/failures.ts";
+import { ClusterAccess } from "../../client/connection/cluster-access.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),
@@ -74,30 +76,28 @@ export default defineCommand({
   parse,
   run: withTrustedKeys(async (command, reporter) => {
     const destination = command.project?.destination ?? null;
-    const [servers, unfiltered] = await Promise.all([
-      surveyWithRetry(command.path, command),
+    const [surveyed, unfiltered] = await Promise.all([
+      surveyStatus(command.path, command),
       destination === null ? [] : surveyWithRetry(null, command),
     ]);
-    const where = command.path ?? "status";
-    if (isReadAccessDenied(servers)) return failRead(reporter, where, READ_ACCESS_DENIED);
-    if (!servers.some(({ answered }) => answered)) {
-      const hosts = command.entryPoints.join(" ");
-      if (command.project === undefined && existsSync(PROJECT_FILE_NAME))
-        reporter.note(`note: ${formatHostHint(hosts)}`);
-      return failRead(reporter, where, errorResult("unreachable", hosts));
+    if (!surveyed.ok) {
+      if (surveyed.code === "unreachable" && command.project === undefined && existsSync(PROJECT_FILE_NAME))
+        reporter.note(`note: ${formatHostHint(surveyed.detail)}`);
+      return failRead(command, reporter, command.path ?? "status", surveyed);
     }
+    const servers = surveyed.value;
     if (reporter.terminal === undefined) {
       const newest = latestSignatureTimes(servers);
       for (const server of servers) printServer(server, newest, reporter);
       warnAboutStalledDownloads(servers, reporter);
-      await warnAboutRevokedVersions(servers, command.port, reporter);
+      await warnAboutRevokedVersions(servers, command.access, reporter);
     } else {
       const { fetchClusterDetails } = await import("../workflows/cluster/fetch-status-details.ts");
-      const details = await fetchClusterDetails(servers, command.port);
+      const details = await fetchClusterDetails(servers, command.access);
       const facts = { ...details, servers, path: command.path, nowMs: Date.now() };
       reporter.terminal.conclude(renderStatus(facts, reporter.terminal.columns()));
     }
-    await printVoters(servers, command.path, command.port, reporter);
+    await printVoters(servers, command.path, command.access, reporter);
     if (destination !== null) noteHiddenPaths(unfiltered, destination, reporter);
     noteIncompleteServerList(servers, reporter);
     noteFeatureDifferences(servers, reporter);
@@ -124,12 +124,12 @@ function warnAboutStalledDownloads(servers: readonly SurveyedServer[], reporter:
 /** The lines on stdout do not name the signer, so a revoked one gets a warning. */
 async function warnAboutRevokedVersions(
   servers: readonly SurveyedServer[],
-  port: number,
+  access: ClusterAccess,
   reporter: Reporter,
 ): Promise<void> {
   const { fetchRevokedVersions } = await import("../workflows/cluster/fetch-status-details.ts");
   const reason: keyof typeof WARNING_REASONS = "revoked_live";
-  for (const { path, image, signer } of await fetchRevokedVersions(servers, port)) {
+  for (const { path, image, signer } of await fetchRevokedVersions(servers, access)) {
     const message = `${printable(path)}: the live version ${shortId(image)} was signed by ${formatUntrustedSigner(signer)} and may be forged: deploy a trusted copy with \`ciruela sync\`, or use \`ciruela rollback\``;
     const key = signer.key === null ? null : printPublicKey(signer.key);
     const fields = { reason, message, path, image, key, key_comment: signer.comment };
@@ -141,12 +141,12 @@ async function warnAboutRevokedVersions(
 async function printVoters(
   servers: readonly SurveyedServerAccess[],
   path: VPath | null,
-  port: number,
+  access: ClusterAccess,
   reporter: Reporter,
 ): Promise<void> {
   const { fetchVoterHealth } = await import("../workflows/cluster/fetch-status-details.ts");
   const { terminal } = reporter;
-  for (const { list, summary, risk } of await fetchVoterHealth(servers, path, port)) {
+  for (const { list, summary, risk } of await fetchVoterHealth(servers, path, access)) {
     if (terminal === undefined) reporter.note(`note: voters of ${summary}`, jsonObject("voters", list));
     else terminal.conclude([`Voters of ${summary}.`]);
     if (risk === null) continue;

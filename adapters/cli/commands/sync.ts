@@ -5,12 +5,17 @@ import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
-import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
+import {
+  EXIT,
+  EXIT_BY_ERROR,
+  LEGACY_STATUSES,
+  planExitStatusOf,
+  uploadExitStatusOf,
+} from "../session/exit-status.ts";
 import { setUpUploadAccess, withSigningKeys } from "../session/load-credentials.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
 import { sameClusterHint } from "../workflows/cluster/duplicate-cluster-hint.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
-import { parseCanarySteps } from "../../client/input/canary-steps.ts";
 import { parseClusters } from "../args/hosts.ts";
 import {
   ALLOW_EMPTY_OPTION,
@@ -26,13 +31,16 @@ import {
   UPLOAD_OPTIONS,
   type OptionValues,
   WITHOUT_MAJORITY_OPTION,
+  parseCanarySteps,
 } from "../args/options.ts";
 import { parseDirOption } from "../args/path-arguments.ts";
-import { checkMisplacedUpload, parseDestination, parseUploadArgument } from "../args/upload-argument.ts";
-import { missingSettingError } from "../../client/project/apply-target.ts";
+import { checkMisplacedUpload, parseUploadArgument } from "../args/upload-argument.ts";
 import { PROJECT_FILE_NAME, type SelectedTarget } from "../../client/project/target.ts";
+import { parseDestination } from "../../client/input/paths.ts";
+import { missingSettingError } from "../project/choose-target.ts";
+import { promptOf } from "../session/editor-and-prompts.ts";
+import { UPLOAD_MODES } from "../../client/input/values.ts";
 
-const UPLOAD_MODES = ["append", "append_weak", "replace"] as const;
 const OPTIONS = {
   ...UPLOAD_OPTIONS,
   append: repeated(
@@ -161,18 +169,10 @@ function parse(
 }
 
 async function sync(command: SyncCommand, reporter: Reporter, keys: readonly SigningKey[]): Promise<number> {
-  const { uploadExitStatusOf, uploadSources } = await import("../../client/upload/run-upload.ts");
-  if (command.canary === null) {
-    const result = await uploadSources(command.uploads, command, keys, reporter);
-    const hint = sameClusterHint(result.transfers ?? []);
-    if (hint !== null) reporter.note(`note: ${hint}`);
-    return uploadExitStatusOf(result);
-  }
-  const { canaryExitStatusOf, planCanaryRollout } = await import("../../client/upload/canary.ts");
-  const jobs = await planCanaryRollout(command, command.canary, keys, reporter);
-  if (!jobs.ok) return reporter.fail(jobs.code, jobs.detail, canaryExitStatusOf(jobs.code));
-  const rollout = await uploadSources(jobs.value, command, keys, reporter);
-  const { finaliseCanaryRollouts } = await import("../../client/upload/finalise-canary.ts");
-  await finaliseCanaryRollouts(rollout, command, keys, reporter);
-  return uploadExitStatusOf(rollout);
+  const { deploy } = await import("../../client/upload/deploy.ts");
+  const result = await deploy({ ...command, prompt: promptOf(command) }, keys, reporter);
+  if (!result.ok) return reporter.fail(result.code, result.detail, planExitStatusOf(result.code));
+  const hint = sameClusterHint(result.value.transfers ?? []);
+  if (hint !== null) reporter.note(`note: ${hint}`);
+  return uploadExitStatusOf(result.value);
 }

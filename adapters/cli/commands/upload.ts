@@ -20,9 +20,10 @@ import {
   UPLOAD_OPTIONS,
   type OptionValues,
 } from "../args/options.ts";
-import { parseDestination } from "../args/upload-argument.ts";
-import { missingSettingError } from "../../client/project/apply-target.ts";
 import type { SelectedTarget } from "../../client/project/target.ts";
+import { parseDestination } from "../../client/input/paths.ts";
+import { missingSettingError } from "../project/choose-target.ts";
+import { promptOf } from "../session/editor-and-prompts.ts";
 
 const OPTIONS = {
   ...UPLOAD_OPTIONS,
@@ -66,10 +67,15 @@ export default defineCommand({
   locateHosts: (_, words) => ({ hosts: words.filter((word) => word !== "--"), needsTargetOption: true }),
   parse,
   run: withSigningKeys(async (command: ParsedCommand<typeof OPTIONS, typeof parse>, reporter, keys) => {
-    const { uploadSources } = await import("../../client/upload/run-upload.ts");
+    const { uploadSources } = await import("../../client/upload/deploy.ts");
     const statuses: number[] = [];
     for (const { job, clusters } of command.parts) {
-      const result = await uploadSources([job], { ...command, clusters }, keys, reporter);
+      const result = await uploadSources(
+        [job],
+        { ...command, clusters, prompt: promptOf(command) },
+        keys,
+        reporter,
+      );
       statuses.push(result.sourceFailed ? EXIT.usage : result.succeeded ? EXIT.ok : EXIT.destination);
     }
     return Math.max(...statuses);

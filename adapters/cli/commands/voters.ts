@@ -173,7 +173,7 @@ async function runClient(
       },
       wakeAt: () => wakeAt(state),
     },
-    { port: command.port, features: command.features, storage, keys, report: () => {}, stop },
+    { access: command.access, features: command.features, storage, keys, report: () => {}, stop },
   ).finally(() => clearInterval(progress));
   assert(state.result !== null, "a client that has stopped has a result");
   return { ...state.result, firstView };

@@ -5,30 +5,28 @@
  */
 import { type Stats, statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
-import { setTimeout } from "node:timers/promises";
-import { READ_RESPONSE_TIMEOUT_MS } from "../../../kernel/client/read/reader.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { okResult, errorResult, type Result } from "../../../kernel/core/base/result.ts";
+import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
 import { type Version, watchVersions } from "../../../readers/ciruela-reader.js";
 import { errnoOf, tryOr } from "../../process/io/os-error.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
-import { DEFAULT_STATUSES, SYSEXIT, type ErrorClass } from "../session/exit-status.ts";
+import { DEFAULT_STATUSES, SYSEXIT, type ErrorClass, EXIT_BY_READ_ERROR } from "../session/exit-status.ts";
 import { withClusterAccess } from "../session/load-credentials.ts";
 import { jsonObject, type JsonFields } from "../../client/report/json-schema.ts";
 import { printable, quoted } from "../../client/report/text-formatting.ts";
-import { describeLatestAuthFailure } from "../../client/connection/auth-failures.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseClusters } from "../args/hosts.ts";
 import { accessOptions, dirOption, flag, type OptionValues } from "../args/options.ts";
-import { type VersionPollResult, createVersionPoller } from "../../client/read/poll-version.ts";
-import { READ_ACCESS_DENIED, formatReadError } from "../../client/read/read-image.ts";
 import { runUserCommand } from "../session/run-user-command.ts";
-import { isNewerServedVersion, type ServedVersion } from "../../client/read/served-version.ts";
+import {
+  type WatchSettings,
+  type WatchedVersion,
+  noteNoVersionYet,
+  watchPath,
+} from "../../client/read/watch-path.ts";
 
-/** Minimum interval between polls. The interval grows in proportion to the server's response time. */
-const POLL_INTERVAL_MS = 1_000;
-const POLL_BACKOFF_FACTOR = 20;
 /** Placeholder in the user's command that is replaced by the watched path. */
 const PLACEHOLDER = "{}";
 const [STDOUT, STDERR] = [1, 2];
@@ -126,7 +124,7 @@ function watch(command: WatchCommand, reporter: Reporter, stop: AbortSignal): Pr
   };
   return watched.kind === "directory"
     ? watchDirectory(resolve(watched.directory), command, handleVersion, reporter, stop)
-    : watchPath(watched, command, handleVersion, reporter, stop);
+    : watchCluster({ ...command, ...watched }, handleVersion, reporter, stop);
 }
 
 async function runOrPrint(
@@ -221,63 +219,36 @@ function validateWatchDirectory(directory: string): string | null {
   }
 }
 
-function noteNoVersionYet(where: string, reporter: Reporter): void {
-  reporter.note(`${where}: there is no version yet; waiting for the first one`);
-}
+/** Advice for the failures that suggest a misunderstanding of the arguments. */
+const ADVICE: Partial<Record<ReadErrorCode, string>> = {
+  unreachable: "; to run a command, put it after --",
+  nothing_there: "; check the path, or omit the host to watch a local directory",
+};
 
-async function watchPath(
-  { path, entryPoints }: Extract<WatchTarget, { kind: "path" }>,
-  { port, onlyNew }: WatchCommand,
+async function watchCluster(
+  settings: WatchSettings,
   handleVersion: VersionHandler,
   reporter: Reporter,
   stop: AbortSignal,
 ): Promise<number> {
-  const startupDeadline = performance.now() + READ_RESPONSE_TIMEOUT_MS;
-  const { poll, lastResponseMs, didTimeOut, directoryOf } = createVersionPoller(path, {
-    port,
-    entryPoints,
-    allowsFallback: true,
-  });
-  const stopped = new Promise<void>((done) => stop.addEventListener("abort", () => done(), { once: true }));
-  let lastReported: ServedVersion | null = null;
-  let previousKind: VersionPollResult["kind"] | null = null;
-  while (!stop.aborted) {
-    const response = await Promise.race([poll(), stopped]);
-    if (response === undefined) break;
-    if (
-      previousKind === null &&
-      response.kind === "silent" &&
-      didTimeOut() &&
-      performance.now() < startupDeadline
-    )
-      continue;
-    const delayMs = Math.max(POLL_INTERVAL_MS, lastResponseMs() * POLL_BACKOFF_FACTOR);
-    const failure = previousKind === null ? checkFirstPoll(response, path, entryPoints, reporter) : null;
-    if (failure !== null) return failure;
-    if (response.kind !== previousKind) noteStateChange(response.kind, previousKind, path, reporter);
-    if (response.kind === "version") {
-      const { version, address } = response;
-      const old = lastReported;
-      const isNew = old === null || isNewerServedVersion(version, old);
-      if (isNew || version.image === old.image) lastReported = version;
-      if (isNew && !(previousKind === null && onlyNew)) {
-        const status = await handleVersion(
-          createVersionEvent(path, version, old?.image ?? null, await directoryOf(address)),
-        );
-        if (status !== null) return status;
-      }
-    }
-    previousKind = response.kind;
-    await setTimeout(delayMs, undefined, { signal: stop }).catch(() => {}); // The sleep is aborted when the watch stops.
+  // Without a listener, a signal would end the process while the user's command is running.
+  stop.addEventListener("abort", () => {}, { once: true });
+  for await (const found of watchPath(settings, reporter, stop)) {
+    if (!found.ok)
+      return reporter.fail(
+        found.code,
+        found.detail + (ADVICE[found.code] ?? ""),
+        EXIT_BY_READ_ERROR[found.code],
+      );
+    const status = await handleVersion(createVersionEvent(settings.path, found.value));
+    if (status !== null) return status;
   }
   return SYSEXIT.ok;
 }
 
 function createVersionEvent(
   path: VPath,
-  { image, signed: signedMs }: ServedVersion,
-  old: string | null,
-  directory: string | null,
+  { image, signed: signedMs, old, directory }: WatchedVersion,
 ): VersionEvent {
   const signed = signedMs === 0 ? null : new Date(signedMs).toISOString();
   return {
@@ -291,40 +262,4 @@ function createVersionEvent(
       ...(directory === null ? {} : { CIRUELA_DIR: directory }),
     },
   };
-}
-
-/**
- * Returns an exit status if the first poll failed. A failure at start-up is more likely a user error than a temporary
- * outage.
- */
-function checkFirstPoll(
-  { kind }: VersionPollResult,
-  path: VPath,
-  entryPoints: readonly string[],
-  reporter: Reporter,
-): number | null {
-  if (kind === "silent") {
-    const message = formatReadError(path, { ok: false, code: "unreachable", detail: entryPoints.join(" ") });
-    return reporter.fail("unreachable", `${message}; to run a command, put it after --`, SYSEXIT.unreachable);
-  }
-  if (kind === "refused")
-    return reporter.fail("may_not_read", formatReadError(path, READ_ACCESS_DENIED), SYSEXIT.refused);
-  if (kind !== "not_configured") return null;
-  const what = "the server is not configured for this path";
-  const advice = "check the path, or omit the host to watch a local directory";
-  return reporter.fail("nothing_there", `${path}: ${what}; ${advice}`, SYSEXIT.noInput);
-}
-
-function noteStateChange(
-  kind: VersionPollResult["kind"],
-  previousKind: VersionPollResult["kind"] | null,
-  path: VPath,
-  reporter: Reporter,
-): void {
-  const warn = (what: string): void => reporter.note(`warning: ${path}: ${what}; retrying`);
-  if (kind === "silent") warn(describeLatestAuthFailure() ?? "no server is responding");
-  else if (kind === "refused") warn("your keys no longer have read access");
-  else if (previousKind === "silent" || previousKind === "refused")
-    reporter.note(`${path}: a server is responding again`);
-  else if (kind === "nothing" && previousKind === null) noteNoVersionYet(path, reporter);
 }

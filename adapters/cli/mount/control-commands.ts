@@ -25,7 +25,6 @@ import { SYSEXIT } from "../session/exit-status.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
 import type { MountCommand, MountRequest } from "./options.ts";
 import { promptYesNo, isInteractive } from "../session/editor-and-prompts.ts";
-import { failRead } from "../../client/read/read-image.ts";
 import {
   failNotMounted,
   isMounted,
@@ -44,6 +43,7 @@ import {
 import { rebaseTree, type MountVersionSource, createMountVersionSource } from "./open-and-rebase.ts";
 import { NO_TRUST } from "../../client/trust/trusted-keys.ts";
 import { runWithCleanup } from "../../client/local/temporary-directory.ts";
+import { failRead } from "../output/failures.ts";
 
 const LOCK_RETRY_MS = 100;
 const SUCCESS_REPLY: ControlResponse = { trouble: null };
@@ -247,7 +247,7 @@ async function commit(
   // Open the version that the local changes are based on. If a write changed only part of a block, the remaining bytes
   // come from that version.
   const opened = await versions.byImageId(index.image, text);
-  if (!opened.ok) return failRead(context.reporter, record.path, opened);
+  if (!opened.ok) return failRead(command, context.reporter, record.path, opened);
   const version = opened.value;
   const uploadCommand = { ...command, path: record.path, allowEmpty };
   const { status, image } = await runWithCleanup(

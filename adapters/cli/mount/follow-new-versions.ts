@@ -36,8 +36,8 @@ export function followVersions(
   first: VersionReader,
   { command, path, newest, reporter, switchTo, gone }: FollowOptions,
 ): VersionFollower {
-  const { port, clusters } = command;
-  const { poll } = createVersionPoller(path, { port, entryPoints: clusters[0]?.entryPoints ?? [] });
+  const { access, clusters } = command;
+  const { poll } = createVersionPoller(path, { access, entryPoints: clusters[0]?.entryPoints ?? [] });
   const unmounted = new AbortController();
   void gone.then(() => unmounted.abort());
   let currentImage = first.index.image;

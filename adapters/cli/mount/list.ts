@@ -9,7 +9,7 @@ import type { CommandContext } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
 import { printable, quoted } from "../../client/report/text-formatting.ts";
-import { printDifferences } from "../../client/read/version-diff.ts";
+import { printDifferences } from "../output/entry-changes.ts";
 import { failNotMounted, isMounted, locateMount } from "./subcommand-setup.ts";
 import { readUncommittedChanges, failDamagedChanges, type UncommittedChanges } from "./upload-changes.ts";
 

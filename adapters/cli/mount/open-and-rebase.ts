@@ -26,13 +26,13 @@ export type MountVersionSource = {
 type BlockAccessOptions = { readonly accessMs: number; readonly cacheBytes: number };
 
 export function createMountVersionSource(
-  { port, features, clusters }: Pick<MountCommand, "port" | "features" | "clusters">,
+  { access, features, clusters }: Pick<MountCommand, "access" | "features" | "clusters">,
   path: VPath,
   trust: TrustPolicy,
   { accessMs, cacheBytes }: BlockAccessOptions,
 ): MountVersionSource {
   const entryPoints = clusters[0]?.entryPoints ?? [];
-  const from = { port, features, entryPoints, deadlineMs: READ_TIMEOUT_MS };
+  const from = { access, features, entryPoints, deadlineMs: READ_TIMEOUT_MS };
   const options = { deadlineMs: accessMs, cacheBytes };
   const times = openMtimeCache(path, entryPoints);
   return {

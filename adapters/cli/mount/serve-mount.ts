@@ -51,7 +51,7 @@ export async function serveMount(
     prepareRecord(next, { signedMs: next.origin.timestamp });
   const times = await versions.times.timesOf(version);
   const untrusted = await lookUpUntrustedSigner(
-    { path, port: command.port },
+    { path, access: command.access },
     first.index.image,
     first.origin,
   );
@@ -114,7 +114,7 @@ export async function serveMount(
   const unmounted = new AbortController();
   const watchPendingUpload = (): void => {
     const { image } = version.index;
-    const pollOptions = { port: command.port, entryPoints: command.clusters[0]?.entryPoints ?? [] };
+    const pollOptions = { access: command.access, entryPoints: command.clusters[0]?.entryPoints ?? [] };
     recordUploadArrival(path, pollOptions, stateDirectory.uploadLog, image, unmounted.signal).catch(
       (error: unknown) => {
         // Ignore operating system errors while tracking the pending upload, because the next commit queries the servers

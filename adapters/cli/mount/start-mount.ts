@@ -11,7 +11,6 @@ import { SYSEXIT } from "../session/exit-status.ts";
 import { setUpReadAccess } from "../session/load-credentials.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
 import type { MountCommand } from "./options.ts";
-import { failRead } from "../../client/read/read-image.ts";
 import {
   type StartMountRequest,
   failStateDirectoryWrite,
@@ -29,6 +28,7 @@ import { readUncommittedChanges, failDamagedChanges } from "./upload-changes.ts"
 import { createMountVersionSource } from "./open-and-rebase.ts";
 import { loadTrustPolicy } from "../../client/trust/trusted-keys.ts";
 import { findFallbackServers } from "../../client/connection/fallback-servers.ts";
+import { failRead } from "../output/failures.ts";
 
 /**
  * How long to wait for the lock on the mount's state directory. A previous mount process keeps the lock after
@@ -90,7 +90,7 @@ async function openAndServe(
   const first = await (localChanges === null
     ? versions.newest()
     : versions.byImageId(localChanges.record.image, localChanges.text));
-  if (!first.ok) return failRead(reporter, wanted.path, first);
+  if (!first.ok) return failRead(command, reporter, wanted.path, first);
   // A version that is opened by image ID comes without signatures, so take them from the saved mount record.
   const signature =
     localChanges === null
@@ -104,7 +104,8 @@ async function openAndServe(
     first.value.close();
     return reporter.fail("not_signed", refusal, SYSEXIT.data);
   }
-  const others = localChanges?.record.others ?? (await findFallbackServers(first.value.origin));
+  const others =
+    localChanges?.record.others ?? (await findFallbackServers(first.value.origin, command.access));
   const withFallbacks = withFallbackServers(command, others);
   const clusterAccess = {
     versions: createMountVersionSource(withFallbacks, wanted.path, trust.value, wanted),

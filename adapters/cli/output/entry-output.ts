@@ -9,6 +9,7 @@ import { printable, textOfPath } from "../../client/report/text-formatting.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { lookUpUntrustedSigner } from "../../client/trust/identify-signer.ts";
 import { type TrustPolicy, formatTrustedKeysWarning } from "../../client/trust/trusted-keys.ts";
+import { ClusterAccess } from "../../client/connection/cluster-access.ts";
 
 export const VERIFICATION_REMARK =
   "The client verifies the index and every block against their hashes. To also require that the version was signed by a key that you trust, pass a file of public keys to --trusted-keys.";
@@ -24,11 +25,11 @@ type SuccessfulRead = Extract<ReadResult, { ok: true }>;
 
 export async function printOrigin(
   reporter: Reporter,
-  { path, port }: { readonly path: VPath; readonly port: number },
+  { path, access }: { readonly path: VPath; readonly access: ClusterAccess },
   { index, origin }: SuccessfulRead,
   trust: TrustPolicy,
 ): Promise<void> {
-  const untrusted = await lookUpUntrustedSigner({ path, port }, index.image, origin);
+  const untrusted = await lookUpUntrustedSigner({ path, access }, index.image, origin);
   const message = origin.signers.length === 0 ? formatTrustedKeysWarning(trust) : null;
   if (message !== null)
     reporter.note(message, jsonObject("warning", { reason: "trusted_keys_wrong", message }));

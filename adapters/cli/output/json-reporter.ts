@@ -20,35 +20,33 @@ import {
 import { deriveOutcome } from "../../client/report/outcome/derive-outcome.ts";
 import { describeOutcome } from "../../client/report/outcome/describe-outcome.ts";
 import type { Output } from "./sync-writer.ts";
-import {
-  type ClientErrorCode,
-  type WARNING_REASONS,
-  explainUploadReason,
-} from "../../client/report/reason-codes.ts";
-import { formatRescanWarning } from "../../client/report/notices/rescan-warning.ts";
-import { formatVoterWarning, voterWarningCodeOf } from "../../client/report/notices/voter-messages.ts";
-import {
-  formatUploadFailure,
-  formatClockSkewWarning,
-  formatInterruption,
-  formatSlowClockWarning,
-  formatSourceError,
-  formatConnectionFailure,
-} from "./plain/messages.ts";
+import { type ClientErrorCode, explainUploadReason } from "../../client/report/reason-codes.ts";
+import { formatVoterWarning } from "../../client/report/notices/voter-messages.ts";
+import { formatUploadFailure, formatInterruption } from "./plain/messages.ts";
 import { missingServerToJson, relayToJson } from "../../client/report/notices/server-descriptions.ts";
 import { type ErrorDetails, type Reporter, withFail } from "../../client/report/reporter.ts";
+import { formatSourceError, formatConnectionFailure } from "../../client/report/notices/upload-messages.ts";
+import { ConnectionDiagnostics } from "../../client/connection/diagnostics.ts";
+import { warningOf, isWarningReport } from "../../client/report/notices/upload-warnings.ts";
 import { formatMembershipChange, formatWaitingLines } from "./notices/waiting-messages.ts";
 
 export type JsonReporterOptions = {
   readonly version: string;
   readonly stdout: Output;
   readonly progressMs: number;
+  readonly diagnostics?: ConnectionDiagnostics;
   /** If true, the final result object lists the uploads. */
   readonly uploads: boolean;
 };
 
-export function createJsonReporter({ version, stdout, progressMs, uploads }: JsonReporterOptions): Reporter {
-  const state = createOutputState();
+export function createJsonReporter({
+  version,
+  stdout,
+  progressMs,
+  uploads,
+  diagnostics,
+}: JsonReporterOptions): Reporter {
+  const state = createOutputState(diagnostics);
   let publicKeys: readonly string[] = [];
   let failure: { readonly reason: string; readonly message: string } | null = null;
   const emit = (object?: JsonObject | null): void => {
@@ -79,7 +77,7 @@ export function createJsonReporter({ version, stdout, progressMs, uploads }: Jso
         !shouldPrintOnce(state, formatVoterWarning(report))
       )
         return;
-      emit(reportToJson(report, publicKeys));
+      emit(reportToJson(report, publicKeys, state.diagnostics));
     },
     data: (_, object) => emit(object),
     bytes: (_, object) => emit(object?.()),
@@ -114,15 +112,16 @@ type PrintableReport = Exclude<
   { type: "error" | "finished" | "fetching" | "hooks" | "whole" }
 >;
 
-function reportToJson(report: PrintableReport, publicKeys: readonly string[]): JsonObject {
+function reportToJson(
+  report: PrintableReport,
+  publicKeys: readonly string[],
+  diagnostics: ConnectionDiagnostics,
+): JsonObject {
+  if (isWarningReport(report)) return jsonObject("warning", warningOf(report));
   switch (report.type) {
     case "scan": {
       const { source, bytes, bytesTotal, files } = report;
       return jsonObject("scan", { done: false, source, bytes, bytes_total: bytesTotal, files });
-    }
-    case "rescan": {
-      const reason: keyof typeof WARNING_REASONS = "source_rescanned";
-      return jsonObject("warning", { reason, message: formatRescanWarning(report) });
     }
     case "scanned": {
       const { bytes, closedCount, ...rest } = report;
@@ -152,7 +151,7 @@ function reportToJson(report: PrintableReport, publicKeys: readonly string[]): J
       return jsonObject("progress", { ...rest, ...measured, waiting_for: waitingFor });
     }
     case "waiting": {
-      const message = formatWaitingLines(report, report.servers).join("\n");
+      const message = formatWaitingLines(report, report.servers, diagnostics).join("\n");
       return jsonObject("waiting", { ...report, servers: report.servers.map(missingServerToJson), message });
     }
     case "membership": {
@@ -174,39 +173,11 @@ function reportToJson(report: PrintableReport, publicKeys: readonly string[]): J
     case "unreachable": {
       const { cluster, host } = report;
       const reason: ClientErrorCode = "unreachable";
-      return jsonObject("error", { cluster, host, reason, message: formatConnectionFailure(report) });
-    }
-    case "slow_clock": {
-      const { type: reason, behindMs } = report;
-      return jsonObject("warning", { reason, message: formatSlowClockWarning(report), behind_ms: behindMs });
-    }
-    case "clocks": {
-      const { cluster, path, host, hostname, aheadMs, wall, wrong } = report;
-      const times = { server_time: formatIsoTime(wall + aheadMs), client_time: formatIsoTime(wall), wrong };
-      const reason: keyof typeof WARNING_REASONS = "clocks_differ";
-      const message = formatClockSkewWarning(report);
-      return jsonObject("warning", { reason, message, cluster, path, host, hostname, ...times });
-    }
-    case "unguarded":
-    case "voters": {
-      const { cluster, path, image } = report;
-      const reason: keyof typeof WARNING_REASONS = voterWarningCodeOf(report);
-      const noMajority =
-        report.type === "unguarded"
-          ? report.noMajority
-          : report.notice.kind === "no_majority"
-            ? report.notice
-            : null;
-      const hosts = noMajority === null ? {} : { hosts: noMajority.missing.map(({ name }) => name) };
-      const cause = report.type === "unguarded" ? { cause: report.reason } : {};
-      return jsonObject("warning", {
-        reason,
-        message: formatVoterWarning(report),
+      return jsonObject("error", {
         cluster,
-        path,
-        image,
-        ...cause,
-        ...hosts,
+        host,
+        reason,
+        message: formatConnectionFailure(report, diagnostics),
       });
     }
     case "accepted":
@@ -218,10 +189,6 @@ function reportToJson(report: PrintableReport, publicKeys: readonly string[]): J
     default:
       return unreachable(report);
   }
-}
-
-function formatIsoTime(ms: number): string {
-  return new Date(ms).toISOString();
 }
 
 function adviceFieldsFor(

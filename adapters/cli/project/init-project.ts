@@ -15,7 +15,6 @@ import { removeQuietly } from "../../disk/remove-directory.ts";
 import { pathWithin } from "../../process/io/path-within.ts";
 import { writeUtf8 } from "../../process/io/utf8-file.ts";
 import { homeDirectoryOf } from "../../process/user-directories.ts";
-import { DEFAULT_PORT } from "../args/options.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { printable, quoted } from "../../client/report/text-formatting.ts";
@@ -29,6 +28,7 @@ import {
 } from "../../client/project/find-target.ts";
 import { NO_TARGET_PROBLEM, parseProjectFile, TARGET_KEYS } from "../../client/project/project-file.ts";
 import { PROJECT_FILE_NAME, type Target } from "../../client/project/target.ts";
+import { DEFAULT_PORT } from "../../client/input/hosts.ts";
 import { addTarget, formatNewProject } from "./write-project-file.ts";
 
 /** The command line of `ciruela init`. Local paths are as the user typed them, and `path` is the destination. */

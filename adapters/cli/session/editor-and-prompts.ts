@@ -8,6 +8,7 @@ import { escapeForTerminal } from "../../process/io/terminal-escaping.ts";
 import { type SpawnResult, startProgram } from "../../process/spawn.ts";
 import { formatBytes, printable, quoted } from "../../client/report/text-formatting.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
+import type { Prompt } from "../../client/settings.ts";
 
 const EDITOR_VARIABLES = ["CIRUELA_EDITOR", "VISUAL", "EDITOR"];
 const EDITORS = ["vim", "vi", "nano", "editor"];
@@ -152,4 +153,9 @@ export function mergeIntoFile(
   if (status !== 0 && status !== FILES_DIFFER_STATUS) return null;
   writeFileSync(file, stdout);
   return status === 0 ? "clean" : "conflict";
+}
+
+/** Returns a prompt, unless the output is JSON or no user is at the terminal. */
+export function promptOf({ json }: { readonly json: boolean }): Prompt | undefined {
+  return !json && isInteractive() ? promptYesNo : undefined;
 }

@@ -58,9 +58,9 @@ export async function withClusterAccess(
   keys: SigningKeys | null = null,
 ): Promise<number> {
   const status = (await setUpReadAccess(options, context, keys, isOneCluster)) ?? (await perform());
-  if (status !== SYSEXIT.unreachable) return status;
-  const { currentClusterAccess } = await import("../../client/connection/cluster-access.ts");
-  return currentClusterAccess()?.isKeyRefused() === true ? SYSEXIT.refused : status;
+  return status === SYSEXIT.unreachable && options.access.diagnostics.isKeyRefused()
+    ? SYSEXIT.refused
+    : status;
 }
 
 /** Returns a reporter that prints the warnings about key files, but not the keys. */
@@ -135,6 +135,7 @@ async function setUpAccess(
     project,
     proxy,
     port,
+    access,
   }: AccessOptions & GlobalOptions,
   { reporter, exits }: CommandContext,
   keys: SigningKeys | null,
@@ -142,15 +143,10 @@ async function setUpAccess(
   notify: (line: TlsNoticeMessage) => void,
 ): Promise<number | null> {
   announceTarget(project, reporter);
-  const { openClusterAccess } = await import("../../client/connection/cluster-access.ts");
-  const { formatTlsNotice } = await import("../../client/report/notices/tls-notices.ts");
   const warn = (warning: AgentWarning): void =>
     reporter.note(`warning: ${warning.message}`, jsonObject("warning", warning));
   const isClusterFromProject = project !== undefined && project.cluster !== null;
   const options = { files, variables, cluster, isClusterFromProject, proxy, port, isOneCluster, keys, warn };
-  const opened = openClusterAccess(
-    { ...options, notify: (notice, file) => notify(formatTlsNotice(notice, file)) },
-    process.env,
-  );
+  const opened = access.configure({ ...options, notify }, process.env);
   return opened.ok ? null : reporter.fail(opened.code, opened.detail, exits[opened.code]);
 }

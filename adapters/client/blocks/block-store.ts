@@ -8,8 +8,8 @@ import { type Result, okResult } from "../../../kernel/core/base/result.ts";
 import { ErrnoError } from "../../process/io/os-error.ts";
 import type { BlockCache } from "./cache/block-cache.ts";
 import { HASH_BYTES } from "./cache/block-location-table.ts";
-import type { MaybePromise } from "../../mount/file-system-interface.ts";
 import { createReadAhead } from "./read-ahead.ts";
+import type { MaybePromise } from "./version-reader.ts";
 
 export type BlockStore = {
   /** Reads a range of blocks, with the same contract as `VersionReader.read`. */

@@ -18,7 +18,6 @@ import { runClientMachine } from "../connection/client-driver.ts";
 import { openIndexCache } from "../local/index-cache.ts";
 import { type ReadSource, refineReadFailure, withSignerDetail } from "../read/read-image.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
-import { authFailureAt } from "../connection/auth-failures.ts";
 import { now } from "../../runtime/clock.ts";
 import { acquireBlockCache } from "./cache/block-cache.ts";
 import { type RequestBlocks, type BlockStore, createBlockStore } from "./block-store.ts";
@@ -53,7 +52,7 @@ export async function openVersion(
   trust: TrustPolicy,
   options: OpenVersionOptions = {},
 ): Promise<Result<VersionReader, ReadErrorCode>> {
-  const { entryPoints, deadlineMs, port, features, asksOthers = true, version = null } = from;
+  const { entryPoints, deadlineMs, access, features, asksOthers = true, version = null } = from;
   const usesCache = options.text === undefined && (options.cacheBytes ?? 0) > 0;
   const { last, storage } = await openIndexCache(path, usesCache);
   const config = {
@@ -86,7 +85,7 @@ export async function openVersion(
     const ended = runClientMachine(
       { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
       {
-        port,
+        access,
         features,
         storage,
         keys: [],
@@ -101,7 +100,9 @@ export async function openVersion(
             feed({ kind: "want_blocks", first, count, isAhead });
           const blocks = createBlockStore(index, cache, requestBlocks, () => {
             const known = state.blockSources?.known ?? [];
-            const refusing = known.filter((address) => authFailureAt(address) === "key_not_allowed");
+            const refusing = known.filter(
+              (address) => access.diagnostics.authFailureAt(address) === "key_not_allowed",
+            );
             if (refusing.length > 0 && refusing.length === known.length) return "all";
             // Return "some" only if the first server rejects our key. It accepted the key when it sent the index,
             // whereas the other servers may never have listed that key.
@@ -128,5 +129,5 @@ export async function openVersion(
   const reading = readResultOf(state);
   const failure = reading?.ok === false ? reading : ({ ok: false, code: "unreachable", detail: "" } as const);
   if (failure.code === "not_signed") return withSignerDetail(failure, path, from, trust);
-  return (await refineReadFailure(failure, startedAt)) ?? openVersion(path, from, trust, options);
+  return (await refineReadFailure(failure, startedAt, access)) ?? openVersion(path, from, trust, options);
 }

@@ -3,7 +3,6 @@
  */
 import type { IndexOrigin } from "../../../kernel/client/read/reader.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
-import type { MaybePromise } from "../../mount/file-system-interface.ts";
 
 export type VersionReader = {
   readonly index: PackedIndex;
@@ -26,3 +25,9 @@ export type VersionReader = {
   /** Stops all reads and closes the version's connections. */
   close(): void;
 };
+
+/**
+ * A result that is returned synchronously when possible, because allocating a promise would cost more than most
+ * operations.
+ */
+export type MaybePromise<T> = T | Promise<T>;

@@ -7,15 +7,10 @@
 import { type SurveyedServer, unlistedEntryPointsOf } from "../../../kernel/client/survey/survey.ts";
 import { type Address, keyOf, type VPath } from "../../../kernel/core/model/ids.ts";
 import { historyPagePath, isJsonObject } from "../../../kernel/boundary/status/status-page-parser.ts";
-import {
-  contradictsPinnedKey,
-  type AccessDenial,
-  describeDenial,
-  isCausedByUserKey,
-  authFailureAt,
-} from "./auth-failures.ts";
 import { createStatusClient } from "./status-client.ts";
 import { groupBy } from "../report/format.ts";
+import { type AccessDenial, describeDenial, isCausedByUserKey } from "./diagnostics.ts";
+import { ClusterAccess } from "./cluster-access.ts";
 
 /**
  * A surveyed server, annotated with the reason why access failed, if it did. Such a server counts as not having
@@ -36,9 +31,10 @@ export type SurveyedServerAccess = SurveyedServer & {
 export async function annotateAccessDenials(
   servers: readonly SurveyedServer[],
   path: VPath | null,
-  port: number,
+  access: ClusterAccess,
   isForbidden: (address: Address, page: string) => boolean,
 ): Promise<readonly SurveyedServerAccess[]> {
+  const { diagnostics } = access;
   const unlisted = unlistedEntryPointsOf(servers);
   const annotated = servers.map((server): SurveyedServerAccess => {
     const { address, answered, relayedBy, relayedErrors } = server;
@@ -49,14 +45,15 @@ export async function annotateAccessDenials(
       relayedErrors?.get(page) === 403 || (relayedBy === undefined && isForbidden(address, page));
     if (path !== null && isHidden(historyPagePath(path)))
       return { ...denied, isConfigured: true, denial: "may_not_read" };
-    if (relayedBy !== undefined && contradictsPinnedKey(address)) {
+    if (relayedBy !== undefined && diagnostics.contradictsPinnedKey(address)) {
       const { relayedBy: _, ...unrelayed } = denied;
-      return { ...unrelayed, holdings: [], versions: null, denial: authFailureAt(address) };
+      return { ...unrelayed, holdings: [], versions: null, denial: diagnostics.authFailureAt(address) };
     }
     if (answered) return { ...server, denial: null };
     if (isHidden("/status/"))
       return { ...denied, isConfigured: path === null ? null : false, denial: "may_not_read" };
-    const denial = relayedErrors?.get("/status/") === 401 ? "key_not_allowed" : authFailureAt(address);
+    const denial =
+      relayedErrors?.get("/status/") === 401 ? "key_not_allowed" : diagnostics.authFailureAt(address);
     if (denial !== null) return { ...denied, denial };
     return { ...server, denial, ...(unlisted.has(server) ? { isUnlisted: true } : {}) };
   });
@@ -68,7 +65,7 @@ export async function annotateAccessDenials(
   if (path === null || witness === undefined || !annotated.some(needsConfigLookup)) return annotated;
   // Servers that denied access did not reveal whether they are configured for the path, so request that information
   // from a server that granted access.
-  const configs = await createStatusClient(port).get(witness.address, "/cluster/configs/");
+  const configs = await createStatusClient(access).get(witness.address, "/cluster/configs/");
   return annotated.map((server) => {
     const row = needsConfigLookup(server) ? configs?.[server.machine ?? ""] : null;
     const served = isJsonObject(row) ? row["configs"] : null;

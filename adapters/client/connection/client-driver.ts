@@ -15,23 +15,21 @@ import {
 import { LIST_PAGE_BYTES_MAX } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { Features } from "../../../kernel/core/features/feature.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
-import { currentClusterAccess } from "./cluster-access.ts";
 import { createClock, now } from "../../runtime/clock.ts";
 import { createDigester } from "../../crypto/primitives/digester.ts";
 import { createCompressor } from "../../net/compression/brotli.ts";
 import { createDriver, type Driver } from "../../runtime/driver.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { createKeySigner } from "../../crypto/ssh-keys/key-signer.ts";
-import { createHostResolver } from "../../net/dns/host-lookup.ts";
-import { createPageClient, type PageClientOptions } from "../../net/http/page-client.ts";
+import type { PageClientOptions } from "../../net/http/page-client.ts";
 import type { Machine, Storage, BlockSink } from "../../runtime/ports.ts";
 import { createVerifier } from "../../crypto/primitives/signature-verifier.ts";
 import { createWebSocketLinks } from "../../net/websocket/transport.ts";
 import { createSourceStorage } from "../local/source-storage.ts";
+import { ClusterAccess } from "./cluster-access.ts";
 
 export type ClientDriverOptions = {
-  /** The default port, for hosts that are given without one. */
-  readonly port: number;
+  readonly access: ClusterAccess;
   /** The protocol extensions that the client supports in addition to the 0.6.12 protocol. */
   readonly features: Features;
   readonly storage: Storage;
@@ -50,19 +48,19 @@ export type ClientDriverOptions = {
 
 export async function runClientMachine(
   machine: Machine,
-  { port, features, storage, keys, report, stop, ready, taker, pages }: ClientDriverOptions,
+  { access, features, storage, keys, report, stop, ready, taker, pages }: ClientDriverOptions,
 ): Promise<void> {
   const clock = createClock();
   const digester = await createDigester();
-  const access = currentClusterAccess();
-  const dialler = access === null ? {} : { dialler: access.dialler };
-  const names = createHostResolver({ port });
+  const { dialler, names, signal } = access;
+  signal.throwIfAborted();
+  let abort = (): void => {};
   let driver: Driver | null = null;
   const requestStop = (): void => driver?.feed({ kind: "stop" });
   const links = createWebSocketLinks({
     localHost: "0.0.0.0",
     features,
-    ...dialler,
+    dialler,
     events: {
       open: (conn, address, side, offer) => driver?.feed({ kind: "conn_open", conn, address, side, offer }),
       arriving: (conn) => driver?.feed({ kind: "arriving", conn }),
@@ -72,35 +70,38 @@ export async function runClientMachine(
   });
   try {
     await new Promise<void>((stopped, reject) => {
-      access?.onFailure(reject);
-      driver = createDriver(machine, {
-        clock,
-        links,
-        storage,
-        digester,
-        compressor: createCompressor(),
-        names: access?.wrapResolver(names) ?? names,
-        signer: {
-          sign: (payloads, done) => void signAll(keys, payloads).then(done, reject),
+      access.onFailure = reject;
+      abort = () => reject(signal.reason);
+      signal.addEventListener("abort", abort);
+      // Ports still complete their work after the run has ended. Its results must not start any more.
+      const step: Machine["step"] = (event, at) => (driver === null ? [] : machine.step(event, at));
+      driver = createDriver(
+        { ...machine, step },
+        {
+          clock,
+          links,
+          storage,
+          digester,
+          compressor: createCompressor(),
+          names,
+          signer: {
+            sign: (payloads, done) => void signAll(keys, payloads, access).then(done, reject),
+          },
+          reporter: { report },
+          tracer: { trace: () => {} },
+          ...(taker === undefined ? {} : { taker }),
+          ready: () => ready?.((event) => driver?.feed(event)),
+          stopped,
+          verifier: createVerifier(),
+          pages: access.createPageClient({ bytesMax: LIST_PAGE_BYTES_MAX, ...pages }),
+          datagrams: { send: () => assert(false, "only servers send datagrams") },
         },
-        reporter: { report },
-        tracer: { trace: () => {} },
-        ...(taker === undefined ? {} : { taker }),
-        ready: () => ready?.((event) => driver?.feed(event)),
-        stopped,
-        verifier: createVerifier(),
-        pages: createPageClient({
-          localHost: "0.0.0.0",
-          bytesMax: LIST_PAGE_BYTES_MAX,
-          ...pages,
-          ...dialler,
-        }),
-        datagrams: { send: () => assert(false, "only servers send datagrams") },
-      });
+      );
       stop?.addEventListener("abort", requestStop);
       driver.feed({ kind: "wake" });
     });
   } finally {
+    signal.removeEventListener("abort", abort);
     stop?.removeEventListener("abort", requestStop);
     driver = null;
     links.closeAll();
@@ -110,13 +111,13 @@ export async function runClientMachine(
 
 export async function runSurveyMachine(
   config: SurveyConfig,
-  port: number,
+  access: ClusterAccess,
   pages: ClientDriverOptions["pages"] = {},
 ): Promise<SurveyState> {
   const state = createSurvey(config, now());
   await runClientMachine(
     { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
-    { port, features: [], storage: await createSourceStorage(1), keys: [], report: () => {}, pages },
+    { access, features: [], storage: await createSourceStorage(1), keys: [], report: () => {}, pages },
   );
   return state;
 }
@@ -124,8 +125,9 @@ export async function runSurveyMachine(
 async function signAll(
   keys: readonly SigningKey[],
   payloads: readonly Uint8Array[],
+  access: ClusterAccess,
 ): Promise<readonly (readonly Uint8Array[])[]> {
-  const signer = createKeySigner((warning) => currentClusterAccess()?.warn(warning));
+  const signer = createKeySigner(access.warn);
   const all: Uint8Array[][] = [];
   for (const payload of payloads)
     all.push((await signer.sign(keys, payload)).map(({ signature }) => signature));

@@ -1,9 +1,8 @@
 /**
- * Connection settings of the client process: which cluster keys it trusts, which private keys authenticate the user,
- * and which proxy it connects through.
- *
- * A process runs a single command, so the configuration is a global that is set once, before the first connection.
+ * How a command, or one operation of the library, connects to servers: which cluster keys it trusts, which private keys
+ * authenticate the user, and which proxy it uses. Every socket of the client is opened through such an object.
  */
+import { setMaxListeners } from "node:events";
 import { isIP } from "node:net";
 import { setTimeout } from "node:timers/promises";
 import type { Address } from "../../../kernel/core/model/ids.ts";
@@ -14,37 +13,22 @@ import { discoverSigningKeys, findUnlockedKeys } from "../../crypto/ssh-keys/key
 import { type KeySelection, KeysWrong, type SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import type { AgentWarning } from "../../crypto/ssh-keys/key-signer.ts";
 import { splitAddress, normaliseAddress } from "../../net/address.ts";
-import type { NameResolver } from "../../runtime/ports.ts";
-import { createClientDialler, type TrustNotice } from "../../net/tls/client-dialler.ts";
+import type { NameResolver, HttpPort } from "../../runtime/ports.ts";
+import { createClientDialler } from "../../net/tls/client-dialler.ts";
 import type { Dialler } from "../../net/tls/dialler.ts";
-import { knownClustersFile, parseFingerprints, readKnownClusters } from "../../net/tls/known-clusters.ts";
+import {
+  knownClustersFile,
+  parseFingerprints,
+  readKnownClusters,
+  type KnownClusters,
+} from "../../net/tls/known-clusters.ts";
 import { parseProxyUrl, type Proxy } from "../../net/proxy/proxy-url.ts";
 import { openTunnel, resolveAtProxy, type Tunnel, TUNNEL_TIMEOUT_MS } from "../../net/proxy/tunnel.ts";
-import {
-  recordDirectAccess,
-  recordTunnelAttempt,
-  recordTunnelStart,
-} from "../../cli/output/notices/proxy-advice.ts";
 import { quoted } from "../report/text-formatting.ts";
-import { recordAuthFailure, recordConnectionAttempt } from "./auth-failures.ts";
-
-export type ClusterAccess = {
-  readonly dialler: Dialler;
-  readonly proxy: Proxy | null;
-  /** Wraps a name resolver so that it records which host name led to each address, and leaves names to a proxy. */
-  readonly wrapResolver: (names: NameResolver) => NameResolver;
-  /**
-   * Returns true if a prompt may have made this process miss server responses since `since`, a `performance.now()`
-   * time. If a prompt is still open, waits for the user first.
-   */
-  readonly wasBlockedByPrompt: (since: number) => Promise<boolean>;
-  /** Returns true if a closed cluster has rejected all of the user's keys. */
-  readonly isKeyRefused: () => boolean;
-  /** Prints an ssh-agent warning, unless the same warning was already printed. */
-  readonly warn: (warning: AgentWarning) => void;
-  /** Registers the callback for fatal errors that occur while loading or using the user's keys. */
-  readonly onFailure: (failureHandler: (error: unknown) => void) => void;
-};
+import { type PageClientOptions, createPageClient } from "../../net/http/page-client.ts";
+import { type TlsNoticeMessage, formatTlsNotice } from "../report/notices/tls-notices.ts";
+import { createHostResolver } from "../../net/dns/host-lookup.ts";
+import { ConnectionDiagnostics } from "./diagnostics.ts";
 
 export type ClusterAccessOptions = KeySelection & {
   /** The value of the `--cluster` option: the expected cluster key fingerprints, or a file that contains them. */
@@ -56,12 +40,14 @@ export type ClusterAccessOptions = KeySelection & {
   /** The port for hosts that are given without one. */
   readonly port: number;
   readonly isOneCluster: boolean;
+  /** The content of `known_clusters`. By default, the file is read. */
+  readonly known?: KnownClusters;
   /**
    * The user's private keys if they are already loaded. If null, they are loaded when a server first requires
    * authentication.
    */
   readonly keys: readonly SigningKey[] | null;
-  readonly notify: (notice: TrustNotice, file: string | null) => void;
+  readonly notify: (notice: TlsNoticeMessage) => void;
   readonly warn: (warning: AgentWarning) => void;
 };
 
@@ -79,119 +65,141 @@ const SEQUENTIAL_TUNNELS_MAX = 4;
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
-let access: ClusterAccess | null = null;
+export class ClusterAccess {
+  readonly diagnostics = new ConnectionDiagnostics();
+  /** Closes every socket, and makes all running and later work fail with the signal's reason. */
+  readonly signal: AbortSignal;
+  /** The port for hosts that are given without one. */
+  port: number;
+  /** Opens TLS sessions and tunnels. It is absent until `configure` is called, and all connections then use plaintext. */
+  dialler: Dialler | undefined;
+  proxy: Proxy | null = null;
+  /** Receives the fatal errors that occur while loading or using the user's keys. */
+  onFailure: (error: unknown) => void = () => {};
+  /** Reports an ssh-agent warning, unless the same warning was already reported. */
+  warn: (warning: AgentWarning) => void = () => {};
+  /** The host name that led to each address. */
+  readonly #hosts = new Map<Address, string>();
+  #resolver: NameResolver | null = null;
+  #promptEndedAt = 0;
+  #promptFinished: Promise<unknown> = Promise.resolve();
 
-/** Returns the TLS configuration of this process, or null if none was set up and all connections use plaintext. */
-export function currentClusterAccess(): ClusterAccess | null {
-  return access;
-}
+  constructor(port: number, signal = new AbortController().signal) {
+    this.port = port;
+    this.signal = signal;
+    setMaxListeners(0, signal); // Each socket adds a listener.
+  }
 
-/** Extends the time limit of a query by the time that a proxy, if there is one, may take to open its tunnels. */
-export function withTunnelTime(ms: number): number {
-  return (access?.proxy ?? null) === null ? ms : ms + SEQUENTIAL_TUNNELS_MAX * TUNNEL_TIMEOUT_MS;
-}
+  /** Resolves host names, or leaves them to the proxy if there is one. */
+  readonly names: NameResolver = {
+    resolve: (text, done, port = this.port) => {
+      const recordHosts = (addresses: readonly Address[]): void => {
+        for (const address of addresses)
+          if (!this.#hosts.has(address)) this.#hosts.set(address, hostOf(text, address));
+        done(addresses);
+      };
+      const local = (this.#resolver ??= createHostResolver({ port: this.port }));
+      (this.proxy === null ? local : resolveAtProxy(local, this.port)).resolve(text, recordHosts, port);
+    },
+  };
 
-/** Sets up TLS for all later connections of this process. Fails if `--cluster` or `CIRUELA_CLUSTER` is invalid. */
-export function openClusterAccess(
-  options: ClusterAccessOptions,
-  environment: Environment,
-): Result<null, "usage"> {
-  const [name, value] =
-    options.cluster === null
-      ? (["CIRUELA_CLUSTER", environment["CIRUELA_CLUSTER"] ?? ""] as const)
-      : (["--cluster", options.cluster] as const);
-  const pinnedKeys =
-    value === "" && options.cluster === null ? okResult(null) : loadFingerprints(name, value);
-  if (!pinnedKeys.ok) return pinnedKeys;
-  const proxyUrl = options.proxy ?? environment["CIRUELA_PROXY"] ?? "";
-  const parsedProxy = proxyUrl === "" ? okResult(null) : parseProxyUrl(proxyUrl);
-  if (!parsedProxy.ok) return errorResult("usage", `the proxy ${parsedProxy.detail}`);
-  const proxy = parsedProxy.value;
-  if (proxy === null) recordDirectAccess(environment);
-  const file = knownClustersFile(environment);
-  const hosts = new Map<Address, string>();
-  const keyCache = new Map<boolean, Promise<readonly SigningKey[]>>();
-  const loadKeys = async (mayPrompt: boolean): Promise<readonly SigningKey[]> => {
+  createPageClient(options: Partial<PageClientOptions>): HttpPort {
+    return createPageClient({ localHost: "0.0.0.0", ...options, dialler: this.dialler, signal: this.signal });
+  }
+
+  /** Extends the time limit of a query by the time that a proxy, if there is one, may take to open its tunnels. */
+  withTunnelTime(ms: number): number {
+    return this.proxy === null ? ms : ms + SEQUENTIAL_TUNNELS_MAX * TUNNEL_TIMEOUT_MS;
+  }
+
+  /**
+   * Returns true if a prompt may have made this process miss server responses since `since`, a `performance.now()`
+   * time. If a prompt is still open, waits for the user first.
+   */
+  async wasBlockedByPrompt(since: number): Promise<boolean> {
+    await this.#promptFinished;
+    if (this.#promptEndedAt === 0 || this.#promptEndedAt + PROMPT_GRACE_MS <= since) return false;
+    await setTimeout(RETRY_DELAY_MS);
+    return true;
+  }
+
+  /** Sets up TLS and the proxy for all later connections. Fails if the cluster key or the proxy is invalid. */
+  configure(options: ClusterAccessOptions, environment: Environment): Result<null, "usage"> {
+    const { diagnostics, signal } = this;
+    const [name, value] =
+      options.cluster === null
+        ? (["CIRUELA_CLUSTER", environment["CIRUELA_CLUSTER"] ?? ""] as const)
+        : (["--cluster", options.cluster] as const);
+    const pinnedKeys =
+      value === "" && options.cluster === null ? okResult(null) : loadFingerprints(name, value);
+    if (!pinnedKeys.ok) return pinnedKeys;
+    const proxyUrl = options.proxy ?? environment["CIRUELA_PROXY"] ?? "";
+    const parsedProxy = proxyUrl === "" ? okResult(null) : parseProxyUrl(proxyUrl);
+    if (!parsedProxy.ok) return errorResult("usage", `the proxy ${parsedProxy.detail}`);
+    const proxy = parsedProxy.value;
+    if (proxy === null) diagnostics.recordDirectAccess(environment);
+    const { known = readKnownClusters(knownClustersFile(environment)) } = options;
+    const keyCache = new Map<boolean, Promise<readonly SigningKey[]>>();
+    const warnings = new Set<string>();
+    this.port = options.port;
+    this.proxy = proxy;
+    this.warn = (warning) => {
+      if (!warnings.has(warning.message)) options.warn(warning);
+      warnings.add(warning.message);
+    };
+    this.dialler = createClientDialler({
+      known,
+      signal,
+      named: pinnedKeys.value,
+      isNamedByProject: options.isClusterFromProject,
+      tunnel: proxy === null ? undefined : (address) => this.#openTunnel(address, proxy),
+      isOneCluster: options.isOneCluster,
+      hostOf: (address) => this.#hosts.get(address) ?? address,
+      keys: (mayPrompt) => {
+        const found = keyCache.get(mayPrompt) ?? this.#loadKeys(options, environment, mayPrompt);
+        keyCache.set(mayPrompt, found);
+        return found;
+      },
+      notify: (notice) => {
+        diagnostics.recordNotice(notice.host, notice);
+        for (const [address, host] of this.#hosts)
+          if (host === notice.host) diagnostics.recordNotice(address, notice);
+        options.notify(formatTlsNotice(notice, known.file));
+      },
+      onAttempt: (address, failure) => diagnostics.recordAttempt(address, failure),
+      warn: this.warn,
+      failed: (error) => this.onFailure(error),
+    });
+    return okResult(null);
+  }
+
+  async #loadKeys(
+    options: ClusterAccessOptions,
+    environment: Environment,
+    mayPrompt: boolean,
+  ): Promise<readonly SigningKey[]> {
     if (options.keys !== null) return options.keys;
     if (!mayPrompt) return findUnlockedKeys(options, environment);
     const startedAt = performance.now();
     const loading = discoverSigningKeys(options, environment);
-    promptFinished = loading.catch(() => {}); // The next TLS session reports the error.
+    this.#promptFinished = loading.catch(() => {}); // The next TLS session reports the error.
     const { keys, problems } = await loading;
-    if (performance.now() - startedAt > PROMPT_THRESHOLD_MS) promptEndedAt = performance.now();
+    if (performance.now() - startedAt > PROMPT_THRESHOLD_MS) this.#promptEndedAt = performance.now();
     if (problems.length > 0) throw new KeysWrong(problems.join("; "));
     return keys;
-  };
-  let failureHandler: Parameters<ClusterAccess["onFailure"]>[0] = () => {};
-  let promptEndedAt = 0;
-  let promptFinished: Promise<unknown> = Promise.resolve();
-  let isKeyRefused = false;
-  const printedWarnings = new Set<string>();
-  const warn = (warning: AgentWarning): void => {
-    if (!printedWarnings.has(warning.message)) options.warn(warning);
-    printedWarnings.add(warning.message);
-  };
-  access = {
-    proxy,
-    warn,
-    isKeyRefused: () => isKeyRefused,
-    async wasBlockedByPrompt(since) {
-      await promptFinished;
-      if (promptEndedAt === 0 || promptEndedAt + PROMPT_GRACE_MS <= since) return false;
-      await setTimeout(RETRY_DELAY_MS);
-      return true;
-    },
-    onFailure(next) {
-      failureHandler = next;
-    },
-    wrapResolver: (names) => ({
-      resolve(text, done, port) {
-        const recordHosts = (addresses: readonly Address[]): void => {
-          for (const address of addresses) if (!hosts.has(address)) hosts.set(address, hostOf(text, address));
-          done(addresses);
-        };
-        (proxy === null ? names : resolveAtProxy(names, options.port)).resolve(text, recordHosts, port);
-      },
-    }),
-    dialler: createClientDialler({
-      known: readKnownClusters(file),
-      named: pinnedKeys.value,
-      isNamedByProject: options.isClusterFromProject,
-      tunnel: proxy === null ? undefined : createRecordingTunnel(proxy),
-      isOneCluster: options.isOneCluster,
-      hostOf: (address) => hosts.get(address) ?? address,
-      keys(mayPrompt) {
-        const found = keyCache.get(mayPrompt) ?? loadKeys(mayPrompt);
-        keyCache.set(mayPrompt, found);
-        return found;
-      },
-      notify(notice) {
-        isKeyRefused ||= notice.kind === "key_not_allowed";
-        recordAuthFailure(notice.host, notice);
-        for (const [address, host] of hosts) if (host === notice.host) recordAuthFailure(address, notice);
-        options.notify(notice, file);
-      },
-      onAttempt: recordConnectionAttempt,
-      warn,
-      failed: (error) => failureHandler(error),
-    }),
-  };
-  return okResult(null);
-}
+  }
 
-/** The state machines learn only that a connection failed, so record the proxy's reason for the error message. */
-function createRecordingTunnel(proxy: Proxy): Tunnel {
-  return async (address) => {
-    recordTunnelStart(address, proxy.label);
+  async #openTunnel(address: Address, proxy: Proxy): ReturnType<Tunnel> {
+    this.diagnostics.recordTunnelStart(address, proxy.label);
     try {
-      const socket = await openTunnel(address, proxy);
-      recordTunnelAttempt(address, null);
+      const socket = await openTunnel(address, proxy, this.signal);
+      this.diagnostics.recordTunnelAttempt(address, null);
       return socket;
     } catch (error) {
-      recordTunnelAttempt(address, error instanceof Error ? error.message : String(error));
+      this.diagnostics.recordTunnelAttempt(address, error instanceof Error ? error.message : String(error));
       throw error;
     }
-  };
+  }
 }
 
 /**

@@ -9,13 +9,17 @@ import type { Address } from "../../../kernel/core/model/ids.ts";
 import { type JsonPage, stringFieldOf } from "../../../kernel/boundary/status/status-page-parser.ts";
 import { splitAddress } from "../../net/address.ts";
 import { createStatusClient } from "./status-client.ts";
+import { ClusterAccess } from "./cluster-access.ts";
 
 const FALLBACK_SERVERS_MAX = 4;
 const PEERS_TIMEOUT_MS = 1_000;
 
-export async function findFallbackServers({ address, hosts }: IndexOrigin): Promise<readonly Address[]> {
+export async function findFallbackServers(
+  { address, hosts }: IndexOrigin,
+  access: ClusterAccess,
+): Promise<readonly Address[]> {
   if (address === null) return [];
-  const { get } = createStatusClient(splitAddress(address).port);
+  const { get } = createStatusClient(access);
   const peers = await Promise.race([
     get(address, "/peers/"),
     setTimeout(PEERS_TIMEOUT_MS, null, { ref: false }),

@@ -1,12 +1,8 @@
-/**
- * HTTP client for the servers' JSON status endpoints. It resolves host names and connects with this process's TLS
- * configuration.
- */
+/** HTTP client for the servers' JSON status endpoints. */
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import { type JsonPage, parseJsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";
-import { createHostResolver } from "../../net/dns/host-lookup.ts";
-import { createPageClient, type PageClientOptions } from "../../net/http/page-client.ts";
-import { currentClusterAccess } from "./cluster-access.ts";
+import type { PageClientOptions } from "../../net/http/page-client.ts";
+import { ClusterAccess } from "./cluster-access.ts";
 
 export type StatusClient = {
   readonly resolve: (name: string) => Promise<readonly Address[]>;
@@ -14,14 +10,13 @@ export type StatusClient = {
   readonly get: (address: Address, target: string) => Promise<JsonPage | null>;
 };
 
-/** Creates a status client. `port` is the default for hosts that are given without one. */
-export function createStatusClient(port: number, options: Partial<PageClientOptions> = {}): StatusClient {
-  const access = currentClusterAccess();
-  const names = access?.wrapResolver(createHostResolver({ port })) ?? createHostResolver({ port });
-  const dialler = access === null ? {} : { dialler: access.dialler };
-  const pages = createPageClient({ localHost: "0.0.0.0", ...options, ...dialler });
+export function createStatusClient(
+  access: ClusterAccess,
+  options: Partial<PageClientOptions> = {},
+): StatusClient {
+  const pages = access.createPageClient(options);
   return {
-    resolve: (name) => new Promise((done) => names.resolve(name, done)),
+    resolve: (name) => new Promise((done) => access.names.resolve(name, done)),
     get: (address, target) =>
       new Promise((done) => pages.get(address, target, (body) => done(parseJsonPage(body)))),
   };

@@ -18,9 +18,9 @@ import { openReadStream } from "../../process/io/open-read-stream.ts";
 import { now } from "../../runtime/clock.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
-import { formatSourceError } from "../../cli/output/plain/messages.ts";
 import { quoted } from "../report/text-formatting.ts";
 import type { Reporter } from "../report/reporter.ts";
+import { formatSourceError } from "../report/notices/upload-messages.ts";
 
 /**
  * Scans a local directory and returns its index.

@@ -21,18 +21,18 @@ import { readTextFile } from "../../config/text-file.ts";
 import { pathWithin } from "../../process/io/path-within.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import { findPatternMistake, type PatternMistake } from "../input/exclude-pattern.ts";
-import type { ConnectionOptions } from "../../cli/args/options.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import type { WARNING_REASONS } from "../report/reason-codes.ts";
 import type { Reporter } from "../report/reporter.ts";
 import { printable, quoted, textOfPath } from "../report/text-formatting.ts";
 import { PROJECT_FILE_NAME } from "../project/target.ts";
+import type { UploadSettings } from "../settings.ts";
 import { findDanglingLinks } from "./dangling-links.ts";
 import { baseDirectoryOf, createPatternCorrector } from "./ineffective-patterns.ts";
 import { findSensitiveEntries, type SourceEntry, suspectEntriesOf } from "./sensitive-files.ts";
 import { listedEntryOf, listingOf, type SourceListing } from "./source-listing.ts";
 
-export type ExclusionOptions = ConnectionOptions & {
+export type ExclusionOptions = Pick<UploadSettings, "project"> & {
   readonly exclude: readonly string[];
   readonly dryRun?: boolean;
 };

@@ -18,6 +18,13 @@ export function createTemporaryDirectory(prefix: string): Result<string, "local_
   }
 }
 
+/** The cleanups of the running functions. They share one listener, because Node.js prints a warning for the eleventh. */
+const pendingCleanups = new Set<(exited: boolean) => void>();
+
+function cleanUpAtExit(): void {
+  for (const cleanUp of [...pendingCleanups].toReversed()) cleanUp(true);
+}
+
 /**
  * Runs a function and then a cleanup callback. The cleanup also runs if the process exits first, for example on a
  * signal.
@@ -26,13 +33,14 @@ export async function runWithCleanup<T>(
   run: () => Promise<T>,
   cleanUp: (exited: boolean) => void,
 ): Promise<T> {
-  const exited = () => cleanUp(true);
   // Run before other exit listeners, while the terminal is still open for messages.
-  process.prependOnceListener("exit", exited);
+  if (pendingCleanups.size === 0) process.prependListener("exit", cleanUpAtExit);
+  pendingCleanups.add(cleanUp);
   try {
     return await run();
   } finally {
-    process.off("exit", exited);
+    pendingCleanups.delete(cleanUp);
+    if (pendingCleanups.size === 0) process.off("exit", cleanUpAtExit);
     cleanUp(false);
   }
 }

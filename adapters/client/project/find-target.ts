@@ -38,15 +38,33 @@ export function findTarget(name: string | null, cwd: string): Result<SelectedTar
   for (const directory of directoriesToSearch(cwd)) {
     const found = readProjectFile(directory, cwd);
     if (!found.ok) return found;
-    if (found.value === null) continue;
-    const { file, bytes } = found.value;
-    const parsed = parseProjectFile(file, bytes);
-    if (parsed.project === null) return projectError(parsed.problems);
-    const target = selectTarget(parsed.project, name, file);
-    if (!target.ok) return target;
-    return resolvePaths(target.value, parsed.project, { file, directory, cwd });
+    if (found.value !== null) return parseTarget(found.value, name, directory, cwd);
   }
   return okResult(null);
+}
+
+/** Like `findTarget`, for a project file that the caller names. The paths in the result are absolute. */
+export function loadTarget(file: string, name: string | null): Result<SelectedTarget, "project"> {
+  const read = readTextFile(file);
+  if (read.kind === "missing")
+    return projectError([fileProblem(file, "no such file", "create it with `ciruela init`")]);
+  if (read.kind === "wrong") return projectError([fileProblem(file, read.what, read.remedy)]);
+  const directory = dirname(resolve(file));
+  const target = parseTarget({ file, bytes: read.bytes }, name, directory, directory);
+  if (!target.ok || target.value.source === null) return target;
+  return okResult({ ...target.value, source: resolve(directory, target.value.source) });
+}
+
+function parseTarget(
+  { file, bytes }: ProjectFile,
+  name: string | null,
+  directory: string,
+  cwd: string,
+): Result<SelectedTarget, "project"> {
+  const parsed = parseProjectFile(file, bytes);
+  if (parsed.project === null) return projectError(parsed.problems);
+  const target = selectTarget(parsed.project, name, file);
+  return target.ok ? resolvePaths(target.value, parsed.project, { file, directory, cwd }) : target;
 }
 
 export function findTargetFromWorkingDirectory(name: string | null): ReturnType<typeof findTarget> {

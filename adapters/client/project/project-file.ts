@@ -6,7 +6,6 @@
  * symbolic links.
  */
 import { posix, win32 } from "node:path";
-import { InvalidArgumentError } from "commander";
 import { isMap, isScalar, isSeq } from "yaml";
 import type { ConfirmRequirement } from "../../../kernel/client/upload/uploader.ts";
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
@@ -26,9 +25,9 @@ import {
 } from "../../config/yaml-options.ts";
 import { parseProxyUrl } from "../../net/proxy/proxy-url.ts";
 import { findPatternMistake } from "../input/exclude-pattern.ts";
-import { HOST_EXAMPLES, validateHost } from "../../cli/args/hosts.ts";
-import { parseConfirmCount } from "../../cli/args/options.ts";
-import { parseDestination } from "../../cli/args/upload-argument.ts";
+import { HOST_EXAMPLES, validateHost } from "../input/hosts.ts";
+import { parseDestination } from "../input/paths.ts";
+import { confirmRequirementOf } from "../input/values.ts";
 import { type Target, TARGET_NAME_PATTERN, TARGET_NAME_RULE } from "./target.ts";
 
 export const TARGET_KEYS = [
@@ -269,12 +268,10 @@ function parsePattern(text: string): Result<string, string> {
 }
 
 function parseConfirm(text: string): Result<ConfirmRequirement, string> {
-  try {
-    return okResult(parseConfirmCount(text.toLowerCase()));
-  } catch (error) {
-    if (!(error instanceof InvalidArgumentError)) throw error;
-    return errorResult(`confirm is ${quoteForMessage(text)}`, "use majority, all or a number of servers");
-  }
+  const confirm = confirmRequirementOf(text.toLowerCase());
+  return confirm === null
+    ? errorResult(`confirm is ${quoteForMessage(text)}`, "use majority, all or a number of servers")
+    : okResult(confirm);
 }
 
 function parseProxy(text: string): Result<string, string> {

@@ -26,12 +26,12 @@ import {
 } from "../../../kernel/boundary/status/status-page-parser.ts";
 import { normaliseHost, splitAddress } from "../../net/address.ts";
 import { PAGE_TIMEOUT_MS } from "../../net/http/page-client.ts";
-import { currentClusterAccess } from "../connection/cluster-access.ts";
-import { authFailureAt } from "../connection/auth-failures.ts";
 import { createStatusClient } from "../connection/status-client.ts";
 import { selectPeerAddresses } from "../connection/fallback-servers.ts";
 import { type ServedVersion, servedVersionOf } from "./served-version.ts";
 import { tryOr } from "../../process/io/os-error.ts";
+import { ClusterAccess } from "../connection/cluster-access.ts";
+import { unlessAborted } from "../../runtime/unless-aborted.ts";
 
 /** How often to refresh the list of fallback servers, or to retry the user's hosts while a fallback is in use. */
 const REDISCOVERY_INTERVAL_MS = 10_000;
@@ -47,8 +47,7 @@ export type VersionPollResult =
   | { readonly kind: "silent" };
 
 export type VersionPollOptions = {
-  /** The default port, for hosts that are given without one. */
-  readonly port: number;
+  readonly access: ClusterAccess;
   readonly entryPoints: readonly string[];
   /** If true, fall back to other servers of the cluster when the specified hosts do not respond. */
   readonly allowsFallback?: boolean;
@@ -71,12 +70,11 @@ export type VersionPoller = {
 
 export function createVersionPoller(
   path: VPath,
-  { port, entryPoints, allowsFallback = false }: VersionPollOptions,
+  { access, entryPoints, allowsFallback = false }: VersionPollOptions,
 ): VersionPoller {
-  const access = currentClusterAccess();
   let isForbidden = false;
   let hasTimedOut = false;
-  const { get, resolve } = createStatusClient(port, {
+  const { get, resolve } = createStatusClient(access, {
     onTimeout: () => (hasTimedOut = true),
     onForbidden: () => (isForbidden = true),
     keepAlive: true,
@@ -92,8 +90,8 @@ export function createVersionPoller(
   let fallbacks: readonly Address[] = [];
   let rediscoverAt = 0;
   let lastResponseMs = 0;
-  const keysFailed = new Promise<never>((_, fail) => access?.onFailure(fail));
-  keysFailed.catch(() => {}); // The next poll rejects with the error.
+  const keyFailure = new AbortController();
+  access.onFailure = (error) => keyFailure.abort(error);
 
   /** Fetches the listing entry for the path, or the whole listing of its parent from an older server. */
   async function fetchListing(address: Address): Promise<JsonPage | null> {
@@ -112,7 +110,8 @@ export function createVersionPoller(
   async function queryServer(address: Address): Promise<VersionPollResult> {
     const listing = await fetchListing(address);
     if (listing === null) {
-      if (isForbidden || authFailureAt(address) === "key_not_allowed") return { kind: "refused" };
+      if (isForbidden || access.diagnostics.authFailureAt(address) === "key_not_allowed")
+        return { kind: "refused" };
       // A server has no listing for a directory until the first image is uploaded, so use `/configs/` to check whether
       // it is configured for the directory.
       const configs = await get(address, "/configs/");
@@ -121,7 +120,12 @@ export function createVersionPoller(
     }
     const downloading = await get(address, "/downloading/");
     if (downloading === null)
-      return { kind: isForbidden || authFailureAt(address) === "key_not_allowed" ? "refused" : "silent" };
+      return {
+        kind:
+          isForbidden || access.diagnostics.authFailureAt(address) === "key_not_allowed"
+            ? "refused"
+            : "silent",
+      };
     const version = servedVersionOf(path, listing, downloading);
     if (version === undefined) return { kind: "unsaid" };
     return version === null ? { kind: "nothing" } : { kind: "version", version, address };
@@ -206,13 +210,15 @@ export function createVersionPoller(
   async function pollWithPromptRetry(): Promise<VersionPollResult> {
     const startedAt = performance.now();
     const result = await pollOnce();
-    return result.kind === "silent" && (await access?.wasBlockedByPrompt(startedAt)) === true
+    return result.kind === "silent" && (await access.wasBlockedByPrompt(startedAt))
       ? pollWithPromptRetry()
       : result;
   }
 
   return {
-    poll: () => Promise.race([pollWithPromptRetry(), keysFailed]),
+    poll: async () =>
+      (await unlessAborted(pollWithPromptRetry(), keyFailure.signal)) ??
+      Promise.reject(keyFailure.signal.reason),
     lastResponseMs: () => lastResponseMs,
     didTimeOut: () => hasTimedOut,
     directoryOf,

@@ -14,21 +14,23 @@ import {
 } from "../../../kernel/client/read/reader.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { type SurveyConfig, surveyResults } from "../../../kernel/client/survey/survey.ts";
+import type { FailedRead } from "../../../kernel/client/update/read-base.ts";
+import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { now } from "../../runtime/clock.ts";
-import { currentClusterAccess, withTunnelTime } from "../connection/cluster-access.ts";
-import { type SurveyedServerAccess, annotateAccessDenials } from "../connection/access-denials.ts";
+import {
+  type SurveyedServerAccess,
+  annotateAccessDenials,
+  isReadAccessDenied,
+} from "../connection/access-denials.ts";
 import { PAGE_TIMEOUT_MS, type PageClientOptions } from "../../net/http/page-client.ts";
-import { EXIT_BY_READ_ERROR } from "../../cli/session/exit-status.ts";
-import type { Reporter } from "../report/reporter.ts";
-import type { ClusterOptions, ReadOptions } from "../../cli/args/options.ts";
-import { formatReasonText } from "../report/reason-codes.ts";
-import { readErrorTextOf } from "../connection/auth-failures.ts";
-import { printable } from "../report/text-formatting.ts";
 import { describeCurrentSigner } from "../trust/identify-signer.ts";
 import { trustScopeOf, type TrustPolicy, withTrustedKeysWarning } from "../trust/trusted-keys.ts";
+import type { UploadSettings, ReadSettings } from "../settings.ts";
+import { ClusterAccess } from "../connection/cluster-access.ts";
+import { READ_ACCESS_DENIED } from "./read-errors.ts";
 
 /** Specifies which servers to read from. If `asksOthers` is false, only the given hosts are contacted. */
-export type ReadSource = Pick<ReadOptions, "port" | "features" | "entryPoints" | "deadlineMs"> &
+export type ReadSource = Pick<ReadSettings, "access" | "features" | "entryPoints" | "deadlineMs"> &
   Pick<ReaderConfig, "wantsNewest" | "attempt"> & {
     readonly asksOthers?: boolean;
     /** The retained version whose index should be read. The default is the current version. */
@@ -48,7 +50,7 @@ export async function readImage(
 ): Promise<ReadResult> {
   const { runClientMachine } = await import("../connection/client-driver.ts");
   const { openIndexCache } = await import("../local/index-cache.ts");
-  const { entryPoints, deadlineMs, port, features, asksOthers = true, version = null } = options;
+  const { entryPoints, deadlineMs, access, features, asksOthers = true, version = null } = options;
   const startedAt = performance.now();
   const seed = randomBytes(16).toString("hex");
   const from = { entryPoints, deadlineMs, asksOthers, features, wantsNewest: options.wantsNewest === true };
@@ -58,16 +60,14 @@ export async function readImage(
   const state = createReader(config, seed, now());
   await runClientMachine(
     { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
-    { port, features, storage, keys: [], report, ...(stop === undefined ? {} : { stop }) },
+    { access, features, storage, keys: [], report, ...(stop === undefined ? {} : { stop }) },
   );
   const result = readResultOf(state) ?? { ok: false, code: "unreachable", detail: "" };
   if (result.ok || stop?.aborted === true) return result;
   if (result.code === "not_signed" && asksOthers) return withSignerDetail(result, path, options, trust);
-  const reason = await refineReadFailure(result, startedAt);
+  const reason = await refineReadFailure(result, startedAt, access);
   return reason ?? readImage(path, wanted, options, trust, stop, report);
 }
-
-type FailedRead = Extract<ReadResult, { ok: false }>;
 
 /**
  * Adds the actual signer to a `not_signed` error, so that the user can see which key is missing from `--trusted-keys`.
@@ -86,30 +86,33 @@ export async function withSignerDetail(
  * Refines the reason for a failed read. Returns null if a prompt used up the time, in which case the read should be
  * retried.
  */
-export async function refineReadFailure(result: FailedRead, startedAt: number): Promise<FailedRead | null> {
-  const access = currentClusterAccess();
-  if ((await access?.wasBlockedByPrompt(startedAt)) === true) return null;
-  const isRefused = result.code === "unreachable" && access?.isKeyRefused() === true;
+export async function refineReadFailure(
+  result: FailedRead,
+  startedAt: number,
+  access: ClusterAccess,
+): Promise<FailedRead | null> {
+  if (await access.wasBlockedByPrompt(startedAt)) return null;
+  const isRefused = result.code === "unreachable" && access.diagnostics.isKeyRefused();
   return isRefused ? { ...result, code: "may_not_read" } : result;
 }
 
 /** Derives read options from an upload command's options, for the given cluster or else the first one. */
 export function readSourceOf(
-  options: ClusterOptions,
+  options: UploadSettings,
   readMs: number,
   cluster = options.clusters[0],
 ): ReadSource {
-  const { port, features, deadlineMs } = options;
+  const { access, features, deadlineMs } = options;
   return {
-    port,
+    access,
     features,
     entryPoints: cluster?.entryPoints ?? [],
-    deadlineMs: Math.min(withTunnelTime(readMs), deadlineMs),
+    deadlineMs: Math.min(access.withTunnelTime(readMs), deadlineMs),
   };
 }
 
 /** Returns a copy of the command in which the first cluster's hosts are replaced by `entryPoints`. */
-export function withEntryPoints<Command extends Pick<ClusterOptions, "clusters">>(
+export function withEntryPoints<Command extends Pick<UploadSettings, "clusters">>(
   command: Command,
   entryPoints: readonly string[],
 ): Command {
@@ -117,7 +120,7 @@ export function withEntryPoints<Command extends Pick<ClusterOptions, "clusters">
   return first === undefined ? command : { ...command, clusters: [{ ...first, entryPoints }, ...others] };
 }
 
-type SurveyOptions = Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs"> &
+type SurveyOptions = Pick<ReadSettings, "access" | "entryPoints" | "deadlineMs"> &
   Pick<SurveyConfig, "prefersDirect">;
 
 /**
@@ -150,42 +153,29 @@ export async function surveyCluster(
   pages: Pick<PageClientOptions, "pageMs" | "onTimeout"> = {},
 ): Promise<readonly SurveyedServerAccess[]> {
   const { runSurveyMachine } = await import("../connection/client-driver.ts");
-  const { entryPoints, deadlineMs, port, prefersDirect = false } = options;
+  const { entryPoints, deadlineMs, access, prefersDirect = false } = options;
   const startedAt = performance.now();
   const forbiddenPages = new Set<string>();
   const onForbidden = (address: Address, page: string): void => void forbiddenPages.add(`${address} ${page}`);
   // Request the version history too, because that response also shows whether the user may read the path.
   const config = { path, entryPoints, deadlineMs, history: true, prefersDirect };
-  const servers = surveyResults(await runSurveyMachine(config, port, { ...pages, onForbidden }));
+  const servers = surveyResults(await runSurveyMachine(config, access, { ...pages, onForbidden }));
   const didAllRespond = servers.length > 0 && servers.every(({ answered }) => answered);
-  if (!didAllRespond && (await currentClusterAccess()?.wasBlockedByPrompt(startedAt)) === true)
+  if (!didAllRespond && (await access.wasBlockedByPrompt(startedAt)))
     return surveyCluster(path, options, pages);
-  return annotateAccessDenials(servers, path, port, (address, page) =>
+  return annotateAccessDenials(servers, path, access, (address, page) =>
     forbiddenPages.has(`${address} ${page}`),
   );
 }
 
-export const READ_ACCESS_DENIED = { ok: false, code: "may_not_read", detail: "" } as const;
-
-/** Read error codes whose message also includes the details of the failure. */
-const CODES_WITH_DETAILS: readonly ReadErrorCode[] = [
-  "unreachable",
-  "deadline",
-  "index_invalid",
-  "not_as_listed",
-  "not_signed",
-  "gone",
-  "incomplete",
-  "local_disk",
-  "unsupported_name",
-];
-
-/** Formats a read error. `where` is the virtual path, optionally followed by a file within it. */
-export function formatReadError(where: string, { code, detail }: Extract<ReadResult, { ok: false }>): string {
-  return `${where}: ${code}: ${formatReasonText(readErrorTextOf(code, detail))}${CODES_WITH_DETAILS.includes(code) ? ` (${printable(detail)})` : ""}`;
-}
-
-/** Reports why an image could not be read, and returns the exit status. */
-export function failRead(reporter: Reporter, where: string, result: FailedRead): number {
-  return reporter.fail(result.code, formatReadError(where, result), EXIT_BY_READ_ERROR[result.code]);
+/** Like `surveyWithRetry`, but fails unless at least one server lets the user see its state. */
+export async function surveyStatus(
+  path: VPath | null,
+  options: SurveyOptions,
+): Promise<Result<readonly SurveyedServerAccess[], ReadErrorCode>> {
+  const servers = await surveyWithRetry(path, options);
+  if (isReadAccessDenied(servers)) return READ_ACCESS_DENIED;
+  return servers.some(({ answered }) => answered)
+    ? okResult(servers)
+    : errorResult("unreachable", options.entryPoints.join(" "));
 }

@@ -7,7 +7,6 @@ import { writeFileSync } from "node:fs";
 import { findFile, firstBlockOf } from "../../../kernel/core/index/accessors.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
-import type { ClusterOptions } from "../../cli/args/options.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import type { Reporter } from "../report/reporter.ts";
 import { printable, quoted, shortId, textOfPath } from "../report/text-formatting.ts";
@@ -15,6 +14,7 @@ import { findSensitiveEntries, type SourceEntry, suspectEntriesOf } from "../loc
 import { createTemporaryDirectory, runWithCleanup } from "../local/temporary-directory.ts";
 import { NO_TRUST } from "../trust/trusted-keys.ts";
 import { createPathStager } from "../local/staged-paths.ts";
+import type { UploadSettings } from "../settings.ts";
 import { type ReadSource, readSourceOf } from "./read-image.ts";
 import { type HistoryVersion, readVersionIndex } from "./version-history.ts";
 
@@ -24,7 +24,7 @@ const NAMES_SHOWN_MAX = 5;
 const NO_RULES = { files: [], overrides: [] };
 
 export async function warnAboutSensitiveFiles(
-  command: ClusterOptions & { readonly path: VPath; readonly dryRun: boolean },
+  command: UploadSettings & { readonly path: VPath; readonly dryRun: boolean },
   version: HistoryVersion,
   reporter: Reporter,
 ): Promise<void> {

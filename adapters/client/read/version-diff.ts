@@ -1,10 +1,29 @@
-/** Computes and prints the differences between two versions, entry by entry and as totals. */
+/** Computes the differences between two versions, entry by entry and as totals. */
 import { type TreeDifference, differencesBetween } from "../../../kernel/core/index/trees/difference.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { findFile, sizeOf } from "../../../kernel/core/index/accessors.ts";
-import { jsonObject, type NestedJsonFields } from "../report/json-schema.ts";
-import { formatBytes, printable, textOfPath } from "../report/text-formatting.ts";
+import type { FailedRead } from "../../../kernel/client/update/read-base.ts";
+import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
+import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { findPredecessor } from "../../../kernel/client/survey/release-history.ts";
 import type { Reporter } from "../report/reporter.ts";
+import type { ReadSettings } from "../settings.ts";
+import type { TrustPolicy } from "../trust/trusted-keys.ts";
+import {
+  type HistoryErrorCode,
+  type HistoryVersion,
+  KEEP_VERSIONS_ADVICE,
+  explainUntrustedVersion,
+  fetchVersionHistory,
+  filterTrustedVersions,
+  findVersionByPrefix,
+  historyError,
+  incompleteHistoryError,
+  noSuchVersionError,
+  readVersionIndex,
+} from "./version-history.ts";
+import { formatReadError } from "./read-errors.ts";
 
 export type EntryChange = TreeDifference & {
   /**
@@ -13,18 +32,6 @@ export type EntryChange = TreeDifference & {
    */
   readonly before: number | null;
   readonly after: number | null;
-};
-
-/**
- * Labels for each kind of difference in text output. JSON output uses the kinds themselves, as `ciruela audit` does.
- */
-const CHANGE_LABELS: Readonly<Record<TreeDifference["kind"], string>> = {
-  extra: "added",
-  missing: "removed",
-  type: "type",
-  mode: "mode",
-  content: "content",
-  target: "target",
 };
 
 export type ChangeTotals = {
@@ -59,34 +66,70 @@ function fileSizeOf(index: PackedIndex, { path }: TreeDifference): number | null
   return at < 0 ? null : sizeOf(index, at);
 }
 
-export function formatChangeTotals({ added, changed, removed, bytes }: ChangeTotals): string {
-  return `${added} added, ${changed} changed, ${removed} removed, ${formatBytes(bytes)}`;
+export type VersionComparison = {
+  readonly older: HistoryVersion;
+  readonly newer: HistoryVersion;
+  readonly changes: readonly EntryChange[];
+};
+
+/** Compares the versions with the ID prefixes `from` and `to`. They default to the current version and the one before `to`. */
+export async function compareVersions(
+  command: ReadSettings & { readonly path: VPath; readonly from: string | null; readonly to: string | null },
+  trust: TrustPolicy,
+  reporter: Reporter,
+): Promise<Result<VersionComparison, HistoryErrorCode | ReadErrorCode>> {
+  const { path, from, to } = command;
+  const found = await fetchVersionHistory(path, command, trust, reporter);
+  if (!found.ok) return found;
+  const history = found.value;
+  const current = history.versions.find(({ isPresent }) => isPresent) ?? history.versions[0] ?? null;
+  const newer = to === null ? okResult(current) : await findVersionByPrefix(history, to, command, reporter);
+  if (!newer.ok) return newer;
+  const before = newer.value === null ? null : findPredecessor(history, newer.value);
+  const older =
+    from === null ? okResult(before) : await findVersionByPrefix(history, from, command, reporter);
+  if (!older.ok) return older;
+  if (older.value === null || newer.value === null)
+    return (
+      incompleteHistoryError(command, history) ??
+      noSuchVersionError(
+        command,
+        reporter,
+        "there is no earlier version to compare with",
+        KEEP_VERSIONS_ADVICE,
+      )
+    );
+  const untrusted = [newer.value, older.value].find(
+    (each) => filterTrustedVersions([each], trust).length === 0,
+  );
+  if (untrusted !== undefined)
+    return historyError(command, "not_signed", explainUntrustedVersion(untrusted, trust));
+  const changes = await readChanges(command, older.value, newer.value);
+  return changes.ok ? okResult({ older: older.value, newer: newer.value, changes: changes.value }) : changes;
 }
 
-export function formatEntryChange({ kind, path, before, after }: EntryChange): string {
-  const sizes = [before, after].flatMap((size) => (size === null ? [] : [formatBytes(size)]));
-  const size = sizes.length === 0 ? "" : `  ${sizes.join(" -> ")}`;
-  return `${CHANGE_LABELS[kind]}  ${printable(textOfPath(path))}${size}`;
+/** Downloads the indexes of two versions and compares them. The `detail` of an error is a complete message. */
+export async function readChanges(
+  source: Parameters<typeof readVersionIndex>[0],
+  older: HistoryVersion,
+  newer: HistoryVersion,
+): Promise<Result<readonly EntryChange[], ReadErrorCode>> {
+  const fail = ({ image }: HistoryVersion, read: FailedRead) =>
+    errorResult(read.code, formatReadError(`${source.path} ${image}`, read, source.access.diagnostics));
+  const before = await readVersionIndex(source, older);
+  if (!before.ok) return fail(older, before);
+  const after = older === newer ? before : await readVersionIndex(source, newer);
+  return after.ok ? okResult(changesBetween(before.index, after.index)) : fail(newer, after);
 }
 
-export function entryChangeToJson({
-  kind,
-  path,
-  before,
-  after,
-}: EntryChange): NestedJsonFields<"file_change"> {
-  return { kind, path: textOfPath(path), old_size: before, size: after };
-}
-
-export function printEntryChanges(changes: readonly EntryChange[], reporter: Reporter): void {
-  for (const change of changes)
-    reporter.data(formatEntryChange(change), jsonObject("difference of diff", entryChangeToJson(change)));
-}
-
-/** Prints one line for each difference, without file sizes. */
-export function printDifferences(differences: readonly TreeDifference[], reporter: Reporter): void {
-  for (const { kind, path: bytes } of differences) {
-    const path = textOfPath(bytes);
-    reporter.data(`${CHANGE_LABELS[kind]}  ${printable(path)}`, jsonObject("difference", { kind, path }));
-  }
-}
+/**
+ * Labels for each kind of difference in text output and the library. JSON output uses the kinds themselves, as `ciruela audit` does.
+ */
+export const CHANGE_LABELS = {
+  extra: "added",
+  missing: "removed",
+  type: "type",
+  mode: "mode",
+  content: "content",
+  target: "target",
+} as const satisfies Readonly<Record<TreeDifference["kind"], string>>;

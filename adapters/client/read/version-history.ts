@@ -8,19 +8,20 @@ import {
   type ClusterVersion,
   mergeReleaseHistories,
 } from "../../../kernel/client/survey/release-history.ts";
+import type { ReadTarget } from "../../../kernel/client/read/reader.ts";
 import { printFingerprint, printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
-import type { ReadOptions } from "../../cli/args/options.ts";
-import { DEFAULT_STATUSES, SYSEXIT } from "../../cli/session/exit-status.ts";
 import { COMMAND_REASONS, formatReasonText } from "../report/reason-codes.ts";
 import { noteRelayedResponses } from "../report/notices/relayed-responses.ts";
 import { formatServerNames } from "../report/notices/server-descriptions.ts";
 import { printable, quoted } from "../report/text-formatting.ts";
-import { isCausedByUserKey, readErrorTextOf } from "../connection/auth-failures.ts";
 import type { Reporter } from "../report/reporter.ts";
 import { isReadAccessDenied, type SurveyedServerAccess } from "../connection/access-denials.ts";
 import { surveyCluster, surveyWithRetry, readImage } from "./read-image.ts";
 import { type VersionSigner, identifySigner, describeSigner } from "../trust/identify-signer.ts";
 import { NO_TRUST, type TrustPolicy, withTrustedKeysWarning } from "../trust/trusted-keys.ts";
+import type { ReadSettings } from "../settings.ts";
+import { isCausedByUserKey } from "../connection/diagnostics.ts";
+import { readErrorTextOf } from "./read-errors.ts";
 
 /** A signature's key and its time, in milliseconds since the Unix epoch. */
 export type SignatureInfo = VersionSigner & { readonly timestamp: number };
@@ -45,7 +46,17 @@ export type VersionHistory = Omit<ClusterReleases, "versions"> & {
   readonly silent: readonly SurveyedServerAccess[];
 };
 
-type HistoryErrorCode = "unreachable" | "may_not_read" | "no_history" | "servers_silent" | "not_signed";
+export type HistoryErrorCode =
+  | "unreachable"
+  | "may_not_read"
+  | "not_signed"
+  | "no_history"
+  | "servers_silent"
+  | "no_such_version"
+  | "ambiguous";
+/** The `detail` is a complete message. */
+export type HistoryError = ErrorResult<HistoryErrorCode>;
+type HistorySource = Pick<ReadSettings, "access"> & { readonly path: VPath };
 
 /**
  * Fetches a path's history from all servers. Versions with untrusted signers are included, because trust does not
@@ -53,22 +64,25 @@ type HistoryErrorCode = "unreachable" | "may_not_read" | "no_history" | "servers
  */
 export async function fetchVersionHistory(
   path: VPath,
-  options: Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs">,
+  options: Pick<ReadSettings, "access" | "entryPoints" | "deadlineMs">,
   trust: TrustPolicy,
   reporter: Reporter,
 ): Promise<Result<VersionHistory, HistoryErrorCode>> {
+  const source = { path, access: options.access };
   const all = await surveyWithRetry(path, options);
-  if (isReadAccessDenied(all)) return errorResult("may_not_read", path);
+  if (isReadAccessDenied(all)) return historyError(source, "may_not_read");
   const servers = all.filter(({ answered }) => answered);
   const silent = all.filter(({ answered, isConfigured }) => !answered && isConfigured !== false);
   if (servers.length === 0)
-    return errorResult("unreachable", `no response from ${options.entryPoints.join(" ")}`);
+    return historyError(source, "unreachable", `no response from ${options.entryPoints.join(" ")}`);
   noteRelayedResponses(servers, reporter);
   const found = mergeReleaseHistories(servers);
   const configured = servers.filter(({ isConfigured }) => isConfigured !== false);
   const historyServerCount = configured.filter((each) => each.versions !== null).length;
   if (found.versions.length === 0 && found.arriving === null)
-    return incompleteHistoryError({ historyServerCount, silent }) ?? errorResult("no_history", path);
+    return (
+      incompleteHistoryError(source, { historyServerCount, silent }) ?? historyError(source, "no_history")
+    );
   const versions: HistoryVersion[] = [];
   for (const version of found.versions) {
     const { first, revokedAuthor: _, ...facts } = version;
@@ -81,7 +95,7 @@ export async function fetchVersionHistory(
   }
   const [newest] = versions;
   if (newest !== undefined && filterTrustedVersions(versions, trust).length === 0)
-    return errorResult("not_signed", explainUntrustedVersion(newest, trust));
+    return historyError(source, "not_signed", explainUntrustedVersion(newest, trust));
   return okResult({
     ...found,
     versions,
@@ -96,14 +110,14 @@ export async function fetchVersionHistory(
  * Returns the error to report instead of "no such version" if too many servers are unreachable to be sure, or else
  * null.
  */
-export function incompleteHistoryError({
-  historyServerCount,
-  silent,
-}: Pick<VersionHistory, "historyServerCount" | "silent">): ErrorResult<"servers_silent"> | null {
+export function incompleteHistoryError(
+  source: HistorySource,
+  { historyServerCount, silent }: Pick<VersionHistory, "historyServerCount" | "silent">,
+): HistoryError | null {
   // Exclude servers that rejected the user's keys, because retrying will not help with them.
   const waitingFor = silent.filter(({ denial }) => !isCausedByUserKey(denial));
   if (!isHistoryIncomplete(historyServerCount, waitingFor.length)) return null;
-  return errorResult("servers_silent", `no response from ${formatServerNames(waitingFor)}`);
+  return historyError(source, "servers_silent", `no response from ${formatServerNames(waitingFor)}`);
 }
 
 /** Returns the versions that `--trusted-keys` allows, or all versions if that option is absent. */
@@ -125,22 +139,27 @@ const OTHER_PATHS_TIMEOUT_MS = 3_000;
 export async function findVersionByPrefix(
   all: VersionHistory,
   text: string,
-  { path, port }: { readonly path: VPath; readonly port: number },
-): Promise<{ readonly ok: true; readonly value: HistoryVersion } | (HistoryError & { readonly ok: false })> {
+  source: HistorySource,
+  reporter: Reporter,
+): Promise<Result<HistoryVersion, HistoryErrorCode>> {
+  const { path, access } = source;
   const [one, other] = all.versions.filter(({ image }) => image.startsWith(text));
-  if (other !== undefined) return errorResult("ambiguous", `${quoted(text)} matches more than one image ID`);
+  if (other !== undefined)
+    return historyError(source, "ambiguous", `${quoted(text)} matches more than one image ID`);
   if (one !== undefined) return okResult(one);
   const entryPoints = readableAddressesOf(all.responding);
-  const servers = await surveyCluster(null, { port, entryPoints, deadlineMs: OTHER_PATHS_TIMEOUT_MS });
+  const servers = await surveyCluster(null, { access, entryPoints, deadlineMs: OTHER_PATHS_TIMEOUT_MS });
   const elsewhere = servers
     .flatMap(({ holdings }) => holdings)
     .find((each) => each.path !== path && each.image.startsWith(text));
   const detail = `version ${quoted(text)} is not in the history of this path`;
-  if (elsewhere === undefined) return incompleteHistoryError(all) ?? errorResult("no_such_version", detail);
-  return {
-    ...errorResult("no_such_version", `${detail}, but is deployed at ${elsewhere.path}`),
-    remedy: "check --dir, or copy the version with `ciruela get` and `ciruela sync`",
-  };
+  if (elsewhere === undefined)
+    return (
+      incompleteHistoryError(source, all) ??
+      noSuchVersionError(source, reporter, detail, "list the versions with `ciruela history`")
+    );
+  const remedy = "check --dir, or copy the version with `ciruela get` and `ciruela sync`";
+  return noSuchVersionError(source, reporter, `${detail}, but is deployed at ${elsewhere.path}`, remedy);
 }
 
 async function resolveSignature(signing: ListedSigning, trust: TrustPolicy): Promise<SignatureInfo> {
@@ -171,17 +190,18 @@ const RELAY_READS_MAX = 4;
 export async function readVersionIndex(
   {
     path,
-    port,
+    access,
     features,
     deadlineMs,
-  }: Pick<ReadOptions, "port" | "features" | "deadlineMs"> & { readonly path: VPath },
+  }: Pick<ReadSettings, "access" | "features" | "deadlineMs"> & { readonly path: VPath },
   { image, holders, sources }: Pick<HistoryVersion, "image" | "holders" | "sources">,
+  wanted: ReadTarget = { kind: "index" },
 ): ReturnType<typeof readImage> {
-  const from = { port, features, deadlineMs, entryPoints: sources, asksOthers: false, version: image };
+  const from = { access, features, deadlineMs, entryPoints: sources, asksOthers: false, version: image };
   const isDirect = sources.some((address) => holders.includes(address));
   for (let reads = 1; ; reads++) {
     // Do not check the signature again, because it was verified when the version history was fetched.
-    const result = await readImage(path, { kind: "index" }, from, NO_TRUST);
+    const result = await readImage(path, wanted, from, NO_TRUST);
     if (result.ok || isDirect || (result.code !== "gone" && result.code !== "nothing_there")) return result;
     if (reads < RELAY_READS_MAX) continue;
     const detail = `this version is kept only on ${holders.join(", ")}, and indexes cannot be relayed through ${sources.join(", ")}`;
@@ -189,58 +209,30 @@ export async function readVersionIndex(
   }
 }
 
-/** Exit status descriptions for `ciruela history` and `ciruela diff`. */
-export const VERSION_STATUSES = {
-  ...DEFAULT_STATUSES,
-  [SYSEXIT.ok]: "the versions were read",
-  [SYSEXIT.data]: "a server sent invalid data, or a version is not signed by a key in `--trusted-keys`",
-  [SYSEXIT.noInput]: "no server has the requested version",
-  [SYSEXIT.again]:
-    "the deadline passed, servers that may have the version are unreachable, or a version was deleted while it was being read; try again",
-};
-
-const EXIT_BY_HISTORY_ERROR = {
-  unreachable: SYSEXIT.unreachable,
-  may_not_read: SYSEXIT.refused,
-  no_history: SYSEXIT.noInput,
-  servers_silent: SYSEXIT.again,
-  not_signed: SYSEXIT.data,
-  no_such_version: SYSEXIT.noInput,
-  ambiguous: SYSEXIT.usage,
-} as const;
-
-type HistoryError = {
-  readonly code: keyof typeof EXIT_BY_HISTORY_ERROR;
-  readonly detail: string;
-  /** For `no_such_version`, the remedy for this particular cause. */
-  readonly remedy?: string;
-};
-
 export const KEEP_VERSIONS_ADVICE =
   "a path has earlier versions only after a second deployment, and `keep-versions` in server.yaml sets how many are kept";
 
-export function formatHistoryError(path: string, { code, detail }: HistoryError): string {
+export function historyError(
+  { path, access }: HistorySource,
+  code: HistoryErrorCode,
+  detail?: string,
+): HistoryError {
   const reasonText =
     code === "unreachable" || code === "not_signed" || code === "may_not_read"
-      ? readErrorTextOf(code)
+      ? readErrorTextOf(code, access.diagnostics)
       : COMMAND_REASONS[code];
-  const more = detail === path ? "" : ` (${printable(detail)})`;
-  return `${printable(path)}: ${code}: ${formatReasonText(reasonText)}${more}`;
+  const more = detail === undefined ? "" : ` (${printable(detail)})`;
+  return errorResult(code, `${printable(path)}: ${code}: ${formatReasonText(reasonText)}${more}`);
 }
 
-/** Formats a failure to look up a version. The concise format names only the actual cause of `no_such_version`. */
-export function formatLookupError(reporter: Reporter, path: string, error: HistoryError): string {
-  if (reporter.terminal === undefined || error.code !== "no_such_version")
-    return formatHistoryError(path, error);
-  const { detail, remedy = "list the versions with `ciruela history`" } = error;
-  return `${printable(path)}: ${printable(detail)}: ${remedy}`;
-}
-
-/** Reports a failure to look up a version, and returns the exit status. */
-export function failVersionLookup(reporter: Reporter, path: string, refusal: HistoryError): number {
-  return reporter.fail(
-    refusal.code,
-    formatLookupError(reporter, path, refusal),
-    EXIT_BY_HISTORY_ERROR[refusal.code],
-  );
+/** The concise format names only the actual cause and its `remedy`. */
+export function noSuchVersionError(
+  source: HistorySource,
+  reporter: Reporter,
+  detail: string,
+  remedy: string,
+): HistoryError {
+  return reporter.terminal === undefined
+    ? historyError(source, "no_such_version", detail)
+    : errorResult("no_such_version", `${printable(source.path)}: ${printable(detail)}: ${remedy}`);
 }

@@ -2,8 +2,8 @@
 import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { SilenceReport, SurveyedServer as Surveyed } from "../../../kernel/client/survey/survey.ts";
 import type { OutstandingServer } from "../../../kernel/boundary/upload-events.ts";
+import { type AccessDenial, describeDenial, ConnectionDiagnostics } from "../connection/diagnostics.ts";
 import { formatServerProblems, describeConnectivity } from "./notices/server-descriptions.ts";
-import { type AccessDenial, describeDenial, authFailureAt } from "../connection/auth-failures.ts";
 import { groupBy, relativeTime } from "./format.ts";
 import type { NamedServer, ServerNames } from "./server-names.ts";
 
@@ -12,8 +12,13 @@ export type SurveyedServer = Surveyed &
   Pick<OutstandingServer, "isUnlisted"> & { readonly denial: AccessDenial | null };
 
 /** Explains why a server does not have the uploaded version yet, as a phrase that follows the server's name. */
-export function describeMissingServer(server: OutstandingServer, names: ServerNames, nowMs: number): string {
-  const denial = authFailureAt(server.address);
+export function describeMissingServer(
+  server: OutstandingServer,
+  names: ServerNames,
+  nowMs: number,
+  diagnostics: ConnectionDiagnostics,
+): string {
+  const denial = diagnostics.authFailureAt(server.address);
   if (denial !== null) return describeDenial(denial);
   const problems = formatServerProblems(server.problems);
   return describeCause(server, names, nowMs) + (problems === "" ? "" : ` (${problems})`);

@@ -12,7 +12,7 @@ import type {
   ServerName,
 } from "../../../kernel/boundary/upload-events.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
-import { type AccessDenial, describeAuthFailure } from "../connection/auth-failures.ts";
+import { type AccessDenial, ConnectionDiagnostics } from "../connection/diagnostics.ts";
 import { isOutcomeUnknown } from "./notices/voter-messages.ts";
 
 export type UploadStatus = {
@@ -67,9 +67,11 @@ export type UploadStatus = {
     Pick<OutstandingServer, "isUnlisted"> & { readonly denial: AccessDenial | null })[];
   /** Why authentication with the cluster failed, if it did. */
   denial: string | null;
+  readonly diagnostics: ConnectionDiagnostics;
 };
 
 export type OutputState = {
+  readonly diagnostics: ConnectionDiagnostics;
   readonly uploads: Map<string, UploadStatus>;
   /**
    * Keys of the messages that were already printed and must not repeat, such as a scan result or an unreachable host.
@@ -84,8 +86,14 @@ export type OutputState = {
   readonly connectionFailures: Map<string, Extract<UploaderReport, { type: "unreachable" }>>;
 };
 
-export function createOutputState(): OutputState {
-  return { uploads: new Map(), printedKeys: new Set(), sizes: new Map(), connectionFailures: new Map() };
+export function createOutputState(diagnostics = new ConnectionDiagnostics()): OutputState {
+  return {
+    diagnostics,
+    uploads: new Map(),
+    printedKeys: new Set(),
+    sizes: new Map(),
+    connectionFailures: new Map(),
+  };
 }
 
 /** Returns true the first time it is called with a given key, so that the caller prints a message only once. */
@@ -160,7 +168,7 @@ export function applyReport(state: OutputState, report: UploaderReport): UploadS
       if (report.type === "progress") break;
       upload.finished = report;
       for (const { cluster, host } of state.connectionFailures.values())
-        if (cluster === upload.cluster) upload.denial ??= describeAuthFailure(host);
+        if (cluster === upload.cluster) upload.denial ??= state.diagnostics.describeAuthFailure(host);
       upload.isOutcomeUnknown = isOutcomeUnknown(report);
       break;
   }
@@ -232,6 +240,7 @@ function getOrCreateUpload(
     finished: null,
     survey: [],
     denial: null,
+    diagnostics: state.diagnostics,
   };
   state.uploads.set(name, upload);
   return upload;

@@ -12,17 +12,17 @@ import type { ReadResult } from "../../../kernel/client/read/reader.ts";
 import type { ListedVersion } from "../../../kernel/client/survey/survey.ts";
 import { type ImageId, keyOf } from "../../../kernel/core/model/ids.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
-import { addTrustedKey, type TrustScope, trustedKeysFile, formatTrustedLine } from "./trusted-keys-file.ts";
+import { addTrustedKey, trustedKeysFile, formatTrustedLine } from "./trusted-keys-file.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import { READ_REASONS, formatReasonText } from "../report/reason-codes.ts";
 import { printable, quoted, shortId } from "../report/text-formatting.ts";
 import type { Reporter } from "../report/reporter.ts";
-import { promptYesNo } from "../../cli/session/editor-and-prompts.ts";
+import type { Prompt } from "../settings.ts";
 import { type VersionSigner, identifySigner, lookUpSigner, describeSigner } from "./identify-signer.ts";
-import { formatTrustedKeysWarning, NO_TRUST, type TrustPolicy } from "./trusted-keys.ts";
+import { formatTrustedKeysWarning, NO_TRUST, type TrustPolicy, type SignerLookup } from "./trusted-keys.ts";
 
 export type BaseSignerCheck = {
-  readonly scope: TrustScope;
+  readonly scope: SignerLookup;
   readonly image: ImageId;
   readonly signer: VersionSigner;
   readonly trust: TrustPolicy;
@@ -56,7 +56,7 @@ export function checkBaseSigner(base: BaseSignerCheck, reporter: Reporter): stri
  * proceed.
  */
 export async function checkSignerOfRead(
-  scope: TrustScope,
+  scope: SignerLookup,
   { index: { image }, origin }: Extract<ReadResult, { ok: true }>,
   trust: TrustPolicy,
   reporter: Reporter,
@@ -72,18 +72,22 @@ export async function checkSignerOfRead(
  * Asks the user whether to trust the version's signer. If the user agrees and the key is known, adds it to
  * `trusted_keys`.
  */
-export async function promptToTrustSigner(base: BaseSignerCheck, reporter: Reporter): Promise<boolean> {
+export async function promptToTrustSigner(
+  base: BaseSignerCheck,
+  reporter: Reporter,
+  prompt: Prompt,
+): Promise<boolean> {
   const { scope, signer, trust } = base;
   if (signer.trust === "trusted") return true;
   warnAboutTrustedKeysFile(trust, reporter);
   reporter.note(`${describeUntrustedSigner(base)}.`);
   if (signer.key === null || signer.isRevoked) {
     reporter.note(formatTrustAdvice(base));
-    return promptYesNo("Continue anyway?");
+    return prompt("Continue anyway?");
   }
   reporter.note("The key's owner can print its fingerprint with `ssh-keygen -lf KEY.pub`.");
   const where = `all of ${printable(`/${keyOf(scope.path)}`)} at ${scope.entryPoints.join(", ")}`;
-  if (!(await promptYesNo(`Trust this key permanently for ${where}?`))) return false;
+  if (!(await prompt(`Trust this key permanently for ${where}?`))) return false;
   const file = trustedKeysFile(process.env);
   const saveError = addTrustedKey(file, scope, signer.key, signer.comment ?? "");
   const savedMessage = `the key was added to ${quoted(file ?? "")}`;

@@ -16,12 +16,11 @@ import type { ImageId } from "../../../kernel/core/model/ids.ts";
 import { historyPagePath } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import { parsePublicKeys, printFingerprint } from "../../crypto/ssh-keys/public-keys.ts";
-import type { TrustScope } from "./trusted-keys-file.ts";
 import { createVerifier } from "../../crypto/primitives/signature-verifier.ts";
 import type { NamedKey } from "../report/notices/version-origin.ts";
 import { quoted } from "../report/text-formatting.ts";
 import { createStatusClient } from "../connection/status-client.ts";
-import { NO_TRUST, type TrustPolicy } from "./trusted-keys.ts";
+import { NO_TRUST, type TrustPolicy, type SignerLookup, trustScopeOf } from "./trusted-keys.ts";
 
 export type VersionSigner = {
   /** The signing key, or null if it is neither trusted nor reported by a server. */
@@ -86,7 +85,7 @@ export async function identifySigner(signing: ListedSigning, trust: TrustPolicy)
  * the signature.
  */
 export async function lookUpSigner(
-  scope: TrustScope,
+  scope: SignerLookup,
   image: ImageId,
   { timestamp, signatures }: VersionSignatures,
   trust: TrustPolicy,
@@ -103,19 +102,19 @@ export async function lookUpSigner(
 
 /** Asks the server that sent a version who signed it. Makes no request if a trusted key did. */
 export async function lookUpUntrustedSigner(
-  { path, port }: Pick<TrustScope, "path" | "port">,
+  { path, access }: Pick<SignerLookup, "path" | "access">,
   image: ImageId,
   origin: IndexOrigin,
 ): Promise<VersionSigner> {
   if (origin.signers.length > 0 || origin.address === null) return UNKNOWN_SIGNER;
-  return lookUpSigner({ path, port, entryPoints: [origin.address] }, image, origin, NO_TRUST);
+  return lookUpSigner(trustScopeOf({ access, entryPoints: [origin.address] }, path), image, origin, NO_TRUST);
 }
 
 /**
  * Describes the untrusted signer of the current version, for an error message. Returns null if the key is unknown or
  * trusted.
  */
-export async function describeCurrentSigner(scope: TrustScope, trust: TrustPolicy): Promise<string | null> {
+export async function describeCurrentSigner(scope: SignerLookup, trust: TrustPolicy): Promise<string | null> {
   const entry = await findHistoryEntry(scope, ({ isPresent }) => isPresent);
   const signer = entry === null ? UNKNOWN_SIGNER : await identifySigner(entry, trust);
   return entry === null || signer.key === null || signer.trust === "trusted"
@@ -140,10 +139,10 @@ export function describeSigner(image: ImageId, signer: VersionSigner): string {
 
 /** Searches the servers' histories for the first matching version that includes a signing key. */
 async function findHistoryEntry(
-  { entryPoints, port, path }: TrustScope,
+  { entryPoints, access, path }: SignerLookup,
   matches: (entry: ListedVersion) => boolean,
 ): Promise<ListedVersion | null> {
-  const pages = createStatusClient(port);
+  const pages = createStatusClient(access);
   for (const name of entryPoints.slice(0, QUERIED_HOSTS_MAX)) {
     const [address] = await pages.resolve(name);
     const page = address === undefined ? null : await pages.get(address, historyPagePath(path));

@@ -21,7 +21,8 @@ import {
   trustedKeysFile,
 } from "./trusted-keys-file.ts";
 import { quoted } from "../report/text-formatting.ts";
-import type { ClusterOptions } from "../../cli/args/options.ts";
+import type { UploadSettings } from "../settings.ts";
+import { ClusterAccess } from "../connection/cluster-access.ts";
 
 export type TrustPolicy = Signers & {
   /** True with `--trusted-keys`, in which case a version that none of these keys has signed is rejected. */
@@ -33,20 +34,26 @@ export type TrustPolicy = Signers & {
   readonly problems?: readonly string[];
 };
 
+/** A path, and the hosts that can report who signed its versions. */
+export type SignerLookup = TrustScope & { readonly access: ClusterAccess };
+
 export const NO_TRUST: TrustPolicy = { keys: [], mustBeSigned: false };
 
-type ClusterHosts = Pick<ClusterOptions, "clusters"> | Pick<TrustScope, "entryPoints">;
+type ClusterHosts = Pick<UploadSettings, "clusters"> | Pick<TrustScope, "entryPoints">;
 export type TrustOptions = ClusterHosts &
-  Pick<ClusterOptions, "trustedKeys" | "identityFiles" | "identityVariables" | "port">;
+  Pick<UploadSettings, "trustedKeys" | "identityFiles" | "identityVariables" | "access">;
 
 /**
  * Returns the hosts and path to query when identifying who signed a version. With several clusters, uses the hosts of
  * the first one.
  */
-export function trustScopeOf(options: ClusterHosts & Pick<TrustScope, "port">, path: VPath): TrustScope {
+export function trustScopeOf(
+  options: ClusterHosts & Pick<SignerLookup, "access">,
+  path: VPath,
+): SignerLookup {
   const entryPoints =
     "entryPoints" in options ? options.entryPoints : (options.clusters[0]?.entryPoints ?? []);
-  return { entryPoints, port: options.port, path };
+  return { entryPoints, access: options.access, port: options.access.port, path };
 }
 
 /**
@@ -90,7 +97,7 @@ export function withTrustedKeysWarning(detail: string, trust: TrustPolicy): stri
  * covers them all.
  */
 export async function loadTimestampSigners(
-  options: ClusterOptions,
+  options: UploadSettings,
   path: VPath,
   signing: readonly SigningKey[],
 ): Promise<Signers> {

@@ -1,5 +1,5 @@
 /**
- * The workflow shared by `ciruela edit` and `ciruela put-file`.
+ * Changes one file of a deployed image, for `ciruela edit`, `ciruela put-file` and the library's `update`.
  *
  * It downloads and verifies the index, changes one file, and uploads the result on condition that the directory has not
  * changed meanwhile. The other files are not downloaded, because the servers already have them.
@@ -8,7 +8,6 @@
 import { statSync } from "node:fs";
 import { join } from "node:path";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
-import { errorResult } from "../../../kernel/core/base/result.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { unreachable } from "../../../kernel/core/base/assert.ts";
 import {
@@ -25,17 +24,9 @@ import { type ByteString, textOfByteString } from "../../../kernel/core/base/tex
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
-import { EXIT, EXIT_BY_ERROR } from "../../cli/session/exit-status.ts";
-import { combineResults, parseFileOption } from "../../cli/args/path-arguments.ts";
 import { promptToTrustSigner, checkBaseSigner, describeRefusedBase } from "../trust/check-base-signer.ts";
-import { parseRequiredClusters } from "../../cli/args/hosts.ts";
-import type { ClusterOptions } from "../../cli/args/options.ts";
-import { parseDestination } from "../../cli/args/upload-argument.ts";
-import { promptYesNo } from "../../cli/session/editor-and-prompts.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import { formatNewerVersionConflict } from "../report/notices/version-origin.ts";
-import { formatDeployedThenReplaced, formatSuperseded } from "../../cli/output/plain/messages.ts";
-import { formatReadError } from "../read/read-image.ts";
 import { lookUpSigner } from "../trust/identify-signer.ts";
 import {
   isWriteError,
@@ -45,7 +36,7 @@ import {
 } from "../local/temporary-directory.ts";
 import { quoted } from "../report/text-formatting.ts";
 import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../trust/trusted-keys.ts";
-import { type UploadRunResult, uploadExitStatusOf } from "../upload/run-upload.ts";
+import type { UploadRunResult } from "../upload/run-upload.ts";
 import { displayId, type Reporter } from "../report/reporter.ts";
 import {
   createReplaceSession,
@@ -58,25 +49,36 @@ import { setExecutable } from "../../disk/portable/file-modes.ts";
 import { createPathStager, UnstageablePath } from "../local/staged-paths.ts";
 import { warnAboutUnmarkedPrograms } from "../local/unmarked-programs.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
+import type { UploadSettings, Prompt } from "../settings.ts";
+import { formatDeployedThenReplaced, formatSuperseded } from "../report/notices/upload-messages.ts";
+import { formatReadError } from "../read/read-errors.ts";
+import type { ClientErrorCode } from "../report/reason-codes.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
-export type FileCommand = ClusterOptions & {
+export type FileCommand = UploadSettings & {
   readonly path: VPath;
   readonly file: ByteString;
   readonly redo: number;
   readonly oldImage?: string | null;
+  readonly json?: boolean;
 };
 
 /** The outcome of changing a file: it was left unchanged, the command failed before uploading, or an upload ran. */
-export type FileChangeResult =
+export type FileChangeResult = {
+  /** Whether a change that failed has taken effect. It is absent if only the last upload can tell. */
+  readonly isApplied?: boolean;
+} & (
   | { readonly kind: "unchanged"; readonly message: string }
   | {
       readonly kind: "failed";
       readonly code: "remote" | "source" | "keys" | "not_signed" | "revoked_signer" | "unverified_base";
       readonly message: string;
+      /** The cause of a `remote` error. */
+      readonly cause?: ClientErrorCode;
     }
-  | { readonly kind: "uploaded"; readonly ended: UploadRunResult };
+  | { readonly kind: "uploaded"; readonly ended: UploadRunResult }
+);
 
 export type StagingPaths = {
   /** The path of the file within the deployed directory. */
@@ -91,8 +93,9 @@ export type StagingPaths = {
 export type FileChangeStrategy = {
   /** True if the new contents are made from the current ones, so the file must exist. */
   readonly mustExist: boolean;
-  /** True if the user can be prompted on a terminal. */
-  readonly canPrompt: boolean;
+  /** True if the new contents are made from the current ones, but the file may be missing. */
+  readonly needsContent?: boolean;
+  readonly prompt?: Prompt | undefined;
   /**
    * Writes the staged copy, and resolves to null if it is ready to upload. `before` is the base version of the
    * previous, superseded attempt.
@@ -113,32 +116,19 @@ type FileChangeContext = StagingPaths &
     readonly command: FileCommand;
     readonly keys: readonly SigningKey[];
     readonly reporter: Reporter;
+    /** Set once an attempt is known to be part of the current version. */
+    isIncluded: boolean;
   };
 
-export function parseFileCommand(
-  { dir, file, multiple }: { readonly dir: string; readonly file: string; readonly multiple: boolean },
-  hosts: readonly string[],
-) {
-  const path = parseDestination(dir);
-  return combineResults({
-    path: path.ok
-      ? path
-      : errorResult("destination", `--dir: ${path.detail}; for example: --dir ${path.code}`),
-    file: parseFileOption(file, "is not the path of a file in the directory"),
-    clusters: parseRequiredClusters(hosts, multiple),
-  });
-}
-
-/** Changes one file of a deployed image, and returns the exit status. */
 export async function changeFile(
   command: FileCommand,
   reporter: Reporter,
   keys: readonly SigningKey[],
   strategy: FileChangeStrategy,
-): Promise<number> {
+): Promise<FileChangeResult> {
   const name = textOfByteString(command.file) ?? command.file;
   const temporary = createTemporaryDirectory("ciruela-file-");
-  if (!temporary.ok) return reporter.fail("source", temporary.detail, EXIT_BY_ERROR.source);
+  if (!temporary.ok) return { kind: "failed", code: "source", message: temporary.detail };
   const directory = temporary.value;
   const context: FileChangeContext = {
     ...strategy,
@@ -147,6 +137,7 @@ export async function changeFile(
     reporter,
     name,
     directory,
+    isIncluded: false,
     staged: join(directory, "tree", name),
   };
   let isDone = false;
@@ -166,20 +157,10 @@ export async function changeFile(
     const message = isDone ? null : (strategy.describeUnsavedEdits?.(context) ?? null);
     if (message === null) removeQuietly(directory);
     // After a signal, the final JSON object has already been printed, and nothing may follow it.
-    else if (!exited || !command.json)
+    else if (!exited || command.json !== true)
       reporter.note(message, jsonObject("error", { reason: "text_kept", message }));
   });
-  if (result.kind === "uploaded") return uploadExitStatusOf(result.ended);
-  if (result.kind === "failed")
-    return reporter.fail(
-      result.code,
-      result.message,
-      result.code === "not_signed" || result.code === "revoked_signer" || result.code === "unverified_base"
-        ? EXIT.upload
-        : EXIT_BY_ERROR[result.code],
-    );
-  reporter.note(result.message);
-  return EXIT.ok;
+  return context.isIncluded ? { ...result, isApplied: true } : result;
 }
 
 /**
@@ -193,16 +174,16 @@ export function describeStagingError(name: string, error: unknown): string | nul
 }
 
 async function applyAndUpload(context: FileChangeContext): Promise<FileChangeResult> {
-  const { command, reporter, keys, mustExist, rewriteReport } = context;
+  const { command, reporter, keys, mustExist, needsContent = false, rewriteReport } = context;
   const trust = await loadTrustPolicy(command, command.path, keys);
   if (!trust.ok) return { kind: "failed", code: trust.code, message: trust.detail };
   const settings: ChangeSettings = {
     ...replaceSettingsOf(command),
-    wanted: { kind: "file", file: command.file, mustExist },
+    wanted: { kind: "file", file: command.file, mustExist, needsContent },
     readMs: READ_TIMEOUT_MS,
     redo: command.redo,
     oldImage: command.oldImage ?? null,
-    dependsOnBase: mustExist,
+    dependsOnBase: mustExist || needsContent,
   };
   const session = createReplaceSession(command, { keys, reporter, trust: () => trust.value, rewriteReport });
   const change = await runUpdateRoutine(
@@ -210,6 +191,7 @@ async function applyAndUpload(context: FileChangeContext): Promise<FileChangeRes
       prepare: (base, previous) => locally(() => stageChange(context, base, previous, trust.value)),
       beforeRedo({ winner, isIncluded }) {
         const id = displayId(reporter, winner);
+        context.isIncluded = isIncluded;
         reporter.note(
           isIncluded
             ? formatDeployedThenReplaced(command.path, id)
@@ -224,8 +206,13 @@ async function applyAndUpload(context: FileChangeContext): Promise<FileChangeRes
     case "exit":
       return change.exit;
     case "unreadable": {
-      const message = formatReadError(`${command.path} ${quoted(context.name)}`, change.error);
-      return { kind: "failed", code: change.error.code === "not_signed" ? "not_signed" : "remote", message };
+      const message = formatReadError(
+        `${command.path} ${quoted(context.name)}`,
+        change.error,
+        command.access.diagnostics,
+      );
+      const cause = change.error.code;
+      return { kind: "failed", code: cause === "not_signed" ? cause : "remote", message, cause };
     }
     case "mismatch":
       reporter.error("superseded", formatOldImageMismatch(command, change.current), {
@@ -275,16 +262,18 @@ async function stageChange(
 
 /** Checks the signer of the base version, prompting if possible. Returns null if the change may proceed. */
 async function checkSigner(
-  { command, canPrompt, reporter }: FileChangeContext,
+  { command, prompt, reporter }: FileChangeContext,
   { index, origin }: BaseVersion,
   trust: TrustPolicy,
 ): Promise<FileChangeResult | null> {
   const scope = trustScopeOf(command, command.path);
   const { image } = index;
   const base = { scope, image, trust, signer: await lookUpSigner(scope, image, origin, trust) };
-  if (canPrompt && !trust.mustBeSigned) {
+  if (prompt !== undefined && !trust.mustBeSigned) {
     const message = "you do not trust the signer of the current version: nothing was changed";
-    return (await promptToTrustSigner(base, reporter)) ? null : { kind: "failed", code: "source", message };
+    return (await promptToTrustSigner(base, reporter, prompt))
+      ? null
+      : { kind: "failed", code: "source", message };
   }
   const message = checkBaseSigner(base, reporter);
   return message === null ? null : { kind: "failed", code: "not_signed", message };
@@ -305,19 +294,23 @@ function reportUpload(
   const succeeded = outcome.kind === "made";
   if (winner !== null && !("by" in outcome))
     reporter.note(formatDeployedThenReplaced(command.path, displayId(reporter, winner)));
-  return { kind: "uploaded", ended: { succeeded, sourceFailed } };
+  return {
+    kind: "uploaded",
+    ended: { succeeded, sourceFailed },
+    ...("by" in outcome ? { isApplied: outcome.isIn === true } : {}),
+  };
 }
 
 /** Returns true if the user agrees to reapply the change to the winning image. */
 async function confirmRedo(
-  { command, reporter, canPrompt }: FileChangeContext,
+  { command, reporter, prompt }: FileChangeContext,
   winner: ImageId,
 ): Promise<boolean> {
   const message = formatSuperseded(command.path, displayId(reporter, winner));
-  if (!canPrompt) {
+  if (prompt === undefined) {
     reporter.error("superseded", `${message}: run the command again, or use --redo`, { winner });
     return false;
   }
   reporter.terminal?.clearProgress();
-  return promptYesNo(`${message}. Apply your change to it?`);
+  return prompt(`${message}. Apply your change to it?`);
 }

@@ -2,12 +2,12 @@
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import type { Storage } from "../../runtime/ports.ts";
-import type { ClusterOptions } from "../../cli/args/options.ts";
 import { createStatusClient } from "../connection/status-client.ts";
-import { withTunnelTime } from "../connection/cluster-access.ts";
 import { readImage, surveyCluster, withEntryPoints } from "../read/read-image.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
 import { runUpload } from "../upload/run-upload.ts";
+import type { UploadSettings } from "../settings.ts";
+import { ClusterAccess } from "../connection/cluster-access.ts";
 import type { StepPerformers, TaskPerformer } from "./run-routine.ts";
 
 export type UploadTaskOptions = {
@@ -20,31 +20,36 @@ export type UploadTaskOptions = {
 };
 
 /** Returns the hosts of the first cluster, which is the one that a change reads its base version from. */
-export function entryPointsOf({ clusters }: Pick<ClusterOptions, "clusters">): readonly string[] {
+export function entryPointsOf({ clusters }: Pick<UploadSettings, "clusters">): readonly string[] {
   return clusters[0]?.entryPoints ?? [];
 }
 
 /** Returns the performers that resolve names and fetch single status pages. */
-export function statusPerformers(port: number): StepPerformers {
-  const { get, resolve } = createStatusClient(port);
-  return { resolve: ({ name }) => resolve(name), page: ({ address, target }) => get(address, target) };
+export function statusPerformers(access: ClusterAccess): StepPerformers {
+  const { get, resolve } = createStatusClient(access);
+  return {
+    signal: access.signal,
+    resolve: ({ name }) => resolve(name),
+    page: ({ address, target }) => get(address, target),
+  };
 }
 
 /** Returns the performers of all tasks that change nothing. */
 export function queryPerformers(
-  { path, port, features }: ClusterOptions & { readonly path: VPath },
+  { path, access, features }: UploadSettings & { readonly path: VPath },
   trust: () => TrustPolicy,
 ): StepPerformers {
   return {
-    ...statusPerformers(port),
+    ...statusPerformers(access),
     read: ({ wanted, ...from }) =>
-      readImage(path, wanted, { ...from, port, features, keepsIndex: true }, trust()),
-    survey: (from) => surveyCluster(path, { ...from, port, deadlineMs: withTunnelTime(from.deadlineMs) }),
+      readImage(path, wanted, { ...from, access, features, keepsIndex: true }, trust()),
+    survey: (from) =>
+      surveyCluster(path, { ...from, access, deadlineMs: access.withTunnelTime(from.deadlineMs) }),
   };
 }
 
 export function uploadPerformer(
-  options: ClusterOptions,
+  options: UploadSettings,
   { keys, progressMs, connections, storage }: UploadTaskOptions,
 ): TaskPerformer<"upload"> {
   const overrides = {

@@ -10,22 +10,21 @@ import type {
 } from "../../../kernel/client/update/replace.ts";
 import { isConflict } from "../../../kernel/client/upload/replace-outcome.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
-import type { ClusterOptions } from "../../cli/args/options.ts";
 import {
   formatNewerVersionConflict,
   formatWaitingForNewerVersion,
   formatWaitingForRollout,
 } from "../report/notices/version-origin.ts";
-import { formatDeployedThenReplaced } from "../../cli/output/plain/messages.ts";
 import type { Reporter } from "../report/reporter.ts";
 import { printable } from "../report/text-formatting.ts";
 import { applyReport, createOutputState, type OutputState } from "../report/upload-state.ts";
-import { SYSEXIT } from "../../cli/session/exit-status.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
+import type { UploadSettings } from "../settings.ts";
+import { formatDeployedThenReplaced } from "../report/notices/upload-messages.ts";
 import { entryPointsOf, queryPerformers, uploadPerformer, type UploadTaskOptions } from "./cluster-tasks.ts";
 import type { StepPerformers } from "./run-routine.ts";
 
-type ReplaceCommand = ClusterOptions & { readonly path: VPath };
+type ReplaceCommand = UploadSettings & { readonly path: VPath };
 
 export type ReplaceSessionOptions = Pick<UploadTaskOptions, "keys" | "connections" | "storage"> & {
   readonly reporter: Reporter;
@@ -134,14 +133,6 @@ function synthesiseFinalReport({ uploads }: OutputState, elapsedMs: number): Fin
     known: Math.max(accepted.length, received.length + waitingFor.length),
     elapsedMs: Math.round(elapsedMs),
   };
-}
-
-/** Returns the exit status of `ciruela patch` or `ciruela mount commit` after an upload. */
-export function replaceExitStatusOf({ outcome, sourceFailed, finished, refusals }: ReplaceResult): number {
-  if (outcome.kind === "made") return SYSEXIT.ok;
-  if (sourceFailed) return SYSEXIT.local;
-  if (!refusals.every(isConflict) || finished?.why === "may_not_read") return SYSEXIT.refused;
-  return finished?.why === "unreachable" ? SYSEXIT.unreachable : SYSEXIT.again;
 }
 
 export function formatOldImageMismatch(

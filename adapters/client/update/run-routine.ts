@@ -18,7 +18,11 @@ export type TaskPerformer<Kind extends TaskKind> = (
 type TaskPerformers = { readonly [Kind in TaskKind]?: TaskPerformer<Kind> };
 
 /** The implementations of the steps that a routine uses. */
-export type StepPerformers = TaskPerformers & { readonly notify?: (notice: UpdateNotice) => void };
+export type StepPerformers = TaskPerformers & {
+  readonly notify?: (notice: UpdateNotice) => void;
+  /** Makes the run fail with the signal's reason. */
+  readonly signal?: AbortSignal;
+};
 
 /** Wraps asynchronous work in a routine. If the work fails, the whole run fails with its error. */
 export function* locally<Result>(work: () => Promise<Result>): UpdateRoutine<Result> {
@@ -36,7 +40,9 @@ export async function runUpdateRoutine<Result>(
   const running = new Map<TaskOf<TaskKind>, AbortController>();
   const errors: unknown[] = [];
   let resume = (): void => {};
-  const { upload } = performers;
+  const { upload, signal } = performers;
+  const onAbort = (): void => resume();
+  signal?.addEventListener("abort", onAbort);
   const tasks: TaskPerformers = {
     ...performers,
     upload(request, stop) {
@@ -66,6 +72,7 @@ export async function runUpdateRoutine<Result>(
 
   try {
     for (;;) {
+      signal?.throwIfAborted();
       if (errors.length > 0) throw errors[0];
       const next = routine.next(clock.now().mono);
       if (next.done === true) return next.value;
@@ -96,6 +103,7 @@ export async function runUpdateRoutine<Result>(
       }
     }
   } finally {
+    signal?.removeEventListener("abort", onAbort);
     clock.close();
     for (const stop of running.values()) stop.abort();
   }

@@ -15,19 +15,18 @@ import { type Result, okResult, errorResult } from "../../../kernel/core/base/re
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { pluralise } from "../../plural.ts";
 import type { CanaryStep } from "../input/canary-steps.ts";
-import type { ClusterOptions } from "../../cli/args/options.ts";
-import { EXIT } from "../../cli/session/exit-status.ts";
-import { formatUploadName } from "../../cli/output/plain/messages.ts";
 import { formatServerName, formatServerNames } from "../report/notices/server-descriptions.ts";
 import { createServerNames } from "../report/server-names.ts";
 import { quoted } from "../report/text-formatting.ts";
-import { unreachableAdvice } from "../connection/auth-failures.ts";
 import { displayId, type Reporter } from "../report/reporter.ts";
 import { checkBaseSigner, formatRevokedRefusal } from "../trust/check-base-signer.ts";
 import { groupByFailureCause, isReadAccessDenied } from "../connection/access-denials.ts";
-import { readSourceOf, READ_ACCESS_DENIED, formatReadError, surveyCluster } from "../read/read-image.ts";
+import { readSourceOf, surveyCluster } from "../read/read-image.ts";
 import { UNKNOWN_SIGNER, identifySigner } from "../trust/identify-signer.ts";
 import { trustScopeOf, loadTrustPolicy } from "../trust/trusted-keys.ts";
+import type { UploadSettings } from "../settings.ts";
+import { formatUploadName } from "../report/notices/upload-messages.ts";
+import { READ_ACCESS_DENIED, formatReadError } from "../read/read-errors.ts";
 
 type CanaryPlanError =
   | "revoked_signer"
@@ -44,13 +43,14 @@ type CanaryPlanError =
  * @param namedImageOf returns the version that the user has named for a job, if any
  */
 export async function planCanaryRollout(
-  command: ClusterOptions & { readonly uploads: readonly UploadJob[] },
+  command: UploadSettings & { readonly uploads: readonly UploadJob[] },
   steps: readonly CanaryStep[],
   keys: readonly SigningKey[],
   reporter: Reporter,
   namedImageOf = (job: UploadJob): string | null => job.oldImage,
 ): Promise<Result<readonly UploadJob[], CanaryPlanError>> {
   const { uploads, clusters } = command;
+  const { diagnostics } = command.access;
   const [cluster] = clusters;
   if (cluster === undefined || clusters.length > 1)
     return errorResult(
@@ -62,13 +62,16 @@ export async function planCanaryRollout(
     const uploadName = formatUploadName({ cluster: cluster.name, path: job.path });
     const all = await surveyCluster(job.path, readSourceOf(command, ROLLOUT_SURVEY_TIMEOUT_MS));
     if (isReadAccessDenied(all))
-      return errorResult("may_not_read", formatReadError(`${uploadName}: --canary`, READ_ACCESS_DENIED));
+      return errorResult(
+        "may_not_read",
+        formatReadError(`${uploadName}: --canary`, READ_ACCESS_DENIED, diagnostics),
+      );
     const servers = all.filter(({ isConfigured }) => isConfigured !== false);
     const responding = servers.filter(({ answered }) => answered);
     if (responding.length === 0)
       return errorResult(
         "unreachable",
-        `${uploadName}: no server responded: ${unreachableAdvice("check the host and port")}`,
+        `${uploadName}: no server responded: ${diagnostics.unreachableAdvice("check the host and port")}`,
       );
     const unsupported = responding.filter((server) => !server.features.includes("canary"));
     if (unsupported.length > 0)
@@ -126,10 +129,6 @@ export async function planCanaryRollout(
     jobs.push({ ...job, canary: { steps: groups.value.map(machinesOf), before } });
   }
   return okResult(jobs);
-}
-
-export function canaryExitStatusOf(code: CanaryPlanError): number {
-  return code === "usage" || code === "keys" ? EXIT.usage : EXIT.upload;
 }
 
 /**

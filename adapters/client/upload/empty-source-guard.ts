@@ -6,14 +6,14 @@
  */
 import { fileCount } from "../../../kernel/core/index/accessors.ts";
 import { type ClusterJob, type UploadJob, SOURCE_EMPTY } from "../../../kernel/client/upload/uploader.ts";
-import type { ClusterOptions } from "../../cli/args/options.ts";
-import { promptYesNo, isInteractive } from "../../cli/session/editor-and-prompts.ts";
-import { readSourceOf, readImage, formatReadError } from "../read/read-image.ts";
+import { readSourceOf, readImage } from "../read/read-image.ts";
 import { NO_TRUST } from "../trust/trusted-keys.ts";
-import { formatUploadName } from "../../cli/output/plain/messages.ts";
 import { quoted } from "../report/text-formatting.ts";
 import type { Reporter } from "../report/reporter.ts";
 import { pluralise } from "../../plural.ts";
+import type { UploadSettings, Prompt } from "../settings.ts";
+import { formatReadError } from "../read/read-errors.ts";
+import { formatUploadName } from "../report/notices/upload-messages.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
@@ -30,14 +30,16 @@ type FileLoss = { readonly description: string; readonly isKnown: boolean };
 export async function checkEmptySource(
   source: string,
   jobs: readonly UploadJob[],
-  options: ClusterOptions,
+  options: UploadSettings & { readonly prompt?: Prompt | undefined },
   reporter: Reporter,
 ): Promise<FileLoss | null> {
   for (const job of jobs.filter((each) => each.source === source && each.mode === "replace"))
     for (const cluster of options.clusters) {
       const loss = await findFileLoss(job, cluster, options);
-      if (loss === null || (await confirmEmptyUpload(source, loss, options))) continue;
-      const message = `${quoted(source)} has no files, but ${loss.description}: nothing was uploaded; to upload it anyway, add --allow-empty`;
+      if (loss === null) continue;
+      const problem = `${quoted(source)} has no files, but ${loss.description}`;
+      if ((await options.prompt?.(`${problem}. Upload it anyway?`)) === true) continue;
+      const message = `${problem}: nothing was uploaded; to upload it anyway, add --allow-empty`;
       reporter.error(SOURCE_EMPTY, message, { source, cluster: cluster.name, path: job.path });
       return loss;
     }
@@ -48,7 +50,7 @@ export async function checkEmptySource(
 async function findFileLoss(
   { path }: UploadJob,
   cluster: ClusterJob,
-  options: ClusterOptions,
+  options: UploadSettings,
 ): Promise<FileLoss | null> {
   const currentRead = await readImage(
     path,
@@ -66,19 +68,7 @@ async function findFileLoss(
   if (currentRead.code === "nothing_there") return null;
   const isKnown = currentRead.code !== "unreachable" && currentRead.code !== "deadline";
   return {
-    description: `the client could not read the version that it would replace: ${formatReadError(uploadName, currentRead)}`,
+    description: `the client could not read the version that it would replace: ${formatReadError(uploadName, currentRead, options.access.diagnostics)}`,
     isKnown,
   };
-}
-
-async function confirmEmptyUpload(
-  source: string,
-  { description }: FileLoss,
-  { json }: ClusterOptions,
-): Promise<boolean> {
-  return (
-    !json &&
-    isInteractive() &&
-    promptYesNo(`${quoted(source)} has no files, but ${description}. Upload it anyway?`)
-  );
 }

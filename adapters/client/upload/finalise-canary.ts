@@ -4,9 +4,9 @@ import { AgentRefused, type SigningKey } from "../../crypto/ssh-keys/private-key
 import { jsonObject } from "../report/json-schema.ts";
 import { printable } from "../report/text-formatting.ts";
 import type { Reporter } from "../report/reporter.ts";
-import type { ClusterOptions } from "../../cli/args/options.ts";
 import { entryPointsOf, uploadPerformer } from "../update/cluster-tasks.ts";
 import { runUpdateRoutine } from "../update/run-routine.ts";
+import type { UploadSettings } from "../settings.ts";
 import type { UploadRunResult } from "./run-upload.ts";
 
 /** Timeout for re-signing. It equals the default time that an upload waits for all servers. */
@@ -18,7 +18,7 @@ const DEADLINE_MS = 30_000;
  */
 export async function finaliseCanaryRollouts(
   { transfers = [] }: UploadRunResult,
-  options: ClusterOptions,
+  options: UploadSettings,
   keys: readonly SigningKey[],
   reporter: Reporter,
 ): Promise<void> {

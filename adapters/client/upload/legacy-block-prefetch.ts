@@ -8,9 +8,9 @@ import { open } from "node:fs/promises";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { ErrnoError } from "../../process/io/os-error.ts";
-import type { ClusterOptions } from "../../cli/args/options.ts";
 import { findLegacyServers } from "./legacy-servers.ts";
 import { NO_TRUST } from "../trust/trusted-keys.ts";
+import type { UploadSettings } from "../settings.ts";
 
 const CONCURRENT_BLOCKS_MAX = 64;
 
@@ -24,7 +24,7 @@ export type PreviousVersion = {
 /** Writes the given blocks of the previous version, in order, to a new file. */
 export type BlockCopier = (file: string | Buffer, blocks: readonly number[]) => Promise<void>;
 
-type PrefetchOptions = Pick<ClusterOptions, "port" | "features" | "deadlineMs">;
+type PrefetchOptions = Pick<UploadSettings, "access" | "features" | "deadlineMs">;
 
 export async function areAllServersLegacy(
   { path, entryPoints }: Pick<PreviousVersion, "path" | "entryPoints">,
@@ -40,11 +40,11 @@ export async function areAllServersLegacy(
  */
 export async function copyFromVersion(
   { path, index, text, entryPoints }: PreviousVersion,
-  { port, features, deadlineMs }: PrefetchOptions,
+  { access, features, deadlineMs }: PrefetchOptions,
   use: (copy: BlockCopier) => Promise<void>,
 ): Promise<boolean> {
   const { openVersion } = await import("../blocks/open-version.ts");
-  const from = { port, features, entryPoints, deadlineMs, version: index.image };
+  const from = { access, features, entryPoints, deadlineMs, version: index.image };
   const opened = await openVersion(path, from, NO_TRUST, { text });
   if (!opened.ok) return false;
   const version = opened.value;

@@ -3,14 +3,13 @@
  * upload is rejected before it is sent to any server.
  */
 import { surveyResults } from "../../../kernel/client/survey/survey.ts";
-import { withTunnelTime } from "../connection/cluster-access.ts";
 import type { Address, VPath } from "../../../kernel/core/model/ids.ts";
 import { escapeBytes } from "../../../kernel/core/index/format/escape.ts";
 import { findNonUtf8File } from "../../../kernel/core/index/format/non-utf8-names.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import { printable } from "../report/text-formatting.ts";
 import { SOURCE_REASONS } from "../report/reason-codes.ts";
-import type { ClusterOptions } from "../../cli/args/options.ts";
+import type { UploadSettings } from "../settings.ts";
 
 const SURVEY_TIMEOUT_MS = 10_000;
 const NAMES_MAX = 3;
@@ -20,7 +19,7 @@ const NAMES_MAX = 3;
  */
 export const NON_UTF8_NAME_CODE = "index_not_text" satisfies keyof typeof SOURCE_REASONS;
 
-type LegacySurveyOptions = Pick<ClusterOptions, "clusters" | "port" | "deadlineMs">;
+type LegacySurveyOptions = Pick<UploadSettings, "clusters" | "access" | "deadlineMs">;
 
 export type LegacyServerSurvey = {
   /** The number of servers that responded, excluding those known not to be configured for the path. */
@@ -30,16 +29,16 @@ export type LegacyServerSurvey = {
 
 export async function findLegacyServers(
   path: VPath,
-  { port, deadlineMs }: Omit<LegacySurveyOptions, "clusters">,
+  { access, deadlineMs }: Omit<LegacySurveyOptions, "clusters">,
   entryPoints: readonly string[],
 ): Promise<LegacyServerSurvey> {
   const config = {
     path,
     entryPoints,
-    deadlineMs: Math.min(withTunnelTime(SURVEY_TIMEOUT_MS), deadlineMs),
+    deadlineMs: Math.min(access.withTunnelTime(SURVEY_TIMEOUT_MS), deadlineMs),
     holdings: false,
   };
-  const state = await (await import("../connection/client-driver.ts")).runSurveyMachine(config, port);
+  const state = await (await import("../connection/client-driver.ts")).runSurveyMachine(config, access);
   const all = surveyResults(state).filter(({ answered, isConfigured }) => answered && isConfigured !== false);
   const isLegacy = (address: Address): boolean => state.servers.get(address)?.page?.isOurs === false;
   return { answered: all.length, old: all.map(({ address }) => address).filter(isLegacy) };

@@ -14,10 +14,11 @@ import type { Reporter } from "../report/reporter.ts";
 import { quoted, textOfPath } from "../report/text-formatting.ts";
 import { buildIndex } from "../local/local-index.ts";
 import { warnAboutUnmarkedPrograms } from "../local/unmarked-programs.ts";
-import { formatReadError, readImage, type ReadSource, readSourceOf } from "../read/read-image.ts";
+import { readImage, type ReadSource, readSourceOf } from "../read/read-image.ts";
 import { NO_TRUST } from "../trust/trusted-keys.ts";
-import type { ClusterOptions } from "../../cli/args/options.ts";
 import { type ExecutableMarker, markExecutables } from "../local/executable-bits.ts";
+import { formatReadError } from "../read/read-errors.ts";
+import type { UploadSettings } from "../settings.ts";
 
 const READ_TIMEOUT_MS = 60_000;
 
@@ -43,7 +44,7 @@ export async function planExecutables(
       const read = await readImage(path, { kind: "index" }, cluster, NO_TRUST);
       if (read.ok) versions.push({ source, index: read.index });
       if (read.ok || read.code === "nothing_there") continue;
-      const cause = formatReadError(path, read);
+      const cause = formatReadError(path, read, cluster.access.diagnostics);
       if (read.code === "unreachable" && patterns.length === 0) return errorResult(read.code, cause);
       const problem = `Windows keeps the executable bits of the current version, which cannot be read: ${cause}`;
       if (patterns.length === 0)
@@ -74,7 +75,7 @@ export async function planExecutables(
 /** Like `planExecutables`, with the clusters and patterns of an upload command. */
 export function planUploadExecutables(
   uploads: readonly Upload[],
-  options: ClusterOptions & ExecutableOptions,
+  options: UploadSettings & ExecutableOptions,
   reporter: Reporter,
 ): ReturnType<typeof planExecutables> {
   const caching = options.cache === true ? ({ keepsIndex: true } as const) : {};

@@ -1,6 +1,5 @@
 /** Queries that follow an upload. They affect its summary, and never the exit status. */
 import { setTimeout } from "node:timers/promises";
-import { withTunnelTime } from "../connection/cluster-access.ts";
 import { asHostname } from "../../../kernel/client/survey/survey.ts";
 import {
   isJsonObject,
@@ -8,12 +7,13 @@ import {
   stringFieldOf,
 } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { ServerName } from "../../../kernel/boundary/upload-events.ts";
-import type { ClusterOptions } from "../../cli/args/options.ts";
 import { deriveOutcome } from "../report/outcome/derive-outcome.ts";
 import type { Reporter } from "../report/reporter.ts";
 import type { UploadStatus } from "../report/upload-state.ts";
 import { surveyCluster } from "../read/read-image.ts";
 import { createStatusClient } from "../connection/status-client.ts";
+import type { UploadSettings } from "../settings.ts";
+import { ClusterAccess } from "../connection/cluster-access.ts";
 
 const SURVEY_DEADLINE_MS = 5_000;
 /** Each survey contacts every server. The outcome of further failures rests on the reports of the upload alone. */
@@ -29,16 +29,16 @@ const REVERT_POLL_INTERVAL_MS = 250;
 /** Records the final state of the servers in each failed upload. It waits briefly for a rollback that is in progress. */
 export async function surveyFailedUploads(
   { uploads }: Reporter,
-  { port, clusters = [] }: Pick<ClusterOptions, "port"> & Partial<Pick<ClusterOptions, "clusters">>,
+  { access, clusters = [] }: Pick<UploadSettings, "access"> & Partial<Pick<UploadSettings, "clusters">>,
 ): Promise<void> {
   const revertDeadline = performance.now() + REVERT_TIMEOUT_MS;
   const survey = async (upload: UploadStatus): Promise<void> => {
     const entryPoints = clusters.find(({ name }) => name === upload.cluster)?.entryPoints;
     if (entryPoints === undefined) return;
-    const deadlineMs = withTunnelTime(SURVEY_DEADLINE_MS);
-    upload.survey = await surveyCluster(upload.path, { port, entryPoints, deadlineMs });
+    const deadlineMs = access.withTunnelTime(SURVEY_DEADLINE_MS);
+    upload.survey = await surveyCluster(upload.path, { access, entryPoints, deadlineMs });
     if (deriveOutcome(upload).isReverting && performance.now() < revertDeadline)
-      await setTimeout(REVERT_POLL_INTERVAL_MS, upload).then(survey);
+      await setTimeout(REVERT_POLL_INTERVAL_MS, upload, { signal: access.signal }).then(survey);
   };
   const failed = [...(uploads?.values() ?? [])].filter(
     ({ finished }) =>
@@ -56,9 +56,9 @@ export async function surveyFailedUploads(
  */
 export async function lookUpHostnames(
   { holders, missing }: Readonly<Record<"holders" | "missing", readonly ServerName[]>>,
-  port: number,
+  access: ClusterAccess,
 ): Promise<readonly ServerName[]> {
-  const pages = createStatusClient(port, { pageMs: HOSTNAME_TIMEOUT_MS });
+  const pages = createStatusClient(access, { pageMs: HOSTNAME_TIMEOUT_MS });
   const fetchOwnName = async ({ machine, address, hostname }: ServerName): Promise<readonly ServerName[]> => {
     if (address === null || hostname?.includes(".") === false) return [];
     const page = await pages.get(address, "/status/");

@@ -2,10 +2,8 @@
 import { randomBytes } from "node:crypto";
 import { availableParallelism } from "node:os";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
-import { withTunnelTime } from "../connection/cluster-access.ts";
 import {
   createUploader,
-  SOURCE_EMPTY,
   step,
   didUploadsSucceed,
   UPLOADER_DEFAULTS,
@@ -17,15 +15,10 @@ import {
 import { now } from "../../runtime/clock.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
-import { EXIT } from "../../cli/session/exit-status.ts";
-import type { Reporter } from "../report/reporter.ts";
 import { omitTemporaryRoot } from "../local/permission-exposure.ts";
-import { excludingStorage, type ExclusionOptions } from "../local/source-exclusions.ts";
-import type { ClusterOptions } from "../../cli/args/options.ts";
 import { NON_UTF8_NAME_CODE, withNonUtf8NameGuard } from "./legacy-servers.ts";
 import { loadTimestampSigners } from "../trust/trusted-keys.ts";
-import { type ExecutableOptions, planUploadExecutables } from "./plan-executables.ts";
-import { withExecutableBits } from "../local/executable-bits.ts";
+import type { UploadSettings } from "../settings.ts";
 
 const STATUS_TIMEOUT_MS = 2_000; // Time limit for status queries during an upload, equal to the timeout of one HTTP request.
 
@@ -37,59 +30,9 @@ export type UploadRunResult = {
   readonly transfers?: Readonly<UploaderState["transfers"]>;
 };
 
-/** Maps an upload result to the exit status of `ciruela sync`, `ciruela edit` and `ciruela put-file`. */
-export function uploadExitStatusOf({ succeeded, sourceFailed }: UploadRunResult): number {
-  if (sourceFailed) return EXIT.destination;
-  return succeeded ? EXIT.ok : EXIT.upload;
-}
-
-/**
- * Uploads local directories. Unless `allowEmpty` is set, an empty source replaces an image only after a check that no
- * files are lost unintentionally.
- */
-export async function uploadSources(
-  jobs: readonly UploadJob[],
-  options: ClusterOptions & ExclusionOptions & ExecutableOptions & { readonly allowEmpty: boolean },
-  keys: readonly SigningKey[],
-  reporter: Reporter,
-): Promise<UploadRunResult> {
-  const marker = await planUploadExecutables(jobs, options, reporter);
-  if (!marker.ok) {
-    reporter.error(marker.code, marker.detail);
-    return { succeeded: false, sourceFailed: false };
-  }
-  const withExclusions = excludingStorage(options, reporter);
-  const storage = (disk: Storage): Storage => withExecutableBits(withExclusions(disk), marker.value);
-  const confirmedEmptySources = new Set<string>();
-  for (;;) {
-    let emptySource = null as string | null;
-    const guardedJobs = jobs.map((job) =>
-      job.mode !== "replace" || options.allowEmpty || confirmedEmptySources.has(job.source)
-        ? job
-        : { ...job, mustHaveFiles: true },
-    );
-    const result = await runUpload(
-      guardedJobs,
-      options,
-      reporter.progressMs,
-      keys,
-      (report) => {
-        if (report.type === "error" && report.code === SOURCE_EMPTY) emptySource = report.source;
-        else reporter.report(report);
-      },
-      { storage },
-    );
-    if (emptySource === null) return result;
-    const { checkEmptySource } = await import("./empty-source-guard.ts");
-    const loss = await checkEmptySource(emptySource, jobs, options, reporter);
-    if (loss !== null) return { succeeded: false, sourceFailed: loss.isKnown };
-    confirmedEmptySources.add(emptySource);
-  }
-}
-
 export async function runUpload(
   uploads: readonly UploadJob[],
-  options: ClusterOptions,
+  options: UploadSettings,
   progressMs: number,
   keys: readonly SigningKey[],
   report: (report: UploaderReport) => void,
@@ -117,8 +60,8 @@ export async function runUpload(
     confirm: options.confirm,
     progressMs,
     features: options.features,
-    lookMs: Math.min(withTunnelTime(STATUS_TIMEOUT_MS), options.deadlineMs),
-    tunnelMs: withTunnelTime(0),
+    lookMs: Math.min(options.access.withTunnelTime(STATUS_TIMEOUT_MS), options.deadlineMs),
+    tunnelMs: options.access.withTunnelTime(0),
     ...(overrides.connections === undefined ? {} : { connections: overrides.connections }),
   };
   const state = createUploader(config, randomBytes(16).toString("hex"), now());
@@ -131,7 +74,7 @@ export async function runUpload(
   await runClientMachine(
     { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
     {
-      port: options.port,
+      access: options.access,
       features: config.features,
       storage: withNonUtf8NameGuard(overrides.storage?.(disk) ?? disk, paths, options),
       keys,

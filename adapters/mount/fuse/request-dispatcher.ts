@@ -8,7 +8,6 @@ import { NAME_BYTES_MAX } from "../../../kernel/core/index/limits.ts";
 import { ErrnoError } from "../../process/libc.ts";
 import { errnoNumber, osErrorName } from "../../process/io/os-error.ts";
 import type {
-  MaybePromise,
   InodeAttributes,
   WriteOperations,
   MountFileSystem,
@@ -16,6 +15,7 @@ import type {
   DirectoryEntry,
 } from "../file-system-interface.ts";
 import { nowNs } from "../timestamps.ts";
+import type { MaybePromise } from "../../client/blocks/version-reader.ts";
 import type { FuseChannel } from "./device-channel.ts";
 import { createInterruptMonitor } from "./interrupts.ts";
 import {

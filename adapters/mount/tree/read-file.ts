@@ -3,7 +3,7 @@
  * holes.
  */
 import { firstBlockOf } from "../../../kernel/core/index/accessors.ts";
-import type { MaybePromise } from "../file-system-interface.ts";
+import type { MaybePromise } from "../../client/blocks/version-reader.ts";
 import type { FileNode, MountedVersion } from "./nodes.ts";
 import { splitByLocality } from "./byte-ranges.ts";
 

@@ -15,6 +15,7 @@ import type { HttpPort } from "../../runtime/ports.ts";
 import { isHandshakeTimeout } from "../tls/connect.ts";
 import { type Dialler, learnClusterKeys, shouldRetryRequest } from "../tls/dialler.ts";
 import { PROOF_HEADER } from "../../crypto/auth/proof-header.ts";
+import { destroyOnAbort } from "../abort.ts";
 
 export const PAGE_TIMEOUT_MS = 2_000;
 /** Extended timeout for a large page, if at least `SHORT_PAGE_BYTES` have arrived within the normal timeout. */
@@ -50,7 +51,9 @@ export type PageClientOptions = {
    */
   readonly onTimeout?: () => void;
   /** Opens TLS sessions. If absent, all requests are sent in plaintext. */
-  readonly dialler?: Dialler;
+  readonly dialler?: Dialler | undefined;
+  /** Fails all current and later requests, and closes their connections. */
+  readonly signal?: AbortSignal;
   /** Called before the result if a closed server knows the user's key but does not allow it to read this page. */
   readonly onForbidden?: (address: Address, path: string) => void;
 };
@@ -113,7 +116,7 @@ class TunnelAgent extends Agent {
 }
 
 export function createPageClient(options: PageClientOptions): HttpPort {
-  const { dialler, keepAlive = false, pageMs = PAGE_TIMEOUT_MS } = options;
+  const { dialler, signal, keepAlive = false, pageMs = PAGE_TIMEOUT_MS } = options;
   const bytesMax = options.bytesMax ?? BASES_PAGE_BYTES_MAX;
   const direct = keepAlive ? new Agent({ keepAlive, timeout: IDLE_TIMEOUT_MS, maxFreeSockets: 1 }) : false;
   const plain = dialler?.tunnel === undefined ? direct : new TunnelAgent(dialler.tunnel);
@@ -147,7 +150,7 @@ export function createPageClient(options: PageClientOptions): HttpPort {
       isFinished = true;
       cancelTimeout();
       buffered -= size;
-      if (retryAgent !== "no") get(address, path, retryAgent, timeoutMs, done);
+      if (retryAgent !== "no" && signal?.aborted !== true) get(address, path, retryAgent, timeoutMs, done);
       else done(body, date, info);
       if ((agent === null && plain === false) || body === null) request.destroy();
     };
@@ -203,6 +206,7 @@ export function createPageClient(options: PageClientOptions): HttpPort {
     request.once("socket", (socket) => {
       isReused = used.has(socket);
       used.add(socket);
+      if (!isReused) destroyOnAbort(socket, signal);
     });
     request.on("error", (error) =>
       isHandshakeTimeout(error) ? onTimeout() : finish(null, undefined, isReused ? agent : "no"),
@@ -219,7 +223,12 @@ export function createPageClient(options: PageClientOptions): HttpPort {
   return {
     get(address, path, done, tls = false, extendedTimeout = false) {
       const { host, port } = splitAddress(address);
-      if (!PRINTABLE_ASCII.test(path) || !PRINTABLE_ASCII.test(host) || !isUsablePort(port)) {
+      if (
+        signal?.aborted === true ||
+        !PRINTABLE_ASCII.test(path) ||
+        !PRINTABLE_ASCII.test(host) ||
+        !isUsablePort(port)
+      ) {
         setImmediate(done, null);
         return;
       }

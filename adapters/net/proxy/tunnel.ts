@@ -12,6 +12,7 @@ import type { NameResolver } from "../../runtime/ports.ts";
 import { formatAddress, isMalformedIPv4, normaliseDnsName, splitAddress } from "../address.ts";
 import { splitHostPort } from "../dns/host-lookup.ts";
 import { startTimeout } from "../pause-aware-timeout.ts";
+import { destroyOnAbort } from "../abort.ts";
 import type { Proxy } from "./proxy-url.ts";
 
 /**
@@ -46,7 +47,7 @@ export function openTcpConnection(address: Address, proxy: Proxy | null): Promis
   });
 }
 
-export async function openTunnel(address: Address, proxy: Proxy): Promise<Socket> {
+export async function openTunnel(address: Address, proxy: Proxy, signal?: AbortSignal): Promise<Socket> {
   const { host, port, credentials, label } = proxy;
   const send = proxy.isSecure ? (await import("node:https")).request : requestInPlaintext;
   const authorisation = credentials === null ? null : `Basic ${btoa(credentials)}`;
@@ -88,10 +89,12 @@ export async function openTunnel(address: Address, proxy: Proxy): Promise<Socket
         return fail(describeRefusal(statusCode, address, proxy));
       }
       cancelTimeout();
+      destroyOnAbort(socket, signal);
       slowestTunnelMs.set(proxy, Math.max(slowestTunnelMs.get(proxy) ?? 0, waitedMs + TIMEOUT_STEP_MS));
       opened(socket.setNoDelay(true));
     });
     request.end();
+    destroyOnAbort(request, signal);
   });
 }
 

@@ -56,6 +56,8 @@ export type ClientTrustOptions = {
    */
   readonly isNamedByProject?: boolean;
   readonly tunnel?: Tunnel | undefined;
+  /** Closes all sessions. */
+  readonly signal?: AbortSignal;
   /**
    * True if every host that this command contacts must belong to the same cluster. This includes hosts that it learns
    * about from servers.
@@ -151,7 +153,7 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
     const [first, next] = [...new Set(firsts)].slice(attempt);
     const serverName = first === undefined ? FIRST_KEY_NAME : serverNameOf(first);
     const handshake = (): ReturnType<typeof connectTls> =>
-      connectTls({ address, localAddress, serverName, tunnel });
+      connectTls({ address, localAddress, serverName, tunnel, signal: trust.signal });
     // A server that is stopping also resets the connection. Only a second reset suggests that it does not use TLS.
     const connected = await handshake()
       .catch((error: unknown) => {

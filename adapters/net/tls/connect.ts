@@ -11,6 +11,7 @@ import { splitAddress } from "../address.ts";
 import { startTimeout } from "../pause-aware-timeout.ts";
 import type { Tunnel } from "../proxy/tunnel.ts";
 import { clusterFingerprintOf } from "../../crypto/auth/cluster-key.ts";
+import { destroyOnAbort } from "../abort.ts";
 
 /** Time limit for the TCP and TLS handshakes together. It allows for two retransmissions of a lost SYN. */
 const HANDSHAKE_TIMEOUT_MS = 3_000;
@@ -46,6 +47,8 @@ export type TlsConnectOptions = {
    */
   readonly serverName?: string | undefined;
   readonly tunnel?: Tunnel | undefined;
+  /** Closes the connection, during or after the handshake. */
+  readonly signal?: AbortSignal | undefined;
 };
 
 /**
@@ -57,7 +60,9 @@ export async function connectTls({
   localAddress,
   serverName,
   tunnel,
+  signal,
 }: TlsConnectOptions): Promise<TlsConnection> {
+  signal?.throwIfAborted();
   const { host, port } = splitAddress(address);
   const raw =
     tunnel !== undefined
@@ -71,6 +76,7 @@ export async function connectTls({
     ca: NO_AUTHORITIES,
     ...(serverName === undefined ? {} : { servername: serverName }),
   });
+  destroyOnAbort(socket, signal);
   return new Promise((opened, failed) => {
     const cancelTimeout = startTimeout(HANDSHAKE_TIMEOUT_MS, () => {
       socket.destroy(

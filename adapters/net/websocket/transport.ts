@@ -111,7 +111,7 @@ export type LinkOptions = {
   /** The protocol extensions that this side supports beyond 0.6.12. */
   readonly features: Features;
   /** Opens TLS sessions. If absent, all connections are in plaintext. */
-  readonly dialler?: Dialler;
+  readonly dialler?: Dialler | undefined;
   /** Returns extra headers for the upgrade response to a client with this proof. */
   readonly headersFor?: (proof: AuthProof | null) => Readonly<Record<string, string>>;
   readonly events: LinkEvents;

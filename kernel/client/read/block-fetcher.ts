@@ -121,7 +121,7 @@ export function beginBlockFetch(state: ReaderState, found: VerifiedIndex, now: N
   const first = firstBlockOf(index, entry);
   state.fetching = createReaderFetchState(
     first,
-    wanted.mustExist ? firstBlockOf(index, entry + 1) - first : 0,
+    wanted.mustExist || wanted.needsContent === true ? firstBlockOf(index, entry + 1) - first : 0,
   );
 }
 
@@ -516,7 +516,7 @@ function finish(state: ReaderState, found: VerifiedIndex, out: Effect[]): void {
   }
   if (wanted.kind !== "file") return;
   const entry = findFile(index, wanted.file);
-  const bytes = new Uint8Array(wanted.mustExist ? sizeOf(index, entry) : 0);
+  const bytes = new Uint8Array(wanted.mustExist || wanted.needsContent === true ? sizeOf(index, entry) : 0);
   for (const [at, block] of state.fetching?.blocks ?? []) bytes.set(block, at * index.blockBytes);
   completeRead(state, found, { bytes, executable: kindOf(index, entry) === KIND_EXECUTABLE }, out);
 }

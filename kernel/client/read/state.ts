@@ -41,8 +41,13 @@ export type ReaderConfig = TrustedSigners & {
 
 export type ReadTarget =
   | { readonly kind: "index" }
-  /** Reads one file. If `mustExist` is false, only checks whether the file exists or could be created. */
-  | { readonly kind: "file"; readonly file: ByteString; readonly mustExist: boolean }
+  /** Reads one file. Without `mustExist` or `needsContent`, only checks whether the file exists or could be created. */
+  | {
+      readonly kind: "file";
+      readonly file: ByteString;
+      readonly mustExist: boolean;
+      readonly needsContent?: boolean;
+    }
   /** Downloads the whole image into a new directory `name` inside `root`. That directory must not exist yet. */
   | { readonly kind: "tree"; readonly root: RootName; readonly name: string; readonly stage: string }
   /** Keeps the reader running for a mount: it fetches blocks on `want_blocks` events until it receives `stop`. */

@@ -1,10 +1,10 @@
 /** Runs every command line in the manual through the real argument parser of the client or the server. */
 import { expect, test } from "vitest";
 import { loadAllCommands, parseCommandLine } from "../../../adapters/cli/args/command-line.ts";
-import type { CommandEnvironment } from "../../../adapters/client/project/apply-target.ts";
 import { okResult } from "../../../kernel/core/base/result.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { parseServerOptions } from "../../../adapters/daemon/config/command-line/server-options.ts";
+import type { CommandEnvironment } from "../../../adapters/cli/project/choose-target.ts";
 import { parseShellCommands, isShell } from "./command-checker.ts";
 import { type MarkdownPage, parseMarkdown } from "./markdown-parser.ts";
 import { readPages } from "./read-pages.ts";

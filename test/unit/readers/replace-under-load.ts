@@ -6,6 +6,7 @@ import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { type RunningProcess, spawnProcess, until } from "../../support/rig/child-processes.ts";
 import { writeFileTree, type ClusterRig } from "../../support/rig/cluster-rig.ts";
+import { ClusterAccess } from "../../../adapters/client/connection/cluster-access.ts";
 
 const APPLICATIONS = {
   node: [process.execPath, join(import.meta.dirname, "load.mjs")],
@@ -69,7 +70,7 @@ async function uploadVersion(rig: ClusterRig, version: number): Promise<void> {
   const job = { source, path: PATH, mode: "replace", oldImage: null } as const;
   const { succeeded } = await runUpload(
     [job],
-    { ...UPLOAD_OPTIONS, port: rig.port, clusters },
+    { ...UPLOAD_OPTIONS, access: new ClusterAccess(rig.port), clusters },
     1_000,
     keys,
     () => {},

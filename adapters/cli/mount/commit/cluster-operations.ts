@@ -17,7 +17,7 @@ import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
 import { byteString } from "../../../../kernel/core/base/text.ts";
 import { checkSignerOfRead } from "../../../client/trust/check-base-signer.ts";
 import { type SerialisedIndex, serialiseTree } from "../../../client/local/local-index.ts";
-import { withEntryPoints, formatReadError } from "../../../client/read/read-image.ts";
+import { withEntryPoints } from "../../../client/read/read-image.ts";
 import { createReplaceSession, replaceSettingsOf } from "../../../client/update/conditional-replace.ts";
 import { locally, type StepPerformers } from "../../../client/update/run-routine.ts";
 import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../../../client/trust/trusted-keys.ts";
@@ -30,6 +30,7 @@ import { ErrnoError } from "../../../process/libc.ts";
 import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
 import type { Storage } from "../../../runtime/ports.ts";
 import { localBlocks, withDownloadedBlocks } from "../../../mount/commit/block-sources.ts";
+import { formatReadError } from "../../../client/read/read-errors.ts";
 
 export type CommitOptions = ClusterOptions & {
   readonly path: VPath;
@@ -98,7 +99,12 @@ export function createCommitCluster(
       if (!loaded.ok) return failure("keys", loaded.detail, SYSEXIT.config);
       trust = loaded.value;
       const base = yield* readBaseVersion({ ...settings, entryPoints });
-      if (!base.ok) return failure(base.code, formatReadError(path, base), EXIT_BY_READ_ERROR[base.code]);
+      if (!base.ok)
+        return failure(
+          base.code,
+          formatReadError(path, base, options.access.diagnostics),
+          EXIT_BY_READ_ERROR[base.code],
+        );
       const scope = trustScopeOf(options, path);
       const message = yield* locally(() => checkSignerOfRead(scope, base, loaded.value, reporter, true));
       return message === null ? base : failure("not_signed", message, SYSEXIT.data);

@@ -9,12 +9,10 @@ import type { ByteString } from "../../../../kernel/core/base/text.ts";
 import { type SerialisedIndex, serialiseTree } from "../../../client/local/local-index.ts";
 import { describeRefusedBase } from "../../../client/trust/check-base-signer.ts";
 import { entryPointsOf } from "../../../client/update/cluster-tasks.ts";
-import { replaceExitStatusOf } from "../../../client/update/conditional-replace.ts";
 import { locally, runUpdateRoutine } from "../../../client/update/run-routine.ts";
-import { SYSEXIT } from "../../session/exit-status.ts";
+import { SYSEXIT, replaceExitStatusOf } from "../../session/exit-status.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
 import { READ_REASONS, type ClientErrorCode, formatReasonText } from "../../../client/report/reason-codes.ts";
-import { formatSuperseded } from "../../output/plain/messages.ts";
 import { printable, quoted, textOfPath } from "../../../client/report/text-formatting.ts";
 import type { ErrorDetails, Reporter } from "../../../client/report/reporter.ts";
 import type { ChangedTree } from "../../../mount/commit/changed-tree.ts";
@@ -23,6 +21,7 @@ import type { Draft } from "../../../mount/commit/draft.ts";
 import type { UploadLog } from "../../../mount/commit/upload-log.ts";
 import type { CommitError, CommitOptions, CommitServers, Replacement } from "./cluster-operations.ts";
 import type { VersionReader } from "../../../client/blocks/version-reader.ts";
+import { formatSuperseded } from "../../../client/report/notices/upload-messages.ts";
 
 const PATHS_MAX = 10; // Maximum number of conflicting paths to list.
 

@@ -9,12 +9,13 @@ import type {
 import { majorityOf } from "../../../../kernel/core/model/votes.ts";
 import { SYSEXIT } from "../../session/exit-status.ts";
 import { jsonObject, type NestedJsonFields } from "../../../client/report/json-schema.ts";
-import { unreachableAdvice } from "../../../client/connection/auth-failures.ts";
 import { voterRiskOf } from "../../../client/report/notices/voter-messages.ts";
 import { VOTERS_REASONS } from "../../../client/report/reason-codes.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
 import { alignColumns, joinNames } from "../../../client/report/format.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
+import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
+import type { ReadSettings } from "../../../client/settings.ts";
 
 /** `firstView` precedes any change, and includes every peer of the host. */
 export type VotersOutcome = VotersResult & { readonly firstView: VotersView | null };
@@ -58,7 +59,7 @@ const EXIT_BY_FAILURE: Readonly<Record<VotersFailure["code"], number>> = {
 };
 
 export function printVotersResult(
-  request: VotersRequest,
+  request: VotersRequest & Pick<ReadSettings, "access">,
   outcome: VotersOutcome,
   reporter: Reporter,
 ): number {
@@ -76,7 +77,7 @@ export function printVotersResult(
       : isChanged
         ? "the list has changed, but keep the former voters running"
         : "the list was not changed";
-  const message = `${printable(path)}: ${formatFailure(failure, request, view)}${action === "list" ? "" : `; ${effect}`}`;
+  const message = `${printable(path)}: ${formatFailure(failure, request, view, request.access.diagnostics)}${action === "list" ? "" : `; ${effect}`}`;
   return reporter.fail(failure.code, message, EXIT_BY_FAILURE[failure.code], { path });
 }
 
@@ -170,10 +171,11 @@ function formatFailure(
   { code, subject, servers = [] }: VotersFailure,
   { action, remove }: VotersRequest,
   view: VotersView | null,
+  diagnostics: ConnectionDiagnostics,
 ): string {
   const [meaning, remedy] = VOTERS_REASONS[code];
   const cause = subject === undefined ? meaning : `${printable(subject)}: ${meaning}`;
-  if (code === "unreachable") return `${cause}: ${unreachableAdvice(remedy)}`;
+  if (code === "unreachable") return `${cause}: ${diagnostics.unreachableAdvice(remedy)}`;
   if (code === "unknown_server" && action === "change" && view !== null) {
     if (subject !== undefined && remove.includes(subject))
       return `${printable(subject)} is not a voter, and may already have been removed; ${formatChoices(view.voters)}`;

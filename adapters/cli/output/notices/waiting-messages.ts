@@ -10,13 +10,14 @@ import {
   WAIT_CAUSES,
   type WaitCause,
 } from "../../../../kernel/boundary/upload-events.ts";
-import { clusterLabelOf } from "../../args/hosts.ts";
-import { formatUploadName } from "../plain/messages.ts";
 import {
   explainMissingServer,
   formatServerName,
 } from "../../../client/report/notices/server-descriptions.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
+import { clusterLabelOf } from "../../../client/input/hosts.ts";
+import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
+import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
 
 type WaitingReport = Extract<UploaderReport, { type: "waiting" }>;
 
@@ -40,12 +41,13 @@ const NAMES_MAX = 10;
 export function formatWaitingLines(
   report: WaitingReport,
   servers: readonly OutstandingServer[],
+  diagnostics: ConnectionDiagnostics,
 ): readonly string[] {
   const lines = WAIT_CAUSES.flatMap((cause) => {
     const group = servers.filter((server) => server.cause === cause);
     if (group.length <= DETAILED_SERVERS_MAX)
       return group.map(
-        (server) => `waiting for ${formatServerName(server)}: ${explainMissingServer(server)}`,
+        (server) => `waiting for ${formatServerName(server)}: ${explainMissingServer(server, diagnostics)}`,
       );
     const names = group.slice(0, NAMES_MAX).map(formatServerName).join(", ");
     const label = cause === "pending" ? "no receipt yet" : WAIT_CAUSE_LABELS[cause];

@@ -8,8 +8,6 @@ import { escapeForTerminal } from "../../../process/io/terminal-escaping.ts";
 import { createOutputState, applyReport, shouldPrintOnce } from "../../../client/report/upload-state.ts";
 import type { Output } from "../sync-writer.ts";
 import {
-  formatClockSkewWarning,
-  formatUploadName,
   formatUploadResult,
   formatHookFailure,
   formatInterruption,
@@ -20,14 +18,9 @@ import {
   formatSafeToDisconnect,
   formatScanResult,
   formatScanProgress,
-  formatSlowClockWarning,
-  formatSourceError,
-  formatSourceWarnings,
   formatUncheckedNote,
-  formatConnectionFailure,
 } from "./messages.ts";
 import { formatOutcomeLines } from "./outcome-lines.ts";
-import { authFailureAdvice } from "../../../client/connection/auth-failures.ts";
 import { type CommandError, isAuthenticationError, splitHostError } from "../terminal/command-summary.ts";
 import { formatRescanWarning } from "../../../client/report/notices/rescan-warning.ts";
 import { formatVoterWarning, UNKNOWN_OUTCOME_TEXT } from "../../../client/report/notices/voter-messages.ts";
@@ -38,12 +31,22 @@ import {
   formatWaitingLines,
 } from "../notices/waiting-messages.ts";
 import { describeTraffic } from "../notices/traffic-summary.ts";
+import {
+  formatClockSkewWarning,
+  formatUploadName,
+  formatSlowClockWarning,
+  formatSourceError,
+  formatSourceWarnings,
+  formatConnectionFailure,
+} from "../../../client/report/notices/upload-messages.ts";
+import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
 
 export type LineReporterOptions = {
   readonly version: string;
   readonly stdout: Output;
   readonly stderr: Output;
   readonly progressMs: number;
+  readonly diagnostics?: ConnectionDiagnostics;
   /** True if the purpose of the command is to upload. */
   readonly uploads?: boolean;
   /** Returns the time since the command started. */
@@ -57,8 +60,9 @@ export function createLineReporter({
   progressMs,
   uploads: isUploadCommand = false,
   elapsedMs,
+  diagnostics = new ConnectionDiagnostics(),
 }: LineReporterOptions): Reporter {
-  const state = createOutputState();
+  const state = createOutputState(diagnostics);
   const withoutRepeats = createOutageFilter();
   const errors: CommandError[] = [];
   let publicKeys: readonly string[] | null = null;
@@ -71,7 +75,7 @@ export function createLineReporter({
 
   /** Returns true if an error only follows from a failed authentication, which the outcome line will name. */
   function isConsequence({ reason, message }: CommandError): boolean {
-    const reference = authFailureAdvice();
+    const reference = diagnostics.authFailureAdvice();
     if (!isUploadCommand || publicKeys === null || state.uploads.size > 0 || reference === null) return false;
     const isKeyRefused = errors.some((each) => each.reason === "key_not_allowed");
     // `edit` and `put-file` report every read error as `remote`, with the code in the message.
@@ -108,7 +112,7 @@ export function createLineReporter({
           if (upload !== null) print(formatUploadProgress(upload));
           return;
         case "waiting":
-          for (const line of formatWaitingLines(report, withoutRepeats(report))) print(line);
+          for (const line of formatWaitingLines(report, withoutRepeats(report), diagnostics)) print(line);
           return;
         case "membership":
           return print(`note: ${formatMembershipChange(report)}`);
@@ -123,7 +127,8 @@ export function createLineReporter({
         case "unreachable":
           if (!shouldPrintOnce(state, `unreachable ${report.cluster} ${report.host}`)) return;
           // A failed authentication has its own error message.
-          if (authFailureAdvice(report.host) === null) print(formatConnectionFailure(report));
+          if (diagnostics.authFailureAdvice(report.host) === null)
+            print(formatConnectionFailure(report, diagnostics));
           return;
         case "slow_clock":
           if (shouldPrintOnce(state, "slow_clock")) print(formatSlowClockWarning(report));
@@ -189,6 +194,7 @@ export function createLineReporter({
         status,
         uploads,
         errors,
+        diagnostics,
         isInterrupted,
         isDeployment: isUploadCommand && publicKeys !== null,
       };

@@ -5,10 +5,8 @@
  * `Ciruela VERSION: read N private keys`, `Done ID. Indexed ...`, `Progress of`, `Upload to`,
  * `Upload error: network error:`, `fetched from` (the servers that have the image), `rejected by` and `N servers left`.
  */
-import { join } from "node:path";
 import { failedEvent } from "../../../../kernel/core/model/hook-report.ts";
 import type { UploaderReport, ServerName } from "../../../../kernel/boundary/upload-events.ts";
-import { clusterLabelOf } from "../../args/hosts.ts";
 import {
   holderCount,
   type OutputState,
@@ -16,12 +14,11 @@ import {
   serverCount,
   type UploadStatus,
 } from "../../../client/report/upload-state.ts";
+import { UPLOAD_OUTCOME_TEXTS, explainUploadReason } from "../../../client/report/reason-codes.ts";
 import {
-  UPLOAD_OUTCOME_TEXTS,
-  explainUploadReason,
-  explainSourceReason,
-} from "../../../client/report/reason-codes.ts";
-import { formatMissingServer, formatServerName } from "../../../client/report/notices/server-descriptions.ts";
+  formatServerName,
+  explainMissingServer,
+} from "../../../client/report/notices/server-descriptions.ts";
 import {
   formatBytes,
   formatClock,
@@ -30,7 +27,7 @@ import {
   printable,
   quoted,
 } from "../../../client/report/text-formatting.ts";
-import { unreachableAdvice } from "../../../client/connection/auth-failures.ts";
+import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
 
 const NAMES_MAX = 3;
 /**
@@ -39,21 +36,8 @@ const NAMES_MAX = 3;
  */
 export const UPLOAD_IN_PROGRESS = "already_uploading_different_version";
 
-/** The end of the error for a closed cluster when the user has no key. */
-export const NO_KEY_CAUSE =
-  "no private key was found: create one with `ssh-keygen -t ed25519`, or specify one with -i";
 export const NO_KEY_WARNING =
   "warning: no private key was found, so servers will reject the upload: create one with `ssh-keygen -t ed25519`, or specify one with -i";
-
-export function formatUploadName({
-  cluster,
-  path,
-}: {
-  readonly cluster: string;
-  readonly path: string;
-}): string {
-  return printable(`${clusterLabelOf(cluster)}:${path}`);
-}
 
 export function formatKeyLines(
   version: string,
@@ -76,29 +60,6 @@ export function formatScanResult(
   const { image, directories, files, links, bytes } = report;
   const counts = `${directories} dirs, ${files} files, ${links} symlinks`;
   return `Done ${image.slice(0, 8)}. Indexed ${counts} (${formatBytes(bytes)}) in ${formatElapsed(elapsedMs)}.`;
-}
-
-/** Returns warnings about source files that are skipped, or whose permissions will differ on the servers. */
-export function formatSourceWarnings(
-  report: Extract<UploaderReport, { type: "scanned" }>,
-): readonly string[] {
-  const { source, skipped, closed, closedCount, privileged = [] } = report;
-  const warning = (
-    what: string,
-    names: readonly string[],
-    count = names.length,
-    more = ", ...",
-  ): string[] => {
-    const list = names.slice(0, NAMES_MAX).map(quoted).join(", ") + (count > NAMES_MAX ? more : "");
-    return count === 0 ? [] : [`warning: ${quoted(source)}: ${what}: ${list}`];
-  };
-  const why = "because file modes are not copied";
-  const privateWarning = `private files will be readable by all users on the servers, ${why}`;
-  return [
-    ...warning("sockets, pipes and devices are not uploaded", skipped),
-    ...warning(privateWarning, closed, closedCount, `, ... (${closedCount} in total)`),
-    ...warning(`programs will lose their setuid or setgid bit on the servers, ${why}`, privileged),
-  ];
 }
 
 export function formatScanProgress({
@@ -181,43 +142,6 @@ export function formatUncheckedNote(upload: UploadStatus): string | null {
   return text === null ? null : `note: ${formatUploadName(upload)}: ${text}`;
 }
 
-/**
- * Warns that the newest signature is dated in the future. Servers accept signatures a few minutes ahead, so either
- * client's clock may be wrong.
- */
-export function formatSlowClockWarning(
-  { behindMs, isDoubted }: Extract<UploaderReport, { type: "slow_clock" }>,
-  now: number = Date.now(),
-): string {
-  const times = `this machine ${formatUtcTime(now)}, signature ${formatUtcTime(now + behindMs)}`;
-  const ahead = `the newest signature is at least ${formatClock(behindMs)} ahead of this machine's clock (${times})`;
-  if (isDoubted === true)
-    return `warning: ${ahead}, and was not made by a key that you trust: this upload is signed with the local time, so that version takes precedence; correct this clock if it is slow`;
-  return `warning: ${ahead}: either this clock is slow, or the previous client's clock was fast; synchronise the clocks`;
-}
-
-/**
- * Warns of clock skew between this machine and a server, and names the wrong clock if the other servers agree on the
- * time.
- */
-export function formatClockSkewWarning(report: Extract<UploaderReport, { type: "clocks" }>): string {
-  const { host: address, hostname, aheadMs, wall, wrong, agreeing } = report;
-  const name = formatServerName({ address, hostname });
-  const times = `its clock shows ${formatUtcTime(wall + aheadMs)}, this machine ${formatUtcTime(wall)}`;
-  const others = `${agreeing} other server${agreeing === 1 ? " agrees" : "s agree"} with`;
-  const remedy = {
-    server: `${others} this machine: correct the clock of ${name}`,
-    client: `${others} that server: correct the clock of this machine`,
-    none: "synchronise the clocks",
-  }[wrong ?? "none"];
-  return `warning: ${name}: ${times}; ${remedy}`;
-}
-
-/** Formats a time in UTC, truncated to whole seconds. */
-function formatUtcTime(ms: number): string {
-  return `${new Date(ms).toISOString().slice(0, 19).replace("T", " ")} UTC`;
-}
-
 const MISSING_SERVER_LINES_MAX = 10;
 
 /**
@@ -235,7 +159,12 @@ export function formatMissingServers(upload: UploadStatus): readonly string[] {
   });
   const more = missing.slice(MISSING_SERVER_LINES_MAX).map(formatServerName);
   return [
-    ...missing.slice(0, MISSING_SERVER_LINES_MAX).map(formatMissingServer),
+    ...missing
+      .slice(0, MISSING_SERVER_LINES_MAX)
+      .map(
+        (server) =>
+          `missing: ${formatServerName(server)}: ${explainMissingServer(server, upload.diagnostics)}`,
+      ),
     ...(more.length > 0
       ? [`missing: ${more.length} more servers, which --json lists: ${more.join(", ")}`]
       : []),
@@ -261,30 +190,6 @@ function holderNamesOf({ holders, received }: UploadStatus): readonly string[] {
 function outstandingNamesOf({ missing, waitingFor }: UploadStatus): readonly string[] {
   const outstanding = missing.filter(({ refusal }) => refusal === null);
   return missing.length === 0 ? waitingFor : outstanding.map(formatServerName);
-}
-
-export function formatConnectionFailure(report: Extract<UploaderReport, { type: "unreachable" }>): string {
-  const remedy = unreachableAdvice(
-    "check the host name and port, and that ciruela-server is running",
-    report.host,
-  );
-  return `${printable(clusterLabelOf(report.cluster))}: cannot connect to ${printable(report.host)}: ${printable(report.reason)}; ${remedy}`;
-}
-
-export function formatSourceError({
-  source,
-  code,
-  detail,
-}: Omit<Extract<UploaderReport, { type: "error" }>, "type">): string {
-  // If the source directory itself is missing, its path is probably mistyped, so give different advice than for a file
-  // that was removed during the scan.
-  if (code === "missing" && detail.startsWith("root:"))
-    return `${quoted(source)}: no such directory: check the path`;
-  if (code === "ignore_file") return `${quoted(source)}: ${printable(detail)}`;
-  if (code === "changed_while_uploaded")
-    return `${quoted(join(source, detail))} changed during the upload: try again when nothing is writing to the source`;
-  const explanation = explainSourceReason(code) ?? printable(code);
-  return `${quoted(source)}: ${explanation} (${printable(code)}: ${printable(detail)})`;
 }
 
 /**
@@ -432,14 +337,4 @@ function formatHosts(names: readonly string[], known: number): string {
 
 function formatNameList(names: readonly string[], more: string): string {
   return names.slice(0, NAMES_MAX).map(printable).join(", ") + (names.length > NAMES_MAX ? more : "");
-}
-
-/** Formats the note that our change was deployed and another client has since deployed on top of it. */
-export function formatDeployedThenReplaced(path: string, winner: string): string {
-  return `note: ${printable(path)}: the change was deployed, and another deployment has been made on top of it: the servers now have ${winner}`;
-}
-
-/** Formats the error for a change that lost the race against another client's change. */
-export function formatSuperseded(path: string, winner: string): string {
-  return `${printable(path)}: superseded: another change was deployed first, and the servers now have ${winner}`;
 }

@@ -6,12 +6,11 @@
  */
 import { pluralise } from "../../../plural.ts";
 import { EXIT } from "../../session/exit-status.ts";
-import { describeAuthFailure } from "../../../client/connection/auth-failures.ts";
 import { describeOutcome } from "../../../client/report/outcome/describe-outcome.ts";
 import { type CommandOutcome, hasConflictError, isAuthenticationError } from "../terminal/command-summary.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import type { UploadStatus } from "../../../client/report/upload-state.ts";
-import { formatUploadName } from "./messages.ts";
+import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
 
 /** Returns no lines if the command was interrupted, or if an error message has already stated the outcome. */
 export function formatOutcomeLines(
@@ -20,7 +19,8 @@ export function formatOutcomeLines(
   const { status, uploads, errors } = run;
   if (run.isInterrupted) return [];
   if (uploads.length === 0) {
-    const denial = run.isDeployment && errors.every(isAuthenticationError) ? describeAuthFailure() : null;
+    const denial =
+      run.isDeployment && errors.every(isAuthenticationError) ? run.diagnostics.describeAuthFailure() : null;
     return status === EXIT.ok || denial === null ? [] : [`error: nothing was deployed: ${denial}`];
   }
   const hasSeveralClusters = uploads.some(({ cluster }) => cluster !== uploads[0]?.cluster);

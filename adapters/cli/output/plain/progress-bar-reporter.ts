@@ -16,7 +16,7 @@ export type ProgressBarOptions = LineReporterOptions & {
 
 export function createProgressBarReporter(options: ProgressBarOptions): Reporter {
   const { stdout, stderr, screen } = options;
-  const state = createOutputState();
+  const state = createOutputState(options.diagnostics);
   const region = createLiveRegion(stderr);
   let scans = new Map<string, Extract<UploaderReport, { type: "scan" }>>();
 

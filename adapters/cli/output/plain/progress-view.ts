@@ -9,7 +9,7 @@ import {
   WAIT_CAUSES,
 } from "../../../../kernel/boundary/upload-events.ts";
 import { holderCount, type UploadStatus } from "../../../client/report/upload-state.ts";
-import { formatUploadName, percentComplete } from "./messages.ts";
+import { percentComplete } from "./messages.ts";
 import { formatServerName } from "../../../client/report/notices/server-descriptions.ts";
 import {
   formatBytes,
@@ -19,6 +19,7 @@ import {
   displayWidthOf,
 } from "../../../client/report/text-formatting.ts";
 import { WAIT_CAUSE_LABELS } from "../notices/waiting-messages.ts";
+import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
 
 export type Screen = { readonly columns: number; readonly rows: number; readonly color: boolean };
 

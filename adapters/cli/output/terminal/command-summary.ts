@@ -8,9 +8,8 @@ import { EXIT } from "../../session/exit-status.ts";
 import type { UploadStatus } from "../../../client/report/upload-state.ts";
 import type { ClientErrorCode } from "../../../client/report/reason-codes.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
-import { authFailureAdvice } from "../../../client/connection/auth-failures.ts";
-import { withProxyAdvice } from "../notices/proxy-advice.ts";
 import { capitalise, compareNames, groupBy, joinNames } from "../../../client/report/format.ts";
+import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
 import { summariseUpload, type UploadContext, type UploadSummary } from "./upload-summary.ts";
 
 export type CommandError = { readonly reason: string; readonly message: string };
@@ -25,6 +24,7 @@ export type CommandOutcome = {
   readonly hasScanned: boolean;
   readonly uploads: readonly UploadStatus[];
   readonly errors: readonly CommandError[];
+  readonly diagnostics: ConnectionDiagnostics;
   readonly connectionFailures: readonly ConnectionFailure[];
   readonly contextOf: (upload: UploadStatus) => UploadContext;
 };
@@ -43,7 +43,7 @@ const CONFLICT_ERRORS: readonly string[] = ["superseded", "arriving", "conflict"
 
 export function summariseCommand(run: CommandOutcome): readonly string[] {
   const { status, isInterrupted, contextOf } = run;
-  const errors = mergeErrors(run.errors);
+  const errors = mergeErrors(run);
   const hasConflict = hasConflictError(run.errors);
   const succeeded = run.uploads.filter(({ finished }) => finished?.ok === true);
   const unsuccessful = run.uploads.filter(({ finished }) => finished?.ok !== true);
@@ -117,13 +117,13 @@ function isAuthenticationFailure({ finished, accepted, denial }: UploadStatus): 
  * Merges identical authentication errors from several hosts into one message, and drops the errors that are only
  * consequences of them.
  */
-function mergeErrors(errors: readonly CommandError[]): readonly string[] {
+function mergeErrors({ errors, diagnostics }: CommandOutcome): readonly string[] {
   const refusals = errors.filter(isAuthenticationError).map(splitHostError);
   const merged = [...groupBy(refusals, ({ explanation }) => explanation)].map(
     ([explanation, group]) =>
       `${joinNames([...new Set(group.map(({ host }) => host))].toSorted())}: ${explanation}`,
   );
-  const reference = refusals.length === 0 ? null : authFailureAdvice();
+  const reference = refusals.length === 0 ? null : diagnostics.authFailureAdvice();
   const others = errors.filter(
     (error) => !isAuthenticationError(error) && (reference === null || !error.message.includes(reference)),
   );
@@ -134,15 +134,22 @@ function mergeErrors(errors: readonly CommandError[]): readonly string[] {
  * Describes the hosts that the client could not connect to, except those already in the server table or in an
  * authentication error.
  */
-function describeConnectionFailures({ uploads, connectionFailures }: CommandOutcome): readonly string[] {
+function describeConnectionFailures({
+  uploads,
+  connectionFailures,
+  diagnostics,
+}: CommandOutcome): readonly string[] {
   const listed = new Set<string | null>(
     uploads.flatMap(({ holders, missing }) => [...holders, ...missing].map(({ address }) => address)),
   );
   const failures = connectionFailures.filter(
-    ({ host }) => !listed.has(host) && authFailureAdvice(host) === null,
+    ({ host }) => !listed.has(host) && diagnostics.authFailureAdvice(host) === null,
   );
   const describe = ({ host, reason }: ConnectionFailure): string => {
-    const advice = withProxyAdvice("check the host name and port, and that ciruela-server is running", host);
+    const advice = diagnostics.withProxyAdvice(
+      "check the host name and port, and that ciruela-server is running",
+      host,
+    );
     return `(${printable(reason)}). ${capitalise(advice)}.`;
   };
   return [...groupBy(failures, describe)].map(([description, group]) => {

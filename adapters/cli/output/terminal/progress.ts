@@ -42,7 +42,7 @@ function describeWait(upload: UploadStatus, nowMs: number): readonly string[] {
   const isStuck = ({ refusal, cause, problems }: OutstandingServer): boolean =>
     refusal === null && (cause === "unreachable" || cause === "no_source" || problems.length > 0);
   const stuck = groupBy(upload.missing.filter(isStuck), (server) =>
-    describeMissingServer(server, names, nowMs),
+    describeMissingServer(server, names, nowMs, upload.diagnostics),
   );
   const isQueued = upload.accepted.length === 0 && [...upload.rejected.values()].includes(UPLOAD_IN_PROGRESS);
   return [

@@ -3,10 +3,10 @@ import { servedImageOf } from "../../../../kernel/client/survey/release-history.
 import type { ImageId } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
 import { formatBytes, shellQuote, shortId } from "../../../client/report/text-formatting.ts";
-import { describeDenial } from "../../../client/connection/auth-failures.ts";
 import { alignColumns, compareNames, groupBy } from "../../../client/report/format.ts";
 import { createServerNames } from "../../../client/report/server-names.ts";
 import type { SurveyedServer } from "../../../client/report/server-state.ts";
+import { describeDenial } from "../../../client/connection/diagnostics.ts";
 
 export type SyncPreview = {
   readonly source: string;

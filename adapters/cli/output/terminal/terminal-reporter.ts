@@ -27,14 +27,7 @@ import {
   isOutcomeUnknown,
   UNKNOWN_OUTCOME_TEXT,
 } from "../../../client/report/notices/voter-messages.ts";
-import {
-  formatClockSkewWarning,
-  NO_KEY_CAUSE,
-  NO_KEY_WARNING,
-  formatSlowClockWarning,
-  formatSourceError,
-  formatSourceWarnings,
-} from "../plain/messages.ts";
+import { NO_KEY_WARNING } from "../plain/messages.ts";
 import { formatBytes, printable, shellQuote, shortId } from "../../../client/report/text-formatting.ts";
 import { type Reporter, withFail } from "../../../client/report/reporter.ts";
 import { formatMembershipChange, formatServerShortfall } from "../notices/waiting-messages.ts";
@@ -43,6 +36,14 @@ import { describeStart, type ReleaseOperation } from "../../../client/report/ope
 import { drawProgress, type ScanProgress } from "./progress.ts";
 import { type CommandError, summariseCommand } from "./command-summary.ts";
 import { createServerNames } from "../../../client/report/server-names.ts";
+import {
+  formatClockSkewWarning,
+  NO_KEY_CAUSE,
+  formatSlowClockWarning,
+  formatSourceError,
+  formatSourceWarnings,
+} from "../../../client/report/notices/upload-messages.ts";
+import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
 import { SERVER_ROWS_MAX, type UploadContext } from "./upload-summary.ts";
 
 const HIGHLIGHTS: readonly (readonly [start: RegExp, color: number])[] = [
@@ -55,6 +56,7 @@ export type TerminalReporterOptions = {
   readonly stdout: Output;
   readonly stderr: Output;
   readonly progressMs: number;
+  readonly diagnostics?: ConnectionDiagnostics;
   readonly screen: () => Screen;
   /** False for `TERM=dumb` and `--print-progress`, in which case progress is printed as ordinary lines. */
   readonly canRedraw: boolean;
@@ -73,7 +75,7 @@ export type TerminalReporterOptions = {
 
 export function createTerminalReporter(options: TerminalReporterOptions): Reporter {
   const { screen, canRedraw, now } = options;
-  const state = createOutputState();
+  const state = createOutputState(options.diagnostics);
   const region = createLiveRegion(options.stderr);
   const [stdout, stderr] = [region.above(options.stdout), region.above(options.stderr)];
   const scans = new Map<string, ScanProgress>();
@@ -219,6 +221,7 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
       const uploads = [...state.uploads.values()];
       const hasScanned = state.sizes.size > 0;
       const summary = summariseCommand({
+        diagnostics: state.diagnostics,
         status,
         isInterrupted,
         isDeployment,

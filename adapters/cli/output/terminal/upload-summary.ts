@@ -7,7 +7,6 @@ import { pluralise } from "../../../plural.ts";
 import { holderCount, outstandingServersOf, type UploadStatus } from "../../../client/report/upload-state.ts";
 import { describeUncheckedServers } from "../plain/messages.ts";
 import { formatBytes, printable, shellQuote, shortId } from "../../../client/report/text-formatting.ts";
-import { authFailureAt } from "../../../client/connection/auth-failures.ts";
 import { formatMajorityNotice } from "../notices/waiting-messages.ts";
 import {
   describeFailureCauses,
@@ -165,9 +164,9 @@ function serverRows(upload: UploadStatus, context: UploadContext, names: ServerN
         isSuccess &&
         server.cause === "unreachable" &&
         describeUnusualOutage(server) === null &&
-        authFailureAt(server.address) === null;
+        upload.diagnostics.authFailureAt(server.address) === null;
       const state =
-        describeMissingServer(server, names, nowMs) +
+        describeMissingServer(server, names, nowMs, upload.diagnostics) +
         (willCatchUp ? "; it will catch up when it returns" : "");
       return { name: names.of(server), state };
     }),

@@ -31,6 +31,7 @@ import { fetchPage } from "../doctor/examine-cluster.ts";
 import { mapConcurrently } from "../doctor/server-probes.ts";
 import { identifySigner, type VersionSigner } from "../../../client/trust/identify-signer.ts";
 import { NO_TRUST } from "../../../client/trust/trusted-keys.ts";
+import { ClusterAccess } from "../../../client/connection/cluster-access.ts";
 
 /** Maximum number of versions whose signer is looked up, newest first, since each lookup costs one request. */
 const SIGNERS_MAX = 32;
@@ -42,9 +43,9 @@ const MODES_BY_EXPOSURE: readonly SecurityMode[] = ["open", "mixed", "closed"];
 
 export async function fetchClusterDetails(
   servers: readonly SurveyedServer[],
-  port: number,
+  access: ClusterAccess,
 ): Promise<ClusterDetails> {
-  const pages = createStatusClient(port);
+  const pages = createStatusClient(access);
   const direct = servers.filter(({ answered, relayedBy }) => answered && relayedBy === undefined);
   const [mode, signers, configured] = await Promise.all([
     fetchMode(direct, pages),
@@ -58,9 +59,9 @@ export async function fetchClusterDetails(
 export async function fetchVoterHealth(
   servers: readonly SurveyedServerAccess[],
   path: VPath | null,
-  port: number,
+  access: ClusterAccess,
 ): Promise<readonly VoterHealth[]> {
-  const pages = createStatusClient(port);
+  const pages = createStatusClient(access);
   const fetched = new Map<SurveyedServerAccess, Diagnostics | null>();
   const assessWith = async (queried: readonly SurveyedServerAccess[]): Promise<readonly VoterHealth[]> => {
     await mapConcurrently(queried, async (server) =>
@@ -111,9 +112,9 @@ async function fetchSigners(
 /** Returns the versions that are live on a server although the servers no longer accept their signatures. */
 export async function fetchRevokedVersions(
   servers: readonly SurveyedServer[],
-  port: number,
+  access: ClusterAccess,
 ): Promise<readonly (LiveVersion & { readonly signer: VersionSigner })[]> {
-  const versions = await fetchLiveVersions(servers, createStatusClient(port), REVOCATION_QUERIES_MAX);
+  const versions = await fetchLiveVersions(servers, createStatusClient(access), REVOCATION_QUERIES_MAX);
   const revoked = versions.filter(({ isRevoked }) => isRevoked);
   return Promise.all(
     revoked.map(async (each) => ({

@@ -6,6 +6,7 @@ import type {
 import type { ServerStatus } from "../../../../kernel/boundary/status/server-status.ts";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
+import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
 
 export type ExaminedServer = {
   /** The name under which the server is printed. It is unique in the cluster. */
@@ -42,6 +43,7 @@ export type ClusterFacts = {
   /** The entry points that did not resolve. */
   readonly unresolved: readonly string[];
   readonly isProxied: boolean;
+  readonly diagnostics: ConnectionDiagnostics;
   readonly servers: readonly ExaminedServer[];
   /** The servers that are up. */
   readonly up: readonly ExaminedServer[];

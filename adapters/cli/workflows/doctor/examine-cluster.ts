@@ -11,10 +11,10 @@ import type { Address, VPath } from "../../../../kernel/core/model/ids.ts";
 import { openTcpConnection } from "../../../net/proxy/tunnel.ts";
 import { errnoOf } from "../../../process/io/os-error.ts";
 import type { ReadOptions } from "../../args/options.ts";
-import { currentClusterAccess, withTunnelTime } from "../../../client/connection/cluster-access.ts";
 import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
 import { createStatusClient, type StatusClient } from "../../../client/connection/status-client.ts";
 import { surveyWithRetry } from "../../../client/read/read-image.ts";
+import type { Proxy } from "../../../net/proxy/proxy-url.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { findBlockedTcpLinks, findUnauthorisedPaths, mapConcurrently } from "./server-probes.ts";
 
@@ -24,19 +24,19 @@ const PAGE_TIMEOUT_MS = 10_000;
 /** @param probes false to skip the probes of ports, links and signatures, which a prediction does not need */
 export async function examineCluster(
   path: VPath | null,
-  options: Pick<ReadOptions, "entryPoints" | "port" | "deadlineMs">,
+  options: Pick<ReadOptions, "entryPoints" | "access" | "deadlineMs">,
   probes = true,
 ): Promise<ClusterFacts> {
-  const { entryPoints, port } = options;
-  const pages = createStatusClient(port, { pageMs: PAGE_TIMEOUT_MS });
+  const { entryPoints, access } = options;
+  const pages = createStatusClient(access, { pageMs: PAGE_TIMEOUT_MS });
   const [surveyed, resolved] = await Promise.all([
-    surveyWithRetry(path, { ...options, deadlineMs: withTunnelTime(options.deadlineMs) }),
+    surveyWithRetry(path, { ...options, deadlineMs: access.withTunnelTime(options.deadlineMs) }),
     Promise.all(entryPoints.map(pages.resolve)),
   ]);
   const entryPointOf = ({ addresses }: SurveyedServerAccess): string | undefined =>
     entryPoints.find((_, at) => resolved[at]?.some((address) => addresses.includes(address)));
   const examined = await mapConcurrently(surveyed, (each) =>
-    examineServer(each, entryPointOf(each), pages, probes),
+    examineServer(each, entryPointOf(each), pages, probes, access.proxy),
   );
   const servers = withDisplayNames(examined).toSorted((a, b) =>
     a.name.localeCompare(b.name, "en", { numeric: true }),
@@ -47,7 +47,8 @@ export async function examineCluster(
     path,
     entryPoints,
     unresolved: entryPoints.filter((_, at) => resolved[at]?.length === 0),
-    isProxied: (currentClusterAccess()?.proxy ?? null) !== null,
+    isProxied: access.proxy !== null,
+    diagnostics: access.diagnostics,
     servers,
     up,
     blockedLinks: await findBlockedTcpLinks(probed, pages.get),
@@ -62,6 +63,7 @@ async function examineServer(
   entryPoint: string | undefined,
   pages: StatusClient,
   probes: boolean,
+  proxy: Proxy | null,
 ): Promise<ExaminedServer> {
   const isReachable = survey.answered || survey.denial === "may_not_read";
   const get = async (page: string): Promise<JsonPage | null> =>
@@ -90,7 +92,8 @@ async function examineServer(
     mode: diagnostics?.mode ?? stringFieldOf(security, "mode"),
     fingerprint: diagnostics?.fingerprint ?? (typeof fingerprint === "string" ? fingerprint : null),
     aheadMs: survey.aheadMs ?? (diagnostics === null ? null : diagnostics.now - fetchedAt),
-    connectError: isUp || !probes || survey.denial !== null ? null : await tryConnection(survey.address),
+    connectError:
+      isUp || !probes || survey.denial !== null ? null : await tryConnection(survey.address, proxy),
   };
 }
 
@@ -128,9 +131,9 @@ function parseLegacySettings(page: JsonPage | null): readonly (readonly [string,
   });
 }
 
-async function tryConnection(address: Address): Promise<ExaminedServer["connectError"]> {
+async function tryConnection(address: Address, proxy: Proxy | null): Promise<ExaminedServer["connectError"]> {
   try {
-    (await openTcpConnection(address, currentClusterAccess()?.proxy ?? null)).destroy();
+    (await openTcpConnection(address, proxy)).destroy();
     return null;
   } catch (error) {
     const hasCode = error instanceof Error && "code" in error;

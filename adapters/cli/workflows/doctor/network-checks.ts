@@ -1,7 +1,6 @@
 /** The checks of `ciruela doctor` for name resolution, the TCP and UDP ports, and TLS. */
 import { splitAddress } from "../../../net/address.ts";
 import { pluralise } from "../../../plural.ts";
-import { withProxyAdvice } from "../../output/notices/proxy-advice.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import { PROJECT_FILE_NAME } from "../../../client/project/target.ts";
 import type { BrokenLink, ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
@@ -31,7 +30,7 @@ export function checkNames(cluster: ClusterFacts): CheckResult {
     failure(
       [{ name }],
       `${printable(name)} does not resolve on this machine`,
-      withProxyAdvice(
+      cluster.diagnostics.withProxyAdvice(
         `check its spelling, and its entry in DNS or /etc/hosts${strays.has(name) ? `; ${IF_RETIRED}` : ""}`,
         name,
       ),
@@ -54,7 +53,14 @@ export function checkNames(cluster: ClusterFacts): CheckResult {
   return { findings, summary: `all names resolve ${here}${up.length > 0 ? " and on the servers" : ""}` };
 }
 
-export function checkTcp({ servers, up, isProxied, path, blockedLinks }: ClusterFacts): CheckResult {
+export function checkTcp({
+  servers,
+  up,
+  isProxied,
+  path,
+  blockedLinks,
+  diagnostics,
+}: ClusterFacts): CheckResult {
   if (servers.length === 0) return skipped("no address to connect to");
   const down = servers.filter(({ isUp, survey }) => !isUp && survey.denial === null);
   const causes = down.map((server) => {
@@ -71,7 +77,8 @@ export function checkTcp({ servers, up, isProxied, path, blockedLinks }: Cluster
     const affected = members.map(({ server }) => server);
     const remedy = members[0]?.remedy ?? "";
     // If no server responded, this machine may need the proxy that its environment names.
-    const advice = down.length === servers.length && !isProxied ? withProxyAdvice(remedy) : remedy;
+    const advice =
+      down.length === servers.length && !isProxied ? diagnostics.withProxyAdvice(remedy) : remedy;
     return failure(affected, `${namesOf(affected)}: ${cause}`, advice);
   });
   findings.push(...blameServers(blockedLinks, "TCP"));

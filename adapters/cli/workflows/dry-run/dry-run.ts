@@ -23,21 +23,12 @@ import { EXIT } from "../../session/exit-status.ts";
 import { scanDirectoryIndex } from "../../../client/local/local-index.ts";
 import { excludingStorage, type ExclusionOptions } from "../../../client/local/source-exclusions.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
-import { formatReadError, readSourceOf, readImage } from "../../../client/read/read-image.ts";
-import {
-  changesBetween,
-  changeTotalsOf,
-  type EntryChange,
-  entryChangeToJson,
-  formatChangeTotals,
-  formatEntryChange,
-} from "../../../client/read/version-diff.ts";
+import { readSourceOf, readImage } from "../../../client/read/read-image.ts";
+import { changesBetween, changeTotalsOf, type EntryChange } from "../../../client/read/version-diff.ts";
 import { NO_TRUST } from "../../../client/trust/trusted-keys.ts";
 import { formatServerName } from "../../../client/report/notices/server-descriptions.ts";
-import { formatUploadName } from "../../output/plain/messages.ts";
 import { renderSyncPreview } from "../../output/terminal/sync-preview.ts";
 import { formatBytes, quoted } from "../../../client/report/text-formatting.ts";
-import { unreachableAdvice, describeDenial } from "../../../client/connection/auth-failures.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
 import {
   type ExecutableOptions,
@@ -45,6 +36,10 @@ import {
   planUploadExecutables,
 } from "../../../client/upload/plan-executables.ts";
 import { examineCluster } from "../doctor/examine-cluster.ts";
+import { formatReadError } from "../../../client/read/read-errors.ts";
+import { entryChangeToJson, formatChangeTotals, formatEntryChange } from "../../output/entry-changes.ts";
+import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
+import { describeDenial } from "../../../client/connection/diagnostics.ts";
 import { predictFailure } from "./predict-failure.ts";
 
 const READ_TIMEOUT_MS = 30_000;
@@ -80,7 +75,7 @@ export async function previewSync(command: SyncCommand, reporter: Reporter): Pro
     for (const cluster of command.clusters) {
       if (await previewUpload(command, job, cluster, sourceIndex, userKeys, reporter)) continue;
       const uploadName = formatUploadName({ cluster: cluster.name, path: job.path });
-      const advice = unreachableAdvice("check the host and port");
+      const advice = command.access.diagnostics.unreachableAdvice("check the host and port");
       status = reporter.fail("unreachable", `${uploadName}: no server responded: ${advice}`, EXIT.upload);
     }
   }
@@ -134,7 +129,7 @@ async function previewUpload(
   const isKnown = currentRead.ok || currentRead.code === "nothing_there";
   if (hasResponded && !isKnown)
     reporter.note(
-      `warning: cannot list the files that would change: ${formatReadError(uploadName, currentRead)}`,
+      `warning: cannot list the files that would change: ${formatReadError(uploadName, currentRead, command.access.diagnostics)}`,
     );
   const obstacle = isKnown ? findObstacle(job, index, old) : null;
   const code = mode === "append" ? "already_exists" : "replace_doesnt_match_index";

@@ -13,9 +13,9 @@ import { settledAtMs } from "../../../../kernel/storage/source/stat-fingerprints
 import { byteString, compareBytes } from "../../../../kernel/core/base/text.ts";
 import { LOCAL_FILE_SYSTEM_TYPES } from "../../../disk/linux/file-system-types.ts";
 import { closeQuietly, errnoOf } from "../../../process/io/os-error.ts";
-import { formatSourceError } from "../../output/plain/messages.ts";
 import { textOfPath } from "../../../client/report/text-formatting.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
+import { formatSourceError } from "../../../client/report/notices/upload-messages.ts";
 
 export type LocalEntry = {
   readonly file: Buffer;

@@ -9,8 +9,8 @@ import {
 } from "../../../../kernel/core/base/text.ts";
 import { nonTextProblem } from "../../../config/text-file.ts";
 import { quoted, textOfPath } from "../../../client/report/text-formatting.ts";
-import { parseImageFilePath } from "../../args/path-arguments.ts";
 import { findPathSeparator } from "../../args/windows-paths.ts";
+import { parseImageFilePath } from "../../../client/input/paths.ts";
 
 /** One change, as the user specified it. */
 export type PatchChange = (

@@ -12,7 +12,7 @@ import { type JsonFields, jsonObject, type NestedJsonFields } from "../json-sche
 import type { WARNING_REASONS } from "../reason-codes.ts";
 import type { Reporter } from "../reporter.ts";
 import { printable } from "../text-formatting.ts";
-import { describeDenial, authFailureAt } from "../../connection/auth-failures.ts";
+import { describeDenial, ConnectionDiagnostics } from "../../connection/diagnostics.ts";
 
 /** Maximum number of problems printed for each server. The server's `/status/` endpoint lists them all. */
 const PROBLEMS_MAX = 3;
@@ -24,15 +24,10 @@ export function formatServerName({ address, hostname }: Pick<ServerName, "addres
   return address === null ? printable(hostname) : `${printable(hostname)} (${address})`;
 }
 
-/** Formats a line that explains, as far as the client knows, why a server is missing an image and what to do. */
-export function formatMissingServer(server: OutstandingServer): string {
-  return `missing: ${formatServerName(server)}: ${explainMissingServer(server)}`;
-}
-
-/** Explains why a server is missing the image, without naming the server. */
-export function explainMissingServer(server: OutstandingServer): string {
+/** Explains, as far as the client knows, why a server is missing an image and what to do. */
+export function explainMissingServer(server: OutstandingServer, diagnostics: ConnectionDiagnostics): string {
   const { refusal, problems, share, cause } = server;
-  const denial = authFailureAt(server.address);
+  const denial = diagnostics.authFailureAt(server.address);
   const silence =
     describeConnectivity(server) ??
     (cause === "unreachable" ? formatConnectivityError("unreachable", server.address) : "");

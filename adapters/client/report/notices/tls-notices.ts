@@ -2,11 +2,11 @@
  * Formats messages about TLS clusters: the first connection to a cluster, untrusted servers, and rejected user keys.
  */
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
-import { NO_KEY_CAUSE } from "../../../cli/output/plain/messages.ts";
 import { printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
 import type { TrustNotice } from "../../../net/tls/client-dialler.ts";
 import type { COMMAND_REASONS, WARNING_REASONS } from "../reason-codes.ts";
 import { printable, quoted } from "../text-formatting.ts";
+import { NO_KEY_CAUSE } from "./upload-messages.ts";
 
 export type TlsNoticeReason =
   | (keyof typeof WARNING_REASONS & ("new_cluster" | "outdated_fingerprint"))

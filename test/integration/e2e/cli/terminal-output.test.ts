@@ -16,6 +16,7 @@ import { collectOutput, type Environment, until } from "../../../support/rig/chi
 import { writeFileTree, ClusterRig } from "../../../support/rig/cluster-rig.ts";
 import { finalScreen } from "../../../support/rig/terminal-emulator.ts";
 import { machineOf } from "../../../support/rig/server-config.ts";
+import { ClusterAccess } from "../../../../adapters/client/connection/cluster-access.ts";
 
 const SERVERS = [1, 2, 3] as const;
 const PATH = "/site/current";
@@ -173,10 +174,15 @@ test(
     };
     await until(
       "n2 is named",
-      async () => (await lookUpHostnames({ holders: [server], missing: [] }, rig.port))[0]?.hostname === "n2",
+      async () =>
+        (await lookUpHostnames({ holders: [server], missing: [] }, new ClusterAccess(rig.port)))[0]
+          ?.hostname === "n2",
     );
     expect(
-      await lookUpHostnames({ holders: [{ ...server, machine: machineOf(3) }], missing: [] }, rig.port),
+      await lookUpHostnames(
+        { holders: [{ ...server, machine: machineOf(3) }], missing: [] },
+        new ClusterAccess(rig.port),
+      ),
     ).toEqual([]);
   },
   TIMEOUT_MS,

@@ -44,6 +44,7 @@ import { withSignatureTimes } from "../../../unit/adapters/client/blocks/in-memo
 import { build } from "../../../support/ensure-built.ts";
 import { until } from "../../../support/rig/child-processes.ts";
 import { ClusterRig } from "../../../support/rig/cluster-rig.ts";
+import { ClusterAccess } from "../../../../adapters/client/connection/cluster-access.ts";
 
 const SERVERS = [1, 2, 3];
 const PATH = "/site/current" as VPath;
@@ -91,7 +92,7 @@ async function waitForTreeOnAllServers(wanted: string): Promise<void> {
 }
 
 const firstServer = () => ({
-  port: rig.port,
+  access: new ClusterAccess(rig.port),
   features: FEATURES,
   entryPoints: [`${rig.addressOf(1)}:${rig.port}`],
   deadlineMs: 30_000,
@@ -213,7 +214,7 @@ async function commitDraft(
   });
   const host = `${rig.addressOf(2)}:${rig.port}`;
   const options = {
-    port: rig.port,
+    access: new ClusterAccess(rig.port),
     diskThreads: 1,
     cache: false,
     features: FEATURES,

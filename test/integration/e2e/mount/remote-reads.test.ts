@@ -16,6 +16,7 @@ import type { ByteString } from "../../../../kernel/core/base/text.ts";
 import { build } from "../../../support/ensure-built.ts";
 import { until } from "../../../support/rig/child-processes.ts";
 import { writeFileTree, ClusterRig } from "../../../support/rig/cluster-rig.ts";
+import { ClusterAccess } from "../../../../adapters/client/connection/cluster-access.ts";
 
 const PATH = "/site/current" as VPath;
 const LARGE = randomBytes(3_000_000).toString("latin1");
@@ -47,7 +48,7 @@ async function open(
   known: VersionReader | null = null,
 ): Promise<VersionReader> {
   const from = {
-    port: rig.port,
+    access: new ClusterAccess(rig.port),
     features: FEATURES,
     entryPoints: [rig.addressOf(1)],
     deadlineMs: 30_000,

@@ -24,6 +24,7 @@ import { digestTree } from "../../../../adapters/demo/tree-digest.ts";
 import { build } from "../../../support/ensure-built.ts";
 import { until } from "../../../support/rig/child-processes.ts";
 import { ClusterRig } from "../../../support/rig/cluster-rig.ts";
+import { ClusterAccess } from "../../../../adapters/client/connection/cluster-access.ts";
 
 const SERVERS = [1, 2, 3];
 let rig: ClusterRig;
@@ -113,7 +114,7 @@ parentPort.postMessage({ whole, mixed, missing });
 `;
 
 const UPLOAD_OPTIONS = {
-  port: 1,
+  access: new ClusterAccess(1),
   diskThreads: 1,
   cache: false,
   features: [],

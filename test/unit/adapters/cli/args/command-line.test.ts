@@ -6,9 +6,9 @@ import { formatHostArguments } from "../../../../../adapters/cli/args/hosts.ts";
 import { parseChangesFile } from "../../../../../adapters/cli/workflows/patch/patch-changes.ts";
 import type { ByteString } from "../../../../../kernel/core/base/text.ts";
 import { explainUploadReason } from "../../../../../adapters/client/report/reason-codes.ts";
-import { parseDestination, parseImagePath } from "../../../../../adapters/cli/args/upload-argument.ts";
 import { parseVPath } from "../../../../../kernel/core/model/ids.ts";
 import { checkImageName } from "../../../../../kernel/reconciliation/image-name.ts";
+import { parseDestination, parseImagePath } from "../../../../../adapters/client/input/paths.ts";
 
 const describeClient = await loadAllCommands();
 

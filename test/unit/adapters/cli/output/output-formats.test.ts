@@ -3,10 +3,11 @@ import { expect, test } from "vitest";
 import { createProgressBarReporter } from "../../../../../adapters/cli/output/plain/progress-bar-reporter.ts";
 import { createJsonReporter } from "../../../../../adapters/cli/output/json-reporter.ts";
 import { createLineReporter } from "../../../../../adapters/cli/output/plain/line-reporter.ts";
-import { formatReadError } from "../../../../../adapters/client/read/read-image.ts";
 import type { Reporter } from "../../../../../adapters/client/report/reporter.ts";
 import type { Address } from "../../../../../kernel/core/model/ids.ts";
 import type { UploaderReport } from "../../../../../kernel/boundary/upload-events.ts";
+import { formatReadError } from "../../../../../adapters/client/read/read-errors.ts";
+import { ConnectionDiagnostics } from "../../../../../adapters/client/connection/diagnostics.ts";
 import {
   ABORTED,
   ACCEPTED,
@@ -298,12 +299,19 @@ test("escapes newlines and control characters in text from a server", () => {
 
 test("formatReadError truncates a very long error detail sent by a server", () => {
   const detail = "x".repeat(100_000);
-  expect(formatReadError("/site/x", { ok: false, code: "unreachable", detail }).length).toBeLessThan(1_200);
+  expect(
+    formatReadError("/site/x", { ok: false, code: "unreachable", detail }, new ConnectionDiagnostics())
+      .length,
+  ).toBeLessThan(1_200);
 });
 
 test("names the mount point as the cause when a server refuses a read with other_device", () => {
   const message = (refusal: string): string =>
-    formatReadError("/site/x", { ok: false, code: "incomplete", detail: `10.0.0.3:24783: ${refusal}` });
+    formatReadError(
+      "/site/x",
+      { ok: false, code: "incomplete", detail: `10.0.0.3:24783: ${refusal}` },
+      new ConnectionDiagnostics(),
+    );
   expect(message("other_device")).toMatch(
     /^\/site\/x: incomplete: a mount .*move the mount point outside.*10\.0\.0\.3/,
   );

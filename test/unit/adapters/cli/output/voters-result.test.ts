@@ -18,6 +18,7 @@ import type {
   VotersView,
 } from "../../../../../kernel/client/voters/voters-client.ts";
 import type { VPath } from "../../../../../kernel/core/model/ids.ts";
+import { ClusterAccess } from "../../../../../adapters/client/connection/cluster-access.ts";
 
 const server = (name: string, state = "ready"): PolledServer =>
   ({ machine: name, name, hostname: null, address: null, state }) as PolledServer;
@@ -39,7 +40,14 @@ function outputOf(
   view: VotersView,
   more: Partial<VotersOutcome> = {},
 ): string {
-  const request = { path: "/site" as VPath, action: "change" as const, add: [], remove: [], ...config };
+  const request = {
+    path: "/site" as VPath,
+    action: "change" as const,
+    add: [],
+    remove: [],
+    access: new ClusterAccess(1),
+    ...config,
+  };
   const outcome = { view, firstView: view, failure: null, isChanged: true, ...more };
   return capture((reporter) => printVotersResult(request, outcome, reporter));
 }

@@ -19,6 +19,7 @@ import { parseRelayRequest, printRelayResponse } from "../../../../../kernel/bou
 import { parseServerStatus } from "../../../../../kernel/boundary/status/server-status.ts";
 import type { VPath } from "../../../../../kernel/core/model/ids.ts";
 import type { PublicKey } from "../../../../../kernel/signatures/public-key.ts";
+import { ConnectionDiagnostics } from "../../../../../adapters/client/connection/diagnostics.ts";
 
 const [OWN, OTHER] = ["a".repeat(64), "b".repeat(64)] as const;
 const addressOf = (n: number): string => `10.0.0.${n}:24783`;
@@ -77,6 +78,7 @@ function findingsOf(
     entryPoints: [],
     unresolved: [],
     isProxied: false,
+    diagnostics: new ConnectionDiagnostics(),
     servers: up,
     up,
     blockedLinks: [],

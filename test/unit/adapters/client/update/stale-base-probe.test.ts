@@ -10,6 +10,7 @@ import { statusPerformers } from "../../../../../adapters/client/update/cluster-
 import { runUpdateRoutine } from "../../../../../adapters/client/update/run-routine.ts";
 import { findServerWithNewerVersion } from "../../../../../kernel/client/update/stale-base-probe.ts";
 import type { Address, ImageId, VPath } from "../../../../../kernel/core/model/ids.ts";
+import { ClusterAccess } from "../../../../../adapters/client/connection/cluster-access.ts";
 
 const PATH = "/site/current" as VPath;
 const SLOW_MS = 600;
@@ -26,7 +27,10 @@ test("finds a newer version on another server when all responses are slow", asyn
   const ahead = await startPageServer({ paths: { [PATH]: version } }, SLOW_MS);
   const behind = await startPageServer({ other: { addr: ahead } }, SLOW_MS);
   const base = { image: "a".repeat(64) as ImageId, timestamp: Date.parse("2026-01-01T00:00:00Z") };
-  expect(await runUpdateRoutine(findServerWithNewerVersion(PATH, base, behind), statusPerformers(1))).toBe(
-    ahead,
-  );
+  expect(
+    await runUpdateRoutine(
+      findServerWithNewerVersion(PATH, base, behind),
+      statusPerformers(new ClusterAccess(1)),
+    ),
+  ).toBe(ahead);
 });

@@ -46,6 +46,7 @@ import {
 } from "../../../../../kernel/core/index/accessors.ts";
 import { type ByteString, toHex } from "../../../../../kernel/core/base/text.ts";
 import { FEATURES } from "../../../../../kernel/core/features/feature.ts";
+import { ClusterAccess } from "../../../../../adapters/client/connection/cluster-access.ts";
 
 /** File contents by name. All files are in the root directory and have the same length. */
 export type FileContents = ReadonlyMap<string, string>;
@@ -504,7 +505,7 @@ function storageOf(storage: Parameters<typeof createCommitCluster>[1]["storage"]
 }
 
 const OPTIONS: CommitOptions = {
-  port: 1,
+  access: new ClusterAccess(1),
   diskThreads: 1,
   cache: false,
   features: FEATURES,

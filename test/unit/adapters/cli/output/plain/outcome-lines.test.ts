@@ -1,9 +1,5 @@
 /** Tests that plain output prints each cause once, and ends with the outcome and its true cause. */
 import { expect, test } from "vitest";
-import {
-  authFailureAdvice,
-  recordAuthFailure,
-} from "../../../../../../adapters/client/connection/auth-failures.ts";
 import { formatTlsNotice } from "../../../../../../adapters/client/report/notices/tls-notices.ts";
 import { createLineReporter } from "../../../../../../adapters/cli/output/plain/line-reporter.ts";
 import type { Reporter } from "../../../../../../adapters/client/report/reporter.ts";
@@ -18,6 +14,7 @@ import {
   rejected,
   UNREACHABLE,
 } from "../report-fixtures.ts";
+import { ConnectionDiagnostics } from "../../../../../../adapters/client/connection/diagnostics.ts";
 
 type FinishedReport = Extract<UploaderReport, { type: "finished" }>;
 
@@ -37,10 +34,12 @@ function ended(why: FinishedReport["why"], overrides: Partial<FinishedReport> = 
 function stderrOf(
   status: number,
   reports: readonly UploaderReport[],
-  act: (reporter: Reporter) => void = () => {},
+  act: (reporter: Reporter, diagnostics: ConnectionDiagnostics) => void = () => {},
 ): readonly string[] {
   const [stdout, stderr] = [captureOutput(), captureOutput()];
+  const diagnostics = new ConnectionDiagnostics();
   const reporter = createLineReporter({
+    diagnostics,
     version: "1",
     progressMs: 1,
     uploads: true,
@@ -49,7 +48,7 @@ function stderrOf(
     stderr,
   });
   reporter.keys(["ssh-ed25519 AAAA"], []);
-  act(reporter);
+  act(reporter, diagnostics);
   for (const report of reports) reporter.report(report);
   reporter.result(status, 1);
   return stderr.text.split("\n").slice(2, -1);
@@ -147,10 +146,10 @@ test("adds no outcome line after the error about a conflict, or after a signal",
 
 test("prints a closed cluster's rejection of the key once, and does not call it an outage", () => {
   const hosts = ["10.9.0.1:24783", "10.9.0.2:24783"];
-  const refuse = (reporter: Reporter): void => {
+  const refuse = (reporter: Reporter, diagnostics: ConnectionDiagnostics): void => {
     for (const host of hosts) {
       const notice = { kind: "key_not_allowed", host, keys: [] } as const;
-      recordAuthFailure(host, notice);
+      diagnostics.recordNotice(host, notice);
       reporter.error(notice.kind, formatTlsNotice(notice, null).message);
     }
   };
@@ -162,13 +161,16 @@ test("prints a closed cluster's rejection of the key once, and does not call it 
   ]);
   // `patch` and `rollback` fail before they start an upload.
   const failEarly = (reason: "unreachable" | "remote" | "no_such_entry", message: string) =>
-    stderrOf(3, [], (reporter) => {
-      refuse(reporter);
+    stderrOf(3, [], (reporter, diagnostics) => {
+      refuse(reporter, diagnostics);
       reporter.error(reason, message);
     }).slice(1);
-  expect(failEarly("unreachable", `no server responded: ${authFailureAdvice()}`)).toEqual([
-    "error: nothing was deployed: a server is running, but accepts none of your keys",
-  ]);
+  expect(
+    failEarly(
+      "unreachable",
+      "no server responded: a server is running, but accepts none of your keys: see the earlier error",
+    ),
+  ).toEqual(["error: nothing was deployed: a server is running, but accepts none of your keys"]);
   expect(failEarly("remote", '/site/a "/f": may_not_read: the cluster is closed')).toEqual([
     "error: nothing was deployed: a server is running, but accepts none of your keys",
   ]);

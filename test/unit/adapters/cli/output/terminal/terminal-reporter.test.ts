@@ -19,10 +19,8 @@ import {
   type TerminalReporterOptions,
 } from "../../../../../../adapters/cli/output/terminal/terminal-reporter.ts";
 import { shortId, displayWidthOf } from "../../../../../../adapters/client/report/text-formatting.ts";
-import { recordAuthFailure } from "../../../../../../adapters/client/connection/auth-failures.ts";
 import { formatTlsNotice } from "../../../../../../adapters/client/report/notices/tls-notices.ts";
 import { assignCanaryGroups, describeReducedSteps } from "../../../../../../adapters/client/upload/canary.ts";
-import { parseCanarySteps } from "../../../../../../adapters/client/input/canary-steps.ts";
 import type { Reporter } from "../../../../../../adapters/client/report/reporter.ts";
 import type { ListedVersion, ServerHolding } from "../../../../../../kernel/client/survey/survey.ts";
 import { EMPTY_HOOK_REPORT } from "../../../../../../kernel/core/model/hook-report.ts";
@@ -34,6 +32,8 @@ import type {
 } from "../../../../../../kernel/boundary/upload-events.ts";
 import { finalScreen } from "../../../../../support/rig/terminal-emulator.ts";
 import { finished, IMAGE, captureOutput, progress, SCANNED, REPORT_SUBJECT } from "../report-fixtures.ts";
+import { parseCanarySteps } from "../../../../../../adapters/cli/args/options.ts";
+import { ConnectionDiagnostics } from "../../../../../../adapters/client/connection/diagnostics.ts";
 
 type FinishedReport = Extract<UploaderReport, { type: "finished" }>;
 
@@ -463,14 +463,19 @@ test("explains how unreachable servers affect the canary steps", () => {
 test("reports a missing key once on a closed cluster, and that nothing was deployed", async () => {
   const host = "10.0.0.99:24783" as Address;
   const notice = { kind: "key_not_allowed", host, keys: [] } as const;
-  recordAuthFailure(host, notice);
+  const diagnostics = new ConnectionDiagnostics();
+  diagnostics.recordNotice(host, notice);
   const { message } = formatTlsNotice(notice, null);
   const deploy = (reports: readonly UploaderReport[]): Promise<string> =>
-    screenAfter(3, (reporter) => {
-      reporter.keys([], []);
-      reporter.error("key_not_allowed", message);
-      for (const report of reports) reporter.report(report);
-    });
+    screenAfter(
+      3,
+      (reporter) => {
+        reporter.keys([], []);
+        reporter.error("key_not_allowed", message);
+        for (const report of reports) reporter.report(report);
+      },
+      { diagnostics },
+    );
   const { cluster } = REPORT_SUBJECT;
   expect(
     await deploy([

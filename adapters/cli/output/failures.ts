@@ -1,0 +1,59 @@
+/** Reports the errors of the client's operations, and chooses their exit statuses. */
+import type { ErrorResult } from "../../../kernel/core/base/result.ts";
+import type { FailedRead } from "../../../kernel/client/update/read-base.ts";
+import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { DEFAULT_STATUSES, SYSEXIT, EXIT_BY_READ_ERROR, planExitStatusOf } from "../session/exit-status.ts";
+import type { ClientErrorCode } from "../../client/report/reason-codes.ts";
+import type { HistoryErrorCode } from "../../client/read/version-history.ts";
+import type { ReadSettings } from "../../client/settings.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
+import { formatReadError } from "../../client/read/read-errors.ts";
+
+const EXIT_BY_HISTORY_ERROR: Readonly<Record<HistoryErrorCode | ReadErrorCode, number>> = {
+  ...EXIT_BY_READ_ERROR,
+  no_history: SYSEXIT.noInput,
+  servers_silent: SYSEXIT.again,
+  no_such_version: SYSEXIT.noInput,
+  ambiguous: SYSEXIT.usage,
+};
+
+/** Reports why an image could not be read. */
+export function failRead(
+  { access }: Pick<ReadSettings, "access">,
+  reporter: Reporter,
+  where: string,
+  result: FailedRead,
+): number {
+  return reporter.fail(
+    result.code,
+    formatReadError(where, result, access.diagnostics),
+    EXIT_BY_READ_ERROR[result.code],
+  );
+}
+
+export function failVersionLookup(
+  reporter: Reporter,
+  { code, detail }: ErrorResult<HistoryErrorCode | ReadErrorCode>,
+): number {
+  return reporter.fail(code, detail, EXIT_BY_HISTORY_ERROR[code]);
+}
+
+/** Reports why `ciruela rollback` or `ciruela release` sent nothing. */
+export function failRelease(
+  reporter: Reporter,
+  path: VPath,
+  { code, detail }: ErrorResult<ClientErrorCode>,
+): number {
+  return reporter.fail(code, detail, planExitStatusOf(code), { path });
+}
+
+/** Exit status descriptions for `ciruela history` and `ciruela diff`. */
+export const VERSION_STATUSES = {
+  ...DEFAULT_STATUSES,
+  [SYSEXIT.ok]: "the versions were read",
+  [SYSEXIT.data]: "a server sent invalid data, or a version is not signed by a key in `--trusted-keys`",
+  [SYSEXIT.noInput]: "no server has the requested version",
+  [SYSEXIT.again]:
+    "the deadline passed, servers that may have the version are unreachable, or a version was deleted while it was being read; try again",
+};

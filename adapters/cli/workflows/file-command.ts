@@ -1,0 +1,37 @@
+/** The parts that `ciruela edit` and `ciruela put-file` share: their arguments and exit statuses. */
+import { errorResult } from "../../../kernel/core/base/result.ts";
+import { combineResults, parseFileOption } from "../args/path-arguments.ts";
+import { parseRequiredClusters } from "../args/hosts.ts";
+import { parseDestination } from "../../client/input/paths.ts";
+import { EXIT, EXIT_BY_ERROR, uploadExitStatusOf } from "../session/exit-status.ts";
+import { changeFile } from "../../client/update/change-file.ts";
+
+export function parseFileCommand(
+  { dir, file, multiple }: { readonly dir: string; readonly file: string; readonly multiple: boolean },
+  hosts: readonly string[],
+) {
+  const path = parseDestination(dir);
+  return combineResults({
+    path: path.ok
+      ? path
+      : errorResult("destination", `--dir: ${path.detail}; for example: --dir ${path.code}`),
+    file: parseFileOption(file, "is not the path of a file in the directory"),
+    clusters: parseRequiredClusters(hosts, multiple),
+  });
+}
+
+export async function runFileCommand(...args: Parameters<typeof changeFile>): Promise<number> {
+  const [, reporter] = args;
+  const result = await changeFile(...args);
+  if (result.kind === "uploaded") return uploadExitStatusOf(result.ended);
+  if (result.kind === "unchanged") {
+    reporter.note(result.message);
+    return EXIT.ok;
+  }
+  const { code, message } = result;
+  return reporter.fail(
+    code,
+    message,
+    code === "source" || code === "keys" ? EXIT_BY_ERROR[code] : EXIT.upload,
+  );
+}

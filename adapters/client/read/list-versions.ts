@@ -1,0 +1,95 @@
+/** Lists the versions of a path, with what changed in each and how many servers have it. */
+import { findPredecessor, RELEASE_END_OFFSET_MS } from "../../../kernel/client/survey/release-history.ts";
+import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
+import { type Result, okResult } from "../../../kernel/core/base/result.ts";
+import type { ReadSettings } from "../settings.ts";
+import type { Reporter } from "../report/reporter.ts";
+import type { TrustPolicy } from "../trust/trusted-keys.ts";
+import { jsonObject } from "../report/json-schema.ts";
+import {
+  type HistoryVersion,
+  type SignatureInfo,
+  type VersionHistory,
+  type HistoryErrorCode,
+  explainUntrustedVersion,
+  fetchVersionHistory,
+  filterTrustedVersions,
+  readVersionIndex,
+} from "./version-history.ts";
+import { type ChangeTotals, changeTotalsOf, changesBetween } from "./version-diff.ts";
+
+export type VersionEntry = HistoryVersion & {
+  /** The first deployment of a version that was later redeployed, or null. */
+  readonly original: SignatureInfo | null;
+  readonly servers: readonly [holders: number, total: number];
+  /** The changes since the previous version, or null if one of the two indexes is unavailable. */
+  readonly changes: ChangeTotals | null;
+};
+
+export type VersionList = Pick<VersionHistory, "silent" | "arriving"> & {
+  readonly entries: readonly VersionEntry[];
+};
+
+export async function listVersions(
+  command: ReadSettings & { readonly path: VPath },
+  trust: TrustPolicy,
+  reporter: Reporter,
+): Promise<Result<VersionList, HistoryErrorCode>> {
+  const { path } = command;
+  const found = await fetchVersionHistory(path, command, trust, reporter);
+  if (!found.ok) return found;
+  const versions = filterTrustedVersions(found.value.versions, trust);
+  const indexes = new Map<ImageId, Promise<PackedIndex | null>>();
+  /**
+   * Downloads a version's index once and caches it. Resolves to null if no server sends it, for example because it was
+   * just deleted.
+   */
+  const loadIndex = (version: HistoryVersion): Promise<PackedIndex | null> => {
+    const index =
+      indexes.get(version.image) ??
+      readVersionIndex(command, version).then((read) => (read.ok ? read.index : null));
+    indexes.set(version.image, index);
+    return index;
+  };
+  const entries: VersionEntry[] = [];
+  for (const version of versions) {
+    const before = findPredecessor({ versions }, version);
+    const [newer, older] =
+      before === null ? [null, null] : [await loadIndex(version), await loadIndex(before)];
+    const changes = newer === null || older === null ? null : changeTotalsOf(changesBetween(older, newer));
+    entries.push({
+      ...version,
+      original: originalDeploymentOf(version),
+      servers: countServers(version, found.value),
+      changes,
+    });
+  }
+  for (const untrusted of found.value.versions.filter((each) => !versions.includes(each))) {
+    const message = `--trusted-keys excludes ${untrusted.isPresent ? "the current" : "a kept"} version: ${explainUntrustedVersion(untrusted, trust)}`;
+    reporter.note(
+      `warning: ${message}`,
+      jsonObject("warning", { reason: "not_signed", message, path, image: untrusted.image }),
+    );
+  }
+  return okResult({ entries, silent: found.value.silent, arriving: found.value.arriving });
+}
+
+/** The final signature of a canary rollout does not count as a redeployment. */
+function originalDeploymentOf({ first, key, timestamp }: HistoryVersion): SignatureInfo | null {
+  return first === null || (first.key === key && timestamp - first.timestamp <= RELEASE_END_OFFSET_MS)
+    ? null
+    : first;
+}
+
+/**
+ * Returns how many servers have the version, and out of how many. The total includes unreachable members. For a
+ * retained version, it excludes servers that are too old to keep a history.
+ */
+function countServers(
+  { isPresent, shownBy, holders }: HistoryVersion,
+  { servers, historyServerCount, silent }: VersionHistory,
+): VersionEntry["servers"] {
+  const unreachable = silent.filter(({ isUnlisted }) => isUnlisted !== true).length;
+  return isPresent ? [shownBy, servers + unreachable] : [holders.length, historyServerCount + unreachable];
+}
