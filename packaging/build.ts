@@ -7,6 +7,13 @@ import { existsSync } from "node:fs";
 import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { dirname, join, relative, sep } from "node:path";
 import { build, type Plugin } from "esbuild";
+import {
+  COMMAND_REASONS,
+  READ_REASONS,
+  SOURCE_REASONS,
+  UPLOAD_OUTCOME_TEXTS,
+  UPLOAD_REASONS,
+} from "../adapters/client/report/reason-codes.ts";
 import { buildSbom, licencesOf, readPackageInfo, packagesIn } from "./contents.ts";
 
 const ROOT = join(import.meta.dirname, "..");
@@ -18,6 +25,8 @@ const ENTRIES = {
   "adapters/disk/storage-thread": "storage-thread",
   "adapters/demo/main": "demo",
 } as const;
+/** The library is loaded by Node.js itself, because the code cache sets V8 flags for the whole process. */
+const LIBRARY = { "adapters/client/api/index": "library" } as const;
 const NATIVE = ["koffi"];
 
 /** Banner of each bundle. It defines the base URL that replaces `import.meta.url`. */
@@ -101,6 +110,14 @@ async function buildDashboard(): Promise<string> {
 `;
 }
 
+/** Returns the library's declarations, with the reason codes listed so that editors can complete them. */
+async function buildDeclarations(): Promise<string> {
+  const tables = [UPLOAD_REASONS, UPLOAD_OUTCOME_TEXTS, SOURCE_REASONS, READ_REASONS, COMMAND_REASONS];
+  const codes = [...new Set(tables.flatMap(Object.keys))].toSorted().map((code) => `\n  | "${code}"`);
+  const text = await readFile(join(ROOT, "adapters/client/api/declarations.d.ts"), "utf8");
+  return text.replace("ReasonCode = string;", `ReasonCode =${codes.join("")}\n  | (string & {});`);
+}
+
 const staging = `${DIST}.new`;
 await rm(staging, { recursive: true, force: true });
 const shared = {
@@ -114,7 +131,10 @@ const shared = {
 } as const;
 const { metafile } = await build({
   ...shared,
-  entryPoints: Object.entries(ENTRIES).map(([entry, code]) => ({ in: join(ROOT, `${entry}.ts`), out: code })),
+  entryPoints: Object.entries({ ...ENTRIES, ...LIBRARY }).map(([entry, code]) => ({
+    in: join(ROOT, `${entry}.ts`),
+    out: code,
+  })),
   outdir: join(staging, "code"),
   sourcemap: true,
   sourcesContent: false,
@@ -143,6 +163,7 @@ for (const [entry, code] of Object.entries(ENTRIES)) {
     : `module.exports = require("${start}").load(${file});\n`;
   await writeFile(join(staging, `${entry}.js`), text, { mode: isExecutable ? 0o755 : 0o644 });
 }
+await writeFile(join(staging, "code/library.d.ts"), await buildDeclarations());
 const own = await readPackageInfo(ROOT);
 const { version } = own;
 await writeFile(join(staging, "package.json"), `${JSON.stringify({ version, type: "commonjs" })}\n`);

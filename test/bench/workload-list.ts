@@ -14,6 +14,7 @@ import { fileCountBenchmark } from "./rows/file-count-scaling.ts";
 import { realDataBenchmarks } from "./rows/real-data-traffic.ts";
 import { clusterUpdateBenchmark } from "./rows/cluster-update-traffic.ts";
 import { clusterSizeBenchmarks } from "./rows/cluster-size-scaling.ts";
+import { libraryBenchmarks } from "./rows/library-calls.ts";
 import { mountBenchmarks } from "./rows/mount-reads.ts";
 import { serverCountBenchmarks } from "./rows/server-count-scaling.ts";
 import { smallUploadBenchmarks } from "./rows/small-upload-latency.ts";
@@ -34,6 +35,7 @@ export const BENCHMARK_GROUPS: readonly BenchmarkGroup[] = [
   clusterUpdateBenchmark,
   ...clusterSizeBenchmarks,
   smallUploadBenchmarks,
+  libraryBenchmarks,
   serverStartupBenchmarks,
   serverCountBenchmarks,
   swarmBenchmarks,

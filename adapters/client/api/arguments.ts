@@ -1,0 +1,188 @@
+/** Checks the library's arguments. Callers may be untyped, and a misspelt option such as `oldImage` must not be ignored. */
+import { isUtf8 } from "node:buffer";
+import { isUint8Array } from "node:util/types";
+import { resolve } from "node:path";
+import { type ByteString, byteStringOfText } from "../../../kernel/core/base/text.ts";
+import { type VPath, parseImageId } from "../../../kernel/core/model/ids.ts";
+import { CANARY_SYNTAX, canaryStepsOf } from "../input/canary-steps.ts";
+import {
+  CONFIRM_SYNTAX,
+  IMAGE_ID_PREFIX_SYNTAX,
+  UPLOAD_MODES,
+  confirmRequirementOf,
+  imageIdPrefixOf,
+} from "../input/values.ts";
+import { findPatternMistake } from "../input/exclude-pattern.ts";
+import { isUsablePort } from "../../net/address.ts";
+import { parseImageFilePath, parseImagePath } from "../input/paths.ts";
+import { quoted, textOfPath } from "../report/text-formatting.ts";
+import { CiruelaError } from "./error.ts";
+import type * as api from "./declarations.d.ts";
+
+/** A test for an option's value, and a description of the values that pass it. */
+type Rule = readonly [isValid: (value: unknown) => boolean, expected: string];
+
+const isText = (value: unknown): value is string => typeof value === "string";
+const isContent = (value: unknown): value is api.Content => isText(value) || isUint8Array(value);
+const parsedBy = (parse: (text: string) => unknown, expected: string): Rule => [
+  (value) => isText(value) && parse(value) !== null,
+  expected,
+];
+
+const NAME: Rule = [
+  (value) => isText(value) && value !== "" && !value.includes("\0"),
+  "a string that is not empty",
+];
+const TEXT: Rule = [isText, "a string"];
+const TEXTS: Rule = [(value) => Array.isArray(value) && value.every(isText), "an array of strings"];
+const BOOLEAN: Rule = [(value) => typeof value === "boolean", "true or false"];
+const CALLBACK: Rule = [(value) => typeof value === "function", "a function"];
+const VERSION = parsedBy(imageIdPrefixOf, IMAGE_ID_PREFIX_SYNTAX);
+const SIGNAL: Rule = [(value) => value instanceof AbortSignal, "an AbortSignal"];
+
+const CALL = {
+  signal: SIGNAL,
+  timeoutMs: [
+    (value) => typeof value === "number" && value > 0 && Number.isFinite(value),
+    "a positive number of milliseconds",
+  ],
+} satisfies Record<keyof api.CallOptions, Rule>;
+const WRITE = {
+  ...CALL,
+  confirm: [
+    (value) => (isText(value) || typeof value === "number") && confirmRequirementOf(String(value)) === value,
+    CONFIRM_SYNTAX,
+  ],
+  onProgress: CALLBACK,
+} satisfies Record<keyof api.WriteOptions, Rule>;
+
+const RULES = {
+  connect: {
+    hosts: TEXTS,
+    project: NAME,
+    target: NAME,
+    key: [
+      (value) =>
+        [value].flat().length > 0 && [value].flat().every((each) => isContent(each) && each.length > 0),
+      "a file name or the content of a private key, or an array of them",
+    ],
+    passphrase: TEXT,
+    cluster: NAME,
+    trustedKeys: NAME,
+    port: [(value) => Number.isInteger(value) && isUsablePort(value as number), "a number from 1 to 65535"],
+    proxy: TEXT,
+    onWarning: CALLBACK,
+  } satisfies Record<keyof api.ConnectOptions, Rule>,
+  deploy: {
+    ...WRITE,
+    mode: [(value) => UPLOAD_MODES.some((mode) => mode === value), UPLOAD_MODES.map(quoted).join(" or ")],
+    oldImage: parsedBy((text) => parseImageId(text.toLowerCase()), "an image ID with all 64 digits"),
+    canary: parsedBy(canaryStepsOf, `a string of ${CANARY_SYNTAX}`),
+    exclude: TEXTS,
+    executable: TEXTS,
+    allowEmpty: BOOLEAN,
+    cache: BOOLEAN,
+    withoutMajority: BOOLEAN,
+  } satisfies Record<keyof api.DeployOptions, Rule>,
+  update: { ...WRITE, oldImage: VERSION, withoutMajority: BOOLEAN, binary: BOOLEAN },
+  rollback: { ...WRITE, to: VERSION },
+  read: { ...CALL, version: VERSION, binary: BOOLEAN },
+  list: { ...CALL, version: VERSION },
+  watch: { signal: SIGNAL, onlyNew: BOOLEAN },
+  status: CALL,
+  history: CALL,
+  diff: { ...CALL, from: VERSION, to: VERSION },
+} satisfies Record<string, Record<string, Rule>>;
+
+export function checkOptions(method: keyof typeof RULES, options: unknown): void {
+  if (!isPlainObject(options)) throw usageError(`the options of ${method} must be an object`);
+  const rules = new Map<string, Rule>(Object.entries(RULES[method]));
+  for (const [name, value] of Object.entries(options)) {
+    const [isValid, expected] = rules.get(name) ?? [];
+    if (isValid === undefined)
+      throw usageError(`${method} has no option ${quoted(name)}: use ${[...rules.keys()].join(", ")}`);
+    if (value !== undefined && !isValid(value))
+      throw usageError(`the option ${name} of ${method} must be ${expected}`);
+  }
+}
+
+export function usageError(message: string): CiruelaError {
+  return new CiruelaError("usage", message);
+}
+
+export function pathArgument(text: unknown, parse = parseImagePath): VPath {
+  if (!isText(text)) throw usageError('the path must be a string, such as "/site/current"');
+  const path = parse(text);
+  if (path.ok) return path.value;
+  throw new CiruelaError("destination", `${path.detail}; for example: ${path.code}`);
+}
+
+/** Parses the path of a file within a deployed directory. The leading slash is optional. */
+export function fileArgument(text: unknown): ByteString {
+  if (!isText(text)) throw usageError('the file must be a string, such as "data.json"');
+  const file = /\p{Surrogate}/u.test(text)
+    ? null
+    : parseImageFilePath(byteStringOfText(text.replace(/^\/?/, "/")));
+  if (file !== null) return file;
+  throw new CiruelaError(
+    "destination",
+    `${quoted(text)} is not the path of a file in the directory; for example: en/data.json`,
+  );
+}
+
+export function patternsArgument(patterns: readonly string[] = []): readonly string[] {
+  for (const pattern of patterns) {
+    const mistake = findPatternMistake(pattern);
+    if (mistake !== null)
+      throw usageError(`the pattern ${quoted(pattern)} ${mistake.what}: ${mistake.remedy}`);
+  }
+  return patterns;
+}
+
+/** Copies the content, so that the caller may reuse its buffer. */
+export function contentArgument(content: unknown, what: string): Buffer {
+  if (isContent(content)) return Buffer.from(content);
+  throw usageError(
+    `${what} must be a string or a Uint8Array, but is of type ${typeof content}; serialise an object with JSON.stringify`,
+  );
+}
+
+/** Returns the absolute path of a directory, or the content of each file. */
+export function sourceArgument(source: unknown): string | ReadonlyMap<ByteString, Buffer> {
+  const { directory, files } = isPlainObject(source) && Object.keys(source).length === 1 ? source : {};
+  if (isText(directory) && NAME[0](directory)) return resolve(directory);
+  if (!isPlainObject(files))
+    throw usageError('the source must be { directory: "build" } or { files: { "data.json": content } }');
+  const contents = new Map<ByteString, Buffer>();
+  for (const [name, content] of Object.entries(files)) {
+    const file = fileArgument(name);
+    if (contents.has(file)) throw new CiruelaError("destination", `the file ${quoted(name)} is listed twice`);
+    contents.set(file, contentArgument(content, `the content of ${quoted(name)}`));
+  }
+  for (const file of contents.keys())
+    for (let end = file.indexOf("/", 1); end > 0; end = file.indexOf("/", end + 1))
+      if (contents.has(file.slice(0, end) as ByteString))
+        throw new CiruelaError(
+          "destination",
+          `${quoted(textOfPath(file))} is inside another file: a name cannot be both a file and a directory`,
+        );
+  return contents;
+}
+
+/** Decodes a file strictly, because an `update` would otherwise deploy replacement characters. */
+export function decodeContent(
+  bytes: Uint8Array,
+  file: ByteString,
+  { binary }: { readonly binary?: boolean },
+): api.Content {
+  if (binary === true) return Uint8Array.from(bytes);
+  if (isUtf8(bytes)) return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("utf8");
+  throw usageError(
+    `${quoted(textOfPath(file))} is not UTF-8 text: add the option { binary: true } to receive its bytes`,
+  );
+}
+
+/** Excludes arrays, maps and the like, whose content `Object.entries` would miss. */
+function isPlainObject(value: unknown): value is Readonly<Record<string, unknown>> {
+  return Object.prototype.toString.call(value) === "[object Object]";
+}

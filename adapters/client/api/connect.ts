@@ -1,0 +1,79 @@
+/** Builds the object that `connect` returns. Each method checks its arguments and runs as one `Call`. */
+import { setMaxListeners } from "node:events";
+import { setImmediate } from "node:timers/promises";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { parseDestination } from "../input/paths.ts";
+import { Call } from "./call.ts";
+import { checkOptions, fileArgument, pathArgument, usageError } from "./arguments.ts";
+import { deploySource, rollBack, updateFile } from "./writes.ts";
+import { listEntries, readDiff, readFile, readHistory, readStatus, watchVersions } from "./reads.ts";
+import { loadConfiguration } from "./configuration.ts";
+import type * as api from "./declarations.d.ts";
+
+export const connect: typeof api.connect = async (connectOptions) => {
+  const configuration = await loadConfiguration(connectOptions);
+  const closing = new AbortController();
+  setMaxListeners(0, closing.signal); // Each running call adds a listener.
+  /** For each path, a promise that resolves when its updates have ended. They take turns, because all but one would lose and repeat. */
+  const updates = new Map<VPath, Promise<unknown>>();
+
+  function begin(method: Parameters<typeof checkOptions>[0], options: api.WriteOptions): Call {
+    checkOptions(method, options);
+    return new Call(configuration, closing.signal, options);
+  }
+
+  async function update(
+    pathText: string,
+    fileText: string,
+    change: api.Change<never>,
+    options: api.UpdateOptions = {},
+  ): Promise<api.Update> {
+    const target = { path: pathArgument(pathText, parseDestination), file: fileArgument(fileText) };
+    if (typeof change !== "function")
+      throw usageError("the change must be a function that returns the new content");
+    const earlier = updates.get(target.path);
+    const result = begin("update", options).run(async (call) => {
+      await earlier;
+      return updateFile(call, target, change, options);
+    });
+    const last: Promise<unknown> = Promise.allSettled([earlier, result]).then(
+      () => updates.get(target.path) === last && updates.delete(target.path),
+    );
+    updates.set(target.path, last);
+    return result;
+  }
+
+  async function read(path: string, file: string, options: api.ReadOptions = {}): Promise<api.Content> {
+    return begin("read", options).run((call) =>
+      readFile(call, pathArgument(path), fileArgument(file), options),
+    );
+  }
+
+  async function close(): Promise<void> {
+    closing.abort();
+    // A destroyed socket releases its descriptor at the end of an iteration of the event loop.
+    await setImmediate().then(setImmediate);
+  }
+
+  return {
+    deploy: async (path, source, options = {}) =>
+      begin("deploy", options).run((call) => deploySource(call, path, source, options)),
+    update,
+    rollback: async (path, options = {}) =>
+      begin("rollback", options).run((call) => rollBack(call, pathArgument(path), options)),
+    read: read as api.Cluster["read"],
+    list: async (path, options = {}) =>
+      begin("list", options).run((call) => listEntries(call, pathArgument(path), options)),
+    async *watch(pathText, options = {}) {
+      const path = pathArgument(pathText);
+      yield* watchVersions(begin("watch", options), path, options);
+    },
+    status: async (path, options = {}) => begin("status", options).run((call) => readStatus(call, path)),
+    history: async (path, options = {}) =>
+      begin("history", options).run((call) => readHistory(call, pathArgument(path))),
+    diff: async (path, options = {}) =>
+      begin("diff", options).run((call) => readDiff(call, pathArgument(path), options)),
+    close,
+    [Symbol.asyncDispose]: close,
+  };
+};

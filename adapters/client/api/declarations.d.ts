@@ -1,0 +1,287 @@
+/**
+ * The public interface of the package `ciruela`. `docs/reference/library.md` describes it.
+ *
+ * The build ships this file as it is, apart from the list of reason codes, so it must not import anything. Its names are frozen.
+ */
+/// <reference lib="esnext.disposable" />
+
+/**
+ * Loads the keys and settings for one cluster. It contacts no server, so an application can start while the cluster is down.
+ *
+ * @example
+ * await using cluster = await connect({ hosts: ["web1"], key: "deploy.key" });
+ * await cluster.deploy("/site/current", { directory: "build" });
+ */
+export function connect(options: ConnectOptions): Promise<Cluster>;
+
+export interface ConnectOptions {
+  /** Servers of one cluster, as `HOST` or `HOST:PORT`. The client discovers the others. Give either `hosts` or `project`. */
+  readonly hosts?: readonly string[] | undefined;
+  /** The path of a project file, such as `ciruela.yaml`. Its target supplies the hosts and the defaults of other options. */
+  readonly project?: string | undefined;
+  /** The target of the project file. The default is `$CIRUELA_TARGET`, or the file's default target. */
+  readonly target?: string | undefined;
+  /**
+   * An OpenSSH private key, as a file name or as the file's content, or a list of them. The default is that of the command line:
+   * `$CIRUELA_KEY`, the files in `~/.ssh`, or ssh-agent.
+   */
+  readonly key?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined;
+  /** The passphrase of an encrypted key. The library never prompts. */
+  readonly passphrase?: string | undefined;
+  /** The fingerprint of a closed cluster's key, or a file that contains it. The default is `$CIRUELA_CLUSTER`, or the key seen first. */
+  readonly cluster?: string | undefined;
+  /** A file of public keys. Only versions that one of them has signed are read, changed or restored. */
+  readonly trustedKeys?: string | undefined;
+  /** The port for hosts that are given without one. The default is 24783. */
+  readonly port?: number | undefined;
+  /** The URL of an HTTP proxy, or `""` for none. The default is `$CIRUELA_PROXY`. */
+  readonly proxy?: string | undefined;
+  /** Receives the warnings that the command line would print. */
+  readonly onWarning?: ((warning: Warning) => void) | undefined;
+}
+
+/** Every method rejects with a `CiruelaError`, except for an error that one of your callbacks has thrown. Calls may overlap. */
+export interface Cluster extends AsyncDisposable {
+  /**
+   * Makes `source` the whole content of `path` on every server, atomically. With a project file, `path` and `source` default to those
+   * of its target.
+   */
+  deploy(path?: string, source?: Source, options?: DeployOptions): Promise<Deployment>;
+  /**
+   * Changes or adds one file of a deployed path with a compare-and-swap. `change` receives the current content, or undefined if the file
+   * does not exist. If another change wins, `change` is called again with the new content.
+   */
+  update(
+    path: string,
+    file: string,
+    change: Change<string>,
+    options?: UpdateOptions & { readonly binary?: false },
+  ): Promise<Update>;
+  update(
+    path: string,
+    file: string,
+    change: Change<Uint8Array>,
+    options: UpdateOptions & { readonly binary: true },
+  ): Promise<Update>;
+  /** Makes an earlier version current again. By default, that is the previous version. */
+  rollback(path: string, options?: RollbackOptions): Promise<Deployment>;
+  /** Downloads and verifies one file. It returns UTF-8 text, or bytes with `binary`. */
+  read(path: string, file: string, options?: ReadOptions & { readonly binary?: false }): Promise<string>;
+  read(path: string, file: string, options: ReadOptions & { readonly binary: true }): Promise<Uint8Array>;
+  /** Lists the files, directories and symbolic links of a version. */
+  list(path: string, options?: ReadOptions): Promise<Listing>;
+  /**
+   * Yields the current version, and then each newer one, about a second after it is deployed. It skips versions that are replaced in the
+   * meantime, and continues with another server if one fails. The loop ends when `signal` is aborted or the cluster is closed.
+   */
+  watch(path: string, options?: WatchOptions): AsyncGenerator<Version, void, undefined>;
+  /** Returns the state of every server, for one path or base directory, or for all paths. */
+  status(path?: string, options?: CallOptions): Promise<ServerStatus[]>;
+  /** Lists the current and kept versions, newest first. */
+  history(path: string, options?: CallOptions): Promise<HistoryEntry[]>;
+  /** Compares two versions. By default, it compares the previous version with the current one. */
+  diff(path: string, options?: DiffOptions): Promise<Diff>;
+  /** Interrupts the running calls and closes their connections. */
+  close(): Promise<void>;
+}
+
+export type Content = string | Uint8Array;
+export type Change<Old> = (old: Old | undefined) => Content | Promise<Content>;
+/** A local directory, or the content of each file by its path, such as `{ "en/index.html": html }`. */
+export type Source = { readonly directory: string } | { readonly files: Readonly<Record<string, Content>> };
+
+export interface CallOptions {
+  /** Interrupts the call, which then rejects with the code `interrupted`. */
+  readonly signal?: AbortSignal | undefined;
+  /** The deadline. The default is 30 minutes for a call that deploys, and one minute for a call that reads. */
+  readonly timeoutMs?: number | undefined;
+}
+
+export interface WriteOptions extends CallOptions {
+  /** How many servers must confirm the version. By default, all must have it or, after 30 seconds, three quarters and at least three. */
+  readonly confirm?: "all" | "majority" | number | undefined;
+  /** Called about once a second, and when the upload ends. */
+  readonly onProgress?: ((progress: Progress) => void) | undefined;
+}
+
+export interface DeployOptions extends WriteOptions {
+  /** What happens if the path has another version: `replace` (the default) replaces it, `append` fails, and `append_weak` keeps it. */
+  readonly mode?: "replace" | "append" | "append_weak" | undefined;
+  /** Makes the deployment a compare-and-swap, which fails unless the current version has this full image ID. */
+  readonly oldImage?: string | undefined;
+  /** Rolls out in steps, such as `"1,10%,all"` or `"web1,all"`. */
+  readonly canary?: string | undefined;
+  /** Patterns in gitignore syntax for the files of `directory` to leave out, in addition to those in `.ciruelaignore`. */
+  readonly exclude?: readonly string[] | undefined;
+  /** Patterns in gitignore syntax for the files to mark as executable. */
+  readonly executable?: readonly string[] | undefined;
+  /** Allows a source without files to replace a version that has files. */
+  readonly allowEmpty?: boolean | undefined;
+  /** Set it to false to read every file of `directory`, even if its size and timestamps are unchanged. */
+  readonly cache?: boolean | undefined;
+  /** Lets a compare-and-swap proceed without a majority of the voters. It can then erase a concurrent change, or be erased by one. */
+  readonly withoutMajority?: boolean | undefined;
+}
+
+export interface UpdateOptions extends WriteOptions, Pick<DeployOptions, "withoutMajority"> {
+  /** Fails unless the current version has this image ID or ID prefix. */
+  readonly oldImage?: string | undefined;
+}
+
+export interface RollbackOptions extends WriteOptions {
+  /** The image ID or ID prefix of the version to restore. */
+  readonly to?: string | undefined;
+}
+
+export interface ReadOptions extends CallOptions {
+  /** The image ID or ID prefix of a kept version. The default is the current version. */
+  readonly version?: string | undefined;
+}
+
+export interface WatchOptions extends Pick<CallOptions, "signal"> {
+  /** Skips the version that is deployed when the loop starts. */
+  readonly onlyNew?: boolean | undefined;
+}
+
+export interface DiffOptions extends CallOptions {
+  /** The image ID or ID prefix of the older version. The default is the version before `to`. */
+  readonly from?: string | undefined;
+  /** The image ID or ID prefix of the newer version. The default is the current version. */
+  readonly to?: string | undefined;
+}
+
+export interface Server {
+  /** The IP address and port, or null if the server's name does not resolve. */
+  readonly address: string | null;
+  readonly hostname: string | null;
+  readonly machineId: string | null;
+}
+
+export interface Progress {
+  /** `scan` while the source is read, and then `upload`. */
+  readonly phase: "scan" | "upload";
+  /** The bytes that have been read or requested so far. Servers request only the blocks that they are missing. */
+  readonly bytes: number;
+  readonly bytesTotal: number;
+  /** The servers that have the version. */
+  readonly servers: readonly Server[];
+}
+
+export interface Deployment {
+  readonly path: string;
+  /** The image ID, which identifies the content. */
+  readonly image: string;
+  /** False if nothing was deployed: `append_weak` kept another version, or the target of a rollback was already current. */
+  readonly deployed: boolean;
+  /** The servers that have the version. */
+  readonly servers: readonly Server[];
+  /** The servers that do not have it yet. They catch up without the client. */
+  readonly missing: readonly Server[];
+  /** The bytes that the client sent, after compression. */
+  readonly sentBytes: number;
+}
+
+/** If `change` returns the current content, nothing is deployed, and `image` is the current version. */
+export interface Update extends Deployment {
+  /** How many times `change` was called. */
+  readonly attempts: number;
+}
+
+export interface Version {
+  readonly path: string;
+  readonly image: string;
+  /** The image that the loop yielded last, or null. */
+  readonly oldImage: string | null;
+  readonly signed: Date | null;
+}
+
+/** The path of an entry starts with a slash, and is relative to the deployed directory. */
+export type Entry =
+  | { readonly kind: "file"; readonly path: string; readonly size: number; readonly executable: boolean }
+  | { readonly kind: "directory"; readonly path: string }
+  | { readonly kind: "link"; readonly path: string; readonly target: string };
+
+export interface Listing {
+  readonly image: string;
+  readonly entries: readonly Entry[];
+}
+
+export interface ServerStatus extends Server {
+  /** `refused` means that the server is running, but it and the client do not accept each other's keys. */
+  readonly state: "up" | "unreachable" | "refused";
+  /** The version of each path. During a deployment, a path also has a second entry for the version that is being downloaded. */
+  readonly versions: readonly {
+    readonly path: string;
+    readonly image: string;
+    readonly state: "complete" | "downloading";
+    readonly signed: Date | null;
+  }[];
+  readonly problems: readonly string[];
+}
+
+export interface HistoryEntry {
+  readonly image: string;
+  readonly current: boolean;
+  /** The time of the latest signature, which a rollback renews. */
+  readonly signed: Date;
+  /** The public key that signed the version, and its comment on the servers. Both are null if no server reports the key. */
+  readonly key: string | null;
+  readonly keyComment: string | null;
+  /** True if the servers no longer accept the key. */
+  readonly revoked: boolean;
+  /** True if the version was stopped, or failed its canary rollout. */
+  readonly cancelled: boolean;
+  /** True if a `check` hook rejected the version. */
+  readonly rejected: boolean;
+  readonly afterFailed: boolean;
+  /** How many servers have the version. */
+  readonly servers: number;
+  /** The changes since the previous version, or null if that version is gone. */
+  readonly changes: {
+    readonly added: number;
+    readonly changed: number;
+    readonly removed: number;
+    readonly bytes: number;
+  } | null;
+}
+
+export interface Diff {
+  readonly from: string;
+  readonly to: string;
+  readonly changes: readonly {
+    readonly kind: "added" | "removed" | "content" | "mode" | "type" | "target";
+    readonly path: string;
+    /** The sizes in the two versions. A size is null where the entry is not a file. */
+    readonly oldSize: number | null;
+    readonly size: number | null;
+  }[];
+}
+
+export interface Warning {
+  /** A code from `docs/reference/reasons.md`, or null for a warning that has none. */
+  readonly code: string | null;
+  readonly message: string;
+}
+
+/** A code from `docs/reference/reasons.md`. A newer server can return one that is not listed. */
+export type ReasonCode = string;
+
+/**
+ * What a failed call has done to the path.
+ *
+ * - `not_applied`: the change is not live, and never will be. It is safe to repeat.
+ * - `applied`: the change is live on at least one server, although the call did not meet its other conditions.
+ * - `unknown`: the change may have taken effect, or may still do so. Read the path before you repeat an `update`.
+ */
+export type Outcome = "not_applied" | "applied" | "unknown";
+
+export class CiruelaError extends Error {
+  constructor(
+    code: ReasonCode,
+    message: string,
+    options?: { readonly outcome?: Outcome; readonly cause?: unknown },
+  );
+  readonly name: "CiruelaError";
+  readonly code: ReasonCode;
+  readonly outcome: Outcome;
+}

@@ -1,0 +1,55 @@
+/** The library's only error class. */
+import type { Result } from "../../../kernel/core/base/result.ts";
+import type * as api from "./declarations.d.ts";
+
+/** The flags that the shared messages recommend, and the options of the library that replace them. */
+const OPTION_BY_FLAG: ReadonlyMap<string, string> = new Map([
+  ["-i", "key"],
+  ["--allow-empty", "allowEmpty"],
+  ["--canary", "canary"],
+  ["--cluster", "cluster"],
+  ["--confirm", "confirm"],
+  ["--deadline", "timeoutMs"],
+  ["--dir", "path"],
+  ["--exclude", "exclude"],
+  ["--executable", "executable"],
+  ["--file", "file"],
+  ["--old-image", "oldImage"],
+  ["--proxy", "proxy"],
+  ["--target", "target"],
+  ["--to", "to"],
+  ["--trusted-keys", "trustedKeys"],
+  ["--without-majority", "withoutMajority"],
+]);
+/** Matches a flag, or else a quoted name or a command, whose flags must stay. */
+const FLAG_PATTERN = /`(-[a-z-]+)`|`[^`]*`|"(?:[^"\\]|\\.)*"|(?<=^|[ (])(-[a-z-]+)\b/g;
+
+export class CiruelaError extends Error implements api.CiruelaError {
+  override readonly name = "CiruelaError";
+  readonly code: string;
+  readonly outcome: api.Outcome;
+
+  constructor(
+    code: string,
+    message: string,
+    options: { readonly outcome?: api.Outcome; readonly cause?: unknown } = {},
+  ) {
+    super(withOptionNames(message), options);
+    this.code = code;
+    this.outcome = options.outcome ?? "not_applied";
+  }
+}
+
+/** Rewrites a message of the command line for a caller of the library. */
+export function withOptionNames(message: string): string {
+  return message.replace(FLAG_PATTERN, (all, quoted?: string, bare?: string) => {
+    const option = OPTION_BY_FLAG.get(quoted ?? bare ?? "");
+    return option === undefined ? all : `\`${option}\``;
+  });
+}
+
+/** Returns the value of a result, or throws its error. */
+export function unwrap<Value>(result: Result<Value, string>): Value {
+  if (result.ok) return result.value;
+  throw new CiruelaError(result.code, result.detail);
+}

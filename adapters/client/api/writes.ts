@@ -1,0 +1,157 @@
+/** The library's calls that deploy. */
+import { writeFileSync } from "node:fs";
+import type { ByteString } from "../../../kernel/core/base/text.ts";
+import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { type VPath, parseImageId } from "../../../kernel/core/model/ids.ts";
+import { canaryStepsOf } from "../input/canary-steps.ts";
+import { changeFile, describeStagingError } from "../update/change-file.ts";
+import { createPathStager } from "../local/staged-paths.ts";
+import { createTemporaryDirectory, runWithCleanup } from "../local/temporary-directory.ts";
+import { deploy } from "../upload/deploy.ts";
+import { parseDestination } from "../input/paths.ts";
+import { pluralise } from "../../daemon/dashboard/browser/components/format.ts";
+import { prepareRollback } from "../upload/plan-rollback.ts";
+import { removeQuietly } from "../../disk/remove-directory.ts";
+import { resignVersion } from "../upload/re-sign-version.ts";
+import { textOfPath } from "../report/text-formatting.ts";
+import { Call } from "./call.ts";
+import { CiruelaError } from "./error.ts";
+import {
+  contentArgument,
+  decodeContent,
+  pathArgument,
+  patternsArgument,
+  sourceArgument,
+  usageError,
+} from "./arguments.ts";
+import { unwrap } from "./error.ts";
+import type * as api from "./declarations.d.ts";
+
+export async function deploySource(
+  call: Call,
+  pathText: unknown,
+  source: unknown,
+  options: api.DeployOptions,
+): Promise<api.Deployment> {
+  const { project } = call.settings;
+  const path = pathArgument(pathText ?? project?.destination, parseDestination);
+  const content = sourceArgument(source ?? { directory: project?.source });
+  const {
+    mode = "replace",
+    oldImage,
+    canary,
+    allowEmpty = false,
+    cache = true,
+    withoutMajority = false,
+  } = options;
+  if (oldImage !== undefined && mode !== "replace")
+    throw usageError('oldImage applies only to the mode "replace"');
+  const isStaged = typeof content !== "string";
+  call.isStaged = isStaged;
+  if (isStaged && options.exclude !== undefined)
+    throw usageError("exclude applies only to a directory: leave those entries out of files");
+  const keys = call.signingKeys();
+  const settings = {
+    ...call.uploadSettings,
+    ...{ allowEmpty, withoutMajority, isStaged, cache: cache && !isStaged },
+    exclude: patternsArgument(options.exclude),
+    executable: [...(project?.executable ?? []), ...patternsArgument(options.executable)],
+    canary: canary === undefined ? null : canaryStepsOf(canary),
+  };
+  const upload = async (directory: string): Promise<api.Deployment> => {
+    const job = {
+      source: directory as RootName,
+      path,
+      mode,
+      oldImage: parseImageId(oldImage?.toLowerCase() ?? ""),
+    };
+    const { succeeded } = unwrap(await deploy({ ...settings, uploads: [job] }, keys, call.reporter));
+    if (!succeeded) throw await call.uploadError();
+    return call.deployment(path);
+  };
+  return isStaged ? withStagedFiles(content, upload) : upload(content);
+}
+
+/** Writes files to a private temporary directory, which exists while `use` runs. */
+function withStagedFiles<Value>(
+  files: ReadonlyMap<ByteString, Buffer>,
+  use: (directory: string) => Promise<Value>,
+): Promise<Value> {
+  const directory = unwrap(createTemporaryDirectory("ciruela-files-"));
+  const run = (): Promise<Value> => {
+    const localPathOf = createPathStager(directory);
+    for (const [file, bytes] of files)
+      try {
+        writeFileSync(localPathOf(file), bytes);
+      } catch (error) {
+        const message = describeStagingError(textOfPath(file), error);
+        throw message === null ? error : new CiruelaError("source", message, { cause: error });
+      }
+    return use(directory);
+  };
+  return runWithCleanup(run, () => removeQuietly(directory));
+}
+
+export async function updateFile(
+  call: Call,
+  { path, file }: { readonly path: VPath; readonly file: ByteString },
+  change: api.Change<never>,
+  options: api.UpdateOptions & { readonly binary?: boolean },
+): Promise<api.Update> {
+  const { uploadSettings, reporter } = call;
+  const { withoutMajority = false, oldImage = null } = options;
+  const deadline = performance.now() + uploadSettings.deadlineMs;
+  let [attempts, image] = [0, ""];
+  // Each conflict means that another change has succeeded, so only the deadline limits the attempts.
+  const settings = {
+    ...uploadSettings,
+    path,
+    file,
+    withoutMajority,
+    oldImage: oldImage?.toLowerCase() ?? null,
+    redo: Infinity,
+  };
+  const result = await changeFile(settings, reporter, call.signingKeys(), {
+    mustExist: false,
+    needsContent: true,
+    async prepare({ staged }, before, base) {
+      call.mayHaveSent = false; // Every earlier attempt is known to have lost.
+      if (before !== null && performance.now() > deadline)
+        throw new CiruelaError(
+          "superseded",
+          `${path}: other changes were deployed first, until the deadline passed after ${pluralise(attempts, "attempt")}`,
+        );
+      const old = base.file === null ? undefined : decodeContent(base.file.bytes, file, options);
+      [attempts, image] = [attempts + 1, base.index.image];
+      const returned = await (async () => change(old as never))().catch((error: unknown) =>
+        call.failInCallback(error),
+      );
+      call.settings.access.signal.throwIfAborted();
+      const bytes = contentArgument(returned, "the result of the change");
+      if (base.file !== null && bytes.equals(base.file.bytes)) return { kind: "unchanged", message: "" };
+      writeFileSync(staged, bytes);
+      return null;
+    },
+  });
+  const known = result.isApplied === undefined ? undefined : result.isApplied ? "applied" : "not_applied";
+  if (result.kind === "failed")
+    throw new CiruelaError(result.cause ?? result.code, result.message, { outcome: known ?? "not_applied" });
+  if (result.kind === "unchanged") return { ...call.deployment(path, image), attempts };
+  if (!result.ended.succeeded) throw await call.uploadError(known);
+  return { ...call.deployment(path), attempts };
+}
+
+export async function rollBack(
+  call: Call,
+  path: VPath,
+  { to }: api.RollbackOptions,
+): Promise<api.Deployment> {
+  const keys = call.signingKeys();
+  const settings = { ...call.uploadSettings, path, to: to?.toLowerCase() ?? null, dryRun: false };
+  const { target, job } = unwrap(await prepareRollback(settings, keys, call.reporter));
+  if (job === null) return call.deployment(path, target.image);
+  call.mayHaveSent = true;
+  if (!(await resignVersion(settings, target.image, job, call.reporter, keys)))
+    throw await call.uploadError();
+  return call.deployment(path);
+}

@@ -1,0 +1,63 @@
+/** Type-checks and runs the examples of `docs/library.md` in a project that has only the packed file. */
+import { execFileSync, spawnSync } from "node:child_process";
+import { copyFileSync, mkdirSync, readFileSync } from "node:fs";
+import { resolve } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { build } from "../../../support/ensure-built.ts";
+import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";
+
+const SERVERS = [1, 2, 3];
+
+test("the manual's examples pass strict type checks, and work against three servers", async () => {
+  await build();
+  const rig = await ClusterRig.create("127.0.109");
+  onTestFinished(() => rig.close());
+  for (const server of SERVERS) {
+    rig.configure(server, SERVERS);
+    writeFileTree(rig.configOf(server), { "server.yaml": "keep-versions: 2\n" });
+  }
+  const examples = Array.from(
+    readFileSync("docs/library.md", "utf8").matchAll(/^```ts\n(.*?)^```/gms),
+    ([, code]) => code,
+  ).join("\n");
+  const compilerOptions = {
+    strict: true,
+    module: "nodenext",
+    target: "es2022",
+    types: [],
+    skipLibCheck: false,
+  };
+  const cwd = writeFileTree(rig.path("project"), {
+    "main.mts": examples.replace('"web1"', `"${rig.addressOf(1)}:${rig.port}"`),
+    "typed.cts": `import ciruela = require("ciruela");\n// @ts-expect-error\nciruela.connect({ hosts: "web1" });\n`,
+    "tsconfig.json": JSON.stringify({ compilerOptions }),
+    "build/index.html": "page",
+  });
+  copyFileSync(rig.keyFile, `${cwd}/deploy.key`);
+  const packed = execFileSync("npm", ["pack", "--silent", "--ignore-scripts", "--pack-destination", cwd], {
+    encoding: "utf8",
+  });
+  mkdirSync(`${cwd}/node_modules/ciruela`, { recursive: true });
+  execFileSync(
+    "tar",
+    ["-xf", packed.trim().split("\n").at(-1)!, "-C", "node_modules/ciruela", "--strip-components=1"],
+    { cwd },
+  );
+  await rig.startAll(3);
+  const run = (program: string) =>
+    spawnSync(process.execPath, [program], {
+      cwd,
+      encoding: "utf8",
+      env: rig.environment(),
+      timeout: 45_000,
+    });
+  expect(run(resolve("node_modules/typescript/bin/tsc"))).toMatchObject({ status: 0, stdout: "" });
+  const result = run("main.mjs");
+  expect(result).toMatchObject({ status: 0, stderr: "" });
+  expect(result.stdout).toMatch(
+    / is on 3 servers\n\{"USD":1.0842,"CHF":0.9514\}\n(?:.*\n){5}added \/flags.json\n$/,
+  );
+  const served = (file: string) => readFileSync(`${rig.rootOf(2)}/${file}`, "utf8");
+  expect([served("current/index.html"), served("data/count")]).toEqual(["page", "1"]);
+  expect(() => served("data/flags.json")).toThrow(/ENOENT/);
+});
