@@ -70,7 +70,7 @@ const UPWARD: Readonly<Record<string, readonly string[]>> = {
     "maintenance/retention/retention.ts",
     "releases/canary/canary.ts",
     "releases/hooks/check-hook.ts",
-    "replication/admission/admission.ts",
+    "replication/admission/upload-outcome.ts",
     "replication/downloads/downloads.ts",
   ],
   "releases/history/eviction.ts": ["maintenance/gc/space-reservations.ts"],

@@ -11,7 +11,7 @@ export type ConstantOverrides = Readonly<Record<string, number>>;
 
 /** The lowest value of each constant with which every invariant must still hold. The guide says which kinds to omit. */
 const LOWER_BOUNDS: Readonly<Record<string, Readonly<Record<string, number>>>> = {
-  admission: { RECENT_SIGNERS_MAX: 1 },
+  "verify-signatures": { RECENT_SIGNERS_MAX: 1 },
   "anti-entropy": {
     RECONCILIATIONS_MAX: 1,
     SOURCES_MAX: 1,

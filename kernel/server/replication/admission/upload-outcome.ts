@@ -1,0 +1,172 @@
+/**
+ * Applies admission's decision on an upload: updates the catalog and the downloads, and reports the decision to the
+ * client or to anti-entropy. An accepted change must already be durable.
+ */
+import { directoryAt } from "../../../boundary/config.ts";
+import type { LogFieldsOf } from "../../../boundary/log-events.ts";
+import { assert } from "../../../core/base/assert.ts";
+import {
+  type PendingUpload,
+  abortPendingUpload,
+  getEntry,
+  putPendingUpload,
+} from "../../../reconciliation/catalog.ts";
+import type { Version } from "../../../reconciliation/version.ts";
+import { emitDomainEvent } from "../../dispatch/domain-events.ts";
+import { recheckUploaded } from "../../maintenance/scrub/repairs.ts";
+import { clearExpiringProblem } from "../../monitoring/problems/expiring-problems.ts";
+import { reportUnsignedOffer, reportUnstorableOffer } from "../../monitoring/problems/image-problems.ts";
+import { reservationStatusOf } from "./reservation.ts";
+import {
+  cancelDownload,
+  cancelEarlyDownload,
+  notifySourcesChanged,
+  startPendingDownload,
+} from "../downloads/downloads.ts";
+import { hostListFor } from "../serving/host-list.ts";
+import { sendResponse } from "../serving/send-response.ts";
+import { type NodeState, logEvent } from "../../state/node-state.ts";
+import type { IncomingUpload, Upload } from "../../state/replication/admission.ts";
+import { markListingIncomplete, recordOfferDecided } from "../../state/replication/anti-entropy.ts";
+import { recordUnsignedVersion } from "../../state/replication/catch-up.ts";
+import { discardPushedIndex } from "../../state/replication/downloads.ts";
+import { recordUploader } from "../../state/replication/receipts.ts";
+
+/** A rejected upload. `isTemporary` is true if a disk error or a limit caused it, so that a retry may succeed. */
+export type UploadRejection = {
+  readonly kind: "refused";
+  readonly code: string;
+  readonly detail: string;
+  readonly isTemporary: boolean;
+};
+
+export function permanentRejection(code: string, detail = ""): UploadRejection {
+  return { kind: "refused", code, detail, isTemporary: false };
+}
+
+export function temporaryRejection(code: string, detail = ""): UploadRejection {
+  return { kind: "refused", code, detail, isTemporary: true };
+}
+
+export function acceptImage(
+  node: NodeState,
+  upload: Upload,
+  promised: PendingUpload,
+  superseded: PendingUpload | null,
+): void {
+  const { path } = upload;
+  clearExpiringProblem(node, `download ${path}`);
+  if (superseded !== null) cancelDownload(node, path, superseded.stage, promised);
+  const put = putPendingUpload(node.catalog, path, promised);
+  assert(put.ok, "the catalog has capacity for an accepted upload");
+  respondToUpload(node, upload, null);
+  if (upload.origin.kind === "peer") {
+    const { image, timestamp } = upload.version;
+    logEvent(node, "upload_learnt", { path, image, timestamp, ...signerFieldsOf(node, upload) });
+  }
+  const directory = directoryAt(node.config, path);
+  assert(directory !== undefined, "an accepted upload belongs to a configured directory");
+  startPendingDownload(node, path, directory);
+}
+
+export function acceptSignatures(
+  node: NodeState,
+  upload: Upload,
+  version: Version,
+  at: "committed" | "pending",
+): void {
+  const { path } = upload;
+  clearExpiringProblem(node, `download ${path}`);
+  const { pending, committed } = getEntry(node.catalog, path);
+  if (at === "pending") emitDomainEvent(node, { kind: "resigned", path, version, at });
+  else if (committed?.image === version.image) {
+    emitDomainEvent(node, { kind: "resigned", path, version, at });
+    if (pending !== null && pending.image !== committed.image) {
+      cancelDownload(node, path, pending.stage, version);
+      abortPendingUpload(node.catalog, path, pending.stage);
+    }
+  }
+  // If the image is damaged, check it again now, because this uploader may have the only intact copy.
+  // A newer signature from a peer means that a client is waiting there for our receipt.
+  const isAwaited = upload.origin.kind === "client" || version.timestamp > (committed?.timestamp ?? 0);
+  if (at === "committed" && isAwaited) recheckUploaded(node, path, version.image);
+  respondToUpload(node, upload, null);
+}
+
+export function rejectUpload(
+  node: NodeState,
+  upload: Upload,
+  { code, detail, isTemporary }: UploadRejection,
+): void {
+  const { origin, path, version } = upload;
+  const { image } = version;
+  cancelEarlyDownload(node, path, version);
+  logEvent(node, "upload_refused", { path, image, reason: code, detail, ...signerFieldsOf(node, upload) });
+  if (origin.kind === "peer" && code === "signature_mismatch") {
+    reportUnsignedOffer(node, upload);
+    recordUnsignedVersion(node.antiEntropy.catchUp, { path, version });
+  }
+  // Retry a peer's offer and report a problem only if the rejection is temporary. A permanently rejected offer may be
+  // forged, since its signatures may be unverified.
+  if (origin.kind === "peer" && isTemporary) {
+    markListingIncomplete(node.antiEntropy, origin.listing);
+    reportUnstorableOffer(node, upload, code);
+  }
+  respondToUpload(node, upload, code);
+}
+
+/**
+ * Sends the decision to the upload's client, or passes it to anti-entropy. `reason` is null if the upload was accepted.
+ */
+export function respondToUpload(node: NodeState, upload: Upload, reason: string | null): void {
+  const { origin } = upload;
+  if (origin.kind === "peer") {
+    return recordOfferDecided(
+      node.antiEntropy,
+      origin.listing,
+      node.now.mono,
+      node.config.limits.containedMs,
+    );
+  }
+  const type = upload.mode === "append" ? "AppendDir" : "ReplaceDir";
+  const hosts = hostListFor(node, origin.conn, upload.path, { withAddresses: true });
+  const accepted = reason === null;
+  const requester = { conn: origin.conn, request: origin.request, credit: 0 };
+  const vote = reservationStatusOf(upload);
+  sendResponse(node, requester, {
+    type,
+    accepted,
+    reason,
+    ...hosts,
+    ...(vote === undefined ? {} : { vote }),
+  });
+  discardPushedIndex(node.downloads, origin.conn);
+  if (!accepted) return;
+  const { image, timestamp } = upload.version;
+  recordUploader(node.receipts, origin.conn, image, node.config.limits);
+  // A peer may have announced the version first, so add this client as a source of the running download.
+  if (node.downloads.running.get(upload.path)?.pending.image === image)
+    notifySourcesChanged(node, [upload.path]);
+  if (origin.change?.isUnguarded === true || upload.reservation?.kind === "unguarded")
+    logEvent(node, "change_unguarded", { path: upload.path, image, timestamp });
+  logEvent(node, "upload_accepted", { path: upload.path, image, timestamp, ...signerFieldsOf(node, upload) });
+}
+
+type SignerLogFields = Pick<LogFieldsOf<"upload_refused">, "client" | "peer" | "key" | "key_comment">;
+
+/** Returns the log fields that identify an upload's sender and, if a signature was verified, its signing key. */
+function signerFieldsOf(
+  { auth: { keys }, connections }: NodeState,
+  upload: Upload | IncomingUpload,
+): SignerLogFields {
+  const { origin } = upload;
+  const key = "verified" in upload ? upload.verified[0]?.by[0] : undefined;
+  const comment = key === undefined ? undefined : keys.comments?.get(key);
+  const client = origin.kind === "client" ? connections.conns.get(origin.conn)?.address : undefined;
+  return {
+    ...(origin.kind === "peer" && origin.address !== null ? { peer: origin.address } : {}),
+    ...(client === undefined ? {} : { client }),
+    ...(key === undefined ? {} : { key }),
+    ...(comment === undefined ? {} : { key_comment: comment }),
+  };
+}
