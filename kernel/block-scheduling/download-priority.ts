@@ -45,8 +45,8 @@ const INACTIVE_PHASES: readonly Download["phase"]["kind"][] = [
   "committing",
 ];
 
-function isReceiving({ phase, lastProgressAt }: Download, now: MonoMs): boolean {
-  return !INACTIVE_PHASES.includes(phase.kind) && now - lastProgressAt < IDLE_MS;
+function isReceiving({ phase, progress }: Download, now: MonoMs): boolean {
+  return !INACTIVE_PHASES.includes(phase.kind) && now - progress.lastProgressAt < IDLE_MS;
 }
 
 /**

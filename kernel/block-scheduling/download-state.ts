@@ -28,11 +28,19 @@ import type { BlockDeltas } from "./deltas/delta-state.ts";
 import type { Neighbour, Neighbours } from "./sources/neighbours.ts";
 import type { SourceCandidate, DownloadSource, DownloadSources } from "./sources/source-selection.ts";
 import type { CrossZoneState } from "./sources/zones.ts";
+import { hasBit } from "./blocks/bitmap.ts";
+import type { Feature, Features } from "../core/features/feature.ts";
 
 /**
  * After at least this long without a new block, a download also tries servers that have announced nothing or are in other zones.
  */
 export const SOURCE_FALLBACK_MS = 300;
+/**
+ * A download with at most this many missing blocks counts as small. A peer with the whole image usually announces it
+ * before polling would find it, so other peers are polled only occasionally, in case no announcement arrives.
+ */
+export const SMALL_DOWNLOAD_BLOCKS = 64;
+export const MASK_SLICES = MASK_WHOLE & ~MASK_INDEX;
 
 type DownloadPhase =
   /**
@@ -135,17 +143,9 @@ export type Download = {
   index: PackedIndex | null;
   /** The index text as received, kept to serve peers. Null if the index is large or contains non-UTF-8 file names. */
   text: Uint8Array | null;
-  /** The index text that a client sent with its upload, kept while we check whether that index is already on disk. */
-  uploadedIndex: { readonly holder: BlockSourceId; readonly text: Uint8Array } | null;
-  /**
-   * A large local index to use as the base for an index delta. Its checksums are sent with each index request until a
-   * delta fails to apply.
-   */
-  deltaBase: { readonly image: PackedIndex["image"]; sums: Uint8Array | null } | null;
-  /** Until this time, the index is awaited from a neighbour (`sources/index-sharing.ts`). Null before that wait. */
-  sharedIndexUntil: MonoMs | null;
   /** Memory in bytes that this download needs for its index, or 0 if that is not known yet. */
   indexBytes: number;
+  readonly indexFetch: IndexFetchState;
   slots: BlockSlots | null;
   /** The block number of each slot, in ascending order. */
   blocks: Uint32Array;
@@ -164,19 +164,65 @@ export type Download = {
   /** True once a response has compressed well, here or at a neighbour. Blocks are then requested in long pieces. */
   isCompressible: boolean;
   readonly sources: DownloadSources;
-  /**
-   * The sources that the scheduler (`scheduler.ts`) uses. They are cached because every event reads them, and rebuilt
-   * together with `sources`.
-   */
-  scheduler: BlockSchedulerState;
-  /** Number of full-size blocks that have been requested from servers and have not arrived yet. */
-  peerBlocksInFlight: number;
+  readonly scheduler: BlockSchedulerState;
   readonly speed: ThroughputEstimate;
   /** The servers that announce their blocks to this server. */
   readonly neighbours: Neighbours;
   readonly crossZone: CrossZoneState;
-  /** False until the neighbours have been chosen. No blocks are requested before then. */
-  isFollowing: boolean;
+  readonly announcements: AnnouncementState;
+  readonly progress: DownloadProgress;
+  readonly staging: StagingState;
+  /**
+   * The time since which no client has been uploading the image, the servers together have been missing blocks, and no
+   * block has arrived. Null while the download has a source.
+   */
+  sourceLostSince: MonoMs | null;
+  /**
+   * Evidence that no source can supply the missing blocks or index. Null until an uploading client first declines a
+   * request for them.
+   */
+  shortage: MissingDataEvidence | null;
+  /** Number of disk operations and delta batches so far, from which their IDs derive. */
+  writes: number;
+  /** Number of disk errors so far. */
+  failures: number;
+};
+
+/** A download that has its index in memory, and a slot for each block to fetch. */
+export type FetchingDownload = Download & { readonly index: PackedIndex; readonly slots: BlockSlots };
+
+/** State for obtaining the index (`index-fetch.ts`). */
+type IndexFetchState = {
+  /** The index text that a client sent with its upload, kept while we check whether that index is already on disk. */
+  uploadedIndex: { readonly holder: BlockSourceId; readonly text: Uint8Array } | null;
+  /**
+   * A large local index to use as the base for an index delta. Its checksums are sent with each index request until a
+   * delta fails to apply.
+   */
+  deltaBase: { readonly image: PackedIndex["image"]; sums: Uint8Array | null } | null;
+  /** Until this time, the index is awaited from a neighbour (`sources/index-sharing.ts`). Null before that wait. */
+  sharedIndexUntil: MonoMs | null;
+  /** Number of index requests that have timed out. */
+  indexTimeouts: number;
+};
+
+/** State for preparing and committing the stage (`stage-lifecycle.ts`). */
+type StagingState = {
+  /**
+   * The amount of hard-linked data in the stage that the commit will replace with copies. It is added to the reuse
+   * statistics once the commit succeeds.
+   */
+  pendingCopies: DataAmount | null;
+  /** True if a commit failed at or after its atomic switch, so the image may already be visible. */
+  mayBePublished: boolean;
+  /** Number of commit attempts that failed because the stage was incomplete. */
+  incomplete: number;
+  /** True if the stage must be recreated from scratch, because flushing it to disk has failed. */
+  afresh: boolean;
+};
+
+/** What followers (`sources/block-announcements.ts`) and peers know of the stored blocks. */
+type AnnouncementState = {
   /** Stored blocks that have not been announced to followers yet. */
   unannounced: number[];
   /** Blocks from the uploader that have been announced to only some of the followers. */
@@ -184,7 +230,12 @@ export type Download = {
   /** The last time at which `partlyAnnounced` was empty. */
   fullyAnnouncedAt: MonoMs;
   announcedAt: MonoMs;
-  sourcesAt: MonoMs;
+  /** The bit mask of completed slices that we last announced to peers, or null before the first announcement. */
+  announcedMask: number | null;
+};
+
+/** The timing and the amount of a download's progress, from which its timeouts derive. */
+type DownloadProgress = {
   readonly startedAt: MonoMs;
   /** The longest time that preparing the stage, a block request or a delta batch has taken. */
   slowestStepMs: number;
@@ -198,40 +249,8 @@ export type Download = {
    * Progress counter, incremented when the index arrives or blocks are written. Requests without a result do not count.
    */
   arrivals: number;
-  /**
-   * The time since which no client has been uploading the image, the servers together have been missing blocks, and no
-   * block has arrived. Null while the download has a source.
-   */
-  sourceLostSince: MonoMs | null;
-  /**
-   * Evidence that no source can supply the missing blocks or index. Null until an uploading client first declines a
-   * request for them.
-   */
-  shortage: MissingDataEvidence | null;
-  writes: number;
   fetchedBytes: number;
   linkedBytes: number;
-  /**
-   * The amount of hard-linked data in the stage that the commit will replace with copies. It is added to the reuse
-   * statistics once the commit succeeds.
-   */
-  pendingCopies: DataAmount | null;
-  failures: number;
-  /** True if a commit failed at or after its atomic switch, so the image may already be visible. */
-  mayBePublished: boolean;
-  /** Number of commit attempts that failed because the stage was incomplete. */
-  incomplete: number;
-  /** True if the stage must be recreated from scratch, because flushing it to disk has failed. */
-  afresh: boolean;
-  /** Number of index requests that have timed out. */
-  indexTimeouts: number;
-  /** The bit mask of completed slices that we last announced to peers, or null before the first announcement. */
-  announcedMask: number | null;
-  /**
-   * The earliest time at which we may send a speculative block request to a source that is not known to have any
-   * blocks.
-   */
-  probeAt: MonoMs;
 };
 
 /** Evidence that no source can supply a download's missing blocks or index (see `downloads/unavailable-blocks.ts`). */
@@ -242,7 +261,7 @@ export type MissingDataEvidence = {
   readonly declined: Set<number>;
   /** Peers that have also refused to send a block in `declined`, counted from the time `since`. */
   readonly exhausted: Set<BlockSourceId>;
-  /** The time when new data last arrived. `arrivals` is the value of `Download.arrivals` at that time. */
+  /** The time when new data last arrived. `arrivals` is the value of `DownloadProgress.arrivals` at that time. */
   since: MonoMs;
   arrivals: number;
   retryAt: MonoMs;
@@ -250,14 +269,14 @@ export type MissingDataEvidence = {
   isAborting: boolean;
 };
 
-export type BlockSchedulerState = {
-  readonly clients: readonly DownloadSource[];
-  readonly followed: readonly { readonly source: DownloadSource; readonly neighbour: Neighbour }[];
-  /**
-   * True if every source either is a client or announces its blocks. `scheduler.ts` then issues all block requests of
-   * the download.
-   */
-  readonly coversAllSources: boolean;
+export type FollowedSource = { readonly source: DownloadSource; readonly neighbour: Neighbour };
+
+/** State of `scheduler.ts`. Its lists are cached because every event reads them, and rebuilt together with `sources`. */
+type BlockSchedulerState = {
+  clients: readonly DownloadSource[];
+  followed: readonly FollowedSource[];
+  /** True if every source either is a client or announces its blocks, so that requests by slice are only a fallback. */
+  coversAllSources: boolean;
   /** Cached number of full-size blocks per request to a server. It is recomputed at `batchSizeValidUntil`. */
   batchSize: number;
   batchSizeValidUntil: MonoMs;
@@ -265,6 +284,17 @@ export type BlockSchedulerState = {
    * With this many full-size blocks in flight from servers, the window is full and an announcement triggers no request.
    */
   windowBlocks: number;
+  /** Number of full-size blocks that have been requested from servers and have not arrived yet. */
+  peerBlocksInFlight: number;
+  /** False until the neighbours have been chosen. No blocks are requested before then. */
+  isFollowing: boolean;
+  /** When the sources were last rebuilt. */
+  sourcesAt: MonoMs;
+  /**
+   * The earliest time at which we may send a speculative block request to a source that is not known to have any
+   * blocks.
+   */
+  probeAt: MonoMs;
 };
 
 type EarlyStart = {
@@ -358,34 +388,23 @@ export type DownloadOutput =
   | { readonly kind: "done"; readonly download: Download }
   | { readonly kind: "aborted"; readonly download: Download; readonly reason: string };
 
-/** The environment that a download reads: limits, clocks, randomness and the capabilities of its sources. */
+/** The environment of one call to a download: limits, clocks, randomness, its sources, and the list of its outputs. */
 export type DownloadContext = {
   readonly limits: Limits;
   readonly now: MonoMs;
   readonly wall: UnixMs;
   readonly prng: Prng;
+  /** The features that are enabled on this server. */
+  readonly features: Features;
+  /** The outputs so far, in order. The caller carries them out after the call, never during it. */
+  readonly out: DownloadOutput[];
   candidates(download: Download): readonly SourceCandidate[];
-  /** Returns true if the source supports multi-block requests. */
-  supportsBatches(holder: BlockSourceId): boolean;
-  /** Returns true if the source supports responses of up to `LONG_RESPONSE_BYTES_MAX` bytes. */
-  supportsLongResponses(holder: BlockSourceId): boolean;
-  /** Returns the maximum number of blocks in a long request to the source. */
-  longRequestCountOf(holder: BlockSourceId): number;
-  supportsCompression(holder: BlockSourceId): boolean;
+  /** Returns true if the connection to the source has negotiated the feature. */
+  supports(holder: BlockSourceId, feature: Feature): boolean;
   /** Returns the factor by which compression has shrunk the source's recent responses. */
   compressionRatioOf(holder: BlockSourceId): number;
   /** Returns the speed of the link to the source in bytes per millisecond, or null if it has not been measured. */
   linkSpeedOf(holder: BlockSourceId): number | null;
-  /** True unless the search for shifted blocks (delta transfer) is disabled. */
-  readonly isDeltaTransferEnabled: boolean;
-  /** Returns true if the source supports requests for weak checksums. */
-  supportsChecksums(holder: BlockSourceId): boolean;
-  /** True unless the `block-deltas` feature is disabled on this server. */
-  readonly areBlockDeltasEnabled: boolean;
-  /** Returns true if the source supports the `block-deltas` feature. */
-  supportsDeltas(holder: BlockSourceId): boolean;
-  /** Returns true if the source supports the `delta-recipes` feature. */
-  sharesDeltas(holder: BlockSourceId): boolean;
   /** Returns true if every listed server supports non-UTF-8 file names. */
   supportsNonUtf8Names(): boolean;
   /** Returns true if the indexes of all running downloads fit the memory budget. */
@@ -395,6 +414,14 @@ export type DownloadContext = {
   /** Returns the hook state to persist before the image becomes visible, or null if there is none. */
   hookStateOf(download: Download): PersistedHookState | null;
 };
+
+export function hasSlots(download: Download): download is FetchingDownload {
+  return download.slots !== null && download.index !== null;
+}
+
+export function isFetching(download: Download): download is FetchingDownload {
+  return download.phase.kind === "blocks" && hasSlots(download);
+}
 
 export function downloadLocationOf(download: Download): ImageLocation {
   return { path: download.path, root: download.directory.root };
@@ -416,7 +443,8 @@ export function progressMask(download: Download): number {
  * Returns true if the download has received nothing since `since`, or was idle when it yielded its index memory.
  * Pending writes count as activity.
  */
-export function isDownloadIdle({ phase, slots, lastProgressAt, idleMs }: Download, since: number): boolean {
+export function isDownloadIdle({ phase, slots, progress }: Download, since: number): boolean {
+  const { lastProgressAt, idleMs } = progress;
   if (phase.kind === "waiting") return idleMs > 0;
   if (slots !== null && countSlots(slots, "writing") > 0) return false;
   return (phase.kind === "asking" || phase.kind === "blocks") && lastProgressAt <= since;
@@ -437,7 +465,7 @@ export function isAnnouncing({ neighbours, scheduler }: Download): boolean {
 }
 
 export function hasStored(download: Download, block: number): boolean {
-  return ((download.stored[block >> 3] ?? 0) & (1 << (block & 7))) !== 0;
+  return hasBit(download.stored, block);
 }
 
 /** Returns the slot of a block, or null if the block is not among those to fetch. */

@@ -7,13 +7,8 @@
  */
 import { assert } from "../core/base/assert.ts";
 import type { Limits } from "../boundary/config.ts";
-import { startLoadingIndex, releaseIndex } from "./download.ts";
-import {
-  type Download,
-  type DownloadOutput,
-  type DownloadContext,
-  isDownloadIdle,
-} from "./download-state.ts";
+import { type Download, type DownloadContext, isDownloadIdle } from "./download-state.ts";
+import { releaseIndex, startLoadingIndex } from "./index-fetch.ts";
 
 /**
  * Returns true if the indexes in memory fit the budget. The largest index is not counted, or a large image would have
@@ -28,32 +23,29 @@ export function fitsIndexBudget(downloads: Iterable<Download>, limits: Limits): 
  * Grants index memory to waiting downloads. Downloads that have spent the least time idle go first, and ties go to the
  * newest.
  */
-export function grantIndexMemory(
-  downloads: Iterable<Download>,
-  view: DownloadContext,
-): readonly DownloadOutput[] {
-  const out: DownloadOutput[] = [];
+export function grantIndexMemory(downloads: Iterable<Download>, view: DownloadContext): void {
   const all = [...downloads];
   const waiting = all.filter(({ phase }) => phase.kind === "waiting");
-  if (waiting.length === 0) return out;
+  if (waiting.length === 0) return;
   const { limits, now } = view;
   const isEvictable = (each: Download) =>
     each.phase.kind === "blocks" && isDownloadIdle(each, now - limits.requestMs);
-  const idle = all.filter(isEvictable).toSorted((a, b) => b.lastProgressAt - a.lastProgressAt);
+  const idle = all
+    .filter(isEvictable)
+    .toSorted((a, b) => b.progress.lastProgressAt - a.progress.lastProgressAt);
   let { sum, largest } = indexMemoryOf(all.filter((each) => !isEvictable(each)));
-  for (const next of waiting.toReversed().toSorted((a, b) => a.idleMs - b.idleMs)) {
+  for (const next of waiting.toReversed().toSorted((a, b) => a.progress.idleMs - b.progress.idleMs)) {
     const { indexBytes } = next;
     if (sum + indexBytes - Math.max(largest, indexBytes) > limits.downloadIndexBytesMax) continue;
     sum += indexBytes;
     largest = Math.max(largest, indexBytes);
-    startLoadingIndex(next, view, out);
+    startLoadingIndex(next, view);
     while (!fitsIndexBudget(all, limits)) {
       const longest = idle.pop();
       assert(longest !== undefined, "evicting idle downloads frees enough index memory");
       releaseIndex(longest, view);
     }
   }
-  return out;
 }
 
 /** Returns the total and the largest memory size of the indexes that are in memory or being loaded. */

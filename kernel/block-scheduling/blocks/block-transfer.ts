@@ -11,11 +11,7 @@ import type { PackedIndex } from "../../core/index/packed.ts";
 import { hashesOfBlocks, blockLocationArrays } from "../../core/index/blocks/block-batch.ts";
 import { type BlockLocation, hashOfBlock, pathOf, locateBlock } from "../../core/index/accessors.ts";
 import { logLine } from "../../boundary/log-events.ts";
-import {
-  BLOCKS_RESPONSE_BYTES_MAX,
-  BLOCKS_PER_REQUEST_MAX,
-  CREDIT_UNIT_BYTES,
-} from "../../core/wire/limits.ts";
+import { CREDIT_UNIT_BYTES } from "../../core/wire/limits.ts";
 import { type CompressedData, compressesWell } from "../../core/wire/compression.ts";
 import type { Request } from "../../core/wire/messages/message-types.ts";
 import { MASK_WHOLE } from "../../core/wire/packets/packet-codec.ts";
@@ -26,34 +22,33 @@ import {
   markWriting,
   markRequestFailed,
   type BlockSourceId,
-  markRequested,
-  type BlockSlots,
-  wantedAfter,
   markWriteFailed,
   markStored,
 } from "./block-states.ts";
 import { recordStepTime } from "../sources/neighbour-timeout.ts";
 import { retractBlock, resetExhaustedNeighbours } from "../sources/neighbours.ts";
-import { type DownloadSource, recordValidBlocks, recordSourceFailure } from "../sources/source-selection.ts";
 import {
-  recordThroughputSample,
-  longRequestBlocks,
-  acceptsLongRequests,
-  markCompressible,
-  shareLayoutOf,
-} from "../sources/request-sizing.ts";
+  type DownloadSource,
+  recordValidBlocks,
+  recordSourceFailure,
+  type RequestFailure,
+  recordRequestFailure,
+} from "../sources/source-selection.ts";
+import { recordThroughputSample, markCompressible, shareLayoutOf } from "../sources/request-sizing.ts";
 import {
   type DownloadRequestPurpose,
   type DownloadDiskPurpose,
   type Download,
-  type DownloadOutput,
   type DownloadContext,
   downloadLocationOf,
   isAnnouncing,
   slotOf,
+  type FetchingDownload,
+  hasSlots,
+  isFetching,
 } from "../download-state.ts";
-import { isDeltaCandidate, suppliesDeltas } from "../deltas/delta-policy.ts";
 import { rewindCrossZoneScan } from "../sources/zones.ts";
+import { hasBit, setBit } from "./bitmap.ts";
 
 /**
  * Lower limit for a measured response time. The kernel's clock counts whole milliseconds, but a block can arrive in
@@ -67,95 +62,25 @@ type BlockRequestPurpose = Extract<DownloadRequestPurpose, { kind: "blocks" }>;
 type ReceivedBlock = { readonly block: number; readonly location: BlockLocation; readonly start: number };
 
 /**
- * Requests the block in slot `first`, batched with the wanted blocks that follow it in its slice.
- * @param bytesMax  size limit of the batch; 0 requests the first block alone
- */
-export function requestBlockBatch(
-  download: Download,
-  slots: BlockSlots,
-  first: number,
-  source: DownloadSource,
-  bytesMax: number,
-  view: DownloadContext,
-): DownloadOutput {
-  const { index } = download;
-  assert(index !== null, "blocks are only requested once the index is loaded");
-  const blockOf = (slot: number): number => download.blocks[slot] ?? 0;
-  const { window, inflight } = source;
-  const long = acceptsLongRequests(download, source, view)
-    ? longRequestBlocks(download, slots, view, view.compressionRatioOf(source.holder))
-    : 0;
-  const usual = Math.min((window - inflight) * CREDIT_UNIT_BYTES, BLOCKS_RESPONSE_BYTES_MAX);
-  // A long multi-block request may exceed the free part of the source's window. Otherwise a request could never be
-  // larger than the response that made room for it.
-  const batchBytesMax = Math.min(bytesMax, Math.max(usual, Math.min(long, window) * CREDIT_UNIT_BYTES));
-  const batch = [first];
-  let bytes = locateBlock(index, blockOf(first)).length;
-  let next = batchBytesMax > 0 ? wantedAfter(slots, first) : null;
-  const isLong = long * CREDIT_UNIT_BYTES > BLOCKS_RESPONSE_BYTES_MAX;
-  const blocksMax = isLong ? view.longRequestCountOf(source.holder) : BLOCKS_PER_REQUEST_MAX;
-  while (next !== null && batch.length < blocksMax) {
-    const { length } = locateBlock(index, blockOf(next));
-    if (bytes + length > batchBytesMax) break;
-    if (isDeltaCandidate(download, next) && suppliesDeltas(download, source.holder, view)) break;
-    batch.push(next);
-    bytes += length;
-    next = wantedAfter(slots, next);
-  }
-  return requestSlots(download, slots, batch, source, view);
-}
-
-/** Marks the given wanted slots as requested, and returns a single request for them to `source`. */
-export function requestSlots(
-  download: Download,
-  slots: BlockSlots,
-  batch: readonly number[],
-  source: DownloadSource,
-  view: DownloadContext,
-): DownloadOutput {
-  const isSingle = batch.length === 1;
-  for (const slot of batch) markSlotRequested(download, slots, slot, source, isSingle);
-  return buildBlockRequest(download, batch, source, view);
-}
-
-/**
- * Marks a slot as requested from a source, and adds its size to the bytes in flight.
- * @param isSingle  true if the block has its own request, in which case it counts as a full-size block
- */
-export function markSlotRequested(
-  { index, blocks }: Download,
-  slots: BlockSlots,
-  slot: number,
-  { holder }: DownloadSource,
-  isSingle: boolean,
-): void {
-  assert(index !== null, "blocks are only requested once the index is loaded");
-  const { length } = locateBlock(index, blocks[slot] ?? 0);
-  markRequested(slots, slot, holder, isSingle ? Math.max(length, CREDIT_UNIT_BYTES) : length);
-}
-
-/**
- * Builds the request for the given slots and charges it to the source's window. Marking the slots as requested is up to
+ * Sends the request for the given slots and charges it to the source's window. Marking the slots as requested is up to
  * the caller.
  */
-export function buildBlockRequest(
-  download: Download,
+export function sendBlockRequest(
+  download: FetchingDownload,
   batch: readonly number[],
   source: DownloadSource,
   view: DownloadContext,
-): DownloadOutput {
+): void {
   const { index, path } = download;
-  assert(index !== null, "blocks are only requested once the index is loaded");
   const { holder } = source;
   const blocks = batch.map((slot) => download.blocks[slot] ?? 0);
   const hasOtherVersion = source.needsSingleRequests && source.mask === null;
   const isNumbered =
-    blocks.length > 1 || (!source.client && !hasOtherVersion && view.supportsBatches(holder));
+    blocks.length > 1 || (!source.client && !hasOtherVersion && view.supports(holder, "many-blocks"));
   const bytes = blocks.reduce((sum, block) => sum + locateBlock(index, block).length, 0);
   const creditUnits = creditUnitsOf(bytes);
   if (source.inflight === 0) source.busySince = view.now;
-  source.inflight += creditUnits;
-  if (!source.client) download.peerBlocksInFlight += creditUnits;
+  occupyWindow(download, source, creditUnits);
   const purpose: BlockRequestPurpose = {
     kind: "blocks",
     holder,
@@ -168,7 +93,7 @@ export function buildBlockRequest(
   const request: Request = isNumbered
     ? { type: "GetBlocks", image: index.image, path, blocks }
     : singleBlockRequest(index, path, blocks[0] ?? 0);
-  return { kind: "ask", download, purpose, request };
+  view.out.push({ kind: "ask", download, purpose, request });
 }
 
 function singleBlockRequest(index: PackedIndex, path: Download["path"], block: number): Request {
@@ -177,11 +102,16 @@ function singleBlockRequest(index: PackedIndex, path: Download["path"], block: n
   return { type: "GetBlock", hash: hashOfBlock(index, block), hint };
 }
 
+export function occupyWindow(download: Download, source: DownloadSource, creditUnits: number): void {
+  source.inflight += creditUnits;
+  if (!source.client) download.scheduler.peerBlocksInFlight += creditUnits;
+}
+
 /** Frees the capacity that a completed or failed request occupied in its source's request window. */
 export function releaseWindow(download: Download, source: DownloadSource, creditUnits: number): void {
   const before = source.inflight;
   source.inflight = Math.max(0, before - creditUnits);
-  if (!source.client) download.peerBlocksInFlight -= before - source.inflight;
+  if (!source.client) download.scheduler.peerBlocksInFlight -= before - source.inflight;
 }
 
 function creditUnitsOf(bytes: number): number {
@@ -202,7 +132,6 @@ export function handleBlockResponse(
   purpose: BlockRequestPurpose,
   { presentBits, data, stream }: BlockResponse,
   view: DownloadContext,
-  out: DownloadOutput[],
 ): void {
   const { holder, blocks, creditUnits } = purpose;
   const source = download.sources.get(holder);
@@ -215,53 +144,64 @@ export function handleBlockResponse(
     recordThroughputSample(download.speed, source, data.length, view);
   }
   if (stream !== undefined && compressesWell(stream)) markCompressible(download);
-  const { index, slots, phase } = download;
-  if (index === null || slots === null || phase.kind !== "blocks") return;
+  if (!isFetching(download)) return;
   const parts: ReceivedBlock[] = [];
   const missing: number[] = [];
   let end = 0;
   for (const [at, block] of blocks.entries()) {
-    if (presentBits !== null && ((presentBits[at >> 3] ?? 0) & (1 << (at & 7))) === 0) {
+    if (presentBits !== null && !hasBit(presentBits, at)) {
       missing.push(block);
       continue;
     }
-    const location = locateBlock(index, block);
+    const location = locateBlock(download.index, block);
     parts.push({ block, location, start: end });
     end += location.length;
   }
   // Reject a response whose length differs from the expected size of its blocks. Checking hashes is not enough: a
   // signed index can list the hash of a block of the wrong size, and the stage would then never be complete.
   if (end !== data.length) {
-    if (requeueBlocks(download, slots, purpose.blocks, holder) > 0)
-      penaliseWrongBlock(download, holder, view, out);
+    if (requeueBlocks(download, purpose.blocks, holder) > 0) penaliseWrongBlock(download, holder, view);
     return;
   }
   if (missing.length > 0) {
     for (const block of missing) retractBlock(download.neighbours, holder, block);
-    requeueBlocks(download, slots, missing, holder);
+    requeueBlocks(download, missing, holder);
     if (source?.client === true) source.needsSingleRequests = true;
-    else
-      recordSourceFailure(
-        download.sources,
-        holder,
-        view,
-        source?.mask === MASK_WHOLE ? "refusal" : "not_yet",
-      );
+    else recordRequestFailure(download.sources, holder, view, "refused");
   }
-  writeReceivedBlocks(download, index, slots, { holder, parts, data, stream }, out);
+  writeReceivedBlocks(download, { holder, parts, data, stream }, view);
+}
+
+/** Handles a failed block request: requeues its blocks, and backs off its source or falls back to single requests. */
+export function handleBlockFailure(
+  download: Download,
+  { holder, blocks, creditUnits, isNumbered }: BlockRequestPurpose,
+  cause: RequestFailure,
+  view: DownloadContext,
+): void {
+  const source = download.sources.get(holder);
+  if (source !== undefined) releaseWindow(download, source, creditUnits);
+  if (hasSlots(download) && requeueBlocks(download, blocks, holder) > 0 && cause !== "unsent")
+    view.out.push(logLine("block_retried", { path: download.path, holder }));
+  if (cause === "refused") for (const block of blocks) retractBlock(download.neighbours, holder, block);
+  // A server that has a different version of the path cannot look up our blocks by number, but it may still find this
+  // block by its hash.
+  const hasOtherVersion = source?.mask === null && !source.needsSingleRequests && isNumbered;
+  if (source !== undefined && cause === "refused" && (source.client ? blocks.length > 1 : hasOtherVersion))
+    source.needsSingleRequests = true;
+  else recordRequestFailure(download.sources, holder, view, cause);
 }
 
 /** Requeues blocks that a source did not deliver. Returns how many of them were still assigned to that source. */
 export function requeueBlocks(
-  download: Download,
-  slots: BlockSlots,
+  download: FetchingDownload,
   blocks: readonly number[],
   holder: BlockSourceId,
 ): number {
   let count = 0;
   for (const block of blocks) {
     const slot = slotOf(download, block);
-    if (slot !== null && markRequestFailed(slots, slot, holder)) count += 1;
+    if (slot !== null && markRequestFailed(download.slots, slot, holder)) count += 1;
     rewindScheduler(download, block);
   }
   return count;
@@ -279,17 +219,15 @@ type ReceivedBatch = {
  * delivered first.
  */
 function writeReceivedBlocks(
-  download: Download,
-  index: PackedIndex,
-  slots: BlockSlots,
+  download: FetchingDownload,
   { holder, parts, data, stream }: ReceivedBatch,
-  out: DownloadOutput[],
+  view: DownloadContext,
 ): void {
   const op = (download.writes + 1) as OpId;
   const ownSlots: number[] = [];
   const fresh = parts.filter(({ block }) => {
     const slot = slotOf(download, block);
-    if (slot === null || !markWriting(slots, slot, op)) return false;
+    if (slot === null || !markWriting(download.slots, slot, op)) return false;
     ownSlots.push(slot);
     return true;
   });
@@ -299,8 +237,8 @@ function writeReceivedBlocks(
   const isForwarded = stream !== undefined && bytes === data && download.neighbours.all.size > 0;
   const write = { kind: "write", slots: ownSlots, op, holder, bytes: bytes.length } as const;
   const purpose: DownloadDiskPurpose = isForwarded ? { ...write, stream } : write;
-  const request = buildWriteRequest(download, index, fresh, bytes);
-  if (download.early === null) out.push({ kind: "disk", download, purpose, request });
+  const request = buildWriteRequest(download, fresh, bytes);
+  if (download.early === null) view.out.push({ kind: "disk", download, purpose, request });
   else download.early.held.push({ purpose, request });
 }
 
@@ -315,41 +253,23 @@ function concatBlocks(parts: readonly ReceivedBlock[], data: Uint8Array): Uint8A
 }
 
 function buildWriteRequest(
-  download: Download,
-  index: PackedIndex,
+  download: FetchingDownload,
   parts: readonly ReceivedBlock[],
   bytes: Uint8Array,
 ): DiskRequest {
-  const imageLocation = downloadLocationOf(download);
+  const { index } = download;
+  const place = downloadLocationOf(download);
   const { image, stage } = download.pending;
   const [first] = parts;
   assert(first !== undefined, "a write request contains at least one block");
   if (parts.length === 1) {
     const { entry, offset } = first.location;
     const hash = hashOfBlock(index, first.block);
-    return {
-      kind: "write_block",
-      place: imageLocation,
-      image,
-      stage,
-      file: pathOf(index, entry),
-      offset,
-      hash,
-      bytes,
-    };
+    return { kind: "write_block", place, image, stage, file: pathOf(index, entry), offset, hash, bytes };
   }
-  const hashes = hashesOfBlocks(
-    index,
-    parts.map(({ block }) => block),
-  );
-  return {
-    kind: "write_blocks",
-    place: imageLocation,
-    stage,
-    hashes,
-    bytes,
-    ...blockLocationArrays(index, parts),
-  };
+  const blocks = parts.map(({ block }) => block);
+  const hashes = hashesOfBlocks(index, blocks);
+  return { kind: "write_blocks", place, stage, hashes, bytes, ...blockLocationArrays(index, parts) };
 }
 
 /** Handles the result of a block write. Returns false if the disk failed. */
@@ -358,27 +278,34 @@ export function handleWriteResult(
   { slots: ownSlots, op, holder, bytes, stream }: Extract<DownloadDiskPurpose, { kind: "write" }>,
   result: DiskResult,
   view: DownloadContext,
-  out: DownloadOutput[],
 ): boolean {
-  const { slots } = download;
-  if (slots === null || download.phase.kind !== "blocks") return true;
+  if (!isFetching(download)) return true;
   if (!result.ok) {
-    const requeued = ownSlots.filter((slot) => markWriteFailed(slots, slot, op));
-    if (requeued.length === 0) return true;
-    for (const slot of requeued) rewindScheduler(download, download.blocks[slot] ?? 0);
+    if (!requeueFailedWrite(download, ownSlots, op)) return true;
     if (result.code !== "block_hash_mismatch") return false;
-    penaliseWrongBlock(download, holder, view, out);
+    penaliseWrongBlock(download, holder, view);
     return true;
   }
-  const blocks = recordStoredBlocks(download, slots, ownSlots, op, view, out);
+  const blocks = recordStoredBlocks(download, ownSlots, op, view);
   if (blocks.length === 0) return true;
   for (const block of blocks) queueDuplicateCopies(download, block);
   if (stream !== undefined && blocks.length === ownSlots.length)
-    out.push({ kind: "verified_stream", image: download.pending.image, blocks, stream });
-  download.fetchedBytes += bytes;
+    view.out.push({ kind: "verified_stream", image: download.pending.image, blocks, stream });
+  download.progress.fetchedBytes += bytes;
   recordValidBlocks(download.sources, holder, view.limits, creditUnitsOf(bytes));
-  out.push({ kind: "moved", amount: { fetched: { bytes, blocks: blocks.length } } });
+  view.out.push({ kind: "moved", amount: { fetched: { bytes, blocks: blocks.length } } });
   return true;
+}
+
+/** Makes the blocks of the failed write `op` wanted again. Returns false if other writes have taken over all of them. */
+export function requeueFailedWrite(
+  download: FetchingDownload,
+  ownSlots: readonly number[],
+  op: OpId,
+): boolean {
+  const requeued = ownSlots.filter((slot) => markWriteFailed(download.slots, slot, op));
+  for (const slot of requeued) rewindScheduler(download, download.blocks[slot] ?? 0);
+  return requeued.length > 0;
 }
 
 /**
@@ -386,18 +313,13 @@ export function handleWriteResult(
  * holes during a download, and the previous version before that. So a wrong block from such a peer only means "not
  * available yet", until the peer claims to have the whole image.
  */
-function penaliseWrongBlock(
-  download: Download,
-  holder: BlockSourceId,
-  view: DownloadContext,
-  out: DownloadOutput[],
-): void {
+function penaliseWrongBlock(download: Download, holder: BlockSourceId, view: DownloadContext): void {
   const source = download.sources.get(holder);
   const isLegacyPeer =
-    source !== undefined && !source.client && !source.announces && !view.supportsBatches(holder);
+    source !== undefined && !source.client && !source.announces && !view.supports(holder, "many-blocks");
   if (isLegacyPeer && source.mask !== MASK_WHOLE)
     return recordSourceFailure(download.sources, holder, view, "not_yet");
-  out.push(logLine("block_refused", { path: download.path, holder }));
+  view.out.push(logLine("block_refused", { path: download.path, holder }));
   recordSourceFailure(download.sources, holder, view, "lie");
 }
 
@@ -406,13 +328,12 @@ function penaliseWrongBlock(
  * are skipped.
  */
 export function recordStoredBlocks(
-  download: Download,
-  slots: BlockSlots,
+  download: FetchingDownload,
   ownSlots: readonly number[],
   op: OpId,
   view: DownloadContext,
-  out: DownloadOutput[],
 ): readonly number[] {
+  const { slots, progress } = download;
   const blocks: number[] = [];
   let isSliceDone = false;
   for (const slot of ownSlots) {
@@ -421,19 +342,31 @@ export function recordStoredBlocks(
     isSliceDone ||= done.sliceDone;
     const block = download.blocks[slot] ?? 0;
     blocks.push(block);
-    download.stored[block >> 3] = (download.stored[block >> 3] ?? 0) | (1 << (block & 7));
-    download.unannounced.push(block);
+    setBit(download.stored, block);
+    download.announcements.unannounced.push(block);
   }
   if (blocks.length === 0) return blocks;
-  download.lastProgressAt = view.now;
-  download.idleMs = 0;
-  download.arrivals += 1;
+  progress.lastProgressAt = view.now;
+  progress.idleMs = 0;
+  progress.arrivals += 1;
   // A block arrived, so restart the timer that runs after the download loses its source. The servers may still be able
   // to complete the image among themselves.
   if (download.sourceLostSince !== null) download.sourceLostSince = view.now;
   // Followers learn of blocks from announcements, so the next gossip round is soon enough for a slice.
-  if (isSliceDone && (!isAnnouncing(download) || allStored(slots))) out.push({ kind: "progress", download });
+  if (isSliceDone && (!isAnnouncing(download) || allStored(slots)))
+    view.out.push({ kind: "progress", download });
   return blocks;
+}
+
+/** Counts blocks that were copied from the local disk in the transfer statistics. */
+export function countReusedBlocks(
+  { index }: FetchingDownload,
+  blocks: readonly number[],
+  view: DownloadContext,
+): void {
+  if (blocks.length === 0) return;
+  const bytes = blocks.reduce((sum, block) => sum + locateBlock(index, block).length, 0);
+  view.out.push({ kind: "moved", amount: { reused: { bytes, blocks: blocks.length } } });
 }
 
 /** Queues a newly fetched block to be copied to the other positions in the image that have the same content. */
@@ -443,15 +376,14 @@ export function queueDuplicateCopies({ duplicates }: Download, block: number): v
 }
 
 /** Rewinds the scheduler's search positions, so that a requeued block can be requested from any source again. */
-export function rewindScheduler(download: Download, block: number): void {
+export function rewindScheduler(download: FetchingDownload, block: number): void {
   const { index, neighbours, sources, crossZone } = download;
   resetExhaustedNeighbours(neighbours);
-  if (index === null) return;
   rewindCrossZoneScan(crossZone, index, block);
   for (const source of sources.values())
     if (source.client && source.scanPosition > 0)
       source.scanPosition = Math.min(
         source.scanPosition,
-        positionInShare(shareLayoutOf(download, index, source), block),
+        positionInShare(shareLayoutOf(download, source), block),
       );
 }

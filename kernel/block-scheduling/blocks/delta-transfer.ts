@@ -8,34 +8,31 @@
  * match against the block's hash. A download caches the checksums for other servers, and fetches on their behalf any
  * ranges that it does not need itself.
  */
-import type { Request } from "../../core/wire/messages/message-types.ts";
+import type { Request, Response } from "../../core/wire/messages/message-types.ts";
 import type { DiskResult } from "../../storage/disk-requests.ts";
 import type { MonoMs, OpId } from "../../core/model/ids.ts";
 import { type PackedIndex, WEAK_CHECKSUM_BYTES } from "../../core/index/packed.ts";
 import { firstBlockOf, locateBlock } from "../../core/index/accessors.ts";
 import { CHECKSUMS_PER_RESPONSE } from "../../core/wire/limits.ts";
 import { MASK_WHOLE } from "../../core/wire/packets/packet-codec.ts";
-import { recordStoredBlocks, rewindScheduler } from "./block-transfer.ts";
+import { recordStoredBlocks, rewindScheduler, countReusedBlocks } from "./block-transfer.ts";
 import { deferDuplicateBlocks } from "./deduplication.ts";
-import {
-  type BlockSourceId,
-  type BlockSlots,
-  markWriting,
-  deferSlot,
-  undeferSlot,
-  markWriteFailed,
-} from "./block-states.ts";
+import { type BlockSourceId, markWriting, deferSlot, undeferSlot, markWriteFailed } from "./block-states.ts";
 import type { DownloadSource } from "../sources/source-selection.ts";
 import {
   type DownloadRequestPurpose,
   type DownloadDiskPurpose,
   type Download,
-  type DownloadOutput,
   type DownloadContext,
   type DeltaTransferState,
   hasStored,
   slotOf,
+  type FetchingDownload,
+  downloadLocationOf,
+  hasSlots,
+  isFetching,
 } from "../download-state.ts";
+import { hasBit, setBit } from "./bitmap.ts";
 
 /**
  * If no weak checksums arrive for this long, we give up the search and download the blocks. A client checksums 256 MiB
@@ -80,13 +77,8 @@ export function createDeltaTransfer(): DeltaTransferState {
 /**
  * Defers every block that an older version of its file may contain. Must be called whenever the slots are recreated.
  */
-export function deferShiftedBlocks(
-  download: Download,
-  slots: BlockSlots,
-  index: PackedIndex,
-  now: MonoMs,
-): void {
-  const { deltaTransfer } = download;
+export function deferShiftedBlocks(download: FetchingDownload, now: MonoMs): void {
+  const { deltaTransfer, slots, index } = download;
   deltaTransfer.searching = null;
   deltaTransfer.since = now;
   for (const { block } of deltaTransfer.files)
@@ -107,31 +99,24 @@ export function isSearchingShiftedBlocks({ deltaTransfer }: Download): boolean {
 }
 
 /** Issues the next step of the delta transfer: a request for missing checksums, or a search of the older file. */
-export function planDeltaTransfer(
-  download: Download,
-  slots: BlockSlots,
-  index: PackedIndex,
-  view: DownloadContext,
-  out: DownloadOutput[],
-): void {
-  const { deltaTransfer } = download;
+export function planDeltaTransfer(download: FetchingDownload, view: DownloadContext): void {
+  const { deltaTransfer, index } = download;
   if (deltaTransfer.pendingRequest !== null || deltaTransfer.searching !== null) return;
   const [file] = deltaTransfer.files;
   const missingRanges = file === undefined ? [] : rangesOf(download, index, file.block).filter(isMissing);
-  if (file !== undefined && missingRanges.length === 0)
-    return requestSearch(download, slots, index, file, view, out);
+  if (file !== undefined && missingRanges.length === 0) return requestSearch(download, file, view);
   const range = missingRanges[0] ?? deltaTransfer.peerRanges.find(isMissing);
   if (range === undefined) return;
   const source = chooseChecksumSource(download, view);
   if (source === null) {
     if (hasTimedOut(deltaTransfer, view) || (file !== undefined && shouldAbandonEarly(download, view)))
-      abandonSearch(download, slots);
+      abandonSearch(download);
     return;
   }
   const { holder } = source;
   deltaTransfer.pendingRequest = { holder, range };
   const request: Request = { type: "GetSums", image: index.image, path: download.path, block: range };
-  out.push({ kind: "ask", download, purpose: { kind: "sums", holder, range }, request });
+  view.out.push({ kind: "ask", download, purpose: { kind: "sums", holder, range }, request });
 
   function isMissing(each: number): boolean {
     return !deltaTransfer.sums.has(each);
@@ -164,7 +149,7 @@ function chooseChecksumSource(
 ): DownloadSource | null {
   const eligible = [...sources.values()].filter(
     ({ holder }) =>
-      view.supportsChecksums(holder) && view.now >= (deltaTransfer.backoffUntil.get(holder) ?? 0),
+      view.supports(holder, "moved-blocks") && view.now >= (deltaTransfer.backoffUntil.get(holder) ?? 0),
   );
   if (hasTimedOut(deltaTransfer, view))
     return eligible.find((each) => canCompute(each) && !deltaTransfer.backoffUntil.has(each.holder)) ?? null;
@@ -182,7 +167,7 @@ function canCompute({ client, mask }: DownloadSource): boolean {
 function shouldAbandonEarly({ sources, deltaTransfer }: Download, view: DownloadContext): boolean {
   const waited = view.now - deltaTransfer.since;
   const maySupply = (holder: BlockSourceId): boolean =>
-    view.supportsChecksums(holder) && deltaTransfer.backoffUntil.get(holder) !== Infinity;
+    view.supports(holder, "moved-blocks") && deltaTransfer.backoffUntil.get(holder) !== Infinity;
   const hasNoSupplier = ![...sources.values()].some(({ holder }) => maySupply(holder));
   return (hasNoSupplier && waited >= NO_SOURCE_TIMEOUT_MS) || hasOldClient(sources, view);
 }
@@ -191,7 +176,8 @@ function shouldAbandonEarly({ sources, deltaTransfer }: Download, view: Download
 function hasOldClient(sources: Download["sources"], view: DownloadContext): boolean {
   const eligible = [...sources.values()].filter(canCompute);
   return (
-    eligible.some(({ client }) => client) && !eligible.some(({ holder }) => view.supportsChecksums(holder))
+    eligible.some(({ client }) => client) &&
+    !eligible.some(({ holder }) => view.supports(holder, "moved-blocks"))
   );
 }
 
@@ -225,18 +211,14 @@ export function serveChecksums(
   return "coming";
 }
 
-/**
- * Handles a response with weak checksums.
- * @param data  null if the source has none, in which case `isComing` tells whether it expects to get them
- */
+/** Handles a response with weak checksums. If the source has none, `isComing` tells whether it expects to get them. */
 export function storeChecksums(
   download: Download,
   { holder, range }: Extract<DownloadRequestPurpose, { kind: "sums" }>,
-  data: Uint8Array | null,
-  isComing: boolean,
+  { data, isComing }: Extract<Response, { type: "GetSums" }>,
   view: DownloadContext,
 ): void {
-  const { deltaTransfer, index, slots } = download;
+  const { deltaTransfer, index } = download;
   deltaTransfer.pendingRequest = null;
   deltaTransfer.backoffUntil.set(holder, (view.now + RETRY_MS) as MonoMs);
   if (index === null || range >= index.blockCount) return;
@@ -247,7 +229,7 @@ export function storeChecksums(
     deltaTransfer.since = view.now;
     deltaTransfer.backoffUntil.delete(holder);
   } else if (data !== null) deltaTransfer.backoffUntil.set(holder, Infinity as MonoMs);
-  else if (!isComing && slots !== null) abandonSearch(download, slots);
+  else if (!isComing && hasSlots(download)) abandonSearch(download);
 }
 
 /**
@@ -266,30 +248,25 @@ export function handleChecksumFailure(
 }
 
 /** Abandons the search for shifted blocks, so that the deferred blocks are downloaded normally. */
-function abandonSearch(download: Download, slots: BlockSlots): void {
-  const { deltaTransfer, index } = download;
+function abandonSearch(download: FetchingDownload): void {
+  const { deltaTransfer, index, slots } = download;
   deltaTransfer.isAbandoned = true;
   deltaTransfer.peerRanges = [];
   const files = deltaTransfer.files.splice(0);
-  if (index === null) return;
   for (const { block } of files)
     for (let each = block; each < endOfFile(index, block); each++)
       undeferSlot(slots, slotOf(download, each) ?? -1);
   rewindScheduler(download, files[0]?.block ?? 0);
-  deferDuplicateBlocks(download, slots);
+  deferDuplicateBlocks(download);
 }
 
 function requestSearch(
-  download: Download,
-  slots: BlockSlots,
-  index: PackedIndex,
+  download: FetchingDownload,
   { block: first, older }: DeltaTransferState["files"][number],
-  { limits: { sampledAfterBytes } }: DownloadContext,
-  out: DownloadOutput[],
+  view: DownloadContext,
 ): void {
-  const { deltaTransfer, pending } = download;
-  const op = (download.writes + 1) as OpId;
-  download.writes += 1;
+  const { deltaTransfer, pending, slots, index } = download;
+  const op = ++download.writes as OpId;
   deltaTransfer.searching = op;
   const end = endOfFile(index, first);
   const sums = new Uint8Array((end - first) * WEAK_CHECKSUM_BYTES);
@@ -301,28 +278,19 @@ function requestSearch(
     const slot = slotOf(download, block);
     if (slot === null || !markWriting(slots, slot, op)) continue;
     ownSlots.push(slot);
-    const at = block - first;
-    wanted[at >> 3] = (wanted[at >> 3] ?? 0) | (1 << (at & 7));
+    setBit(wanted, block - first);
   }
   const purpose: DownloadDiskPurpose = { kind: "search", slots: ownSlots, op, block: first };
-  const place = { path: download.path, root: download.directory.root };
-  const { image, stage } = pending;
-  out.push({
-    kind: "disk",
-    download,
-    purpose,
-    request: {
-      kind: "find_moved",
-      place,
-      image,
-      stage,
-      block: first,
-      older,
-      sums,
-      wanted,
-      sampledAfterBytes,
-    },
-  });
+  const place = downloadLocationOf(download);
+  const search = { block: first, older, sums, wanted, sampledAfterBytes: view.limits.sampledAfterBytes };
+  const request = {
+    kind: "find_moved",
+    place,
+    image: pending.image,
+    stage: pending.stage,
+    ...search,
+  } as const;
+  view.out.push({ kind: "disk", download, purpose, request });
 }
 
 /** Handles the result of a search for shifted blocks. Returns false if the disk failed. */
@@ -331,30 +299,23 @@ export function handleSearchResult(
   { slots: ownSlots, op, block: first }: Extract<DownloadDiskPurpose, { kind: "search" }>,
   result: DiskResult,
   view: DownloadContext,
-  out: DownloadOutput[],
 ): boolean {
-  const { slots, index, deltaTransfer, phase } = download;
-  if (slots === null || index === null || phase.kind !== "blocks" || deltaTransfer.searching !== op)
-    return true;
+  const { deltaTransfer, announcements } = download;
+  if (!isFetching(download) || deltaTransfer.searching !== op) return true;
   deltaTransfer.searching = null;
   deltaTransfer.since = view.now;
   deltaTransfer.files.shift();
   const found = result.ok && result.value.kind === "found" ? result.value.found : new Uint8Array(0);
-  const isFound = (slot: number): boolean => {
-    const at = (download.blocks[slot] ?? 0) - first;
-    return ((found[at >> 3] ?? 0) & (1 << (at & 7))) !== 0;
-  };
-  const { unannounced } = download;
-  download.unannounced = [];
-  const blocks = recordStoredBlocks(download, slots, ownSlots.filter(isFound), op, view, out);
-  if (blocks.length > ANNOUNCED_BLOCKS_MAX) out.push({ kind: "stored_many", download });
+  const isFound = (slot: number): boolean => hasBit(found, (download.blocks[slot] ?? 0) - first);
+  const { unannounced } = announcements;
+  announcements.unannounced = [];
+  const blocks = recordStoredBlocks(download, ownSlots.filter(isFound), op, view);
+  if (blocks.length > ANNOUNCED_BLOCKS_MAX) view.out.push({ kind: "stored_many", download });
   else unannounced.push(...blocks);
-  download.unannounced = unannounced;
-  for (const slot of ownSlots) if (!isFound(slot)) markWriteFailed(slots, slot, op);
-  let bytes = 0;
-  for (const block of blocks) bytes += locateBlock(index, block).length;
-  if (blocks.length > 0) out.push({ kind: "moved", amount: { reused: { bytes, blocks: blocks.length } } });
+  announcements.unannounced = unannounced;
+  for (const slot of ownSlots) if (!isFound(slot)) markWriteFailed(download.slots, slot, op);
+  countReusedBlocks(download, blocks, view);
   rewindScheduler(download, first);
-  deferDuplicateBlocks(download, slots);
+  deferDuplicateBlocks(download);
   return result.ok;
 }

@@ -6,13 +6,13 @@
  * The first step requests the recipes that the source itself used. Only blocks without one go through the search, whose
  * rounds `rounds.ts` describes, so a cluster searches for each block about once.
  *
- * A step with nothing to do is skipped. The schedulers choose the source and the
- * blocks exactly as they do for whole blocks, so shares, zones and rarest-first selection apply to deltas too.
+ * A step with nothing to do is skipped. The scheduler chooses the source and the
+ * blocks exactly as it does for whole blocks, so shares, zones and rarest-first selection apply to deltas too.
  *
  * Any failure returns the blocks to the scheduler, mostly to be fetched whole. A wrong result is not held against the source,
  * because a checksum collision or an edited old file has the same effect. The source is only used for fewer deltas.
  */
-import { assert, unreachable } from "../../core/base/assert.ts";
+import { assert } from "../../core/base/assert.ts";
 import { logLine } from "../../boundary/log-events.ts";
 import { type BlockRange, countPieces, RANGES_MAX, SUMMARISED_BYTES_MAX } from "../../core/delta/ranges.ts";
 import { addRecipe, decodeRecipes } from "../../core/delta/recipes.ts";
@@ -36,6 +36,7 @@ import {
   recordStoredBlocks,
   releaseWindow,
   requeueBlocks,
+  occupyWindow,
 } from "../blocks/block-transfer.ts";
 import {
   type Download,
@@ -43,10 +44,17 @@ import {
   downloadLocationOf,
   type DownloadOutput,
   slotOf,
+  type FetchingDownload,
+  isFetching,
 } from "../download-state.ts";
 import { recordStepTime } from "../sources/neighbour-timeout.ts";
 import { inFlightLimitOf } from "../sources/request-sizing.ts";
-import { type DownloadSource, recordSourceFailure, recordValidBlocks } from "../sources/source-selection.ts";
+import {
+  type DownloadSource,
+  recordSourceFailure,
+  recordValidBlocks,
+  type RequestFailure,
+} from "../sources/source-selection.ts";
 import {
   type BlockPlan,
   copiedBytesOf,
@@ -62,6 +70,7 @@ import { isDeltaCandidate, STRIKES_MAX } from "./delta-policy.ts";
 import type { ActiveDeltas, DeltaBatch } from "./delta-state.ts";
 import { declineDeltas, requestBasis } from "./prepare-basis.ts";
 import { type IndexedBasis, recordAnchors, type RoundName, ROUNDS, selectRelatedBlocks } from "./rounds.ts";
+import { hasBit } from "../blocks/bitmap.ts";
 
 /** Maximum number of blocks in a batch. Its total size is limited by `SUMMARISED_BYTES_MAX`. */
 const BATCH_BLOCKS_MAX = 512;
@@ -91,7 +100,7 @@ const NEXT_STEP = {
 
 /** A batch together with everything that its steps work on. */
 type BatchScope = {
-  readonly download: Download;
+  readonly download: FetchingDownload;
   readonly deltas: ActiveDeltas;
   readonly slots: BlockSlots;
   readonly index: PackedIndex;
@@ -100,9 +109,10 @@ type BatchScope = {
 };
 
 function scopeOf(download: Download, id: OpId, view: DownloadContext): BatchScope | null {
-  const { deltas, slots, index, phase } = download;
-  if (deltas.kind !== "active" || slots === null || index === null || phase.kind !== "blocks") return null;
+  const { deltas } = download;
+  if (deltas.kind !== "active" || !isFetching(download)) return null;
   const batch = deltas.batches.get(id);
+  const { slots, index } = download;
   return batch === undefined ? null : { download, deltas, slots, index, batch, view };
 }
 
@@ -114,36 +124,31 @@ export type BatchCandidates = {
   readonly nextSlot: () => number | null;
 };
 
-/** Starts a batch with the block in slot `chosen`, which must be a wanted delta candidate. Returns its first request, if any. */
+/** Starts a batch with the block in slot `chosen`, which must be a wanted delta candidate.  */
 export function startDeltaBatch(
-  download: Download,
+  download: FetchingDownload,
   chosen: number,
   source: DownloadSource,
   candidates: BatchCandidates,
   view: DownloadContext,
-): readonly DownloadOutput[] {
+): void {
   const { deltas, slots, index } = download;
-  assert(
-    deltas.kind === "active" && slots !== null && index !== null,
-    "a delta batch starts only while deltas are active",
-  );
-  download.writes += 1;
+  assert(deltas.kind === "active", "a delta batch starts only while deltas are active");
   const batch: DeltaBatch = {
-    id: download.writes as OpId,
+    id: ++download.writes as OpId,
     holder: source.holder,
     startedAt: view.now,
     plans: [],
     settled: [],
-    step: !source.client && view.sharesDeltas(source.holder) ? "shared" : "locate",
+    step: !source.client && view.supports(source.holder, "delta-recipes") ? "shared" : "locate",
     pending: null,
   };
   const scope: BatchScope = { download, deltas, slots, index, batch, view };
   batch.plans = gatherBlocks(scope, chosen, candidates).map((block) => createBlockPlan(index, block));
   deltas.batches.set(batch.id, batch);
-  source.inflight += BATCH_CREDIT_UNITS;
-  if (!source.client) download.peerBlocksInFlight += BATCH_CREDIT_UNITS;
+  occupyWindow(download, source, BATCH_CREDIT_UNITS);
   const request = nextRequestOf(scope, Infinity);
-  return request === null ? [] : [request];
+  if (request !== null) view.out.push(request);
 }
 
 /** Marks runs of wanted blocks as requested until the batch is full, and returns their numbers in ascending order. */
@@ -174,15 +179,15 @@ function gatherBlocks(scope: BatchScope, chosen: number, { mayExtend, nextSlot }
 }
 
 /** Issues the next request of every batch that has none in flight, and ends the batches that have no blocks left. */
-export function advanceDeltaBatches(download: Download, view: DownloadContext, out: DownloadOutput[]): void {
-  const { deltas, slots } = download;
-  if (deltas.kind !== "active" || slots === null || deltas.batches.size === 0) return;
-  const literalBytesMax = Math.min(LITERAL_BYTES_IN_FLIGHT_MAX, inFlightLimitOf(download, slots, view));
+export function advanceDeltaBatches(download: FetchingDownload, view: DownloadContext): void {
+  const { deltas } = download;
+  if (deltas.kind !== "active" || deltas.batches.size === 0) return;
+  const literalBytesMax = Math.min(LITERAL_BYTES_IN_FLIGHT_MAX, inFlightLimitOf(download, view));
   for (const { id, pending } of deltas.batches.values()) {
     const scope = pending === null ? scopeOf(download, id, view) : null;
     if (scope === null) continue;
     const request = nextRequestOf(scope, literalBytesMax - literalBytesInFlight(deltas));
-    if (request !== null) out.push(request);
+    if (request !== null) view.out.push(request);
   }
 }
 
@@ -335,12 +340,10 @@ function requestRebuild(
   literals: Uint8Array,
 ): DownloadOutput {
   const { download, deltas, slots, index, batch } = scope;
-  download.writes += 1;
-  const op = download.writes as OpId;
+  const op = ++download.writes as OpId;
   // A block that arrived by another route meanwhile is written again. That is harmless, because it is verified too.
   for (const { block } of plans) markWriting(slots, slotOf(download, block) ?? -1, op);
   batch.pending = { kind: "rebuild", plans, op };
-  const blocks = plans.map(({ block }) => block);
   return useDisk(scope, {
     kind: "rebuild_blocks",
     place: downloadLocationOf(download),
@@ -348,7 +351,7 @@ function requestRebuild(
     older: deltas.older.path,
     recipes: plans.map(recipeOf),
     hashName: index.hashName,
-    hashes: hashesOfBlocks(index, blocks),
+    hashes: hashesOfBlocks(index, blocksOf(plans)),
     bytes: literals,
   });
 }
@@ -358,20 +361,15 @@ function useDisk({ download, batch }: BatchScope, request: DiskRequest): Downloa
 }
 
 /** Handles the response to a batch's request. The caller has checked that `data` has the expected length. */
-export function handleDeltaData(
-  download: Download,
-  id: OpId,
-  data: Uint8Array,
-  view: DownloadContext,
-  out: DownloadOutput[],
-): void {
+export function handleDeltaData(download: Download, id: OpId, data: Uint8Array, view: DownloadContext): void {
   const scope = scopeOf(download, id, view);
   if (scope === null) return;
   const { deltas, batch } = scope;
   const { pending, step } = batch;
   const source = download.sources.get(batch.holder);
   if (source !== undefined) source.busySince = view.now;
-  if (pending?.kind === "literals") return void out.push(requestRebuild(scope, pending.plans, data.slice()));
+  if (pending?.kind === "literals")
+    return void view.out.push(requestRebuild(scope, pending.plans, data.slice()));
   if (step === "shared") return adoptRecipes(scope, data);
   const { basis } = deltas;
   assert(
@@ -397,7 +395,7 @@ export function handleDeltaData(
       windows,
     })),
   };
-  out.push(useDisk(scope, request));
+  view.out.push(useDisk(scope, request));
 }
 
 /** Keeps only the related blocks in the batch's rounds. Much new data goes back to the scheduler at once. */
@@ -420,14 +418,13 @@ export function handleDeltaDiskResult(
   id: OpId,
   result: DiskResult,
   view: DownloadContext,
-  out: DownloadOutput[],
 ): boolean {
   const scope = scopeOf(download, id, view);
   if (scope === null) return true;
   if (!result.ok) return false;
   const { pending, step } = scope.batch;
   if (pending?.kind === "rebuild" && result.value.kind === "found")
-    recordRebuiltBlocks(scope, pending, result.value.found, out);
+    recordRebuiltBlocks(scope, pending, result.value.found);
   else {
     assert(pending?.kind === "search" && result.value.kind === "matches", "the batch awaits its search");
     assert(step === "coarse" || step === "fine", "only checksums are searched for");
@@ -441,14 +438,13 @@ function recordRebuiltBlocks(
   scope: BatchScope,
   { plans, op }: { readonly plans: readonly BlockPlan[]; readonly op: OpId },
   written: Uint8Array,
-  out: DownloadOutput[],
 ): void {
   const { download, deltas, slots, batch, view } = scope;
   const retried = new Set<BlockPlan>();
   const fetched = { bytes: 0, blocks: 0 };
   const reused = { bytes: 0, blocks: 0 };
   const stored = plans.filter((plan, at) => {
-    if (((written[at >> 3] ?? 0) & (1 << (at & 7))) !== 0) return true;
+    if (hasBit(written, at)) return true;
     const slot = slotOf(download, plan.block) ?? -1;
     if (!markWriteFailed(slots, slot, op)) return false;
     markRequested(slots, slot, batch.holder, Math.ceil(plan.length / IN_FLIGHT_DIVISOR));
@@ -457,7 +453,7 @@ function recordRebuiltBlocks(
     return false;
   });
   const ownSlots = stored.map(({ block }) => slotOf(download, block) ?? -1);
-  const blocks = new Set(recordStoredBlocks(download, slots, ownSlots, op, view, out));
+  const blocks = new Set(recordStoredBlocks(download, ownSlots, op, view));
   for (const plan of stored.filter(({ block }) => blocks.has(block))) {
     queueDuplicateCopies(download, plan.block);
     shareRecipe(download, plan);
@@ -468,15 +464,17 @@ function recordRebuiltBlocks(
     fetched.bytes += plan.length - copiedBytes;
   }
   if (blocks.size > 0) {
-    download.fetchedBytes += fetched.bytes;
+    download.progress.fetchedBytes += fetched.bytes;
     recordValidBlocks(download.sources, batch.holder, view.limits, BATCH_CREDIT_UNITS);
-    out.push({ kind: "moved", amount: { fetched, reused } });
+    view.out.push({ kind: "moved", amount: { fetched, reused } });
   }
   // A wrong guess is normal, and its block goes through the further rounds. After those, a mismatch is final.
   const finished = new Set(batch.step === "guess" ? plans.filter((plan) => !retried.has(plan)) : plans);
   batch.plans = batch.plans.filter((plan) => !finished.has(plan));
   if (batch.step === "guess" || retried.size === 0) return;
-  out.push(logLine("delta_refused", { path: download.path, holder: batch.holder, blocks: retried.size }));
+  view.out.push(
+    logLine("delta_refused", { path: download.path, holder: batch.holder, blocks: retried.size }),
+  );
   if (retried.size > stored.length) addStrikes(scope, 1);
   fetchWhole(scope, [...retried]);
 }
@@ -489,30 +487,21 @@ function recordRebuiltBlocks(
 export function handleDeltaFailure(
   download: Download,
   id: OpId,
-  cause: "refused" | "lost" | "unsent",
+  cause: RequestFailure,
   view: DownloadContext,
 ): void {
   const scope = scopeOf(download, id, view);
   if (scope === null) return;
-  const { slots, batch } = scope;
+  const { batch } = scope;
   const plans = [...batch.plans, ...batch.settled];
-  switch (cause) {
-    case "refused":
-      // There is no backoff, because the requests for the whole blocks will show whether the source has them.
-      addStrikes(scope, download.sources.get(batch.holder)?.client === true ? STRIKES_MAX : 1);
-      fetchWhole(scope, plans);
-      break;
-    case "lost":
-      recordSourceFailure(download.sources, batch.holder, view, "failure");
-      addStrikes(scope, 1);
-      requeueBlocks(download, slots, blocksOf(plans), batch.holder);
-      break;
-    case "unsent":
-      recordSourceFailure(download.sources, batch.holder, view, "unsent");
-      requeueBlocks(download, slots, blocksOf(plans), batch.holder);
-      break;
-    default:
-      unreachable(cause);
+  if (cause === "refused") {
+    // There is no backoff, because the requests for the whole blocks will show whether the source has them.
+    addStrikes(scope, download.sources.get(batch.holder)?.client === true ? STRIKES_MAX : 1);
+    fetchWhole(scope, plans);
+  } else {
+    recordSourceFailure(download.sources, batch.holder, view, cause);
+    if (cause === "lost") addStrikes(scope, 1);
+    requeueBlocks(scope.download, blocksOf(plans), batch.holder);
   }
   endBatch(scope);
 }
@@ -530,9 +519,9 @@ function addStrikes({ deltas: { strikes }, batch: { holder } }: BatchScope, coun
 }
 
 /** Returns blocks to the scheduler, which will request them whole. */
-function fetchWhole({ download, deltas, slots, batch }: BatchScope, plans: readonly BlockPlan[]): void {
+function fetchWhole({ download, deltas, batch }: BatchScope, plans: readonly BlockPlan[]): void {
   for (const { block } of plans) deltas.whole[slotOf(download, block) ?? -1] = 1;
-  requeueBlocks(download, slots, blocksOf(plans), batch.holder);
+  requeueBlocks(download, blocksOf(plans), batch.holder);
 }
 
 /**

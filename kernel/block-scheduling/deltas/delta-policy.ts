@@ -1,4 +1,4 @@
-/** The queries with which the schedulers decide when to use block deltas. */
+/** The queries with which the scheduler decides when to use block deltas. */
 import { MASK_WHOLE } from "../../core/wire/packets/packet-codec.ts";
 import type { BlockSourceId } from "../blocks/block-states.ts";
 import type { Download, DownloadContext } from "../download-state.ts";
@@ -9,7 +9,9 @@ export const STRIKES_MAX = 3;
 /** Returns true if the source supports block deltas and has not failed at them too often. */
 export function suppliesDeltas({ deltas }: Download, holder: BlockSourceId, view: DownloadContext): boolean {
   return (
-    deltas.kind === "active" && view.supportsDeltas(holder) && (deltas.strikes.get(holder) ?? 0) < STRIKES_MAX
+    deltas.kind === "active" &&
+    view.supports(holder, "block-deltas") &&
+    (deltas.strikes.get(holder) ?? 0) < STRIKES_MAX
   );
 }
 

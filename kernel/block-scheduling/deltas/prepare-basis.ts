@@ -5,13 +5,14 @@ import { locateBlock } from "../../core/index/accessors.ts";
 import { BLOCK_BYTES, type PackedIndex } from "../../core/index/packed.ts";
 import type { OpId } from "../../core/model/ids.ts";
 import type { DiskResult } from "../../storage/disk-requests.ts";
-import { type BlockSlots, countSlots } from "../blocks/block-states.ts";
+import { countSlots } from "../blocks/block-states.ts";
 import {
   type Download,
   type DownloadContext,
   downloadLocationOf,
   type DownloadOutput,
   hasStored,
+  type FetchingDownload,
 } from "../download-state.ts";
 import { restartShare } from "../sources/source-selection.ts";
 import type { ActiveDeltas } from "./delta-state.ts";
@@ -28,24 +29,17 @@ const BASIS_BYTES_PER_MISSING_BYTE = 16;
 const ONE_SEARCHER_BYTES_MAX = 32 * 1024 * 1024;
 
 /** Activates deltas once they have become possible, or rules them out. */
-export function decideOnDeltas(
-  download: Download,
-  slots: BlockSlots,
-  index: PackedIndex,
-  view: DownloadContext,
-): void {
+export function decideOnDeltas(download: FetchingDownload, view: DownloadContext): void {
   if (download.deltas.kind !== "undecided") return;
+  const { index, slots } = download;
   const [older] = download.reuse;
   if (older === undefined || index.blockBytes !== BLOCK_BYTES) return declineDeltas(download);
   if (countSlots(slots, "wanted") === 0 || download.early !== null) return;
   const holders = [...download.sources.keys()];
-  if (!holders.some((holder) => view.supportsDeltas(holder))) return;
+  if (!holders.some((holder) => view.supports(holder, "block-deltas"))) return;
   const { deltaBytesMin, basisBytesMax } = view.limits;
-  const missingBytes = missingBytesOf(
-    download,
-    index,
-    Math.max(deltaBytesMin, basisBytesMax, ONE_SEARCHER_BYTES_MAX + 1),
-  );
+  const enough = Math.max(deltaBytesMin, basisBytesMax, ONE_SEARCHER_BYTES_MAX + 1);
+  const missingBytes = missingBytesOf(download, index, enough);
   if (missingBytes < deltaBytesMin) return declineDeltas(download);
   download.recipes ??= createRecipeTable(older.image);
   download.deltas = {
@@ -58,7 +52,7 @@ export function decideOnDeltas(
     hasOneSearcher:
       older.path === download.path &&
       missingBytes <= ONE_SEARCHER_BYTES_MAX &&
-      holders.some((holder) => view.sharesDeltas(holder)),
+      holders.some((holder) => view.supports(holder, "delta-recipes")),
     basisBytesMax: Math.min(basisBytesMax, basisBytesMax / 8 + BASIS_BYTES_PER_MISSING_BYTE * missingBytes),
     batches: new Map(),
     whole: new Uint8Array(slots.count),
@@ -76,8 +70,7 @@ export function declineDeltas(download: Download): void {
 /** Returns the request that builds the basis, or null if it is already in flight. */
 export function requestBasis(download: Download, deltas: ActiveDeltas): DownloadOutput | null {
   if (deltas.basisOp !== null) return null;
-  download.writes += 1;
-  deltas.basisOp = download.writes as OpId;
+  deltas.basisOp = ++download.writes as OpId;
   return {
     kind: "disk",
     download,
@@ -107,7 +100,7 @@ function missingBytesOf(download: Download, index: PackedIndex, enough: number):
 export function handleBasis(download: Download, op: OpId, result: DiskResult, view: DownloadContext): void {
   const { deltas } = download;
   if (deltas.kind !== "active" || deltas.basisOp !== op) return;
-  download.lastProgressAt = view.now; // The sources were sent no requests in the meantime.
+  download.progress.lastProgressAt = view.now; // The sources were sent no requests in the meantime.
   deltas.basisOp = null;
   if (result.ok && result.value.kind === "basis" && result.value.keys.length > 0)
     deltas.basis = { ...result.value, firstExtents: firstExtentsOf(result.value) };

@@ -47,7 +47,8 @@ export function takeDueAnnouncements(
   isBusy: boolean,
   now: MonoMs,
 ): BlockAnnouncements {
-  const { unannounced, partlyAnnounced, announcedAt, neighbours } = download;
+  const { announcements, neighbours } = download;
+  const { unannounced, partlyAnnounced, announcedAt } = announcements;
   if (unannounced.length + partlyAnnounced.length === 0) return { byFollower: [], nextAt: null };
   const isSmallBatch = partlyAnnounced.length === 0 && unannounced.length < SMALL_BATCH_BLOCKS;
   const slowMs = Math.floor(
@@ -56,16 +57,16 @@ export function takeDueAnnouncements(
   const dueAt = (announcedAt + Math.max(isSmallBatch ? SMALL_BATCH_MS : BATCH_MS, slowMs)) as MonoMs;
   const batchLimit = slowMs > SMALL_BATCH_MS ? SLOW_BATCH_BLOCKS : BATCH_BLOCKS;
   if (unannounced.length < batchLimit && now < dueAt) return { byFollower: [], nextAt: dueAt };
-  if (partlyAnnounced.length === 0) download.fullyAnnouncedAt = now;
+  if (partlyAnnounced.length === 0) announcements.fullyAnnouncedAt = now;
   const fanout = initialFanoutOf(download);
   const announcesToAll =
-    !isBusy || fanout >= followers || now - download.fullyAnnouncedAt >= PARTIAL_ANNOUNCEMENT_MS_MAX;
+    !isBusy || fanout >= followers || now - announcements.fullyAnnouncedAt >= PARTIAL_ANNOUNCEMENT_MS_MAX;
   const isRare = (block: number): boolean => !announcesToAll && (neighbours.copies[block] ?? 0) === 0;
   const rare = unannounced.filter(isRare);
   const common = [...partlyAnnounced, ...unannounced].filter((block) => !isRare(block));
-  download.unannounced = [];
-  download.partlyAnnounced = [...partlyAnnounced.filter(isRare), ...rare];
-  download.announcedAt = now;
+  announcements.unannounced = [];
+  announcements.partlyAnnounced = [...partlyAnnounced.filter(isRare), ...rare];
+  announcements.announcedAt = now;
   // Blocks that will be requested in one batch are announced to the same followers.
   const sizeOf = download.isCompressible ? longPieceBlocksOf : batchSizeOf;
   const batchSize = download.index === null ? 1 : sizeOf(download.index);
@@ -73,7 +74,10 @@ export function takeDueAnnouncements(
     ...common,
     ...rare.filter((block) => (Math.floor(block / batchSize) + at) % followers < fanout),
   ]);
-  return { byFollower, nextAt: download.partlyAnnounced.length === 0 ? null : ((now + BATCH_MS) as MonoMs) };
+  return {
+    byFollower,
+    nextAt: announcements.partlyAnnounced.length === 0 ? null : ((now + BATCH_MS) as MonoMs),
+  };
 }
 
 /**

@@ -6,8 +6,9 @@
  * and takes the index from the first that has it. If none does in time, it repeats its request without the limit.
  */
 import type { MonoMs } from "../../core/model/ids.ts";
-import type { Download, DownloadContext, DownloadOutput } from "../download-state.ts";
+import type { Download, DownloadContext } from "../download-state.ts";
 import type { DownloadSource } from "./source-selection.ts";
+import { invalidateSources } from "./source-discovery.ts";
 
 /** A smaller response, measured before compression, is not worth the delay of another hop. */
 const SHARED_INDEX_BYTES_MIN = 32 * 1024;
@@ -19,31 +20,28 @@ const NEIGHBOUR_WAIT_MS = 10_000;
 
 /** Returns the size limit for a request for an index delta, or null if the source should send it regardless. */
 export function indexLimitFor(
-  { sharedIndexUntil }: Download,
+  { indexFetch: { sharedIndexUntil } }: Download,
   { holder, client, part }: DownloadSource,
   view: DownloadContext,
 ): number | null {
-  if (!client || !view.supportsDeltas(holder)) return null;
+  if (!client || !view.supports(holder, "block-deltas")) return null;
   // The share may still be in flight. It arrives before the response, and `awaitsSharedIndex` then takes it into account.
   const isSecondary = part?.part !== 0;
   return isSecondary && sharedIndexUntil === null ? SHARED_INDEX_BYTES_MIN : null;
 }
 
 /** Handles the uploader's response that the index exceeds the limit. */
-export function startAwaitingSharedIndex(
-  download: Download,
-  view: DownloadContext,
-  out: DownloadOutput[],
-): void {
+export function startAwaitingSharedIndex(download: Download, view: DownloadContext): void {
+  invalidateSources(download, view.now);
   if (download.phase.kind !== "asking") return;
-  download.sharedIndexUntil = (view.now + NEIGHBOUR_WAIT_MS) as MonoMs;
+  download.indexFetch.sharedIndexUntil = (view.now + NEIGHBOUR_WAIT_MS) as MonoMs;
   download.phase = { kind: "asking", holder: null, until: view.now };
-  out.push({ kind: "follow", download });
+  view.out.push({ kind: "follow", download });
 }
 
 /** Returns true while the index may be requested only from servers that are known to have it. */
 export function awaitsSharedIndex(
-  { sharedIndexUntil, neighbours, sources }: Download,
+  { indexFetch: { sharedIndexUntil }, neighbours, sources }: Download,
   view: DownloadContext,
 ): boolean {
   if (sharedIndexUntil === null || view.now >= sharedIndexUntil || neighbours.all.size === 0) return false;

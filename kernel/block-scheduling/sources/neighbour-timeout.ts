@@ -4,8 +4,9 @@
  * When CPUs are busy, every step takes longer on every server. A fixed timeout would then send all servers to the few
  * that have the data, and slow those further. The timeout is therefore a multiple of this download's slowest step.
  */
-import { type Download, SOURCE_FALLBACK_MS } from "../download-state.ts";
+import { type Download, SOURCE_FALLBACK_MS, type FetchingDownload } from "../download-state.ts";
 import { hasLongPieces } from "./request-sizing.ts";
+import type { MonoMs } from "../../core/model/ids.ts";
 
 /** A block may pass several servers before a neighbour announces it. */
 const STEPS_AWAITED = 4;
@@ -14,9 +15,15 @@ const LARGE_STEP_MS = 500;
 const TIMEOUT_MS_MAX = 60_000;
 
 /** Returns how long a download may go without a new block before it also uses sources that announced none. */
-export function neighbourTimeoutMsOf(download: Download): number {
-  const ms = (hasLongPieces(download) ? LARGE_STEP_MS : 0) + STEPS_AWAITED * download.slowestStepMs;
+function neighbourTimeoutMsOf(download: Download): number {
+  const ms = (hasLongPieces(download) ? LARGE_STEP_MS : 0) + STEPS_AWAITED * download.progress.slowestStepMs;
   return Math.min(TIMEOUT_MS_MAX, Math.max(SOURCE_FALLBACK_MS, ms));
+}
+
+/** Returns true if nothing is in flight and the neighbours have not supplied a block for a while. */
+export function haveNeighboursTimedOut(download: FetchingDownload, now: MonoMs): boolean {
+  const { slots, progress } = download;
+  return slots.inFlightBytes === 0 && now - progress.lastProgressAt >= neighbourTimeoutMsOf(download);
 }
 
 /** Returns how long a server that has its own share waits before it requests other shares from the uploader. */
@@ -26,5 +33,5 @@ export function otherSharesDelayMsOf(download: Download, uploaderResponseMs: num
 }
 
 export function recordStepTime(download: Download, ms: number): void {
-  download.slowestStepMs = Math.max(download.slowestStepMs, ms);
+  download.progress.slowestStepMs = Math.max(download.progress.slowestStepMs, ms);
 }

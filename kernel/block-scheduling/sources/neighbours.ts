@@ -10,6 +10,7 @@ import type { MachineId } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import type { BlockAvailability } from "../../core/wire/messages/message-types.ts";
 import type { BlockSourceId } from "../blocks/block-states.ts";
+import { hasBit, setBit } from "../blocks/bitmap.ts";
 
 /**
  * Number of servers that a download follows, two per hash ring. With more, most announcements are redundant; with
@@ -122,10 +123,8 @@ function addBlock(neighbour: Neighbour, copies: Uint8Array, block: number): void
     grown.set(neighbour.have);
     neighbour.have = grown;
   }
-  const byte = neighbour.have[at] ?? 0;
-  const bit = 1 << (block & 7);
-  if ((byte & bit) !== 0) return;
-  neighbour.have[at] = byte | bit;
+  if (hasBlock(neighbour, block)) return;
+  setBit(neighbour.have, block);
   if (neighbour.isInOtherZone) return;
   const count = copies[block] ?? 0;
   if (count < 255) copies[block] = count + 1;
@@ -141,13 +140,12 @@ export function countCopies(neighbours: Neighbours, { blockCount }: PackedIndex)
     neighbour.have = new Uint8Array(Math.ceil(blockCount / 8));
     neighbour.isExhausted = false;
     for (let block = 0; block < blockCount; block++)
-      if (neighbour.hasWholeImage || ((announced[block >> 3] ?? 0) & (1 << (block & 7))) !== 0)
-        addBlock(neighbour, neighbours.copies, block);
+      if (neighbour.hasWholeImage || hasBit(announced, block)) addBlock(neighbour, neighbours.copies, block);
   }
 }
 
 export function hasBlock({ have }: Neighbour, block: number): boolean {
-  return ((have[block >> 3] ?? 0) & (1 << (block & 7))) !== 0;
+  return hasBit(have, block);
 }
 
 /**

@@ -13,7 +13,6 @@
  *
  * Data that compresses well gets long requests on any link, because a longer brotli stream has a better ratio.
  */
-import type { PackedIndex } from "../../core/index/packed.ts";
 import type { MonoMs } from "../../core/model/ids.ts";
 import { COMPRESSIBLE_RATIO_MIN } from "../../core/wire/compression.ts";
 import {
@@ -21,11 +20,10 @@ import {
   CREDIT_UNIT_BYTES,
   LONG_RESPONSE_BYTES_MAX,
 } from "../../core/wire/limits.ts";
-import type { BlockSlots } from "../blocks/block-states.ts";
 import { hasOneSearcher } from "../deltas/delta-policy.ts";
 import { longPieceUnitsOf, type PieceLayout, pieceLayoutOf } from "./image-shares.ts";
 import { type DownloadSource, restartShare } from "./source-selection.ts";
-import type { Download, DownloadContext, ThroughputEstimate } from "../download-state.ts";
+import type { Download, DownloadContext, ThroughputEstimate, FetchingDownload } from "../download-state.ts";
 
 const BLOCKS_MAX = LONG_RESPONSE_BYTES_MAX / CREDIT_UNIT_BYTES;
 /** Maximum factor by which one response can increase the request size. */
@@ -74,8 +72,8 @@ export function hasLongPieces({ isCompressible, deltas }: Download): boolean {
 }
 
 /** Returns the pieces that this server requests from an uploader. The only searcher of a delta requests all of them. */
-export function shareLayoutOf(download: Download, index: PackedIndex, { part }: DownloadSource): PieceLayout {
-  return pieceLayoutOf(index, hasOneSearcher(download) ? null : part, hasLongPieces(download));
+export function shareLayoutOf(download: FetchingDownload, { part }: DownloadSource): PieceLayout {
+  return pieceLayoutOf(download.index, hasOneSearcher(download) ? null : part, hasLongPieces(download));
 }
 
 /** Returns true if the download's requests cover whole long pieces, so that neighbours can forward the responses. */
@@ -123,12 +121,11 @@ export function recordThroughputSample(
  * @param ratio  the compression ratio of the source. The default yields the longest request to any source.
  */
 export function longRequestBlocks(
-  download: Download,
-  slots: BlockSlots,
+  download: FetchingDownload,
   { limits }: DownloadContext,
   ratio = download.speed.ratio,
 ): number {
-  const { index, speed, scheduler, neighbours } = download;
+  const { index, slots, speed, scheduler, neighbours } = download;
   const capacity = Math.min(limits.longInflightMax, slots.inFlightBytesMax / CREDIT_UNIT_BYTES);
   const capacityPerRequest = capacity / IN_FLIGHT_REQUESTS / Math.max(1, scheduler.clients.length);
   const servers = Math.min(SERVERS_COUNTED_MAX, neighbours.all.size + 1);
@@ -141,19 +138,27 @@ export function longRequestBlocks(
       : (ratio * BLOCKS_RESPONSE_BYTES_MAX) / CREDIT_UNIT_BYTES,
     slots.count / COMPRESSED_REQUESTS_MIN,
   );
-  const forPieces = index !== null && requestsWholePieces(download) ? longPieceUnitsOf(index) : 0;
+  const forPieces = requestsWholePieces(download) ? longPieceUnitsOf(index) : 0;
   return Math.floor(Math.min(Math.max(forSpeed, forRatio, forPieces), capacityPerRequest));
 }
 
-/**
- * Returns true if the source is fast enough for long multi-block requests and supports them (see `longRequestBlocks`).
- */
-export function acceptsLongRequests(
+/** Returns the number of full-size blocks in a long request to the source, or 0 if it gets no long requests. */
+export function longRequestBlocksOf(
+  download: FetchingDownload,
+  source: DownloadSource,
+  view: DownloadContext,
+): number {
+  if (!acceptsLongRequests(download, source, view)) return 0;
+  return longRequestBlocks(download, view, view.compressionRatioOf(source.holder));
+}
+
+/** Returns true if the source is fast enough for long multi-block requests and supports them. */
+function acceptsLongRequests(
   download: Download,
   { holder, responseMs, failures }: DownloadSource,
   view: DownloadContext,
 ): boolean {
-  if (!view.supportsLongResponses(holder)) return false;
+  if (!view.supports(holder, "long-answers")) return false;
   // A shorter request would make a busy source read and compress blocks that it could have forwarded.
   if (requestsWholePieces(download)) return failures === 0 && responseMs < view.limits.requestMs;
   const isCpuBound =
@@ -163,10 +168,10 @@ export function acceptsLongRequests(
 }
 
 /** Returns the maximum number of bytes that a download may have requested but not yet written. */
-export function inFlightLimitOf(download: Download, slots: BlockSlots, view: DownloadContext): number {
+export function inFlightLimitOf(download: FetchingDownload, view: DownloadContext): number {
   const blocks = Math.max(
     view.limits.blocksInflightMax,
-    IN_FLIGHT_REQUESTS * longRequestBlocks(download, slots, view),
+    IN_FLIGHT_REQUESTS * longRequestBlocks(download, view),
   );
-  return Math.min(slots.inFlightBytesMax, blocks * CREDIT_UNIT_BYTES);
+  return Math.min(download.slots.inFlightBytesMax, blocks * CREDIT_UNIT_BYTES);
 }

@@ -110,14 +110,14 @@ const SMALL_DOWNLOAD_BATCH_BLOCKS = 4;
  * - `unsent`: a local limit held the request back, which says nothing about the source.
  * - `not_yet`: a peer that is still downloading does not have the block.
  * - `refusal`: a source that should have the block refused it.
- * - `failure`: no response arrived.
+ * - `lost`: no response arrived.
  * - `lie`: the block had the wrong content.
  */
 export function recordSourceFailure(
   sources: DownloadSources,
   holder: BlockSourceId,
   view: SourceView,
-  failureKind: "unsent" | "not_yet" | "refusal" | "failure" | "lie",
+  failureKind: "unsent" | "not_yet" | "refusal" | "lost" | "lie",
 ): void {
   const source = sources.get(holder);
   if (source === undefined) return;
@@ -140,6 +140,21 @@ export function recordSourceFailure(
   const wait =
     source.wrongBlocks >= WRONG_BLOCKS_MAX ? retryMsMax : Math.min(retryMsMax, retryMs * source.failures);
   source.notBefore = (view.now + wait) as MonoMs;
+}
+
+/** Why a request failed: the source refused it, it timed out or lost its connection, or a local limit held it back. */
+export type RequestFailure = "refused" | "lost" | "unsent";
+
+/** Backs off the source of a failed request. A refusal by a peer that is still downloading only means "not yet". */
+export function recordRequestFailure(
+  sources: DownloadSources,
+  holder: BlockSourceId,
+  view: SourceView,
+  cause: RequestFailure,
+): void {
+  const source = sources.get(holder);
+  const refusal = source?.client === true || source?.mask === MASK_WHOLE ? "refusal" : "not_yet";
+  recordSourceFailure(sources, holder, view, cause === "refused" ? refusal : cause);
 }
 
 /**
@@ -171,7 +186,7 @@ export type SelectionCriteria = {
   readonly isSmall: boolean;
   /** True if a source that is not known to have any blocks may be tried as a last resort. */
   readonly probing: boolean;
-  /** Returns true for sources to skip here, because the scheduler in `block-scheduling/scheduler.ts` handles them. */
+  /** Returns true for sources to skip, such as those that the scheduler uses through their announcements. */
   readonly isExcluded: (source: DownloadSource) => boolean;
 };
 

@@ -10,13 +10,13 @@ import { type NodeState, type RequestTag, logEvent } from "../state/node-state.t
 import { handleBlockAnnouncement, handleSourcesChanged } from "../../block-scheduling/download.ts";
 import type { ConnId } from "../../core/model/ids.ts";
 import {
-  applyDownloadActions,
   handleSourceResponse,
   handleSourceFailure,
   handlePushedIndex,
+  gossipProgress,
+  runScheduler,
 } from "../replication/downloads/downloads.ts";
 import { responsePolicyOf } from "../replication/downloads/response-policy.ts";
-import { schedulerView } from "../replication/downloads/scheduler-view.ts";
 import { trackOrphanedDownloads } from "../replication/downloads/orphaned-downloads.ts";
 import { handleRequest } from "../replication/serving/handle-requests.ts";
 import { invalidatePeerVersions } from "../cluster/membership/version-detection.ts";
@@ -74,9 +74,9 @@ export function handleConnectionClosed(node: NodeState, conn: ConnId): void {
     if (images.includes(download.pending.image)) {
       // Force a new gossip message about this download's progress, because it also tells peers whether a client is
       // still supplying blocks.
-      download.announcedMask = null;
-      applyDownloadActions(node, [{ kind: "progress", download }]);
-      applyDownloadActions(node, handleSourcesChanged(download, schedulerView(node)));
+      download.announcements.announcedMask = null;
+      gossipProgress(node, download);
+      runScheduler(node, (view) => handleSourcesChanged(download, view));
     }
   }
   if (images.length > 0) trackOrphanedDownloads(node);
@@ -172,13 +172,8 @@ function handleNotification(node: NodeState, conn: ConnId, notification: Notific
   if (notification.type === "Have") {
     const subscription = findSubscription(node, conn, notification.number);
     if (subscription === null) return;
-    const actions = handleBlockAnnouncement(
-      subscription.download,
-      subscription.address,
-      notification,
-      schedulerView(node),
-    );
-    return applyDownloadActions(node, actions);
+    const { download, address } = subscription;
+    return runScheduler(node, (view) => handleBlockAnnouncement(download, address, notification, view));
   }
   if (notification.type !== "PublishImage") return;
   const { image, part } = notification;
@@ -192,7 +187,7 @@ function handleNotification(node: NodeState, conn: ConnId, notification: Notific
   }
   for (const download of [...node.downloads.running.values(), ...node.downloads.early.values()]) {
     if (download.pending.image !== notification.image) continue;
-    applyDownloadActions(node, handleSourcesChanged(download, schedulerView(node)));
+    runScheduler(node, (view) => handleSourcesChanged(download, view));
   }
 }
 

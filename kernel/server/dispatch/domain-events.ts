@@ -400,7 +400,7 @@ function updateGc(
   const mayBeOnDisk =
     event.kind !== "committed" &&
     commitStatusOf(event.download) === "failed" &&
-    event.download.mayBePublished;
+    event.download.staging.mayBePublished;
   recordUncertainCommit(node.gc, path, mayBeOnDisk ? pending.image : null, event.kind === "committed");
   refreshMounts(node, path);
   const isRetained = isRetainedStage(node.history, path, stage);
@@ -423,9 +423,9 @@ function logDomainEvent(
     const { path, version } = event.removal;
     return logEvent(node, "image_removed", { path, image: version.image, timestamp: version.timestamp });
   }
-  const { path, pending, fetchedBytes, linkedBytes } = event.download;
+  const { path, pending, progress } = event.download;
   const { image, timestamp } = pending;
-  const transferred = { fetched_bytes: fetchedBytes, linked_bytes: linkedBytes };
+  const transferred = { fetched_bytes: progress.fetchedBytes, linked_bytes: progress.linkedBytes };
   if (event.kind === "committed") logEvent(node, "download_done", { path, image, timestamp, ...transferred });
   else if (event.kind === "given_up")
     logEvent(node, "download_aborted", { path, image, reason: event.reason });

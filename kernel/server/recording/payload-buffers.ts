@@ -11,9 +11,9 @@ export function payloadBuffersOf({ connections, downloads, runtime }: NodeState)
     if (purpose.kind === "write" && purpose.stream !== undefined) all.add(purpose.stream.bytes);
   };
   for (const { text } of pushedIndexes.values()) all.add(text);
-  for (const { text, uploadedIndex, early: earlyStart } of [...running.values(), ...early.values()]) {
+  for (const { text, indexFetch, early: earlyStart } of [...running.values(), ...early.values()]) {
     if (text !== null) all.add(text);
-    if (uploadedIndex !== null) all.add(uploadedIndex.text);
+    if (indexFetch.uploadedIndex !== null) all.add(indexFetch.uploadedIndex.text);
     for (const { request, purpose } of earlyStart?.held ?? []) {
       if ("bytes" in request) all.add(request.bytes);
       addStreamOf(purpose);

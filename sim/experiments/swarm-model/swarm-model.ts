@@ -26,6 +26,7 @@ import type {
   DownloadOutput,
   DownloadContext,
 } from "../../../kernel/block-scheduling/download-state.ts";
+import type { Features } from "../../../kernel/core/features/feature.ts";
 import type { Address, ConnId, MonoMs, UnixMs, VPath } from "../../../kernel/core/model/ids.ts";
 import { BLOCK_BYTES, type PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { locateBlock } from "../../../kernel/core/index/accessors.ts";
@@ -94,6 +95,7 @@ const PATH = "/site/image" as VPath;
 const CLIENT = "conn:2";
 const DATA = new Uint8Array(BLOCK_BYTES * 64);
 const TICK_INTERVAL_MICROS = 250 * MILLISECOND;
+const MODEL_FEATURES: Features = ["many-blocks", "long-answers", "compression"];
 
 export function simulateBlockTransfer(
   calibration: ModelCalibration,
@@ -113,7 +115,8 @@ export function simulateBlockTransfer(
     const view = createFetchView(timeline, keyedPrng(seed, "server", start.address), (download) =>
       candidatesOf(server.part, download),
     );
-    const { download } = startDownload(PATH, DIRECTORY, pendingUploadOf(index), [], view);
+    const download = startDownload(PATH, DIRECTORY, pendingUploadOf(index), [], view);
+    view.out.length = 0; // `startServer` supplies the index
     const server: ModelServer = {
       number,
       start,
@@ -168,16 +171,17 @@ export function simulateBlockTransfer(
 
   function tickServer(server: ModelServer): void {
     if (server.doneAt !== null) return;
-    perform(server, tickDownload(server.download, server.view));
+    perform(server, tickDownload);
     timeline.after(TICK_INTERVAL_MICROS, () => tickServer(server));
   }
 
-  function perform(server: ModelServer, outs: readonly DownloadOutput[]): void {
+  function perform(server: ModelServer, call: (download: Download, view: DownloadContext) => void): void {
     const { download, view } = server;
-    for (const out of outs) {
+    call(download, view);
+    for (const out of view.out.splice(0)) {
       if (out.kind === "ask") sendBlockRequest(server, out);
       else if (out.kind === "disk") handleDiskRequest(server, out);
-      else if (out.kind === "follow") perform(server, handleNeighboursChosen(download, view));
+      else if (out.kind === "follow") perform(server, handleNeighboursChosen);
       else if (out.kind === "done") {
         server.doneAt = timeline.now();
         done += 1;
@@ -185,7 +189,7 @@ export function simulateBlockTransfer(
         for (const follower of server.followers) sendHave(server, follower, { kind: "whole" });
       }
     }
-    if (download.unannounced.length > 0) announceToFollowers(server);
+    if (download.announcements.unannounced.length > 0) announceToFollowers(server);
   }
 
   /**
@@ -200,7 +204,9 @@ export function simulateBlockTransfer(
   }
 
   function completeDiskRequest(server: ModelServer, purpose: DiskOutput["purpose"], value: DiskValue): void {
-    perform(server, handleDownloadDiskResult(server.download, purpose, { ok: true, value }, server.view));
+    perform(server, (download, view) =>
+      handleDownloadDiskResult(download, purpose, { ok: true, value }, view),
+    );
   }
 
   function sendBlockRequest(
@@ -212,10 +218,8 @@ export function simulateBlockTransfer(
     const onResponse = (bytes: number): void => {
       if (server.doneAt !== null) return;
       const bits = isNumbered ? new Uint8Array(Math.ceil(blocks.length / 8)).fill(0xff) : null;
-      perform(
-        server,
-        handleDataResponse(server.download, purpose, DATA.subarray(0, bytes), server.view, bits),
-      );
+      const data = DATA.subarray(0, bytes);
+      perform(server, (download, view) => handleDataResponse(download, purpose, data, view, bits));
     };
     const blockRequest: ModelBlockRequest = { from: server, blocks, onResponse };
     const other = byAddress.get(holder as Address);
@@ -282,9 +286,8 @@ export function simulateBlockTransfer(
     if (follower.doneAt !== null) return;
     deliver(server.up, follower, haveMessageBytes(have), sampleDelay(SERVER_DELAY, prng), () => {
       if (follower.doneAt === null)
-        perform(
-          follower,
-          handleBlockAnnouncement(follower.download, server.start.address, { have }, follower.view),
+        perform(follower, (download, view) =>
+          handleBlockAnnouncement(download, server.start.address, { have }, view),
         );
     });
   }
@@ -310,7 +313,7 @@ export function simulateBlockTransfer(
     if (server === undefined) continue;
     timeline.at(at, () => {
       server.part = part;
-      perform(server, handleSourcesChanged(server.download, server.view));
+      perform(server, handleSourcesChanged);
     });
   }
   for (const server of servers) timeline.at(server.start.at, () => startServer(server));
@@ -402,18 +405,12 @@ function createFetchView(
     },
     prng,
     candidates,
-    supportsBatches: () => true,
-    supportsLongResponses: () => true,
-    longRequestCountOf: () => 256,
-    supportsCompression: () => true,
-    sharesDeltas: () => false,
+    features: MODEL_FEATURES,
+    out: [],
+    supports: (_, feature) => MODEL_FEATURES.includes(feature),
     compressionRatioOf: () => 1,
     linkSpeedOf: () => null,
     supportsNonUtf8Names: () => true,
-    isDeltaTransferEnabled: false,
-    areBlockDeltasEnabled: false,
-    supportsDeltas: () => false,
-    supportsChecksums: () => false,
     hasIndexMemory: () => true,
     waitsForCheck: () => false,
     hookStateOf: () => null,

@@ -19,8 +19,9 @@ const hasBit = (bitmap: Uint8Array, at: number): boolean => ((bitmap[at >> 3] ??
 const LAWS: Laws<Books> = {
   "download phase": ({ phase, disk, early }) =>
     !DISK_PHASES.includes(phase.kind) || disk.length > 0 || early !== null,
-  "request windows": ({ sources, requests, deltas, peerBlocksInFlight }) =>
-    peerBlocksInFlight === sum(sources.values(), ({ client, inflight }) => (client ? 0 : inflight)) &&
+  "request windows": ({ sources, requests, deltas, scheduler }) =>
+    scheduler.peerBlocksInFlight ===
+      sum(sources.values(), ({ client, inflight }) => (client ? 0 : inflight)) &&
     all(sources.values(), ({ holder, inflight, window, responseMs }) => {
       if (deltas.kind === "active" && !all(deltas.batches.values(), (each) => each.holder !== holder))
         return true;

@@ -90,6 +90,22 @@ export function replay(
 }
 
 const DOWNLOAD_DEFAULTS = { recipes: null, isCompressible: false, slowestStepMs: 0 };
+/** The fields that earlier releases stored directly in a download, by the group that now holds them. */
+const DOWNLOAD_GROUPS = {
+  indexFetch: ["uploadedIndex", "deltaBase", "sharedIndexUntil", "indexTimeouts"],
+  scheduler: ["peerBlocksInFlight", "isFollowing", "sourcesAt", "probeAt"],
+  announcements: ["unannounced", "partlyAnnounced", "fullyAnnouncedAt", "announcedAt", "announcedMask"],
+  progress: [
+    "startedAt",
+    "slowestStepMs",
+    "lastProgressAt",
+    "idleMs",
+    "arrivals",
+    "fetchedBytes",
+    "linkedBytes",
+  ],
+  staging: ["pendingCopies", "mayBePublished", "incomplete", "afresh"],
+};
 const CONNECTION_DEFAULTS = { slowestResponseMs: 0, idleRounds: 0 };
 
 /** Upgrades a snapshot from an earlier release by giving missing fields their initial values. */
@@ -104,11 +120,22 @@ function upgradeSnapshot(node: NodeState, now: Now): NodeState {
   const view = { ...fresh.gossip.view, ...node.gossip.view };
   const gc = { ...node.gc, space: upgradeSpace({ ...fresh.gc.space, ...node.gc.space }) };
   for (const download of [...node.downloads.running.values(), ...node.downloads.early.values()])
-    Object.assign(download, { ...DOWNLOAD_DEFAULTS, startedAt: now.mono, ...(download as object) });
+    upgradeDownload(download, now);
   for (const conn of node.connections.conns.values())
     Object.assign(conn, { ...CONNECTION_DEFAULTS, ...(conn as object) });
   const restored = { ...node, config, gc, gossip: { ...node.gossip, view } };
   return withDefaults(fresh, restored) as NodeState;
+}
+
+/** Moves the fields of a download from an earlier release into their groups. */
+function upgradeDownload(download: Record<string, unknown>, now: Now): void {
+  if ("progress" in download) return;
+  Object.assign(download, { ...DOWNLOAD_DEFAULTS, startedAt: now.mono, ...download });
+  for (const [group, fields] of Object.entries(DOWNLOAD_GROUPS)) {
+    const moved = Object.fromEntries(fields.map((field) => [field, download[field]]));
+    download[group] = Object.assign(moved, download[group]);
+    for (const field of fields) delete download[field];
+  }
 }
 
 type SpaceAccounting = NodeState["gc"]["space"] & { readonly chargedBytes?: Map<string, number> };

@@ -36,7 +36,8 @@ export type StallCause =
 export function updateDownloadStalls(node: NodeState, elapsedMs: number): void {
   const { paths, diskProgress } = node.stalls;
   for (const download of node.downloads.running.values()) {
-    const { path, arrivals, phase } = download;
+    const { path, phase } = download;
+    const { arrivals } = download.progress;
     const before = paths.get(path);
     const progress: DownloadStallTimers = before ?? {
       arrivals,

@@ -6,9 +6,6 @@
  */
 import { canaryAllowsCommit } from "../canary/commit-gate.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
-import { applyDownloadActions } from "../../replication/downloads/downloads.ts";
-import { schedulerView } from "../../replication/downloads/scheduler-view.ts";
-import { commitHeldDownload } from "../../../block-scheduling/download.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import {
   CHECK_FAILED,
@@ -32,6 +29,8 @@ import {
 import type { HookJob } from "../../state/releases/hooks.ts";
 import { gossipRejections } from "./report-results.ts";
 import { checkRejectedMessage, describeHookOutcome } from "./report-failures.ts";
+import { commitHeldDownload } from "../../../block-scheduling/stage-lifecycle.ts";
+import { runScheduler } from "../../replication/downloads/downloads.ts";
 
 export const CHECK_HOOK_HANDLER: HookHandler<"check"> = {
   targetOf(node, job) {
@@ -93,7 +92,7 @@ export function finishCheckHook(node: NodeState, download: Download, outcome: Ho
 }
 
 function proceedToCommit(node: NodeState, download: Download): void {
-  applyDownloadActions(node, commitHeldDownload(download, schedulerView(node)));
+  runScheduler(node, (view) => commitHeldDownload(download, view));
 }
 
 export function abortCheckedDownload(node: NodeState, download: Download, reason: string): void {

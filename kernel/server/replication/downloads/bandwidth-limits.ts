@@ -11,9 +11,8 @@ import type { Download } from "../../../block-scheduling/download-state.ts";
 import type { MonoMs } from "../../../core/model/ids.ts";
 import { nextAvailableAt, availableBytesAt } from "../../../rpc/rate-limiter.ts";
 import { CREDIT_UNIT_BYTES } from "../../../core/wire/limits.ts";
-import { applyDownloadActions } from "./downloads.ts";
-import { schedulerView } from "./scheduler-view.ts";
 import type { NodeState } from "../../state/node-state.ts";
+import { runScheduler } from "./downloads.ts";
 
 const LARGEST_FIRST_INTERVAL = 4;
 
@@ -35,8 +34,8 @@ export function runPacedDownloads(node: NodeState): void {
     if (pacing.throttledSince !== null) discountThrottledTime(all, pacing.throttledSince, node.now.mono);
     pacing.throttledSince = null;
     const inFlightBytes = download.slots?.inFlightBytes ?? 0;
-    const view = schedulerView(node, Math.ceil((inFlightBytes + allowance) / CREDIT_UNIT_BYTES));
-    applyDownloadActions(node, tickDownload(download, view));
+    const blocks = Math.ceil((inFlightBytes + allowance) / CREDIT_UNIT_BYTES);
+    runScheduler(node, (view) => tickDownload(download, view), blocks);
   }
   pacing.isDue = false;
 }
@@ -50,8 +49,8 @@ function byMissingBytes(a: Download, b: Download): number {
 
 /** Excludes time spent throttled from each download's idle time, because the sources were not sent any requests. */
 function discountThrottledTime(downloads: readonly Download[], since: MonoMs, now: MonoMs): void {
-  for (const download of downloads)
-    download.lastProgressAt = Math.min(now, download.lastProgressAt + now - since) as MonoMs;
+  for (const { progress } of downloads)
+    progress.lastProgressAt = Math.min(now, progress.lastProgressAt + now - since) as MonoMs;
 }
 
 /** Returns when the next throttled upload or download may continue, or infinity if none is throttled. */

@@ -11,19 +11,16 @@ import { compareVersions, type VersionRank } from "../../../reconciliation/versi
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import {
   handleDataResponse,
-  handleDeltaResponse,
-  handleChecksumResponse,
-  handleIndexOverLimit,
   handleRequestFailure,
   handleDownloadDiskResult,
   handleNeighboursChosen,
-  acceptUploadedIndex,
   isPermanentDiskError,
   handleRecordStored,
   retryNow,
   handleSourcesChanged,
   startDownload,
   tickDownload,
+  planDownload,
 } from "../../../block-scheduling/download.ts";
 import {
   type DownloadRequestPurpose,
@@ -32,12 +29,8 @@ import {
   type Download,
   type DownloadOutput,
   progressMask,
+  type DownloadContext,
 } from "../../../block-scheduling/download-state.ts";
-import {
-  awaitsStage,
-  countReusedData,
-  repeatStagePreparation,
-} from "../../../block-scheduling/download-planner.ts";
 import { cacheWrittenBlocks } from "../../../block-scheduling/blocks/block-cache.ts";
 import { grantIndexMemory } from "../../../block-scheduling/index-memory-budget.ts";
 import { broadcastChange } from "../../../gossip/rounds.ts";
@@ -98,6 +91,14 @@ import {
   prioritiseDownloads,
 } from "../../state/replication/downloads.ts";
 import { schedulerView, connOf } from "./scheduler-view.ts";
+import { acceptUploadedIndex, handleIndexDelta } from "../../../block-scheduling/index-fetch.ts";
+import {
+  awaitsStage,
+  countReusedData,
+  repeatStagePreparation,
+} from "../../../block-scheduling/stage-lifecycle.ts";
+import { storeChecksums } from "../../../block-scheduling/blocks/delta-transfer.ts";
+import { startAwaitingSharedIndex } from "../../../block-scheduling/sources/index-sharing.ts";
 
 export const SWEEP_INTERVAL_MS = 250;
 
@@ -127,14 +128,12 @@ export function startPendingDownload(node: NodeState, path: VPath, directory: Di
   node.downloads.early.delete(path);
   if (early?.pending.stage === pending.stage) {
     setRunning(node, early);
-    return applyDownloadActions(node, handleRecordStored(early, schedulerView(node)));
+    return runScheduler(node, (view) => handleRecordStored(early, view));
   }
   // A repair can start while a newer upload writes its record. That upload then starts its download again.
   if (early !== undefined) endSubscriptions(node, early, false);
   const reuse = reusableImagesFor(node, path, pending.image);
-  const { download, out: actions } = startDownload(path, directory, pending, reuse, schedulerView(node));
-  setRunning(node, download);
-  applyDownloadActions(node, actions);
+  runScheduler(node, (view) => setRunning(node, startDownload(path, directory, pending, reuse, view)));
 }
 
 function setRunning(node: NodeState, download: Download): void {
@@ -157,18 +156,12 @@ export function startEarlyDownload(
   client: ConnId | null,
 ): void {
   const reuse = reusableImagesFor(node, path, pending.image);
-  const { download, out: actions } = startDownload(
-    path,
-    directory,
-    pending,
-    reuse,
-    schedulerView(node),
-    false,
-  );
+  const view = schedulerView(node);
+  const download = startDownload(path, directory, pending, reuse, view, false);
   node.downloads.early.set(path, download);
   prioritiseDownloads(node.downloads, node.now);
   if (client === null) subscribeToNeighbours(node, download);
-  applyDownloadActions(node, actions);
+  applyDownloadActions(node, view.out);
   const sent = client === null ? undefined : node.downloads.pushedIndexes.get(client);
   if (client !== null && sent?.image === pending.image) deliverIndex(node, download, client, sent.text);
 }
@@ -191,7 +184,7 @@ export function handlePushedIndex(
 
 function deliverIndex(node: NodeState, download: Download, conn: ConnId, text: Uint8Array): void {
   node.downloads.pushedIndexes.delete(conn);
-  applyDownloadActions(node, acceptUploadedIndex(download, `conn:${conn}`, text));
+  runScheduler(node, (view) => acceptUploadedIndex(download, `conn:${conn}`, text, view));
 }
 
 /** Cancels a download that was started early, because its upload was rejected. */
@@ -240,14 +233,13 @@ export function sweepDownloads(node: NodeState): void {
   for (const download of node.downloads.running.values()) {
     refreshSubscriptions(node, download);
     if (isMeasured(node, download)) retryNow(download, node.now.mono);
-    if (download.shortage !== null)
-      applyDownloadActions(node, checkShortage(node, download, schedulerView(node)));
-    if (isRunning(node, download)) applyDownloadActions(node, tickDownload(download, schedulerView(node)));
+    if (download.shortage !== null) runScheduler(node, (view) => checkShortage(node, download, view));
+    if (isRunning(node, download)) runScheduler(node, (view) => tickDownload(download, view));
   }
   prioritiseDownloads(node.downloads, node.now);
   trackOrphanedDownloads(node);
   requestMeasurement(node);
-  applyDownloadActions(node, grantIndexMemory(node.downloads.running.values(), schedulerView(node)));
+  runScheduler(node, (view) => grantIndexMemory(node.downloads.running.values(), view));
 }
 
 /** Handles a disk result for a download. Once the stage is prepared, space for its missing blocks is reserved. */
@@ -269,26 +261,18 @@ export function dispatchDownloadDiskResult(
   if (stage !== null && (decision === "later" || hasDeferred))
     applyDownloadActions(node, [countReusedData(download, stage)]);
   if (decision === "now" && hasDeferred)
-    return applyDownloadActions(node, repeatStagePreparation(download, schedulerView(node)));
+    return runScheduler(node, (view) => repeatStagePreparation(download, view));
   if (decision === "now") {
     reportDiskResult(node, download, purpose, result);
     if (isRunning(node, download) && trackDiskResult(node, download, purpose, result))
       return applyDownloadActions(node, [{ kind: "aborted", download, reason: NO_SPACE_RESULT.code }]);
   }
-  const actions = handleDownloadDiskResult(
-    download,
-    purpose,
-    decision === "later" ? NO_SPACE_RESULT : result,
-    schedulerView(node),
-  );
+  const view = schedulerView(node);
+  handleDownloadDiskResult(download, purpose, decision === "later" ? NO_SPACE_RESULT : result, view);
   // After a failed commit, either the old or the new image may be at the path.
-  if (isRunning(node, download))
-    setPathActivity(
-      node.catalog,
-      download.path,
-      commitStatusOf(download) === "failed" ? "unsure" : "fetching",
-    );
-  applyDownloadActions(node, actions);
+  const activity = commitStatusOf(download) === "failed" ? "unsure" : "fetching";
+  if (isRunning(node, download)) setPathActivity(node.catalog, download.path, activity);
+  applyDownloadActions(node, view.out);
 }
 
 function reportDiskResult(
@@ -324,21 +308,21 @@ export function handleSourceResponse(
   if (download === undefined) return finishRequest(node, purpose, wireBytes);
   if (purpose.kind === "sums") {
     if (message.type !== "GetSums") return handleSourceFailure(node, tag, "refused");
-    return applyDownloadActions(
-      node,
-      handleChecksumResponse(download, purpose, message, schedulerView(node)),
-    );
+    return runScheduler(node, (view) => {
+      storeChecksums(download, purpose, message, view);
+      planDownload(download, view);
+    });
   }
   const isOverLimit = message.type === "Error" && message.text === INDEX_OVER_LIMIT;
-  if (purpose.kind === "index" && isOverLimit && download.sharedIndexUntil === null)
-    return applyDownloadActions(node, handleIndexOverLimit(download, schedulerView(node)));
+  if (purpose.kind === "index" && isOverLimit && download.indexFetch.sharedIndexUntil === null)
+    return runScheduler(node, (view) => startAwaitingSharedIndex(download, view));
   if (purpose.kind === "delta") {
     if (tag.isLate === true) return finishRequest(node, purpose, wireBytes);
     const data = message.type === purpose.type && "data" in message ? message.data : null;
     if (data === null || (data.length !== purpose.bytes && purpose.type !== "GetRecipes"))
       return handleSourceFailure(node, tag, "refused");
     finishRequest(node, purpose, data.length);
-    return applyDownloadActions(node, handleDataResponse(download, purpose, data, schedulerView(node)));
+    return runScheduler(node, (view) => handleDataResponse(download, purpose, data, view));
   }
   const isNumbered = purpose.kind === "blocks" && purpose.isNumbered;
   const wanted = purpose.kind === "index" ? "GetIndex" : isNumbered ? "GetBlocks" : "GetBlock";
@@ -348,23 +332,20 @@ export function handleSourceResponse(
     return handleSourceFailure(node, tag, isBusy ? "lost" : "refused");
   }
   finishRequest(node, purpose, wireBytes);
+  const { data } = message;
   if (purpose.kind === "index" && "isDifference" in message)
-    return applyDownloadActions(
-      node,
-      handleDeltaResponse(download, purpose, message.data, schedulerView(node)),
-    );
+    return runScheduler(node, (view) => {
+      if (handleIndexDelta(download, purpose, data, view)) planDownload(download, view);
+    });
   const given = "given" in message ? message.given : null;
-  applyDownloadActions(
-    node,
-    handleDataResponse(download, purpose, message.data, schedulerView(node), given, compressed),
-  );
+  runScheduler(node, (view) => handleDataResponse(download, purpose, data, view, given, compressed));
 }
 
 export function handleSourceFailure(node: NodeState, tag: DownloadTag, cause: "refused" | "lost"): void {
   finishRequest(node, tag.purpose, 0);
   const download = findDownloadByStage(node.downloads, tag.path, tag.stage);
   if (download === undefined || tag.isLate === true) return;
-  applyDownloadActions(node, handleRequestFailure(download, tag.purpose, cause, schedulerView(node)));
+  runScheduler(node, (view) => handleRequestFailure(download, tag.purpose, cause, view));
 }
 
 /**
@@ -382,34 +363,23 @@ export function lateTagOf(tag: RequestTag): RequestTag | null {
 /** Updates the bandwidth limiter when a request completes or fails. `receivedBytes` is the number of bytes received. */
 function finishRequest(node: NodeState, purpose: DownloadRequestPurpose, receivedBytes: number): void {
   const requestedBytes = "bytes" in purpose ? purpose.bytes : 0;
-  finishTransfer(
-    node.downloads.pacing.pace,
-    node.config.settings.downloadRate,
-    requestedBytes,
-    receivedBytes,
-    node.now.mono,
-  );
+  const { downloadRate } = node.config.settings;
+  finishTransfer(node.downloads.pacing.pace, downloadRate, requestedBytes, receivedBytes, node.now.mono);
 }
 
-/** Carries out the actions that the block scheduler returned. */
-export function applyDownloadActions(node: NodeState, actions: readonly DownloadOutput[]): void {
+/** Calls the block scheduler with a new view of the server, and carries out the outputs that it appends to the view. */
+export function runScheduler(node: NodeState, call: (view: DownloadContext) => void, blocks = 0): void {
+  const view = schedulerView(node, blocks);
+  call(view);
+  applyDownloadActions(node, view.out);
+}
+
+function applyDownloadActions(node: NodeState, actions: readonly DownloadOutput[]): void {
   for (const each of actions) {
     switch (each.kind) {
-      case "disk": {
-        const { path, pending } = each.download;
-        const sourced = withSpareTree(node, each.download, withRetainedTree(node, path, each.request));
-        const cached = withVerifiedCache(
-          node,
-          each.download,
-          sourced,
-          hookSettingsAt(node, path).check !== null,
-        );
-        const request = withSpaceLimit(node, each.download, cached);
-        cacheWrittenBlocks(node.downloads.recent, each.download, request);
-        requestDisk(node, { kind: "fetch", path, stage: pending.stage, purpose: each.purpose }, request);
-        if (each.purpose.kind === "commit") setPathActivity(node.catalog, path, "committing");
+      case "disk":
+        sendDiskRequest(node, each);
         break;
-      }
       case "ask":
         sendSourceRequest(node, each.download, each.purpose, each.request);
         break;
@@ -418,29 +388,11 @@ export function applyDownloadActions(node: NodeState, actions: readonly Download
         break;
       case "follow":
         subscribeToNeighbours(node, each.download);
-        applyDownloadActions(node, handleNeighboursChosen(each.download, schedulerView(node)));
+        runScheduler(node, (view) => handleNeighboursChosen(each.download, view));
         break;
-      case "progress": {
-        const { path, pending } = each.download;
-        const mask = progressMask(each.download);
-        if (mask === each.download.announcedMask || node.downloads.running.get(path) !== each.download) break;
-        each.download.announcedMask = mask;
-        const source = hasSupplyingClient(node, each.download);
-        const watches = [
-          ...(node.receipts.paths.has(path) ? [node.config.machine] : []),
-          ...watchersOf(node.gossip.view, path).map((peer) => peer.machine),
-        ];
-        const message: GossipMessage = {
-          type: "Downloading",
-          path,
-          image: pending.image,
-          mask,
-          source,
-          watches: watches.slice(0, 16),
-        };
-        broadcastChange(node.gossip.view, path, message, node.runtime.prng, node.effects);
+      case "progress":
+        gossipProgress(node, each.download);
         break;
-      }
       case "verified_stream":
         cacheCompressed(node.downloads.compressed, each.image, each.blocks, each.stream, node.now.mono);
         break;
@@ -470,6 +422,34 @@ export function applyDownloadActions(node: NodeState, actions: readonly Download
   }
 }
 
+function sendDiskRequest(
+  node: NodeState,
+  { download, purpose, request }: Extract<DownloadOutput, { kind: "disk" }>,
+): void {
+  const { path, pending } = download;
+  const sourced = withSpareTree(node, download, withRetainedTree(node, path, request));
+  const cached = withVerifiedCache(node, download, sourced, hookSettingsAt(node, path).check !== null);
+  const limited = withSpaceLimit(node, download, cached);
+  cacheWrittenBlocks(node.downloads.recent, download, limited);
+  requestDisk(node, { kind: "fetch", path, stage: pending.stage, purpose }, limited);
+  if (purpose.kind === "commit") setPathActivity(node.catalog, path, "committing");
+}
+
+/** Broadcasts a download's progress mask, unless peers already have it. */
+export function gossipProgress(node: NodeState, download: Download): void {
+  const { path, pending, announcements } = download;
+  const mask = progressMask(download);
+  if (mask === announcements.announcedMask || !isRunning(node, download)) return;
+  announcements.announcedMask = mask;
+  const source = hasSupplyingClient(node, download);
+  const watches = [
+    ...(node.receipts.paths.has(path) ? [node.config.machine] : []),
+    ...watchersOf(node.gossip.view, path).map((peer) => peer.machine),
+  ].slice(0, 16);
+  const message: GossipMessage = { type: "Downloading", path, image: pending.image, mask, source, watches };
+  broadcastChange(node.gossip.view, path, message, node.runtime.prng, node.effects);
+}
+
 function sendSourceRequest(
   node: NodeState,
   download: Download,
@@ -493,7 +473,7 @@ function sendSourceRequest(
       ? mayDial(node.connections, purpose.holder as Address, node.now.mono)
       : isAtRequestLimit(node.connections, conn);
   const cause = isDeferred ? "unsent" : "lost";
-  applyDownloadActions(node, handleRequestFailure(download, purpose, cause, schedulerView(node)));
+  runScheduler(node, (view) => handleRequestFailure(download, purpose, cause, view));
 }
 
 /** Returns false if the download has ended or been superseded. */
@@ -505,7 +485,6 @@ function isRunning({ downloads }: NodeState, download: Download): boolean {
 export function notifySourcesChanged(node: NodeState, paths: Iterable<VPath>): void {
   for (const path of paths) {
     const download = node.downloads.running.get(path);
-    if (download !== undefined)
-      applyDownloadActions(node, handleSourcesChanged(download, schedulerView(node)));
+    if (download !== undefined) runScheduler(node, (view) => handleSourcesChanged(download, view));
   }
 }

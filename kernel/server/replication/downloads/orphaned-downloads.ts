@@ -4,8 +4,7 @@
  *
  *   has a source <-> orphaned (conflicting uploads wait) -> timed out (newer uploads replace it)
  */
-import { MASK_SLICES } from "../../../block-scheduling/download-planner.ts";
-import { type Download, progressMask } from "../../../block-scheduling/download-state.ts";
+import { type Download, progressMask, MASK_SLICES } from "../../../block-scheduling/download-state.ts";
 import { parentOf } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { clientsServing } from "../../state/replication/receipts.ts";

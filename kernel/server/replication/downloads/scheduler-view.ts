@@ -20,7 +20,6 @@ import { sample, sampleMatching } from "../../../core/base/prng.ts";
 import { isUploader, assignedShareOf, clientsServing } from "../../state/replication/receipts.ts";
 import { linkSpeedOf, receivedRatioOf } from "../../../rpc/compression.ts";
 import { isConnOpen, mayDial, connSupports } from "../../../rpc/connections.ts";
-import { BLOCKS_PER_LONG_REQUEST_MAX, BLOCKS_PER_REQUEST_MAX } from "../../../core/wire/limits.ts";
 import { MASK_INDEX, MASK_WHOLE } from "../../../core/wire/packets/packet-codec.ts";
 import { allPeersSupportNonUtf8 } from "../../cluster/membership/version-detection.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -35,20 +34,13 @@ export function schedulerView(node: NodeState, blocks = 0): DownloadContext {
     now: node.now.mono,
     wall: node.now.wall,
     prng: node.runtime.prng,
+    features: node.config.features,
+    out: [],
     candidates: (download) => candidatesFor(node, download),
     supportsNonUtf8Names: () => allPeersSupportNonUtf8(node),
-    supportsBatches: (holder) => sourceSupports(node, holder, "many-blocks"),
-    supportsLongResponses: (holder) => sourceSupports(node, holder, "long-answers"),
-    longRequestCountOf: (holder) =>
-      sourceSupports(node, holder, "compression") ? BLOCKS_PER_LONG_REQUEST_MAX : BLOCKS_PER_REQUEST_MAX,
-    supportsCompression: (holder) => sourceSupports(node, holder, "compression"),
+    supports: (holder, feature) => sourceSupports(node, holder, feature),
     compressionRatioOf: (holder) => receivedRatioOf(node.connections, connOf(node, holder)),
     linkSpeedOf: (holder) => linkSpeedOf(node.connections, connOf(node, holder)),
-    isDeltaTransferEnabled: node.config.features.includes("moved-blocks"),
-    supportsChecksums: (holder) => sourceSupports(node, holder, "moved-blocks"),
-    areBlockDeltasEnabled: node.config.features.includes("block-deltas"),
-    supportsDeltas: (holder) => sourceSupports(node, holder, "block-deltas"),
-    sharesDeltas: (holder) => sourceSupports(node, holder, "delta-recipes"),
     hasIndexMemory: () => fitsIndexBudget(node.downloads.running.values(), node.config.limits),
     waitsForCheck: (download) => mustHoldBeforeCommit(node, download),
     hookStateOf: (download) => hookStateForCommit(node, download),

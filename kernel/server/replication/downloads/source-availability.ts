@@ -5,15 +5,13 @@
  * sources that exist but deliver nothing for five minutes. In contrast, `orphaned-downloads.ts` checks whether any source
  * exists, connected or not.
  */
-import {
-  allStored,
-  countSlots,
-  sliceMaskOf,
-  SLICES,
-  type BlockSlots,
-} from "../../../block-scheduling/blocks/block-states.ts";
+import { allStored, countSlots, sliceMaskOf, SLICES } from "../../../block-scheduling/blocks/block-states.ts";
 import { mayHaveSlice, type DownloadSource } from "../../../block-scheduling/sources/source-selection.ts";
-import type { Download } from "../../../block-scheduling/download-state.ts";
+import {
+  type Download,
+  type FetchingDownload,
+  isFetching,
+} from "../../../block-scheduling/download-state.ts";
 import { isSearchingShiftedBlocks } from "../../../block-scheduling/blocks/delta-transfer.ts";
 import type { Address } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -26,27 +24,22 @@ import { isConnOpen } from "../../../rpc/connections.ts";
 const GRACE_MS = 1_000;
 
 export function hasNoConnectedSource(node: NodeState, download: Download): boolean {
-  const { phase, slots, lastProgressAt, sources, duplicates } = download;
-  if (phase.kind !== "blocks" || slots === null || node.now.mono - lastProgressAt < GRACE_MS) return false;
+  if (!isFetching(download) || node.now.mono - download.progress.lastProgressAt < GRACE_MS) return false;
+  const { slots, sources, duplicates } = download;
   if (node.downloads.pacing.throttledSince !== null) return false; // throttled by the bandwidth limit
   const isDiskBusy =
     countSlots(slots, "writing") > 0 || isSearchingShiftedBlocks(download) || duplicates.running.size > 0;
   if (isDiskBusy || allStored(slots)) return false;
   const clients = clientsServing(node.receipts, download.pending.image);
   if (clients.some((conn) => sources.get(`conn:${conn}`)?.hasRefused !== true)) return false;
-  return ![...sources.values()].some((source) => isSupplyingPeer(node, download, slots, source));
+  return ![...sources.values()].some((source) => isSupplyingPeer(node, download, source));
 }
 
-function isSupplyingPeer(
-  node: NodeState,
-  download: Download,
-  slots: BlockSlots,
-  source: DownloadSource,
-): boolean {
+function isSupplyingPeer(node: NodeState, download: FetchingDownload, source: DownloadSource): boolean {
   const address = source.holder as Address;
   const conn = node.connections.dialled.get(address);
   if (conn === undefined || !isConnOpen(node.connections, conn) || source.hasRefused) return false;
-  const stored = sliceMaskOf(slots);
+  const stored = sliceMaskOf(download.slots);
   for (let slice = 0; slice < SLICES; slice++)
     if ((stored & (1 << slice)) === 0 && mayHaveSlice(source, slice, download.isFromScratch)) return true;
   // A peer that is receiving the image from a client will have the missing blocks soon.

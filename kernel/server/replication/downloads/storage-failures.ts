@@ -52,7 +52,8 @@ export function trackDiskResult(
   const before = failedAttempts.get(path);
   const count = (before?.stage === pending.stage ? before.count : 0) + 1;
   failedAttempts.set(path, { stage: pending.stage, count });
-  const mayBePublished = download.mayBePublished || (kind === "commit" && result.isBeforeSwitch !== true);
+  const mayBePublished =
+    download.staging.mayBePublished || (kind === "commit" && result.isBeforeSwitch !== true);
   const mustAbort = result.code === "no_space" && count >= attemptsMax && !mayBePublished;
   if (result.code === "no_space") handleFailedWrite(node, download, mustAbort);
   if (count < attemptsMax || isStored(node, path, pending)) return mustAbort;

@@ -13,12 +13,11 @@
  */
 import { isSearchingShiftedBlocks } from "../../../block-scheduling/blocks/delta-transfer.ts";
 import type { BlockSourceId } from "../../../block-scheduling/blocks/block-states.ts";
-import { probeSource, retrySource } from "../../../block-scheduling/download.ts";
+import { retrySource } from "../../../block-scheduling/download.ts";
 import {
   type DownloadRequestPurpose,
   type DownloadDiskPurpose,
   type Download,
-  type DownloadOutput,
   type DownloadContext,
   hasStored,
   type MissingDataEvidence,
@@ -36,6 +35,7 @@ import { formatFileList } from "../../../storage/io/error-messages.ts";
 import { INDEX_NOT_FOUND, NO_SUCH_BLOCK, type Response } from "../../../core/wire/messages/message-types.ts";
 import { MASK_WHOLE } from "../../../core/wire/packets/packet-codec.ts";
 import { remainingSourceOf } from "./orphaned-downloads.ts";
+import { probeSource } from "../../../block-scheduling/scheduler.ts";
 
 /** How long a download may receive no data before the missing blocks are reported as a problem. */
 const REPORT_AFTER_MS = 2_000;
@@ -94,7 +94,7 @@ function noteDeclined(
     clients: new Set(),
     declined: new Set(),
     exhausted: new Set(),
-    arrivals: download.arrivals,
+    arrivals: download.progress.arrivals,
     since: node.now.mono,
     retryAt: node.now.mono,
     isReported: false,
@@ -113,13 +113,7 @@ export function noteDamagedBlock(
   download: Download,
   { holder, slots }: Extract<DownloadDiskPurpose, { kind: "write" }>,
 ): void {
-  if (slots.length === 1)
-    noteExhausted(
-      node,
-      download,
-      holder,
-      slots.map((slot) => download.blocks[slot] ?? 0),
-    );
+  if (slots.length === 1) noteExhausted(node, download, holder, [download.blocks[slots[0] ?? 0] ?? 0]);
 }
 
 function noteExhausted(
@@ -149,24 +143,20 @@ export function hasSupplyingClient(node: NodeState, { pending, shortage, sources
 }
 
 /**
- * For a download whose data no source has supplied, returns the actions that retry the requests or abort the download.
+ * For a download whose data no source has supplied, retries the requests or aborts the download.
  * Called on each periodic sweep.
  */
-export function checkShortage(
-  node: NodeState,
-  download: Download,
-  view: DownloadContext,
-): readonly DownloadOutput[] {
+export function checkShortage(node: NodeState, download: Download, view: DownloadContext): void {
   const { shortage, index } = download;
-  if (shortage === null) return [];
+  if (shortage === null) return;
   const { now } = view;
   for (const block of shortage.declined)
     if (block === INDEX_BLOCK ? index !== null : hasStored(download, block)) shortage.declined.delete(block);
-  if (shortage.arrivals !== download.arrivals || !isWaitingForData(node, download)) {
-    Object.assign(shortage, { arrivals: download.arrivals, since: now });
+  if (shortage.arrivals !== download.progress.arrivals || !isWaitingForData(node, download)) {
+    Object.assign(shortage, { arrivals: download.progress.arrivals, since: now });
     shortage.exhausted.clear();
     withdrawReport(node, download, shortage);
-    return [];
+    return;
   }
   const [missing] = shortage.declined;
   if (
@@ -176,11 +166,11 @@ export function checkShortage(
   ) {
     shortage.isAborting = true;
     const reason = missing === INDEX_BLOCK ? "cant_fetch_index" : "cluster_abort_no_file_source";
-    return [{ kind: "aborted", download, reason }];
+    return void view.out.push({ kind: "aborted", download, reason });
   }
   const idleMs = now - shortage.since;
   const isRetryDue = now >= shortage.retryAt && idleMs >= RETRY_INTERVAL_MS && idleMs < RETRY_WINDOW_MS;
-  return isRetryDue ? retrySources(download, shortage, view) : [];
+  if (isRetryDue) retrySources(download, shortage, view);
 }
 
 /**
@@ -223,23 +213,16 @@ function withdrawReport(node: NodeState, { path }: Download, shortage: MissingDa
  * Retries the client until it declines a missing block, and then probes each peer for that block. The scheduler would
  * be too slow: its backoff can last half a minute, and it requests a different block from each source.
  */
-function retrySources(
-  download: Download,
-  shortage: MissingDataEvidence,
-  view: DownloadContext,
-): readonly DownloadOutput[] {
+function retrySources(download: Download, shortage: MissingDataEvidence, view: DownloadContext): void {
   shortage.retryAt = (view.now + RETRY_INTERVAL_MS) as MonoMs;
   const [missing] = shortage.declined;
-  const actions: DownloadOutput[] = [];
   for (const source of download.sources.values()) {
     const isEligible = source.client === (missing === undefined);
     if (!isEligible || source.inflight > 0 || shortage.exhausted.has(source.holder)) continue;
     if (!source.client && source.mask === MASK_WHOLE) continue; // the scheduler is already using this source
-    if (missing !== undefined && missing !== INDEX_BLOCK)
-      actions.push(...probeSource(download, source, missing, view));
+    if (missing !== undefined && missing !== INDEX_BLOCK) probeSource(download, source, missing, view);
     else if (source.hasRefused) retrySource(source, view.now);
   }
-  return actions;
 }
 
 /** Returns the names of the servers that may still have the missing data. */
