@@ -221,7 +221,7 @@ type StagingState = {
   afresh: boolean;
 };
 
-/** What followers (`sources/block-announcements.ts`) and peers know of the stored blocks. */
+/** Tracks which stored blocks were announced to followers (`sources/block-announcements.ts`) and peers. */
 type AnnouncementState = {
   /** Stored blocks that have not been announced to followers yet. */
   unannounced: number[];

@@ -95,8 +95,8 @@ export function scheduleRequests(download: FetchingDownload, view: DownloadConte
   if (neighbours.all.size > 0) {
     const clients = scheduler.clients.filter(({ mask, notBefore }) => mask !== null && view.now >= notBefore);
     for (const source of clients) requestOwnShare(download, source, view);
-    if (requestFromNeighbours(download, view) !== "enough")
-      for (const source of clients) requestOtherShares(download, source, view);
+    const isWindowFull = requestFromNeighbours(download, view);
+    if (!isWindowFull) for (const source of clients) requestOtherShares(download, source, view);
   }
   const isFallback = neighbours.all.size === 0 || haveNeighboursTimedOut(download, view.now);
   if (isFallback || !scheduler.coversAllSources) requestBySlice(download, isFallback, view);
@@ -196,8 +196,8 @@ function requestOtherShares(download: FetchingDownload, source: DownloadSource, 
   requestBatch(download, slot, { source, batchSize, isAvailable, pieceOf, nextSlot }, view);
 }
 
-/** Requests blocks from neighbours. Returns "enough" if that filled the request window. */
-function requestFromNeighbours(download: FetchingDownload, view: DownloadContext): "enough" | "little" {
+/** Requests blocks from neighbours. Returns true if that filled the request window. */
+function requestFromNeighbours(download: FetchingDownload, view: DownloadContext): boolean {
   const { index, scheduler, crossZone, neighbours } = download;
   if (view.now >= scheduler.batchSizeValidUntil) {
     const responseMs = typicalResponseMs(download.sources, neighbours.all.keys());
@@ -207,7 +207,7 @@ function requestFromNeighbours(download: FetchingDownload, view: DownloadContext
   const largestBatch = Math.max(scheduler.batchSize, longRequestBlocks(download, view));
   const windowBlocks = BASE_WINDOW_BLOCKS + WINDOW_BLOCKS_PER_BATCH_BLOCK * largestBatch;
   scheduler.windowBlocks = crossZone.part === null ? windowBlocks : Infinity;
-  if (scheduler.peerBlocksInFlight >= scheduler.windowBlocks) return "enough";
+  if (scheduler.peerBlocksInFlight >= scheduler.windowBlocks) return true;
   const perNeighbourMax = Math.max(largestBatch, Math.ceil(windowBlocks / Math.max(1, neighbours.all.size)));
   const free: FollowedSource[] = [];
   const isOpen = isCrossZoneUnrestricted(crossZone, haveNeighboursTimedOut(download, view.now), view.now);
@@ -232,7 +232,7 @@ function requestFromNeighbours(download: FetchingDownload, view: DownloadContext
     free[at] = free.at(-1) as FollowedSource;
     free.pop();
   }
-  return scheduler.peerBlocksInFlight >= windowBlocks ? "enough" : "little";
+  return scheduler.peerBlocksInFlight >= windowBlocks;
 }
 
 /**

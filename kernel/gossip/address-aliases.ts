@@ -57,10 +57,13 @@ export function sendChallenge(
 function newNonce(entry: PeerListEntry, now: MonoMs, prng: Prng): string {
   entry.nonceSentAt = now;
   entry.previousNonce = entry.nonce;
-  entry.nonce = [nextUint32(prng), nextUint32(prng)]
-    .map((word) => word.toString(16).padStart(8, "0"))
-    .join("");
+  entry.nonce = randomHex(prng);
   return entry.nonce;
+}
+
+/** Returns `words` random 32-bit words in hexadecimal. */
+export function randomHex(prng: Prng, words = 2): string {
+  return Array.from({ length: words }, () => nextUint32(prng).toString(16).padStart(8, "0")).join("");
 }
 
 /**

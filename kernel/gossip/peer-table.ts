@@ -233,11 +233,8 @@ export function setPeerList(view: PeerTable, listed: readonly ListedPeer[]): voi
   for (const [address, entry] of view.aliases)
     if (entriesByAddress.get(entry.address) !== entry || entriesByAddress.has(address))
       view.aliases.delete(address);
-  for (const address of view.selfAt.keys()) if (!entriesByAddress.has(address)) view.selfAt.delete(address);
-  for (const address of view.loggedOwnAddresses)
-    if (!entriesByAddress.has(address)) view.loggedOwnAddresses.delete(address);
-  for (const address of view.duplicateIds.keys())
-    if (!entriesByAddress.has(address)) view.duplicateIds.delete(address);
+  for (const addresses of [view.selfAt, view.loggedOwnAddresses, view.duplicateIds])
+    for (const address of addresses.keys()) if (!entriesByAddress.has(address)) addresses.delete(address);
 }
 
 /** Returns the maximum packet size that still fits into one network frame after encryption. */
@@ -262,6 +259,17 @@ function newPeerListEntry(address: Address, name: string): PeerListEntry {
     configSentAt: null,
     identityRequestedAt: null,
   };
+}
+
+/** Returns the peer that is currently at a listed address, or null. */
+export function peerAt({ listed }: PeerTable, address: Address): Peer | null {
+  return listed.get(address)?.currentPeer ?? null;
+}
+
+/** Returns a server's address for a message, preceded by its entry in the peer list if that is a name. */
+export function describeAddress({ listed }: PeerTable, address: Address): string {
+  const name = listed.get(address)?.name ?? address;
+  return address.startsWith(name) ? address : `${name} (${address})`;
 }
 
 /** Returns true if `address` has the IP address of a listed peer, ignoring the port. */

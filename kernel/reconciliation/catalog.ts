@@ -220,11 +220,7 @@ export function dropDirectoryEntries(catalog: Catalog, key: string): boolean {
   for (const base of basesOf(catalog)) {
     if (keyOf(base) !== key) continue;
     hadEntries = true;
-    for (const [name] of entriesOf(catalog, base)) {
-      const path = joinVPath(base, name);
-      assert(path !== null, "an entry's name is a valid path component");
-      store(catalog, path, EMPTY_CATALOG_ENTRY);
-    }
+    for (const path of pathsIn(catalog, base)) store(catalog, path, EMPTY_CATALOG_ENTRY);
   }
   for (const path of catalog.sparse.keys()) if (keyOf(path) === key) catalog.sparse.delete(path);
   // Clear the `regressed` flags under this directory now. Its digests are no longer compared, so nothing else would
@@ -326,6 +322,11 @@ export function entriesOf(
   base: VPath,
 ): readonly (readonly [name: string, entry: CatalogEntry])[] {
   return [...(catalog.bases.get(base)?.entries ?? [])].toSorted((a, b) => compareText(a[0], b[0]));
+}
+
+/** Returns the paths in a base directory, sorted by name. */
+export function pathsIn(catalog: Catalog, base: VPath): VPath[] {
+  return entriesOf(catalog, base).flatMap(([name]) => joinVPath(base, name) ?? []);
 }
 
 /** Returns all base directories that have at least one entry, sorted. */

@@ -126,3 +126,14 @@ function normaliseSignatures(signatures: readonly Uint8Array[]): readonly Uint8A
 
 /** An `append` upload only creates its path. A `replace` upload may also replace the version there. */
 export type UploadMode = "append" | "replace";
+
+/** Returns only the fields that order versions. */
+export function rankOf({ timestamp, image }: VersionRank): VersionRank {
+  return { timestamp, image };
+}
+
+/** Returns the rank of the newest version, or null if all are null. */
+export function newestOf(versions: readonly (VersionRank | null)[]): VersionRank | null {
+  const [newest] = versions.filter((each) => each !== null).toSorted((a, b) => compareVersions(b, a));
+  return newest === undefined ? null : rankOf(newest);
+}

@@ -1,5 +1,5 @@
 /**
- * Block transfer: builds block requests, checks the responses against them, and writes the blocks to the stage.
+ * Block transfer: sends block requests, checks the responses against them, and writes the blocks to the stage.
  *
  * If a source supports multi-block requests, adjacent blocks are requested in one batch, so that small files cost no
  * more than their bytes. Other sources, such as 0.6.12, need one request per block.
@@ -49,6 +49,7 @@ import {
 } from "../download-state.ts";
 import { rewindCrossZoneScan } from "../sources/zones.ts";
 import { hasBit, setBit } from "./bitmap.ts";
+import { concatChunks } from "../../core/base/text.ts";
 
 /**
  * Lower limit for a measured response time. The kernel's clock counts whole milliseconds, but a block can arrive in
@@ -130,9 +131,10 @@ type BlockResponse = {
 export function handleBlockResponse(
   download: Download,
   purpose: BlockRequestPurpose,
-  { presentBits, data, stream }: BlockResponse,
+  response: BlockResponse,
   view: DownloadContext,
 ): void {
+  const { presentBits, data, stream } = response;
   const { holder, blocks, creditUnits } = purpose;
   const source = download.sources.get(holder);
   if (source !== undefined) {
@@ -169,7 +171,7 @@ export function handleBlockResponse(
     if (source?.client === true) source.needsSingleRequests = true;
     else recordRequestFailure(download.sources, holder, view, "refused");
   }
-  writeReceivedBlocks(download, { holder, parts, data, stream }, view);
+  writeReceivedBlocks(download, holder, parts, response, view);
 }
 
 /** Handles a failed block request: requeues its blocks, and backs off its source or falls back to single requests. */
@@ -207,20 +209,15 @@ export function requeueBlocks(
   return count;
 }
 
-type ReceivedBatch = {
-  readonly holder: BlockSourceId;
-  readonly parts: readonly ReceivedBlock[];
-  readonly data: Uint8Array;
-  readonly stream: CompressedData | undefined;
-};
-
 /**
  * Writes received blocks to the stage, skipping blocks that a resumed stage already had or that another source
  * delivered first.
  */
 function writeReceivedBlocks(
   download: FetchingDownload,
-  { holder, parts, data, stream }: ReceivedBatch,
+  holder: BlockSourceId,
+  parts: readonly ReceivedBlock[],
+  { data, stream }: BlockResponse,
   view: DownloadContext,
 ): void {
   const op = (download.writes + 1) as OpId;
@@ -233,23 +230,15 @@ function writeReceivedBlocks(
   });
   if (fresh.length === 0) return;
   download.writes += 1;
-  const bytes = fresh.length === parts.length ? data : concatBlocks(fresh, data);
+  const dataOf = ({ start, location }: ReceivedBlock): Uint8Array =>
+    data.subarray(start, start + location.length);
+  const bytes = fresh.length === parts.length ? data : concatChunks(fresh.map(dataOf));
   const isForwarded = stream !== undefined && bytes === data && download.neighbours.all.size > 0;
   const write = { kind: "write", slots: ownSlots, op, holder, bytes: bytes.length } as const;
   const purpose: DownloadDiskPurpose = isForwarded ? { ...write, stream } : write;
   const request = buildWriteRequest(download, fresh, bytes);
   if (download.early === null) view.out.push({ kind: "disk", download, purpose, request });
   else download.early.held.push({ purpose, request });
-}
-
-function concatBlocks(parts: readonly ReceivedBlock[], data: Uint8Array): Uint8Array {
-  const bytes = new Uint8Array(parts.reduce((sum, { location }) => sum + location.length, 0));
-  let end = 0;
-  for (const { location, start } of parts) {
-    bytes.set(data.subarray(start, start + location.length), end);
-    end += location.length;
-  }
-  return bytes;
 }
 
 function buildWriteRequest(

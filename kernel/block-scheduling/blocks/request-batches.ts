@@ -150,19 +150,13 @@ export function requestSliceBatch(
   const { index, blocks, slots } = download;
   const { holder, window, inflight } = source;
   if (isDeltaCandidate(download, first) && suppliesDeltas(download, holder, view))
-    return startDeltaBatch(
-      download,
-      first,
-      source,
-      deltaCandidatesOf(download, source, sliceOf(first)),
-      view,
-    );
+    return startDeltaBatch(download, first, source, deltaCandidatesOf(download, source, first), view);
   if (!acceptsBatches(source, view)) return requestSingleBlock(download, first, source, view);
   const lengthOf = (slot: number): number => locateBlock(index, blocks[slot] ?? 0).length;
   const long = longRequestBlocksOf(download, source, view);
   const usual = Math.min((window - inflight) * CREDIT_UNIT_BYTES, BLOCKS_RESPONSE_BYTES_MAX);
   // A long multi-block request may exceed the free part of the source's window. Otherwise a request could never be
-  // larger than the response that made room for it.
+  // larger than the response that freed that part.
   let bytesLeft =
     Math.min(bytesMax, Math.max(usual, Math.min(long, window) * CREDIT_UNIT_BYTES)) - lengthOf(first);
   const isLong = long * CREDIT_UNIT_BYTES > BLOCKS_RESPONSE_BYTES_MAX;
@@ -183,12 +177,12 @@ export function requestSliceBatch(
 function deltaCandidatesOf(
   download: FetchingDownload,
   { mask }: DownloadSource,
-  slice: number,
+  first: number,
 ): BatchCandidates {
   const { slots } = download;
   const isComplete = mask === MASK_WHOLE;
   const heads = (): readonly (number | null)[] =>
-    (isComplete ? slots.order : [slice]).map((each) => nextWanted(slots, each));
+    (isComplete ? slots.order : [sliceOf(first)]).map((each) => nextWanted(slots, each));
   return {
     mayExtend: () => isComplete,
     nextSlot: () => heads().find((slot) => slot !== null && isDeltaCandidate(download, slot)) ?? null,

@@ -68,7 +68,7 @@ export function handleConnectionClosed(node: NodeState, conn: ConnId): void {
   dropSubscriptions(node, conn);
   noteConnectionChange(node);
   discardPushedIndex(node.downloads, conn);
-  const { images } = removeClientWatches(node.receipts, conn, node.now.mono);
+  const images = removeClientWatches(node.receipts, conn, node.now.mono);
   for (const tag of tags) handleRequestFailure(node, tag, "lost");
   for (const download of node.downloads.running.values()) {
     if (images.includes(download.pending.image)) {

@@ -8,7 +8,7 @@ import type { Event } from "../../boundary/event.ts";
 import { type Features, supportsFeature } from "../../core/features/feature.ts";
 import { progressMask } from "../../block-scheduling/download-state.ts";
 import { setInSyncMessage } from "../../gossip/state.ts";
-import { type LocalGossipState, isIdleMessage, sendConfig, sendTo } from "../../gossip/rounds.ts";
+import { type LocalGossipState, isIdleMessage, sendConfig } from "../../gossip/rounds.ts";
 import {
   echoNonce,
   handleEchoedNonces,
@@ -73,6 +73,7 @@ import { authenticateDatagram } from "../cluster/auth/incoming-datagrams.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
 import { forgetHolder } from "../maintenance/scrub/missing-paths.ts";
 import { isDamagedOrRechecking } from "../state/maintenance/scrub.ts";
+import { sendGossip } from "../state/network-effects.ts";
 
 /** Maximum number of replies to one packet. This limits amplification, since the sender address may be spoofed. */
 const REPLIES_PER_PACKET_MAX = 8;
@@ -310,7 +311,7 @@ function announceWatchedImages(node: NodeState, peer: Peer): void {
     const image = completeImageAt(node, path);
     if (image === null) continue;
     sent += 1;
-    sendTo(node.gossip.view, peer, completeMessageOf(node, path, image), node.effects);
+    sendGossip(node, peer, completeMessageOf(node, path, image));
   }
 }
 
@@ -325,17 +326,12 @@ function hasNoSlice(mask: number): boolean {
  */
 function advertiseCompleteImage(node: NodeState, peer: Peer, path: VPath, image: ImageId): void {
   if (completeImageAt(node, path) === image)
-    return sendTo(node.gossip.view, peer, completeMessageOf(node, path, image), node.effects);
+    return sendGossip(node, peer, completeMessageOf(node, path, image));
   const download = node.downloads.running.get(path);
   const isWhole = download?.pending.image === image && progressMask(download) === MASK_WHOLE;
   if (!isWhole && stableImageAt(node.catalog, path) !== image) return;
   const source = clientsServing(node.receipts, image).length > 0;
-  sendTo(
-    node.gossip.view,
-    peer,
-    { type: "Downloading", path, image, mask: MASK_WHOLE, source, watches: [] },
-    node.effects,
-  );
+  sendGossip(node, peer, { type: "Downloading", path, image, mask: MASK_WHOLE, source, watches: [] });
 }
 
 function handleComplete(
@@ -349,5 +345,5 @@ function handleComplete(
   // Acknowledge the peer's `Complete` message only if we forwarded it as a receipt. Without an acknowledgement the peer
   // sends it again, by which time it has checked its files or rerun its hook.
   if (!forwardReceipt(node, peer, path, image, hookResults)) return;
-  sendTo(node.gossip.view, peer, { type: "CompleteAck", path }, node.effects);
+  sendGossip(node, peer, { type: "CompleteAck", path });
 }

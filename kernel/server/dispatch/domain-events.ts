@@ -18,7 +18,7 @@ import {
 } from "../../reconciliation/catalog.ts";
 import { isDowngrade, isTombstoned } from "../../reconciliation/conflict-resolution.ts";
 import { updateSparseMetadata, sparseMetadataAt } from "../../reconciliation/sparse-metadata.ts";
-import { type VersionRank, isRollbackOf, type Version } from "../../reconciliation/version.ts";
+import { type VersionRank, isRollbackOf, type Version, rankOf } from "../../reconciliation/version.ts";
 import { requestCleanup } from "../maintenance/gc/delete-queue.ts";
 import { endGracePeriod, deferTreeDeletion } from "../maintenance/gc/deferred-deletion.ts";
 import {
@@ -39,7 +39,6 @@ import { startRetryBackoff, clearRetryBackoffs } from "../replication/downloads/
 import { endDownload, prioritiseDownloads } from "../state/replication/downloads.ts";
 import { endSubscriptions } from "../replication/downloads/subscriptions.ts";
 import { commitStatusOf, type Download, downloadLocationOf } from "../../block-scheduling/download-state.ts";
-import { broadcastChange } from "../../gossip/rounds.ts";
 import { forgetDeleted, advertiseDeletion } from "../../gossip/state.ts";
 import {
   dropRetainedVersions,
@@ -80,6 +79,7 @@ import { refreshMounts } from "../monitoring/problems/mount-points.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
 import { reportIfMissing, resolveMissing } from "../maintenance/scrub/missing-paths.ts";
 import { resumeRepair } from "../maintenance/scrub/repairs.ts";
+import { broadcastGossip } from "../state/network-effects.ts";
 
 export type DomainEvent =
   /** A download was committed, and its image is now live. */
@@ -281,9 +281,7 @@ function updateCatalog(
     case "removed": {
       const { path, version } = event.removal;
       removeCommitted(node.catalog, path, version);
-      return updateSparseMetadata(node.catalog.sparse, path, {
-        floor: { timestamp: version.timestamp, image: version.image },
-      });
+      return updateSparseMetadata(node.catalog.sparse, path, { floor: rankOf(version) });
     }
     case "resigned": {
       const { path, version, at } = event;
@@ -457,14 +455,7 @@ function updateGossip(
       ? [event.removal.path, event.removal.version.image]
       : [event.download.path, event.download.pending.image];
   if (event.kind !== "committed") return advertiseDeletion(node.gossip, path, image, node.now);
-  if (!hasPendingHook(node, path, image))
-    broadcastChange(
-      node.gossip.view,
-      path,
-      completeMessageOf(node, path, image),
-      node.runtime.prng,
-      node.effects,
-    );
+  if (!hasPendingHook(node, path, image)) broadcastGossip(node, path, completeMessageOf(node, path, image));
 }
 
 function updateAntiEntropy(node: NodeState, event: EventOfKind<"removed" | "directory_gone">): void {

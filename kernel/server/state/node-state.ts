@@ -147,6 +147,16 @@ export function requestDisk(node: NodeState, waiting: PendingOperation, request:
   node.effects.push({ kind: "disk", op, request: withExpectedVolume(node.presence, request) });
 }
 
+/** Logs a failed disk request. `what` names the operation. */
+export function logDiskFailure(
+  node: NodeState,
+  what: string,
+  { code, detail }: { readonly code: string; readonly detail: string },
+  path?: VPath,
+): void {
+  logEvent(node, "disk_failed", { what, ...(path === undefined ? {} : { path }), code, detail });
+}
+
 /** Emits a structured log event. */
 export function logEvent<Event extends LogEvent>(
   { effects }: NodeState,

@@ -6,11 +6,10 @@
  * from a process that has responded to a challenge, and only once.
  */
 import type { Event } from "../../../boundary/event.ts";
-import { peerEntryAt } from "../../../gossip/address-aliases.ts";
+import { peerEntryAt, randomHex } from "../../../gossip/address-aliases.ts";
 import type { Address } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { handleOwnIdDatagram } from "../membership/verify-machine-id.ts";
-import { nextUint32 } from "../../../core/base/prng.ts";
 import type { DatagramSeal } from "../../../boundary/security-mode.ts";
 import { hasEncryptionOffer } from "../../../core/wire/packets/encryption-offer.ts";
 import {
@@ -112,9 +111,7 @@ function issueChallenge(node: NodeState, from: Address): string | null {
     before.sentAt = node.now.mono;
     return before.nonce;
   }
-  const nonce = [nextUint32(node.runtime.prng), nextUint32(node.runtime.prng)]
-    .map((word) => word.toString(16).padStart(8, "0"))
-    .join("");
+  const nonce = randomHex(node.runtime.prng);
   challenges.set(from, { nonce, since: node.now.mono, sentAt: node.now.mono });
   return nonce;
 }

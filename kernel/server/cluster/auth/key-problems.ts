@@ -11,6 +11,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import type { DatagramSeal } from "../../../boundary/security-mode.ts";
 import { type RejectedPeer, UNLISTED_RESPONSES_MAX } from "../../state/cluster/auth.ts";
+import { describeAddress } from "../../../gossip/peer-table.ts";
 
 /**
  * Grace period before a report, because a server that has just started sends plaintext until its handshake completes.
@@ -114,8 +115,7 @@ function keyProblemMessage(
   address: Address,
   { why }: RejectedPeer,
 ): string {
-  const name = gossip.view.listed.get(address)?.name ?? address;
-  const server = address.startsWith(name) ? address : `${name} (${address})`;
+  const server = describeAddress(gossip.view, address);
   if (config.security.mode === "open")
     return `${server} uses a cluster key, but this server has none: copy cluster.key from that server`;
   if (why === "unopened")

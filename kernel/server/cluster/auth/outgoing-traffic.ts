@@ -9,6 +9,7 @@ import { withEncryptionOffer } from "../../../core/wire/packets/encryption-offer
 import { receiverIdOf, encodeEnvelope } from "../../state/cluster/auth-envelope.ts";
 import { requiresTls } from "./authenticated-peers.ts";
 import { announcedMode } from "../../state/cluster/auth.ts";
+import { peerAt } from "../../../gossip/peer-table.ts";
 
 /**
  * Rewrites a step's network effects to use encryption where required. This runs last in every step, and nothing else
@@ -40,7 +41,7 @@ function mayUseUnlistedAddress({ auth, gossip: { view } }: NodeState, to: Addres
 }
 
 function sealDatagram({ auth, config, gossip: { view } }: NodeState, effect: Datagram): Datagram {
-  const peer = view.listed.get(effect.to)?.currentPeer ?? null;
+  const peer = peerAt(view, effect.to);
   const receiver = peer === null ? null : receiverIdOf(peer.machine);
   const mode = announcedMode(config.security);
   const bytes = encodeEnvelope({ receiver, mode, accepts: auth.accepts, packet: effect.bytes });

@@ -8,12 +8,12 @@ import { peerEntryAt } from "../../../gossip/address-aliases.ts";
 import type { PeerListEntry } from "../../../gossip/peer-table.ts";
 import type { Address } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { isJsonObject, parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import type { KeyedMode, SecurityMode } from "../../../boundary/security-mode.ts";
 import { formatServerList } from "./format-server-list.ts";
 import type { PeerSecurityMode } from "../../state/cluster/auth.ts";
+import { requestPage } from "../../state/network-effects.ts";
 
 /**
  * How long a peer's security mode may differ from ours before we report a problem. Migrating a cluster to closed mode
@@ -73,8 +73,7 @@ export function queryPeerMode(node: NodeState, address: Address, intervalMs: num
     return;
   auth.modeQueriedAt.set(address, node.now.mono);
   auth.modeQueriesInFlight += 1;
-  const op = registerOperation(node.runtime.operations, { kind: "mode", address });
-  node.effects.push({ kind: "http_get", op, address, path: "/status/", tls: true });
+  requestPage(node, { kind: "mode", address }, "/status/", { tls: true });
 }
 
 /** Records and returns the security mode shown on another server's status page. Returns null if the page shows none. */

@@ -9,13 +9,13 @@
  * We report a problem only if a majority of the sampled peers differ from us in the same direction. A single peer
  * decides nothing, because its own clock may be the wrong one.
  */
-import { peersOf } from "../../../gossip/peer-table.ts";
+import { peersOf, peerAt } from "../../../gossip/peer-table.ts";
 import type { Address, MonoMs, UnixMs } from "../../../core/model/ids.ts";
-import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { sample } from "../../../core/base/prng.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
+import { requestPage } from "../../state/network-effects.ts";
 
 /**
  * Maximum number of peers whose clocks we compare with ours. A majority of five is enough, even in a cluster of a
@@ -37,7 +37,7 @@ const PROBE_PAGE = "/configs/";
 
 /** Records the time in a peer's HTTP response, whichever page was requested. */
 export function recordPeerClock(node: NodeState, address: Address, date: UnixMs | undefined): void {
-  const machine = node.gossip.view.listed.get(address)?.currentPeer?.machine;
+  const machine = peerAt(node.gossip.view, address)?.machine;
   const { samples } = node.membership.clocks;
   if (date === undefined || machine === undefined) return;
   if (samples.has(machine) || samples.size < PEERS_MAX)
@@ -56,12 +56,7 @@ export function checkPeerClocks(node: NodeState): void {
   clocks.probeAt = (node.now.mono + PROBE_INTERVAL_MS) as MonoMs;
   const unsampled = peersOf(view).filter(({ machine }) => !clocks.samples.has(machine));
   for (const { address } of sample(node.runtime.prng, unsampled, 1))
-    node.effects.push({
-      kind: "http_get",
-      op: registerOperation(node.runtime.operations, { kind: "clock", address }),
-      address,
-      path: PROBE_PAGE,
-    });
+    requestPage(node, { kind: "clock", address }, PROBE_PAGE);
 }
 
 function updateSkewProblem(node: NodeState): void {

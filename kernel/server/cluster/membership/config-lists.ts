@@ -7,13 +7,13 @@
  *   digest received -> equals ours or another peer's: list known
  *                   -> otherwise: fetched in the next round -> list known, or the peer sends the digest again
  */
-import { type Peer, peersOf } from "../../../gossip/peer-table.ts";
+import { type Peer, peersOf, peerAt } from "../../../gossip/peer-table.ts";
 import { type Address, type Digest, type VPath, parseVPath } from "../../../core/model/ids.ts";
-import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
 import { compareText } from "../../../core/base/text.ts";
 import { digestOfConfigList } from "../../../core/wire/files/state-file.ts";
 import type { NodeState } from "../../state/node-state.ts";
+import { requestPage } from "../../state/network-effects.ts";
 
 /** Maximum number of peers whose lists of configured directories are fetched concurrently. */
 const FETCHES_IN_FLIGHT_MAX = 8;
@@ -73,14 +73,13 @@ export function fetchUnknownConfigs(node: NodeState): void {
   for (const [address, { digest }] of waiting) {
     if (inFlight.size >= FETCHES_IN_FLIGHT_MAX) return;
     if (inFlight.has(digest)) continue;
-    const peer = node.gossip.view.listed.get(address)?.currentPeer ?? null;
+    const peer = peerAt(node.gossip.view, address);
     unknownConfigs.delete(address);
     if (peer !== null) handleConfigDigest(node, peer, digest); // another peer may have supplied the list since
     if (!unknownConfigs.has(address)) continue;
     unknownConfigs.set(address, { digest, isInFlight: true });
     inFlight.add(digest);
-    const op = registerOperation(node.runtime.operations, { kind: "configs", address });
-    node.effects.push({ kind: "http_get", op, address, path: "/configs/" });
+    requestPage(node, { kind: "configs", address }, "/configs/");
   }
 }
 
@@ -90,7 +89,7 @@ export function fetchUnknownConfigs(node: NodeState): void {
  */
 export function handleConfigsPage(node: NodeState, address: Address, body: Uint8Array | null): void {
   node.membership.unknownConfigs.delete(address);
-  const peer = node.gossip.view.listed.get(address)?.currentPeer ?? null;
+  const peer = peerAt(node.gossip.view, address);
   const page = body === null || body.length > PAGE_BYTES_MAX ? null : parseJsonPage(body);
   if (peer === null || page === null) return;
   const paths = Object.keys(page).map((key) => parseVPath(`/${key}`));

@@ -30,9 +30,9 @@ import {
   exceedsGossipFanout,
   type PeerListEntry,
   type ProbeState,
+  describeAddress,
 } from "../../../gossip/peer-table.ts";
 import type { Address, MonoMs } from "../../../core/model/ids.ts";
-import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
 import { sample } from "../../../core/base/prng.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
@@ -40,6 +40,7 @@ import { unseenServers } from "../../../core/model/multi-address-hosts.ts";
 import { compareText } from "../../../core/base/text.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
+import { requestPage } from "../../state/network-effects.ts";
 
 const PROBES_REQUIRED = 3;
 const PROBE_INTERVAL_MS = 5_000;
@@ -312,13 +313,9 @@ function sendProbe(node: NodeState, entry: PeerListEntry, silence: ProbeState): 
   const shouldPing =
     entry.currentPeer !== null && (silence.of === "udp" || exceedsGossipFanout(node.gossip.view));
   if (shouldPing) sendChallenge(node.gossip.view, entry, node.now.mono, node.runtime.prng, node.effects);
-  node.effects.push({
-    kind: "http_get",
-    op: registerOperation(node.runtime.operations, { kind: "silent", address }),
-    address,
-    // Prefer a short page, which shows that the port is open even if large packets are being lost.
-    path: silence.of === "tcp" && entry.currentPeer?.features != null ? "/livez" : "/status/",
-  });
+  // Prefer a short page, which shows that the port is open even if large packets are being lost.
+  const page = silence.of === "tcp" && entry.currentPeer?.features != null ? "/livez" : "/status/";
+  requestPage(node, { kind: "silent", address }, page);
 }
 
 export function handleSilenceProbe(node: NodeState, address: Address, body: Uint8Array | null): void {
@@ -376,8 +373,8 @@ function peerProblemId(address: Address): ProblemSubject {
 }
 
 function silenceMessage(node: NodeState, entry: PeerListEntry, contact: ConnectivityError): string {
-  const { address, name } = entry;
-  const who = address.startsWith(name) ? address : `${name} (${address})`;
+  const { address } = entry;
+  const who = describeAddress(node.gossip.view, address);
   const seenAt = lastSeenAtAddress(node.gossip.view, entry);
   const lastSeen =
     seenAt === null ? "not seen since this server started" : `last seen ${formatWallTime(node, seenAt)}`;

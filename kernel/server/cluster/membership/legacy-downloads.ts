@@ -11,11 +11,10 @@
  * ended.
  */
 import { setNewest } from "../../../core/base/bounded-map.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
-import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { getEntry, heldVersionAt } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import type { LocalGossipState } from "../../../gossip/rounds.ts";
-import type { Peer } from "../../../gossip/peer-table.ts";
+import { type Peer, peerAt } from "../../../gossip/peer-table.ts";
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { LegacyDownload } from "../../state/cluster/membership.ts";
@@ -60,7 +59,7 @@ export function trackLegacyDownload(node: NodeState, peer: Peer, path: VPath, im
  */
 export function updateLegacyDownloads(node: NodeState): void {
   for (const [key, tracked] of node.membership.legacyDownloads) {
-    const peer = legacyPeerOf(node, tracked);
+    const peer = peerAt(node.gossip.view, tracked.address);
     const isExpired = node.now.mono - tracked.seenAt >= TRACKING_MS;
     if (
       isExpired ||
@@ -74,10 +73,6 @@ export function updateLegacyDownloads(node: NodeState): void {
   }
 }
 
-export function legacyPeerOf({ gossip }: NodeState, { address }: LegacyDownload): Peer | null {
-  return gossip.view.listed.get(address)?.currentPeer ?? null;
-}
-
 /** Returns the images that gossip and `/deleted/` report as deleted, excluding any that have been uploaded again. */
 export function deletedImages(node: NodeState): Pick<LocalGossipState, "awaited" | "awaiting" | "deleted"> {
   const dropped = droppedDownloads(node).filter(({ path, image }) => !hasImage(node, path, image));
@@ -87,7 +82,7 @@ export function deletedImages(node: NodeState): Pick<LocalGossipState, "awaited"
     .map(({ path, image }) => [path, image] as const);
   const awaiting = new Set<Peer>();
   for (const tracked of dropped) {
-    const peer = legacyPeerOf(node, tracked);
+    const peer = peerAt(node.gossip.view, tracked.address);
     if (peer?.inProgress.get(tracked.path)?.image === tracked.image) awaiting.add(peer);
   }
   return { awaited: [...awaited.values()], awaiting: [...awaiting], deleted };
@@ -112,11 +107,6 @@ function droppedDownloads({ membership }: NodeState): readonly LegacyDownload[] 
 
 /** Returns true if this server is downloading the image, or has an intact copy at the path. */
 function hasImage({ catalog, scrub }: NodeState, path: VPath, image: ImageId): boolean {
-  const { committed, pending } = getEntry(catalog, path);
-  if (pending?.image === image) return true;
-  return (
-    committed?.image === image &&
-    !scrub.damaged.has(path) &&
-    !sparseMetadataAt(catalog.sparse, path).isMissing
-  );
+  if (getEntry(catalog, path).pending?.image === image) return true;
+  return heldVersionAt(catalog, path)?.image === image && !scrub.damaged.has(path);
 }

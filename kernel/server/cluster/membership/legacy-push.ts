@@ -16,13 +16,13 @@ import {
   type Version,
   versionOf,
 } from "../../../reconciliation/version.ts";
-import type { Peer } from "../../../gossip/peer-table.ts";
+import { type Peer, peerAt } from "../../../gossip/peer-table.ts";
 import { type ConnId, type MonoMs, nameOf, parentOf, type VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import { sendRpcRequest, awaitsResponse, connectionTo } from "../../../rpc/connections.ts";
+import { awaitsResponse } from "../../../rpc/connections.ts";
 import type { Request, Response } from "../../../core/wire/messages/message-types.ts";
-import { legacyPeerOf } from "./legacy-downloads.ts";
 import type { LegacyDownload, LegacyPushTag } from "../../state/cluster/membership.ts";
+import { sendPeerRequest } from "../../state/network-effects.ts";
 
 /**
  * Delay before we upload our version to a 0.6.12 peer. An idle peer usually starts the download by itself within this
@@ -45,7 +45,7 @@ const TRANSIENT_REASONS: readonly (string | null)[] = [
  */
 export function pushToLegacyPeers(node: NodeState): void {
   for (const [key, tracked] of node.membership.legacyDownloads) {
-    const peer = legacyPeerOf(node, tracked);
+    const peer = peerAt(node.gossip.view, tracked.address);
     const base = parentOf(tracked.path);
     if (peer === null || base === null) continue;
     if (!mayBeBehind(node, peer, tracked)) postpone(node, tracked, PUSH_DELAY_MS);
@@ -124,12 +124,8 @@ function sendPushRequest(
   message: Request,
   tag: LegacyPushTag,
 ): void {
-  const { requestMs } = node.config.limits;
-  const conn = connectionTo(node.connections, tracked.address, node.now.mono, node.effects);
-  const isSent =
-    conn !== null &&
-    sendRpcRequest(node.connections, conn, message, (node.now.mono + requestMs) as MonoMs, tag, node.effects);
-  postpone(node, tracked, isSent ? requestMs : RETRY_MS);
+  const isSent = sendPeerRequest(node, tracked.address, message, tag);
+  postpone(node, tracked, isSent ? node.config.limits.requestMs : RETRY_MS);
 }
 
 function postpone(node: NodeState, tracked: LegacyDownload, delayMs: number): void {

@@ -14,22 +14,16 @@ import {
   tryReserveIdentityRequest,
 } from "../../../gossip/peer-table.ts";
 import type { Address } from "../../../core/model/ids.ts";
-import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { machineIdFieldOf, parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
+import { requestPage } from "../../state/network-effects.ts";
 
 /**
  * Requests a server's identity over TCP after a packet from its address carried an unexpected or relocated machine ID.
  */
 export function requestIdentity(node: NodeState, entry: PeerListEntry): void {
-  if (!tryReserveIdentityRequest(node.gossip.view, entry, node.now.mono)) return;
-  const { address } = entry;
-  node.effects.push({
-    kind: "http_get",
-    op: registerOperation(node.runtime.operations, { kind: "identity", address }),
-    address,
-    path: "/status/",
-  });
+  if (tryReserveIdentityRequest(node.gossip.view, entry, node.now.mono))
+    requestPage(node, { kind: "identity", address: entry.address }, "/status/");
 }
 
 export function handleIdentityPage(node: NodeState, address: Address, body: Uint8Array | null): void {

@@ -9,10 +9,10 @@
  * result.
  */
 import { type Address, type ConnId, type MonoMs, type VPath, hostOf } from "../../../core/model/ids.ts";
-import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { isNonLegacyStatus, parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
 import { compareText } from "../../../core/base/text.ts";
 import type { NodeState } from "../../state/node-state.ts";
+import { requestPage } from "../../state/network-effects.ts";
 
 const PROBES_IN_FLIGHT_MAX = 32;
 const PROBE_INTERVAL_MS = 1_000;
@@ -81,35 +81,17 @@ export function probePeerVersions(node: NodeState): void {
 }
 
 function probePeerVersion(node: NodeState, address: Address): void {
-  const before = node.membership.peerVersions.get(address);
-  if (
-    before?.isInFlight === true ||
-    (before !== undefined && node.now.mono - before.probedAt < PROBE_INTERVAL_MS)
-  )
+  const { peerVersions } = node.membership;
+  const before = peerVersions.get(address);
+  if (before !== undefined && (before.isInFlight || node.now.mono - before.probedAt < PROBE_INTERVAL_MS))
     return;
-  if (
-    [...node.membership.peerVersions.values()].filter(({ isInFlight }) => isInFlight).length >=
-    PROBES_IN_FLIGHT_MAX
-  )
+  if ([...peerVersions.values()].filter(({ isInFlight }) => isInFlight).length >= PROBES_IN_FLIGHT_MAX)
     return;
-  if (
-    before === undefined &&
-    node.membership.peerVersions.size >= node.gossip.view.listed.size + UNLISTED_MAX
-  )
+  if (before === undefined && peerVersions.size >= node.gossip.view.listed.size + UNLISTED_MAX)
     forgetUnlistedPeerVersions(node);
   const { isOurs = null, invalidatedAt = node.now.mono } = before ?? {};
-  node.membership.peerVersions.set(address, {
-    isOurs,
-    probedAt: node.now.mono,
-    isInFlight: true,
-    invalidatedAt,
-  });
-  node.effects.push({
-    kind: "http_get",
-    op: registerOperation(node.runtime.operations, { kind: "dialect", address }),
-    address,
-    path: "/status/",
-  });
+  peerVersions.set(address, { isOurs, probedAt: node.now.mono, isInFlight: true, invalidatedAt });
+  requestPage(node, { kind: "dialect", address }, "/status/");
 }
 
 export function handleVersionProbe(node: NodeState, address: Address, body: Uint8Array | null): void {

@@ -12,8 +12,7 @@
  */
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import { scheduleTreeDeletion } from "../gc/deferred-deletion.ts";
-import { basesOf, getEntry, setHidden } from "../../../reconciliation/catalog.ts";
-import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { basesOf, getEntry, setHidden, isMissingAt } from "../../../reconciliation/catalog.ts";
 import { discardLineages } from "../gc/tree-recycling.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import type { DirectoryConfig, KeyRing } from "../../../boundary/config.ts";
@@ -346,8 +345,7 @@ export function rescanPartlyRead(node: NodeState): void {
  */
 function isIdle({ catalog, downloads, hooks, canary }: NodeState, key: string): boolean {
   const isRestoring = ({ path, pending }: Download): boolean =>
-    sparseMetadataAt(catalog.sparse, path).isMissing &&
-    getEntry(catalog, path).committed?.image === pending.image;
+    isMissingAt(catalog, path) && getEntry(catalog, path).committed?.image === pending.image;
   const uploads = [...downloads.running.values()].filter((each) => !isRestoring(each));
   const paths = [...[...uploads, ...hooks.queue].map(({ path }) => path), ...hooks.running.keys()];
   return canary.running.size === 0 && paths.every((path) => keyOf(path) !== key);

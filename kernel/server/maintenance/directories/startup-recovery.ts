@@ -22,7 +22,7 @@ import { updateSparseMetadata, sparseMetadataAt } from "../../../reconciliation/
 import { startScrubNow, scrubUnidentified } from "../../state/maintenance/scrub.ts";
 import { basePathOf, imageName } from "../../../storage/io/on-disk-names.ts";
 import type { DiskResult, FoundImage } from "../../../storage/disk-requests.ts";
-import { compareVersions, type VersionRank, versionOf } from "../../../reconciliation/version.ts";
+import { compareVersions, type VersionRank, versionOf, rankOf } from "../../../reconciliation/version.ts";
 import { requestCleanup } from "../gc/delete-queue.ts";
 import { restoreTransferCounters } from "../gc/transfer-counters.ts";
 import { startPendingDownload } from "../../replication/downloads/downloads.ts";
@@ -31,7 +31,13 @@ import type { ScanFailure } from "../../state/maintenance/directories.ts";
 import { missingImagesSubject, reportStartupFinding } from "../../monitoring/problems/image-problems.ts";
 import { scheduleRevert } from "../../replication/admission/revert-failed-writes.ts";
 import { notifyAborted } from "../../replication/receipts/receipts.ts";
-import { type NodeState, type PendingOperation, enterPhase, logEvent } from "../../state/node-state.ts";
+import {
+  type NodeState,
+  type PendingOperation,
+  enterPhase,
+  logEvent,
+  logDiskFailure,
+} from "../../state/node-state.ts";
 import { openDirectoryVotes } from "../../state/replication/votes.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { markMissing, reportIfMissing, markDeleted } from "../scrub/missing-paths.ts";
@@ -109,10 +115,8 @@ function directoryOf(node: NodeState, path: VPath): DirectoryConfig | undefined 
 function loadFoundImage(node: NodeState, found: FoundImage): void {
   const directory = directoryOf(node, found.path);
   if (directory === undefined) return;
-  if (found.floor !== null) {
-    const { timestamp, image } = found.floor;
-    updateSparseMetadata(node.catalog.sparse, found.path, { floor: { timestamp, image } });
-  }
+  if (found.floor !== null)
+    updateSparseMetadata(node.catalog.sparse, found.path, { floor: rankOf(found.floor) });
   loadHighWaterMark(node, found);
   if (found.committed === null && found.promised === null) return;
   const states = [found.committed, found.promised?.state ?? null];
@@ -160,9 +164,9 @@ function loadFoundImage(node: NodeState, found: FoundImage): void {
   if (found.promised === null || version === null) return;
   if (committed !== null && compareVersions(version, committed) < 0) {
     // The upload record is older than the committed version. A power failure prevented its deletion.
-    const location = { path: found.path, root: directory.root };
+    const place = { path: found.path, root: directory.root };
     const { stage } = found.promised;
-    return requestCleanup(node, "stale_promise", { kind: "abort", place: location, stage });
+    return requestCleanup(node, "stale_promise", { kind: "abort", place, stage });
   }
   const promised = { ...version, stage: found.promised.stage, mode: found.promised.mode };
   putPendingUpload(node.catalog, found.path, promised);
@@ -201,7 +205,7 @@ export function handleRestoreResult(
 ): void {
   if (getEntry(node.catalog, path).pending?.stage !== promised.stage) return; // superseded by another upload
   if (result.ok) return startPendingDownload(node, path, directory);
-  logEvent(node, "disk_failed", { what: "restore", path, code: result.code, detail: result.detail });
+  logDiskFailure(node, "restore", result, path);
   abortPendingUpload(node.catalog, path, promised.stage);
   reportIfMissing(node, path);
   deferRepair(node, path);

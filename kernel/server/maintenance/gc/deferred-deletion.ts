@@ -52,7 +52,7 @@ export function deleteOldTrees(node: NodeState): void {
       continue;
     }
     if (recycleExpiredTree(node, old)) continue;
-    const location = { path: old.path, root: old.directory.root };
-    requestCleanup(node, "delete_old", { kind: "delete_old", place: location, stage: old.stage });
+    const place = { path: old.path, root: old.directory.root };
+    requestCleanup(node, "delete_old", { kind: "delete_old", place, stage: old.stage });
   }
 }

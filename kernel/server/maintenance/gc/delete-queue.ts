@@ -3,13 +3,19 @@
  * backoff.
  */
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
-import { type MonoMs, type Now, type VPath, keyOf } from "../../../core/model/ids.ts";
+import type { MonoMs, Now, VPath } from "../../../core/model/ids.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import type { CleanupRequest } from "../../state/maintenance/gc.ts";
-import { type NodeState, type PendingOperation, requestDisk, logEvent } from "../../state/node-state.ts";
+import {
+  type NodeState,
+  type PendingOperation,
+  requestDisk,
+  logDiskFailure,
+} from "../../state/node-state.ts";
 import { refreshMounts } from "../../monitoring/problems/mount-points.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
+import { directoryAt } from "../../../boundary/config.ts";
 
 const RETRY_INITIAL_MS = 1_000;
 const RETRY_MAX_MS = 60_000; // so a repaired disk is used again within a minute
@@ -36,8 +42,7 @@ export function handleCleanupResult(
   const { failedCleanups } = node.gc;
   refreshMounts(node, path);
   const position = failedCleanups.findIndex((each) => isSameCleanup(each.request, request));
-  if (!result.ok && tries === 0)
-    logEvent(node, "disk_failed", { what, path, code: result.code, detail: result.detail }); // log only the first failure
+  if (!result.ok && tries === 0) logDiskFailure(node, what, result, path); // log only the first failure
   // `stage_incomplete` means that an upload record still refers to the tree, so the tree must stay.
   if (result.ok || result.code === "stage_incomplete" || !isServed(node, request)) {
     if (position < 0) return;
@@ -70,11 +75,8 @@ function reportCleanups(node: NodeState, path: VPath): void {
   if (failures.length > NAMED_TREES_MAX) others.push(`and ${failures.length - NAMED_TREES_MAX} more`);
   const more =
     others.length === 0 ? "" : `; other old directories of this path also remain (${others.join("; ")})`;
-  setProblem(
-    node,
-    cleanupSubject(path),
-    `${describeDiskError(first)}; the server keeps trying to delete it${more}`,
-  );
+  const message = `${describeDiskError(first)}; the server keeps trying to delete it${more}`;
+  setProblem(node, cleanupSubject(path), message);
 }
 const NAMED_TREES_MAX = 3;
 
@@ -100,7 +102,7 @@ export function cancelUnservedCleanups(node: NodeState): void {
 }
 
 function isServed({ config }: NodeState, { place: { path, root } }: CleanupRequest): boolean {
-  return config.directories.some((each) => each.key === keyOf(path) && each.root === root);
+  return directoryAt(config, path)?.root === root;
 }
 
 function cleanupSubject(path: VPath): ProblemSubject {

@@ -9,7 +9,13 @@
  */
 import type { ImageId, MonoMs } from "../../../core/model/ids.ts";
 import { evictIndex } from "../../../core/index/cache.ts";
-import { requestDisk, type NodeState, logEvent, type PendingOperation } from "../../state/node-state.ts";
+import {
+  requestDisk,
+  type NodeState,
+  logEvent,
+  type PendingOperation,
+  logDiskFailure,
+} from "../../state/node-state.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import type { IndexGcState } from "../../state/maintenance/gc.ts";
 
@@ -54,8 +60,7 @@ export function handleIndexGcResult(
   const { indexGc: state } = node.gc;
   if (state === null) return;
   state.inFlight -= 1;
-  if (!result.ok)
-    logEvent(node, "disk_failed", { what: waiting.kind, code: result.code, detail: result.detail });
+  if (!result.ok) logDiskFailure(node, waiting.kind, result);
   else if (waiting.kind === "drop_index") logEvent(node, "index_dropped", { image: waiting.image });
   else if (result.value.kind === "folders") state.directories = result.value.folders.toReversed();
   else if (result.value.kind === "images")

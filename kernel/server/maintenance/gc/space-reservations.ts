@@ -12,8 +12,6 @@
  * A repair, or a version smaller than the one it replaces, may use half of all free space, including the reserve. This
  * lets a deployment free up a full disk.
  */
-import { getEntry } from "../../../reconciliation/catalog.ts";
-import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { setRetryBackoff } from "../../replication/downloads/retry-backoff.ts";
 import type { DiskSpace } from "../../../boundary/event.ts";
 import type { DownloadDiskPurpose, Download } from "../../../block-scheduling/download-state.ts";
@@ -36,6 +34,7 @@ import {
 } from "../../../storage/staging/stage-size.ts";
 import { usageOf } from "./free-space-monitor.ts";
 import type { SpaceReservation } from "../../state/maintenance/gc.ts";
+import { heldVersionAt } from "../../../reconciliation/catalog.ts";
 
 type PreparedStage = Extract<DiskValue, { kind: "stage" }>;
 
@@ -211,7 +210,8 @@ export function reserveSpace(
   const content = { bytes: remainingBytes(index, stage) - copies.bytes, inodes: stage.newInodes ?? 0 };
   const need = sumOf(written, content, copies);
   const { available, urgentLimit, capacity } = availableSpaceIn(node, root);
-  const isUrgent = isRepair(node, download) || index.totalBytes < (stage.replacedBytes ?? 0);
+  const isRepair = heldVersionAt(node.catalog, path)?.image === pending.image;
+  const isUrgent = isRepair || index.totalBytes < (stage.replacedBytes ?? 0);
   // A version that needs space only for directories may use the reserve, so that a full disk does not block it.
   const mayUseReserve = isUrgent || need.bytes === (stage.directoryBytes ?? 0);
   const urgent = mayUseReserve ? urgentLimit : NO_SPACE;
@@ -261,13 +261,6 @@ function reportRefusal(node: NodeState, { path }: Download, cause: string, resou
   const remedy = `free up ${resource}, and deploy again unless another server is serving the version`;
   clearExpiringProblem(node, `download ${path}`);
   reportExpiringProblem(node, `download ${path}`, `${cause} (no_space): ${remedy}`);
-}
-
-function isRepair({ catalog }: NodeState, { path, pending }: Download): boolean {
-  return (
-    getEntry(catalog, path).committed?.image === pending.image &&
-    !sparseMetadataAt(catalog.sparse, path).isMissing
-  );
 }
 
 function downloadsOn({ gc: { space }, downloads }: NodeState, root: RootName): readonly Download[] {

@@ -8,8 +8,7 @@
  * commits. Whenever the lineage might be wrong, it must be discarded. Its spare trees are then deleted, its other old
  * trees expire normally, and the next version is hard-linked file by file.
  */
-import { getEntry } from "../../../reconciliation/catalog.ts";
-import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { getEntry, isMissingAt } from "../../../reconciliation/catalog.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import type { MonoMs, VPath } from "../../../core/model/ids.ts";
@@ -85,7 +84,7 @@ function isRecyclingUnsafe(
   { path, pending, failures }: Download,
 ): boolean {
   const present = getEntry(catalog, path).committed?.image;
-  const isLiveTreeKnown = !gc.uncertainCommits.has(path) && !sparseMetadataAt(catalog.sparse, path).isMissing;
+  const isLiveTreeKnown = !gc.uncertainCommits.has(path) && !isMissingAt(catalog, path);
   const isRepair = present === pending.image;
   const isLineageStale = present !== gc.lineages.get(path)?.image;
   return failures > 0 || !isLiveTreeKnown || isRepair || isLineageStale || mayBeDamaged(scrub, path);
@@ -200,11 +199,11 @@ export function recycleExpiredTree(node: NodeState, { path, stage }: OldTree): b
   } else dropSpares(node, path, () => true);
   // Remove changed files from every spare tree, because older spare trees also share files with the tree whose grace
   // period just ended.
-  const location = { path, root: lineage.directory.root };
+  const place = { path, root: lineage.directory.root };
   for (const { spare: each } of lineage.spares) {
     const request = {
       kind: "trim_spare",
-      place: location,
+      place,
       spare: each,
       present: liveVersionOf(lineage),
     } as const;

@@ -19,9 +19,10 @@ import {
   setHidden,
   setPathActivity,
   isMissingAt,
+  pathsIn,
 } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
-import { compareVersions } from "../../../reconciliation/version.ts";
+import { compareVersions, rankOf } from "../../../reconciliation/version.ts";
 import { nextRetryAt } from "../gc/delete-queue.ts";
 import { deferTreeDeletion } from "../gc/deferred-deletion.ts";
 import {
@@ -33,7 +34,7 @@ import { directoryAt, type DirectoryConfig } from "../../../boundary/config.ts";
 import { joinVPath, keyOf, levelOf, type MonoMs, type VPath } from "../../../core/model/ids.ts";
 import type { ImageLookup, KeepFile, KeepListDirectory } from "../../../core/model/keep-list.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
-import { requestDisk, type NodeState, logEvent } from "../../state/node-state.ts";
+import { requestDisk, type NodeState, logDiskFailure } from "../../state/node-state.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { clearObsoleteRemovalProblems, reportForeignTree } from "../../monitoring/problems/image-problems.ts";
@@ -145,7 +146,7 @@ function refreshKeepList(node: NodeState, keepList: KeepListState): void {
 function imagesIn(catalog: Catalog): ImageLookup {
   return {
     has: (path) => headOf(getEntry(catalog, path)) !== null,
-    in: (base) => entriesOf(catalog, base).flatMap(([name]) => joinVPath(base, name) ?? []),
+    in: (base) => pathsIn(catalog, base),
   };
 }
 
@@ -193,8 +194,7 @@ function evaluateBase(node: NodeState, base: VPath): void {
     // An image that recently dropped off the keep list is still kept, and does not count towards the retention policy's
     // limits.
     const shouldRemove = survivors !== null && !survivors.has(name) && !isInKeepList(state, path);
-    if (sparseMetadataAt(catalog.sparse, path).isHidden !== shouldRemove)
-      setHidden(catalog, path, shouldRemove);
+    setHidden(catalog, path, shouldRemove);
     const before = state.markedForRemoval.get(path);
     if (shouldRemove && before !== undefined && compareVersions(before, committed) === 0)
       state.waiting.push({ path, directory, version: committed });
@@ -260,7 +260,7 @@ function beginRemoval(node: NodeState, removal: ImageRemoval): RemovalOperation 
 
 function requestRemoval(node: NodeState, waiting: RemovalOperation): void {
   const { path, directory, stage, version } = waiting;
-  const floor = { timestamp: version.timestamp, image: version.image };
+  const floor = rankOf(version);
   requestDisk(node, waiting, { kind: "remove", place: { path, root: directory.root }, floor, stage });
 }
 
@@ -276,10 +276,7 @@ export function handleRemovalResult(node: NodeState, waiting: RemovalOperation, 
   // Schedule the tree's deletion even if the removal failed. The tree may already have its temporary name, and a later
   // removal would use a different one.
   if (tries === 0) deferTreeDeletion(node, { path, directory, stage });
-  if (!result.ok && tries === 0) {
-    const { code, detail } = result;
-    logEvent(node, "disk_failed", { what: "remove", path, code, detail });
-  }
+  if (!result.ok && tries === 0) logDiskFailure(node, "remove", result, path);
   const message = result.ok || result.code === "state_changed" ? null : describeDiskError(result);
   setProblem(node, `removal of ${path}`, message);
   if (hasBegun) {
@@ -314,10 +311,7 @@ export function resumeRemoval(node: NodeState, removal: ImageRemoval): void {
 export function retryRemovals(node: NodeState): void {
   for (const { waiting, at } of takeFailedRemovals(node.gc)) {
     const { path, directory } = waiting;
-    const isServed = node.config.directories.some(
-      ({ key, root }) => key === keyOf(path) && root === directory.root,
-    );
-    if (!isServed) finishRemoval(node, path);
+    if (directoryAt(node.config, path)?.root !== directory.root) finishRemoval(node, path);
     else if (at > node.now.mono) scheduleRemovalRetry(node.gc, waiting, at);
     else requestRemoval(node, waiting);
   }

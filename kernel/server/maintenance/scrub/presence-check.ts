@@ -8,8 +8,8 @@
  * the request. Added or edited files are left to the scrub, because we must not fight an application that writes there.
  */
 import { directoryAt } from "../../../boundary/config.ts";
-import { joinVPath, type MonoMs, type VPath, parentOf } from "../../../core/model/ids.ts";
-import { basesOf, entriesOf, getEntry, isMissingAt } from "../../../reconciliation/catalog.ts";
+import { type MonoMs, type VPath, parentOf } from "../../../core/model/ids.ts";
+import { basesOf, getEntry, isMissingAt, pathsIn } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions, type Version, type VersionRank } from "../../../reconciliation/version.ts";
 import type { DiskResult, LiveTree } from "../../../storage/disk-requests.ts";
@@ -60,7 +60,7 @@ function takeNextPaths({ presence: state, catalog }: NodeState): readonly VPath[
     }
     const base = state.bases.pop();
     if (base === undefined) break;
-    state.paths = entriesOf(catalog, base).flatMap(([name]) => joinVPath(base, name) ?? []);
+    state.paths = pathsIn(catalog, base);
   }
   return taken;
 }

@@ -37,7 +37,7 @@ import { formatFileList, describeDiskError } from "../../../storage/io/error-mes
 import type { ByteString } from "../../../core/base/text.ts";
 import { stateOf } from "../../../reconciliation/version.ts";
 import { notifyAborted } from "../../replication/receipts/receipts.ts";
-import { type NodeState, requestDisk, logEvent } from "../../state/node-state.ts";
+import { type NodeState, requestDisk, logEvent, logDiskFailure } from "../../state/node-state.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { isKnownDamaged, rescheduleScrub } from "../../state/maintenance/scrub.ts";
 import { isDownloadIdle } from "../../../block-scheduling/download-state.ts";
@@ -70,13 +70,7 @@ export function handleScrubResult(node: NodeState, requestedPath: VPath, result:
   // An image that is itself a mount point cannot be read, but is not damaged. It is reported as the problem
   // `mount in PATH`.
   const isMounted = !result.ok && result.code === "other_device";
-  if (!result.ok && result.code !== "index_missing")
-    logEvent(node, "disk_failed", {
-      what: "scrub",
-      path: requestedPath,
-      code: result.code,
-      detail: result.detail,
-    });
+  if (!result.ok && result.code !== "index_missing") logDiskFailure(node, "scrub", result, requestedPath);
   const finding = applyScrubResult(node, scrubResultOf(result));
   if (finding === null) return;
   const { path, image, verdict } = finding;
@@ -152,13 +146,9 @@ export function repair(node: NodeState, path: VPath, mode: PendingUpload["mode"]
   assert(committed !== null, "only a committed image is repaired");
   const directory = directoryAt(node.config, path);
   assert(directory !== undefined, "a repaired image belongs to a configured directory");
-  const promised: PendingUpload = {
-    ...committed,
-    stage: nextUint32(node.runtime.prng).toString(16),
-    mode,
-  };
+  const stage = nextUint32(node.runtime.prng).toString(16);
+  const promised: PendingUpload = { ...committed, stage, mode };
   const location = { path, root: directory.root };
-  const { stage } = promised;
   const state = stateOf(promised);
   const plan = canaryFieldOf(node, path, promised);
   const request: DiskRequest = { kind: "put_promise", place: location, state, stage, mode, ...plan };
@@ -243,9 +233,9 @@ export function handleRecheckResult(
     return notifyAborted(node, path, image, reason);
   }
   if (outcome.kind === "failed") {
-    const { code, detail } = result.ok ? { code: "unexpected", detail: "" } : result;
-    logEvent(node, "disk_failed", { what: "uploaded_again", path, code, detail });
-    return notifyAborted(node, path, image, code);
+    const failure = result.ok ? { code: "unexpected", detail: "" } : result;
+    logDiskFailure(node, "uploaded_again", failure, path);
+    return notifyAborted(node, path, image, failure.code);
   }
   const damage = damageIn(outcome);
   if (damage === null) return confirm(node, path, image);

@@ -16,9 +16,9 @@
  *
  * Scrubbing issues at most one disk request per gossip round, which leaves most of the disk bandwidth to uploads.
  */
-import { basesOf, entriesOf, getEntry, idleImageAt } from "../../../reconciliation/catalog.ts";
+import { basesOf, getEntry, idleImageAt, pathsIn } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
-import { type ImageId, joinVPath, type MonoMs, parentOf, type VPath } from "../../../core/model/ids.ts";
+import { type ImageId, type MonoMs, parentOf, type VPath } from "../../../core/model/ids.ts";
 import { cachedIndex } from "../../../core/index/cache.ts";
 import type { PackedIndex } from "../../../core/index/packed.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -114,7 +114,7 @@ function nextInPass(node: NodeState): ScrubProgress | null {
     if (path === undefined) {
       const base = state.bases.pop();
       if (base === undefined) return null;
-      state.images = imagesOf(node, base).toReversed();
+      state.images = pathsIn(node.catalog, base).toReversed();
       continue;
     }
     if (state.damaged.has(path)) continue; // suspects have their own schedule
@@ -150,10 +150,6 @@ function nextPostponed(node: NodeState): ScrubProgress | null {
 function newProgressFor(node: NodeState, path: VPath): ScrubProgress | null {
   const image = scrubbableImageAt(node, path);
   return image === null || isOnUnmountedVolume(node, path) ? null : { path, image, index: null, from: 0 };
-}
-
-function imagesOf({ catalog }: NodeState, base: VPath): readonly VPath[] {
-  return entriesOf(catalog, base).flatMap(([name]) => joinVPath(base, name) ?? []);
 }
 
 /** Returns the live image at a path if no upload or removal is about to change it, and otherwise null. */
@@ -205,10 +201,7 @@ function advanceProgress(
   const index = result.kind === "shape" ? result.index : current.index;
   const first = index === null || cursor === undefined ? 0 : blockAtCursor(index, cursor);
   const from = result.kind === "shape" ? first : current.from + node.config.limits.scrubBlocks;
-  if (index !== null && from < index.blockCount) {
-    return { path, image, index, from };
-  }
-  return null;
+  return index !== null && from < index.blockCount ? { path, image, index, from } : null;
 }
 
 export function damageIn(result: Exclude<ScrubReadResult, { kind: "failed" }>): string | null {

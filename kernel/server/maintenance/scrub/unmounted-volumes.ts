@@ -6,7 +6,7 @@ import { directoryAt, type DirectoryConfig } from "../../../boundary/config.ts";
 import type { DiskSpace } from "../../../boundary/event.ts";
 import type { ByteString } from "../../../core/base/text.ts";
 import { keyOf, type VPath } from "../../../core/model/ids.ts";
-import { basesOf, entriesOf, setMissing } from "../../../reconciliation/catalog.ts";
+import { basesOf, setMissing, pathsIn } from "../../../reconciliation/catalog.ts";
 import { describePath } from "../../../storage/io/syscall-types.ts";
 import { missingImagesSubject } from "../../monitoring/problems/image-problems.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
@@ -81,8 +81,7 @@ function basesIn({ catalog }: NodeState, key: string, mount: ByteString): readon
 
 function markPathsMissing(node: NodeState, key: string, mount: ByteString): void {
   for (const base of basesIn(node, key, mount))
-    for (const [name] of entriesOf(node.catalog, base))
-      setMissing(node.catalog, `${base}/${name}` as VPath, true);
+    for (const path of pathsIn(node.catalog, base)) setMissing(node.catalog, path, true);
 }
 
 function isWithin(path: ByteString, directory: ByteString): boolean {

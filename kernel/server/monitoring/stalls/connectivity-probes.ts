@@ -10,16 +10,11 @@
 import { sendChallenge } from "../../../gossip/address-aliases.ts";
 import { lastSeenAtAddress, type PeerListEntry } from "../../../gossip/peer-table.ts";
 import type { Address, ConnId, MonoMs } from "../../../core/model/ids.ts";
-import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { isOwnPeerEntry } from "../../cluster/membership/failure-detector.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { connectionTo, isConnOpen } from "../../../rpc/connections.ts";
-import type {
-  ConnectivityFault,
-  ConnectivityProbe,
-  ProbeSize,
-  ProbeOperation,
-} from "../../state/monitoring/stalls.ts";
+import type { ConnectivityFault, ConnectivityProbe, ProbeOperation } from "../../state/monitoring/stalls.ts";
+import { requestPage } from "../../state/network-effects.ts";
 
 /**
  * Maximum number of peers probed at once. A small sample is enough to diagnose a firewall in front of a thousand
@@ -117,9 +112,11 @@ export function runConnectivityProbes(node: NodeState): void {
     probe.dialFailures = countDialFailures(node, address);
     connectionTo(node.connections, address, node.now.mono, node.effects);
     const isLegacy = entry.currentPeer?.features == null;
-    sendProbe(node, address, probe, "short", isLegacy ? LEGACY_PROBE_PATH : PROBE_PATHS.short);
+    probe.inFlight = isLegacy ? 1 : 2;
+    const shortPath = isLegacy ? LEGACY_PROBE_PATH : PROBE_PATHS.short;
+    requestPage(node, { kind: "trial", address, page: "short" }, shortPath);
     if (isLegacy) probe.received.add("long");
-    else sendProbe(node, address, probe, "long", PROBE_PATHS.long);
+    else requestPage(node, { kind: "trial", address, page: "long" }, PROBE_PATHS.long);
   }
 }
 
@@ -162,18 +159,6 @@ function clearIfHealthy(
   const isHealthy =
     received.has("short") && received.has("long") && conn !== undefined && isConnOpen(connections, conn);
   return isHealthy && stalls.probes.delete(address);
-}
-
-function sendProbe(
-  node: NodeState,
-  address: Address,
-  probe: ConnectivityProbe,
-  page: ProbeSize,
-  path: string,
-): void {
-  probe.inFlight += 1;
-  const op = registerOperation(node.runtime.operations, { kind: "trial", address, page });
-  node.effects.push({ kind: "http_get", op, address, path });
 }
 
 export function handleProbeResult(

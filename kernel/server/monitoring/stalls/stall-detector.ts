@@ -18,6 +18,7 @@ import {
 import { connectivityFaultOf, runConnectivityProbes } from "./connectivity-probes.ts";
 import { type StallCause, stallCauseOf, updateDownloadStalls } from "./stalled-downloads.ts";
 import type { ConnectivityFault } from "../../state/monitoring/stalls.ts";
+import { describeAddress } from "../../../gossip/peer-table.ts";
 
 /**
  * Maximum time counted per stall check. Checks are a second or two apart, so a longer gap means that this process was
@@ -104,8 +105,7 @@ const FROZEN_DISK_REMEDY =
   "check the kernel log (dmesg), and whether a backup has frozen the file system (fsfreeze --unfreeze thaws it)";
 
 function describeFault(node: NodeState, address: Address, fault: ConnectivityFault): string {
-  const name = node.gossip.view.listed.get(address)?.name ?? address;
-  const server = address.startsWith(name) ? address : `${name} (${address})`;
+  const server = describeAddress(node.gossip.view, address);
   if (fault === "closed") return `${server} ${formatConnectivityError("udp_only", address)}`;
   const port = address.slice(address.lastIndexOf(":") + 1);
   return `${server} is reachable over UDP, but ${FAULT_MESSAGES[fault].replace("PORT", `port ${port}`)}`;

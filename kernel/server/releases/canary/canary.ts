@@ -13,7 +13,6 @@ import { getEntry } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import { isHookStateLoaded, hasAfterHookFailed, hasPendingHook } from "../hooks/persistent-state.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
-import { sendTo } from "../../../gossip/rounds.ts";
 import { type Peer, peersOf } from "../../../gossip/peer-table.ts";
 import { stateOf } from "../../../reconciliation/version.ts";
 import type { MachineId, VPath } from "../../../core/model/ids.ts";
@@ -33,6 +32,8 @@ import {
   failedServerOf,
 } from "./commit-gate.ts";
 import type { CanaryRelease } from "../../state/releases/canary.ts";
+import { hasBit } from "../../../block-scheduling/blocks/bitmap.ts";
+import { sendGossip } from "../../state/network-effects.ts";
 
 /** Interval between attempts to submit the pre-signed rollback, in case an attempt is rejected. */
 const ROLLBACK_RETRY_MS = 5_000;
@@ -71,9 +72,9 @@ function clearPlan(node: NodeState, path: VPath): boolean {
   const directory = directoryAt(node.config, path);
   if (committed === null || pending !== null || work !== "none" || directory === undefined) return false;
   if (node.admission.queues.has(path) || hasPendingHook(node, path, committed.image)) return false;
-  const location = { path, root: directory.root };
+  const place = { path, root: directory.root };
   const state = stateOf(committed);
-  requestDisk(node, { kind: "plan_over" }, { kind: "put_state", place: location, state, supersedes: null });
+  requestDisk(node, { kind: "plan_over" }, { kind: "put_state", place, state, supersedes: null });
   return true;
 }
 
@@ -122,15 +123,10 @@ export function gossipCanaries(node: NodeState): void {
 
 function gossipProgress(node: NodeState, canary: CanaryRelease): void {
   canary.hasUpdate = false;
-  const { view } = node.gossip;
+  const { gossipFanout } = node.config.limits;
   const supportsCanary = (peer: Peer): boolean => supportsFeature(peer, "canary");
-  for (const peer of sampleMatching(
-    node.runtime.prng,
-    peersOf(view),
-    node.config.limits.gossipFanout,
-    supportsCanary,
-  ))
-    sendTo(view, peer, messageOf(canary), node.effects);
+  const peers = sampleMatching(node.runtime.prng, peersOf(node.gossip.view), gossipFanout, supportsCanary);
+  for (const peer of peers) sendGossip(node, peer, messageOf(canary));
 }
 
 function messageOf({ path, version, plan, done, failed }: CanaryRelease): CanaryMessage {
@@ -149,7 +145,7 @@ export function handleCanaryMessage(node: NodeState, peer: Peer, message: Canary
   const failedServer = canary?.failed ?? failedServerOf(node, path, { image, timestamp });
   if (failedServer !== null && failed === null && !over) {
     const done = canary === null ? new Uint8Array() : messageOf(canary).done;
-    sendTo(node.gossip.view, peer, { ...message, done, failed: failedServer }, node.effects);
+    sendGossip(node, peer, { ...message, done, failed: failedServer });
   }
   if (canary === null) {
     // We forget a canary plan only after its release has completed. If we have committed this version, tell the peer
@@ -157,15 +153,10 @@ export function handleCanaryMessage(node: NodeState, peer: Peer, message: Canary
     const { committed } = getEntry(node.catalog, path);
     const isCommitted = committed?.image === image && committed.timestamp === timestamp;
     if (!over && isCommitted)
-      sendTo(
-        node.gossip.view,
-        peer,
-        { ...message, done: new Uint8Array(), over: true, failed: null },
-        node.effects,
-      );
+      sendGossip(node, peer, { ...message, done: new Uint8Array(), over: true, failed: null });
     return;
   }
   for (const [at, machine] of canary.plan.steps.flat().entries())
-    if (over || ((done[at >> 3] ?? 0) & (1 << (at & 7))) !== 0) recordCanarySuccess(canary, machine);
+    if (over || hasBit(done, at)) recordCanarySuccess(canary, machine);
   if (failed !== null) recordCanaryFailure(node, canary, failed);
 }

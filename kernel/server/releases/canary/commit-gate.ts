@@ -1,6 +1,6 @@
 /** Tracks the canary plan of each version and its progress, and decides when this server may commit the version. */
 import { dropOldest, setNewest } from "../../../core/base/bounded-map.ts";
-import { type VersionRank, versionOf } from "../../../reconciliation/version.ts";
+import { type VersionRank, versionOf, compareVersions } from "../../../reconciliation/version.ts";
 import {
   type ImageId,
   joinVPath,
@@ -140,9 +140,8 @@ export function canaryFieldOf(
  * Marks all steps as done. Called when a peer lists the version without its plan, which means that the release is
  * complete.
  */
-export function markCanaryComplete(canary: CanaryRelease | null): void {
-  for (const machine of canary?.plan.steps.flat() ?? [])
-    if (canary !== null) recordCanarySuccess(canary, machine);
+function markCanaryComplete(canary: CanaryRelease | null): void {
+  if (canary !== null) for (const machine of canary.plan.steps.flat()) recordCanarySuccess(canary, machine);
 }
 
 /** Records that `machine` has committed the version and passed its hooks. */
@@ -191,8 +190,7 @@ export function canariesIn({ canary, catalog }: NodeState, base: VPath): CanaryP
     if (parentOf(path) !== base) continue;
     const entry = entries?.get(nameOf(path));
     const head = entry?.pending ?? entry?.committed ?? null;
-    if (head !== null && head.image === version.image && head.timestamp === version.timestamp)
-      found.set(nameOf(path), plan);
+    if (head !== null && compareVersions(head, version) === 0) found.set(nameOf(path), plan);
   }
   return found;
 }

@@ -7,7 +7,7 @@
  * Retained versions share most files with the live version, so their size does not indicate how much space deleting
  * them would free. If the estimate fails, they are evicted anyway.
  */
-import { requestDisk, type NodeState, logEvent } from "../../state/node-state.ts";
+import { requestDisk, type NodeState, logDiskFailure } from "../../state/node-state.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { fitsIn, type Space, spaceOf } from "../../../storage/staging/stage-size.ts";
@@ -53,7 +53,7 @@ export function handleReclaimEstimate(
   { kind, estimate }: Extract<HistoryOperation, { kind: "count_reclaimable" }>,
   result: DiskResult,
 ): void {
-  if (!result.ok) logEvent(node, "disk_failed", { what: kind, code: result.code, detail: result.detail });
+  if (!result.ok) logDiskFailure(node, kind, result);
   const counted = result.ok && result.value.kind === "reclaimable" ? result.value : null;
   Object.assign(
     estimate,

@@ -12,8 +12,7 @@
  * The version that an unfinished canary release would roll back to is exempt from all of these limits, even with
  * `keep-versions: 0`, because no other server may have it or be reachable.
  */
-import { getEntry } from "../../../reconciliation/catalog.ts";
-import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { getEntry, heldVersionAt } from "../../../reconciliation/catalog.ts";
 import { hasAfterHookFailed } from "../hooks/persistent-state.ts";
 import { canaryOf, isRollbackTarget, isUnverified } from "../canary/commit-gate.ts";
 import {
@@ -29,7 +28,7 @@ import { discardLineages } from "../../maintenance/gc/tree-recycling.ts";
 import { directoryAt, type DirectoryConfig, settingsOf } from "../../../boundary/config.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import { compareVPath, keyOf, levelOf, parentOf, type VPath } from "../../../core/model/ids.ts";
-import { type NodeState, requestDisk, logEvent } from "../../state/node-state.ts";
+import { type NodeState, requestDisk, logEvent, logDiskFailure } from "../../state/node-state.ts";
 import { scrubFirst } from "../../state/maintenance/scrub.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
 import type { DiskResult, RetainedTree } from "../../../storage/disk-requests.ts";
@@ -48,12 +47,11 @@ export function retainReplaced(node: NodeState, { path, directory, pending }: Do
     scrubFirst(node.scrub, [path]); // its files may have been linked without being read
     dropRetainedVersions(node, path, isSameImage);
   }
-  const { committed } = getEntry(node.catalog, path);
+  const committed = heldVersionAt(node.catalog, path);
   // The replaced tree may not hold the image that the catalog names, if an earlier commit failed after its atomic
   // switch or the tree was restored from a backup.
   const isTreeKnown = !node.gc.uncertainCommits.has(path) && !node.scrub.unidentified.has(path);
-  const isOnDisk = committed !== null && !sparseMetadataAt(node.catalog.sparse, path).isMissing;
-  if (isOnDisk && isTreeKnown && committed.image !== pending.image) {
+  if (committed !== null && isTreeKnown && committed.image !== pending.image) {
     // A failed canary version counts as rolled back even if a newer upload, and not the pre-signed rollback, replaces
     // it.
     const hasCanaryFailed = (canaryOf(node, path, committed)?.failed ?? null) !== null;
@@ -104,8 +102,8 @@ function retain(node: NodeState, path: VPath, replaced: RetainedVersion): void {
   if (isKnown || !isWanted) return;
   const { version, directory, ...record } = retained;
   setSorted(node, path, [...retainedAt(node.history, path), retained]);
-  const location = { path, root: directory.root };
-  const request = { kind: "keep_version", place: location, state: stateOf(version), ...record } as const;
+  const place = { path, root: directory.root };
+  const request = { kind: "keep_version", place, state: stateOf(version), ...record } as const;
   requestDisk(node, { kind: "keep_version", path, stage: record.stage }, request);
 }
 
@@ -118,7 +116,7 @@ export function handleRetainResult(
   result: DiskResult,
 ): void {
   if (result.ok) return;
-  logEvent(node, "disk_failed", { what: "keep_version", path, code: result.code, detail: result.detail });
+  logDiskFailure(node, "keep_version", result, path);
   dropRetainedVersions(node, path, (each) => each.stage === stage);
 }
 
@@ -187,8 +185,8 @@ export function dropRetainedVersions(
     before.filter((each) => !dropped.includes(each)),
   );
   for (const { directory, stage } of dropped) {
-    const location = { path, root: directory.root };
-    requestDisk(node, { kind: "forget_version" }, { kind: "forget_version", place: location, stage });
+    const place = { path, root: directory.root };
+    requestDisk(node, { kind: "forget_version" }, { kind: "forget_version", place, stage });
     deferTreeDeletion(node, { path, directory, stage });
   }
 }

@@ -4,8 +4,7 @@
  *   pending (persisted before the version becomes visible) -> hook runs -> result reported
  */
 import { assert } from "../../../core/base/assert.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
-import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { getEntry, heldVersionAt } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import { type HookOutcome, EMPTY_HOOK_REPORT } from "../../../core/model/hook-report.ts";
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
@@ -26,8 +25,7 @@ import { updateHookProblem, describeHookOutcome } from "./report-failures.ts";
 export const AFTER_HOOK_HANDLER: HookHandler<"after"> = {
   // If the tree was missing at startup, the hook stays pending. The commit that restores the tree queues it again.
   targetOf: ({ catalog }, job) =>
-    isSameOrResigned(getEntry(catalog, job.path).committed, job) &&
-    !sparseMetadataAt(catalog.sparse, job.path).isMissing
+    isSameOrResigned(heldVersionAt(catalog, job.path), job)
       ? { image: job.image, old: job.old, stage: null }
       : null,
   onFinish: finishAfterHook,

@@ -12,7 +12,12 @@ import type { HookRun } from "../../../boundary/effect.ts";
 import type { HookEvent } from "../../../core/model/hook-events.ts";
 import { type HookOutcome, EMPTY_HOOK_REPORT } from "../../../core/model/hook-report.ts";
 import { compareVPath, keyOf, type OpId } from "../../../core/model/ids.ts";
-import { type NodeState, type PendingOperation, requestDisk, logEvent } from "../../state/node-state.ts";
+import {
+  type NodeState,
+  type PendingOperation,
+  requestDisk,
+  logDiskFailure,
+} from "../../state/node-state.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
@@ -169,8 +174,7 @@ export function handleHookStatePersisted(
   { path, image, stage }: Extract<PendingOperation, { kind: "hook_marked" }>,
   result: DiskResult,
 ): void {
-  if (!result.ok)
-    logEvent(node, "disk_failed", { what: "put_mark", path, code: result.code, detail: result.detail });
+  if (!result.ok) logDiskFailure(node, "put_mark", result, path);
   if (stage === null) return reportHooksIfLive(node, path, image);
   const download = downloadAwaitingCheck(node, { path, stage });
   if (download !== null) abortCheckedDownload(node, download, checkRejectionReason(download));

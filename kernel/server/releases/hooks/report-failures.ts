@@ -22,19 +22,18 @@ export function updateHookProblem(node: NodeState, path: VPath): void {
   const isLive = failed !== null && failed.image === committed?.image;
   const messages = [
     ...(isNewer ? [checkRejectedMessage(refused)] : []),
-    ...(isLive ? [afterFailedMessage(failed)] : []),
+    ...(isLive ? [describeFailure("the `after` hook failed for", failed)] : []),
   ];
   setProblem(node, `hooks of ${path}`, messages.length === 0 ? null : messages.join("; "));
 }
 
-export function checkRejectedMessage({ image, why }: HookFailureRecord): string {
-  const detail = why === undefined ? "" : `: ${why}`;
-  return `the \`check\` hook rejected ${image.slice(0, 8)}${detail}; deploy a corrected version, or fix the server and run \`ciruela release retry\``;
+export function checkRejectedMessage(refused: HookFailureRecord): string {
+  return describeFailure("the `check` hook rejected", refused);
 }
 
-function afterFailedMessage({ image, why }: HookFailureRecord): string {
+function describeFailure(what: string, { image, why }: HookFailureRecord): string {
   const detail = why === undefined ? "" : `: ${why}`;
-  return `the \`after\` hook failed for ${image.slice(0, 8)}${detail}; deploy a corrected version, or fix the server and run \`ciruela release retry\``;
+  return `${what} ${image.slice(0, 8)}${detail}; deploy a corrected version, or fix the server and run \`ciruela release retry\``;
 }
 
 /** Summarises a hook's exit status and last output, for the problem text and the persisted hook state. */

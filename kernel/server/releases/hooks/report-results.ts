@@ -1,8 +1,6 @@
 /** Sends hook results to clients that wait for an image on this server, and to peers on which clients are waiting. */
-import { getEntry } from "../../../reconciliation/catalog.ts";
-import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import { getEntry, isMissingAt } from "../../../reconciliation/catalog.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
-import { sendTo, broadcastChange } from "../../../gossip/rounds.ts";
 import { watchersOf } from "../../../gossip/peer-activity.ts";
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -12,6 +10,7 @@ import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 import { hasPendingHook, hookReportOf } from "./persistent-state.ts";
 import type { VersionHookReport } from "../../state/releases/hooks.ts";
 import { AFTER_FAILED, type HookReport } from "../../../core/model/hook-report.ts";
+import { broadcastGossip, sendGossip } from "../../state/network-effects.ts";
 
 /** Maximum length of the hook output in a gossip packet. It leaves space in the packet for a long virtual path. */
 const OUTPUT_LENGTH_MAX = 300;
@@ -21,17 +20,11 @@ const REJECTIONS_PER_ROUND_MAX = 8;
 /** Sends receipts and gossips completion once the live image's hooks have finished. */
 export function announceHookResults(node: NodeState, path: VPath, image: ImageId): void {
   if (hasPendingHook(node, path, image)) return; // the version was re-signed, so its hook runs again
-  if (sparseMetadataAt(node.catalog.sparse, path).isMissing) return; // reported when the tree is restored
+  if (isMissingAt(node.catalog, path)) return; // reported when the tree is restored
   if (isKnownDamaged(node.scrub, path)) return; // reported when the copy is repaired
   if (node.scrub.rechecks.some((each) => each.path === path && each.image === image)) return; // reported when verified
   sendReceipts(node, path, image);
-  broadcastChange(
-    node.gossip.view,
-    path,
-    completeMessageOf(node, path, image),
-    node.runtime.prng,
-    node.effects,
-  );
+  broadcastGossip(node, path, completeMessageOf(node, path, image));
 }
 
 export function completeMessageOf(node: NodeState, path: VPath, image: ImageId): GossipMessage {
@@ -60,12 +53,7 @@ export function gossipRejections(node: NodeState, only: VPath | null): void {
         if (sent === REJECTIONS_PER_ROUND_MAX) return;
         if (!supportsFeature(peer, "hooks")) continue;
         sent += 1;
-        sendTo(
-          node.gossip.view,
-          peer,
-          { type: "Refused", path, image, timestamp, reason, hooks },
-          node.effects,
-        );
+        sendGossip(node, peer, { type: "Refused", path, image, timestamp, reason, hooks });
       }
     }
   }

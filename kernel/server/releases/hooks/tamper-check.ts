@@ -6,7 +6,12 @@
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import type { HookOutcome } from "../../../core/model/hook-report.ts";
-import { type NodeState, type PendingOperation, requestDisk, logEvent } from "../../state/node-state.ts";
+import {
+  type NodeState,
+  type PendingOperation,
+  requestDisk,
+  logDiskFailure,
+} from "../../state/node-state.ts";
 import { reportHookDamage } from "../../maintenance/scrub/repairs.ts";
 import { scrubFirst } from "../../state/maintenance/scrub.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
@@ -49,8 +54,8 @@ function scanLinkedImages(node: NodeState, download: Download, since: number): v
   for (const each of new Set([path, ...reuse.map((source) => source.path)])) {
     const image = getEntry(node.catalog, each).committed?.image;
     if (image === undefined) continue;
-    const location = { path: each, root: directory.root };
-    const request = { kind: "find_written", place: location, image, stage: null, since: first } as const;
+    const place = { path: each, root: directory.root };
+    const request = { kind: "find_written", place, image, stage: null, since: first } as const;
     requestDisk(node, { kind: "written_beside", path: each, image }, request);
   }
 }
@@ -62,7 +67,7 @@ export function handleLinkedImageScan(
 ): void {
   const { path, image } = waiting;
   if (!result.ok) {
-    logEvent(node, "disk_failed", { what: "find_written", path, code: result.code, detail: result.detail });
+    logDiskFailure(node, "find_written", result, path);
     return scrubFirst(node.scrub, [path]);
   }
   const files = result.value.kind === "written" ? result.value.files : [];

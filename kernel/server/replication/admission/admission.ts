@@ -33,8 +33,7 @@ import { startEarlyDownload } from "../downloads/downloads.ts";
 import { trackFailedRecord } from "../downloads/storage-failures.ts";
 import { localVersionOf } from "../../releases/history/restore.ts";
 import type { VPath } from "../../../core/model/ids.ts";
-import { requestDisk, type NodeState, logEvent } from "../../state/node-state.ts";
-import { nextUint32 } from "../../../core/base/prng.ts";
+import { requestDisk, type NodeState, logDiskFailure } from "../../state/node-state.ts";
 import { recordUploader } from "../../state/replication/receipts.ts";
 import { FOLLOW_LISTING_KEY } from "../../state/replication/anti-entropy.ts";
 import { connSupports, isConnOpen } from "../../../rpc/connections.ts";
@@ -62,14 +61,13 @@ import {
   temporaryRejection,
 } from "./upload-outcome.ts";
 import { orderKeys, recordSignatureChecks, tryKeys, withValidSignatures } from "./verify-signatures.ts";
+import { randomHex } from "../../../gossip/address-aliases.ts";
 
 /**
  * Fraction of `pendingUploadsMax` that may be queued for one path, so that one unresponsive disk cannot use up the
  * limit.
  */
 const PATH_QUEUE_FRACTION = 1 / 8;
-
-const STAGE_TAG_LENGTH = 8;
 
 /** Starts the admission of an upload from a client or a peer. */
 export function receiveUpload(node: NodeState, upload: Upload): void {
@@ -222,7 +220,7 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
   // An append would fail on an existing tree that has no state file. If we published this same image here before and
   // only lost its state file, commit it as a replace.
   const isPublished = sparseMetadataAt(node.catalog.sparse, path).published?.image === version.image;
-  const stage = nextUint32(node.runtime.prng).toString(16).padStart(STAGE_TAG_LENGTH, "0");
+  const stage = randomHex(node.runtime.prng, 1);
   const known = withProvenance(localVersionOf(node, path, version.image), version, headOf(entry));
   const promised: PendingUpload = { ...known, stage, mode: isPublished ? "replace" : verdict.mode };
   node.admission.storing.set(upload.ticket, { kind: "promised", promised, superseded: supersedes });
@@ -304,9 +302,9 @@ export function handleStoreResult(node: NodeState, ticket: UploadTicket, result:
   node.admission.storing.delete(ticket);
   const { path } = upload;
   if (!result.ok) {
-    const { code, detail } = result;
+    const { code } = result;
     // `already_exists` is a name conflict, not a disk failure.
-    if (code !== "already_exists") logEvent(node, "disk_failed", { what: "store", code, detail });
+    if (code !== "already_exists") logDiskFailure(node, "store", result);
     const write =
       storing.kind === "promised"
         ? { stage: storing.promised.stage }

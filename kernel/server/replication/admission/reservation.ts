@@ -6,7 +6,7 @@ import { assert } from "../../../core/base/assert.ts";
 import { keyOf } from "../../../core/model/ids.ts";
 import type { ReservationStatus } from "../../../core/wire/messages/vote-types.ts";
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
-import { compareVersions, type Version } from "../../../reconciliation/version.ts";
+import { compareVersions, type Version, rankOf } from "../../../reconciliation/version.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { IncomingUpload, ReservationResult, Upload } from "../../state/replication/admission.ts";
 import { CONSULTATION_MS_MAX, consultVoters, openDirectoryVotes } from "../../state/replication/votes.ts";
@@ -44,11 +44,7 @@ export function requestReservation(node: NodeState, upload: IncomingUpload, base
     origin.kind === "client" && signature !== undefined && key !== undefined,
     "a client's verified upload is reserved",
   );
-  const grant = {
-    version: { timestamp: version.timestamp, image: version.image },
-    base: { timestamp: base.timestamp, image: base.image },
-    attempt: origin.change?.attempt ?? null,
-  };
+  const grant = { version: rankOf(version), base: rankOf(base), attempt: origin.change?.attempt ?? null };
   const purpose = { kind: "reserve", ticket, operation: { kind: "reserve", grant, key, signature } } as const;
   const directory = openDirectoryVotes(node.votes, keyOf(path));
   consultVoters(directory, { path, purpose }, origin.change?.waitMs ?? CONSULTATION_MS_MAX, node.now.mono);

@@ -13,11 +13,11 @@
 import { canaryFieldOf } from "../../releases/canary/commit-gate.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
-import { compareVersions, type VersionRank, stateOf } from "../../../reconciliation/version.ts";
+import { stateOf, newestOf } from "../../../reconciliation/version.ts";
 import { nextRetryAt } from "../../maintenance/gc/delete-queue.ts";
 import { directoryFor } from "../../../boundary/config.ts";
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
-import { requestDisk, type NodeState, logEvent } from "../../state/node-state.ts";
+import { requestDisk, type NodeState, logDiskFailure } from "../../state/node-state.ts";
 import type { DiskRequest, DiskResult, ImageLocation } from "../../../storage/disk-requests.ts";
 import type { DiskFailure, PendingRevert } from "../../state/replication/admission.ts";
 
@@ -86,11 +86,8 @@ function startRevert(node: NodeState, path: VPath, revert: PendingRevert): void 
     return;
   }
   revert.isRunning = true;
-  requestDisk(
-    node,
-    { kind: "revert_records", path },
-    buildRequest(node, { path, root: directory.root }, revert),
-  );
+  const request = buildRequest(node, { path, root: directory.root }, revert);
+  requestDisk(node, { kind: "revert_records", path }, request);
 }
 
 function isWriteInFlight({ catalog, admission }: NodeState, path: VPath): boolean {
@@ -121,14 +118,6 @@ function buildRequest(node: NodeState, location: ImageLocation, revert: PendingR
   };
 }
 
-function newestOf(versions: readonly (VersionRank | null)[]): VersionRank | null {
-  const newest = versions
-    .filter((version) => version !== null)
-    .toSorted(compareVersions)
-    .at(-1);
-  return newest === undefined ? null : { timestamp: newest.timestamp, image: newest.image };
-}
-
 export function handleRevertResult(node: NodeState, path: VPath, result: DiskResult): void {
   const revert = node.admission.reverts.get(path);
   if (revert === undefined) return;
@@ -136,8 +125,7 @@ export function handleRevertResult(node: NodeState, path: VPath, result: DiskRes
   revert.isRunning = false;
   revert.isOutdated = false;
   if (!result.ok) {
-    const { code, detail } = result;
-    if (revert.attempts === 0) logEvent(node, "disk_failed", { what: "revert_records", path, code, detail });
+    if (revert.attempts === 0) logDiskFailure(node, "revert_records", result, path);
     revert.failure = result;
     revert.retryAt = nextRetryAt(revert.attempts++, node.now);
   } else if (isOutdated) startRevert(node, path, revert);

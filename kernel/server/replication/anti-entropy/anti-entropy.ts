@@ -16,16 +16,8 @@ import { advertisedHeadAt, type CatalogEntry } from "../../../reconciliation/cat
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
-import { sendTo } from "../../../gossip/rounds.ts";
-import { peersOf, unresponsiveAddressesOf } from "../../../gossip/peer-table.ts";
-import {
-  type Address,
-  type Digest,
-  type MonoMs,
-  parseDigest,
-  parseVPath,
-  type VPath,
-} from "../../../core/model/ids.ts";
+import { peersOf, unresponsiveAddressesOf, peerAt } from "../../../gossip/peer-table.ts";
+import { type Address, type Digest, parseDigest, parseVPath, type VPath } from "../../../core/model/ids.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import {
@@ -36,7 +28,6 @@ import {
 } from "../../../boundary/status/status-page-parser.ts";
 import { sample } from "../../../core/base/prng.ts";
 import { reportLevelMismatch } from "../../monitoring/problems/image-problems.ts";
-import { sendRpcRequest, connectionTo } from "../../../rpc/connections.ts";
 import type { Request, Response } from "../../../core/wire/messages/message-types.ts";
 import type { Listing } from "../../../core/wire/signed-state.ts";
 import { digestOfListing, encodeListing } from "../../../core/wire/files/state-file.ts";
@@ -57,6 +48,7 @@ import {
   LAG_NOTICE_INTERVAL_MS,
 } from "../../state/replication/anti-entropy.ts";
 import { forgetHolder, recordHolder } from "../../maintenance/scrub/missing-paths.ts";
+import { requestPage, sendGossip, sendPeerRequest } from "../../state/network-effects.ts";
 
 const RECONCILIATIONS_MAX = 64;
 /** Number of entries requested in a partial listing, as a fraction of the limit `longListingEntries`. */
@@ -74,10 +66,8 @@ const WHOLE_PARSE_BYTES_MAX = 1024 * 1024;
 export function pollPeerDigests(node: NodeState): void {
   const candidates = [...unresponsiveAddressesOf(node.gossip.view), ...peersOf(node.gossip.view)];
   const addresses = candidates.map((peer) => peer.address);
-  for (const address of sample(node.runtime.prng, addresses, PEERS_PER_POLL)) {
-    const op = registerOperation(node.runtime.operations, { kind: "page", address });
-    node.effects.push({ kind: "http_get", op, address, path: "/base-dirs/" });
-  }
+  for (const address of sample(node.runtime.prng, addresses, PEERS_PER_POLL))
+    requestPage(node, { kind: "page", address }, "/base-dirs/");
 }
 
 /** Handles a peer's `/base-dirs/` response, which has the form `{"/dir": {"hash": "..."}, ...}`. */
@@ -164,8 +154,7 @@ function entriesIn({ catalog }: NodeState, base: VPath): ReadonlyMap<string, Cat
 function supportsPartialListing({ connections, gossip, config }: NodeState, address: Address): boolean {
   const conn = connections.dialled.get(address);
   const connection = conn === undefined ? undefined : connections.conns.get(conn);
-  const side =
-    connection?.open === true ? connection : (gossip.view.listed.get(address)?.currentPeer ?? undefined);
+  const side = connection?.open === true ? connection : (peerAt(gossip.view, address) ?? undefined);
   return supportsFeature(config, "short-listings") && supportsFeature(side, "short-listings");
 }
 
@@ -177,26 +166,20 @@ function notifyLaggingPeer(node: NodeState, base: VPath, address: Address): void
   const notifiedAt = node.antiEntropy.lagNotifiedAt.get(key);
   if (notifiedAt !== undefined && node.now.mono - notifiedAt < LAG_NOTICE_INTERVAL_MS) return;
   node.antiEntropy.lagNotifiedAt.set(key, node.now.mono);
-  const { view } = node.gossip;
-  const peer = view.listed.get(address)?.currentPeer ?? null;
+  const peer = peerAt(node.gossip.view, address);
   const digest = ownDigest(node, base);
   if (peer !== null && digest !== null)
-    sendTo(view, peer, { type: "Reconcile", path: base, digest, watches: new Map() }, node.effects);
+    sendGossip(node, peer, { type: "Reconcile", path: base, digest, watches: new Map() });
 }
 
 function requestListing(node: NodeState, key: ListingKey, address: Address, newest: number | null): void {
   const base = baseOfKey(key);
-  const conn = connectionTo(node.connections, address, node.now.mono, node.effects);
-  const until = (node.now.mono + node.config.limits.requestMs) as MonoMs;
   const request: Request = {
     type: "GetBaseDir",
     path: base,
     ...(newest === null ? {} : { part: { newest } }),
   };
-  if (
-    conn !== null &&
-    sendRpcRequest(node.connections, conn, request, until, { kind: "listing", key }, node.effects)
-  )
+  if (sendPeerRequest(node, address, request, { kind: "listing", key }))
     logEvent(node, "listing_asked", { base, address });
   else retryListingRequest(node, key);
 }

@@ -15,7 +15,6 @@
  * This module mostly observes gossip and polls. It requests the digests of a peer that has too many for a packet.
  */
 import { directoryAt } from "../../../boundary/config.ts";
-import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { utf8Length } from "../../../core/base/text.ts";
 import { type Address, compareVPath, type Digest, parentOf, type VPath } from "../../../core/model/ids.ts";
 import type { PeerListEntry } from "../../../gossip/peer-table.ts";
@@ -35,6 +34,7 @@ import {
 import { ownDigest } from "./digests.ts";
 import { isBaseOf } from "./download-queue.ts";
 import { isRevoked, requestPeerKeys } from "./revoked-versions.ts";
+import { requestPage } from "../../state/network-effects.ts";
 
 /** Number of peers to compare with. In a larger cluster, the first to report stand for those with the same directories. */
 const COMPARED_PEERS_MAX = 8;
@@ -63,8 +63,7 @@ export function recordGossipedDigests(
   if (report === null || report.isComplete || isComplete) return;
   if (report.requestedAt !== null && node.now.mono - report.requestedAt < DIGEST_REQUEST_INTERVAL_MS) return;
   report.requestedAt = node.now.mono;
-  const op = registerOperation(node.runtime.operations, { kind: "page", address });
-  node.effects.push({ kind: "http_get", op, address, path: "/base-dirs/" });
+  requestPage(node, { kind: "page", address }, "/base-dirs/");
 }
 
 /** Records the digests on a peer's `/base-dirs/` page. */

@@ -4,7 +4,7 @@
  */
 import { revisionOf, takeDirty, takeRegressed } from "../../../reconciliation/catalog.ts";
 import { listingBytes } from "../../../reconciliation/listing-cache.ts";
-import { broadcastChange, watchesWithin } from "../../../gossip/rounds.ts";
+import { watchesWithin } from "../../../gossip/rounds.ts";
 import { setInSyncMessage } from "../../../gossip/state.ts";
 import { type Digest, keyOf, type MonoMs, type VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -16,6 +16,7 @@ import {
   listingKeyOf,
   cacheReconciledDigest,
 } from "../../state/replication/anti-entropy.ts";
+import { broadcastGossip } from "../../state/network-effects.ts";
 
 export const DIGEST_INLINE_BYTES = 64 * 1024;
 const EMPTY_DIGEST = digestOfListing([]);
@@ -64,15 +65,8 @@ export function setOwnDigest(node: NodeState, base: VPath, digest: Digest, revis
       isBehind: true,
     });
   }
-  const { view } = node.gossip;
-  const watches = watchesWithin(view, base, node.receipts.paths.keys());
-  broadcastChange(
-    view,
-    base,
-    { type: "Reconcile", path: base, digest, watches },
-    node.runtime.prng,
-    node.effects,
-  );
+  const watches = watchesWithin(node.gossip.view, base, node.receipts.paths.keys());
+  broadcastGossip(node, base, { type: "Reconcile", path: base, digest, watches });
 }
 
 /** Returns the digest of our listing of a base directory, or null while it is being computed. */

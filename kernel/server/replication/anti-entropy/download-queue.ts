@@ -14,7 +14,6 @@ import { compareVersions, stateOf } from "../../../reconciliation/version.ts";
 import { type Config, directoryAt, type DirectoryConfig } from "../../../boundary/config.ts";
 import { isInRetryBackoff, takeExpiredBackoffs } from "../downloads/retry-backoff.ts";
 import { type Download, isDownloadIdle } from "../../../block-scheduling/download-state.ts";
-import { isPeerHost } from "../../../gossip/peer-table.ts";
 import { isRejectedByCheck } from "../../releases/hooks/persistent-state.ts";
 import {
   type Address,
@@ -45,6 +44,7 @@ import {
   type PeerOffer,
   type AntiEntropyState,
 } from "../../state/replication/anti-entropy.ts";
+import { peerAddressOf } from "../../state/network-effects.ts";
 
 export const BACKLOG_MAX = 10_000;
 /**
@@ -85,13 +85,8 @@ export function queueAnnouncedVersion(
   conn: ConnId,
   { path, image, timestamp, signatures, canary }: Extract<Notification, { type: "Follow" }>,
 ): void {
-  const address = node.connections.conns.get(conn)?.address;
-  if (
-    address === undefined ||
-    !isPeerHost(node.gossip.view, address) ||
-    !connSupports(node.connections, conn, "follow")
-  )
-    return;
+  const address = peerAddressOf(node, conn);
+  if (address === null || !connSupports(node.connections, conn, "follow")) return;
   if (proofOf(node.connections, conn)?.by === "cluster" && !mayAcceptPeerUpdates(node, address)) return;
   const version = { timestamp, image, signatures };
   const isSame = (each: Upload | PeerOffer): boolean =>

@@ -6,13 +6,13 @@
  * too, and no server can ever fetch it. If the peer's keys are unknown, we keep waiting.
  */
 import { directoryAt } from "../../../boundary/config.ts";
-import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { DIAGNOSTICS_ROUTE, parseDiagnostics } from "../../../boundary/status/diagnostics-page.ts";
 import { parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
 import { type Address, keyOf } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { isUnsigned, type MissingVersion, type PeerReport } from "../../state/replication/catch-up.ts";
 import { everAcceptedKeysOf } from "../admission/authorised-keys.ts";
+import { requestPage } from "../../state/network-effects.ts";
 
 /** A key is revoked one server at a time, so a peer's keys are requested repeatedly. */
 const KEY_REQUEST_INTERVAL_MS = 5_000;
@@ -31,8 +31,7 @@ export function requestPeerKeys(node: NodeState, address: Address, report: PeerR
   if (report.keysRequestedAt !== null && node.now.mono - report.keysRequestedAt < KEY_REQUEST_INTERVAL_MS)
     return;
   report.keysRequestedAt = node.now.mono;
-  const op = registerOperation(node.runtime.operations, { kind: "peer_keys", address });
-  node.effects.push({ kind: "http_get", op, address, path: DIAGNOSTICS_ROUTE });
+  requestPage(node, { kind: "peer_keys", address }, DIAGNOSTICS_ROUTE);
 }
 
 export function handlePeerKeys(node: NodeState, address: Address, body: Uint8Array | null): void {

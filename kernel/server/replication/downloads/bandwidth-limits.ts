@@ -21,7 +21,9 @@ export function runPacedDownloads(node: NodeState): void {
   const { pacing, running, early } = node.downloads;
   const { downloadRate } = node.config.settings;
   if (downloadRate === null || !pacing.isDue) return;
-  const all = [...running.values(), ...early.values()].toSorted(byMissingBytes);
+  // A download that has no index yet counts as the smallest, but requests no blocks.
+  const all = [...running.values(), ...early.values()];
+  all.sort((a, b) => estimateMissingBytes(a) - estimateMissingBytes(b));
   // Small downloads normally go first. Reverse the order every fourth time, so that the largest is not starved.
   pacing.passes += 1;
   if (pacing.passes % LARGEST_FIRST_INTERVAL === 0) all.reverse();
@@ -38,13 +40,6 @@ export function runPacedDownloads(node: NodeState): void {
     runScheduler(node, (view) => tickDownload(download, view), blocks);
   }
   pacing.isDue = false;
-}
-
-/**
- * Orders downloads by their estimated missing bytes, fewest first. A download that has no index yet requests no blocks.
- */
-function byMissingBytes(a: Download, b: Download): number {
-  return estimateMissingBytes(a) - estimateMissingBytes(b);
 }
 
 /** Excludes time spent throttled from each download's idle time, because the sources were not sent any requests. */

@@ -33,7 +33,6 @@ import {
 } from "../../../block-scheduling/download-state.ts";
 import { cacheWrittenBlocks } from "../../../block-scheduling/blocks/block-cache.ts";
 import { grantIndexMemory } from "../../../block-scheduling/index-memory-budget.ts";
-import { broadcastChange } from "../../../gossip/rounds.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import { withRetainedTree } from "../../releases/history/restore.ts";
@@ -99,6 +98,7 @@ import {
 } from "../../../block-scheduling/stage-lifecycle.ts";
 import { storeChecksums } from "../../../block-scheduling/blocks/delta-transfer.ts";
 import { startAwaitingSharedIndex } from "../../../block-scheduling/sources/index-sharing.ts";
+import { broadcastGossip } from "../../state/network-effects.ts";
 
 export const SWEEP_INTERVAL_MS = 250;
 
@@ -447,7 +447,7 @@ export function gossipProgress(node: NodeState, download: Download): void {
     ...watchersOf(node.gossip.view, path).map((peer) => peer.machine),
   ].slice(0, 16);
   const message: GossipMessage = { type: "Downloading", path, image: pending.image, mask, source, watches };
-  broadcastChange(node.gossip.view, path, message, node.runtime.prng, node.effects);
+  broadcastGossip(node, path, message);
 }
 
 function sendSourceRequest(

@@ -13,6 +13,7 @@ import {
   mayServePath,
   peersOf,
   unresponsiveAddressesOf,
+  peerAt,
 } from "../../../gossip/peer-table.ts";
 import { activePeersOf } from "../../../gossip/peer-activity.ts";
 import type { Address, ConnId, ImageId, VPath } from "../../../core/model/ids.ts";
@@ -119,7 +120,7 @@ function candidatesFor(node: NodeState, download: Download): readonly SourceCand
   );
   const neighbours = [...download.neighbours.all].map(
     ([holder, { hasWholeImage, hasIndex }]): SourceCandidate => {
-      const peer = node.gossip.view.listed.get(holder as Address)?.currentPeer ?? null;
+      const peer = peerAt(node.gossip.view, holder as Address);
       const gossipedMask = peer === null ? null : maskAt(peer, path, image);
       const mask = hasWholeImage ? MASK_WHOLE : (gossipedMask ?? (hasIndex ? MASK_INDEX : null));
       return { holder, client: false, mask, connected: true, announces: true, part: null };

@@ -17,6 +17,7 @@ import type { Address } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { clientsServing } from "../../state/replication/receipts.ts";
 import { isConnOpen } from "../../../rpc/connections.ts";
+import { peerAt } from "../../../gossip/peer-table.ts";
 
 /**
  * Time without a new block before the sources are examined, so that a healthy download can open its connections first.
@@ -43,6 +44,6 @@ function isSupplyingPeer(node: NodeState, download: FetchingDownload, source: Do
   for (let slice = 0; slice < SLICES; slice++)
     if ((stored & (1 << slice)) === 0 && mayHaveSlice(source, slice, download.isFromScratch)) return true;
   // A peer that is receiving the image from a client will have the missing blocks soon.
-  const progress = node.gossip.view.listed.get(address)?.currentPeer?.inProgress.get(download.path);
+  const progress = peerAt(node.gossip.view, address)?.inProgress.get(download.path);
   return progress?.image === download.pending.image && progress.source;
 }

@@ -12,7 +12,6 @@ import { supportsFeature } from "../../../core/features/feature.ts";
 import { EMPTY_HOOK_REPORT } from "../../../core/model/hook-report.ts";
 import type { MonoMs, VPath } from "../../../core/model/ids.ts";
 import { watchersOf } from "../../../gossip/peer-activity.ts";
-import { sendTo } from "../../../gossip/rounds.ts";
 import { heldVersionAt } from "../../../reconciliation/catalog.ts";
 import type { VersionRank } from "../../../reconciliation/version.ts";
 import type { Download, DownloadDiskPurpose } from "../../../block-scheduling/download-state.ts";
@@ -23,6 +22,7 @@ import { failCanaryOnAbort } from "../../releases/canary/commit-gate.ts";
 import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { notifyAborted } from "../receipts/receipts.ts";
+import { sendGossip } from "../../state/network-effects.ts";
 
 /** Errors in writing an upload record that are reported at once, as they are to a client that uploads directly. */
 const UNWRITABLE_CODES: readonly string[] = ["read_only", "not_permitted"] satisfies FsCode[];
@@ -97,7 +97,6 @@ export function gossipStorageFailures(node: NodeState): void {
     }
     const message = { type: "Refused", path, ...refusal, hooks: EMPTY_HOOK_REPORT } as const;
     for (const peer of watchersOf(node.gossip.view, path))
-      if (supportsFeature(peer, "disk-reports") && packetsLeft-- > 0)
-        sendTo(node.gossip.view, peer, message, node.effects);
+      if (supportsFeature(peer, "disk-reports") && packetsLeft-- > 0) sendGossip(node, peer, message);
   }
 }

@@ -9,22 +9,22 @@
  */
 import { supportsFeature } from "../../../core/features/feature.ts";
 import { canaryOf } from "../../releases/canary/commit-gate.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
-import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { takeDueAnnouncements } from "../../../block-scheduling/sources/block-announcements.ts";
 import { newNeighbour, removeNeighbour } from "../../../block-scheduling/sources/neighbours.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import { selectZoneNeighbours, setCrossZoneShare } from "../../../block-scheduling/sources/zones.ts";
-import { isPeerHost, peersServing } from "../../../gossip/peer-table.ts";
+import { peersServing } from "../../../gossip/peer-table.ts";
 import type { Address, ConnId, ImageId } from "../../../core/model/ids.ts";
 import { CREDIT_SHARED_MAX } from "../../../rpc/flow-control.ts";
-import { connectionTo, isConnOpen, sendRpcMessage, connSupports } from "../../../rpc/connections.ts";
+import { connectionTo, isConnOpen, connSupports } from "../../../rpc/connections.ts";
 import { bitmapOf } from "../../../core/index/blocks/block-batch.ts";
 import { BLOCKS_PER_REQUEST_MAX } from "../../../core/wire/limits.ts";
 import type { BlockAvailability, Notification } from "../../../core/wire/messages/message-types.ts";
 import { findDownloadByStage } from "../../state/replication/downloads.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { announceEpoch } from "../../state/replication/epoch-announcements.ts";
+import { heldVersionAt } from "../../../reconciliation/catalog.ts";
+import { peerAddressOf, sendNotification } from "../../state/network-effects.ts";
 
 /** Maximum number of images that one connection may subscribe to. */
 const SUBSCRIPTIONS_MAX = 64;
@@ -58,8 +58,7 @@ export function subscribeToNeighbours(node: NodeState, download: Download): void
       (isConnOpen(node.connections, conn) && !connSupports(node.connections, conn, "follow"))
     )
       continue;
-    const number = node.downloads.subscriptions.nextNumber;
-    node.downloads.subscriptions.nextNumber += 1;
+    const number = node.downloads.subscriptions.nextNumber++;
     const { image, stage } = pending;
     node.downloads.subscriptions.outgoing.set(number, { conn, address, path, image, stage });
     neighbours.all.set(address, newNeighbour(far.includes(peer)));
@@ -86,17 +85,13 @@ function sendFollow(node: NodeState, conn: ConnId, number: number, { path, pendi
     : undefined;
   const canary = plan === undefined ? {} : { canary: plan };
   announceEpoch(node, conn, path);
-  notify(node, conn, { type: "Follow", number, path, image, timestamp, signatures, ...canary });
+  sendNotification(node, conn, { type: "Follow", number, path, image, timestamp, signatures, ...canary });
 }
 
 /** Subscribes to neighbours that have become reachable since the download started. */
 export function refreshSubscriptions(node: NodeState, download: Download): void {
   if (download.phase.kind === "blocks" && (download.slots?.count ?? 0) > node.config.limits.followBlocksMin)
     subscribeToNeighbours(node, download);
-}
-
-function notify(node: NodeState, conn: ConnId, notification: Notification): void {
-  sendRpcMessage(node.connections, conn, { kind: "notification", notification }, node.effects);
 }
 
 function sendHave(
@@ -107,7 +102,7 @@ function sendHave(
   have: BlockAvailability,
 ): void {
   const advice = node.downloads.compressed.images.has(image) ? ({ isCompressible: true } as const) : {};
-  notify(node, conn, { type: "Have", number, have, ...advice });
+  sendNotification(node, conn, { type: "Have", number, have, ...advice });
 }
 
 /**
@@ -118,19 +113,11 @@ export function handleFollow(
   conn: ConnId,
   { number, path, image }: Extract<Notification, { type: "Follow" }>,
 ): void {
-  const address = node.connections.conns.get(conn)?.address;
-  if (
-    address === undefined ||
-    !isPeerHost(node.gossip.view, address) ||
-    !connSupports(node.connections, conn, "follow")
-  )
-    return;
+  if (peerAddressOf(node, conn) === null || !connSupports(node.connections, conn, "follow")) return;
   const { incoming } = node.downloads.subscriptions;
   const count = [...incoming.values()].filter((each) => each.has(conn)).length;
   if (count >= SUBSCRIPTIONS_MAX) return;
-  const isComplete =
-    getEntry(node.catalog, path).committed?.image === image &&
-    !sparseMetadataAt(node.catalog.sparse, path).isMissing;
+  const isComplete = heldVersionAt(node.catalog, path)?.image === image;
   if (isComplete) return sendHave(node, conn, number, image, { kind: "whole" });
   const subscribers = incoming.get(image) ?? new Map<ConnId, number>();
   subscribers.set(conn, number);
@@ -178,12 +165,9 @@ export function findSubscription(
   number: number,
 ): { readonly download: Download; readonly address: Address } | null {
   const subscription = node.downloads.subscriptions.outgoing.get(number);
-  const download =
-    subscription === undefined
-      ? undefined
-      : findDownloadByStage(node.downloads, subscription.path, subscription.stage);
-  if (subscription === undefined || subscription.conn !== conn || download === undefined) return null;
-  return { download, address: subscription.address };
+  if (subscription?.conn !== conn) return null;
+  const download = findDownloadByStage(node.downloads, subscription.path, subscription.stage);
+  return download === undefined ? null : { download, address: subscription.address };
 }
 
 /** Announces newly stored blocks to subscribers, and schedules the next announcement. */
@@ -238,7 +222,8 @@ export function endSubscriptions(
   for (const [number, each] of outgoing) {
     if (each.path !== path || each.stage !== pending.stage) continue;
     outgoing.delete(number);
-    if (isConnOpen(node.connections, each.conn)) notify(node, each.conn, { type: "Unfollow", number });
+    if (isConnOpen(node.connections, each.conn))
+      sendNotification(node, each.conn, { type: "Unfollow", number });
   }
 }
 

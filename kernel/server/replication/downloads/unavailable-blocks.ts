@@ -22,7 +22,7 @@ import {
   hasStored,
   type MissingDataEvidence,
 } from "../../../block-scheduling/download-state.ts";
-import { mayServePath, peersOf, unresponsiveAddressesOf } from "../../../gossip/peer-table.ts";
+import { mayServePath, peersOf, unresponsiveAddressesOf, peerAt } from "../../../gossip/peer-table.ts";
 import { retainedAt } from "../../state/releases/history.ts";
 import type { Address, ConnId, MonoMs } from "../../../core/model/ids.ts";
 import { pathOf, locateBlock } from "../../../core/index/accessors.ts";
@@ -129,7 +129,7 @@ function noteExhausted(
 
 /** Returns true if the peer is still preparing its stage, in which case it may yet find the blocks on its own disk. */
 function isPreparing(node: NodeState, { path, pending, index }: Download, address: Address): boolean {
-  const progress = node.gossip.view.listed.get(address)?.currentPeer?.inProgress.get(path);
+  const progress = peerAt(node.gossip.view, address)?.inProgress.get(path);
   return index !== null && progress?.image === pending.image && progress.mask === 0;
 }
 

@@ -12,11 +12,12 @@ import {
   lastUploadTimestamp,
   receiptRecipients,
 } from "../../state/replication/receipts.ts";
-import { sendRpcMessage, connSupports } from "../../../rpc/connections.ts";
+import { connSupports } from "../../../rpc/connections.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { mayRevealPath } from "../../cluster/auth/read-authorisation.ts";
 import type { Notification } from "../../../core/wire/messages/message-types.ts";
 import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
+import { sendNotification } from "../../state/network-effects.ts";
 
 type ReceiptNotification = Extract<Notification, { type: "ReceivedImage" | "AbortedImage" }>;
 
@@ -34,7 +35,7 @@ function notifyClient(
   if (!mayRevealPath(node, conn, receipt.path)) return;
   const notification =
     hooks !== null && connSupports(node.connections, conn, "hooks") ? { ...receipt, hooks } : receipt;
-  sendRpcMessage(node.connections, conn, { kind: "notification", notification }, node.effects);
+  sendNotification(node, conn, notification);
 }
 
 /**

@@ -11,7 +11,6 @@ import { type ConnId, levelOf } from "../../../core/model/ids.ts";
 import { lengthsOfRanges } from "../../../core/delta/ranges.ts";
 import { rangeBytesMaxOf, responseBytesOf } from "../../../core/delta/requests.ts";
 import { MTIME_BYTES } from "../../../core/index/packed.ts";
-import { isPeerHost } from "../../../gossip/peer-table.ts";
 import { cachedIndex } from "../../../core/index/cache.ts";
 import { retainedAt } from "../../state/releases/history.ts";
 import { cachedListing, partOfListing } from "../../../reconciliation/listing-cache.ts";
@@ -42,7 +41,7 @@ import {
 } from "../../../core/wire/messages/message-types.ts";
 import { digestOfKeepList } from "../../../core/wire/files/state-file.ts";
 import { sendResponse, sendErrorResponse } from "./send-response.ts";
-import { serveBlocks, serveRanges } from "./serve-blocks.ts";
+import { serveBlocks } from "./serve-blocks.ts";
 import { trimQueuedRequest, serveIndex } from "./serve-indexes.ts";
 import { handleChecksumRequest } from "./serve-checksums.ts";
 import { serveRecipes } from "./serve-deltas.ts";
@@ -52,6 +51,7 @@ import { type NodeState, logEvent } from "../../state/node-state.ts";
 import { MAY_NOT_READ, type AuthProof } from "../../../boundary/security-mode.ts";
 import { mayRead, mayUploadTo, hasFullAccess } from "../../cluster/auth/read-authorisation.ts";
 import { announceEpoch } from "../../state/replication/epoch-announcements.ts";
+import { peerAddressOf } from "../../state/network-effects.ts";
 
 export function handleRequest(node: NodeState, conn: ConnId, id: number, message: Request): void {
   const requester: Requester = { conn, request: id, credit: 0 };
@@ -267,8 +267,7 @@ function prioritySizeOf(node: NodeState, message: BulkRequest): number {
 }
 
 function classifyRequester(node: NodeState, conn: ConnId): "unlisted" | "peer" | "follower" {
-  const address = node.connections.conns.get(conn)?.address;
-  if (address === undefined || !isPeerHost(node.gossip.view, address)) return "unlisted";
+  if (peerAddressOf(node, conn) === null) return "unlisted";
   return connSupports(node.connections, conn, "follow") ? "follower" : "peer";
 }
 
@@ -322,11 +321,10 @@ function serve(node: NodeState, queued: QueuedRequest): void {
       return serveIndex(node, requester, message);
     case "GetBlock":
     case "GetBlocks":
-      return serveBlocks(node, requester, message);
     case "GetAnchors":
     case "GetPieceSums":
     case "GetPieces":
-      return serveRanges(node, requester, message);
+      return serveBlocks(node, requester, message);
     case "GetRecipes":
       return serveRecipes(node, requester, message);
     case "GetTimes":

@@ -67,7 +67,7 @@ export function transmitResponse(
 }
 
 /** Returns the payload size of a response that carries an index, blocks or checksums. */
-export function payloadBytesOf(response: Response): number {
+function payloadBytesOf(response: Response): number {
   return "data" in response ? (response.data?.length ?? 0) : 0;
 }
 

@@ -19,7 +19,7 @@ import { isLegacyPeerStuckOn } from "../../cluster/membership/legacy-downloads.t
 import { findCompressed } from "../../../rpc/compressed-cache.ts";
 import { NO_BYTES, sendLevelOf } from "../../../rpc/compression.ts";
 import { responseBytesMaxOf } from "../../../rpc/connections.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
+import type { DiskResult, DiskRequest } from "../../../storage/disk-requests.ts";
 import {
   BLOCK_NOT_FOUND,
   type DeltaRequest,
@@ -32,30 +32,21 @@ import { countTransfer } from "../../maintenance/gc/transfer-counters.ts";
 import type { Requester, BlockQuery, ImageBlocks, IndexWaiter } from "../../state/replication/serving.ts";
 import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
 
-export function serveBlocks(
-  node: NodeState,
-  requester: Requester,
-  message: Extract<Request, { type: "GetBlock" | "GetBlocks" }>,
-): void {
-  if (message.type === "GetBlock" && message.hint === null)
-    return sendErrorResponse(node, requester, "Hint is required for fetching blocks from server");
+type BlockRequest = DeltaRequest | Extract<Request, { type: "GetBlock" | "GetBlocks" }>;
+
+export function serveBlocks(node: NodeState, requester: Requester, message: BlockRequest): void {
   const query = blockQueryOf(message);
-  if (query === null || levelOf(query.path) < 1) return sendErrorResponse(node, requester, BLOCK_NOT_FOUND);
+  if (query === null)
+    return sendErrorResponse(node, requester, "Hint is required for fetching blocks from server");
+  if (levelOf(query.path) < 1) return sendErrorResponse(node, requester, BLOCK_NOT_FOUND);
   serveFromNext(node, { requester, query }, null);
 }
 
-export function serveRanges(node: NodeState, requester: Requester, message: DeltaRequest): void {
-  if (levelOf(message.path) < 1) return sendErrorResponse(node, requester, BLOCK_NOT_FOUND);
-  serveFromNext(node, { requester, query: { kind: "ranges", ...message } }, null);
-}
-
-function blockQueryOf(message: Extract<Request, { type: "GetBlock" | "GetBlocks" }>): BlockQuery | null {
-  if (message.type === "GetBlocks") {
-    const { path, image, blocks } = message;
-    return { kind: "many", path, image, blocks };
-  }
-  const { hash, hint } = message;
-  return hint === null ? null : { kind: "one", hash, ...hint };
+function blockQueryOf(message: BlockRequest): BlockQuery | null {
+  if (message.type === "GetBlock")
+    return message.hint && { kind: "one", hash: message.hash, ...message.hint };
+  if (message.type !== "GetBlocks") return { kind: "ranges", ...message };
+  return { kind: "many", path: message.path, image: message.image, blocks: message.blocks };
 }
 
 /**
@@ -188,27 +179,19 @@ function serveFrom(
   const contents = { image: index.image, blocks };
   if (query.kind === "many" && forwardCompressed(node, requester, contents, given)) return true;
   const data = download === null ? null : readCachedBlocks(node.downloads.recent, index, blocks);
+  const positions = query.kind === "one" ? null : given;
   if (data !== null) {
-    respondWithBlocks(node, requester, contents, query.kind === "one" ? null : given, data);
+    respondWithBlocks(node, requester, contents, positions, data);
     return true;
   }
   const ranges = blockLocationArrays(index, parts);
-  const waiting = { requester, lengths: ranges.lengths, path, ...contents, stage } as const;
-  if (query.kind === "one") {
-    const { entry, offset, length } = first.location;
-    const file = pathOf(index, entry);
-    requestDisk(
-      node,
-      { kind: "serve_blocks", ...waiting, given: null },
-      { kind: "read_block", place, stage, file, offset, length },
-    );
-  } else {
-    requestDisk(
-      node,
-      { kind: "serve_blocks", ...waiting, given },
-      { kind: "read_blocks", place, stage, ...ranges },
-    );
-  }
+  const { entry, offset, length } = first.location;
+  const request: DiskRequest =
+    query.kind === "one"
+      ? { kind: "read_block", place, stage, file: pathOf(index, entry), offset, length }
+      : { kind: "read_blocks", place, stage, ...ranges };
+  const read = { requester, lengths: ranges.lengths, path, ...contents, stage, given: positions };
+  requestDisk(node, { kind: "serve_blocks", ...read }, request);
   return true;
 }
 

@@ -5,7 +5,6 @@
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import { serveChecksums } from "../../../block-scheduling/blocks/delta-transfer.ts";
-import { isPeerHost } from "../../../gossip/peer-table.ts";
 import { connSupports } from "../../../rpc/connections.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import type { Request } from "../../../core/wire/messages/message-types.ts";
@@ -13,6 +12,7 @@ import { sendResponse, sendErrorResponse } from "./send-response.ts";
 import { schedulerView } from "../downloads/scheduler-view.ts";
 import type { Requester } from "../../state/replication/serving.ts";
 import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
+import { peerAddressOf } from "../../state/network-effects.ts";
 
 /**
  * Responds to a `GetSums` request. Only servers may send it, because one response can require reading 256 MiB from the
@@ -23,8 +23,7 @@ export function handleChecksumRequest(
   requester: Requester,
   { image, path, block }: Extract<Request, { type: "GetSums" }>,
 ): void {
-  const address = node.connections.conns.get(requester.conn)?.address;
-  const isServer = address !== undefined && isPeerHost(node.gossip.view, address);
+  const isServer = peerAddressOf(node, requester.conn) !== null;
   if (!isServer || !connSupports(node.connections, requester.conn, "moved-blocks"))
     return sendErrorResponse(node, requester, "not for clients");
   const directory = directoryAt(node.config, path);
@@ -32,8 +31,8 @@ export function handleChecksumRequest(
     for (const waiting of node.runtime.operations.waiting.values())
       if (waiting.kind === "serve_sums" && waiting.image === image && waiting.block === block)
         return void waiting.requesters.push(requester);
-    const location = { path, root: directory.root };
-    const request = { kind: "sum_blocks", place: location, image, block } as const;
+    const place = { path, root: directory.root };
+    const request = { kind: "sum_blocks", place, image, block } as const;
     return requestDisk(node, { kind: "serve_sums", image, block, requesters: [requester] }, request);
   }
   const download = node.downloads.running.get(path);

@@ -11,7 +11,12 @@ import { connSupports } from "../../../rpc/connections.ts";
 import { RESPONSES_PER_CONN_MAX } from "../../../rpc/flow-control.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { sendResponse, sendErrorResponse } from "./send-response.ts";
-import type { Requester, BulkRequest, IndexQuery } from "../../state/replication/serving.ts";
+import type {
+  Requester,
+  BulkRequest,
+  IndexQuery,
+  ServingOperation,
+} from "../../state/replication/serving.ts";
 import { mayConfirm } from "./confirmation.ts";
 import { peerSupportsNonUtf8 } from "../../cluster/membership/version-detection.ts";
 import { scrubbableImageAt, scrubSoon } from "../../maintenance/scrub/scrub-scheduler.ts";
@@ -66,12 +71,7 @@ export function serveIndex(node: NodeState, requester: Requester, query: IndexQu
   sendResponse(node, requester, { type: "GetIndexAt", data: null, ...hosts });
 }
 
-type IndexRead = {
-  readonly kind: "serve_index";
-  readonly requester: Requester;
-  readonly image: ImageId;
-  readonly query: IndexQuery;
-};
+type IndexRead = Extract<ServingOperation, { kind: "serve_index" }>;
 
 function readIndex(node: NodeState, waiting: IndexRead, isTextOnly: boolean): void {
   const {

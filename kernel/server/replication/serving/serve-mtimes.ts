@@ -18,11 +18,11 @@ export function serveTimes(
   const isLive = levelOf(path) > 0 && readableImageOf(getEntry(node.catalog, path)) === image;
   if (directory === undefined || !isLive)
     return sendResponse(node, requester, { type: "GetTimes", data: null });
-  const location = { path, root: directory.root };
+  const place = { path, root: directory.root };
   requestDisk(
     node,
     { kind: "serve_times", requester, path, image },
-    { kind: "list_times", place: location, image, from },
+    { kind: "list_times", place, image, from },
   );
 }
 

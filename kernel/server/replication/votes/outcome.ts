@@ -7,8 +7,8 @@
  */
 import { type Grant, majorityOf, type VersionId } from "../../../core/model/votes.ts";
 import type { ChangeAttempt, ChangeVerdict, PathReading } from "../../../core/wire/messages/vote-types.ts";
-import { compareVersions } from "../../../reconciliation/version.ts";
-import { greatestOf, isOvertaken, isSameGrant } from "./register.ts";
+import { compareVersions, newestOf } from "../../../reconciliation/version.ts";
+import { isOvertaken, isSameGrant } from "./register.ts";
 
 /** The readings of distinct voters, out of `size` in total. */
 export type Readings = { readonly size: number; readonly all: readonly PathReading[] };
@@ -37,7 +37,7 @@ export function judgeAttempt(readings: Readings, attempt: ChangeAttempt): Change
   if (chains.some(({ end }) => end === "passes")) return "made";
   if (informedOf(readings, attempt.first).length < quorum) return "unknown";
   const own = plausibleGrants(readings, ({ attempt: id }) => id === attempt.id);
-  const last = greatestOf(own.map(({ version }) => version));
+  const last = newestOf(own.map(({ version }) => version));
   if (last === null) return "lost";
   if (chains.some(({ version, end }) => end === "skips" && compareVersions(version, last) >= 0))
     return "lost";

@@ -8,7 +8,7 @@ import type { MonoMs, VPath } from "../../../core/model/ids.ts";
 import type { VoteRecord, VoterState } from "../../../core/model/votes.ts";
 import type { VoteResponse } from "../../../core/wire/messages/vote-types.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
-import { logEvent, type NodeState, requestDisk } from "../../state/node-state.ts";
+import { type NodeState, requestDisk, logDiskFailure } from "../../state/node-state.ts";
 import {
   type DirectoryVotes,
   isDue,
@@ -129,7 +129,7 @@ export function handleVotesSaved(node: NodeState, directory: DirectoryVotes, res
 
 function recordDiskResult(node: NodeState, directory: DirectoryVotes, result: DiskResult): void {
   directory.diskError = result.ok ? null : { code: result.code, at: node.now.mono };
-  if (!result.ok) logEvent(node, "disk_failed", { what: "votes", code: result.code, detail: result.detail });
+  if (!result.ok) logDiskFailure(node, "votes", result);
 }
 
 function respond(

@@ -13,9 +13,9 @@ import type {
   PathReading,
   ReservationVerdict,
 } from "../../../core/wire/messages/vote-types.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
+import { getEntry, isMissingAt } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
-import { compareVersions } from "../../../reconciliation/version.ts";
+import { compareVersions, newestOf, rankOf } from "../../../reconciliation/version.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryVotes, PathActivity } from "../../state/replication/votes.ts";
 import { putRecord } from "./persistence.ts";
@@ -91,11 +91,11 @@ export function countCommitted(node: NodeState, path: VPath): void {
   const { committed } = getEntry(node.catalog, path);
   if (directory === undefined || record === undefined || committed === null || !isActiveVoter(directory))
     return;
-  if (sparseMetadataAt(node.catalog.sparse, path).isMissing) return;
+  if (isMissingAt(node.catalog, path)) return;
   if (isOvertaken(record, committed)) return;
   const activity = activityOf(directory, path);
   if (activity.counted.some((each) => compareVersions(each, committed) === 0)) return;
-  activity.counted = [...activity.counted, versionIdOf(committed)].slice(-COUNTED_MAX);
+  activity.counted = [...activity.counted, rankOf(committed)].slice(-COUNTED_MAX);
 }
 
 /** Returns true if something later than the version is reserved. An inherited grant may share its timestamp. */
@@ -121,7 +121,7 @@ export function currentRecordOf(
   const counted = activity.get(path)?.counted ?? [];
   return {
     ...record,
-    base: greatestOf([record.base, getEntry(node.catalog, path).committed, floor, published, ...counted]),
+    base: newestOf([record.base, getEntry(node.catalog, path).committed, floor, published, ...counted]),
   };
 }
 
@@ -131,7 +131,7 @@ export function inheritRecord(directory: DirectoryVotes, theirs: VoteRecord): vo
   const merged = {
     ...ours,
     reserved: Math.max(ours.reserved, theirs.reserved),
-    base: greatestOf([ours.base, theirs.base]),
+    base: newestOf([ours.base, theirs.base]),
     forgotten: Math.max(ours.forgotten, theirs.forgotten),
   };
   putRecord(
@@ -175,7 +175,7 @@ function isHeldAgainst(
 export function arrivingAt({ catalog, downloads }: NodeState, path: VPath): VersionId | null {
   const { pending } = getEntry(catalog, path);
   const isOrphaned = (downloads.running.get(path)?.sourceLostSince ?? null) !== null;
-  return pending === null || isOrphaned ? null : versionIdOf(pending);
+  return pending === null || isOrphaned ? null : rankOf(pending);
 }
 
 function activityOf({ activity }: DirectoryVotes, path: VPath): PathActivity {
@@ -190,16 +190,4 @@ export function isSameGrant(a: Grant, b: Grant): boolean {
     compareVersions(a.version, b.version) === 0 &&
     compareVersions(a.base, b.base) === 0
   );
-}
-
-export function greatestOf(versions: readonly (VersionId | null)[]): VersionId | null {
-  const greatest = versions
-    .filter((each) => each !== null)
-    .toSorted(compareVersions)
-    .at(-1);
-  return greatest === undefined ? null : versionIdOf(greatest);
-}
-
-function versionIdOf({ timestamp, image }: VersionId): VersionId {
-  return { timestamp, image };
 }

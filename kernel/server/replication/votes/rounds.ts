@@ -4,7 +4,6 @@
  * A round makes no decisions and has no timeout. Its owner examines the replies whenever the planner runs, and ends it.
  * This server's own reply goes through the same voter code as any other request.
  */
-import { nextUint32 } from "../../../core/base/prng.ts";
 import type { Address, MachineId, MonoMs, VPath } from "../../../core/model/ids.ts";
 import type { VoteOperation, VoteResponse } from "../../../core/wire/messages/vote-types.ts";
 import { VOTE_ID_BYTES } from "../../../core/wire/vote-codec.ts";
@@ -24,6 +23,7 @@ import {
   type RoundReply,
   type VoteTarget,
 } from "../../state/replication/votes.ts";
+import { randomHex } from "../../../gossip/address-aliases.ts";
 
 /** The error with which a server responds if the directory is not configured there. */
 export const NOT_SERVED = "no_config";
@@ -124,6 +124,5 @@ export function activeResponsesOf(round: Round): readonly VoterResponse[] {
 }
 
 export function randomVoteId({ runtime }: NodeState): string {
-  const words = Array.from({ length: VOTE_ID_BYTES / 4 }, () => nextUint32(runtime.prng));
-  return words.map((word) => word.toString(16).padStart(8, "0")).join("");
+  return randomHex(runtime.prng, VOTE_ID_BYTES / 4);
 }

@@ -11,7 +11,7 @@ import { VOTERS_MAX } from "../../../core/model/votes.ts";
 import type { EpochAnnouncement } from "../../../core/wire/messages/membership-types.ts";
 import type { VoteResponse } from "../../../core/wire/messages/vote-types.ts";
 import type { Response } from "../../../core/wire/messages/message-types.ts";
-import { forgetPeer, isPeerHost, type Peer } from "../../../gossip/peer-table.ts";
+import { forgetPeer, type Peer, peerAt } from "../../../gossip/peer-table.ts";
 import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -40,6 +40,7 @@ import {
 import { advanceConsultation, fail } from "./proposer.ts";
 import { ABSTENTIONS, endRound, NOT_SERVED, recordReply, sendDialledRequests } from "./rounds.ts";
 import { answerVoteRequest, learnEpoch } from "./voter.ts";
+import { peerAddressOf } from "../../state/network-effects.ts";
 
 /** Minimum delay of a poll that a peer's packet or response triggers. */
 const TRIGGERED_POLL_DELAY_MS = 1_000;
@@ -82,10 +83,9 @@ export function handleEpochAnnouncement(
   conn: ConnId,
   { path, epoch, isListed }: EpochAnnouncement,
 ): void {
-  const address = node.connections.conns.get(conn)?.address;
+  const address = peerAddressOf(node, conn);
   const configured = directoryAt(node.config, path);
-  if (configured === undefined || address === undefined || !isPeerHost(node.gossip.view, address)) return;
-  if (!node.config.features.includes("votes")) return;
+  if (configured === undefined || address === null || !node.config.features.includes("votes")) return;
   const { announcements } = openDirectoryVotes(node.votes, configured.key);
   announcements.set(hostOf(address), { epoch, isMutual: isListed, hasVersion: false });
 }
@@ -157,7 +157,7 @@ function examineResponse(
     directory.pollsAllPeers ||= isMutual && directory.foreign.size === 0;
     if (isListed && directory.foreign.size < VOTERS_MAX) directory.foreign.add(from);
     // The new owner of a reused address sends us no gossip, so clients would still be sent there for its former owner.
-    const former = node.gossip.view.listed.get(from)?.currentPeer ?? null;
+    const former = peerAt(node.gossip.view, from);
     if (former !== null && former.machine !== machine) forgetPeer(node.gossip.view, former);
     return { kind: "foreign", response };
   }

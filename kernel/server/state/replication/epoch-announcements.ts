@@ -1,29 +1,20 @@
 /** Sends a directory's epoch ahead of its versions, so that a server that has the data also knows the voters. */
 import { type ConnId, hostOf, keyOf, type VPath } from "../../../core/model/ids.ts";
-import { isPeerHost } from "../../../gossip/peer-table.ts";
-import { connSupports, sendRpcMessage } from "../../../rpc/connections.ts";
+import { connSupports } from "../../../rpc/connections.ts";
 import type { NodeState } from "../node-state.ts";
 import type { Upload } from "./admission.ts";
+import { peerAddressOf, sendNotification } from "../network-effects.ts";
 
 /** Announces our epoch on a connection, once. Call it before offering a version at or below `path`. */
-export function announceEpoch(
-  { votes, connections, gossip, effects }: NodeState,
-  conn: ConnId,
-  path: VPath,
-): void {
+export function announceEpoch(node: NodeState, conn: ConnId, path: VPath): void {
+  const { votes, connections } = node;
   const directory = votes.directories.get(keyOf(path));
   const epoch = directory?.stored?.epoch ?? null;
-  const address = connections.conns.get(conn)?.address;
-  if (directory === undefined || epoch === null || address === undefined) return;
+  if (directory === undefined || epoch === null) return;
   if (directory.announcedOn.has(conn) || !connSupports(connections, conn, "membership")) return;
   directory.announcedOn.add(conn);
-  const notification = {
-    type: "Epoch",
-    path: `/${directory.key}` as VPath,
-    epoch,
-    isListed: isPeerHost(gossip.view, address),
-  } as const;
-  sendRpcMessage(connections, conn, { kind: "notification", notification }, effects);
+  const isListed = peerAddressOf(node, conn) !== null;
+  sendNotification(node, conn, { type: "Epoch", path: `/${directory.key}` as VPath, epoch, isListed });
 }
 
 /**

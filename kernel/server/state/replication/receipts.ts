@@ -5,7 +5,7 @@
  *
  * The 0.6.12 protocol has no request to watch a path: uploading to it starts the watch.
  */
-import { dropOldest, setNewest } from "../../../core/base/bounded-map.ts";
+import { setNewest } from "../../../core/base/bounded-map.ts";
 import type { Limits } from "../../../boundary/config.ts";
 import type { ConnId, ImageId, MachineId, MonoMs, VPath } from "../../../core/model/ids.ts";
 import type { UploadShare } from "../../../core/wire/messages/message-types.ts";
@@ -116,21 +116,16 @@ export function isUploader(state: ReceiptsState, conn: ConnId, image: ImageId): 
   return state.byConn.get(conn)?.uploaded.has(image) === true;
 }
 
-export function removeClientWatches(
-  state: ReceiptsState,
-  conn: ConnId,
-  now: MonoMs,
-): { readonly images: readonly ImageId[] } {
+/** Forgets a closed connection, and returns the images that it had declared. */
+export function removeClientWatches(state: ReceiptsState, conn: ConnId, now: MonoMs): readonly ImageId[] {
   const watches = state.byConn.get(conn);
   state.byConn.delete(conn);
   for (const path of watches?.paths.keys() ?? []) {
     removeFrom(state.paths, path, conn);
-    state.endedAt.delete(path);
-    state.endedAt.set(path, now);
+    setNewest(state.endedAt, path, now, ENDED_WATCHES_MAX);
   }
-  dropOldest(state.endedAt, ENDED_WATCHES_MAX);
   for (const image of watches?.images ?? []) removeFrom(state.images, image, conn);
-  return { images: [...(watches?.images ?? [])] };
+  return [...(watches?.images ?? [])];
 }
 
 /** Returns true if peers may believe that a client of this server is waiting for the path. */

@@ -1,0 +1,45 @@
+/** Shorthands with which a server's modules use the network: each supplies the node's tables, clock and effect list. */
+import { registerOperation } from "../../boundary/pending-operations.ts";
+import type { Address, ConnId, MonoMs, VPath } from "../../core/model/ids.ts";
+import type { Notification, Request } from "../../core/wire/messages/message-types.ts";
+import type { GossipMessage } from "../../core/wire/packets/packet-codec.ts";
+import { type Peer, isPeerHost } from "../../gossip/peer-table.ts";
+import { broadcastChange, sendTo } from "../../gossip/rounds.ts";
+import { connectionTo, sendRpcMessage, sendRpcRequest } from "../../rpc/connections.ts";
+import type { NodeState, PendingOperation, RequestTag } from "./node-state.ts";
+
+/** Requests a page from another server. `waiting` is passed to the handler together with the result. */
+export function requestPage(
+  node: NodeState,
+  waiting: Extract<PendingOperation, { address: Address }>,
+  path: string,
+  options: { readonly tls?: true } = {},
+): void {
+  const op = registerOperation(node.runtime.operations, waiting);
+  node.effects.push({ kind: "http_get", op, address: waiting.address, path, ...options });
+}
+
+/** Sends a request with the default timeout, and dials if necessary. Returns false if it could not be sent. */
+export function sendPeerRequest(node: NodeState, to: Address, request: Request, tag: RequestTag): boolean {
+  const conn = connectionTo(node.connections, to, node.now.mono, node.effects);
+  const until = (node.now.mono + node.config.limits.requestMs) as MonoMs;
+  return conn !== null && sendRpcRequest(node.connections, conn, request, until, tag, node.effects);
+}
+
+export function sendNotification(node: NodeState, conn: ConnId, notification: Notification): void {
+  sendRpcMessage(node.connections, conn, { kind: "notification", notification }, node.effects);
+}
+
+export function sendGossip(node: NodeState, peer: Peer, message: GossipMessage): void {
+  sendTo(node.gossip.view, peer, message, node.effects);
+}
+
+export function broadcastGossip(node: NodeState, path: VPath, message: GossipMessage): void {
+  broadcastChange(node.gossip.view, path, message, node.runtime.prng, node.effects);
+}
+
+/** Returns the remote address of a connection if it belongs to a listed peer's host, and otherwise null. */
+export function peerAddressOf({ connections, gossip }: NodeState, conn: ConnId): Address | null {
+  const address = connections.conns.get(conn)?.address;
+  return address !== undefined && isPeerHost(gossip.view, address) ? address : null;
+}
