@@ -3,12 +3,12 @@
  * describe it. `kernel/rpc/compression.ts` decides when to compress.
  */
 import type { Cbor } from "./cbor/codec.ts";
-import { readCborFields, readUnsigned } from "./cbor/decoders.ts";
+import { readUnsigned } from "./cbor/value-codecs.ts";
 import { BLOCKS_RESPONSE_BYTES_MAX, INDEX_FRAME_BYTES_MAX, LONG_RESPONSE_BYTES_MAX } from "./limits.ts";
 import type { DataEncoding, Response } from "./messages/message-types.ts";
 
 /** The responses that may be compressed, each with the maximum length of its decompressed data. */
-export const COMPRESSIBLE_RESPONSES: ReadonlyMap<string, number> = new Map<Response["type"], number>([
+const COMPRESSIBLE_RESPONSES: ReadonlyMap<string, number> = new Map<Response["type"], number>([
   ["GetIndex", INDEX_FRAME_BYTES_MAX],
   ["GetIndexAt", INDEX_FRAME_BYTES_MAX],
   ["GetBlock", LONG_RESPONSE_BYTES_MAX],
@@ -33,9 +33,8 @@ export function isCompressible(response: Response): response is DataResponse {
 }
 
 /** Decodes the encoding of a response's data. Returns null if the response has none, and undefined if it is invalid. */
-export function readDataEncoding(response: Response, body: unknown): DataEncoding | null | undefined {
-  const fields = readCborFields(body);
-  if (fields === null || !isCompressible(response) || !(fields.has("held") || fields.has("length")))
+export function readDataEncoding(response: Response, fields: unknown): DataEncoding | null | undefined {
+  if (!(fields instanceof Map) || !isCompressible(response) || !(fields.has("held") || fields.has("length")))
     return null;
   const heldMs = readUnsigned(fields.get("held"));
   if (heldMs === null) return undefined;
@@ -47,9 +46,9 @@ export function readDataEncoding(response: Response, body: unknown): DataEncodin
 }
 
 /** Adds the fields of `encoding` in front of a response's own, because a bulk response must end with its data. */
-export function withDataEncoding(body: Cbor, encoding: DataEncoding | undefined): Cbor {
-  if (encoding === undefined || !(body instanceof Map)) return body;
+export function withDataEncoding(body: ReadonlyMap<string, Cbor>, encoding: DataEncoding | undefined): Cbor {
+  if (encoding === undefined) return body;
   const { heldMs, decompressedBytes } = encoding;
   const length = decompressedBytes === null ? [] : [["length", decompressedBytes] as const];
-  return new Map<string, Cbor>([["held", heldMs], ...length, ...(body as ReadonlyMap<string, Cbor>)]);
+  return new Map<string, Cbor>([["held", heldMs], ...length, ...body]);
 }

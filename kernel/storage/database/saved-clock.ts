@@ -5,11 +5,11 @@
  * also lists the directories whose keep list has ever been non-empty. An empty keep list is not trusted there, because
  * its writer may have been interrupted.
  */
-import { blake2b } from "@noble/hashes/blake2.js";
 import type { UnixMs } from "../../core/model/ids.ts";
 import { equalBytes } from "../../core/base/text.ts";
-import { type Cbor, decodeCbor, encodeCbor } from "../../core/wire/cbor/codec.ts";
-import { readBytes, readCborFields, readText, readUnsigned } from "../../core/wire/cbor/decoders.ts";
+import { encodeCbor } from "../../core/wire/cbor/codec.ts";
+import { decodeFile, omitWhen, orElse, struct, validItemsOf } from "../../core/wire/cbor/schema.ts";
+import { checksum, checksumOfCbor, text, unsigned } from "../../core/wire/cbor/value-codecs.ts";
 import { readBoundedFile, replaceFile, moveToBackup } from "../io/atomic-file.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { root } from "../io/syscalls.ts";
@@ -19,14 +19,14 @@ export const TIME_FILE = "time" as FileName;
 const BYTES_MAX = 256 * 1024; // The time and checksum take under 50 bytes, and each directory name at most 255.
 const LISTED_MAX = 1_000; // Maximum number of directories with keep lists that the file records.
 const TAG = "clock";
-const CHECKSUM_BYTES = 16; // The checksum detects corruption, not tampering.
+const FILE = struct({
+  time: unsigned,
+  check: checksum,
+  listed: omitWhen(({ length }) => length === 0, orElse(validItemsOf(text), [])),
+});
 
 export function* saveTime(db: RootName, { time, listed }: DiskRequest<"save_time">): StorageRoutine<void> {
-  const fields = new Map<string, Cbor>([
-    ["time", time],
-    ["check", checksumOf(time)],
-    ...(listed.length === 0 ? [] : ([["listed", listed.slice(0, LISTED_MAX)]] as const)),
-  ]);
+  const fields = FILE.encode({ time, check: checksumOfCbor(time), listed: listed.slice(0, LISTED_MAX) });
   yield* replaceFile(yield* root(db), TIME_FILE, encodeCbor(fields), TAG);
 }
 
@@ -41,25 +41,11 @@ export function* loadTime(
 ): StorageRoutine<Pick<PreviousRunState, "ranUntil" | "listed"> | null> {
   const contents = yield* readBoundedFile(db, TIME_FILE, BYTES_MAX);
   if (contents.kind === "missing") return { ranUntil: null, listed: [] };
-  const read = contents.kind === "bytes" ? decodeTime(contents.bytes) : null;
-  if (read !== null) return read;
+  const read = contents.kind === "bytes" ? decodeFile(FILE, contents.bytes) : null;
+  if (read !== null && equalBytes(read.check, checksumOfCbor(read.time)))
+    return { ranUntil: read.time as UnixMs, listed: read.listed };
   const backup = yield* moveToBackup(db, TIME_FILE, tag);
   // The text before the colon becomes the problem's `about` field, which scripts may match, so keep it stable.
   report(`when this server last ran is unreadable: kept as ${backup}`, backup);
   return null;
-}
-
-function decodeTime(bytes: Uint8Array): Pick<PreviousRunState, "ranUntil" | "listed"> | null {
-  const decoded = decodeCbor(bytes, "refuse");
-  const fields = decoded.ok ? readCborFields(decoded.value) : null;
-  const time = readUnsigned(fields?.get("time"));
-  const checksum = readBytes(fields?.get("check"), CHECKSUM_BYTES);
-  if (time === null || checksum === null || !equalBytes(checksum, checksumOf(time))) return null;
-  const listed = fields?.get("listed");
-  const keys = Array.isArray(listed) ? (listed as readonly unknown[]).map(readText) : [];
-  return { ranUntil: time as UnixMs, listed: keys.filter((key) => key !== null) };
-}
-
-function checksumOf(time: number): Uint8Array {
-  return blake2b(encodeCbor(time), { dkLen: CHECKSUM_BYTES });
 }

@@ -2,13 +2,13 @@
  * Persists the transfer counters across restarts, as a CBOR map of [bytes, blocks] pairs. They are only statistics, so
  * lost counters restart at zero.
  */
-import { decodeCbor, encodeCbor } from "../../core/wire/cbor/codec.ts";
-import { readUnsigned } from "../../core/wire/cbor/decoders.ts";
+import { encodeCbor } from "../../core/wire/cbor/codec.ts";
+import { unsigned } from "../../core/wire/cbor/value-codecs.ts";
 import { readBoundedFile, replaceFile, moveToBackup } from "../io/atomic-file.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { root } from "../io/syscalls.ts";
 import type { DataAmount, DiskRequest, TransferCounters } from "../disk-requests.ts";
-import { type Codec, listOf, scalar, struct } from "../../core/wire/cbor/schema.ts";
+import { decodeFile, struct, tuple } from "../../core/wire/cbor/schema.ts";
 
 export const TRANSFER_FILE = "transfer" as FileName;
 const BYTES_MAX = 4096;
@@ -21,19 +21,8 @@ export const NO_TRANSFER: TransferCounters = {
   served: ZERO_AMOUNT,
 };
 
-const AMOUNT: Codec<DataAmount> = {
-  encode: ({ bytes, blocks }) => [bytes, blocks],
-  decode(value) {
-    const [bytes, blocks] = listOf(scalar(readUnsigned), 2).decode(value) ?? [];
-    return bytes === undefined || blocks === undefined ? undefined : { bytes, blocks };
-  },
-};
-const COUNTERS = struct<TransferCounters>({
-  fetched: AMOUNT,
-  reused: AMOUNT,
-  linked: AMOUNT,
-  served: AMOUNT,
-});
+const amount = tuple({ bytes: unsigned, blocks: unsigned });
+const COUNTERS = struct({ fetched: amount, reused: amount, linked: amount, served: amount });
 
 export function* saveTransfer(
   db: RootName,
@@ -49,15 +38,10 @@ export function* loadTransfer(
 ): StorageRoutine<TransferCounters> {
   const contents = yield* readBoundedFile(db, TRANSFER_FILE, BYTES_MAX);
   if (contents.kind === "missing") return NO_TRANSFER;
-  const transfer = contents.kind === "bytes" ? decodeTransfer(contents.bytes) : null;
+  const transfer = contents.kind === "bytes" ? decodeFile(COUNTERS, contents.bytes) : null;
   if (transfer !== null) return transfer;
   const backup = yield* moveToBackup(db, TRANSFER_FILE, tag);
   // This text becomes the problem's `about` field, which scripts may match, so keep it stable.
   report(`transfer counters unreadable, start at 0; kept as ${backup}`, backup);
   return NO_TRANSFER;
-}
-
-function decodeTransfer(bytes: Uint8Array): TransferCounters | null {
-  const decoded = decodeCbor(bytes, "refuse");
-  return decoded.ok ? (COUNTERS.decode(decoded.value) ?? null) : null;
 }

@@ -8,8 +8,8 @@
 import { blake2b } from "@noble/hashes/blake2.js";
 import { byteStringOfText, bytesOf, toHex } from "../../core/base/text.ts";
 import type { VoteRecord, VoterState } from "../../core/model/votes.ts";
-import { decodeCbor, encodeCbor } from "../../core/wire/cbor/codec.ts";
-import type { Codec } from "../../core/wire/cbor/schema.ts";
+import { encodeCbor } from "../../core/wire/cbor/codec.ts";
+import { type Codec, decodeFile } from "../../core/wire/cbor/schema.ts";
 import { VOTE_ID_BYTES, VOTE_RECORD, VOTER_STATE } from "../../core/wire/vote-codec.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import { putFile, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
@@ -143,8 +143,7 @@ function* removeTemporaryFiles(dir: Handle): StorageRoutine<readonly FileName[]>
 
 function* readFile<T>(dir: Handle, name: FileName, codec: Codec<T>): StorageRoutine<T | null> {
   const contents = yield* readBoundedFile(dir, name, FILE_BYTES_MAX);
-  const decoded = contents.kind === "bytes" ? decodeCbor(contents.bytes, "refuse") : null;
-  return decoded?.ok === true ? (codec.decode(decoded.value) ?? null) : null;
+  return contents.kind === "bytes" ? decodeFile(codec, contents.bytes) : null;
 }
 
 function* readToken(dir: Handle): StorageRoutine<string> {

@@ -4,26 +4,29 @@
  *
  * The file is written before the version becomes visible, and deleted when it becomes empty.
  */
-import type { ImageId, VPath } from "../../model/ids.ts";
-import { type Cbor, decodeCbor, encodeCbor, cborMap } from "../cbor/codec.ts";
-import { type VersionRef, readVersionRef } from "./floor-file.ts";
-import { fromHex } from "../../base/text.ts";
-import { readImageId, readCborFields, readText } from "../cbor/decoders.ts";
+import type { VPath } from "../../model/ids.ts";
+import { encodeCbor } from "../cbor/codec.ts";
+import { advisory, type Decoded, decodeFile, orElse, orNull, struct, validItemsOf } from "../cbor/schema.ts";
+import { image, text, unsigned } from "../cbor/value-codecs.ts";
 
-export type PersistedHookState = {
-  /** Versions whose `after` hook is still pending, oldest first. The file format calls them `owed`. */
-  readonly owed: readonly PendingAfterHook[];
-  readonly refused: HookFailureRecord | null;
-  /** The committed version, if its `after` hook failed. */
-  readonly failed: HookFailureRecord | null;
-};
 /** A version on which a hook failed. `why` is the message for the operator, which older releases did not store. */
-export type HookFailureRecord = VersionRef & { readonly why?: string };
+const failure = struct({ timestamp: unsigned, image, why: advisory(text) });
+export type HookFailureRecord = Decoded<typeof failure>;
 /**
  * A version whose `after` hook is pending. `old` is the image it replaced, or an earlier one if that image's hook never
  * ran.
  */
-export type PendingAfterHook = VersionRef & { readonly old: ImageId | null };
+const pendingHook = struct({ timestamp: unsigned, image, old: orNull(image) });
+export type PendingAfterHook = Decoded<typeof pendingHook>;
+
+const FILE = struct({
+  /** Versions whose `after` hook is still pending, oldest first. The file format calls them `owed`. */
+  owed: orElse(validItemsOf(pendingHook), []),
+  refused: orNull(failure),
+  /** The committed version, if its `after` hook failed. */
+  failed: orNull(failure),
+});
+export type PersistedHookState = Decoded<typeof FILE>;
 
 export type PathHookState = { readonly path: VPath; readonly mark: PersistedHookState };
 
@@ -33,44 +36,11 @@ export function isEmptyHookState({ owed: pending, refused, failed }: PersistedHo
   return pending.length === 0 && refused === null && failed === null;
 }
 
-export function encodeHookState({ owed, refused, failed }: PersistedHookState): Uint8Array<ArrayBuffer> {
-  return encodeCbor(
-    cborMap({
-      owed: owed.map((each) => cborOfVersion(each).set("old", each.old === null ? null : fromHex(each.old))),
-      refused: refused && cborOfVersion(refused),
-      failed: failed && cborOfVersion(failed),
-    }),
-  );
-}
-
-function cborOfVersion({ timestamp, image, why }: HookFailureRecord): Map<string, Cbor> {
-  return cborMap({ timestamp, image: fromHex(image), why });
+export function encodeHookState(state: PersistedHookState): Uint8Array<ArrayBuffer> {
+  return encodeCbor(FILE.encode(state));
 }
 
 /** Decodes a hook state file. Anything unreadable is treated as absent. */
 export function decodeHookState(bytes: Uint8Array): PersistedHookState {
-  const decoded = decodeCbor(bytes, "refuse");
-  const fields = decoded.ok ? readCborFields(decoded.value) : null;
-  const pending = fields?.get("owed");
-  return {
-    owed: Array.isArray(pending) ? pending.map(readPendingHook).filter((each) => each !== null) : [],
-    refused: readFailure(fields?.get("refused")),
-    failed: readFailure(fields?.get("failed")),
-  };
-}
-
-function readPendingHook(value: unknown): PendingAfterHook | null {
-  const version = readVersion(value);
-  return version === null ? null : { ...version, old: readImageId(readCborFields(value)?.get("old")) };
-}
-
-function readFailure(value: unknown): HookFailureRecord | null {
-  const version = readVersion(value);
-  const why = readText(readCborFields(value)?.get("why"));
-  return version === null || why === null ? version : { ...version, why };
-}
-
-function readVersion(value: unknown): VersionRef | null {
-  const fields = readCborFields(value);
-  return readVersionRef(fields?.get("timestamp"), fields?.get("image"));
+  return decodeFile(FILE, bytes) ?? EMPTY_HOOK_STATE;
 }

@@ -5,40 +5,67 @@
  * `test/support/vectors/state.json` and `basedir-hash.json` verify this.
  */
 import { blake2b } from "@noble/hashes/blake2.js";
-import { type Digest, parseVPath, type VPath } from "../../model/ids.ts";
+import type { Digest, VPath } from "../../model/ids.ts";
 import { type Result, okResult, errorResult } from "../../base/result.ts";
 import { compareText, equalBytes, fromHex, toHex, utf8Encode } from "../../base/text.ts";
 import type { CanaryPlan } from "../../model/canary-plan.ts";
-import { cborOfCanaryPlan, readCanaryPlan } from "../canary-plan.ts";
-import { type Cbor, decodeCbor, encodeCbor } from "../cbor/codec.ts";
+import { CANARY_PLAN } from "../canary-plan.ts";
+import { cborMap, decodeCbor, encodeCbor } from "../cbor/codec.ts";
 import {
-  cborOfSignatures,
-  readBytes,
-  readCborFields,
-  readSignatureBytes,
-  readSignedState,
-  readText,
-  readUnsigned,
-} from "../cbor/decoders.ts";
-import type { Listing, SignedState, Signing } from "../signed-state.ts";
+  absentOr,
+  advisory,
+  type Decoded,
+  inline,
+  keyed,
+  listOf,
+  Malformed,
+  omitWhen,
+  orElse,
+  orNull,
+  type Struct,
+  struct,
+  where,
+} from "../cbor/schema.ts";
+import { checksum, checksumOfCbor, marker, path, signature, text, unsigned } from "../cbor/value-codecs.ts";
+import { type Listing, SIGNED_STATE, type SignedState } from "../signed-state.ts";
 
 /** The extra fields of an upload record: the tag of its staging directory, and the upload mode. */
-export type UploadRecordFields = { readonly stage: string; readonly mode: string };
-export type StateFile = {
-  readonly state: SignedState;
+const uploadRecord = struct({ stage: text, mode: orElse(text, "") });
+export type UploadRecordFields = Decoded<typeof uploadRecord>;
+
+/** The checksum covers only these fields, so that older releases, which do not know the others, can still verify it. */
+const CHECKED_FIELDS = {
+  state: inline(SIGNED_STATE),
   /**
    * The unvalidated fields of a pending upload. Null for a committed version, and in files written by ciruela 0.6.12.
    */
-  readonly pending: UploadRecordFields | null;
+  pending: inline(orNull(uploadRecord)),
+};
+const FIELDS = {
+  ...CHECKED_FIELDS,
+  /** The canary plan, or null if this is not a canary release or the release has completed. */
+  canary: omitWhen((plan) => plan === null, orNull(CANARY_PLAN)),
+  /** Set in the record of a retained version that the `check` hook rejected. */
+  isRejected: keyed("rejected", marker),
+};
+export type StateFile = Struct<typeof FIELDS> & {
   /**
    * The path that the file was written for, to detect a misplaced copy without a key. Null in files of ciruela 0.6.12.
    */
   readonly path: VPath | null;
-  /** The canary plan, or null if this is not a canary release or the release has completed. */
-  readonly canary: CanaryPlan | null;
-  /** Set in the record of a retained version that the `check` hook rejected. */
-  readonly isRejected?: true;
 };
+
+const signing = advisory(
+  struct({ timestamp: unsigned, signatures: where(listOf(signature, Infinity), ({ length }) => length > 0) }),
+);
+const CHECKED = struct(CHECKED_FIELDS);
+const FILE = struct({
+  ...FIELDS,
+  first: signing,
+  author: signing,
+  path: absentOr(path),
+  check: absentOr(checksum),
+});
 
 /**
  * Encodes a state file. `path`, `check`, `first`, `author` and the fields of an upload record are our additions, and are never
@@ -51,12 +78,9 @@ export function encodeState(
   canary?: CanaryPlan,
   isRejected = false,
 ): Uint8Array<ArrayBuffer> {
-  const fields = new Map(fieldsOf(state, pending));
-  if (canary !== undefined) fields.set("canary", cborOfCanaryPlan(canary));
-  if (isRejected) fields.set("rejected", true);
-  if (state.first !== undefined) fields.set("first", cborOfSigning(state.first));
-  if (state.author !== undefined) fields.set("author", cborOfSigning(state.author));
-  return encodeCbor(fields.set("path", path).set("check", checksumOf(state, pending)));
+  const check = checksumOfCbor(CHECKED.encode({ state, pending }));
+  const additions = { canary: canary ?? null, ...(isRejected && { isRejected }), path, check };
+  return encodeCbor(FILE.encode({ ...state, state, pending, ...additions }));
 }
 
 /**
@@ -66,57 +90,27 @@ export function encodeState(
 export function decodeStateFile(bytes: Uint8Array): Result<StateFile, "state_invalid"> {
   const decoded = decodeCbor(bytes, "refuse");
   if (!decoded.ok) return errorResult("state_invalid", decoded.code);
-  const state = readSignedState(decoded.value);
-  if (state === null) return errorResult("state_invalid", "not an image with signatures");
-  const fields = readCborFields(decoded.value);
-  const [stage, mode] = [readText(fields?.get("stage")), readText(fields?.get("mode"))];
-  const pending = stage === null ? null : { stage, mode: mode ?? "" };
-  if (fields?.has("check") === true) {
-    const checksum = readBytes(fields.get("check"), CHECKSUM_BYTES);
-    if (checksum === null || !equalBytes(checksum, checksumOf(state, pending)))
-      return errorResult("state_invalid", "damaged");
+  const file = FILE.decode(decoded.value);
+  if (file instanceof Malformed) {
+    const hasState = !(SIGNED_STATE.decode(decoded.value) instanceof Malformed);
+    return errorResult("state_invalid", hasState ? "damaged" : "not an image with signatures");
   }
-  const path = parseVPath(readText(fields?.get("path")) ?? "");
-  if (path === null && fields?.has("path") === true) return errorResult("state_invalid", "damaged");
-  // The state file's checksum does not cover the `first`, `author`, `canary` and `rejected` fields, so that older
-  // releases, which do not know these fields, can still verify the file.
-  const [first, author] = [readSigning(fields?.get("first")), readSigning(fields?.get("author"))];
-  const canary = readCanaryPlan(fields?.get("canary")) ?? null;
-  const file = {
-    state: { ...state, ...(first && { first }), ...(author && { author }) },
+  const { state, pending, canary, isRejected, first, author, path = null, check } = file;
+  if (check !== undefined && !equalBytes(check, checksumOfCbor(CHECKED.encode(file))))
+    return errorResult("state_invalid", "damaged");
+  const provenance = { ...(first && { first }), ...(author && { author }) };
+  return okResult({
+    state: { ...state, ...provenance },
     pending,
     path,
     canary,
-  };
-  return okResult(fields?.get("rejected") === true ? { ...file, isRejected: true } : file);
-}
-
-function cborOfSigning({ timestamp, signatures }: Signing): Cbor {
-  return new Map<string, Cbor>([
-    ["timestamp", timestamp],
-    ["signatures", cborOfSignatures(signatures)],
-  ]);
-}
-
-function readSigning(value: unknown): Signing | null {
-  const fields = readCborFields(value);
-  const timestamp = readUnsigned(fields?.get("timestamp"));
-  const list = fields?.get("signatures");
-  const signatures = Array.isArray(list) ? list.map(readSignatureBytes) : [];
-  return timestamp !== null && signatures.length > 0 && signatures.every((each) => each !== null)
-    ? { timestamp, signatures }
-    : null;
+    ...(isRejected && { isRejected }),
+  });
 }
 
 export function decodeState(bytes: Uint8Array): Result<SignedState, "state_invalid"> {
   const file = decodeStateFile(bytes);
   return file.ok ? okResult(file.value.state) : file;
-}
-
-const CHECKSUM_BYTES = 16; // the checksum detects corruption, not tampering
-
-function checksumOf(state: SignedState, pending: UploadRecordFields | null): Uint8Array {
-  return blake2b(encodeCbor(fieldsOf(state, pending)), { dkLen: CHECKSUM_BYTES });
 }
 
 /**
@@ -240,13 +234,13 @@ export type DirSettings = {
 export function digestOfSettings(settings: DirSettings): Digest {
   return digestOf(
     encodeCbor(
-      new Map<string, Cbor>([
-        ["num_levels", settings.numLevels],
-        ["auto_clean", settings.autoClean],
-        ["keep_min_directories", settings.keepMinDirectories],
-        ["keep_max_directories", settings.keepMaxDirectories],
-        ["keep_recent", settings.keepRecentMs],
-      ]),
+      cborMap({
+        num_levels: settings.numLevels,
+        auto_clean: settings.autoClean,
+        keep_min_directories: settings.keepMinDirectories,
+        keep_max_directories: settings.keepMaxDirectories,
+        keep_recent: settings.keepRecentMs,
+      }),
     ),
   );
 }
@@ -254,14 +248,6 @@ export function digestOfSettings(settings: DirSettings): Digest {
 /** Returns the hash of the keep list's names for one base directory. */
 export function digestOfKeepList(names: readonly string[]): Digest {
   return digestOf(encodeCbor([...new Set(names)].toSorted(compareText)));
-}
-
-function fieldsOf(state: SignedState, pending: UploadRecordFields | null): ReadonlyMap<string, Cbor> {
-  return new Map<string, Cbor>([
-    ["image", fromHex(state.image)],
-    ["signatures", state.signatures.map(({ timestamp, bytes }) => [timestamp, ["ssh-ed25519", bytes]])],
-    ...Object.entries(pending ?? {}),
-  ]);
 }
 
 export function digestOf(bytes: Uint8Array): Digest {

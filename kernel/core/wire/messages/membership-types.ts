@@ -1,38 +1,44 @@
-/** The messages of the `membership` feature. `docs/dev/votes.md` describes how they are used. */
-import type { Address, MachineId, VPath } from "../../model/ids.ts";
-import type { Epoch, VoterListMode } from "../../model/votes.ts";
+/** The messages of the `membership` feature, and their encoding. `docs/dev/votes.md` describes how they are used. */
+import { VOTER_LIST_MODES, VOTERS_MAX } from "../../model/votes.ts";
+import { type Decoded, listOf, nullable, oneOf, type Struct, struct } from "../cbor/schema.ts";
+import { flag, machine, path, shortText, signature, unsigned } from "../cbor/value-codecs.ts";
+import { ENTRIES_MAX } from "../limits.ts";
+import { address, epoch, id } from "../vote-codec.ts";
 
 /** Precedes the versions that a server offers on a connection. `isListed` is true if the sender lists the receiver. */
-export type EpochAnnouncement = { readonly path: VPath; readonly epoch: Epoch; readonly isListed: boolean };
+export const EPOCH_ANNOUNCEMENT = { path, epoch, isListed: flag };
+export type EpochAnnouncement = Struct<typeof EPOCH_ANNOUNCEMENT>;
+
+const VOTERS_ACTIONS = ["init", "change", "reset"] as const;
+export const COMMAND_SIGNATURES_MAX = 16;
+
+const command = struct({
+  action: oneOf(VOTERS_ACTIONS),
+  /** `epochId` and `challenge` come from this server's latest response, so a command cannot be replayed. */
+  epochId: nullable(id),
+  challenge: id,
+  /** The whole new list. */
+  machines: listOf(machine, VOTERS_MAX),
+  /** Signatures of `votersPayload`. One must be from a master key. */
+  signatures: listOf(signature, COMMAND_SIGNATURES_MAX),
+});
+export type VotersCommand = Decoded<typeof command>;
 
 /**
  * Makes a server poll the voters of the directory of `path`, which takes at most its request timeout after any poll that
  * is already running. A command that is not refused has only been started: the client repeats the request without it
  * until the list has changed, and signs it again if it has not.
  */
-export type VotersRequest = {
-  readonly path: VPath;
+export const VOTERS_REQUEST = {
+  path,
   /** If true, the server also polls all of its peers, so that the client can choose new voters among them. */
-  readonly withPeers: boolean;
-  readonly command: VotersCommand | null;
+  withPeers: flag,
+  command: nullable(command),
 };
-
-export const VOTERS_ACTIONS = ["init", "change", "reset"] as const;
-export const COMMAND_SIGNATURES_MAX = 16;
-
-export type VotersCommand = {
-  readonly action: (typeof VOTERS_ACTIONS)[number];
-  /** `epochId` and `challenge` come from this server's latest response, so a command cannot be replayed. */
-  readonly epochId: string | null;
-  readonly challenge: string;
-  /** The whole new list. */
-  readonly machines: readonly MachineId[];
-  /** Signatures of `votersPayload`. One must be from a master key. */
-  readonly signatures: readonly Uint8Array[];
-};
+export type VotersRequest = Struct<typeof VOTERS_REQUEST>;
 
 /** The state of a voter or a peer. The names are frozen: `--json` prints them. */
-export const SERVER_STATES = [
+const SERVER_STATES = [
   "ready", // a voter votes and has the images of its records, or a peer can become a voter
   "fetching", // the server is still missing images; a voter votes nevertheless
   "joining", // a voter is still copying the records
@@ -45,18 +51,19 @@ export const SERVER_STATES = [
 ] as const;
 export type ServerState = (typeof SERVER_STATES)[number];
 
-export type PolledServer = {
+const polledServer = struct({
   /** Null if the server has never been identified. */
-  readonly machine: MachineId | null;
+  machine: nullable(machine),
   /** The entry of `peers.txt`, or the host name if that entry stands for several servers. */
-  readonly name: string;
-  readonly hostname: string | null;
+  name: shortText,
+  hostname: nullable(shortText),
   /** For display and for matching names. A client must not connect to it. */
-  readonly address: Address | null;
-  readonly state: ServerState;
-};
+  address: nullable(address),
+  state: oneOf(SERVER_STATES),
+});
+export type PolledServer = Decoded<typeof polledServer>;
 
-export const VOTERS_REFUSALS = [
+const VOTERS_REFUSALS = [
   "not_master_key",
   "outdated", // the epoch or the challenge has changed, or another command is running; sign it again
   "invalid_list", // the list is empty, or names a machine twice
@@ -69,24 +76,23 @@ export const VOTERS_REFUSALS = [
   "server_not_ready", // the state of `machine` in the response gives the cause
   "duplicate_machine_id",
 ] as const;
-export type VotersRefusal = {
-  readonly code: (typeof VOTERS_REFUSALS)[number];
-  readonly machine: MachineId | null;
-};
+const refusal = struct({ code: oneOf(VOTERS_REFUSALS), machine: nullable(machine) });
+export type VotersRefusal = Decoded<typeof refusal>;
 
-export type VotersResponse = {
+export const VOTERS_RESPONSE = {
   /** The responder, which is among `voters` or `peers`. */
-  readonly machine: MachineId;
-  readonly challenge: string;
-  readonly cluster: string | null;
+  machine,
+  challenge: id,
+  cluster: nullable(id),
   /** The number of the epoch, or 0 if there is none. */
-  readonly epoch: number;
-  readonly epochId: string | null;
-  readonly mode: VoterListMode;
+  epoch: unsigned,
+  epochId: nullable(id),
+  mode: oneOf(VOTER_LIST_MODES),
   /** False if there is no epoch, or only an older release's list of two. `init` is allowed exactly then. */
-  readonly isGuarded: boolean;
-  readonly voters: readonly PolledServer[];
+  isGuarded: flag,
+  voters: listOf(polledServer, VOTERS_MAX),
   /** The other servers that were polled. */
-  readonly peers: readonly PolledServer[];
-  readonly refusal: VotersRefusal | null;
+  peers: listOf(polledServer, ENTRIES_MAX),
+  refusal: nullable(refusal),
 };
+export type VotersResponse = Struct<typeof VOTERS_RESPONSE>;

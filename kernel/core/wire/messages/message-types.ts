@@ -1,132 +1,201 @@
 /**
- * The types of all RPC messages: requests, responses and notifications.
+ * All RPC messages: requests, responses and notifications. Each is declared once, and `cbor/schema.ts` derives its type,
+ * its encoder and its decoder.
  *
  * IDs are hex strings, times are numbers, and data fields are views of the received frame. `test/support/vectors/wire.json` has
  * encoded examples of the messages of ciruela 0.6.12, and `docs/dev/protocol.md` describes our additions.
  */
-import type { BlockRange } from "../../delta/ranges.ts";
-import type { BlockHash, Digest, ImageId, MachineId, VPath } from "../../model/ids.ts";
-import type { HookReport } from "../../model/hook-report.ts";
+import { decodeRanges, encodeRanges, isPieceSize } from "../../delta/ranges.ts";
+import { SECTION_SUMS_BYTES_MAX } from "../../index/format/delta.ts";
+import { BLOCKS_MAX, ENTRIES_MAX as INDEX_ENTRIES_MAX } from "../../index/limits.ts";
+import { BLOCK_BYTES, MTIME_BYTES, WEAK_CHECKSUM_BYTES } from "../../index/packed.ts";
 import type { CanaryPlan } from "../../model/canary-plan.ts";
-import type {
-  ChangeOptions,
-  OutcomeRequest,
-  OutcomeResponse,
-  ReservationStatus,
-  VoteRequest,
-  VoteResponse,
+import { CANARY_PLAN } from "../canary-plan.ts";
+import { cborMap } from "../cbor/codec.ts";
+import {
+  advisory,
+  type Codec,
+  convert,
+  type Decoded,
+  inline,
+  keyed,
+  listOf,
+  Malformed,
+  mapOf,
+  messages,
+  nullable,
+  optional,
+  orElse,
+  orNull,
+  refine,
+  reportedLast,
+  type Struct,
+  struct,
+  tuple,
+  where,
+  withDefault,
+} from "../cbor/schema.ts";
+import {
+  blockHash,
+  blockNumbers,
+  data,
+  dataUpTo,
+  digest,
+  flag,
+  image,
+  machine,
+  marker,
+  path as anyPath,
+  shortText,
+  signature,
+  text,
+  truncateText,
+  unsigned,
+} from "../cbor/value-codecs.ts";
+import { HOOK_REPORT } from "../hook-report.ts";
+import {
+  CHECKSUMS_PER_RESPONSE,
+  DETAIL_LENGTH_MAX,
+  ENTRIES_MAX,
+  MTIMES_PER_RESPONSE,
+  PARTS_MAX,
+  PUSHED_INDEX_BYTES_MAX,
+  SIGNATURES_MAX,
+} from "../limits.ts";
+import { LISTING } from "../signed-state.ts";
+import { EPOCH_ANNOUNCEMENT, VOTERS_REQUEST, VOTERS_RESPONSE } from "./membership-types.ts";
+import {
+  CHANGE_OPTIONS,
+  OUTCOME_REQUEST,
+  OUTCOME_RESPONSE,
+  RESERVATION_STATUS,
+  VOTE_REQUEST,
+  VOTE_RESPONSE,
 } from "./vote-types.ts";
-import type { Listing } from "../signed-state.ts";
-import type { EpochAnnouncement, VotersRequest, VotersResponse } from "./membership-types.ts";
 
 /** Identifies a request. The requester chooses it, and it is unique per connection and direction. */
 export type RequestId = number;
+
+const PORT_MAX = 65_535;
+const path = orElse(anyPath, new Malformed("bad_path"));
 
 /**
  * Host names, by machine ID, of the servers that serve the requested path's directory. The responding server is not
  * included.
  */
-export type Hosts = ReadonlyMap<MachineId, string>;
-export type HostDetails = {
+const hosts = withDefault(mapOf(machine, shortText, "refuse", ENTRIES_MAX), new Map());
+export type Hosts = Decoded<typeof hosts>;
+/**
+ * `hosts` only has the names from `peers.txt`. A name does not identify a server when several share it in DNS, and it
+ * has no port, which a client behind a tunnel cannot infer.
+ */
+const hostDetails = struct({
   /** The machine ID of the responding server. */
-  readonly machine: MachineId;
+  machine: keyed("machine_id", machine),
   /** The port that the responding server listens on, which is also the port for every name in `hosts`. */
-  readonly port: number;
+  port: where(unsigned, (port) => port > 0 && port <= PORT_MAX),
   /**
    * The `IP:PORT` of each peer that serves the path, on any port. Empty for `GetIndexAt`, which clients may send to
    * every server.
    */
-  readonly addresses: ReadonlyMap<MachineId, string>;
-};
+  addresses: hosts,
+});
+export type HostDetails = Decoded<typeof hostDetails>;
 /** The peers listed in a response. Older releases do not send `details`, and it is not sent to ciruela 0.6.12. */
-export type HostList = { readonly hosts: Hosts; readonly details?: HostDetails };
+const HOST_LIST = { hosts, details: advisory(hostDetails) };
+export type HostList = Struct<typeof HOST_LIST>;
 
-export type Upload = {
-  readonly path: VPath;
-  readonly image: ImageId;
-  readonly timestamp: number;
+const AUTHORISATION = {
+  timestamp: unsigned,
   /** Ed25519 signatures of 64 bytes each, all over the same payload. */
-  readonly signatures: readonly Uint8Array[];
+  signatures: listOf(signature, SIGNATURES_MAX, new Malformed("too_many_signatures")),
   /** The plan of a canary release. Only sent to servers that support the `canary` feature. */
-  readonly canary?: CanaryPlan;
+  canary: optional(CANARY_PLAN),
 };
+const UPLOAD = { path, image, ...AUTHORISATION };
+export type Upload = Struct<typeof UPLOAD>;
 
 /**
  * The location of a block: the image's virtual path, the file's absolute path within the image, and the byte offset.
  */
-export type BlockHint = { readonly path: VPath; readonly file: string; readonly offset: number };
+const blockHint = tuple({ path, file: text, offset: unsigned });
+export type BlockHint = Decoded<typeof blockHint>;
 
-/**
- * The requests of the `block-deltas` feature, for ranges of an image's blocks: an anchor or a checksum for each piece of
- * `size` bytes, or the bytes themselves.
- */
-export type DeltaRequest = {
-  readonly image: ImageId;
-  readonly path: VPath;
-  readonly ranges: readonly BlockRange[];
-} & (
-  | { readonly type: "GetAnchors" | "GetPieceSums"; readonly size: number }
-  | { readonly type: "GetPieces" }
+/** The section checksums for an index delta. They are copied, so that a parked request does not pin its frame. */
+const sums = advisory(refine(dataUpTo(SECTION_SUMS_BYTES_MAX), (value) => Uint8Array.from(value)));
+const ranges = convert(data, decodeRanges, encodeRanges);
+const wholeBlocks = convert(
+  ranges,
+  (all): readonly number[] => all.map(({ block }) => block),
+  (blocks) => blocks.map((block) => ({ block, start: 0, end: BLOCK_BYTES })),
 );
-
-export type Request =
-  | DeltaRequest
-  /** Requests the recipes of whole blocks against the image `base`. Requires the `delta-recipes` feature. */
-  | {
-      readonly type: "GetRecipes";
-      readonly image: ImageId;
-      readonly path: VPath;
-      readonly base: ImageId;
-      readonly blocks: readonly number[];
-    }
-  | ({ readonly type: "AppendDir" } & Upload)
-  | ({
-      readonly type: "ReplaceDir";
-      readonly oldImage: ImageId | null;
-      readonly change?: ChangeOptions;
-    } & Upload)
-  /** The request of `ciruela voters`, which needs the `membership` feature. */
-  | ({ readonly type: "Voters" } & VotersRequest)
-  /** The requests of the `votes` feature, from a server and from a client. */
-  | ({ readonly type: "Vote" } & VoteRequest)
-  | ({ readonly type: "Outcome" } & OutcomeRequest)
-  /**
-   * Requests an index. With `index-differences`, `sums` requests a delta (`format/delta.ts`) and `idOnly` just the
-   * footer.
-   */
-  | {
-      readonly type: "GetIndex";
-      readonly image: ImageId;
-      readonly hint: VPath | null;
-      readonly sums?: Uint8Array;
-      /** With `block-deltas`: an uploader responds with `INDEX_OVER_LIMIT` instead of more bytes than this. */
-      readonly limit?: number;
-    }
-  | { readonly type: "GetIndexAt"; readonly path: VPath; readonly sums?: Uint8Array; readonly idOnly?: true }
-  | { readonly type: "GetBlock"; readonly hash: BlockHash; readonly hint: BlockHint | null }
-  /** Requests several blocks of an image by their numbers in its index. Requires the `many-blocks` feature. */
-  | {
-      readonly type: "GetBlocks";
-      readonly image: ImageId;
-      readonly path: VPath;
-      readonly blocks: readonly number[];
-    }
-  /**
-   * Requests weak checksums for up to `CHECKSUMS_PER_RESPONSE` blocks of one file, starting at `block`. Requires the
-   * `moved-blocks` feature. The checksums are only hints: a matching block must still have the right hash.
-   */
-  | { readonly type: "GetSums"; readonly image: ImageId; readonly path: VPath; readonly block: number }
-  /**
-   * Requests the modification times of up to `MTIMES_PER_RESPONSE` index entries of a version, starting at entry `from`.
-   * Requires the `times` feature.
-   */
-  | { readonly type: "GetTimes"; readonly image: ImageId; readonly path: VPath; readonly from: number }
-  | { readonly type: "GetBaseDir"; readonly path: VPath; readonly part?: ListingPart };
+const PART_OF_IMAGE = { image: reportedLast(image), path };
+const PIECES = { ...PART_OF_IMAGE, ranges, size: where(unsigned, isPieceSize) };
 
 /**
  * Selects a partial listing: one named entry, or the `newest` most recently signed entries. Requires `short-listings`.
  */
 export type ListingPart = { readonly name: string } | { readonly newest: number };
+const byName = orNull(struct({ name: text }));
+const byAge = struct({ newest: unsigned });
+const listingPart: Codec<ListingPart> = {
+  encode: cborMap,
+  decode: (fields) => byName.decode(fields) ?? byAge.decode(fields),
+};
+
+export const REQUESTS = messages({
+  AppendDir: UPLOAD,
+  ReplaceDir: {
+    path,
+    image,
+    oldImage: reportedLast(nullable(image)),
+    ...AUTHORISATION,
+    change: optional(CHANGE_OPTIONS),
+  },
+  /** The request of `ciruela voters`, which needs the `membership` feature. */
+  Voters: VOTERS_REQUEST,
+  /** The requests of the `votes` feature, from a server and from a client. */
+  Vote: VOTE_REQUEST,
+  Outcome: OUTCOME_REQUEST,
+  /**
+   * Requests an index. With `index-differences`, `sums` requests a delta (`format/delta.ts`) and `idOnly` just the
+   * footer.
+   */
+  GetIndex: {
+    image: keyed("id", image),
+    /** An invalid path is tolerated, because ciruela 0.6.12 always sends this field but never reads it. */
+    hint: orNull(path),
+    sums,
+    /** With `block-deltas`: an uploader responds with `INDEX_OVER_LIMIT` instead of more bytes than this. */
+    limit: advisory(unsigned),
+  },
+  GetIndexAt: { path, sums, idOnly: marker },
+  GetBaseDir: { path, part: inline(advisory(listingPart)) },
+  GetBlock: { hash: blockHash, hint: nullable(blockHint) },
+  /** Requests several blocks of an image by their numbers in its index. Requires the `many-blocks` feature. */
+  GetBlocks: { ...PART_OF_IMAGE, blocks: blockNumbers },
+  /**
+   * Requests weak checksums for up to `CHECKSUMS_PER_RESPONSE` blocks of one file, starting at `block`. Requires the
+   * `moved-blocks` feature. The checksums are only hints: a matching block must still have the right hash.
+   */
+  GetSums: { ...PART_OF_IMAGE, block: where(unsigned, (block) => block < BLOCKS_MAX) },
+  /**
+   * Requests the modification times of up to `MTIMES_PER_RESPONSE` index entries of a version, starting at entry `from`.
+   * Requires the `times` feature.
+   */
+  GetTimes: { ...PART_OF_IMAGE, from: where(unsigned, (from) => from < INDEX_ENTRIES_MAX) },
+  /**
+   * The requests of the `block-deltas` feature, for ranges of an image's blocks: an anchor or a checksum for each piece of
+   * `size` bytes, or the bytes themselves.
+   */
+  GetAnchors: PIECES,
+  GetPieceSums: PIECES,
+  GetPieces: { ...PART_OF_IMAGE, ranges },
+  /** Requests the recipes of whole blocks against the image `base`. Requires the `delta-recipes` feature. */
+  GetRecipes: { ...PART_OF_IMAGE, base: image, blocks: keyed("ranges", wholeBlocks) },
+});
+export type Request = Decoded<typeof REQUESTS>;
+export type DeltaRequest = Extract<Request, { type: "GetAnchors" | "GetPieceSums" | "GetPieces" }>;
 
 /** Error texts for transient failures, after which the same request may succeed when it is retried. */
 export const BUSY = "busy";
@@ -145,79 +214,105 @@ export const NO_SUCH_BLOCK = "block not found in any version";
 export const INDEX_NOT_FOUND = "IndexNotFound";
 export const INDEX_OVER_LIMIT = "index over limit";
 
-export type UploadResponse = HostList & {
-  readonly accepted: boolean;
-  readonly reason: string | null;
+const UPLOAD_RESPONSE = {
+  accepted: flag,
+  reason: keyed("reject_reason", nullable(shortText)),
+  ...HOST_LIST,
   /** The result of consulting the voters, if the request had `change` and got that far. */
-  readonly vote?: ReservationStatus;
+  vote: optional(RESERVATION_STATUS),
+};
+export type UploadResponse = Struct<typeof UPLOAD_RESPONSE>;
+
+/** If set, `data` is a delta against the index whose checksums were in the request. */
+const isDifference = keyed("difference", marker);
+
+export type CanaryPlansByName = ReadonlyMap<string, CanaryPlan>;
+const plansByName = optional(mapOf(text, CANARY_PLAN, "refuse"));
+/** A value that is not a map lists no plans. */
+const canaries: typeof plansByName = {
+  encode: plansByName.encode,
+  decode: (value) => (value === undefined || value instanceof Map ? plansByName.decode(value) : new Map()),
 };
 
-export type Response =
-  | ({ readonly type: "AppendDir" } & UploadResponse)
-  | ({ readonly type: "ReplaceDir" } & UploadResponse)
-  | ({ readonly type: "Vote" } & VoteResponse)
-  | ({ readonly type: "Voters" } & VotersResponse)
-  | { readonly type: "Outcome"; readonly outcome: OutcomeResponse }
-  /** If `isDifference` is set, `data` is a delta against the index whose checksums were in the request. */
-  | { readonly type: "GetIndex"; readonly data: Uint8Array; readonly isDifference?: true }
-  | {
-      readonly type: "GetIndexAt";
-      readonly data: Uint8Array | null;
-      readonly isDifference?: true;
-      readonly hosts: Hosts;
-      readonly details?: HostDetails;
-      /**
-       * Set while the version's `after` hook is pending, or while it is being verified or repaired. Older releases
-       * never set it.
-       */
-      readonly isOwing?: true;
-    }
-  | { readonly type: "GetBlock"; readonly data: Uint8Array }
-  | { readonly type: DeltaRequest["type"] | "GetRecipes"; readonly data: Uint8Array }
+/** `frame-codec.ts` appends block data, indexes and listings without copying, so they must be the last field. */
+export const RESPONSES = messages({
+  AppendDir: UPLOAD_RESPONSE,
+  ReplaceDir: UPLOAD_RESPONSE,
+  Vote: VOTE_RESPONSE,
+  Voters: VOTERS_RESPONSE,
+  Outcome: { outcome: inline(OUTCOME_RESPONSE) },
+  GetIndex: { isDifference, data },
+  GetIndexAt: {
+    data: nullable(data),
+    ...HOST_LIST,
+    /**
+     * Set while the version's `after` hook is pending, or while it is being verified or repaired. Older releases never
+     * set it.
+     */
+    isOwing: keyed("owing", marker),
+    isDifference,
+  },
+  GetBaseDir: {
+    configHash: digest,
+    keepListHash: digest,
+    /**
+     * The plans of the listed versions that are in a canary release, by name. Only sent to servers that support
+     * `canary`.
+     */
+    canaries,
+    listing: keyed("dirs", LISTING),
+  },
+  GetBlock: { data },
   /**
    * `given` is a bitmap over the requested blocks, least significant bit first. `data` concatenates the blocks whose
    * bit is set.
    */
-  | { readonly type: "GetBlocks"; readonly given: Uint8Array; readonly data: Uint8Array }
+  GetBlocks: { given: data, data },
   /**
    * `data` has an 8-byte checksum per block, or is null if unavailable. `isComing` means that they will be available
    * soon.
    */
-  | { readonly type: "GetSums"; readonly data: Uint8Array | null; readonly isComing: boolean }
+  GetSums: {
+    isComing: keyed("coming", flag),
+    data: nullable(dataUpTo(CHECKSUMS_PER_RESPONSE * WEAK_CHECKSUM_BYTES)),
+  },
   /**
    * `data` has one Unix time in ms per entry. It is null if the version is not at the path or its files differ from its
    * index.
    */
-  | { readonly type: "GetTimes"; readonly data: Uint8Array | null }
-  | {
-      readonly type: "GetBaseDir";
-      readonly configHash: Digest;
-      readonly keepListHash: Digest;
-      readonly listing: Listing;
-      /**
-       * The plans of the listed versions that are in a canary release, by name. Only sent to servers that support
-       * `canary`.
-       */
-      readonly canaries?: CanaryPlansByName;
-    }
-  | { readonly type: "Error"; readonly text: string };
+  GetTimes: { data: nullable(dataUpTo(MTIMES_PER_RESPONSE * MTIME_BYTES)) },
+  GetAnchors: { data },
+  GetPieceSums: { data },
+  GetPieces: { data },
+  GetRecipes: { data },
+});
+/** The body of an error is its text instead of a map. */
+export type Response = Decoded<typeof RESPONSES> | { readonly type: "Error"; readonly text: string };
 
-export type CanaryPlansByName = ReadonlyMap<string, CanaryPlan>;
-
-export type Receipt = {
-  readonly image: ImageId;
-  readonly path: VPath;
-  readonly machine: MachineId;
-  readonly hostname: string;
-  readonly forwarded: boolean;
+const RECEIPT = {
+  image: keyed("id", image),
+  path,
+  machine: keyed("machine_id", machine),
+  hostname: shortText,
+  forwarded: flag,
   /** The server's hook results, if it has hooks. Only sent to clients that support the `hooks` feature. */
-  readonly hooks?: HookReport;
+  hooks: advisory(HOOK_REPORT),
 };
+export type Receipt = Struct<typeof RECEIPT>;
 
 /**
  * A server's share of an upload: the client splits the image into `parts` equal shares and sends number `part` first.
  */
-export type UploadShare = { readonly part: number; readonly parts: number };
+const share = where(
+  struct({ part: unsigned, parts: unsigned }),
+  ({ part, parts }) => part < parts && parts <= PARTS_MAX,
+);
+export type UploadShare = Decoded<typeof share>;
+const optionalShare: Codec<UploadShare | undefined> = {
+  encode: optional(share).encode,
+  decode: (fields) =>
+    (fields as ReadonlyMap<unknown, unknown>).has("part") ? share.decode(fields) : undefined,
+};
 
 /**
  * The blocks that a server has: all of them, a bitmap starting at block `from`, or those received since the last
@@ -227,40 +322,57 @@ export type BlockAvailability =
   | { readonly kind: "whole" }
   | { readonly kind: "bits"; readonly from: number; readonly bits: Uint8Array }
   | { readonly kind: "blocks"; readonly blocks: readonly number[] };
+const blockList = struct({ blocks: blockNumbers });
+const bitmap = where(
+  struct({ from: keyed("first", unsigned), bits: data }),
+  ({ from, bits }) => from % 8 === 0 && from + bits.length * 8 <= BLOCKS_MAX,
+);
+/** The kind is implied by the fields that are present. */
+const availability: Codec<BlockAvailability> = {
+  encode(have) {
+    if (have.kind === "whole") return cborMap({ whole: true });
+    return have.kind === "bits" ? bitmap.encode(have) : blockList.encode(have);
+  },
+  decode(value) {
+    const fields = value as ReadonlyMap<unknown, unknown>;
+    if (fields.get("whole") === true) return { kind: "whole" };
+    const have = fields.has("blocks") ? blockList.decode(fields) : bitmap.decode(fields);
+    if (have instanceof Malformed) return have;
+    return "blocks" in have ? { kind: "blocks", blocks: have.blocks } : { kind: "bits", ...have };
+  },
+};
 
-export type Notification =
-  | ({ readonly type: "Epoch" } & EpochAnnouncement)
+export const NOTIFICATIONS = messages({
+  Epoch: EPOCH_ANNOUNCEMENT,
   /**
    * Announces that a client can supply an image. `part` is the server's share of the upload, and is only sent to
    * servers that support the `follow` feature.
    */
-  | { readonly type: "PublishImage"; readonly image: ImageId; readonly part?: UploadShare }
+  PublishImage: { image: keyed("id", image), part: inline(optionalShare) },
   /**
    * A small index that a client pushes after its upload request, to save a round trip. Requires the `follow` feature.
    */
-  | { readonly type: "Index"; readonly image: ImageId; readonly text: Uint8Array }
+  Index: { image: keyed("id", image), text: keyed("data", dataUpTo(PUSHED_INDEX_BYTES_MAX)) },
   /**
    * Subscribes to `BlockAvailability` updates for an image on this connection, identified by `number`. Requires the `follow`
    * feature. A server that does not know the image yet admits it based on these signatures, as it would a listing
    * entry.
    */
-  | ({ readonly type: "Follow"; readonly number: number } & Upload)
-  | { readonly type: "Unfollow"; readonly number: number }
+  Follow: { number: unsigned, path, image: keyed("id", image), ...AUTHORISATION },
+  Unfollow: { number: unsigned },
   /** Asks for later responses to be compressed at this level, or not at all if it is 0. Requires `compression`. */
-  | { readonly type: "Compression"; readonly level: number }
+  Compression: { level: unsigned },
   /** `isCompressible` advises the follower to request long pieces, which the sender can forward without compressing. */
-  | {
-      readonly type: "Have";
-      readonly number: number;
-      readonly have: BlockAvailability;
-      readonly isCompressible?: true;
-    }
-  | ({ readonly type: "ReceivedImage" } & Receipt)
-  /**
-   * `detail` explains the cause and remedy to the user. Only sent to clients that support `hooks`; older ones ignore
-   * it.
-   */
-  | ({ readonly type: "AbortedImage"; readonly reason: string; readonly detail?: string } & Receipt);
+  Have: { number: unsigned, have: inline(availability), isCompressible: keyed("compressible", marker) },
+  ReceivedImage: RECEIPT,
+  AbortedImage: {
+    ...RECEIPT,
+    reason: shortText,
+    /** Explains the cause and remedy to the user. Only sent to clients that support `hooks`; older ones ignore it. */
+    detail: advisory(refine(text, (detail) => truncateText(detail, DETAIL_LENGTH_MAX))),
+  },
+});
+export type Notification = Decoded<typeof NOTIFICATIONS>;
 
 /** Describes the `data` of a response. Only sent to a side that supports the `compression` feature. */
 export type DataEncoding = {

@@ -23,7 +23,9 @@ export const state: FuzzTarget = {
   files: [
     "kernel/core/wire/cbor/validator.ts",
     "kernel/core/wire/cbor/codec.ts",
-    "kernel/core/wire/cbor/decoders.ts",
+    "kernel/core/wire/cbor/schema.ts",
+    "kernel/core/wire/cbor/value-codecs.ts",
+    "kernel/core/wire/signed-state.ts",
     "kernel/core/wire/files/state-file.ts",
   ],
   msPerMiB: 50,

@@ -44,7 +44,12 @@ const COMPRESSION_MESSAGES: readonly Message[] = [
 export const frames: FuzzTarget = {
   name: "frames",
   about: "decodeFrame: returns a message or an error code, with the ID if it is readable, and round-trips",
-  files: [...FILES, "kernel/core/wire/messages/frame-codec.ts", "kernel/core/wire/compression.ts"],
+  files: [
+    ...FILES,
+    "kernel/core/wire/messages/frame-codec.ts",
+    "kernel/core/wire/messages/message-types.ts",
+    "kernel/core/wire/compression.ts",
+  ],
   msPerMiB: 50,
   seeds() {
     const { messages } = readTestVectors("wire.json") as { messages: readonly { hex: string }[] };

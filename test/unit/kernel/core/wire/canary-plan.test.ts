@@ -2,7 +2,8 @@
 import { expect, test } from "vitest";
 import type { CanaryPlan } from "../../../../../kernel/core/model/canary-plan.ts";
 import type { Digest } from "../../../../../kernel/core/model/ids.ts";
-import { readCanaryPlan, cborOfCanaryPlan } from "../../../../../kernel/core/wire/canary-plan.ts";
+import { CANARY_PLAN } from "../../../../../kernel/core/wire/canary-plan.ts";
+import { BAD_FIELD } from "../../../../../kernel/core/wire/cbor/schema.ts";
 import { decodeFrame, encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
 import type { Message } from "../../../../../kernel/core/wire/messages/message-types.ts";
 import { decodeStateFile, encodeState } from "../../../../../kernel/core/wire/files/state-file.ts";
@@ -69,6 +70,6 @@ test.each([
     ]),
   ],
 ])("rejects %j as a canary plan", (value) => {
-  expect(readCanaryPlan(value)).toBeUndefined();
-  expect(readCanaryPlan(cborOfCanaryPlan(PLAN))).toEqual(PLAN);
+  expect(CANARY_PLAN.decode(value)).toBe(BAD_FIELD);
+  expect(CANARY_PLAN.decode(CANARY_PLAN.encode(PLAN))).toEqual(PLAN);
 });

@@ -4,8 +4,8 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ImageId, VPath } from "../../../../../../kernel/core/model/ids.ts";
 import { decodeCbor, encodeCbor } from "../../../../../../kernel/core/wire/cbor/codec.ts";
-import { readSignedState } from "../../../../../../kernel/core/wire/cbor/decoders.ts";
-import type { Listing } from "../../../../../../kernel/core/wire/signed-state.ts";
+import { Malformed } from "../../../../../../kernel/core/wire/cbor/schema.ts";
+import { type Listing, SIGNED_STATE } from "../../../../../../kernel/core/wire/signed-state.ts";
 import {
   decodeState,
   decodeStateFile,
@@ -88,8 +88,8 @@ test.each(hashes.base_dir_hash)(
     const decoded = decodeCbor(bytes(cbor), "refuse");
     if (!decoded.ok || !(decoded.value instanceof Map)) throw new Error("the vector must be a map");
     const listing: Listing = Array.from(decoded.value as Map<string, unknown>, ([name, value]) => {
-      const state = readSignedState(value);
-      if (state === null) throw new Error("the vector must contain valid states");
+      const state = SIGNED_STATE.decode(value);
+      if (state instanceof Malformed) throw new Error("the vector must contain valid states");
       return [name, state] as const;
     });
     expect(hexOf(encodeListing(listing))).toBe(cbor);
