@@ -17,13 +17,8 @@ import {
   type VPath,
 } from "../../core/model/ids.ts";
 import { DIAGNOSTICS_ROUTE } from "./diagnostics-page.ts";
-import {
-  HISTORY_ROUTE,
-  isJsonObject,
-  type JsonPage,
-  percentDecode,
-  stringFieldOf,
-} from "./status-page-parser.ts";
+import { at, number, object, oneOf, optional, parsed, text, transform } from "./json-values.ts";
+import { HISTORY_ROUTE, isJsonObject, type JsonPage, percentDecode } from "./status-page-parser.ts";
 import type { PublicKey } from "../../signatures/public-key.ts";
 
 /** Response header that carries the responder's machine ID. Every server that sends it also supports relaying. */
@@ -168,21 +163,19 @@ export function printRelayResponse(responses: readonly PageResponse[]): JsonPage
   };
 }
 
+const parseRelayedPage = object({
+  page: (page) => (isJsonObject(page) ? page : null),
+  status: optional(number),
+  date: optional(transform(number, (date) => date as UnixMs)),
+  machine: at("machine_id", optional(parsed(text, parseMachineId))),
+  timedOut: optional(oneOf([true])),
+});
+
 /** Parses the body of a relay's response. Returns null unless it has exactly `count` entries. */
 export function parseRelayResponse(body: JsonPage | null, count: number): readonly PageResponse[] | null {
   const entries: unknown = body?.["responses"];
   if (!Array.isArray(entries) || entries.length !== count || !entries.every(isJsonObject)) return null;
-  return entries.map((entry) => {
-    const { status, date, page, timed_out } = entry;
-    const machine = parseMachineId(stringFieldOf(entry, "machine_id") ?? "");
-    return {
-      page: isJsonObject(page) ? page : null,
-      ...(typeof status === "number" ? { status } : {}),
-      ...(typeof date === "number" ? { date: date as UnixMs } : {}),
-      ...(machine === null ? {} : { machine }),
-      ...(timed_out === true ? { timedOut: true } : {}),
-    };
-  });
+  return entries.map(parseRelayedPage);
 }
 
 function encodeValue(text: string): string {

@@ -4,36 +4,51 @@
  * `docs/reference/server.md` documents the fields of the page.
  */
 import type { ConnectivityError } from "./connectivity-errors.ts";
-import { keyOf, type MachineId, type VPath } from "../../core/model/ids.ts";
+import { keyOf, type VPath } from "../../core/model/ids.ts";
 import {
-  isNonLegacyStatus,
+  arrayOf,
+  asArray,
+  at,
+  boolean,
+  type Decoded,
   isJsonObject,
-  machineIdFieldOf,
-  type JsonPage,
-  stringFieldOf,
-} from "./status-page-parser.ts";
-import { asArray, asObject } from "./json-values.ts";
+  listOf,
+  number,
+  object,
+  orNull,
+  text,
+  textOrNull,
+  transform,
+} from "./json-values.ts";
 import { parsePeerDigest } from "./peer-digest.ts";
+import { machineId, withDefaultName } from "./status-page-parser.ts";
 
-export type ReportedProblem = { readonly about: string; readonly what: string };
+/**
+ * Maximum number of rows that we read from each list on the status page. Our own servers never write more than this.
+ */
+const ROWS_MAX = 1_000;
+const FEATURES_MAX = 64; // the most that a handshake can offer
+
+const problem = object({ about: text, what: text });
+export type ReportedProblem = Decoded<typeof problem>;
 
 /** An address in the server's peer list from which it receives no gossip. */
-export type SilentPeer = {
-  /** The peer's address as `IP:PORT`, in the reporting server's notation. */
-  readonly addr: string;
-  /** This peer's entry in `peers.txt`, as the operator wrote it. */
-  readonly name: string;
-  /** When the peer was last seen, in RFC 3339. Null if it has not been seen since the reporting server started. */
-  readonly since: string | null;
-};
+const silentPeer = withDefaultName(
+  object({
+    /** The peer's address as `IP:PORT`, in the reporting server's notation. */
+    addr: text,
+    /** This peer's entry in `peers.txt`, as the operator wrote it. */
+    name: textOrNull,
+    /** When the peer was last seen, in RFC 3339. Null if it has not been seen since the reporting server started. */
+    since: textOrNull,
+  }),
+);
+export type SilentPeer = Decoded<typeof silentPeer>;
 
 /** A listed peer that shares its machine ID with another server. */
-export type DuplicateIdPeer = {
-  readonly addr: string;
-  readonly name: string;
-  readonly machine: MachineId | null;
-  readonly lastHeard: string | null;
-};
+const duplicateIdPeer = withDefaultName(
+  object({ addr: text, name: textOrNull, machine: at("machine_id", machineId), lastHeard: textOrNull }),
+);
 
 /** Describes a server that does not respond to the client, or whose gossip does not reach other servers. */
 export type SilenceReport = {
@@ -62,106 +77,61 @@ export type SilenceReport = {
 export type RelayObstacle = "relay_too_old" | "target_too_old" | "target_closed";
 
 /** A version that is already being served, but whose `after` hook has not finished. */
-export type PendingHook = { readonly path: string; readonly image: string };
+const pendingHook = object({ path: text, image: text });
+export type PendingHook = Decoded<typeof pendingHook>;
 
-export type ServerStatus = {
+const uptime = transform(
+  object({ startTime: number, timestamp: number }),
+  ({ startTime, timestamp }) => timestamp - startTime,
+);
+
+export const parseServerStatus = object({
   /** True if the server runs this implementation, false if it runs 0.6.12. */
-  readonly isOurs: boolean;
-  readonly machine: MachineId | null;
-  readonly hostname: string | null;
+  isOurs: at("run", (run) => typeof run === "string"),
+  machine: at("machine_id", machineId),
+  hostname: textOrNull,
   /** A random ID that changes at each restart of the server. Null for 0.6.12. */
-  readonly run: string | null;
+  run: textOrNull,
   /**
    * When the server started, by its own clock; `upMs` is its uptime. Both are null if the server does not report them.
    */
-  readonly startedAt: number | null;
-  readonly upMs: number | null;
-  readonly problems: readonly ReportedProblem[];
+  startedAt: at(["process", "start_time"], orNull(number)),
+  upMs: at("process", orNull(uptime)),
+  problems: listOf(problem, ROWS_MAX),
   /**
    * The listed peers from which the server receives no gossip. Null for releases before 1.0, which do not report them.
    */
-  readonly silent: readonly SilentPeer[] | null;
+  silent: at(["peers", "silent"], orNull(arrayOf(silentPeer, ROWS_MAX))),
   /** True if the server has not seen any peer since it started. */
-  readonly hasSeenNoPeers: boolean;
+  hasSeenNoPeers: at(["peers", "known"], (known) => known === 0),
   /** The number of peers that the server has seen, or null if its release does not report that. */
-  readonly knownPeers: number | null;
+  knownPeers: at(["peers", "known"], orNull(number)),
   /** The digest of the server's `/peers/` page, or null if its release does not report one. */
-  readonly peerDigest: string | null;
-  readonly copies: readonly DuplicateIdPeer[];
+  peerDigest: at(["peers", "digest"], parsePeerDigest),
+  copies: at(["peers", "copies"], listOf(duplicateIdPeer, ROWS_MAX)),
   /** Whether every name in the server's `peers.txt` has resolved, or null if its release does not report that. */
-  readonly isListResolved: boolean | null;
+  isListResolved: at(["peers", "resolved"], orNull(boolean)),
   /** The names that have not resolved, or null if its release does not report them. */
-  readonly unresolved: readonly string[] | null;
-  readonly afterPending: readonly PendingHook[];
+  unresolved: at(["peers", "unresolved"], orNull(arrayOf(text, ROWS_MAX))),
+  afterPending: listOf(pendingHook, ROWS_MAX),
   /** The protocol extensions that the server supports, including any that this client does not recognise. */
-  readonly features: readonly string[];
-};
+  features: listOf(text, FEATURES_MAX),
+});
+export type ServerStatus = Decoded<typeof parseServerStatus>;
 
-/**
- * Maximum number of rows that we read from each list on the status page. Our own servers never write more than this.
- */
-const ROWS_MAX = 1_000;
-const FEATURES_MAX = 64; // the most that a handshake can offer
+/** Parses the fields of the page that describe how the server is installed, which only operators' commands show. */
+export const parseServerSetup = object({
+  version: textOrNull,
+  /** A server without this object predates TLS. */
+  hasSecurity: at("security", isJsonObject),
+  mode: at(["security", "mode"], textOrNull),
+  /** The fingerprint of the cluster key in use. */
+  fingerprint: at(["security", "keys"], (keys) => textOrNull(asArray(keys)[0])),
+});
 
 /** Returns `text` if it is a host name, or null if it is an IP address. Peer lists may contain either. */
 export function asHostname(text: string | null): string | null {
   return text === null || /^[0-9.]+$|:/.test(text) ? null : text;
-}
-
-export function parseServerStatus(page: JsonPage): ServerStatus {
-  const { problems, features } = page;
-  const { silent, copies, known, resolved, unresolved, digest } = asObject(page["peers"]);
-  const { start_time: startedAt, timestamp: at } = asObject(page["process"]);
-  return {
-    isOurs: isNonLegacyStatus(page),
-    machine: machineIdFieldOf(page),
-    hostname: stringFieldOf(page, "hostname"),
-    run: stringFieldOf(page, "run"),
-    startedAt: typeof startedAt === "number" ? startedAt : null,
-    upMs: typeof startedAt === "number" && typeof at === "number" ? at - startedAt : null,
-    problems: rowsOf(problems).flatMap((row) => {
-      const [about, what] = [stringFieldOf(row, "about"), stringFieldOf(row, "what")];
-      return about === null || what === null ? [] : [{ about, what }];
-    }),
-    silent: Array.isArray(silent)
-      ? rowsOf(silent).flatMap((row) => {
-          const addr = stringFieldOf(row, "addr");
-          return addr === null
-            ? []
-            : [{ addr, name: stringFieldOf(row, "name") ?? addr, since: stringFieldOf(row, "since") }];
-        })
-      : null,
-    hasSeenNoPeers: known === 0,
-    knownPeers: typeof known === "number" ? known : null,
-    peerDigest: parsePeerDigest(digest),
-    isListResolved: typeof resolved === "boolean" ? resolved : null,
-    unresolved: Array.isArray(unresolved) ? asArray(unresolved).slice(0, ROWS_MAX).filter(isText) : null,
-    afterPending: rowsOf(page["after_pending"]).flatMap((row) => {
-      const [path, image] = [stringFieldOf(row, "path"), stringFieldOf(row, "image")];
-      return path === null || image === null ? [] : [{ path, image }];
-    }),
-    copies: rowsOf(copies).flatMap((row) => {
-      const addr = stringFieldOf(row, "addr");
-      if (addr === null) return [];
-      return [
-        {
-          addr,
-          name: stringFieldOf(row, "name") ?? addr,
-          machine: machineIdFieldOf(row),
-          lastHeard: stringFieldOf(row, "last_heard"),
-        },
-      ];
-    }),
-    features: asArray(features).slice(0, FEATURES_MAX).filter(isText),
-  };
-}
-
-function isText(value: unknown): value is string {
-  return typeof value === "string";
-}
-
-function rowsOf(value: unknown): readonly JsonPage[] {
-  return asArray(value).slice(0, ROWS_MAX).filter(isJsonObject);
 }
 
 /**

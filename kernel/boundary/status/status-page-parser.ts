@@ -3,10 +3,31 @@
  * untrusted, so every field is type-checked before use.
  */
 import { BASES_MAX } from "../../reconciliation/catalog.ts";
-import { type MachineId, parseMachineId, parseVPath, type VPath } from "../../core/model/ids.ts";
+import {
+  type MachineId,
+  parseImageId,
+  parseMachineId,
+  parseVPath,
+  type VPath,
+} from "../../core/model/ids.ts";
+import { parseRfc3339 } from "../../core/base/rfc3339.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/text.ts";
 import { LISTING_BYTES_MAX } from "../../core/wire/limits.ts";
-import { asArray, asObject, isJsonObject, type JsonPage } from "./json-values.ts";
+import {
+  asArray,
+  asObject,
+  entriesOf,
+  type Fallible,
+  isJsonObject,
+  type JsonPage,
+  object,
+  orNull,
+  parsed,
+  text,
+  textOrNull,
+  transform,
+  where,
+} from "./json-values.ts";
 
 export { isJsonObject, type JsonPage };
 
@@ -48,15 +69,42 @@ export function* streamPageFields(body: Uint8Array): Generator<readonly [name: s
 /** Matches one `"path": {...}` field after `{` or a comma. Every repetition is bounded, so no input makes it slow. */
 const FIELD_PATTERN = /\s{0,9}[{,]\s{0,9}("(?:[^"\\]|\\.){0,6144}"\s{0,9}:\s{0,9}\{[^{}]{0,999}\})/;
 
+export const machineId = orNull(parsed(text, (id) => parseMachineId(id.toLowerCase())));
+export const imageId = parsed(text, parseImageId);
+export const time = parsed(text, parseRfc3339);
+
+/** Names a peer after its address if its row has no name. */
+export function withDefaultName<Row extends { readonly addr: string; readonly name: string | null }>(
+  decode: Fallible<Row>,
+): Fallible<Row & { readonly name: string }> {
+  return transform(decode, (row) => ({ ...row, name: row.name ?? row.addr }));
+}
+
+/** Parses `/peers/` into the machine ID and the row of each peer that the server has seen. */
+export const parsePeersPage = entriesOf(
+  withDefaultName(object({ addr: text, name: textOrNull, hostname: textOrNull, lastHeard: textOrNull })),
+);
+
+/**
+ * Parses `/cluster/configs/` into the machine ID and the configured directories of each peer. It omits a peer with an
+ * empty list, which has not announced its configuration yet.
+ */
+export function parseClusterConfigsPage(page: JsonPage | null, peersMax?: number) {
+  const configs = (row: unknown) => asArray(asObject(row)["configs"]);
+  return entriesOf(
+    where(configs, ({ length }) => length > 0),
+    peersMax,
+  )(page);
+}
+
 /** Returns the machine ID from a status page. Every release includes this field. */
 export function machineIdFieldOf(page: JsonPage): MachineId | null {
-  return parseMachineId((stringFieldOf(page, "machine_id") ?? "").toLowerCase());
+  return machineId(page["machine_id"]);
 }
 
 /** Returns null unless `page` is an object in which this field is a string. */
 export function stringFieldOf(page: unknown, name: string): string | null {
-  const value = asObject(page)[name];
-  return typeof value === "string" ? value : null;
+  return textOrNull(asObject(page)[name]);
 }
 
 /** Returns the RFC 3339 timestamp of each entry in a list of signatures, or an empty string where it has none. */

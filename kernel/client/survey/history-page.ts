@@ -1,6 +1,13 @@
 /** Parses the version history that a server reports for a path on its `/history/PATH/` status page. */
 import { type ImageId, parseImageId, type VPath } from "../../core/model/ids.ts";
-import { isJsonObject, type JsonPage, stringFieldOf } from "../../boundary/status/status-page-parser.ts";
+import { type Decoded, object, orNull } from "../../boundary/status/json-values.ts";
+import {
+  imageId,
+  isJsonObject,
+  type JsonPage,
+  stringFieldOf,
+  time,
+} from "../../boundary/status/status-page-parser.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
 import { VERSION_SIGNATURES_MAX } from "../../reconciliation/version.ts";
 import { uploadPayload } from "../../signatures/payload.ts";
@@ -113,10 +120,9 @@ function signerOf(fields: JsonPage, prefix: string, isRevoked: boolean): readonl
 }
 
 /** A version that the server's `check` hook has refused, with its signed timestamp. */
-export type RefusedVersion = { readonly image: ImageId; readonly timestamp: number };
+const refusedVersion = object({ image: imageId, timestamp: time });
+export type RefusedVersion = Decoded<typeof refusedVersion>;
 
 export function parseRefusedVersion({ refused }: JsonPage): RefusedVersion | null {
-  const image = isJsonObject(refused) ? parseImageId(stringFieldOf(refused, "image") ?? "") : null;
-  const timestamp = isJsonObject(refused) ? parseRfc3339(stringFieldOf(refused, "timestamp") ?? "") : null;
-  return image === null || timestamp === null ? null : { image, timestamp };
+  return orNull(refusedVersion)(refused);
 }

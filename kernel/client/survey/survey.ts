@@ -26,10 +26,10 @@ import { registerOperation, takeOperation } from "../../boundary/pending-operati
 import {
   HISTORY_ROUTE,
   historyPagePath,
-  isJsonObject,
   listPagePath,
   type JsonPage,
-  stringFieldOf,
+  parseClusterConfigsPage,
+  parsePeersPage,
 } from "../../boundary/status/status-page-parser.ts";
 import { parseRfc3339, rfc3339 } from "../../core/base/rfc3339.ts";
 import {
@@ -271,22 +271,14 @@ function applyPage(
       return;
     case PEERS_PAGE: {
       const peers: DigestedPeer[] = [];
-      for (const [id, peer] of Object.entries(body)) {
-        const addr = stringFieldOf(peer, "addr");
-        if (addr === null || !discoverAddress(state, addr, out)) continue;
+      for (const [id, { addr, name, hostname, lastHeard }] of parsePeersPage(body)) {
+        if (!discoverAddress(state, addr, out)) continue;
         const machine = parseMachineId(id.toLowerCase());
         if (machine !== null) {
           server.peers.add(machine);
           peers.push({ machine, address: addr });
         }
-        const hostname = asHostname(stringFieldOf(peer, "hostname"));
-        const name = stringFieldOf(peer, "name") ?? addr;
-        recordSighting(state, server, addr, {
-          machine,
-          hostname,
-          name,
-          lastHeard: stringFieldOf(peer, "last_heard"),
-        });
+        recordSighting(state, server, addr, { machine, hostname: asHostname(hostname), name, lastHeard });
       }
       recordPeerList(server, peers);
       return;
@@ -295,10 +287,7 @@ function applyPage(
       server.keys = new Set(Object.keys(body).map((key) => `/${key}`));
       return;
     case "/cluster/configs/":
-      for (const [machine, each] of Object.entries(body).slice(0, SERVERS_MAX)) {
-        const configs: unknown = isJsonObject(each) ? each["configs"] : null;
-        // An empty list means that the machine has not announced its configuration yet.
-        if (!Array.isArray(configs) || configs.length === 0) continue;
+      for (const [machine, configs] of parseClusterConfigsPage(body, SERVERS_MAX)) {
         // Merge this list of configured directories with those from other servers, because a server in closed mode
         // omits the directories that this user may not read.
         state.configured.set(machine, new Set([...(state.configured.get(machine) ?? []), ...configs]));

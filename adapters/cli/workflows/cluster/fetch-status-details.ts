@@ -11,15 +11,15 @@ import {
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import {
   historyPagePath,
-  isJsonObject,
   type JsonPage,
-  stringFieldOf,
+  parseClusterConfigsPage,
 } from "../../../../kernel/boundary/status/status-page-parser.ts";
 import {
   type Diagnostics,
   DIAGNOSTICS_ROUTE,
   parseDiagnostics,
 } from "../../../../kernel/boundary/status/diagnostics-page.ts";
+import { parseServerSetup } from "../../../../kernel/boundary/status/server-status.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
 import { formatSignerNames } from "../../../client/report/notices/version-origin.ts";
 import { groupBy } from "../../../client/report/format.ts";
@@ -92,10 +92,8 @@ async function fetchMode(
 ): Promise<SecurityMode | null> {
   const queried = servers.slice(0, MODE_QUERIES_MAX);
   const statuses = await Promise.all(queried.map(({ address }) => pages.get(address, "/status/")));
-  const modes = statuses.flatMap((page) => {
-    if (page === null) return [];
-    return isJsonObject(page["security"]) ? stringFieldOf(page["security"], "mode") : "open";
-  });
+  const setups = statuses.filter((page) => page !== null).map(parseServerSetup);
+  const modes = setups.map(({ hasSecurity, mode }) => (hasSecurity ? mode : "open"));
   return MODES_BY_EXPOSURE.find((mode) => modes.includes(mode)) ?? null;
 }
 
@@ -177,12 +175,8 @@ async function fetchConfigured(
   if (server === undefined) return configured;
   const get = (target: string): Promise<JsonPage | null> => pages.get(server.address, target);
   const [own, peers] = await Promise.all([get("/configs/"), get("/cluster/configs/")]);
-  for (const [machine, peer] of Object.entries(peers ?? {})) {
-    const directories: unknown = isJsonObject(peer) ? peer["configs"] : null;
-    // An empty list means that the server has not fetched this peer's configuration yet.
-    if (Array.isArray(directories) && directories.length > 0)
-      configured.set(machine, new Set(directories.map((directory) => String(directory).slice(1))));
-  }
+  for (const [machine, directories] of parseClusterConfigsPage(peers))
+    configured.set(machine, new Set(directories.map((directory) => String(directory).slice(1))));
   if (own !== null && server.machine !== null) configured.set(server.machine, new Set(Object.keys(own)));
   return configured;
 }

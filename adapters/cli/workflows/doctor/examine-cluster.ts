@@ -3,10 +3,14 @@
  * status and diagnostics pages are then fetched over the route that the survey found. Nothing is written to a server.
  */
 import { DIAGNOSTICS_ROUTE, parseDiagnostics } from "../../../../kernel/boundary/status/diagnostics-page.ts";
-import { asArray, asObject } from "../../../../kernel/boundary/status/json-values.ts";
+import { asObject } from "../../../../kernel/boundary/status/json-values.ts";
 import { parseRelayResponse, printRelayRequest } from "../../../../kernel/boundary/status/relay.ts";
-import { parseServerStatus, type ServerStatus } from "../../../../kernel/boundary/status/server-status.ts";
-import { type JsonPage, stringFieldOf } from "../../../../kernel/boundary/status/status-page-parser.ts";
+import {
+  parseServerSetup,
+  parseServerStatus,
+  type ServerStatus,
+} from "../../../../kernel/boundary/status/server-status.ts";
+import { type JsonPage, parsePeersPage } from "../../../../kernel/boundary/status/status-page-parser.ts";
 import type { Address, VPath } from "../../../../kernel/core/model/ids.ts";
 import { openTcpConnection } from "../../../net/proxy/tunnel.ts";
 import { errnoOf } from "../../../process/io/os-error.ts";
@@ -73,8 +77,7 @@ async function examineServer(
   const status = await get("/status/");
   const parsedStatus = status === null ? null : parseServerStatus(status);
   const isUp = survey.answered || diagnostics !== null || status !== null;
-  const security = asObject(status?.["security"]);
-  const [fingerprint] = asArray(security["keys"]);
+  const setup = parseServerSetup(status);
   const settings =
     diagnostics === null
       ? parseLegacySettings(await get("/configs/"))
@@ -88,9 +91,9 @@ async function examineServer(
     diagnostics,
     peers: diagnostics?.peers ?? parseLegacyPeers(parsedStatus, await get("/peers/")),
     settings: new Map(settings),
-    release: diagnostics?.version ?? (status === null ? null : stringFieldOf(status, "version")),
-    mode: diagnostics?.mode ?? stringFieldOf(security, "mode"),
-    fingerprint: diagnostics?.fingerprint ?? (typeof fingerprint === "string" ? fingerprint : null),
+    release: diagnostics?.version ?? setup.version,
+    mode: diagnostics?.mode ?? setup.mode,
+    fingerprint: diagnostics?.fingerprint ?? setup.fingerprint,
     aheadMs: survey.aheadMs ?? (diagnostics === null ? null : diagnostics.now - fetchedAt),
     connectError:
       isUp || !probes || survey.denial !== null ? null : await tryConnection(survey.address, proxy),
@@ -112,11 +115,9 @@ export async function fetchPage(
 function parseLegacyPeers(status: ServerStatus | null, page: JsonPage | null): ExaminedServer["peers"] {
   if (status === null || status.silent === null || page === null) return null;
   const silent = status.silent.map(({ addr, name }) => ({ addr, name, machine_id: null, silent_ms: null }));
-  const seen = Object.entries(page).flatMap(([machine, row]) => {
-    const addr = stringFieldOf(asObject(row), "addr");
-    if (addr === null || silent.some((each) => each.addr === addr)) return [];
-    return [{ addr, name: stringFieldOf(asObject(row), "name") ?? addr, machine_id: machine, silent_ms: 0 }];
-  });
+  const seen = parsePeersPage(page)
+    .map(([machine, { addr, name }]) => ({ addr, name, machine_id: machine, silent_ms: 0 }))
+    .filter(({ addr }) => !silent.some((each) => each.addr === addr));
   return [...seen, ...silent];
 }
 
