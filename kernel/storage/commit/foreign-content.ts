@@ -10,11 +10,9 @@ import { equalBytes } from "../../core/base/text.ts";
 import { hashesOf, kindOf, sizeOf } from "../../core/index/accessors.ts";
 import { KIND_LINK, type PackedIndex } from "../../core/index/packed.ts";
 import type { ImageId } from "../../core/model/ids.ts";
-import { decodeState } from "../../core/wire/files/state-file.ts";
 import { loadIndex } from "../database/index-file.ts";
 import { readFloor } from "../database/replay-protection.ts";
-import { STATE_BYTES_MAX } from "../database/state-files.ts";
-import { readBoundedFile } from "../io/atomic-file.ts";
+import { readState } from "../database/state-files.ts";
 import { digestFile } from "../io/hash-blocks.ts";
 import {
   entryNames,
@@ -23,7 +21,7 @@ import {
   subdirectoriesIn,
 } from "../io/index-directories.ts";
 import { isMounted, leadsToMount, type MountPoints } from "../io/mount-points.ts";
-import { foreignName, imageName, stateFile } from "../io/on-disk-names.ts";
+import { foreignName, imageName } from "../io/on-disk-names.ts";
 import { StorageRefusal } from "../io/storage-error.ts";
 import {
   type FileName,
@@ -92,9 +90,7 @@ export function* unusedForeignName(base: Handle, name: string, stage: string): S
 }
 
 export function* committedImageOf(states: Handle, name: string): StorageRoutine<ImageId | null> {
-  const file = yield* readBoundedFile(states, stateFile(name), STATE_BYTES_MAX);
-  const state = file.kind === "bytes" ? decodeState(file.bytes) : null;
-  return state?.ok === true ? state.value.image : null;
+  return (yield* readState(states, name))?.image ?? null;
 }
 
 /** Returns true if a tree's directory no longer has the modification time that its commit recorded. */

@@ -11,13 +11,13 @@
 import { compareVersions, type VersionRank, versionOf } from "../../reconciliation/version.ts";
 import { type ImageId, nameOf, type VPath } from "../../core/model/ids.ts";
 import type { SignedState } from "../../core/wire/signed-state.ts";
-import { decodeState, encodeState } from "../../core/wire/files/state-file.ts";
+import { encodeState } from "../../core/wire/files/state-file.ts";
 import type { Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { root, sync, unless, unlink, usingPath } from "../io/syscalls.ts";
 import { putFloor, readFloor } from "./replay-protection.ts";
 import { uploadRecordFile, stateFile, statePathOf } from "../io/on-disk-names.ts";
-import { readBoundedFile, replaceFile } from "../io/atomic-file.ts";
-import { encodeUploadRecord, readUploadRecord, STATE_BYTES_MAX } from "./state-files.ts";
+import { replaceFile } from "../io/atomic-file.ts";
+import { encodeUploadRecord, readState, readUploadRecord } from "./state-files.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 
 type RevertRequest = DiskRequest<"revert_records">;
@@ -38,12 +38,6 @@ export function* revertRecords(db: RootName, request: RevertRequest): StorageRou
   // If the directory is missing or the name is too long, the failed write cannot have created any files, so there is
   // nothing to undo.
   yield* unless("name_too_long", unless("missing", revert));
-}
-
-function* readState(states: Handle, name: string): StorageRoutine<SignedState | null> {
-  const file = yield* readBoundedFile(states, stateFile(name), STATE_BYTES_MAX);
-  const state = file.kind === "bytes" ? decodeState(file.bytes) : null;
-  return state?.ok === true ? state.value : null;
 }
 
 function* revertUploadRecord(

@@ -13,7 +13,7 @@ import {
   encodeState,
   type StateFile,
 } from "../../core/wire/files/state-file.ts";
-import { type BoundedFileRead, discardTree, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
+import { discardTree, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { raiseFloor } from "./replay-protection.ts";
 import {
@@ -165,9 +165,8 @@ function* rejectConflictingTree(
 }
 
 function* rejectOlderVersion(dir: Handle, name: string, offered: SignedState): StorageRoutine<void> {
-  const contents = yield* readBoundedFile(dir, stateFile(name), STATE_BYTES_MAX);
-  const state = contents.kind === "bytes" ? decodeState(contents.bytes) : null;
-  const [stored, incoming] = [state?.ok === true ? versionOf(state.value) : null, versionOf(offered)];
+  const state = yield* readState(dir, name);
+  const [stored, incoming] = [state && versionOf(state), versionOf(offered)];
   if (stored !== null && incoming !== null && compareVersions(incoming, stored) < 0)
     refuse("older_than_present", `the stored version has the timestamp ${stored.timestamp}`);
 }
@@ -198,9 +197,16 @@ function* replaceState(
   if (supersedes !== null) yield* deleteUploadRecord(dir, name, supersedes);
 }
 
+/** Reads the state file of a path. Returns null if it is missing or corrupt. */
+export function* readState(dir: Handle, name: string): StorageRoutine<SignedState | null> {
+  const contents = yield* readBoundedFile(dir, stateFile(name), STATE_BYTES_MAX);
+  const state = contents.kind === "bytes" ? decodeState(contents.bytes) : null;
+  return state?.ok === true ? state.value : null;
+}
+
 /** Reads the upload record of a path. Returns null if it is missing or corrupt. */
 export function* readUploadRecord(dir: Handle, name: string): StorageRoutine<StoredUploadRecord | null> {
-  const contents: BoundedFileRead = yield* readBoundedFile(dir, uploadRecordFile(name), STATE_BYTES_MAX);
+  const contents = yield* readBoundedFile(dir, uploadRecordFile(name), STATE_BYTES_MAX);
   return contents.kind === "bytes" ? decodeUploadRecord(contents.bytes) : null;
 }
 
