@@ -47,10 +47,10 @@ const DATA_BYTES_MIN = 256;
 /** An index consists mostly of hashes, on which higher levels take up to ten times as long and give a larger result. */
 const INDEX_LEVEL_MAX = 1;
 /** Limit on the total declared length of the responses that are being decompressed. It fits the largest index. */
-export const DECOMPRESSING_BYTES_MAX = 128 * 1024 * 1024;
+const DECOMPRESSING_BYTES_MAX = 128 * 1024 * 1024;
 
 /** Returns the level for a link of this speed, in bytes per millisecond. Level 0 means no compression. */
-export function levelForSpeed(speed: number): number {
+function levelForSpeed(speed: number): number {
   return LEVELS_BY_SPEED.find(({ below }) => speed < below)?.level ?? 0;
 }
 

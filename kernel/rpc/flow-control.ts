@@ -40,7 +40,7 @@ export const PARKED_MAX = 16_384;
  * Every connection may park this many requests even when `PARKED_MAX` has been reached, so that a client with few
  * requests is still served.
  */
-export const PARKED_PER_CONN_MIN = RESPONSES_PER_CONN_MAX;
+const PARKED_PER_CONN_MIN = RESPONSES_PER_CONN_MAX;
 /**
  * Bytes of credit reserved for an index response while the index is read from disk. Its real size is unknown until
  * then, and may be large.

@@ -27,7 +27,7 @@ export type RecipeTable = {
   bytes: number;
 };
 
-export const RECIPES_RESPONSE_BYTES_MAX = 256 * 1024;
+const RECIPES_RESPONSE_BYTES_MAX = 256 * 1024;
 /** The memory limit of a table, which is about 50,000 recipes. Each server searches for further blocks itself. */
 const TABLE_BYTES_MAX = 4 * 1024 * 1024;
 const ENTRY_BYTES = 64;

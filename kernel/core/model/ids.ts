@@ -75,7 +75,7 @@ export function machineIdOfBytes(bytes: Uint8Array): MachineId | null {
  */
 export const VPATH_LENGTH_MAX = 1024;
 /** Maximum number of components in a virtual path: the key plus `num-levels`, which is at most 16. */
-export const VPATH_PARTS_MAX = 17;
+const VPATH_PARTS_MAX = 17;
 
 /** Parses a normalised virtual path, or returns null. Does not check the path against the configuration. */
 export function parseVPath(text: string): VPath | null {

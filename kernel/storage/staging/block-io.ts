@@ -175,7 +175,7 @@ export function* openOrCreateDirectory(dir: Handle, name: FileName): StorageRout
  * Writes bytes into a staged file. Fails if the file has other hard links, because it would then be shared with another
  * image.
  */
-export function* writeStagedFile(
+function* writeStagedFile(
   dir: Handle,
   name: FileName,
   offset: number,
