@@ -270,7 +270,9 @@ export function messages<Table extends Record<string, Fields>>(
     decode(type, body) {
       const layout = layouts.get(type);
       if (layout === undefined) return body instanceof Map ? new Malformed("unknown_message") : BAD_FIELD;
-      return decodeFields(layout, body, { type }) as never;
+      const values: Values = {}; // V8 reserves space for further fields only in an empty literal
+      values["type"] = type;
+      return decodeFields(layout, body, values) as never;
     },
   };
 }
