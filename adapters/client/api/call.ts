@@ -214,7 +214,11 @@ export class Call {
         if (code !== null || line.startsWith("warning: ")) this.#warn(code, line);
       },
       error: (code, message) => void this.#errors.push({ code, message }),
-      ...{ keys: ignore, data: ignore, bytes: ignore, interrupted: ignore, result: ignore },
+      keys: ignore,
+      data: ignore,
+      bytes: ignore,
+      interrupted: ignore,
+      result: ignore,
     });
   }
 

@@ -53,7 +53,10 @@ export async function deploySource(
   const keys = call.signingKeys();
   const settings = {
     ...call.uploadSettings,
-    ...{ allowEmpty, withoutMajority, isStaged, cache: cache && !isStaged },
+    allowEmpty,
+    withoutMajority,
+    isStaged,
+    cache: cache && !isStaged,
     exclude: patternsArgument(options.exclude),
     executable: [...(project?.executable ?? []), ...patternsArgument(options.executable)],
     canary: canary === undefined ? null : canaryStepsOf(canary),

@@ -65,10 +65,11 @@ export async function* watchPath(
     const code = previousKind === null ? START_ERRORS[response.kind] : undefined;
     if (code !== undefined) {
       const message = formatReadError(path, errorResult(code, entryPoints.join(" ")), access.diagnostics);
-      return yield errorResult(
+      yield errorResult(
         code,
         code === "nothing_there" ? `${path}: the server is not configured for this path` : message,
       );
+      return;
     }
     if (response.kind !== previousKind) noteStateChange(response.kind, previousKind, settings, reporter);
     if (response.kind === "version") {

@@ -64,7 +64,7 @@ test("deploys a directory with exclusions, and lists and reads it", async () => 
     { exclude: ["*.map"], executable: ["run"], onProgress: (each) => progress.push(each) },
   );
   expect(deployed).toMatchObject({ path: "/site/web", deployed: true, missing: [] });
-  expect(deployed.servers.map(({ address }) => address).toSorted()).toEqual(
+  expect(deployed.servers.map(({ address }) => String(address)).toSorted()).toEqual(
     SERVERS.map((server) => `${rig.addressOf(server)}:${rig.port}`),
   );
   expect(progress.at(-1)).toMatchObject({ phase: "upload", servers: deployed.servers });
@@ -103,7 +103,7 @@ test("deploys every given file under any umask, and leaves no temporary file", a
 
 test("update creates a file, skips an unchanged one, and repeats after a conflict", async () => {
   await cluster.deploy("/site/flags", { files: { other: "kept" } });
-  const created = await cluster.update("/site/flags", "count", (old) => `${old ?? "none"}`);
+  const created = await cluster.update("/site/flags", "count", (old) => old ?? "none");
   expect(await cluster.update("/site/flags", "count", (old) => old!)).toMatchObject({
     deployed: false,
     image: created.image,
