@@ -13,7 +13,11 @@ import type { ChangeOutcome, VotersNotice } from "../../../boundary/upload-event
 import { randomBelow } from "../../../core/base/prng.ts";
 import type { Address, ConnId, MonoMs, Now } from "../../../core/model/ids.ts";
 import type { UnguardedReason } from "../../../core/model/votes.ts";
-import type { Response, UploadResponse } from "../../../core/wire/messages/message-types.ts";
+import {
+  isTransientError,
+  type Response,
+  type UploadResponse,
+} from "../../../core/wire/messages/message-types.ts";
 import type { LocatedVersion, OutcomeResponse } from "../../../core/wire/messages/vote-types.ts";
 import { isRollbackOf, nextUploadTimestamp } from "../../../reconciliation/version.ts";
 import { connectionTo, connSupports, sendRpcRequest } from "../../../rpc/connections.ts";
@@ -22,7 +26,7 @@ import { isConflict } from "../replace-outcome.ts";
 import { FUTURE_TOLERANCE_MS } from "../source/query-latest-signature.ts";
 import { signTransfers } from "../source/scan-and-sign.ts";
 import { emitReport, reportSubjectOf, type UploaderState, type UploadTransfer } from "../state.ts";
-import { type ConditionState, guardedConditionOf } from "./state.ts";
+import { type ConditionState, finalOutcomeOf, guardedConditionOf } from "./state.ts";
 
 /** Mean pause before a refused change is offered again. It is random, so that rivals do not stay in step. */
 const RETRY_DELAY_MS = 100;
@@ -34,7 +38,10 @@ const WAIT_MS_MAX = 12_000;
 const DEADLINE_MARGIN_MS = 500;
 /** How long we wait for a connection to a better server before we use the current one. */
 const PREFERRED_DIAL_MS = 1_000;
-/** How long we wait for another version to decide a change that we cannot sign again, because its base is gone. */
+/**
+ * How long we wait for another version to decide a change that we cannot sign again, because its base is gone. It also
+ * limits the wait while servers refuse every query.
+ */
 const STALLED_MS_MAX = 30_000;
 
 /** A guarded transfer, with what every step needs. */
@@ -224,11 +231,9 @@ export function handleOutcomeResponse(change: Change, conn: ConnId, response: Re
   const address = state.links.conns.get(conn)?.address;
   if (condition.inFlight?.kind !== "query" || address === undefined) return;
   condition.inFlight = null;
-  if (response.type !== "Outcome") {
-    condition.isolatedAt.set(address, change.now.mono);
-    condition.preferred = null;
-    return schedule(change, "query", NO_MAJORITY_DELAY_MS);
-  }
+  if (response.type !== "Outcome")
+    return handleQueryError(change, address, response.type === "Error" ? response.text : "unknown");
+  condition.refusedMs = 0;
   const { outcome } = response;
   const isMade = condition.outcome?.kind === "made";
   condition.hasVotingEnded = isMade && outcome.kind === "unguarded";
@@ -264,6 +269,18 @@ export function handleOutcomeResponse(change: Change, conn: ConnId, response: Re
   if (condition.stalledMs > STALLED_MS_MAX)
     return conclude(change, address, { kind: "unknown" }, "replace_doesnt_match_index");
   schedule(change, "query", condition.hasNews ? 0 : intervalMs);
+}
+
+/** Retries a refused query, at another server if there is one. Gives up if no server reports an outcome for a while. */
+function handleQueryError(change: Change, address: Address, reason: string): void {
+  const { condition, now } = change;
+  condition.isolatedAt.set(address, now.mono);
+  condition.preferred = null;
+  if (!isTransientError(reason)) condition.refusedMs += NO_MAJORITY_DELAY_MS;
+  // An offer whose response was lost may have been published, so the outcome is then unknown.
+  if (condition.outcome === null && condition.refusedMs > STALLED_MS_MAX)
+    return conclude(change, address, finalOutcomeOf(condition), reason);
+  schedule(change, "query", NO_MAJORITY_DELAY_MS);
 }
 
 function handleMade(change: Change, head: LocatedVersion | null): void {

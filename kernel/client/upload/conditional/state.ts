@@ -39,6 +39,8 @@ export type ConditionState = {
   waitMs: number;
   /** For how long the voters have reported nothing in progress that could decide the change. */
   stalledMs: number;
+  /** For how long servers have responded to our queries only with errors. */
+  refusedMs: number;
   /** The missing voters according to the latest response, or null if it came from a majority. */
   noMajority: MissingMajority | null;
   hasReportedNoMajority: boolean;
@@ -69,6 +71,7 @@ export function createConditionState(
     isolatedAt: new Map(),
     waitMs: MAJORITY_WAIT_MS,
     stalledMs: 0,
+    refusedMs: 0,
     noMajority: null,
     hasReportedNoMajority: false,
     outcome: null,
