@@ -15,6 +15,7 @@ import type {
   MonoMs,
   OpId,
   VPath,
+  Now,
 } from "../../core/model/ids.ts";
 import type { CanaryPlan } from "../../core/model/canary-plan.ts";
 import type { BlockTable } from "../../core/index/blocks/block-table.ts";
@@ -511,7 +512,9 @@ export type UploaderState = {
   readonly waiting: Map<OpId, UploaderOperation>;
   nextOp: number;
   /** The time of the event that is being handled. */
-  now: MonoMs;
+  now: Now;
+  /** The effects of that event so far. */
+  readonly effects: Effect[];
   started: boolean;
   ended: boolean;
   failed: boolean;
@@ -523,8 +526,8 @@ export type UploaderState = {
   timestampQueryDeadline: MonoMs | null;
 };
 
-export function emitReport(out: Effect[], uploadReport: UploaderReport): void {
-  out.push({ kind: "report", report: uploadReport });
+export function emitReport(state: UploaderState, uploadReport: UploaderReport): void {
+  state.effects.push({ kind: "report", report: uploadReport });
 }
 
 export function reportSubjectOf(transfer: UploadTransfer): UploadSubject | null {

@@ -5,6 +5,8 @@
  *
  *   scanning (and querying the latest timestamps) -> sealing -> signed -> announcing <-> serving -> finished
  *
+ * As in the server, a function that receives the state reads the time from `state.now` and appends to `state.effects`.
+ *
  * `progress/completion-rules.ts` decides when an upload has finished, and why. Nothing is announced until every source has been
  * scanned and signed, so that an unreadable source leaves the cluster unchanged.
  *
@@ -179,7 +181,8 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
     links: createConnectionTable(config.limits, config.features),
     waiting: new Map(),
     nextOp: 1,
-    now: now.mono,
+    now,
+    effects: [],
     started: false,
     ended: false,
     failed: false,
@@ -276,12 +279,11 @@ function newTransfer(
 }
 
 export function step(state: UploaderState, event: Event, now: Now): readonly Effect[] {
-  const out: Effect[] = [];
-  if (state.ended) return out;
-  state.now = now.mono;
-  handle(state, event, now, out);
-  if (!state.ended) plan(state, now, out);
-  return out;
+  if (state.ended) return [];
+  state.now = now;
+  handle(state, event);
+  if (!state.ended) plan(state);
+  return state.effects.splice(0);
 }
 
 export function wakeAt(state: UploaderState): MonoMs {
@@ -293,44 +295,44 @@ export function didUploadsSucceed(state: UploaderState): boolean {
   return !state.failed && state.transfers.every((transfer) => transfer.finished?.ok === true);
 }
 
-function handle(state: UploaderState, event: Event, now: Now, out: Effect[]): void {
+function handle(state: UploaderState, event: Event): void {
   switch (event.kind) {
     case "wake":
-      return handleWake(state, now, out);
+      return handleWake(state);
     case "conn_open":
-      return handleConnOpened(state.links, event, now.mono, out);
+      return handleConnOpened(state.links, event, state.now.mono, state.effects);
     case "conn_closed":
-      return handleUploadConnectionClosed(state, event.conn, now, out);
+      return handleUploadConnectionClosed(state, event.conn);
     case "frame":
-      return handleFrame(state, event.conn, event.bytes, now, out);
+      return handleFrame(state, event.conn, event.bytes);
     case "disk_done":
-      return handleDiskResult(state, event.op, event.result, now, out);
+      return handleDiskResult(state, event.op, event.result);
     case "compressed": {
       const pending = takeOperation(state, event.op);
-      if (pending?.kind === "compress") transmitResponse(state, pending, event.bytes, out);
+      if (pending?.kind === "compress") transmitResponse(state, pending, event.bytes);
       return;
     }
     case "decompressed":
-      return routeResponse(state, handleDecompressed(state.links, event, out), now, out);
+      return routeResponse(state, handleDecompressed(state.links, event, state.effects));
     case "resolved": {
       const pending = takeOperation(state, event.op);
-      if (pending?.kind === "resolve") handleEntryPointResolved(pending, event.addresses, out);
+      if (pending?.kind === "resolve") handleEntryPointResolved(state, pending, event.addresses);
       if (pending?.kind === "look_up") handleCandidateResolved(pending, event.addresses);
-      if (pending?.kind === "survey") handleSurveyResponse(state, pending, event, now, out);
+      if (pending?.kind === "survey") handleSurveyResponse(state, pending, event);
       return;
     }
     case "http_got": {
       const pending = takeOperation(state, event.op);
-      if (pending?.kind === "page") handleTimestampPage(state, pending, event.body, now, out);
-      if (pending?.kind === "survey") handleSurveyResponse(state, pending, event, now, out);
-      if (pending?.kind === "confirmation_page") handleConfirmationPage(pending, event, now, out);
-      if (pending?.kind === "relayed_confirm") handleRelayedPollResponse(pending, event.body, now, out);
-      if (pending?.kind === "share") handleProgressResponse(state, pending, event.body, out);
+      if (pending?.kind === "page") handleTimestampPage(state, pending, event.body);
+      if (pending?.kind === "survey") handleSurveyResponse(state, pending, event);
+      if (pending?.kind === "confirmation_page") handleConfirmationPage(state, pending, event);
+      if (pending?.kind === "relayed_confirm") handleRelayedPollResponse(state, pending, event.body);
+      if (pending?.kind === "share") handleProgressResponse(state, pending, event.body);
       return;
     }
     case "verified": {
       const pending = takeOperation(state, event.op);
-      if (pending?.kind === "verify") handleTimestampVerified(pending, event.holds, now);
+      if (pending?.kind === "verify") handleTimestampVerified(pending, event.holds, state.now);
       return;
     }
     case "signed": {
@@ -344,126 +346,121 @@ function handle(state: UploaderState, event: Event, now: Now, out: Effect[]): vo
           continue; // The deadline counts from the first signature.
         }
         if (condition !== null) condition.firstSignedAt = event.timestamp;
-        transfer.startedAt = now.mono;
-        transfer.disconnectedSince = now.mono;
+        transfer.startedAt = state.now.mono;
+        transfer.disconnectedSince = state.now.mono;
         if (!state.batches.some(({ transfers }) => transfers.includes(transfer))) continue;
-        transfer.begunAt = now.mono;
-        transfer.batchStartedAt = now.mono;
-        reportUnreachableEntryPoints(state, transfer, out);
+        transfer.begunAt = state.now.mono;
+        transfer.batchStartedAt = state.now.mono;
+        reportUnreachableEntryPoints(state, transfer);
       }
       return;
     }
     case "stop":
       state.failed = true;
-      return stopUploader(state, out);
+      return stopUploader(state);
     default:
       return;
   }
 }
 
-function handleWake(state: UploaderState, now: Now, out: Effect[]): void {
+function handleWake(state: UploaderState): void {
   if (!state.started) {
     state.started = true;
-    for (const source of state.sources.values()) advanceScan(state, source, now, out);
+    for (const source of state.sources.values()) advanceScan(state, source);
     for (const cluster of state.clusters)
-      for (const name of cluster.job.entryPoints) resolveEntryPoint(state, cluster, name, out);
+      for (const name of cluster.job.entryPoints) resolveEntryPoint(state, cluster, name);
   }
-  state.tickAt = (now.mono + TICK_MS) as MonoMs;
+  state.tickAt = (state.now.mono + TICK_MS) as MonoMs;
   // Close connections with overdue requests. They are then redialled like any other lost connection.
-  for (const { conn } of expireRpcRequests(state.links, now.mono)) out.push({ kind: "close", conn });
+  for (const { conn } of expireRpcRequests(state.links, state.now.mono))
+    state.effects.push({ kind: "close", conn });
   for (const transfer of state.transfers)
     if (transfer.signed !== null && transfer.finished === null)
-      recordThroughputSample(transfer.meter, transfer.servedBytes, now.mono);
-  if (now.mono >= state.progressPollAt) {
-    state.progressPollAt = (now.mono + Math.min(PROGRESS_POLL_MS, state.config.progressMs)) as MonoMs;
-    pollServerProgress(state, out);
+      recordThroughputSample(transfer.meter, transfer.servedBytes, state.now.mono);
+  if (state.now.mono >= state.progressPollAt) {
+    state.progressPollAt = (state.now.mono + Math.min(PROGRESS_POLL_MS, state.config.progressMs)) as MonoMs;
+    pollServerProgress(state);
   }
-  for (const transfer of activeTransfers(state)) reportWait(state, transfer, now, out);
-  if (now.mono < state.progressAt) return;
-  state.progressAt = (now.mono + state.config.progressMs) as MonoMs;
-  for (const source of state.sources.values()) reportScan(source, out);
+  for (const transfer of activeTransfers(state)) reportWait(state, transfer);
+  if (state.now.mono < state.progressAt) return;
+  state.progressAt = (state.now.mono + state.config.progressMs) as MonoMs;
+  for (const source of state.sources.values()) reportScan(state, source);
   for (const transfer of activeTransfers(state)) {
     const subject = reportSubjectOf(transfer);
     if (subject !== null && transfer.signed !== null && transfer.finished === null) {
-      emitReport(out, { type: "progress", ...subject, ...transferProgressOf(state, transfer) });
+      emitReport(state, { type: "progress", ...subject, ...transferProgressOf(state, transfer) });
     }
   }
 }
 
-function plan(state: UploaderState, now: Now, out: Effect[]): void {
-  queryLatestTimestamps(state, now, out);
+function plan(state: UploaderState): void {
+  queryLatestTimestamps(state);
   const awaitingTimestamps = new Set(
-    state.transfers.filter((each) => awaitsTimestampQuery(state, each, now)).map(({ source }) => source),
+    state.transfers.filter((each) => awaitsTimestampQuery(state, each)).map(({ source }) => source),
   );
   for (const source of state.sources.values()) {
-    advanceScan(state, source, now, out);
-    if (!awaitingTimestamps.has(source)) requestSignatures(state, source, now, out);
+    advanceScan(state, source);
+    if (!awaitingTimestamps.has(source)) requestSignatures(state, source);
   }
   // Send no upload request until every source is signed, because one unreadable source fails the whole command.
-  if (state.transfers.some((transfer) => transfer.signed === null)) return connectEarly(state, now, out);
-  for (const transfer of activeTransfers(state)) recordActivity(transfer, now.mono);
-  for (const cluster of state.clusters) surveyWhenDue(state, cluster, isAdvancingNormally, now, out);
-  for (const batch of state.batches) beginBatch(state, batch, now);
+  if (state.transfers.some((transfer) => transfer.signed === null)) return connectEarly(state);
+  for (const transfer of activeTransfers(state)) recordActivity(transfer, state.now.mono);
+  for (const cluster of state.clusters) surveyWhenDue(state, cluster, isAdvancingNormally);
+  for (const batch of state.batches) beginBatch(state, batch);
   for (const transfer of activeTransfers(state)) {
-    reportOutcome(state, transfer, now, out);
+    reportOutcome(state, transfer);
     if (transfer.finished !== null) continue;
-    connectTransfer(state, transfer, now, out);
-    announceTransfer(state, transfer, now, out);
-    assignShares(state, transfer, out);
-    pollForConfirmations(state, transfer, now, out);
-    pollThroughRelays(state, transfer, now, out);
-    finishIfDecided(state, transfer, now, out);
+    connectTransfer(state, transfer);
+    announceTransfer(state, transfer);
+    assignShares(state, transfer);
+    pollForConfirmations(state, transfer);
+    pollThroughRelays(state, transfer);
+    finishIfDecided(state, transfer);
   }
-  for (const batch of state.batches) endBatch(state, batch, now, out);
+  for (const batch of state.batches) endBatch(state, batch);
   if (state.transfers.every(({ finished, unreportedSince }) => finished !== null && unreportedSince === null))
-    stopUploader(state, out);
+    stopUploader(state);
 }
 
 /**
  * Connects to servers while the sources are still being scanned and signed. Stops after the first connection failure.
  */
-function connectEarly(state: UploaderState, now: Now, out: Effect[]): void {
+function connectEarly(state: UploaderState): void {
   const isWalking = [...state.sources.values()].some(({ phase }) => phase === "walking");
   if (isWalking || state.links.failures.size > 0) return;
-  for (const transfer of activeTransfers(state)) connectTransfer(state, transfer, now, out);
+  for (const transfer of activeTransfers(state)) connectTransfer(state, transfer);
 }
 
-function handleDiskResult(state: UploaderState, op: OpId, result: DiskResult, now: Now, out: Effect[]): void {
+function handleDiskResult(state: UploaderState, op: OpId, result: DiskResult): void {
   const pending = takeOperation(state, op);
   if (pending === null) return;
-  if (pending.kind === "index") return handleIndexDelta(state, pending, result, out);
-  if (pending.kind === "blocks") return handleBlocksRead(state, pending, result, out);
-  if (pending.kind === "delta") return handleDeltaRead(state, pending, result, out);
-  if (pending.kind === "sums") return handleChecksumsRead(state, pending, result, out);
-  if (pending.kind === "block") return handleBlockRead(state, pending, result, out);
+  if (pending.kind === "index") return handleIndexDelta(state, pending, result);
+  if (pending.kind === "blocks") return handleBlocksRead(state, pending, result);
+  if (pending.kind === "delta") return handleDeltaRead(state, pending, result);
+  if (pending.kind === "sums") return handleChecksumsRead(state, pending, result);
+  if (pending.kind === "block") return handleBlockRead(state, pending, result);
   if (pending.kind === "scan") {
-    const failure = handleScanStep(state, pending, result, now, out);
-    if (failure !== null) failSource(state, pending.source, failure.code, failure.detail, out);
+    const failure = handleScanStep(state, pending, result);
+    if (failure !== null) failSource(state, pending.source, failure.code, failure.detail);
   }
   if (pending.kind !== "seal") return;
-  if (!result.ok) return failSource(state, pending.source, result.code, result.detail, out);
+  if (!result.ok) return failSource(state, pending.source, result.code, result.detail);
   const { value } = result;
   if (value.kind !== "sealed") return;
   if (value.text.length > INDEX_FRAME_BYTES_MAX) {
     const detail = `the index is ${value.text.length} bytes, and the limit is ${INDEX_FRAME_BYTES_MAX}`;
-    return failSource(state, pending.source, "index_too_large", detail, out);
+    return failSource(state, pending.source, "index_too_large", detail);
   }
-  handleIndexSealed(state, pending.source, value.index, value.text, out);
+  handleIndexSealed(state, pending.source, value.index, value.text);
   if (isRefusedAsEmpty(state, pending.source))
-    failSource(state, pending.source, SOURCE_EMPTY, "not a regular file or symbolic link", out);
+    failSource(state, pending.source, SOURCE_EMPTY, "not a regular file or symbolic link");
 }
 
 /** Fails all uploads because a source directory cannot be read. No upload request has been sent at this point. */
-function failSource(
-  state: UploaderState,
-  source: UploadSource,
-  code: string,
-  detail: string,
-  out: Effect[],
-): void {
-  emitReport(out, { type: "error", code, detail, source: source.root });
+function failSource(state: UploaderState, source: UploadSource, code: string, detail: string): void {
+  emitReport(state, { type: "error", code, detail, source: source.root });
   state.failed = true;
-  stopUploader(state, out);
+  stopUploader(state);
 }
 
 /** Handles a malformed frame. A request gets an error response; a malformed response closes the connection. */
@@ -472,60 +469,61 @@ function handleMalformedFrame(
   conn: ConnId,
   code: string,
   about: FrameRequestRef | null,
-  out: Effect[],
 ): void {
-  countMalformedFrame(state.links, conn, out);
+  countMalformedFrame(state.links, conn, state.effects);
   if (about?.kind === "request") {
     sendRpcMessage(
       state.links,
       conn,
       { kind: "response", id: about.id, response: { type: "Error", text: code } },
-      out,
+      state.effects,
     );
     return;
   }
   // Close the connection with the request still outstanding, so that the close counts as a failure and we back off
   // before dialling this address again.
   if (about?.kind === "response" && state.links.conns.get(conn)?.calls.has(about.id) === true)
-    out.push({ kind: "close", conn });
+    state.effects.push({ kind: "close", conn });
 }
 
-function handleFrame(state: UploaderState, conn: ConnId, bytes: Uint8Array, now: Now, out: Effect[]): void {
+function handleFrame(state: UploaderState, conn: ConnId, bytes: Uint8Array): void {
   const decoded = decodeFrame(bytes);
-  if (!decoded.ok) return handleMalformedFrame(state, conn, decoded.code, decoded.about, out);
+  if (!decoded.ok) return handleMalformedFrame(state, conn, decoded.code, decoded.about);
   const { message } = decoded;
   switch (message.kind) {
     case "request":
-      recordRequestArrival(state.links, conn, message.id, now.mono);
-      return serveUploaderRequest(state, conn, message.id, message.request, out);
+      recordRequestArrival(state.links, conn, message.id, state.now.mono);
+      return serveUploaderRequest(state, conn, message.id, message.request);
     case "response":
-      return routeResponse(state, receiveResponse(state.links, conn, message, {}, now.mono, out), now, out);
+      return routeResponse(
+        state,
+        receiveResponse(state.links, conn, message, {}, state.now.mono, state.effects),
+      );
     case "notification":
       if (message.notification.type === "Compression")
         return setSendLevel(state.links, conn, message.notification.level);
-      return handleUploadNotification(state, conn, message.notification, now, out);
+      return handleUploadNotification(state, conn, message.notification);
     default:
       return unreachable(message);
   }
 }
 
-function routeResponse(state: UploaderState, outcome: ResponseOutcome, now: Now, out: Effect[]): void {
+function routeResponse(state: UploaderState, outcome: ResponseOutcome): void {
   if (outcome.kind === "none") return;
   const { conn, id } = outcome;
   if (outcome.kind === "failed")
-    return handleMalformedFrame(state, conn, outcome.code, { kind: "response", id }, out);
+    return handleMalformedFrame(state, conn, outcome.code, { kind: "response", id });
   const tag = completeRpcRequest(state.links, conn, id);
   const transfer = tag === null ? undefined : state.transfers[tag.at];
   if (transfer === undefined) return;
-  if (tag?.kind === "confirm")
-    return handleConfirmResponse(state, transfer, conn, outcome.response, now, out);
-  if (tag?.kind === "upload") return handleUploadResponse(state, transfer, conn, outcome.response, now, out);
-  const change = changeOf(state, transfer, now, out);
+  if (tag?.kind === "confirm") return handleConfirmResponse(state, transfer, conn, outcome.response);
+  if (tag?.kind === "upload") return handleUploadResponse(state, transfer, conn, outcome.response);
+  const change = changeOf(state, transfer);
   if (change !== null) handleOutcomeResponse(change, conn, outcome.response);
 }
 
-function stopUploader(state: UploaderState, out: Effect[]): void {
+function stopUploader(state: UploaderState): void {
   state.ended = true;
-  for (const conn of state.links.conns.keys()) out.push({ kind: "close", conn });
-  out.push({ kind: "stopped" });
+  for (const conn of state.links.conns.keys()) state.effects.push({ kind: "close", conn });
+  state.effects.push({ kind: "stopped" });
 }

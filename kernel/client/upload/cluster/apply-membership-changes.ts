@@ -6,8 +6,7 @@
  * The receipt or rejection of a departed server stays on record, because no peer would forward the receipt again if the
  * server returned.
  */
-import type { Effect } from "../../../boundary/effect.ts";
-import type { Address, MachineId, Now } from "../../../core/model/ids.ts";
+import type { Address, MachineId } from "../../../core/model/ids.ts";
 import type { ServerName } from "../../../boundary/upload-events.ts";
 import type { SurveyedServer, SurveyState } from "../../survey/survey.ts";
 import type { ReportedPeerName } from "../../peer-names.ts";
@@ -36,24 +35,22 @@ export function dropDepartedServers(
   state: UploaderState,
   cluster: UploadCluster,
   survey: SurveyState,
-  now: Now,
-  out: Effect[],
 ): boolean {
   const transfers = runningTransfersOf(state, cluster);
   const machineAt = (address: Address): MachineId | null =>
     transfers.flatMap((transfer) => machineIdentifiedAt(transfer, address) ?? [])[0] ?? null;
-  const { left, isUndecided } = updateMembership(cluster.membership, survey, machineAt, now);
+  const { left, isUndecided } = updateMembership(cluster.membership, survey, machineAt, state.now);
   const reported = new Set<string | null>();
   for (const member of left) {
     const [server] = transfers.flatMap((transfer) => knownNameOf(transfer, member) ?? []);
     if (server === undefined || reported.has(server.address)) continue;
     reported.add(server.address);
-    emitReport(out, { type: "membership", cluster: cluster.job.name, change: "left", server });
+    emitReport(state, { type: "membership", cluster: cluster.job.name, change: "left", server });
   }
   // After every survey, remove the servers that have left the cluster from the uploads again, because a delayed receipt
   // may have added one back.
   for (const member of cluster.membership.members.values())
-    if (member.hasLeft) for (const transfer of transfers) dropMember(state, transfer, member, survey, out);
+    if (member.hasLeft) for (const transfer of transfers) dropMember(state, transfer, member, survey);
   updateMovedAddresses(state, cluster, survey);
   return isUndecided;
 }
@@ -71,7 +68,6 @@ function dropMember(
   transfer: UploadTransfer,
   member: ClusterMember,
   survey: SurveyState,
-  out: Effect[],
 ): void {
   const { machine } = member;
   const { cluster } = transfer;
@@ -92,7 +88,7 @@ function dropMember(
   }
   for (const conn of transfer.conns.keys()) {
     const address = state.links.conns.get(conn)?.address;
-    if (address !== undefined && obsolete.has(address)) out.push({ kind: "close", conn });
+    if (address !== undefined && obsolete.has(address)) state.effects.push({ kind: "close", conn });
   }
   forgetAddresses(cluster, vacated);
   if (machine !== null) setServerName(transfer, machine, null);
@@ -168,12 +164,7 @@ export function currentMembers(
  * Adds the peers that an accepting server has seen since it responded to the upload. Only its own peers count, because
  * it forwards their receipts. As in that response, a peer on a different port is included only while it is reachable.
  */
-export function addJoinedServers(
-  state: UploaderState,
-  cluster: UploadCluster,
-  survey: SurveyState,
-  out: Effect[],
-): void {
+export function addJoinedServers(state: UploaderState, cluster: UploadCluster, survey: SurveyState): void {
   const joined = new Map<MachineId, ServerName>();
   for (const transfer of runningTransfersOf(state, cluster)) {
     const seen = cluster.surveys.seen.get(transfer.job.path)?.byMachine;
@@ -193,7 +184,7 @@ export function addJoinedServers(
     }
   }
   for (const server of joined.values())
-    emitReport(out, { type: "membership", cluster: cluster.job.name, change: "joined", server });
+    emitReport(state, { type: "membership", cluster: cluster.job.name, change: "joined", server });
 }
 
 /**

@@ -2,10 +2,9 @@
  * Diagnoses clock skew when a server rejects a signature as dated in the future. Of the client's clock and that
  * server's, the one that more of the other servers agree with is taken to be correct.
  */
-import type { Effect } from "../../../boundary/effect.ts";
-import type { Address, Now } from "../../../core/model/ids.ts";
+import type { Address } from "../../../core/model/ids.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
-import { emitReport, reportSubjectOf, type UploadTransfer } from "../state.ts";
+import { emitReport, reportSubjectOf, type UploadTransfer, type UploaderState } from "../state.ts";
 
 export const TIMESTAMP_IN_FUTURE = "timestamp_in_future";
 /** Two clocks agree if they differ by at most this much. */
@@ -16,10 +15,9 @@ const CLOCK_TOLERANCE_MS = 60_000;
  * wrong. This is reported once per transfer.
  */
 export function reportClockSkew(
+  state: UploaderState,
   transfer: UploadTransfer,
   machines: readonly SurveyedServer[],
-  now: Now,
-  out: Effect[],
 ): void {
   const subject = reportSubjectOf(transfer);
   if (transfer.clocks !== "wanted" || subject === null) return;
@@ -40,11 +38,11 @@ export function reportClockSkew(
     const host = addresses.find((each) => transfer.rejected.has(each)) ?? address;
     const clocks = {
       aheadMs,
-      wall: now.wall,
+      wall: state.now.wall,
       wrong,
       agreeing: Math.max(agreeing.client, agreeing.server),
     } as const;
-    emitReport(out, { type: "clocks", host, hostname, ...clocks, ...subject });
+    emitReport(state, { type: "clocks", host, hostname, ...clocks, ...subject });
   }
 }
 

@@ -2,7 +2,6 @@
  * Server discovery for the uploader: tracks the servers that peers report, and resolves their names and those of the
  * entry points.
  */
-import type { Effect } from "../../../boundary/effect.ts";
 import type { Address, MachineId } from "../../../core/model/ids.ts";
 import { isIpAndPort, withoutLocalAddresses } from "../../local-addresses.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
@@ -101,25 +100,24 @@ export function sharedNames(transfer: UploadTransfer): ReadonlySet<ReportedPeerN
 }
 
 /** Starts resolving an entry point that the user gave. */
-export function resolveEntryPoint(
-  state: UploaderState,
-  cluster: UploadCluster,
-  name: string,
-  out: Effect[],
-): void {
+export function resolveEntryPoint(state: UploaderState, cluster: UploadCluster, name: string): void {
   cluster.resolving += 1;
-  out.push({ kind: "resolve", op: registerOperation(state, { kind: "resolve", cluster, name }), name });
+  state.effects.push({
+    kind: "resolve",
+    op: registerOperation(state, { kind: "resolve", cluster, name }),
+    name,
+  });
 }
 
 export function handleEntryPointResolved(
+  state: UploaderState,
   { cluster, name }: Extract<UploaderOperation, { kind: "resolve" }>,
   addresses: readonly Address[],
-  out: Effect[],
 ): void {
   cluster.resolving -= 1;
   for (const address of addresses) cluster.initial.add(address);
   if (addresses.length === 0) {
-    emitReport(out, {
+    emitReport(state, {
       type: "unreachable",
       cluster: cluster.job.name,
       host: name,
@@ -129,17 +127,12 @@ export function handleEntryPointResolved(
 }
 
 /** Starts resolving a reported peer name, unless that has been done already or too many lookups are in flight. */
-export function resolveCandidate(
-  state: UploaderState,
-  cluster: UploadCluster,
-  name: ReportedPeerName,
-  out: Effect[],
-): void {
+export function resolveCandidate(state: UploaderState, cluster: UploadCluster, name: ReportedPeerName): void {
   if ((cluster.candidates.get(name) ?? null) !== null || cluster.resolvingNames.has(name)) return;
   if (cluster.resolvingNames.size >= LOOKUPS_IN_FLIGHT_MAX) return;
   cluster.candidates.set(name, null);
   cluster.resolvingNames.add(name);
-  out.push(resolvePeerName(registerOperation(state, { kind: "look_up", cluster, name }), name));
+  state.effects.push(resolvePeerName(registerOperation(state, { kind: "look_up", cluster, name }), name));
 }
 
 export function handleCandidateResolved(

@@ -39,7 +39,7 @@ export function isLargeAndActive({ config, now }: UploaderState, transfer: Uploa
   const late = discovered.size - receipts.size;
   const quietMsMin = condition?.outcome?.kind === "made" ? MADE_QUIET_MS_MIN : QUIET_MS_MIN;
   const quietMs = Math.min(QUIET_MS_MAX, Math.max(quietMsMin, late * QUIET_MS_PER_SERVER));
-  return now - Math.max(activity.at, cluster.pollSchedule.advancedAt) < quietMs;
+  return now.mono - Math.max(activity.at, cluster.pollSchedule.advancedAt) < quietMs;
 }
 
 /**

@@ -9,7 +9,6 @@
  * `progress/poll-schedule.ts` explains why a repeated survey is postponed while the upload advances normally, and
  * `large-cluster.ts` why a large cluster is not surveyed at all during that time.
  */
-import type { Effect } from "../../../boundary/effect.ts";
 import type { Event } from "../../../boundary/event.ts";
 import { type Address, hostOf, type MachineId, type MonoMs, type Now } from "../../../core/model/ids.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
@@ -80,25 +79,23 @@ export function surveyWhenDue(
   state: UploaderState,
   cluster: UploadCluster,
   isAdvancing: (transfer: UploadTransfer, now: MonoMs) => boolean,
-  now: Now,
-  out: Effect[],
 ): void {
   const { surveys } = cluster;
   if (surveys.survey !== null) {
-    if (now.mono >= wakeAt(surveys.survey)) stepSurvey(state, cluster, { kind: "wake" }, now, out);
+    if (state.now.mono >= wakeAt(surveys.survey)) stepSurvey(state, cluster, { kind: "wake" });
     return;
   }
-  if (now.mono < surveys.nextAt) return;
-  const wanting = state.transfers.filter((each) => each.cluster === cluster && needsSurvey(state, each, now));
+  if (state.now.mono < surveys.nextAt) return;
+  const wanting = state.transfers.filter((each) => each.cluster === cluster && needsSurvey(state, each));
   if (wanting.length === 0) return;
   const isPostponed =
-    now.mono < surveys.latestAt &&
-    wanting.every((each) => each.clocks !== "wanted" && isAdvancing(each, now.mono));
-  if (isPostponed) surveys.nextAt = (now.mono + PAUSE_MS) as MonoMs;
-  else startSurvey(state, cluster, now, out);
+    state.now.mono < surveys.latestAt &&
+    wanting.every((each) => each.clocks !== "wanted" && isAdvancing(each, state.now.mono));
+  if (isPostponed) surveys.nextAt = (state.now.mono + PAUSE_MS) as MonoMs;
+  else startSurvey(state, cluster);
 }
 
-function startSurvey(state: UploaderState, cluster: UploadCluster, now: Now, out: Effect[]): void {
+function startSurvey(state: UploaderState, cluster: UploadCluster): void {
   const { surveys, job } = cluster;
   const accepting = surveys.areEntryPointsDown
     ? state.transfers.flatMap((each) => (each.cluster === cluster ? [...each.accepted] : []))
@@ -107,20 +104,20 @@ function startSurvey(state: UploaderState, cluster: UploadCluster, now: Now, out
   const entryPoints = [...job.entryPoints, ...fallback.slice(-FALLBACK_ENTRY_POINTS_MAX)];
   const deadlineMs = SURVEY_DEADLINE_MS + (state.config.tunnelMs ?? 0);
   const config = { path: null, entryPoints, deadlineMs, holdings: false };
-  surveys.survey = createSurvey(config, now);
-  stepSurvey(state, cluster, { kind: "wake" }, now, out);
+  surveys.survey = createSurvey(config, state.now);
+  stepSurvey(state, cluster, { kind: "wake" });
 }
 
-function needsSurvey(state: UploaderState, transfer: UploadTransfer, now: Now): boolean {
+function needsSurvey(state: UploaderState, transfer: UploadTransfer): boolean {
   const { config } = state;
   const { signed, finished, accepted, rejected, clocks, startedAt } = transfer;
   if (signed === null || finished !== null || accepted.size + rejected.size === 0) return false;
   if (clocks === "wanted") return true;
   if (isLargeAndActive(state, transfer)) return false;
   // The confirmation that completes the digests normally ends the upload.
-  if (transfer.activity.at === now.mono && arePeerListsKnown(transfer)) return false;
+  if (transfer.activity.at === state.now.mono && arePeerListsKnown(transfer)) return false;
   const isMade = transfer.condition?.outcome?.kind === "made";
-  const isLong = now.mono - startedAt >= (isMade ? MADE_SURVEY_DELAY_MS : FIRST_SURVEY_DELAY_MS);
+  const isLong = state.now.mono - startedAt >= (isMade ? MADE_SURVEY_DELAY_MS : FIRST_SURVEY_DELAY_MS);
   const countsServers = config.confirm === "all" || config.confirm === "majority";
   return countsServers || isLong || hasSingleServer(transfer);
 }
@@ -138,11 +135,11 @@ function hasSingleServer({ accepted, conns, discovered, machineAt }: UploadTrans
  * Returns true if completion should wait briefly for a survey, because the only known server may have silent peers to
  * report.
  */
-export function awaitsPeerDiscovery(state: UploaderState, transfer: UploadTransfer, now: Now): boolean {
+export function awaitsPeerDiscovery(state: UploaderState, transfer: UploadTransfer): boolean {
   const { cluster } = transfer;
   if (cluster.surveys.completedCount > 0 || !hasSingleServer(transfer)) return false;
-  transfer.receivedAt ??= now.mono;
-  if (now.mono - transfer.receivedAt < SINGLE_SERVER_WAIT_MS) return true;
+  transfer.receivedAt ??= state.now.mono;
+  if (state.now.mono - transfer.receivedAt < SINGLE_SERVER_WAIT_MS) return true;
   if (cluster.surveys.survey !== null) storeResults(state, cluster, cluster.surveys.survey);
   return false;
 }
@@ -151,17 +148,12 @@ export function awaitsPeerDiscovery(state: UploaderState, transfer: UploadTransf
  * Returns true if a failure report should wait for the first survey, which may explain it. Starts that survey if
  * necessary.
  */
-export function awaitsFailureDiagnosis(
-  state: UploaderState,
-  transfer: UploadTransfer,
-  now: Now,
-  out: Effect[],
-): boolean {
+export function awaitsFailureDiagnosis(state: UploaderState, transfer: UploadTransfer): boolean {
   const { cluster } = transfer;
   const { surveys } = cluster;
-  if (surveys.completedCount === 0 && surveys.survey === null) startSurvey(state, cluster, now, out);
+  if (surveys.completedCount === 0 && surveys.survey === null) startSurvey(state, cluster);
   if (surveys.completedCount > 0 || surveys.survey === null) return false;
-  if (!isOverdue(transfer, now)) return true;
+  if (!isOverdue(transfer, state.now)) return true;
   storeResults(state, cluster, surveys.survey);
   return false;
 }
@@ -170,9 +162,9 @@ export function awaitsFailureDiagnosis(
  * Returns true if completion must wait for the clock skew report. Once overdue, that needs only the rejecting servers'
  * times.
  */
-export function awaitsClocks(transfer: UploadTransfer, now: Now, out: Effect[]): boolean {
+export function awaitsClocks(state: UploaderState, transfer: UploadTransfer): boolean {
   const { survey } = transfer.cluster.surveys;
-  if (survey !== null && isOverdue(transfer, now)) reportKnownClocks(transfer, survey, now, out);
+  if (survey !== null && isOverdue(transfer, state.now)) reportKnownClocks(state, transfer, survey);
   return transfer.clocks === "wanted";
 }
 
@@ -185,84 +177,64 @@ export function handleSurveyResponse(
   state: UploaderState,
   { cluster, survey, op }: Extract<UploaderOperation, { kind: "survey" }>,
   event: Extract<Event, { kind: "resolved" | "http_got" }>,
-  now: Now,
-  out: Effect[],
 ): void {
-  if (cluster.surveys.survey === survey) stepSurvey(state, cluster, { ...event, op }, now, out);
+  if (cluster.surveys.survey === survey) stepSurvey(state, cluster, { ...event, op });
 }
 
-function stepSurvey(
-  state: UploaderState,
-  cluster: UploadCluster,
-  event: Event,
-  now: Now,
-  out: Effect[],
-): void {
+function stepSurvey(state: UploaderState, cluster: UploadCluster, event: Event): void {
   const { survey } = cluster.surveys;
   if (survey === null) return;
-  for (const effect of step(survey, event, now)) {
+  for (const effect of step(survey, event, state.now)) {
     if (effect.kind === "resolve" || effect.kind === "http_get")
-      out.push({
+      state.effects.push({
         ...effect,
         op: registerOperation(state, { kind: "survey", cluster, survey, op: effect.op }),
       });
-    if (effect.kind === "stopped") handleSurveyEnded(state, cluster, survey, now, out);
+    if (effect.kind === "stopped") handleSurveyEnded(state, cluster, survey);
   }
   // Store the survey's preliminary results, because its retries take seconds and an upload with a short deadline should
   // still name the unresponsive servers.
   if (event.kind === "wake" && cluster.surveys.completedCount === 0 && isRetrying(survey))
     storeResults(state, cluster, survey);
-  reportClocksEarly(state, cluster, survey, now, out);
+  reportClocksEarly(state, cluster, survey);
 }
 
 /**
  * Reports clock skew without waiting for the retries of unrelated servers, because the upload cannot end before that
  * report.
  */
-function reportClocksEarly(
-  state: UploaderState,
-  cluster: UploadCluster,
-  survey: SurveyState,
-  now: Now,
-  out: Effect[],
-): void {
+function reportClocksEarly(state: UploaderState, cluster: UploadCluster, survey: SurveyState): void {
   for (const transfer of state.transfers)
     if (transfer.cluster === cluster && transfer.clocks === "wanted" && isRetrying(survey))
-      reportKnownClocks(transfer, survey, now, out);
+      reportKnownClocks(state, transfer, survey);
 }
 
-function reportKnownClocks(transfer: UploadTransfer, survey: SurveyState, now: Now, out: Effect[]): void {
+function reportKnownClocks(state: UploaderState, transfer: UploadTransfer, survey: SurveyState): void {
   if (transfer.clocks !== "wanted") return;
   const machines = surveyResults(survey, transfer.job.path).filter(
     ({ isConfigured }) => isConfigured !== false,
   );
-  if (areRefusingClocksKnown(transfer, machines)) reportClockSkew(transfer, machines, now, out);
+  if (areRefusingClocksKnown(transfer, machines)) reportClockSkew(state, transfer, machines);
 }
 
-function handleSurveyEnded(
-  state: UploaderState,
-  cluster: UploadCluster,
-  survey: SurveyState,
-  now: Now,
-  out: Effect[],
-): void {
+function handleSurveyEnded(state: UploaderState, cluster: UploadCluster, survey: SurveyState): void {
   const { surveys } = cluster;
   surveys.survey = null;
   surveys.completedCount += 1;
   surveys.unaddressed = unaddressedPeers(survey);
   surveys.areEntryPointsDown = ![...cluster.initial].some((each) => survey.servers.get(each)?.hasResponded);
-  surveys.isFollowUp = dropDepartedServers(state, cluster, survey, now, out) && !surveys.isFollowUp;
+  surveys.isFollowUp = dropDepartedServers(state, cluster, survey) && !surveys.isFollowUp;
   const longest = Math.max(PAUSE_MS_SMALL_CLUSTER, PAUSE_MS_PER_SERVER * survey.servers.size);
   const pause = Math.min(PAUSE_MS_MAX, longest, PAUSE_MS * 2 ** Math.min(surveys.completedCount - 1, 16));
-  surveys.nextAt = (now.mono + (surveys.isFollowUp ? 0 : pause)) as MonoMs;
-  surveys.latestAt = (now.mono + (surveys.isFollowUp ? 0 : PAUSE_MS_MAX)) as MonoMs;
+  surveys.nextAt = (state.now.mono + (surveys.isFollowUp ? 0 : pause)) as MonoMs;
+  surveys.latestAt = (state.now.mono + (surveys.isFollowUp ? 0 : PAUSE_MS_MAX)) as MonoMs;
   storeResults(state, cluster, survey);
-  addJoinedServers(state, cluster, survey, out);
+  addJoinedServers(state, cluster, survey);
   for (const transfer of state.transfers) {
     if (transfer.cluster !== cluster) continue;
     const machines = surveys.seen.get(transfer.job.path)?.machines ?? [];
     addSurveyedServers(transfer, state.config.confirm === null ? atOtherPorts(transfer, machines) : machines);
-    reportClockSkew(transfer, machines, now, out);
+    reportClockSkew(state, transfer, machines);
   }
 }
 

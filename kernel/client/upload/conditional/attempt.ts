@@ -8,10 +8,9 @@
  * Receipts and refusals of single servers decide nothing here. Only the outcome that a majority of the voters reports
  * does. If the cluster cannot vote, the upload becomes unguarded, and the uploader's ordinary rules apply.
  */
-import type { Effect } from "../../../boundary/effect.ts";
 import type { ChangeOutcome, VotersNotice } from "../../../boundary/upload-events.ts";
 import { randomBelow } from "../../../core/base/prng.ts";
-import type { Address, ConnId, MonoMs, Now } from "../../../core/model/ids.ts";
+import type { Address, ConnId, MonoMs } from "../../../core/model/ids.ts";
 import type { UnguardedReason } from "../../../core/model/votes.ts";
 import {
   isTransientError,
@@ -49,26 +48,19 @@ type Change = {
   readonly state: UploaderState;
   readonly transfer: UploadTransfer;
   readonly condition: ConditionState;
-  readonly now: Now;
-  readonly out: Effect[];
 };
 
-export function changeOf(
-  state: UploaderState,
-  transfer: UploadTransfer,
-  now: Now,
-  out: Effect[],
-): Change | null {
+export function changeOf(state: UploaderState, transfer: UploadTransfer): Change | null {
   const condition = guardedConditionOf(transfer);
-  return condition === null ? null : { state, transfer, condition, now, out };
+  return condition === null ? null : { state, transfer, condition };
 }
 
 /** Sends the query that is due. If an offer is due instead, returns the connection on which to send it. */
 export function advanceChange(change: Change): ConnId | null {
-  const { state, transfer, condition, now, out } = change;
+  const { state, transfer, condition } = change;
   const { next, attempt, published } = condition;
   if (condition.inFlight !== null || next === null || next === "sign") return null;
-  if (now.mono < condition.nextAt) {
+  if (state.now.mono < condition.nextAt) {
     state.tickAt = Math.min(state.tickAt, condition.nextAt) as MonoMs;
     return null;
   }
@@ -79,22 +71,22 @@ export function advanceChange(change: Change): ConnId | null {
     return null;
   }
   // An offer that is still in flight at the deadline would turn "nothing was changed" into an unknown outcome.
-  const remainingMs = transfer.startedAt + state.config.deadlineMs - now.mono - DEADLINE_MARGIN_MS;
+  const remainingMs = transfer.startedAt + state.config.deadlineMs - state.now.mono - DEADLINE_MARGIN_MS;
   if (condition.noMajority !== null && remainingMs < DEADLINE_MARGIN_MS) return null;
   const waitMs = Math.floor(Math.max(DEADLINE_MARGIN_MS, Math.min(condition.waitMs, remainingMs)));
   condition.waitMs = waitMs;
   if (next === "offer") return conn;
   const request = { path: transfer.job.path, attempt: published && { id: attempt, ...published }, waitMs };
-  const until = (now.mono + waitMs + state.config.limits.requestMs) as MonoMs;
+  const until = (state.now.mono + waitMs + state.config.limits.requestMs) as MonoMs;
   const tag = { kind: "outcome", at: state.transfers.indexOf(transfer), conn } as const;
-  if (sendRpcRequest(state.links, conn, { type: "Outcome", ...request }, until, tag, out)) {
+  if (sendRpcRequest(state.links, conn, { type: "Outcome", ...request }, until, tag, state.effects)) {
     condition.inFlight = { kind: "query", conn };
     condition.hasNews = false;
   }
   return null;
 }
 
-function chooseEntryServer({ state: { links }, transfer, condition, now }: Change): ConnId | null {
+function chooseEntryServer({ state: { links, now }, transfer, condition }: Change): ConnId | null {
   const { preferred, isolatedAt, next } = condition;
   const usable = [...links.conns].filter(
     ([, { address }]) =>
@@ -112,14 +104,14 @@ function chooseEntryServer({ state: { links }, transfer, condition, now }: Chang
   return best?.[0] ?? null;
 }
 
-function dial({ state, transfer, now, out }: Change, address: Address): void {
+function dial({ state, transfer }: Change, address: Address): void {
   transfer.cluster.named.add(address); // notifications are accepted only from known addresses
-  connectionTo(state.links, address, now.mono, out);
+  connectionTo(state.links, address, state.now.mono, state.effects);
 }
 
-function schedule({ condition, now }: Change, next: ConditionState["next"], delayMs: number): void {
+function schedule({ state, condition }: Change, next: ConditionState["next"], delayMs: number): void {
   condition.next = next;
-  condition.nextAt = (now.mono + delayMs) as MonoMs;
+  condition.nextAt = (state.now.mono + delayMs) as MonoMs;
 }
 
 function markPublished({ condition, transfer }: Change): void {
@@ -177,9 +169,9 @@ export function noteOvertaken(change: Change, conn: ConnId): void {
 }
 
 /** Queries the outcome at once, because a server has committed or dropped our version. */
-export function noteProgress({ condition, now }: Change): void {
+export function noteProgress({ state, condition }: Change): void {
   if (condition.next !== "query") return;
-  condition.nextAt = now.mono;
+  condition.nextAt = state.now.mono;
   condition.hasNews = true;
 }
 
@@ -189,7 +181,7 @@ function handleMissingMajority(
   failure: Exclude<OutcomeResponse, { kind: "read" }>,
   retry: "offer" | "query",
 ): void {
-  const { condition, transfer, now } = change;
+  const { state, condition, transfer } = change;
   if (failure.kind === "unguarded") return proceedUnguarded(change, failure.reason);
   condition.waitMs = Math.min(WAIT_MS_MAX, 2 * condition.waitMs);
   if (failure.kind === "busy") return schedule(change, retry, RETRY_DELAY_MS);
@@ -200,19 +192,19 @@ function handleMissingMajority(
     reportVoters(change, { kind: "no_majority", ...condition.noMajority });
   condition.hasReportedNoMajority = true;
   // The entry server may be the one that is cut off, so try the voters that it cannot reach.
-  condition.isolatedAt.set(address, now.mono);
+  condition.isolatedAt.set(address, state.now.mono);
   condition.preferred = null;
   for (const voter of missing)
     if (voter.address !== null && voter.cause === "unreachable") dial(change, voter.address);
   schedule(change, retry, NO_MAJORITY_DELAY_MS);
 }
 
-function proceedUnguarded({ condition, transfer, out }: Change, reason: UnguardedReason): void {
+function proceedUnguarded({ state, condition, transfer }: Change, reason: UnguardedReason): void {
   const subject = reportSubjectOf(transfer);
   const isUnconditional = reason === "no_majority" && transfer.job.withoutMajority === "unconditional";
   condition.unguarded = reason;
   if (subject !== null)
-    emitReport(out, {
+    emitReport(state, {
       type: "unguarded",
       reason,
       isUnconditional,
@@ -221,9 +213,9 @@ function proceedUnguarded({ condition, transfer, out }: Change, reason: Unguarde
     });
 }
 
-function reportVoters({ transfer, out }: Change, notice: VotersNotice): void {
+function reportVoters({ state, transfer }: Change, notice: VotersNotice): void {
   const subject = reportSubjectOf(transfer);
-  if (subject !== null) emitReport(out, { type: "voters", notice, ...subject });
+  if (subject !== null) emitReport(state, { type: "voters", notice, ...subject });
 }
 
 export function handleOutcomeResponse(change: Change, conn: ConnId, response: Response): void {
@@ -246,7 +238,7 @@ export function handleOutcomeResponse(change: Change, conn: ConnId, response: Re
   const ours = { timestamp: condition.published?.last ?? 0, image: transfer.source.index?.image };
   if (head !== null && ours.image !== undefined && isRollbackOf(head, { ...ours, image: ours.image })) {
     // A canary failed, or the release was stopped. The servers report that themselves, with the cause.
-    transfer.supersededAt ??= change.now.mono;
+    transfer.supersededAt ??= change.state.now.mono;
     return schedule(change, null, 0);
   }
   if (isMade || outcome.verdict === "made") return handleMade(change, head);
@@ -261,7 +253,7 @@ export function handleOutcomeResponse(change: Change, conn: ConnId, response: Re
     return retryOn(change, address, head, outcome.reserved, "unknown");
   const intervalMs = Math.min(
     QUERY_INTERVAL_MS_MAX,
-    QUERY_INTERVAL_MS + (change.now.mono - transfer.startedAt) / 20,
+    QUERY_INTERVAL_MS + (change.state.now.mono - transfer.startedAt) / 20,
   );
   const isStalled = needsNewBallot && outcome.arriving === null && !outcome.isHeld;
   condition.stalledMs = isStalled ? condition.stalledMs + intervalMs : 0;
@@ -273,8 +265,8 @@ export function handleOutcomeResponse(change: Change, conn: ConnId, response: Re
 
 /** Retries a refused query, at another server if there is one. Gives up if no server reports an outcome for a while. */
 function handleQueryError(change: Change, address: Address, reason: string): void {
-  const { condition, now } = change;
-  condition.isolatedAt.set(address, now.mono);
+  const { state, condition } = change;
+  condition.isolatedAt.set(address, state.now.mono);
   condition.preferred = null;
   if (!isTransientError(reason)) condition.refusedMs += NO_MAJORITY_DELAY_MS;
   // An offer whose response was lost may have been published, so the outcome is then unknown.
@@ -284,7 +276,7 @@ function handleQueryError(change: Change, address: Address, reason: string): voi
 }
 
 function handleMade(change: Change, head: LocatedVersion | null): void {
-  const { transfer, condition, now } = change;
+  const { state, transfer, condition } = change;
   const isReplaced =
     head !== null &&
     head.image !== transfer.source.index?.image &&
@@ -293,7 +285,7 @@ function handleMade(change: Change, head: LocatedVersion | null): void {
   // Our servers may be waiting for our blocks, and they send receipts only to a client that has offered the version.
   if (!condition.isReserved && head?.isOwn === true && head.timestamp === transfer.signed?.timestamp)
     condition.isReserved = true;
-  if (isReplaced) transfer.supersededAt ??= now.mono;
+  if (isReplaced) transfer.supersededAt ??= state.now.mono;
   const isUnexplained = !isReplaced && (condition.overtaken.size > 0 || !condition.isReserved);
   schedule(change, isUnexplained ? "query" : null, QUERY_INTERVAL_MS);
 }
@@ -329,12 +321,12 @@ function retryOn(
   reserved: number,
   outcomeSoFar: "not_made" | "unknown",
 ): void {
-  const { state, transfer, condition, now, out } = change;
+  const { state, transfer, condition } = change;
   const { timestamp = 0 } = transfer.signed ?? {};
   const pauseMs = randomBelow(state.prng, 2 * RETRY_DELAY_MS);
   // Servers report these timestamps without a signature, so they may not move ours far into the future. A reservation
   // may be ahead by the tolerance of two clocks: the rival's and ours.
-  const trusted = Math.max(now.wall, condition.firstSignedAt ?? 0) + FUTURE_TOLERANCE_MS;
+  const trusted = Math.max(state.now.wall, condition.firstSignedAt ?? 0) + FUTURE_TOLERANCE_MS;
   if (head.timestamp > trusted && !head.isOwn)
     return conclude(change, entry, { kind: outcomeSoFar }, "older_than_present");
   if (reserved > trusted + FUTURE_TOLERANCE_MS || [...transfer.conns.values()].includes("asked"))
@@ -342,7 +334,7 @@ function retryOn(
   condition.base = { image: head.image, timestamp: head.isOwn ? head.timestamp : null };
   condition.preferred = {
     address: head.address ?? entry,
-    until: (now.mono + pauseMs + PREFERRED_DIAL_MS) as MonoMs,
+    until: (state.now.mono + pauseMs + PREFERRED_DIAL_MS) as MonoMs,
   };
   if (head.address !== null) dial(change, head.address);
   condition.isReserved = false;
@@ -355,21 +347,20 @@ function retryOn(
       state,
       [transfer],
       nextUploadTimestamp(
-        now.wall,
+        state.now.wall,
         Math.min(latest, trusted + FUTURE_TOLERANCE_MS),
         transfer.job.keepsAuthor,
       ),
-      out,
     );
 }
 
 /** Ends a change that has failed, and reports it as a rejection by the entry server. */
 function conclude(change: Change, host: Address, outcome: ChangeOutcome, reason: string): void {
-  const { transfer, condition, out } = change;
+  const { state, transfer, condition } = change;
   const subject = reportSubjectOf(transfer);
   condition.outcome = outcome;
   condition.isReserved = false;
   schedule(change, null, 0);
   transfer.rejected.set(host, { reason, fatal: true });
-  if (subject !== null) emitReport(out, { type: "rejected", host, reason, fatal: true, ...subject });
+  if (subject !== null) emitReport(state, { type: "rejected", host, reason, fatal: true, ...subject });
 }

@@ -7,8 +7,6 @@
  *   queued -> in the current batch -> finished
  *      ^-----------/  some server has the image, but the upload is slow to finish: it is offered again after the others
  */
-import type { Effect } from "../../../boundary/effect.ts";
-import type { Now } from "../../../core/model/ids.ts";
 import { isClusterAddress } from "./share-assignment.ts";
 import type { UploadCluster, UploadTransfer, UploadBatch, UploaderConfig, UploaderState } from "../state.ts";
 import { finishIfDecided } from "../progress/completion-rules.ts";
@@ -39,7 +37,7 @@ export function activeTransfers({ batches }: UploaderState): readonly UploadTran
 }
 
 /** Starts the next batch once the connections of the previous one have closed. */
-export function beginBatch({ links, config }: UploaderState, batch: UploadBatch, now: Now): void {
+export function beginBatch({ links, config, now }: UploaderState, batch: UploadBatch): void {
   if (batch.transfers.length > 0 || batch.closing.some((conn) => links.conns.has(conn))) return;
   batch.transfers = batch.waiting.splice(0, config.turnUploads);
   for (const transfer of batch.transfers) {
@@ -53,35 +51,36 @@ export function beginBatch({ links, config }: UploaderState, batch: UploadBatch,
  * Ends the current batch of uploads, so that the queued ones can start. It does so only when every upload in the batch
  * has finished or can be requeued.
  */
-export function endBatch(state: UploaderState, batch: UploadBatch, now: Now, out: Effect[]): void {
-  expireQueuedUploads(state, batch, now, out);
+export function endBatch(state: UploaderState, batch: UploadBatch): void {
+  expireQueuedUploads(state, batch);
   const { transfers, waiting } = batch;
   const [first] = transfers;
   if (first === undefined || waiting.length === 0) return;
-  if (!transfers.every((each) => canLeaveBatch(state, each, now))) return;
+  if (!transfers.every((each) => canLeaveBatch(state, each))) return;
   batch.closing = [...state.links.conns]
     .filter(([, { address, open }]) => open && isClusterAddress(first, address))
     .map(([conn]) => conn);
-  for (const conn of batch.closing) out.push({ kind: "close", conn });
+  for (const conn of batch.closing) state.effects.push({ kind: "close", conn });
   batch.isUnreachable = transfers.every(({ finished }) => finished?.why === "unreachable");
   waiting.push(...transfers.filter(({ finished }) => finished === null));
   batch.transfers = [];
 }
 
 function canLeaveBatch(
-  { config }: UploaderState,
+  { config, now }: UploaderState,
   { finished, unreportedSince, safe, batchStartedAt }: UploadTransfer,
-  now: Now,
 ): boolean {
   if (finished !== null) return unreportedSince === null;
   return safe && now.mono - batchStartedAt >= Math.min(BATCH_MS_MAX, config.earlyMs + REQUEUE_DELAY_MS);
 }
 
 /** Fails the uploads whose deadline has passed while they were waiting in the queue. */
-function expireQueuedUploads(state: UploaderState, batch: UploadBatch, now: Now, out: Effect[]): void {
-  const expired = batch.waiting.filter(({ startedAt }) => now.mono - startedAt >= state.config.deadlineMs);
+function expireQueuedUploads(state: UploaderState, batch: UploadBatch): void {
+  const expired = batch.waiting.filter(
+    ({ startedAt }) => state.now.mono - startedAt >= state.config.deadlineMs,
+  );
   if (expired.length === 0) return;
-  for (const transfer of expired) if (transfer.finished === null) finishIfDecided(state, transfer, now, out);
+  for (const transfer of expired) if (transfer.finished === null) finishIfDecided(state, transfer);
   // Keep a failed upload in the queue until its failure has been reported, because only uploads in the current batch
   // are reported.
   batch.waiting = batch.waiting.filter(

@@ -5,9 +5,8 @@
  * already checked that condition across the cluster, so such a server is merely behind and will get the version from
  * its peers. The rejection is reported only if it fails the upload, or no server receives it.
  */
-import type { Effect } from "../../../boundary/effect.ts";
 import type { UploadSubject } from "../../../boundary/upload-events.ts";
-import { emitReport, type UploadTransfer } from "../state.ts";
+import { emitReport, type UploadTransfer, type UploaderState } from "../state.ts";
 
 const OLD_IMAGE_MISMATCH = "replace_doesnt_match_index";
 
@@ -17,11 +16,11 @@ export function isLaggingRejection({ job }: UploadTransfer, reason: string): boo
 
 /** Reports the rejections from lagging servers, which were withheld earlier. */
 export function reportLaggingRejections(
+  state: UploaderState,
   transfer: UploadTransfer,
   subject: UploadSubject,
-  out: Effect[],
 ): void {
   for (const [host, { reason }] of transfer.rejected)
     if (isLaggingRejection(transfer, reason))
-      emitReport(out, { type: "rejected", host, reason, fatal: true, ...subject });
+      emitReport(state, { type: "rejected", host, reason, fatal: true, ...subject });
 }

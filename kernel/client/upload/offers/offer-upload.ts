@@ -5,8 +5,7 @@
  */
 import { escapeBytes } from "../../../core/index/format/escape.ts";
 import { findNonUtf8File } from "../../../core/index/format/non-utf8-names.ts";
-import type { Effect } from "../../../boundary/effect.ts";
-import type { Address, ConnId, ImageId, MachineId, MonoMs, Now } from "../../../core/model/ids.ts";
+import type { Address, ConnId, ImageId, MachineId, MonoMs } from "../../../core/model/ids.ts";
 import { shuffle } from "../../../core/base/prng.ts";
 import type { ServerName } from "../../../boundary/upload-events.ts";
 import {
@@ -59,14 +58,9 @@ const BUSY_RETRY_MS = 5_000;
 const CANARY_UNSUPPORTED = "canary_unknown";
 
 /** Dials servers until the transfer has enough connections, preferring reported peers to entry points. */
-export function connectTransfer(
-  state: UploaderState,
-  transfer: UploadTransfer,
-  now: Now,
-  out: Effect[],
-): void {
+export function connectTransfer(state: UploaderState, transfer: UploadTransfer): void {
   const { cluster } = transfer;
-  for (const name of cluster.candidates.keys()) resolveCandidate(state, cluster, name, out);
+  for (const name of cluster.candidates.keys()) resolveCandidate(state, cluster, name);
   const connections = connectionLimitFor(state, transfer);
   if (transfer.conns.size >= connections) return;
   let left = connections - usableConnections(state, transfer).length;
@@ -75,29 +69,24 @@ export function connectTransfer(
   const isDialable = (address: Address): boolean =>
     !transfer.rejected.has(address) &&
     !state.links.dialled.has(address) &&
-    mayDial(state.links, address, now.mono);
+    mayDial(state.links, address, state.now.mono);
   const reported: Address[] = [];
   for (const addresses of cluster.candidates.values())
     for (const address of addresses ?? []) if (isDialable(address)) reported.push(address);
   const initial = [...cluster.initial].filter(isDialable);
   for (const address of new Set([...shuffle(state.prng, reported), ...shuffle(state.prng, initial)])) {
     if (left === 0) break;
-    if (connectionTo(state.links, address, now.mono, out) !== null) left -= 1;
+    if (connectionTo(state.links, address, state.now.mono, state.effects) !== null) left -= 1;
   }
 }
 
-export function announceTransfer(
-  state: UploaderState,
-  transfer: UploadTransfer,
-  now: Now,
-  out: Effect[],
-): void {
-  const change = changeOf(state, transfer, now, out);
+export function announceTransfer(state: UploaderState, transfer: UploadTransfer): void {
+  const change = changeOf(state, transfer);
   const entry = change === null ? null : advanceChange(change);
   if (change !== null && entry !== null) {
     const { condition } = change;
     transfer.conns.delete(entry);
-    sendOffer(state, transfer, { conn: entry, oldImage: condition.base.image }, now, out);
+    sendOffer(state, transfer, { conn: entry, oldImage: condition.base.image });
     if (transfer.conns.has(entry)) condition.inFlight = { kind: "offer", conn: entry };
   }
   if (guardedConditionOf(transfer)?.isReserved === false) return;
@@ -105,13 +94,13 @@ export function announceTransfer(
   for (const address of directOfferTargets(transfer)) {
     if (transfer.conns.size >= connections + DIRECT_OFFERS_MAX) break;
     transfer.cluster.named.add(address); // notifications are accepted only from known addresses
-    const conn = connectionTo(state.links, address, now.mono, out);
-    if (conn !== null) sendOffer(state, transfer, { conn, oldImage: null }, now, out);
+    const conn = connectionTo(state.links, address, state.now.mono, state.effects);
+    if (conn !== null) sendOffer(state, transfer, { conn, oldImage: null });
   }
   if (transfer.conns.size >= connections) return;
   for (const conn of usableConnections(state, transfer)) {
     if (transfer.conns.size >= connections) return;
-    sendOffer(state, transfer, { conn, oldImage: expectedImageAt(state, transfer, conn) }, now, out);
+    sendOffer(state, transfer, { conn, oldImage: expectedImageAt(state, transfer, conn) });
   }
 }
 
@@ -138,15 +127,13 @@ function sendOffer(
   state: UploaderState,
   transfer: UploadTransfer,
   { conn, oldImage }: { readonly conn: ConnId; readonly oldImage: ImageId | null },
-  now: Now,
-  out: Effect[],
 ): void {
   const { job, signed, source, condition } = transfer;
   const image = source.index?.image;
   if (signed === null || image === undefined) return;
   const connection = state.links.conns.get(conn);
   if (transfer.conns.has(conn) || connection?.open !== true) return;
-  if (now.mono < (transfer.busyUntil.get(connection.address) ?? 0)) return;
+  if (state.now.mono < (transfer.busyUntil.get(connection.address) ?? 0)) return;
   // Do not retry a superseded upload: 0.6.12 does not compare timestamps, so it would replace the newer version.
   if (transfer.supersededAt !== null && transfer.busyUntil.has(connection.address)) return;
   if (
@@ -167,7 +154,7 @@ function sendOffer(
           },
         };
   if (signed.canary !== undefined && !connSupports(state.links, conn, "canary")) {
-    refuseCanary(transfer, connection.address, out);
+    refuseCanary(state, transfer, connection.address);
     return;
   }
   const request: Request =
@@ -178,9 +165,9 @@ function sendOffer(
     state.links,
     conn,
     { kind: "notification", notification: { type: "PublishImage", image } },
-    out,
+    state.effects,
   );
-  const until = (now.mono + state.config.limits.requestMs * 3) as MonoMs;
+  const until = (state.now.mono + state.config.limits.requestMs * 3) as MonoMs;
   if (
     sendRpcRequest(
       state.links,
@@ -188,14 +175,14 @@ function sendOffer(
       request,
       until,
       { kind: "upload", at: state.transfers.indexOf(transfer), conn },
-      out,
+      state.effects,
     )
   ) {
     transfer.conns.set(conn, "asked");
     transfer.announced = true;
     // Assign shares before sending the index, so that the server knows which blocks to request from us before it
     // starts.
-    assignShares(state, transfer, out);
+    assignShares(state, transfer);
     const { text } = source;
     const pushedBytesMax = connSupports(state.links, conn, "compression")
       ? PUSHED_INDEX_COMPRESSION_BYTES_MAX
@@ -205,7 +192,7 @@ function sendOffer(
         state.links,
         conn,
         { kind: "notification", notification: { type: "Index", image, text } },
-        out,
+        state.effects,
       );
       transfer.sentBytes += text.length;
     }
@@ -216,11 +203,11 @@ function sendOffer(
  * Treats a server without canary support as rejecting the upload, because it would commit and spread the version at
  * once.
  */
-function refuseCanary(transfer: UploadTransfer, host: Address, out: Effect[]): void {
+function refuseCanary(state: UploaderState, transfer: UploadTransfer, host: Address): void {
   const subject = reportSubjectOf(transfer);
   transfer.rejected.set(host, { reason: CANARY_UNSUPPORTED, fatal: true });
   if (subject !== null)
-    emitReport(out, { type: "rejected", host, reason: CANARY_UNSUPPORTED, fatal: true, ...subject });
+    emitReport(state, { type: "rejected", host, reason: CANARY_UNSUPPORTED, fatal: true, ...subject });
 }
 
 /**
@@ -237,19 +224,17 @@ export function handleUploadResponse(
   transfer: UploadTransfer,
   conn: ConnId,
   message: Response,
-  now: Now,
-  out: Effect[],
 ): void {
   const address = state.links.conns.get(conn)?.address;
   const subject = reportSubjectOf(transfer);
   if (address === undefined || subject === null) return;
-  const change = changeOf(state, transfer, now, out);
+  const change = changeOf(state, transfer);
   if (message.type === "Error") {
     if (change !== null)
       handleOfferResponse(change, conn, address, { accepted: false, reason: message.text, hosts: new Map() });
     transfer.conns.delete(conn);
     transfer.rejected.set(address, { reason: message.text, fatal: true });
-    return emitReport(out, {
+    return emitReport(state, {
       type: "rejected",
       host: address,
       reason: message.text,
@@ -264,14 +249,14 @@ export function handleUploadResponse(
   if (message.reason === DOWNLOAD_IN_PROGRESS && (isWeak || stopsRelease(transfer))) {
     // The server is downloading another image. Retry until it has committed or aborted that download.
     if (!transfer.busyUntil.has(address))
-      emitReport(out, {
+      emitReport(state, {
         type: "rejected",
         host: address,
         reason: DOWNLOAD_IN_PROGRESS,
         fatal: false,
         ...subject,
       });
-    transfer.busyUntil.set(address, (now.mono + BUSY_RETRY_MS) as MonoMs);
+    transfer.busyUntil.set(address, (state.now.mono + BUSY_RETRY_MS) as MonoMs);
     transfer.conns.delete(conn);
     return;
   }
@@ -284,26 +269,20 @@ export function handleUploadResponse(
       transfer.doneAt.add(address);
       transfer.foundExistingImage = true;
     }
-    return emitReport(out, { type: "accepted", host: address, ...subject });
+    return emitReport(state, { type: "accepted", host: address, ...subject });
   }
   const reason = message.reason ?? "unknown";
   const isBehind = isLaggingRejection(transfer, reason);
   const fatal = !TRY_ELSEWHERE_REASONS.includes(reason) && !isBehind;
-  if (SUPERSEDED_REASONS.includes(reason)) transfer.supersededAt ??= now.mono;
+  if (SUPERSEDED_REASONS.includes(reason)) transfer.supersededAt ??= state.now.mono;
   if (reason === TIMESTAMP_IN_FUTURE && transfer.clocks === "alike") transfer.clocks = "wanted";
   transfer.conns.delete(conn);
   transfer.rejected.set(address, { reason, fatal });
-  if (!isBehind) emitReport(out, { type: "rejected", host: address, reason, fatal, ...subject });
+  if (!isBehind) emitReport(state, { type: "rejected", host: address, reason, fatal, ...subject });
 }
 
 /** Handles a receipt or an abort notification, which the sender may have forwarded for a peer. */
-export function handleUploadNotification(
-  state: UploaderState,
-  conn: ConnId,
-  message: Notification,
-  now: Now,
-  out: Effect[],
-): void {
+export function handleUploadNotification(state: UploaderState, conn: ConnId, message: Notification): void {
   if (message.type !== "ReceivedImage" && message.type !== "AbortedImage") return;
   const address = state.links.conns.get(conn)?.address;
   for (const transfer of state.transfers) {
@@ -323,7 +302,7 @@ export function handleUploadNotification(
     const { machine, hostname: host } = message;
     if (!discoverServer(transfer, machine, qualifiedName(transfer.cluster, address, host))) continue;
     if (!message.forwarded) transfer.machineAt.set(address, machine);
-    const change = changeOf(state, transfer, now, out);
+    const change = changeOf(state, transfer);
     if (change !== null) noteProgress(change);
     if (message.type === "AbortedImage" && change !== null && isConflict(message.reason)) {
       if (!message.forwarded) noteOvertaken(change, conn);
@@ -336,9 +315,9 @@ export function handleUploadNotification(
       if (message.forwarded && message.hooks === undefined && [...transfer.rejected.keys()].some(isRepeat))
         continue;
       const detail = message.detail === undefined ? {} : { detail: message.detail };
-      if (SUPERSEDED_REASONS.includes(message.reason)) transfer.supersededAt ??= now.mono;
+      if (SUPERSEDED_REASONS.includes(message.reason)) transfer.supersededAt ??= state.now.mono;
       if (!transfer.aborted.has(machine))
-        emitReport(out, {
+        emitReport(state, {
           type: "aborted",
           host,
           machine,
@@ -365,13 +344,13 @@ export function handleUploadNotification(
     if (message.hooks?.after === "failed") transfer.hookFailed.add(machine);
     if (transfer.receipts.has(machine)) {
       if (message.hooks !== undefined)
-        emitReport(out, { type: "hooks", machine, hooks: message.hooks, ...subject });
+        emitReport(state, { type: "hooks", machine, hooks: message.hooks, ...subject });
       continue;
     }
     transfer.receipts.set(machine, host);
     transfer.aborted.delete(machine);
     if (message.forwarded) clearRejection(transfer, machine);
-    emitReport(out, {
+    emitReport(state, {
       type: "received",
       host,
       machine,
@@ -382,7 +361,7 @@ export function handleUploadNotification(
       ...subject,
     });
     transfer.safe = true;
-    emitReport(out, { type: "safe", servers: transfer.receipts.size, ...subject });
+    emitReport(state, { type: "safe", servers: transfer.receipts.size, ...subject });
   }
 }
 
@@ -415,35 +394,26 @@ function identityOf(transfer: UploadTransfer, machine: MachineId): Pick<ServerNa
   return { address, hostname };
 }
 
-export function handleUploadConnectionClosed(
-  state: UploaderState,
-  conn: ConnId,
-  now: Now,
-  out: Effect[],
-): void {
+export function handleUploadConnectionClosed(state: UploaderState, conn: ConnId): void {
   const address = state.links.conns.get(conn)?.address;
   const wasOpen = state.links.conns.get(conn)?.open === true;
-  handleConnClosed(state.links, conn, now.mono);
+  handleConnClosed(state.links, conn, state.now.mono);
   for (const transfer of state.transfers) {
-    const change = changeOf(state, transfer, now, out);
+    const change = changeOf(state, transfer);
     if (change !== null) handleRequestLost(change, conn);
     if (!transfer.conns.delete(conn) && wasOpen) continue;
     if (!wasOpen && transfer.signed !== null && address !== undefined)
-      reportUnreachable(transfer, address, out);
+      reportUnreachable(state, transfer, address);
   }
 }
 
 /** Reports the entry points that could not be reached while the source was still being scanned and signed. */
-export function reportUnreachableEntryPoints(
-  state: UploaderState,
-  transfer: UploadTransfer,
-  out: Effect[],
-): void {
+export function reportUnreachableEntryPoints(state: UploaderState, transfer: UploadTransfer): void {
   for (const address of transfer.cluster.initial)
-    if (state.links.failures.has(address)) reportUnreachable(transfer, address, out);
+    if (state.links.failures.has(address)) reportUnreachable(state, transfer, address);
 }
 
-function reportUnreachable({ cluster }: UploadTransfer, host: Address, out: Effect[]): void {
+function reportUnreachable(state: UploaderState, { cluster }: UploadTransfer, host: Address): void {
   if (!cluster.initial.has(host)) return;
-  emitReport(out, { type: "unreachable", cluster: cluster.job.name, host, reason: "no connection" });
+  emitReport(state, { type: "unreachable", cluster: cluster.job.name, host, reason: "no connection" });
 }

@@ -6,7 +6,6 @@
  * points. It is not offered to more discovered servers, which would join late and request blocks that the client has
  * already sent.
  */
-import type { Effect } from "../../../boundary/effect.ts";
 import type { Address, ConnId } from "../../../core/model/ids.ts";
 import { sendRpcMessage, connSupports } from "../../../rpc/connections.ts";
 import type { UploadTransfer, UploaderState } from "../state.ts";
@@ -30,7 +29,7 @@ export function connectionLimitFor(state: UploaderState, transfer: UploadTransfe
  * only once. Shares are reserved for servers that are still being dialled, and reassigned when the number of servers
  * changes.
  */
-export function assignShares(state: UploaderState, transfer: UploadTransfer, out: Effect[]): void {
+export function assignShares(state: UploaderState, transfer: UploadTransfer): void {
   const image = transfer.source.index?.image;
   if (image === undefined) return;
   const connections = connectionLimitFor(state, transfer);
@@ -54,7 +53,7 @@ export function assignShares(state: UploaderState, transfer: UploadTransfer, out
   for (const [part, conn] of sharing.entries()) {
     if (parts === before.parts && before.conns[part] === conn) continue;
     const notification = { type: "PublishImage", image, part: { part, parts } } as const;
-    sendRpcMessage(state.links, conn, { kind: "notification", notification }, out);
+    sendRpcMessage(state.links, conn, { kind: "notification", notification }, state.effects);
   }
 }
 

@@ -9,8 +9,7 @@
  */
 import { assert } from "../../../core/base/assert.ts";
 import { ATTEMPTS_BY_DISK_ERROR } from "../../../boundary/disk-reports.ts";
-import type { Effect } from "../../../boundary/effect.ts";
-import type { Address, MachineId, Now } from "../../../core/model/ids.ts";
+import type { Address, MachineId } from "../../../core/model/ids.ts";
 import type { EarlyRule, UploadProgress, UploadEndReason } from "../../../boundary/upload-events.ts";
 import { unqualifiedPeerName } from "../../peer-names.ts";
 import { addressesOfMachine, machineIdentifiedAt } from "../cluster/addresses.ts";
@@ -51,25 +50,19 @@ const BROKEN_DISK_REASONS = DISK_REASONS.filter((reason) => reason !== "no_space
  * Finishes the transfer if its outcome is known, unless we are still collecting details from servers to explain that
  * outcome.
  */
-export function finishIfDecided(
-  state: UploaderState,
-  transfer: UploadTransfer,
-  now: Now,
-  out: Effect[],
-): void {
+export function finishIfDecided(state: UploaderState, transfer: UploadTransfer): void {
   if (transfer.conns.size > 0) transfer.disconnectedSince = null;
-  else transfer.disconnectedSince ??= now.mono;
-  const why = decideOutcome(state, transfer, now);
-  transfer.decidedAt = why === null ? null : (transfer.decidedAt ?? now.mono);
-  if (why === null || (why !== "deadline" && why !== "no_majority" && awaitsClocks(transfer, now, out)))
-    return;
-  if (why === "received" && awaitsPeerDiscovery(state, transfer, now)) return;
+  else transfer.disconnectedSince ??= state.now.mono;
+  const why = decideOutcome(state, transfer);
+  transfer.decidedAt = why === null ? null : (transfer.decidedAt ?? state.now.mono);
+  if (why === null || (why !== "deadline" && why !== "no_majority" && awaitsClocks(state, transfer))) return;
+  if (why === "received" && awaitsPeerDiscovery(state, transfer)) return;
   const isReceivedByAll =
     why === "received" && !hasPermanentRejection(transfer, toleratedReasons(state, transfer));
   const ok = isReceivedByAll && transfer.hookFailed.size === 0;
   transfer.finished = { ok, why: ok || why !== "received" ? why : isReceivedByAll ? "hook" : "rejected" };
-  transfer.unreportedSince = now.mono;
-  reportOutcome(state, transfer, now, out);
+  transfer.unreportedSince = state.now.mono;
+  reportOutcome(state, transfer);
 }
 
 /** Returns the reasons for which a server may fail without failing an upload that enough other servers have received. */
@@ -84,13 +77,13 @@ function toleratedReasons({ config }: UploaderState, transfer: UploadTransfer): 
  * Reports the outcome. A failure is delayed until a survey shows why other servers are missing the image. If the
  * servers that rejected the upload send receipts during that delay, the outcome is withdrawn and `finishIfDecided` decides again.
  */
-export function reportOutcome(state: UploaderState, transfer: UploadTransfer, now: Now, out: Effect[]): void {
+export function reportOutcome(state: UploaderState, transfer: UploadTransfer): void {
   const { finished, unreportedSince, accepted } = transfer;
   if (finished === null || unreportedSince === null) return;
   if (
     finished.why === "rejected" &&
     !hasPermanentRejection(transfer) &&
-    decideOutcome(state, transfer, now) !== "rejected"
+    decideOutcome(state, transfer) !== "rejected"
   ) {
     transfer.finished = null;
     transfer.unreportedSince = null;
@@ -105,13 +98,13 @@ export function reportOutcome(state: UploaderState, transfer: UploadTransfer, no
     accepted.size > 0;
   const hasUnexplainedServers =
     isEarly && serversMissingImage(transfer).some(({ refusal }) => refusal === null);
-  if (hasUnexplainedServers && awaitsFailureDiagnosis(state, transfer, now, out)) return;
+  if (hasUnexplainedServers && awaitsFailureDiagnosis(state, transfer)) return;
   transfer.unreportedSince = null;
   const subject = reportSubjectOf(transfer);
   assert(subject !== null, "a finished transfer has an index");
   if (transfer.receipts.size === 0 || finished.why === "rejected")
-    reportLaggingRejections(transfer, subject, out);
-  emitReport(out, {
+    reportLaggingRejections(state, transfer, subject);
+  emitReport(state, {
     type: "finished",
     ...finished,
     ...(condition === null ? {} : { outcome: finalOutcomeOf(condition) }),
@@ -268,9 +261,9 @@ function haveLiveServersReported(transfer: UploadTransfer): boolean {
   );
 }
 
-function decideOutcome(state: UploaderState, transfer: UploadTransfer, now: Now): UploadEndReason | null {
+function decideOutcome(state: UploaderState, transfer: UploadTransfer): UploadEndReason | null {
   const { condition, signed } = transfer;
-  const why = decideByReceipts(state, transfer, now);
+  const why = decideByReceipts(state, transfer);
   if (condition === null) return why;
   const { outcome, unguarded } = condition;
   const isForced = unguarded === "no_majority" && !isRollback(transfer);
@@ -289,14 +282,14 @@ function decideOutcome(state: UploaderState, transfer: UploadTransfer, now: Now)
   if (outcome !== null) return "rejected";
   if (why === "received" && hasPermanentRejection(transfer)) return "rejected";
   if (why !== null && why !== "received" && why !== "deadline") return why;
-  if (now.mono - transfer.startedAt < state.config.deadlineMs) return null;
+  if (state.now.mono - transfer.startedAt < state.config.deadlineMs) return null;
   const isBlocked = condition.noMajority !== null && finalOutcomeOf(condition).kind === "not_made";
   return isBlocked ? "no_majority" : "deadline";
 }
 
-function decideByReceipts(state: UploaderState, transfer: UploadTransfer, now: Now): UploadEndReason | null {
+function decideByReceipts(state: UploaderState, transfer: UploadTransfer): UploadEndReason | null {
   const { config } = state;
-  const elapsed = now.mono - transfer.startedAt;
+  const elapsed = state.now.mono - transfer.startedAt;
   const hasOfferInFlight = [...transfer.conns.values()].includes("asked");
   const { accepted, rejected } = transfer;
   if (config.confirm !== null && !transfer.foundExistingImage) {
@@ -307,10 +300,11 @@ function decideByReceipts(state: UploaderState, transfer: UploadTransfer, now: N
       haveAllServersDecided(transfer) || (confirm === "majority" && haveLiveServersDecided(state, transfer));
     if (hasPermanentRejection(transfer) && !hasOfferInFlight && isDecided()) return "rejected";
     if (isUnconfirmable(transfer, confirm)) return "may_not_read";
-  } else if (isReceived(state, transfer, now.mono - (transfer.begunAt ?? now.mono))) return "received";
+  } else if (isReceived(state, transfer, state.now.mono - (transfer.begunAt ?? state.now.mono)))
+    return "received";
   if (transfer.hasLostBlock) return "source";
   if (isHeldForDepartedCanary(transfer)) return "canary_left";
-  if (transfer.supersededAt !== null && now.mono - transfer.supersededAt >= SUPERSEDED_GRACE_MS)
+  if (transfer.supersededAt !== null && state.now.mono - transfer.supersededAt >= SUPERSEDED_GRACE_MS)
     return "rejected";
   if (elapsed >= config.deadlineMs) return "deadline";
   const { cluster } = transfer;
@@ -331,7 +325,7 @@ function decideByReceipts(state: UploaderState, transfer: UploadTransfer, now: N
     if (isExhausted && transfer.rejected.size > 0) return "rejected";
     // Servers may still need blocks that only this client has, so keep reconnecting for as long as they would wait for
     // a source of those blocks.
-    const disconnectedMs = now.mono - (transfer.disconnectedSince ?? now.mono);
+    const disconnectedMs = state.now.mono - (transfer.disconnectedSince ?? state.now.mono);
     const timeoutMs = transfer.announced ? config.limits.abandonMs : UNREACHABLE_TIMEOUT_MS;
     if (isExhausted && disconnectedMs >= timeoutMs) return "unreachable";
   }

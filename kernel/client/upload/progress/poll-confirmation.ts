@@ -14,7 +14,6 @@
  *
  * `relayed-confirm.ts` polls the servers that the client cannot reach directly.
  */
-import type { Effect } from "../../../boundary/effect.ts";
 import type { Event } from "../../../boundary/event.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { parsePeerDigest } from "../../../boundary/status/peer-digest.ts";
@@ -57,16 +56,11 @@ const SURVEYS_MIN = 3;
  * Polls servers for confirmation: immediately after their receipt, and otherwise periodically, because a receipt can be
  * lost.
  */
-export function pollForConfirmations(
-  state: UploaderState,
-  transfer: UploadTransfer,
-  now: Now,
-  out: Effect[],
-): void {
+export function pollForConfirmations(state: UploaderState, transfer: UploadTransfer): void {
   if (state.config.confirm === null || transfer.receipts.size === 0) return;
   const { confirmPolls, receipts, doneAt } = transfer;
-  for (const name of transfer.discovered.values()) resolveCandidate(state, transfer.cluster, name, out);
-  let inFlight = [...confirmPolls.values()].filter((poll) => poll.open && now.mono < poll.until).length;
+  for (const name of transfer.discovered.values()) resolveCandidate(state, transfer.cluster, name);
+  let inFlight = [...confirmPolls.values()].filter((poll) => poll.open && state.now.mono < poll.until).length;
   const needsReceipt = isLargeAndActive(state, transfer);
   for (const [server, serverAddresses] of serversToConfirm(transfer)) {
     const reported =
@@ -77,17 +71,17 @@ export function pollForConfirmations(
       if (transfer.confirmed.has(address)) continue;
       const before: ConfirmPoll = confirmPolls.get(address) ?? {
         open: false,
-        until: nextPollTime(now, 1),
+        until: nextPollTime(state.now, 1),
         reported: false,
         tries: 0,
         page: "untried",
       };
       confirmPolls.set(address, before);
       const hasNewReceipt = reported && !before.reported;
-      if (now.mono < before.until && (before.open || !hasNewReceipt)) continue;
-      const until = (now.mono + state.config.limits.requestMs * 3) as MonoMs;
-      if (isLargeCluster(transfer) && before.page !== "failed") requestPage(state, transfer, address, out);
-      else if (!requestIndex(state, transfer, address, until, out)) continue;
+      if (state.now.mono < before.until && (before.open || !hasNewReceipt)) continue;
+      const until = (state.now.mono + state.config.limits.requestMs * 3) as MonoMs;
+      if (isLargeCluster(transfer) && before.page !== "failed") requestPage(state, transfer, address);
+      else if (!requestIndex(state, transfer, address, until)) continue;
       const tries = hasNewReceipt ? 1 : before.tries + 1;
       confirmPolls.set(address, { ...before, open: true, until, reported, tries });
       inFlight += 1;
@@ -95,10 +89,10 @@ export function pollForConfirmations(
   }
 }
 
-function requestPage(state: UploaderState, transfer: UploadTransfer, address: Address, out: Effect[]): void {
+function requestPage(state: UploaderState, transfer: UploadTransfer, address: Address): void {
   const op = registerOperation(state, { kind: "confirmation_page", transfer, address });
   const path = confirmationPagePath(transfer.job.path);
-  out.push({ kind: "http_get", op, address, path, extendedTimeout: true });
+  state.effects.push({ kind: "http_get", op, address, path, extendedTimeout: true });
 }
 
 /** Returns false if the request cannot be sent yet, usually because the connection is not open. */
@@ -107,13 +101,12 @@ function requestIndex(
   transfer: UploadTransfer,
   address: Address,
   until: MonoMs,
-  out: Effect[],
 ): boolean {
-  const conn = connectionTo(state.links, address, state.now, out);
+  const conn = connectionTo(state.links, address, state.now.mono, state.effects);
   if (conn === null || !isConnOpen(state.links, conn)) return false;
   const request = { type: "GetIndexAt", path: transfer.job.path, idOnly: true } as const;
   const tag = { kind: "confirm", at: state.transfers.indexOf(transfer), conn } as const;
-  return sendRpcRequest(state.links, conn, request, until, tag, out);
+  return sendRpcRequest(state.links, conn, request, until, tag, state.effects);
 }
 
 /**
@@ -125,24 +118,23 @@ function nextPollTime(now: Now, tries: number): MonoMs {
 }
 
 export function handleConfirmationPage(
+  state: UploaderState,
   { transfer, address }: Extract<UploaderOperation, { kind: "confirmation_page" }>,
   { body, machine, timedOut }: Extract<Event, { kind: "http_got" }>,
-  now: Now,
-  out: Effect[],
 ): void {
   const poll = transfer.confirmPolls.get(address);
   const page = parseJsonPage(body);
   if (poll === undefined || transfer.finished !== null) return;
   if (timedOut === true && poll.tries < PAGE_ATTEMPTS_MAX) {
-    Object.assign(poll, { open: false, until: nextPollTime(now, poll.tries) });
+    Object.assign(poll, { open: false, until: nextPollTime(state.now, poll.tries) });
     return;
   }
   // Leave every unusual case to `handleConfirmResponse`, such as an older server, a denial or an unknown machine.
   if (page === null || machine === undefined || !transfer.discovered.has(machine)) {
-    Object.assign(poll, { open: false, until: now.mono, page: "failed" });
+    Object.assign(poll, { open: false, until: state.now.mono, page: "failed" });
     return;
   }
-  Object.assign(poll, { open: false, until: nextPollTime(now, poll.tries), page: "working" });
+  Object.assign(poll, { open: false, until: nextPollTime(state.now, poll.tries), page: "working" });
   const { book } = transfer.cluster;
   book.machineAt.set(address, machine);
   const hostname = stringFieldOf(page, "hostname");
@@ -150,12 +142,15 @@ export function handleConfirmationPage(
   if (stringFieldOf(page, "image") !== transfer.source.index?.image) return;
   // Only a receipt shows that the server has written or verified the index during this upload.
   if (!poll.reported) {
-    Object.assign(poll, { until: now.mono, page: transfer.receipts.has(machine) ? "working" : "failed" });
+    Object.assign(poll, {
+      until: state.now.mono,
+      page: transfer.receipts.has(machine) ? "working" : "failed",
+    });
     return;
   }
   const digest = parsePeerDigest(page["peers_digest"]);
   if (digest !== null) transfer.peerDigests.set(machine, { address, digest });
-  confirmAt(transfer, address, machine, out);
+  confirmAt(state, transfer, address, machine);
 }
 
 export function handleConfirmResponse(
@@ -163,14 +158,12 @@ export function handleConfirmResponse(
   transfer: UploadTransfer,
   conn: ConnId,
   message: Response,
-  now: Now,
-  out: Effect[],
 ): void {
   const address = state.links.conns.get(conn)?.address;
   const subject = reportSubjectOf(transfer);
   if (address === undefined || subject === null) return;
   const poll = transfer.confirmPolls.get(address);
-  if (poll !== undefined) Object.assign(poll, { open: false, until: nextPollTime(now, poll.tries) });
+  if (poll !== undefined) Object.assign(poll, { open: false, until: nextPollTime(state.now, poll.tries) });
   const responder = message.type === "GetIndexAt" ? (message.details?.machine ?? null) : null;
   if (responder !== null && !isMember(transfer, address, responder)) {
     transfer.cluster.book.machineAt.set(address, responder);
@@ -184,20 +177,20 @@ export function handleConfirmResponse(
   if (message.data === null || message.isOwing === true) return;
   const isId = text === null || connSupports(state.links, conn, "index-differences");
   if (isId ? !isIndexOf(message.data, subject.image) : !equalBytes(message.data, text)) return;
-  confirmAt(transfer, address, responder, out);
+  confirmAt(state, transfer, address, responder);
 }
 
 function confirmAt(
+  state: UploaderState,
   transfer: UploadTransfer,
   address: Address,
   responder: MachineId | null,
-  out: Effect[],
 ): void {
   const subject = reportSubjectOf(transfer);
   const isFirstConfirmation = responder === null || confirmerOf(transfer, responder, []) === null;
   recordConfirmation(transfer, address, responder);
   if (isFirstConfirmation && subject !== null)
-    emitReport(out, {
+    emitReport(state, {
       type: "confirmed",
       host: address,
       servers: countConfirmedServers(transfer),

@@ -47,7 +47,7 @@ export function choosePolledServers(
   missing: readonly Address[],
   inFlight: ReadonlySet<Address>,
 ): readonly Address[] {
-  const { now } = state;
+  const now = state.now.mono;
   const { polledAt } = schedule;
   const sentBytes = transfers.reduce((sum, each) => sum + each.sentBytes, 0);
   if (sentBytes !== schedule.sentBytes) schedule.advancedAt = now;

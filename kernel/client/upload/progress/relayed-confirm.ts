@@ -5,7 +5,6 @@
  * Older servers do not have that page. Such a server counts as confirmed if it has sent a receipt, which it does after
  * its hooks, and its relayed pages still list the image with no download at the path.
  */
-import type { Effect } from "../../../boundary/effect.ts";
 import { type Address, type MachineId, type MonoMs, type Now, parentOf } from "../../../core/model/ids.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import {
@@ -46,12 +45,7 @@ const IN_FLIGHT_MAX = 16;
 
 type RelayedConfirmRequest = Extract<UploaderOperation, { kind: "relayed_confirm" }>;
 
-export function pollThroughRelays(
-  state: UploaderState,
-  transfer: UploadTransfer,
-  now: Now,
-  out: Effect[],
-): void {
+export function pollThroughRelays(state: UploaderState, transfer: UploadTransfer): void {
   if (state.config.confirm === null || transfer.receipts.size === 0) return;
   const { cluster, job, relayedPolls } = transfer;
   let inFlight = [...relayedPolls.values()].filter(({ isInFlight }) => isInFlight).length;
@@ -66,11 +60,11 @@ export function pollThroughRelays(
       if (relayedPolls.get(address)?.attempts === 0) relayedPolls.delete(address);
       continue;
     }
-    const poll = relayedPolls.get(address) ?? createPoll(server, now);
+    const poll = relayedPolls.get(address) ?? createPoll(server, state.now);
     relayedPolls.set(address, poll);
     const hasNewReceipt =
       poll.attempts > 0 && !poll.hadReceipt && transfer.receipts.has(machine as MachineId);
-    if (poll.isInFlight || (now.mono < poll.nextAt && !hasNewReceipt)) continue;
+    if (poll.isInFlight || (state.now.mono < poll.nextAt && !hasNewReceipt)) continue;
     poll.isInFlight = true;
     poll.hadReceipt = transfer.receipts.has(machine as MachineId);
     poll.attempts = hasNewReceipt ? 1 : poll.attempts + 1;
@@ -81,20 +75,19 @@ export function pollThroughRelays(
       : [confirmationPagePath(job.path)];
     const op = registerOperation(state, { kind: "relayed_confirm", transfer, server, relay, poll, pages });
     const path = printRelayRequest({ ...target, pages, isRetry: poll.attempts > 1 });
-    out.push({ kind: "http_get", op, address: relay, path, extendedTimeout: true });
+    state.effects.push({ kind: "http_get", op, address: relay, path, extendedTimeout: true });
   }
 }
 
 export function handleRelayedPollResponse(
+  state: UploaderState,
   request: RelayedConfirmRequest,
   body: Uint8Array | null,
-  now: Now,
-  out: Effect[],
 ): void {
   const { transfer, server, relay, poll, pages } = request;
   poll.isInFlight = false;
   const backoffMs = Math.min(BACKOFF_MS_MAX, BACKOFF_MS * 2 ** Math.min(poll.attempts - 1, 16));
-  poll.nextAt = (now.mono + backoffMs) as MonoMs;
+  poll.nextAt = (state.now.mono + backoffMs) as MonoMs;
   const responses = parseRelayResponse(parseJsonPage(body), pages.length) ?? [];
   const [first] = responses;
   const subject = reportSubjectOf(transfer);
@@ -104,13 +97,13 @@ export function handleRelayedPollResponse(
   const image = poll.isOlderServer ? listedImage(request, responses) : confirmedImage(server, first);
   if (first.machine === undefined && first.status === 404 && !poll.isOlderServer) {
     poll.isOlderServer = true;
-    poll.nextAt = now.mono;
+    poll.nextAt = state.now.mono;
   }
   if (first.machine !== undefined) poll.isOlderServer = false;
   if (image !== subject.image || confirmerOf(transfer, server.machine, server.addresses) !== null) return;
   recordConfirmation(transfer, server.address, server.machine as MachineId);
   const servers = countConfirmedServers(transfer);
-  emitReport(out, { type: "confirmed", host: server.address, relayedBy: relay, servers, ...subject });
+  emitReport(state, { type: "confirmed", host: server.address, relayedBy: relay, servers, ...subject });
 }
 
 function createPoll({ relayedBy }: SurveyedServer, now: Now): RelayedPoll {

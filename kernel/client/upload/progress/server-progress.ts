@@ -3,7 +3,6 @@
  *
  * Progress counts only the blocks that a server has to fetch, not files that it reuses, so it always runs from 0 to 1.
  */
-import type { Effect } from "../../../boundary/effect.ts";
 import type { Address, VPath } from "../../../core/model/ids.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import {
@@ -35,7 +34,7 @@ import { choosePolledServers } from "./poll-schedule.ts";
 const MASK_SLICES = 15;
 const DOWNLOADING_PAGE = "/downloading/";
 
-export function pollServerProgress(state: UploaderState, out: Effect[]): void {
+export function pollServerProgress(state: UploaderState): void {
   const inFlight = new Set<Address>();
   for (const waiting of state.waiting.values()) if (waiting.kind === "share") inFlight.add(waiting.address);
   for (const { cluster, transfers: inBatch } of state.batches) {
@@ -63,17 +62,17 @@ export function pollServerProgress(state: UploaderState, out: Effect[]): void {
         route === undefined
           ? DOWNLOADING_PAGE
           : printRelayRequest({ ...route.target, pages: [DOWNLOADING_PAGE], isRetry: false });
-      out.push({ kind: "http_get", op, address: route?.relay ?? address, path });
+      state.effects.push({ kind: "http_get", op, address: route?.relay ?? address, path });
     }
   }
 }
 
 export function handleProgressResponse(
-  { transfers, now }: UploaderState,
+  state: UploaderState,
   { cluster, address, taken: acceptedTransfers, isRelayed }: Extract<UploaderOperation, { kind: "share" }>,
   body: Uint8Array | null,
-  out: Effect[],
 ): void {
+  const { transfers, now } = state;
   const page = isRelayed
     ? (parseRelayResponse(parseJsonPage(body), 1)?.[0]?.page ?? null)
     : parseJsonPage(body);
@@ -92,10 +91,10 @@ export function handleProgressResponse(
     const hasBegun = before > 0 || acceptedTransfers.includes(transfer);
     const fraction = Math.max(before, reported ?? (hasBegun ? 1 : 0));
     transfer.serverProgress.set(address, fraction);
-    if (fraction > before) cluster.pollSchedule.advancedAt = now;
+    if (fraction > before) cluster.pollSchedule.advancedAt = now.mono;
     const subject = reportSubjectOf(transfer);
     if (fraction === 1 && before < 1 && subject !== null)
-      emitReport(out, { type: "whole", address, ...subject });
+      emitReport(state, { type: "whole", address, ...subject });
   }
 }
 

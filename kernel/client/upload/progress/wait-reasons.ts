@@ -5,8 +5,7 @@
  * Nothing here affects the outcome. A cause is reported once it has held for two consecutive evaluations, and the
  * interval between reports grows, so that a flapping server or a large cluster cannot flood a log.
  */
-import type { Effect } from "../../../boundary/effect.ts";
-import type { Address, MachineId, MonoMs, Now } from "../../../core/model/ids.ts";
+import type { Address, MachineId, MonoMs } from "../../../core/model/ids.ts";
 import type { OutstandingServer } from "../../../boundary/upload-events.ts";
 import type { PendingHook } from "../../../boundary/status/server-status.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
@@ -47,12 +46,12 @@ export function createWaitLog(): WaitLog {
   };
 }
 
-export function reportWait(state: UploaderState, transfer: UploadTransfer, now: Now, out: Effect[]): void {
+export function reportWait(state: UploaderState, transfer: UploadTransfer): void {
   const { waitLog: log, begunAt, finished } = transfer;
   const subject = reportSubjectOf(transfer);
   if (subject === null || begunAt === null || finished !== null) return;
-  if (now.mono < Math.max(begunAt + FIRST_EVALUATION_MS, log.evaluateAt)) return;
-  log.evaluateAt = (now.mono + EVALUATION_INTERVAL_MS) as MonoMs;
+  if (state.now.mono < Math.max(begunAt + FIRST_EVALUATION_MS, log.evaluateAt)) return;
+  log.evaluateAt = (state.now.mono + EVALUATION_INTERVAL_MS) as MonoMs;
   const isActive = transfer.servedBytes > log.servedBytes || isLargeAndActive(state, transfer);
   log.servedBytes = transfer.servedBytes;
 
@@ -63,7 +62,7 @@ export function reportWait(state: UploaderState, transfer: UploadTransfer, now: 
   // because the progress report already covers them.
   const isWorthReporting = ({ cause, address }: OutstandingServer): boolean =>
     cause === "pending"
-      ? !isActive && (hasResponded(transfer, address) || now.mono >= begunAt + CAUSE_FOUND_MS)
+      ? !isActive && (hasResponded(transfer, address) || state.now.mono >= begunAt + CAUSE_FOUND_MS)
       : cause !== "fetching" || !isActive;
   const changed = stable.filter(
     (server) => log.reported.get(keyOf(server)) !== summaryOf(transfer, server) && isWorthReporting(server),
@@ -71,15 +70,16 @@ export function reportWait(state: UploaderState, transfer: UploadTransfer, now: 
   const shortfall = log.isShortfallReported ? null : shortfallOf(state, transfer, awaited);
   const notice = awaited.length === stable.length ? majorityNoticeOf(state, transfer, awaited) : null;
   const majority = notice === null || log.reportedNotices.has(notice.kind) ? null : notice;
-  if ((changed.length === 0 && shortfall === null && majority === null) || now.mono < log.reportAt) return;
+  if ((changed.length === 0 && shortfall === null && majority === null) || state.now.mono < log.reportAt)
+    return;
 
   for (const server of changed) log.reported.set(keyOf(server), summaryOf(transfer, server));
   log.isShortfallReported ||= shortfall !== null;
   if (majority !== null) log.reportedNotices.add(majority.kind);
   log.reports += 1;
-  log.reportAt = (now.mono +
+  log.reportAt = (state.now.mono +
     Math.min(REPORT_INTERVAL_MS_MAX, log.reports * EVALUATION_INTERVAL_MS)) as MonoMs;
-  emitReport(out, {
+  emitReport(state, {
     type: "waiting",
     servers: awaited,
     changed,

@@ -2,7 +2,6 @@
  * Serves weak checksums of a source's blocks, which servers use to find data that has moved within a file. They are
  * computed on the first request and then cached.
  */
-import type { Effect } from "../../../boundary/effect.ts";
 import type { ConnId } from "../../../core/model/ids.ts";
 import { firstBlockOf, locateBlock, sizeOf } from "../../../core/index/accessors.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
@@ -21,10 +20,9 @@ export function serveChecksums(
   conn: ConnId,
   id: number,
   { image, block }: Extract<Request, { type: "GetSums" }>,
-  out: Effect[],
 ): void {
   const reply = (response: Response): void =>
-    void sendRpcMessage(state.links, conn, { kind: "response", id, response }, out);
+    void sendRpcMessage(state.links, conn, { kind: "response", id, response }, state.effects);
   // A source that holds only the changed files stores them under their paths in the image. We cannot compute checksums
   // for the unchanged files, which it does not have.
   const source = [...state.sources.values()].find(({ index }) => index?.image === image);
@@ -42,7 +40,7 @@ export function serveChecksums(
     return reply({ type: "Error", text: "no range begins there" });
   const location = locateInSource(source, index, block, Math.ceil(length / index.blockBytes));
   if (location === null) return reply({ type: "GetSums", data: null, isComing: false });
-  out.push({
+  state.effects.push({
     kind: "disk",
     op: registerOperation(state, { kind: "sums", source, block, requesters: [{ conn, id }] }),
     request: { kind: "sum_source", root: source.root, ...location },
@@ -53,11 +51,10 @@ export function handleChecksumsRead(
   state: UploaderState,
   { source, block, requesters }: Extract<UploaderOperation, { kind: "sums" }>,
   result: DiskResult,
-  out: Effect[],
 ): void {
   const data = result.ok && result.value.kind === "sums" ? result.value.sums : null;
   if (data !== null && source.sums.size < CACHED_RESPONSES_MAX) source.sums.set(block, data);
   const response: Response = { type: "GetSums", data, isComing: false };
   for (const { conn, id } of requesters)
-    sendRpcMessage(state.links, conn, { kind: "response", id, response }, out);
+    sendRpcMessage(state.links, conn, { kind: "response", id, response }, state.effects);
 }

@@ -9,7 +9,6 @@
  *                 \-> page missing: base directories -> listings -/
  */
 import { nextUploadTimestamp, versionOf, ROLLBACK_OFFSET_MS } from "../../../reconciliation/version.ts";
-import type { Effect } from "../../../boundary/effect.ts";
 import { joinVPath, type MonoMs, type Now, parentOf, type VPath } from "../../../core/model/ids.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import {
@@ -51,11 +50,11 @@ type TimestampPageRequest = Extract<UploaderOperation, { kind: "page" }>;
  * Queries the first few entry points of each cluster, replacing any that fail. Waits until every source is known to
  * exist.
  */
-export function queryLatestTimestamps(state: UploaderState, now: Now, out: Effect[]): void {
+export function queryLatestTimestamps(state: UploaderState): void {
   if (state.config.lookMs === 0) return;
   for (const source of state.sources.values()) if (source.phase === "walking") return;
-  state.timestampQueryDeadline ??= (now.mono + state.config.lookMs) as MonoMs;
-  if (now.mono >= state.timestampQueryDeadline) return;
+  state.timestampQueryDeadline ??= (state.now.mono + state.config.lookMs) as MonoMs;
+  if (state.now.mono >= state.timestampQueryDeadline) return;
   for (const cluster of state.clusters) {
     for (const address of cluster.initial) {
       if (
@@ -63,23 +62,23 @@ export function queryLatestTimestamps(state: UploaderState, now: Now, out: Effec
       )
         break;
       if (cluster.timestampQueries.has(address)) continue;
-      const pages = newestPagePaths(pathsOf(state, cluster, now));
+      const pages = newestPagePaths(pathsOf(state, cluster));
       if (pages.length === 0) break;
       const query: TimestampQuery = { phase: "asked", open: 0, isOlder: false, newest: new Map() };
       cluster.timestampQueries.set(address, query);
       for (const page of pages)
-        requestPage(state, { kind: "page", cluster, address, query, about: "paths" }, page, out);
+        requestPage(state, { kind: "page", cluster, address, query, about: "paths" }, page);
     }
   }
 }
 
 /** Returns true if signing should wait, because an outstanding query could still change the transfer's timestamp. */
-export function awaitsTimestampQuery(state: UploaderState, transfer: UploadTransfer, now: Now): boolean {
+export function awaitsTimestampQuery(state: UploaderState, transfer: UploadTransfer): boolean {
   const { cluster } = transfer;
-  if (now.mono >= (state.timestampQueryDeadline ?? 0) || !needsTimestamp(state, transfer, now)) return false;
+  if (state.now.mono >= (state.timestampQueryDeadline ?? 0) || !needsTimestamp(state, transfer)) return false;
   if (cluster.resolving > 0) return true;
   const { firstResponseAt } = cluster;
-  if (firstResponseAt !== null && now.mono >= firstResponseAt + STRAGGLER_WAIT_MS) return false;
+  if (firstResponseAt !== null && state.now.mono >= firstResponseAt + STRAGGLER_WAIT_MS) return false;
   return [...cluster.timestampQueries.values()].some(({ phase }) => phase === "asked");
 }
 
@@ -88,33 +87,29 @@ export function handleTimestampPage(
   state: UploaderState,
   pending: TimestampPageRequest,
   body: Uint8Array | null,
-  now: Now,
-  out: Effect[],
 ): void {
   const { cluster, query, about } = pending;
   const page = parseJsonPage(body);
   if (page === null && about === "paths") {
     // The server may be too old to have a status page for a single path, so fetch its listings instead, provided that
     // the query's deadline has not passed.
-    if (!query.isOlder && now.mono < (state.timestampQueryDeadline ?? 0))
-      requestPage(state, { ...pending, about: "bases" }, "/base-dirs/", out);
+    if (!query.isOlder && state.now.mono < (state.timestampQueryDeadline ?? 0))
+      requestPage(state, { ...pending, about: "bases" }, "/base-dirs/");
     query.isOlder = true;
   } else if (page === null) query.phase = "failed";
   else if (about === "bases") {
-    for (const base of new Set(pathsOf(state, cluster, now).map(parentOf)))
+    for (const base of new Set(pathsOf(state, cluster).map(parentOf)))
       if (base !== null && Object.hasOwn(page, base))
-        requestPage(state, { ...pending, about: { base } }, listPagePath(base), out);
+        requestPage(state, { ...pending, about: { base } }, listPagePath(base));
   } else {
     const pathOf = (name: string): string | null => (about === "paths" ? name : joinVPath(about.base, name));
     recordTimestamps(
       state,
       pending,
       new Map(Object.entries(page).map(([name, entry]) => [pathOf(name), entry])),
-      now,
-      out,
     );
   }
-  completeQueryStep(cluster, query, now);
+  completeQueryStep(cluster, query, state.now);
 }
 
 /**
@@ -174,9 +169,14 @@ function isFarFuture(time: number, now: Now): boolean {
   return time > now.wall + FUTURE_TOLERANCE_MS;
 }
 
-function requestPage(state: UploaderState, request: TimestampPageRequest, path: string, out: Effect[]): void {
+function requestPage(state: UploaderState, request: TimestampPageRequest, path: string): void {
   request.query.open += 1;
-  out.push({ kind: "http_get", op: registerOperation(state, request), address: request.address, path });
+  state.effects.push({
+    kind: "http_get",
+    op: registerOperation(state, request),
+    address: request.address,
+    path,
+  });
 }
 
 /**
@@ -188,20 +188,18 @@ function recordTimestamps(
   state: UploaderState,
   { cluster, query }: TimestampPageRequest,
   listed: ReadonlyMap<string | null, unknown>,
-  now: Now,
-  out: Effect[],
 ): void {
   for (const transfer of state.transfers) {
     const { path, trusted = NO_SIGNERS } = transfer.job;
     const entry = transfer.cluster === cluster ? listed.get(path) : undefined;
     if (!isJsonObject(entry)) continue;
-    query.newest.set(path, Math.max(newestTimestampIn(entry), reservedTimestampIn(entry, now)));
+    query.newest.set(path, Math.max(newestTimestampIn(entry), reservedTimestampIn(entry, state.now)));
     const signed = parseSignedStateEntry(entry);
     const version = signed === null ? null : versionOf(signed);
-    if (version === null || !isFarFuture(version.timestamp, now)) continue;
+    if (version === null || !isFarFuture(version.timestamp, state.now)) continue;
     const { image, timestamp, signatures } = version;
     query.open += 1;
-    out.push({
+    state.effects.push({
       kind: "verify",
       op: registerOperation(state, { kind: "verify", transfer, query, timestamp }),
       checks: signatureChecksFor(trusted, uploadPayload(path, image, timestamp), signatures),
@@ -220,9 +218,9 @@ function reservedTimestampIn({ reserved }: JsonPage, now: Now): number {
   return isFarFuture(time, now) ? 0 : time;
 }
 
-function pathsOf(state: UploaderState, cluster: UploadCluster, now: Now): readonly VPath[] {
+function pathsOf(state: UploaderState, cluster: UploadCluster): readonly VPath[] {
   return state.transfers
-    .filter((transfer) => transfer.cluster === cluster && needsTimestamp(state, transfer, now))
+    .filter((transfer) => transfer.cluster === cluster && needsTimestamp(state, transfer))
     .map(({ job }) => job.path);
 }
 
@@ -230,7 +228,8 @@ function pathsOf(state: UploaderState, cluster: UploadCluster, now: Now): readon
  * Returns true if we must query the timestamp. One from the caller covers only the first cluster, and only if it is
  * plausible.
  */
-function needsTimestamp(state: UploaderState, { job, cluster, signed }: UploadTransfer, now: Now): boolean {
-  const isSupplied = job.newest !== undefined && !isFarFuture(Math.max(job.newest, job.signedAt ?? 0), now);
+function needsTimestamp(state: UploaderState, { job, cluster, signed }: UploadTransfer): boolean {
+  const isSupplied =
+    job.newest !== undefined && !isFarFuture(Math.max(job.newest, job.signedAt ?? 0), state.now);
   return signed === null && (!isSupplied || cluster !== state.clusters[0]);
 }

@@ -8,8 +8,7 @@
  * and hashes the index. A sealed source is signed once the latest timestamp of its paths is known.
  */
 import { assert } from "../../../core/base/assert.ts";
-import type { Effect } from "../../../boundary/effect.ts";
-import type { ImageId, Now, VPath } from "../../../core/model/ids.ts";
+import type { ImageId, VPath } from "../../../core/model/ids.ts";
 import type { IndexBody } from "../../../core/index/builder.ts";
 import { KIND_LINK, type PackedIndex } from "../../../core/index/packed.ts";
 import { overlayWithRanges } from "../../../core/index/trees/overlay.ts";
@@ -42,22 +41,25 @@ const NAMES_MAX = 100;
 export const SOURCE_EMPTY = "source_empty";
 
 /** Starts the disk requests that the scan of a source needs next. */
-export function advanceScan(state: UploaderState, source: UploadSource, now: Now, out: Effect[]): void {
+export function advanceScan(state: UploaderState, source: UploadSource): void {
   if (source.phase !== "walking" && source.phase !== "digesting") return;
-  if (source.prepared !== null) return beginSeal(state, source, source.prepared.tree, out);
-  for (const { step, request } of planScan(source.scan, now.mono))
-    out.push({ kind: "disk", op: registerOperation(state, { kind: "scan", source, step }), request });
+  if (source.prepared !== null) return beginSeal(state, source, source.prepared.tree);
+  for (const { step, request } of planScan(source.scan, state.now.mono))
+    state.effects.push({
+      kind: "disk",
+      op: registerOperation(state, { kind: "scan", source, step }),
+      request,
+    });
 }
 
 function beginSeal(
   state: UploaderState,
   source: UploadSource,
   tree: IndexBody,
-  out: Effect[],
   older?: ReusableIndexText,
 ): void {
   source.phase = "sealing";
-  out.push({
+  state.effects.push({
     kind: "disk",
     op: registerOperation(state, { kind: "seal", source }),
     request: { kind: "seal_index", tree, ...(older === undefined ? {} : { older }) },
@@ -69,17 +71,16 @@ export function handleScanStep(
   state: UploaderState,
   { source, step }: Extract<UploaderOperation, { kind: "scan" }>,
   result: DiskResult,
-  now: Now,
-  out: Effect[],
 ): { readonly code: string; readonly detail: string } | null {
-  const outcome = finishScanStep(source.scan, step, result, now.mono);
+  const outcome = finishScanStep(source.scan, step, result, state.now.mono);
   source.phase = "digesting";
-  if (outcome.kind === "complete") sealScanned(state, source, outcome.scanned, out);
-  if (outcome.kind === "rescan") emitReport(out, { type: "rescan", source: source.root, ...outcome.rescan });
+  if (outcome.kind === "complete") sealScanned(state, source, outcome.scanned);
+  if (outcome.kind === "rescan")
+    emitReport(state, { type: "rescan", source: source.root, ...outcome.rescan });
   return outcome.kind === "failed" ? outcome : null;
 }
 
-function sealScanned(state: UploaderState, source: UploadSource, scanned: ScannedTree, out: Effect[]): void {
+function sealScanned(state: UploaderState, source: UploadSource, scanned: ScannedTree): void {
   const { tree, known: digestCache = null } = scanned;
   source.tree = tree;
   source.digestCache = digestCache;
@@ -90,18 +91,18 @@ function sealScanned(state: UploaderState, source: UploadSource, scanned: Scanne
   source.closed = namesOf(privateFiles);
   source.closedCount = privateFiles.length;
   source.privileged = source.base === null ? namesOf(scanned.privileged ?? []) : [];
-  if (source.base === null) return beginSeal(state, source, tree, out, digestCache?.older);
+  if (source.base === null) return beginSeal(state, source, tree, digestCache?.older);
   const { tree: merged, runs } = overlayWithRanges(source.base, tree);
   const { baseText } = source;
   const older = baseText === null ? undefined : { ...baseText, runs: composeRanges(baseText.runs, runs) };
-  beginSeal(state, source, merged, out, older);
+  beginSeal(state, source, merged, older);
 }
 
-export function reportScan(source: UploadSource, out: Effect[]): void {
+export function reportScan(state: UploaderState, source: UploadSource): void {
   const progress = scanProgress(source.scan);
   if (progress === null) return;
   const { tree, bytes } = progress;
-  emitReport(out, {
+  emitReport(state, {
     type: "scan",
     source: source.root,
     bytes,
@@ -116,7 +117,6 @@ export function handleIndexSealed(
   source: UploadSource,
   index: PackedIndex,
   text: Uint8Array,
-  out: Effect[],
 ): void {
   source.phase = "sealed";
   source.index = index;
@@ -128,7 +128,11 @@ export function handleIndexSealed(
   const { digestCache } = source;
   if (digestCache?.isStale === true && source.base === null) {
     const op = registerOperation(state, { kind: "keep" }); // the result is ignored
-    out.push({ kind: "disk", op, request: { kind: "keep_digests", known: digestCache, tree: index, text } });
+    state.effects.push({
+      kind: "disk",
+      op,
+      request: { kind: "keep_digests", known: digestCache, tree: index, text },
+    });
   }
   source.tree = null;
   source.digestCache = null;
@@ -139,7 +143,7 @@ export function handleIndexSealed(
   const transfers = state.transfers.filter((transfer) => transfer.source === source);
   for (const path of new Set(transfers.map(({ job }) => job.path))) {
     const { image, totalBytes: bytes } = index;
-    emitReport(out, {
+    emitReport(state, {
       type: "scanned",
       source: source.root,
       path,
@@ -168,16 +172,17 @@ export function isRefusedAsEmpty(state: UploaderState, source: UploadSource): bo
 }
 
 /** Requests signatures for a sealed source, with a timestamp later than every known version of its paths. */
-export function requestSignatures(state: UploaderState, source: UploadSource, now: Now, out: Effect[]): void {
+export function requestSignatures(state: UploaderState, source: UploadSource): void {
   const { index } = source;
   if (source.phase !== "sealed" || index === null) return;
   const transfers = state.transfers.filter((transfer) => transfer.source === source);
   source.phase = "ready";
-  const { timestamp, ignoredTimestamp } = chooseSigningTime(transfers, now);
+  const { timestamp, ignoredTimestamp } = chooseSigningTime(transfers, state.now);
   if (ignoredTimestamp > 0)
-    emitReport(out, { type: "slow_clock", behindMs: ignoredTimestamp - now.wall, isDoubted: true });
-  else if (timestamp > now.wall) emitReport(out, { type: "slow_clock", behindMs: timestamp - now.wall });
-  signTransfers(state, transfers, timestamp, out);
+    emitReport(state, { type: "slow_clock", behindMs: ignoredTimestamp - state.now.wall, isDoubted: true });
+  else if (timestamp > state.now.wall)
+    emitReport(state, { type: "slow_clock", behindMs: timestamp - state.now.wall });
+  signTransfers(state, transfers, timestamp);
 }
 
 /** Requests signatures with this timestamp for transfers that have the same source. */
@@ -185,11 +190,10 @@ export function signTransfers(
   state: UploaderState,
   transfers: readonly UploadTransfer[],
   timestamp: number,
-  out: Effect[],
 ): void {
   const index = transfers[0]?.source.index;
   assert(index !== undefined && index !== null, "only a sealed source is signed");
-  out.push({
+  state.effects.push({
     kind: "sign",
     op: registerOperation(state, { kind: "sign", transfers }),
     timestamp,

@@ -1,5 +1,4 @@
 /** Sends the uploader's responses to servers, compressed where that is negotiated, and counts the bytes sent. */
-import type { Effect } from "../../../boundary/effect.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import type { ConnId } from "../../../core/model/ids.ts";
 import { isCompressible } from "../../../core/wire/compression.ts";
@@ -16,14 +15,13 @@ export function sendUploaderResponse(
   conn: ConnId,
   request: RequestId,
   response: Response,
-  out: Effect[],
   source: UploadSource | null = null,
 ): void {
   const pending = { conn, request, response, source };
   const level = compressionLevelFor(state.links, conn, response);
-  if (level === 0 || !isCompressible(response)) return transmitResponse(state, pending, null, out);
+  if (level === 0 || !isCompressible(response)) return transmitResponse(state, pending, null);
   const op = registerOperation(state, { kind: "compress", ...pending });
-  out.push({ kind: "compress", op, bytes: response.data, level });
+  state.effects.push({ kind: "compress", op, bytes: response.data, level });
 }
 
 /** @param compressed  the compressed data of the response, or null to send it as it is */
@@ -31,12 +29,11 @@ export function transmitResponse(
   state: UploaderState,
   { conn, request, response, source }: PendingResponse,
   compressed: Uint8Array | null,
-  out: Effect[],
 ): void {
   const stream =
     compressed && isCompressible(response) ? { bytes: compressed, length: response.data.length } : null;
-  const message = responseMessageOf(state.links, conn, request, response, stream, state.now);
-  sendRpcMessage(state.links, conn, message, out);
+  const message = responseMessageOf(state.links, conn, request, response, stream, state.now.mono);
+  sendRpcMessage(state.links, conn, message, state.effects);
   const data = "data" in message.response ? message.response.data : null;
   for (const transfer of transfersServedBy(state, source, conn)) transfer.sentBytes += data?.length ?? 0;
 }

@@ -4,7 +4,6 @@
  * The bytes are not verified here. If the source has changed, the server's rebuilt block has the wrong hash, and the
  * server requests the whole block, which reveals the change.
  */
-import type { Effect } from "../../../boundary/effect.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import type { BlockRanges, DiskRequest, DiskResult } from "../../../storage/disk-requests.ts";
 import { locateRanges } from "../../../core/delta/ranges.ts";
@@ -24,12 +23,11 @@ export function serveDeltaRequest(
   conn: ConnId,
   id: number,
   message: DeltaRequest,
-  out: Effect[],
 ): void {
   const source = [...state.sources.values()].find(({ index }) => index?.image === message.image);
   const index = source?.index ?? null;
   const ranges = source === undefined || index === null ? null : locateInFiles(source, index, message);
-  if (source === undefined || ranges === null) return sendUploaderResponse(state, conn, id, UNREADABLE, out);
+  if (source === undefined || ranges === null) return sendUploaderResponse(state, conn, id, UNREADABLE);
   countChangedBlocks(
     state,
     source,
@@ -51,7 +49,7 @@ export function serveDeltaRequest(
     type: message.type,
     bytes,
   });
-  out.push({ kind: "disk", op, request });
+  state.effects.push({ kind: "disk", op, request });
 }
 
 /** Returns where the source stores the requested ranges, or null if it does not have all of them. */
@@ -71,11 +69,10 @@ export function handleDeltaRead(
   state: UploaderState,
   { conn, request, source, type, bytes }: Extract<UploaderOperation, { kind: "delta" }>,
   result: DiskResult,
-  out: Effect[],
 ): void {
   const value = result.ok ? result.value : null;
   const data = value?.kind === "bytes" ? value.bytes : value?.kind === "sums" ? value.sums : null;
-  if (data?.length !== bytes) return sendUploaderResponse(state, conn, request, UNREADABLE, out);
-  sendUploaderResponse(state, conn, request, { type, data }, out, source);
+  if (data?.length !== bytes) return sendUploaderResponse(state, conn, request, UNREADABLE);
+  sendUploaderResponse(state, conn, request, { type, data }, source);
   for (const transfer of transfersServedBy(state, source, conn)) transfer.servedBytes += bytes;
 }

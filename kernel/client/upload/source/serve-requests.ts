@@ -3,7 +3,6 @@
  * and the upload fails if they no longer match the index.
  */
 import { assert } from "../../../core/base/assert.ts";
-import type { Effect } from "../../../boundary/effect.ts";
 import {
   prefixBitmap,
   hashesOfBlocks,
@@ -31,30 +30,24 @@ import { serveDeltaRequest } from "./serve-deltas.ts";
 import { sendUploaderResponse, transfersServedBy } from "./send-response.ts";
 import { type ByteString, textOfByteString } from "../../../core/base/text.ts";
 
-export function serveUploaderRequest(
-  state: UploaderState,
-  conn: ConnId,
-  id: number,
-  message: Request,
-  out: Effect[],
-): void {
+export function serveUploaderRequest(state: UploaderState, conn: ConnId, id: number, message: Request): void {
   if (message.type === "GetIndex") {
     for (const source of state.sources.values()) {
       if (source.index?.image !== message.image || source.text === null) continue;
       const { text } = source;
       const { sums, limit = Infinity } = message;
       if (sums === undefined || !connSupports(state.links, conn, "index-differences"))
-        return sendUploaderResponse(state, conn, id, { type: "GetIndex", data: text }, out, source);
+        return sendUploaderResponse(state, conn, id, { type: "GetIndex", data: text }, source);
       const op = registerOperation(state, { kind: "index", conn, request: id, source, text, limit });
-      return void out.push({ kind: "disk", op, request: { kind: "cut_index", text, sums } });
+      return void state.effects.push({ kind: "disk", op, request: { kind: "cut_index", text, sums } });
     }
-    return sendUploaderResponse(state, conn, id, { type: "Error", text: INDEX_NOT_FOUND }, out);
+    return sendUploaderResponse(state, conn, id, { type: "Error", text: INDEX_NOT_FOUND });
   }
-  if (message.type === "GetBlock") return serveBlock(state, conn, id, message, out);
-  if (message.type === "GetBlocks") return serveBlocks(state, conn, id, message, out);
-  if ("ranges" in message) return serveDeltaRequest(state, conn, id, message, out);
-  if (message.type === "GetSums") return serveChecksums(state, conn, id, message, out);
-  sendUploaderResponse(state, conn, id, { type: "Error", text: "not a server" }, out);
+  if (message.type === "GetBlock") return serveBlock(state, conn, id, message);
+  if (message.type === "GetBlocks") return serveBlocks(state, conn, id, message);
+  if ("ranges" in message) return serveDeltaRequest(state, conn, id, message);
+  if (message.type === "GetSums") return serveChecksums(state, conn, id, message);
+  sendUploaderResponse(state, conn, id, { type: "Error", text: "not a server" });
 }
 
 /** Responds with the delta against the server's index, or with the full index if no delta could be computed. */
@@ -62,13 +55,12 @@ export function handleIndexDelta(
   state: UploaderState,
   { conn, request, source, text, limit }: Extract<UploaderOperation, { kind: "index" }>,
   result: DiskResult,
-  out: Effect[],
 ): void {
   const delta = result.ok && result.value.kind === "difference" ? result.value.bytes : null;
   const form = delta === null ? { data: text } : ({ data: delta, isDifference: true } as const);
   if (form.data.length > limit)
-    return sendUploaderResponse(state, conn, request, { type: "Error", text: INDEX_OVER_LIMIT }, out);
-  sendUploaderResponse(state, conn, request, { type: "GetIndex", ...form }, out, source);
+    return sendUploaderResponse(state, conn, request, { type: "Error", text: INDEX_OVER_LIMIT });
+  sendUploaderResponse(state, conn, request, { type: "GetIndex", ...form }, source);
 }
 
 function serveBlock(
@@ -76,10 +68,9 @@ function serveBlock(
   conn: ConnId,
   id: number,
   { hash, hint }: Extract<Request, { type: "GetBlock" }>,
-  out: Effect[],
 ): void {
-  if (readBlock(state, { conn, request: id, hash, tried: [] }, out, hint)) return;
-  sendUploaderResponse(state, conn, id, { type: "Error", text: NO_SUCH_BLOCK }, out);
+  if (readBlock(state, { conn, request: id, hash, tried: [] }, hint)) return;
+  sendUploaderResponse(state, conn, id, { type: "Error", text: NO_SUCH_BLOCK });
 }
 
 /**
@@ -91,20 +82,19 @@ function serveBlocks(
   conn: ConnId,
   id: number,
   { image, blocks }: Extract<Request, { type: "GetBlocks" }>,
-  out: Effect[],
 ): void {
   const source = [...state.sources.values()].find(
     ({ index, base }) => index?.image === image && base === null,
   );
   const index = source?.index ?? null;
   if (source === undefined || index === null || blocks.some((block) => block >= index.blockCount))
-    return sendUploaderResponse(state, conn, id, { type: "Error", text: "CantReadBlock" }, out);
+    return sendUploaderResponse(state, conn, id, { type: "Error", text: "CantReadBlock" });
   const locations = locateBlocks(source, index, blocks);
   if (locations === null)
-    return sendUploaderResponse(state, conn, id, { type: "Error", text: "CantReadBlock" }, out);
+    return sendUploaderResponse(state, conn, id, { type: "Error", text: "CantReadBlock" });
   countChangedBlocks(state, source, conn, blocks);
   const hashes = hashesOfBlocks(index, blocks);
-  out.push({
+  state.effects.push({
     kind: "disk",
     op: registerOperation(state, { kind: "blocks", conn, request: id, source, lengths: locations.lengths }),
     request: {
@@ -157,20 +147,12 @@ export function handleBlocksRead(
   state: UploaderState,
   { conn, request, source, lengths }: Extract<UploaderOperation, { kind: "blocks" }>,
   result: DiskResult,
-  out: Effect[],
 ): void {
   const data = result.ok && result.value.kind === "bytes" ? result.value.bytes : NO_BYTES;
   const count = countWholeBlocks(lengths, data.length);
   if (count === 0)
-    return sendUploaderResponse(state, conn, request, { type: "Error", text: "CantReadBlock" }, out);
-  sendUploaderResponse(
-    state,
-    conn,
-    request,
-    { type: "GetBlocks", given: prefixBitmap(count), data },
-    out,
-    source,
-  );
+    return sendUploaderResponse(state, conn, request, { type: "Error", text: "CantReadBlock" });
+  sendUploaderResponse(state, conn, request, { type: "GetBlocks", given: prefixBitmap(count), data }, source);
   countServed(state, source, conn, data.length);
 }
 
@@ -182,12 +164,7 @@ type PendingBlockRead = Omit<Extract<UploaderOperation, { kind: "block" }>, "kin
  * Reads a requested block from the first local source directory that has it and has not been tried yet. Returns false
  * if there is none.
  */
-function readBlock(
-  state: UploaderState,
-  pending: PendingBlockRead,
-  out: Effect[],
-  hint: BlockHint | null = null,
-): boolean {
+function readBlock(state: UploaderState, pending: PendingBlockRead, hint: BlockHint | null = null): boolean {
   const { hash, tried } = pending;
   const source = [...state.sources.values()].find(
     (each) => findSourceBlock(each, hash, hint) >= 0 && !tried.includes(each),
@@ -197,7 +174,7 @@ function readBlock(
   countChangedBlocks(state, source, pending.conn, [block]);
   const location = locateInSource(source, source.index, block);
   assert(location !== null, "a source can locate every block in its table");
-  out.push({
+  state.effects.push({
     kind: "disk",
     op: registerOperation(state, { kind: "block", ...pending, tried: [...tried, source] }),
     request: { kind: "read_source", root: source.root, ...location, hash },
@@ -210,24 +187,19 @@ function readBlock(
  */
 const TRANSIENT_ERRORS: readonly string[] = ["too_many_open", "queue_full"];
 
-export function handleBlockRead(
-  state: UploaderState,
-  pending: PendingBlockRead,
-  result: DiskResult,
-  out: Effect[],
-): void {
+export function handleBlockRead(state: UploaderState, pending: PendingBlockRead, result: DiskResult): void {
   const { conn, request, tried } = pending;
   if (result.ok) {
     assert(result.value.kind === "bytes", "reading a source block returns bytes");
     const data = result.value.bytes;
-    sendUploaderResponse(state, conn, request, { type: "GetBlock", data }, out, tried.at(-1));
+    sendUploaderResponse(state, conn, request, { type: "GetBlock", data }, tried.at(-1));
     countServed(state, tried.at(-1), conn, data.length);
     return;
   }
   const isTransient = TRANSIENT_ERRORS.includes(result.code);
-  if (!isTransient && readBlock(state, pending, out)) return;
-  sendUploaderResponse(state, conn, request, { type: "Error", text: "CantReadBlock" }, out);
-  if (!isTransient) handleLostBlock(state, pending, result, out);
+  if (!isTransient && readBlock(state, pending)) return;
+  sendUploaderResponse(state, conn, request, { type: "Error", text: "CantReadBlock" });
+  if (!isTransient) handleLostBlock(state, pending, result);
 }
 
 function countServed(
@@ -247,7 +219,6 @@ function handleLostBlock(
   state: UploaderState,
   { conn, hash, tried }: PendingBlockRead,
   { code, detail }: Extract<DiskResult, { ok: false }>,
-  out: Effect[],
 ): void {
   const failed = state.transfers.filter(
     ({ source, conns, finished, safe }) =>
@@ -256,7 +227,7 @@ function handleLostBlock(
   if (failed.length === 0) return;
   for (const transfer of failed) transfer.hasLostBlock = true;
   const source = tried.at(-1)?.root ?? "";
-  if (code !== "source_changed") return emitReport(out, { type: "error", code, detail, source });
+  if (code !== "source_changed") return emitReport(state, { type: "error", code, detail, source });
   const file = textOfByteString(detail as ByteString) ?? detail;
-  emitReport(out, { type: "error", code: "changed_while_uploaded", detail: file, source });
+  emitReport(state, { type: "error", code: "changed_while_uploaded", detail: file, source });
 }

@@ -37,7 +37,8 @@ function endingsOf({ command, isDecided, live, known }: Situation): readonly (st
       transfer.doneAt.add(address);
     }
     transfer.cluster.surveys.seen.set(PATH, { machines: [], byMachine } as never);
-    finishIfDecided(state, transfer, { mono, wall: 0 } as Now, []);
+    state.now = { mono, wall: 0 } as Now;
+    finishIfDecided(state, transfer);
     return transfer.decidedAt === null ? undefined : (transfer.finished?.why ?? "received");
   });
 }
