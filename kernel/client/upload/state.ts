@@ -2,7 +2,7 @@
  * The uploader's configuration and state: its sources, its clusters, and one transfer for each pair of upload and
  * cluster.
  */
-import type { DeltaRequest, Response } from "../../core/wire/messages/message-types.ts";
+import type { DeltaRequest, Request, RequestId, Response } from "../../core/wire/messages/message-types.ts";
 import type { Limits } from "../../boundary/config.ts";
 import type { Effect } from "../../boundary/effect.ts";
 import type { Features } from "../../core/features/feature.ts";
@@ -23,12 +23,11 @@ import type { ReusableIndexText } from "../../core/index/format/print.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import type { Prng } from "../../core/base/prng.ts";
-import type { UploaderReport, UploadSubject, UploadEndReason } from "../../boundary/upload-events.ts";
+import type { UploadEndReason } from "../../boundary/upload-events.ts";
 import type { ConnectionTable } from "../../rpc/connections.ts";
 import type { TrustedSigners } from "../../signatures/signers.ts";
 import type { RootName } from "../../storage/io/syscall-types.ts";
-import type { DigestCacheLookup } from "../../storage/source/digest-cache.ts";
-import type { ScanStep, SourceScan } from "../../storage/source/source-scan.ts";
+import type { ScanStep, SourceScan, ScannedTree } from "../../storage/source/source-scan.ts";
 import type { ByteString } from "../../core/base/text.ts";
 import type { SurveyedServer, SurveyState } from "../survey/survey.ts";
 import type { ReportedPeerName } from "../peer-names.ts";
@@ -146,6 +145,9 @@ export type UploaderConfig = {
   readonly limits: Limits;
 };
 
+/** A set of block numbers. The bitmap is allocated when the first block is added. */
+export type BlockSet = { bitmap: Uint8Array };
+
 export type UploadSource = {
   readonly root: RootName;
   readonly base: IndexBody | null;
@@ -153,18 +155,11 @@ export type UploadSource = {
   readonly prepared: PreparedTree | null;
   phase: "walking" | "digesting" | "sealing" | "sealed" | "ready";
   readonly scan: SourceScan;
-  /** The scanned tree, held from the end of the scan until the index is sealed. */
-  tree: IndexBody | null;
-  /** The block hashes that an earlier upload of this source cached, or null if no cache is used. */
-  digestCache: DigestCacheLookup | null;
-  skipped: readonly string[];
-  closed: readonly string[];
-  closedCount: number;
-  privileged: readonly string[];
+
   index: PackedIndex | null;
   text: Uint8Array | null;
-  /** A bitmap of the blocks that have been sent to any server. Empty until the first batched request. */
-  sentBlocks: Uint8Array;
+  /** The blocks that have been sent to any server in response to a batched request. */
+  readonly sent: BlockSet;
   /** Cached weak checksums of block ranges, keyed by the first block of each range. */
   readonly sums: Map<number, Uint8Array>;
   /**
@@ -356,8 +351,8 @@ export type UploadTransfer = {
   servedBytes: number;
   /** Total size of the index and file data sent to servers, after compression. */
   sentBytes: number;
-  /** A bitmap of the blocks that servers have requested, and their total size. */
-  readonly changed: { blocks: Uint8Array; bytes: number };
+  /** The blocks that servers have requested, and their total size. */
+  readonly changed: BlockSet & { bytes: number };
   readonly meter: ThroughputMeter;
   safe: boolean;
   /**
@@ -397,31 +392,36 @@ export type UploadTransfer = {
   decidedAt: MonoMs | null;
 };
 
+/** Identifies a request in flight. `at` is the position of its transfer in `UploaderState.transfers`. */
 export type UploaderRequestTag = {
-  readonly kind: "upload" | "confirm" | "outcome";
+  readonly type: Request["type"];
   readonly at: number;
   readonly conn: ConnId;
 };
 
+/** Identifies a request that a server has sent to us. */
+export type Requester = { readonly conn: ConnId; readonly id: RequestId };
+
+/** The state of a request while we prepare its response from a source. */
+type ServedRequest =
+  | { readonly kind: "index"; readonly text: Uint8Array; readonly limit: number }
+  | { readonly kind: "blocks"; readonly lengths: readonly number[] }
+  /** `bytes` is the size that the response's data must have. */
+  | { readonly kind: "delta"; readonly type: DeltaRequest["type"]; readonly bytes: number }
+  /** `tried` lists the source directories that we have tried to read this block from, including the current one. */
+  | { readonly kind: "block"; readonly hash: BlockHash; readonly tried: readonly UploadSource[] };
+
 export type UploaderOperation =
   | { readonly kind: "scan"; readonly source: UploadSource; readonly step: ScanStep }
-  | { readonly kind: "seal"; readonly source: UploadSource }
+  /** `scanned` is null for a prepared tree. */
+  | { readonly kind: "seal"; readonly source: UploadSource; readonly scanned: ScannedTree | null }
   | { readonly kind: "keep" }
-  | {
-      readonly kind: "index";
-      readonly conn: ConnId;
-      readonly request: number;
-      readonly source: UploadSource;
-      readonly text: Uint8Array;
-      readonly limit: number;
-    }
-  | {
+  | (ServedRequest & Requester & { readonly source: UploadSource })
+  | ({
       readonly kind: "compress";
-      readonly conn: ConnId;
-      readonly request: number;
       readonly source: UploadSource | null;
       readonly response: Response;
-    }
+    } & Requester)
   | { readonly kind: "resolve"; readonly cluster: UploadCluster; readonly name: string }
   | { readonly kind: "look_up"; readonly cluster: UploadCluster; readonly name: ReportedPeerName }
   | {
@@ -471,35 +471,13 @@ export type UploaderOperation =
     }
   | { readonly kind: "sign"; readonly transfers: readonly UploadTransfer[] }
   | {
-      readonly kind: "blocks";
-      readonly conn: ConnId;
-      readonly request: number;
-      readonly source: UploadSource;
-      readonly lengths: readonly number[];
-    }
-  | {
-      readonly kind: "delta";
-      readonly conn: ConnId;
-      readonly request: number;
-      readonly source: UploadSource;
-      readonly type: DeltaRequest["type"];
-      /** The size that the response's data must have. */
-      readonly bytes: number;
-    }
-  | {
       readonly kind: "sums";
       readonly source: UploadSource;
       readonly block: number;
-      readonly requesters: { readonly conn: ConnId; readonly id: number }[];
-    }
-  | {
-      readonly kind: "block";
-      readonly conn: ConnId;
-      readonly request: number;
-      readonly hash: BlockHash;
-      /** The local source directories that we have tried to read this block from. The last one is being read now. */
-      readonly tried: readonly UploadSource[];
+      readonly requesters: Requester[];
     };
+
+export type OperationOf<Kind extends UploaderOperation["kind"]> = Extract<UploaderOperation, { kind: Kind }>;
 
 export type UploaderState = {
   readonly config: UploaderConfig;
@@ -526,12 +504,7 @@ export type UploaderState = {
   timestampQueryDeadline: MonoMs | null;
 };
 
-export function emitReport(state: UploaderState, uploadReport: UploaderReport): void {
-  state.effects.push({ kind: "report", report: uploadReport });
-}
-
-export function reportSubjectOf(transfer: UploadTransfer): UploadSubject | null {
-  const image = transfer.source.index?.image;
-  if (image === undefined) return null;
-  return { cluster: transfer.cluster.job.name, path: transfer.job.path, image };
+/** Returns the uploads to one cluster. */
+export function transfersTo({ transfers }: UploaderState, cluster: UploadCluster): readonly UploadTransfer[] {
+  return transfers.filter((each) => each.cluster === cluster);
 }

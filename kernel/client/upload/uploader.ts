@@ -26,7 +26,6 @@ import {
   createConnectionTable,
   expireRpcRequests,
   handleConnOpened,
-  sendRpcMessage,
 } from "../../rpc/connections.ts";
 import type { RootName } from "../../storage/io/syscall-types.ts";
 import type { DiskResult } from "../../storage/disk-requests.ts";
@@ -62,13 +61,11 @@ import {
 } from "./source/query-latest-signature.ts";
 import {
   advanceScan,
-  isRefusedAsEmpty,
   requestSignatures,
   reportScan,
   handleScanStep,
   handleIndexSealed,
   attachSignatures,
-  SOURCE_EMPTY,
 } from "./source/scan-and-sign.ts";
 import {
   handleBlockRead,
@@ -79,15 +76,13 @@ import {
 import { createPollSchedule, isAdvancingNormally } from "./progress/poll-schedule.ts";
 import { pollServerProgress, handleProgressResponse } from "./progress/server-progress.ts";
 import { assignShares } from "./offers/share-assignment.ts";
-import {
-  type UploadCluster,
-  emitReport,
-  type UploadSource,
-  reportSubjectOf,
-  type UploadTransfer,
-  type UploaderConfig,
-  type UploaderState,
-  type UploadJob,
+import type {
+  UploadCluster,
+  UploadSource,
+  UploadTransfer,
+  UploaderConfig,
+  UploaderState,
+  UploadJob,
 } from "./state.ts";
 import { handleDeltaRead } from "./source/serve-deltas.ts";
 import { handleChecksumsRead } from "./source/checksums.ts";
@@ -103,8 +98,8 @@ import { beginBatch, endBatch, createFirstBatch, activeTransfers } from "./offer
 import { finishIfDecided, transferProgressOf, reportOutcome } from "./progress/completion-rules.ts";
 import { createWaitLog, reportWait } from "./progress/wait-reasons.ts";
 import { type FrameRequestRef, decodeFrame } from "../../core/wire/messages/frame-codec.ts";
-import { INDEX_FRAME_BYTES_MAX } from "../../core/wire/limits.ts";
 import { takeOperation } from "../../boundary/pending-operations.ts";
+import { emitReport, emitTransferReport, sendPlainResponse } from "./effects.ts";
 
 export { unmetCounts } from "./progress/completion-rules.ts";
 export type {
@@ -118,7 +113,7 @@ export type {
   UploadMode,
 } from "./state.ts";
 
-export { SOURCE_EMPTY };
+export { SOURCE_EMPTY } from "./source/scan-and-sign.ts";
 
 export const UPLOADER_DEFAULTS = {
   connections: 3,
@@ -171,13 +166,7 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
     sources,
     clusters,
     transfers,
-    batches: clusters.map((cluster) =>
-      createFirstBatch(
-        cluster,
-        transfers.filter((each) => each.cluster === cluster),
-        config,
-      ),
-    ),
+    batches: clusters.map((cluster) => createFirstBatch(cluster, transfers, config)),
     links: createConnectionTable(config.limits, config.features),
     waiting: new Map(),
     nextOp: 1,
@@ -201,15 +190,10 @@ function newSource({ source: root, base, baseText, prepared, known: image }: Upl
     prepared: prepared ?? null,
     phase: image === undefined ? "walking" : "sealed",
     scan: createScan(root),
-    tree: null,
-    digestCache: null,
-    skipped: [],
-    closed: [],
-    closedCount: 0,
-    privileged: [],
+
     index: image === undefined ? null : placeholderIndexFor(image),
     text: null,
-    sentBlocks: new Uint8Array(0),
+    sent: { bitmap: new Uint8Array(0) },
     sums: new Map(),
     blocks: null,
   };
@@ -261,7 +245,7 @@ function newTransfer(
     percent: null,
     servedBytes: 0,
     sentBytes: 0,
-    changed: { blocks: new Uint8Array(0), bytes: 0 },
+    changed: { bitmap: new Uint8Array(0), bytes: 0 },
     meter: createThroughputMeter(),
     safe: false,
     hasLostBlock: false,
@@ -386,10 +370,8 @@ function handleWake(state: UploaderState): void {
   state.progressAt = (state.now.mono + state.config.progressMs) as MonoMs;
   for (const source of state.sources.values()) reportScan(state, source);
   for (const transfer of activeTransfers(state)) {
-    const subject = reportSubjectOf(transfer);
-    if (subject !== null && transfer.signed !== null && transfer.finished === null) {
-      emitReport(state, { type: "progress", ...subject, ...transferProgressOf(state, transfer) });
-    }
+    if (transfer.signed !== null && transfer.finished === null)
+      emitTransferReport(state, transfer, { type: "progress", ...transferProgressOf(state, transfer) });
   }
 }
 
@@ -439,26 +421,19 @@ function handleDiskResult(state: UploaderState, op: OpId, result: DiskResult): v
   if (pending.kind === "delta") return handleDeltaRead(state, pending, result);
   if (pending.kind === "sums") return handleChecksumsRead(state, pending, result);
   if (pending.kind === "block") return handleBlockRead(state, pending, result);
-  if (pending.kind === "scan") {
-    const failure = handleScanStep(state, pending, result);
-    if (failure !== null) failSource(state, pending.source, failure.code, failure.detail);
-  }
-  if (pending.kind !== "seal") return;
-  if (!result.ok) return failSource(state, pending.source, result.code, result.detail);
-  const { value } = result;
-  if (value.kind !== "sealed") return;
-  if (value.text.length > INDEX_FRAME_BYTES_MAX) {
-    const detail = `the index is ${value.text.length} bytes, and the limit is ${INDEX_FRAME_BYTES_MAX}`;
-    return failSource(state, pending.source, "index_too_large", detail);
-  }
-  handleIndexSealed(state, pending.source, value.index, value.text);
-  if (isRefusedAsEmpty(state, pending.source))
-    failSource(state, pending.source, SOURCE_EMPTY, "not a regular file or symbolic link");
-}
-
-/** Fails all uploads because a source directory cannot be read. No upload request has been sent at this point. */
-function failSource(state: UploaderState, source: UploadSource, code: string, detail: string): void {
-  emitReport(state, { type: "error", code, detail, source: source.root });
+  if (pending.kind !== "scan" && pending.kind !== "seal") return;
+  const failure =
+    pending.kind === "scan"
+      ? handleScanStep(state, pending, result)
+      : handleIndexSealed(state, pending, result);
+  if (failure === null) return;
+  // One unreadable source fails all uploads. No upload request has been sent at this point.
+  emitReport(state, {
+    type: "error",
+    code: failure.code,
+    detail: failure.detail,
+    source: pending.source.root,
+  });
   state.failed = true;
   stopUploader(state);
 }
@@ -471,15 +446,8 @@ function handleMalformedFrame(
   about: FrameRequestRef | null,
 ): void {
   countMalformedFrame(state.links, conn, state.effects);
-  if (about?.kind === "request") {
-    sendRpcMessage(
-      state.links,
-      conn,
-      { kind: "response", id: about.id, response: { type: "Error", text: code } },
-      state.effects,
-    );
-    return;
-  }
+  if (about?.kind === "request")
+    return sendPlainResponse(state, { conn, id: about.id }, { type: "Error", text: code });
   // Close the connection with the request still outstanding, so that the close counts as a failure and we back off
   // before dialling this address again.
   if (about?.kind === "response" && state.links.conns.get(conn)?.calls.has(about.id) === true)
@@ -493,7 +461,7 @@ function handleFrame(state: UploaderState, conn: ConnId, bytes: Uint8Array): voi
   switch (message.kind) {
     case "request":
       recordRequestArrival(state.links, conn, message.id, state.now.mono);
-      return serveUploaderRequest(state, conn, message.id, message.request);
+      return serveUploaderRequest(state, { conn, id: message.id }, message.request);
     case "response":
       return routeResponse(
         state,
@@ -514,12 +482,14 @@ function routeResponse(state: UploaderState, outcome: ResponseOutcome): void {
   if (outcome.kind === "failed")
     return handleMalformedFrame(state, conn, outcome.code, { kind: "response", id });
   const tag = completeRpcRequest(state.links, conn, id);
-  const transfer = tag === null ? undefined : state.transfers[tag.at];
-  if (transfer === undefined) return;
-  if (tag?.kind === "confirm") return handleConfirmResponse(state, transfer, conn, outcome.response);
-  if (tag?.kind === "upload") return handleUploadResponse(state, transfer, conn, outcome.response);
+  const transfer = state.transfers[tag?.at ?? -1];
+  const address = state.links.conns.get(conn)?.address;
+  if (tag === null || transfer === undefined || address === undefined) return;
+  const { response } = outcome;
+  if (tag.type === "GetIndexAt") return handleConfirmResponse(state, transfer, conn, address, response);
+  if (tag.type !== "Outcome") return handleUploadResponse(state, transfer, conn, address, response);
   const change = changeOf(state, transfer);
-  if (change !== null) handleOutcomeResponse(change, conn, outcome.response);
+  if (change !== null) handleOutcomeResponse(change, address, response);
 }
 
 function stopUploader(state: UploaderState): void {

@@ -20,7 +20,8 @@ import {
 import type { ClusterMember } from "./cluster-view.ts";
 import { updateMembership } from "./track-peer-lists.ts";
 import { discoverServer, setServerName } from "./discovery.ts";
-import { type UploadCluster, emitReport, type UploadTransfer, type UploaderState } from "../state.ts";
+import type { UploadCluster, UploadTransfer, UploaderState } from "../state.ts";
+import { emitReport } from "../effects.ts";
 
 function runningTransfersOf({ transfers }: UploaderState, cluster: UploadCluster): readonly UploadTransfer[] {
   return transfers.filter((each) => each.cluster === cluster && each.finished === null);

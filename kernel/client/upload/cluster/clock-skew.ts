@@ -4,7 +4,8 @@
  */
 import type { Address } from "../../../core/model/ids.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
-import { emitReport, reportSubjectOf, type UploadTransfer, type UploaderState } from "../state.ts";
+import type { UploadTransfer, UploaderState } from "../state.ts";
+import { emitTransferReport } from "../effects.ts";
 
 export const TIMESTAMP_IN_FUTURE = "timestamp_in_future";
 /** Two clocks agree if they differ by at most this much. */
@@ -19,8 +20,7 @@ export function reportClockSkew(
   transfer: UploadTransfer,
   machines: readonly SurveyedServer[],
 ): void {
-  const subject = reportSubjectOf(transfer);
-  if (transfer.clocks !== "wanted" || subject === null) return;
+  if (transfer.clocks !== "wanted") return;
   transfer.clocks = "told";
   for (const server of machines) {
     const { aheadMs, addresses, address, hostname } = server;
@@ -42,7 +42,7 @@ export function reportClockSkew(
       wrong,
       agreeing: Math.max(agreeing.client, agreeing.server),
     } as const;
-    emitReport(state, { type: "clocks", host, hostname, ...clocks, ...subject });
+    emitTransferReport(state, transfer, { type: "clocks", host, hostname, ...clocks });
   }
 }
 

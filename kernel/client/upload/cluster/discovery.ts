@@ -9,13 +9,8 @@ import { resolvePeerName, qualifyPeerName, type ReportedPeerName } from "../../p
 import type { HostDetails, Hosts } from "../../../core/wire/messages/message-types.ts";
 import { isSharedName, recordHostDetails, CLUSTER_SERVERS_MAX } from "./addresses.ts";
 import { recordListAddress, recordPeerListEntry } from "./track-peer-lists.ts";
-import {
-  type UploadCluster,
-  emitReport,
-  type UploadTransfer,
-  type UploaderState,
-  type UploaderOperation,
-} from "../state.ts";
+import type { UploadCluster, UploadTransfer, UploaderState, OperationOf } from "../state.ts";
+import { emitReport } from "../effects.ts";
 
 /** Maximum number of reported peer names that are kept as candidates to receive the upload. */
 const CANDIDATES_MAX = 256;
@@ -111,7 +106,7 @@ export function resolveEntryPoint(state: UploaderState, cluster: UploadCluster, 
 
 export function handleEntryPointResolved(
   state: UploaderState,
-  { cluster, name }: Extract<UploaderOperation, { kind: "resolve" }>,
+  { cluster, name }: OperationOf<"resolve">,
   addresses: readonly Address[],
 ): void {
   cluster.resolving -= 1;
@@ -136,7 +131,7 @@ export function resolveCandidate(state: UploaderState, cluster: UploadCluster, n
 }
 
 export function handleCandidateResolved(
-  { cluster, name }: Extract<UploaderOperation, { kind: "look_up" }>,
+  { cluster, name }: OperationOf<"look_up">,
   addresses: readonly Address[],
 ): void {
   cluster.resolvingNames.delete(name);

@@ -31,13 +31,7 @@ import {
 } from "./apply-membership-changes.ts";
 import { sharedNames } from "./discovery.ts";
 import { arePeerListsKnown, isLargeAndActive } from "./large-cluster.ts";
-import type {
-  ClusterSurveys,
-  UploadCluster,
-  UploadTransfer,
-  UploaderState,
-  UploaderOperation,
-} from "../state.ts";
+import type { ClusterSurveys, UploadCluster, UploadTransfer, UploaderState, OperationOf } from "../state.ts";
 
 const SURVEY_DEADLINE_MS = 10_000;
 const PAUSE_MS = 1_000;
@@ -175,7 +169,7 @@ function isOverdue({ decidedAt }: UploadTransfer, now: Now): boolean {
 /** Forwards a response to the survey that requested it. Responses for a finished survey are dropped. */
 export function handleSurveyResponse(
   state: UploaderState,
-  { cluster, survey, op }: Extract<UploaderOperation, { kind: "survey" }>,
+  { cluster, survey, op }: OperationOf<"survey">,
   event: Extract<Event, { kind: "resolved" | "http_got" }>,
 ): void {
   if (cluster.surveys.survey === survey) stepSurvey(state, cluster, { ...event, op });

@@ -19,13 +19,14 @@ import {
 } from "../../../core/wire/messages/message-types.ts";
 import type { LocatedVersion, OutcomeResponse } from "../../../core/wire/messages/vote-types.ts";
 import { isRollbackOf, nextUploadTimestamp } from "../../../reconciliation/version.ts";
-import { connectionTo, connSupports, sendRpcRequest } from "../../../rpc/connections.ts";
+import { connSupports } from "../../../rpc/connections.ts";
 import { isClusterAddress } from "../offers/share-assignment.ts";
 import { isConflict } from "../replace-outcome.ts";
 import { FUTURE_TOLERANCE_MS } from "../source/query-latest-signature.ts";
 import { signTransfers } from "../source/scan-and-sign.ts";
-import { emitReport, reportSubjectOf, type UploaderState, type UploadTransfer } from "../state.ts";
+import type { UploaderState, UploadTransfer } from "../state.ts";
 import { type ConditionState, finalOutcomeOf, guardedConditionOf } from "./state.ts";
+import { connectTo, emitTransferReport, sendTransferRequest } from "../effects.ts";
 
 /** Mean pause before a refused change is offered again. It is random, so that rivals do not stay in step. */
 const RETRY_DELAY_MS = 100;
@@ -76,10 +77,9 @@ export function advanceChange(change: Change): ConnId | null {
   const waitMs = Math.floor(Math.max(DEADLINE_MARGIN_MS, Math.min(condition.waitMs, remainingMs)));
   condition.waitMs = waitMs;
   if (next === "offer") return conn;
-  const request = { path: transfer.job.path, attempt: published && { id: attempt, ...published }, waitMs };
-  const until = (state.now.mono + waitMs + state.config.limits.requestMs) as MonoMs;
-  const tag = { kind: "outcome", at: state.transfers.indexOf(transfer), conn } as const;
-  if (sendRpcRequest(state.links, conn, { type: "Outcome", ...request }, until, tag, state.effects)) {
+  const query = { path: transfer.job.path, attempt: published && { id: attempt, ...published }, waitMs };
+  const timeoutMs = waitMs + state.config.limits.requestMs;
+  if (sendTransferRequest(state, transfer, conn, { type: "Outcome", ...query }, timeoutMs)) {
     condition.inFlight = { kind: "query", conn };
     condition.hasNews = false;
   }
@@ -106,7 +106,7 @@ function chooseEntryServer({ state: { links, now }, transfer, condition }: Chang
 
 function dial({ state, transfer }: Change, address: Address): void {
   transfer.cluster.named.add(address); // notifications are accepted only from known addresses
-  connectionTo(state.links, address, state.now.mono, state.effects);
+  connectTo(state, address);
 }
 
 function schedule({ state, condition }: Change, next: ConditionState["next"], delayMs: number): void {
@@ -200,28 +200,24 @@ function handleMissingMajority(
 }
 
 function proceedUnguarded({ state, condition, transfer }: Change, reason: UnguardedReason): void {
-  const subject = reportSubjectOf(transfer);
   const isUnconditional = reason === "no_majority" && transfer.job.withoutMajority === "unconditional";
   condition.unguarded = reason;
-  if (subject !== null)
-    emitReport(state, {
-      type: "unguarded",
-      reason,
-      isUnconditional,
-      noMajority: condition.noMajority,
-      ...subject,
-    });
+
+  emitTransferReport(state, transfer, {
+    type: "unguarded",
+    reason,
+    isUnconditional,
+    noMajority: condition.noMajority,
+  });
 }
 
 function reportVoters({ state, transfer }: Change, notice: VotersNotice): void {
-  const subject = reportSubjectOf(transfer);
-  if (subject !== null) emitReport(state, { type: "voters", notice, ...subject });
+  emitTransferReport(state, transfer, { type: "voters", notice });
 }
 
-export function handleOutcomeResponse(change: Change, conn: ConnId, response: Response): void {
+export function handleOutcomeResponse(change: Change, address: Address, response: Response): void {
   const { state, transfer, condition } = change;
-  const address = state.links.conns.get(conn)?.address;
-  if (condition.inFlight?.kind !== "query" || address === undefined) return;
+  if (condition.inFlight?.kind !== "query") return;
   condition.inFlight = null;
   if (response.type !== "Outcome")
     return handleQueryError(change, address, response.type === "Error" ? response.text : "unknown");
@@ -238,7 +234,7 @@ export function handleOutcomeResponse(change: Change, conn: ConnId, response: Re
   const ours = { timestamp: condition.published?.last ?? 0, image: transfer.source.index?.image };
   if (head !== null && ours.image !== undefined && isRollbackOf(head, { ...ours, image: ours.image })) {
     // A canary failed, or the release was stopped. The servers report that themselves, with the cause.
-    transfer.supersededAt ??= change.state.now.mono;
+    transfer.supersededAt ??= state.now.mono;
     return schedule(change, null, 0);
   }
   if (isMade || outcome.verdict === "made") return handleMade(change, head);
@@ -253,7 +249,7 @@ export function handleOutcomeResponse(change: Change, conn: ConnId, response: Re
     return retryOn(change, address, head, outcome.reserved, "unknown");
   const intervalMs = Math.min(
     QUERY_INTERVAL_MS_MAX,
-    QUERY_INTERVAL_MS + (change.state.now.mono - transfer.startedAt) / 20,
+    QUERY_INTERVAL_MS + (state.now.mono - transfer.startedAt) / 20,
   );
   const isStalled = needsNewBallot && outcome.arriving === null && !outcome.isHeld;
   condition.stalledMs = isStalled ? condition.stalledMs + intervalMs : 0;
@@ -342,25 +338,18 @@ function retryOn(
   transfer.conns.clear();
   const latest = Math.max(reserved, head.timestamp, condition.published?.last ?? 0);
   schedule(change, timestamp > latest ? "offer" : "sign", pauseMs);
-  if (timestamp <= latest)
-    signTransfers(
-      state,
-      [transfer],
-      nextUploadTimestamp(
-        state.now.wall,
-        Math.min(latest, trusted + FUTURE_TOLERANCE_MS),
-        transfer.job.keepsAuthor,
-      ),
-    );
+  if (timestamp > latest) return;
+  const after = Math.min(latest, trusted + FUTURE_TOLERANCE_MS);
+  signTransfers(state, [transfer], nextUploadTimestamp(state.now.wall, after, transfer.job.keepsAuthor));
 }
 
 /** Ends a change that has failed, and reports it as a rejection by the entry server. */
 function conclude(change: Change, host: Address, outcome: ChangeOutcome, reason: string): void {
   const { state, transfer, condition } = change;
-  const subject = reportSubjectOf(transfer);
+
   condition.outcome = outcome;
   condition.isReserved = false;
   schedule(change, null, 0);
   transfer.rejected.set(host, { reason, fatal: true });
-  if (subject !== null) emitReport(state, { type: "rejected", host, reason, fatal: true, ...subject });
+  emitTransferReport(state, transfer, { type: "rejected", host, reason, fatal: true });
 }

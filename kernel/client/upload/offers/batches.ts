@@ -18,17 +18,14 @@ import { finishIfDecided } from "../progress/completion-rules.ts";
 const REQUEUE_DELAY_MS = 1_000;
 const BATCH_MS_MAX = 60_000;
 
-/**
- * Creates the first batch for a cluster and queues the rest.
- *
- * @param all all uploads to the cluster
- */
+/** Creates the first batch of the uploads to a cluster, and queues the rest. */
 export function createFirstBatch(
   cluster: UploadCluster,
   all: readonly UploadTransfer[],
   { turnUploads }: UploaderConfig,
 ): UploadBatch {
-  const [transfers, waiting] = [all.slice(0, turnUploads), all.slice(turnUploads)];
+  const waiting = all.filter((each) => each.cluster === cluster);
+  const transfers = waiting.splice(0, turnUploads);
   return { cluster, transfers, waiting, closing: [], isUnreachable: false };
 }
 

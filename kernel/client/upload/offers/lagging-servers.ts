@@ -5,8 +5,8 @@
  * already checked that condition across the cluster, so such a server is merely behind and will get the version from
  * its peers. The rejection is reported only if it fails the upload, or no server receives it.
  */
-import type { UploadSubject } from "../../../boundary/upload-events.ts";
-import { emitReport, type UploadTransfer, type UploaderState } from "../state.ts";
+import type { UploadTransfer, UploaderState } from "../state.ts";
+import { emitTransferReport } from "../effects.ts";
 
 const OLD_IMAGE_MISMATCH = "replace_doesnt_match_index";
 
@@ -15,12 +15,8 @@ export function isLaggingRejection({ job }: UploadTransfer, reason: string): boo
 }
 
 /** Reports the rejections from lagging servers, which were withheld earlier. */
-export function reportLaggingRejections(
-  state: UploaderState,
-  transfer: UploadTransfer,
-  subject: UploadSubject,
-): void {
+export function reportLaggingRejections(state: UploaderState, transfer: UploadTransfer): void {
   for (const [host, { reason }] of transfer.rejected)
     if (isLaggingRejection(transfer, reason))
-      emitReport(state, { type: "rejected", host, reason, fatal: true, ...subject });
+      emitTransferReport(state, transfer, { type: "rejected", host, reason, fatal: true });
 }

@@ -8,14 +8,7 @@ import { findNonUtf8File } from "../../../core/index/format/non-utf8-names.ts";
 import type { Address, ConnId, ImageId, MachineId, MonoMs } from "../../../core/model/ids.ts";
 import { shuffle } from "../../../core/base/prng.ts";
 import type { ServerName } from "../../../boundary/upload-events.ts";
-import {
-  sendRpcRequest,
-  handleConnClosed,
-  connectionTo,
-  mayDial,
-  sendRpcMessage,
-  connSupports,
-} from "../../../rpc/connections.ts";
+import { handleConnClosed, mayDial, connSupports } from "../../../rpc/connections.ts";
 import { PUSHED_INDEX_BYTES_MAX, PUSHED_INDEX_COMPRESSION_BYTES_MAX } from "../../../core/wire/limits.ts";
 import { machineAtAddress, machineIdentifiedAt, serverNameOf } from "../cluster/addresses.ts";
 import {
@@ -35,7 +28,14 @@ import { outstandingServerNames } from "../progress/completion-rules.ts";
 import type { Notification, Request, Response } from "../../../core/wire/messages/message-types.ts";
 import { discoverServer, discoverHosts, resolveCandidate, qualifiedName } from "../cluster/discovery.ts";
 import { connectionLimitFor, usableConnections, assignShares, isClusterAddress } from "./share-assignment.ts";
-import { emitReport, reportSubjectOf, type UploadTransfer, type UploaderState } from "../state.ts";
+import type { UploadTransfer, UploaderState } from "../state.ts";
+import {
+  emitReport,
+  connectTo,
+  emitTransferReport,
+  sendNotification,
+  sendTransferRequest,
+} from "../effects.ts";
 
 /** Rejection reasons that apply to one server only, so that another server may still accept the upload. */
 const TRY_ELSEWHERE_REASONS = ["no_config"];
@@ -76,7 +76,7 @@ export function connectTransfer(state: UploaderState, transfer: UploadTransfer):
   const initial = [...cluster.initial].filter(isDialable);
   for (const address of new Set([...shuffle(state.prng, reported), ...shuffle(state.prng, initial)])) {
     if (left === 0) break;
-    if (connectionTo(state.links, address, state.now.mono, state.effects) !== null) left -= 1;
+    if (connectTo(state, address) !== null) left -= 1;
   }
 }
 
@@ -94,7 +94,7 @@ export function announceTransfer(state: UploaderState, transfer: UploadTransfer)
   for (const address of directOfferTargets(transfer)) {
     if (transfer.conns.size >= connections + DIRECT_OFFERS_MAX) break;
     transfer.cluster.named.add(address); // notifications are accepted only from known addresses
-    const conn = connectionTo(state.links, address, state.now.mono, state.effects);
+    const conn = connectTo(state, address);
     if (conn !== null) sendOffer(state, transfer, { conn, oldImage: null });
   }
   if (transfer.conns.size >= connections) return;
@@ -161,42 +161,19 @@ function sendOffer(
     job.mode === "replace"
       ? { type: "ReplaceDir", oldImage, ...upload, ...change }
       : { type: "AppendDir", ...upload };
-  sendRpcMessage(
-    state.links,
-    conn,
-    { kind: "notification", notification: { type: "PublishImage", image } },
-    state.effects,
-  );
-  const until = (state.now.mono + state.config.limits.requestMs * 3) as MonoMs;
-  if (
-    sendRpcRequest(
-      state.links,
-      conn,
-      request,
-      until,
-      { kind: "upload", at: state.transfers.indexOf(transfer), conn },
-      state.effects,
-    )
-  ) {
-    transfer.conns.set(conn, "asked");
-    transfer.announced = true;
-    // Assign shares before sending the index, so that the server knows which blocks to request from us before it
-    // starts.
-    assignShares(state, transfer);
-    const { text } = source;
-    const pushedBytesMax = connSupports(state.links, conn, "compression")
-      ? PUSHED_INDEX_COMPRESSION_BYTES_MAX
-      : PUSHED_INDEX_BYTES_MAX;
-    if (text !== null && text.length <= pushedBytesMax && connSupports(state.links, conn, "follow")) {
-      sendRpcMessage(
-        state.links,
-        conn,
-        { kind: "notification", notification: { type: "Index", image, text } },
-        state.effects,
-      );
-      transfer.sentBytes += text.length;
-    }
-  }
+  sendNotification(state, conn, { type: "PublishImage", image });
+  if (!sendTransferRequest(state, transfer, conn, request, state.config.limits.requestMs * 3)) return;
+  transfer.conns.set(conn, "asked");
+  transfer.announced = true;
+  // Assign shares before sending the index, so that the server knows which blocks to request from us before it starts.
+  assignShares(state, transfer);
+  const { text } = source;
+  const pushedBytesMax = connSupports(state.links, conn, "compression")
+    ? PUSHED_INDEX_COMPRESSION_BYTES_MAX
+    : PUSHED_INDEX_BYTES_MAX;
+  if (text === null || text.length > pushedBytesMax || !connSupports(state.links, conn, "follow")) return;
+  sendNotification(state, conn, { type: "Index", image, text });
+  transfer.sentBytes += text.length;
 }
 
 /**
@@ -204,10 +181,9 @@ function sendOffer(
  * once.
  */
 function refuseCanary(state: UploaderState, transfer: UploadTransfer, host: Address): void {
-  const subject = reportSubjectOf(transfer);
   transfer.rejected.set(host, { reason: CANARY_UNSUPPORTED, fatal: true });
-  if (subject !== null)
-    emitReport(state, { type: "rejected", host, reason: CANARY_UNSUPPORTED, fatal: true, ...subject });
+
+  emitTransferReport(state, transfer, { type: "rejected", host, reason: CANARY_UNSUPPORTED, fatal: true });
 }
 
 /**
@@ -223,23 +199,20 @@ export function handleUploadResponse(
   state: UploaderState,
   transfer: UploadTransfer,
   conn: ConnId,
+  address: Address,
   message: Response,
 ): void {
-  const address = state.links.conns.get(conn)?.address;
-  const subject = reportSubjectOf(transfer);
-  if (address === undefined || subject === null) return;
   const change = changeOf(state, transfer);
   if (message.type === "Error") {
     if (change !== null)
       handleOfferResponse(change, conn, address, { accepted: false, reason: message.text, hosts: new Map() });
     transfer.conns.delete(conn);
     transfer.rejected.set(address, { reason: message.text, fatal: true });
-    return emitReport(state, {
+    return emitTransferReport(state, transfer, {
       type: "rejected",
       host: address,
       reason: message.text,
       fatal: true,
-      ...subject,
     });
   }
   if (message.type !== "AppendDir" && message.type !== "ReplaceDir") return;
@@ -249,12 +222,11 @@ export function handleUploadResponse(
   if (message.reason === DOWNLOAD_IN_PROGRESS && (isWeak || stopsRelease(transfer))) {
     // The server is downloading another image. Retry until it has committed or aborted that download.
     if (!transfer.busyUntil.has(address))
-      emitReport(state, {
+      emitTransferReport(state, transfer, {
         type: "rejected",
         host: address,
         reason: DOWNLOAD_IN_PROGRESS,
         fatal: false,
-        ...subject,
       });
     transfer.busyUntil.set(address, (state.now.mono + BUSY_RETRY_MS) as MonoMs);
     transfer.conns.delete(conn);
@@ -269,7 +241,7 @@ export function handleUploadResponse(
       transfer.doneAt.add(address);
       transfer.foundExistingImage = true;
     }
-    return emitReport(state, { type: "accepted", host: address, ...subject });
+    return emitTransferReport(state, transfer, { type: "accepted", host: address });
   }
   const reason = message.reason ?? "unknown";
   const isBehind = isLaggingRejection(transfer, reason);
@@ -278,7 +250,7 @@ export function handleUploadResponse(
   if (reason === TIMESTAMP_IN_FUTURE && transfer.clocks === "alike") transfer.clocks = "wanted";
   transfer.conns.delete(conn);
   transfer.rejected.set(address, { reason, fatal });
-  if (!isBehind) emitReport(state, { type: "rejected", host: address, reason, fatal, ...subject });
+  if (!isBehind) emitTransferReport(state, transfer, { type: "rejected", host: address, reason, fatal });
 }
 
 /** Handles a receipt or an abort notification, which the sender may have forwarded for a peer. */
@@ -286,10 +258,10 @@ export function handleUploadNotification(state: UploaderState, conn: ConnId, mes
   if (message.type !== "ReceivedImage" && message.type !== "AbortedImage") return;
   const address = state.links.conns.get(conn)?.address;
   for (const transfer of state.transfers) {
-    const subject = reportSubjectOf(transfer);
-    if (subject === null || transfer.job.path !== message.path || address === undefined) continue;
+    const image = transfer.source.index?.image;
+    if (image === undefined || transfer.job.path !== message.path || address === undefined) continue;
     if (!isClusterAddress(transfer, address)) continue;
-    if (message.image !== subject.image) {
+    if (message.image !== image) {
       // A receipt for a different image does not count towards our upload. It does show that the server is no longer
       // busy, so an `--append-weak` upload can be retried now.
       if (transfer.job.mode === "append_weak") transfer.busyUntil.clear();
@@ -317,7 +289,7 @@ export function handleUploadNotification(state: UploaderState, conn: ConnId, mes
       const detail = message.detail === undefined ? {} : { detail: message.detail };
       if (SUPERSEDED_REASONS.includes(message.reason)) transfer.supersededAt ??= state.now.mono;
       if (!transfer.aborted.has(machine))
-        emitReport(state, {
+        emitTransferReport(state, transfer, {
           type: "aborted",
           host,
           machine,
@@ -325,7 +297,6 @@ export function handleUploadNotification(state: UploaderState, conn: ConnId, mes
           ...reasonOf(transfer, message.reason),
           ...detail,
           hooks: message.hooks ?? null,
-          ...subject,
         });
       transfer.aborted.set(machine, message.reason);
       if (!message.forwarded) {
@@ -344,13 +315,13 @@ export function handleUploadNotification(state: UploaderState, conn: ConnId, mes
     if (message.hooks?.after === "failed") transfer.hookFailed.add(machine);
     if (transfer.receipts.has(machine)) {
       if (message.hooks !== undefined)
-        emitReport(state, { type: "hooks", machine, hooks: message.hooks, ...subject });
+        emitTransferReport(state, transfer, { type: "hooks", machine, hooks: message.hooks });
       continue;
     }
     transfer.receipts.set(machine, host);
     transfer.aborted.delete(machine);
     if (message.forwarded) clearRejection(transfer, machine);
-    emitReport(state, {
+    emitTransferReport(state, transfer, {
       type: "received",
       host,
       machine,
@@ -358,10 +329,9 @@ export function handleUploadNotification(state: UploaderState, conn: ConnId, mes
       forwarded: message.forwarded,
       waitingFor: outstandingServerNames(transfer),
       hooks: message.hooks ?? null,
-      ...subject,
     });
     transfer.safe = true;
-    emitReport(state, { type: "safe", servers: transfer.receipts.size, ...subject });
+    emitTransferReport(state, transfer, { type: "safe", servers: transfer.receipts.size });
   }
 }
 

@@ -7,8 +7,9 @@
  * already sent.
  */
 import type { Address, ConnId } from "../../../core/model/ids.ts";
-import { sendRpcMessage, connSupports } from "../../../rpc/connections.ts";
+import { connSupports } from "../../../rpc/connections.ts";
 import type { UploadTransfer, UploaderState } from "../state.ts";
+import { sendNotification } from "../effects.ts";
 
 /** Factor by which the number of connections is increased for a large image. */
 const LARGE_IMAGE_FACTOR = 4;
@@ -52,8 +53,7 @@ export function assignShares(state: UploaderState, transfer: UploadTransfer): vo
   transfer.sharing = { conns: sharing, parts };
   for (const [part, conn] of sharing.entries()) {
     if (parts === before.parts && before.conns[part] === conn) continue;
-    const notification = { type: "PublishImage", image, part: { part, parts } } as const;
-    sendRpcMessage(state.links, conn, { kind: "notification", notification }, state.effects);
+    sendNotification(state, conn, { type: "PublishImage", image, part: { part, parts } });
   }
 }
 

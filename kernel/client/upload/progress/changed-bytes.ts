@@ -2,6 +2,7 @@
 import { locateBlock } from "../../../core/index/accessors.ts";
 import type { ConnId } from "../../../core/model/ids.ts";
 import type { UploaderState, UploadSource } from "../state.ts";
+import { addBlocks } from "../source/block-lookup.ts";
 
 /** Records that a server has requested blocks, whole or as deltas. Each block counts once per transfer. */
 export function countChangedBlocks(
@@ -14,13 +15,7 @@ export function countChangedBlocks(
   if (index === null) return;
   for (const transfer of state.transfers) {
     if (transfer.source !== source || !transfer.conns.has(conn)) continue;
-    const { changed } = transfer;
-    if (changed.blocks.length === 0) changed.blocks = new Uint8Array(Math.ceil(index.blockCount / 8));
-    for (const block of blocks) {
-      const [bits, bit] = [changed.blocks[block >> 3] ?? 0, 1 << (block & 7)];
-      if ((bits & bit) !== 0) continue;
-      changed.blocks[block >> 3] = bits | bit;
-      changed.bytes += locateBlock(index, block).length;
-    }
+    for (const block of addBlocks(transfer.changed, index, blocks))
+      transfer.changed.bytes += locateBlock(index, block).length;
   }
 }

@@ -7,7 +7,6 @@
  * forces with `--without-majority`. A rollback takes that shortcut only if the voters have decided it and most servers
  * have it, because a script must not see success while most of them serve the bad version.
  */
-import { assert } from "../../../core/base/assert.ts";
 import { ATTEMPTS_BY_DISK_ERROR } from "../../../boundary/disk-reports.ts";
 import type { Address, MachineId } from "../../../core/model/ids.ts";
 import type { EarlyRule, UploadProgress, UploadEndReason } from "../../../boundary/upload-events.ts";
@@ -31,8 +30,9 @@ import {
   serversMissingImage,
 } from "../cluster/report-server-lists.ts";
 import { updateOverallPercent } from "./server-progress.ts";
-import { emitReport, reportSubjectOf, type UploadTransfer, type UploaderState } from "../state.ts";
+import type { UploadTransfer, UploaderState } from "../state.ts";
 import { explainMissing, unconfirmedServersOf } from "./wait-reasons.ts";
+import { emitTransferReport } from "../effects.ts";
 
 /**
  * An upload whose request has not been sent to any server fails once all servers have been unreachable for this long.
@@ -100,11 +100,9 @@ export function reportOutcome(state: UploaderState, transfer: UploadTransfer): v
     isEarly && serversMissingImage(transfer).some(({ refusal }) => refusal === null);
   if (hasUnexplainedServers && awaitsFailureDiagnosis(state, transfer)) return;
   transfer.unreportedSince = null;
-  const subject = reportSubjectOf(transfer);
-  assert(subject !== null, "a finished transfer has an index");
-  if (transfer.receipts.size === 0 || finished.why === "rejected")
-    reportLaggingRejections(state, transfer, subject);
-  emitReport(state, {
+
+  if (transfer.receipts.size === 0 || finished.why === "rejected") reportLaggingRejections(state, transfer);
+  emitTransferReport(state, transfer, {
     type: "finished",
     ...finished,
     ...(condition === null ? {} : { outcome: finalOutcomeOf(condition) }),
@@ -112,7 +110,7 @@ export function reportOutcome(state: UploaderState, transfer: UploadTransfer): v
     servers: [...transfer.receipts.values()],
     known: countKnownServers(transfer),
     elapsedMs: unreportedSince - transfer.startedAt,
-    ...subject,
+
     ...transferProgressOf(state, transfer),
   });
 }

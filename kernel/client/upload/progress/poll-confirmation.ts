@@ -21,7 +21,7 @@ import { confirmationPagePath } from "../../../boundary/status/relay.ts";
 import { parseJsonPage, stringFieldOf } from "../../../boundary/status/status-page-parser.ts";
 import { arePeerListsKnown, isLargeAndActive, isLargeCluster } from "../cluster/large-cluster.ts";
 import type { Address, ConnId, MachineId, MonoMs, Now } from "../../../core/model/ids.ts";
-import { sendRpcRequest, connectionTo, isConnOpen, connSupports } from "../../../rpc/connections.ts";
+import { isConnOpen, connSupports } from "../../../rpc/connections.ts";
 import { isIndexOf } from "../source/re-sign.ts";
 import { isUndecidedConflict } from "../replace-outcome.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
@@ -32,15 +32,14 @@ import { confirmerOf, recordConfirmation } from "./record-confirmations.ts";
 import { duplicateIdServersOf, surveyedServerAt } from "../cluster/periodic-surveys.ts";
 import { addressesOfMachine } from "../cluster/addresses.ts";
 import { discoverHosts, resolveCandidate, sharedNames } from "../cluster/discovery.ts";
-import {
-  type ConfirmPoll,
-  type ConfirmRequirement,
-  emitReport,
-  reportSubjectOf,
-  type UploadTransfer,
-  type UploaderOperation,
-  type UploaderState,
+import type {
+  ConfirmPoll,
+  ConfirmRequirement,
+  UploadTransfer,
+  UploaderState,
+  OperationOf,
 } from "../state.ts";
+import { connectTo, emitTransferReport, sendTransferRequest } from "../effects.ts";
 
 const POLL_BACKOFF_MS = 2_000;
 const POLL_BACKOFF_MS_MAX = 30_000; // matches the longest reconnection backoff
@@ -79,9 +78,10 @@ export function pollForConfirmations(state: UploaderState, transfer: UploadTrans
       confirmPolls.set(address, before);
       const hasNewReceipt = reported && !before.reported;
       if (state.now.mono < before.until && (before.open || !hasNewReceipt)) continue;
-      const until = (state.now.mono + state.config.limits.requestMs * 3) as MonoMs;
+      const timeoutMs = state.config.limits.requestMs * 3;
       if (isLargeCluster(transfer) && before.page !== "failed") requestPage(state, transfer, address);
-      else if (!requestIndex(state, transfer, address, until)) continue;
+      else if (!requestIndex(state, transfer, address, timeoutMs)) continue;
+      const until = (state.now.mono + timeoutMs) as MonoMs;
       const tries = hasNewReceipt ? 1 : before.tries + 1;
       confirmPolls.set(address, { ...before, open: true, until, reported, tries });
       inFlight += 1;
@@ -100,13 +100,12 @@ function requestIndex(
   state: UploaderState,
   transfer: UploadTransfer,
   address: Address,
-  until: MonoMs,
+  timeoutMs: number,
 ): boolean {
-  const conn = connectionTo(state.links, address, state.now.mono, state.effects);
+  const conn = connectTo(state, address);
   if (conn === null || !isConnOpen(state.links, conn)) return false;
   const request = { type: "GetIndexAt", path: transfer.job.path, idOnly: true } as const;
-  const tag = { kind: "confirm", at: state.transfers.indexOf(transfer), conn } as const;
-  return sendRpcRequest(state.links, conn, request, until, tag, state.effects);
+  return sendTransferRequest(state, transfer, conn, request, timeoutMs);
 }
 
 /**
@@ -119,7 +118,7 @@ function nextPollTime(now: Now, tries: number): MonoMs {
 
 export function handleConfirmationPage(
   state: UploaderState,
-  { transfer, address }: Extract<UploaderOperation, { kind: "confirmation_page" }>,
+  { transfer, address }: OperationOf<"confirmation_page">,
   { body, machine, timedOut }: Extract<Event, { kind: "http_got" }>,
 ): void {
   const poll = transfer.confirmPolls.get(address);
@@ -157,11 +156,9 @@ export function handleConfirmResponse(
   state: UploaderState,
   transfer: UploadTransfer,
   conn: ConnId,
+  address: Address,
   message: Response,
 ): void {
-  const address = state.links.conns.get(conn)?.address;
-  const subject = reportSubjectOf(transfer);
-  if (address === undefined || subject === null) return;
   const poll = transfer.confirmPolls.get(address);
   if (poll !== undefined) Object.assign(poll, { open: false, until: nextPollTime(state.now, poll.tries) });
   const responder = message.type === "GetIndexAt" ? (message.details?.machine ?? null) : null;
@@ -173,29 +170,30 @@ export function handleConfirmResponse(
   if (message.type !== "GetIndexAt") return;
   transfer.unreadable.delete(address);
   discoverHosts(transfer, address, message.hosts, message.details);
-  const { text } = transfer.source;
-  if (message.data === null || message.isOwing === true) return;
+  const { index, text } = transfer.source;
+  if (index === null || message.data === null || message.isOwing === true) return;
   const isId = text === null || connSupports(state.links, conn, "index-differences");
-  if (isId ? !isIndexOf(message.data, subject.image) : !equalBytes(message.data, text)) return;
+  if (isId ? !isIndexOf(message.data, index.image) : !equalBytes(message.data, text)) return;
   confirmAt(state, transfer, address, responder);
 }
 
-function confirmAt(
+/**
+ * Records a confirmation that arrived from `host`, and reports it if it is the server's first.
+ *
+ * @param responder the sender's machine ID, or null for an older server, which does not report it
+ */
+export function confirmAt(
   state: UploaderState,
   transfer: UploadTransfer,
-  address: Address,
+  host: Address,
   responder: MachineId | null,
+  route?: { readonly relayedBy: Address },
 ): void {
-  const subject = reportSubjectOf(transfer);
   const isFirstConfirmation = responder === null || confirmerOf(transfer, responder, []) === null;
-  recordConfirmation(transfer, address, responder);
-  if (isFirstConfirmation && subject !== null)
-    emitReport(state, {
-      type: "confirmed",
-      host: address,
-      servers: countConfirmedServers(transfer),
-      ...subject,
-    });
+  recordConfirmation(transfer, host, responder);
+  if (!isFirstConfirmation) return;
+  const servers = countConfirmedServers(transfer);
+  emitTransferReport(state, transfer, { type: "confirmed", host, ...route, servers });
 }
 
 /**

@@ -23,16 +23,9 @@ import { isConnOpen } from "../../../rpc/connections.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
 import { addressesOfMachine, machineIdentifiedAt } from "../cluster/addresses.ts";
 import { isLargeAndActive } from "../cluster/large-cluster.ts";
-import { countConfirmedServers } from "./poll-confirmation.ts";
-import { confirmerOf, recordConfirmation } from "./record-confirmations.ts";
-import {
-  type RelayedPoll,
-  emitReport,
-  reportSubjectOf,
-  type UploadTransfer,
-  type UploaderState,
-  type UploaderOperation,
-} from "../state.ts";
+import { confirmAt } from "./poll-confirmation.ts";
+import { confirmerOf } from "./record-confirmations.ts";
+import type { RelayedPoll, UploadTransfer, UploaderState, OperationOf } from "../state.ts";
 
 /**
  * How long to wait for a direct connection to a server before confirming through a relay. There is no wait if a survey
@@ -43,7 +36,7 @@ const BACKOFF_MS = 500;
 const BACKOFF_MS_MAX = 10_000;
 const IN_FLIGHT_MAX = 16;
 
-type RelayedConfirmRequest = Extract<UploaderOperation, { kind: "relayed_confirm" }>;
+type RelayedConfirmRequest = OperationOf<"relayed_confirm">;
 
 export function pollThroughRelays(state: UploaderState, transfer: UploadTransfer): void {
   if (state.config.confirm === null || transfer.receipts.size === 0) return;
@@ -90,8 +83,8 @@ export function handleRelayedPollResponse(
   poll.nextAt = (state.now.mono + backoffMs) as MonoMs;
   const responses = parseRelayResponse(parseJsonPage(body), pages.length) ?? [];
   const [first] = responses;
-  const subject = reportSubjectOf(transfer);
-  if (first === undefined || subject === null || transfer.finished !== null) return;
+
+  if (first === undefined || transfer.finished !== null) return;
   if (first.status === 401 || first.status === 403) transfer.unreadable.add(server.address);
   if (first.status === 200) transfer.unreadable.delete(server.address);
   const image = poll.isOlderServer ? listedImage(request, responses) : confirmedImage(server, first);
@@ -100,10 +93,12 @@ export function handleRelayedPollResponse(
     poll.nextAt = state.now.mono;
   }
   if (first.machine !== undefined) poll.isOlderServer = false;
-  if (image !== subject.image || confirmerOf(transfer, server.machine, server.addresses) !== null) return;
-  recordConfirmation(transfer, server.address, server.machine as MachineId);
-  const servers = countConfirmedServers(transfer);
-  emitReport(state, { type: "confirmed", host: server.address, relayedBy: relay, servers, ...subject });
+  if (
+    image !== transfer.source.index?.image ||
+    confirmerOf(transfer, server.machine, server.addresses) !== null
+  )
+    return;
+  confirmAt(state, transfer, server.address, server.machine as MachineId, { relayedBy: relay });
 }
 
 function createPoll({ relayedBy }: SurveyedServer, now: Now): RelayedPoll {

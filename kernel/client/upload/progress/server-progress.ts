@@ -17,15 +17,10 @@ import { MASK_WHOLE } from "../../../core/wire/packets/packet-codec.ts";
 import { parseReportedDownload } from "../../survey/download-status.ts";
 import type { DownloadPoll } from "../cluster/cluster-view.ts";
 import { serversMissingImage } from "../cluster/report-server-lists.ts";
-import {
-  emitReport,
-  reportSubjectOf,
-  type UploadTransfer,
-  type UploaderState,
-  type UploaderOperation,
-} from "../state.ts";
+import { type UploadTransfer, type UploaderState, type OperationOf, transfersTo } from "../state.ts";
 import { surveyedServerAt } from "../cluster/periodic-surveys.ts";
 import { choosePolledServers } from "./poll-schedule.ts";
+import { emitTransferReport } from "../effects.ts";
 
 /**
  * Number of slices in which a server reports a download's progress, with one bit each. One further bit stands for the
@@ -69,15 +64,13 @@ export function pollServerProgress(state: UploaderState): void {
 
 export function handleProgressResponse(
   state: UploaderState,
-  { cluster, address, taken: acceptedTransfers, isRelayed }: Extract<UploaderOperation, { kind: "share" }>,
+  { cluster, address, taken: acceptedTransfers, isRelayed }: OperationOf<"share">,
   body: Uint8Array | null,
 ): void {
-  const { transfers, now } = state;
   const page = isRelayed
     ? (parseRelayResponse(parseJsonPage(body), 1)?.[0]?.page ?? null)
     : parseJsonPage(body);
-  for (const transfer of transfers) {
-    if (transfer.cluster !== cluster) continue;
+  for (const transfer of transfersTo(state, cluster)) {
     if (page === null) {
       const failures = (transfer.polls.get(address)?.failures ?? 0) + 1;
       transfer.polls.set(address, { failures, download: null });
@@ -91,10 +84,9 @@ export function handleProgressResponse(
     const hasBegun = before > 0 || acceptedTransfers.includes(transfer);
     const fraction = Math.max(before, reported ?? (hasBegun ? 1 : 0));
     transfer.serverProgress.set(address, fraction);
-    if (fraction > before) cluster.pollSchedule.advancedAt = now.mono;
-    const subject = reportSubjectOf(transfer);
-    if (fraction === 1 && before < 1 && subject !== null)
-      emitReport(state, { type: "whole", address, ...subject });
+    if (fraction > before) cluster.pollSchedule.advancedAt = state.now.mono;
+
+    if (fraction === 1 && before < 1) emitTransferReport(state, transfer, { type: "whole", address });
   }
 }
 

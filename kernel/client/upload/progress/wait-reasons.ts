@@ -17,8 +17,9 @@ import { isLargeAndActive } from "../cluster/large-cluster.ts";
 import { POLL_FAILURES_MAX } from "./poll-schedule.ts";
 import { confirmerOf } from "./record-confirmations.ts";
 import { serversWithImage, serversMissingImage } from "../cluster/report-server-lists.ts";
-import { emitReport, reportSubjectOf, type UploadTransfer, type UploaderState } from "../state.ts";
+import type { UploadTransfer, UploaderState } from "../state.ts";
 import { surveyedServerAt } from "../cluster/periodic-surveys.ts";
+import { emitTransferReport } from "../effects.ts";
 
 /**
  * Delay before we first determine why an upload is still waiting. Most uploads finish sooner, and so report no wait.
@@ -48,8 +49,8 @@ export function createWaitLog(): WaitLog {
 
 export function reportWait(state: UploaderState, transfer: UploadTransfer): void {
   const { waitLog: log, begunAt, finished } = transfer;
-  const subject = reportSubjectOf(transfer);
-  if (subject === null || begunAt === null || finished !== null) return;
+
+  if (begunAt === null || finished !== null) return;
   if (state.now.mono < Math.max(begunAt + FIRST_EVALUATION_MS, log.evaluateAt)) return;
   log.evaluateAt = (state.now.mono + EVALUATION_INTERVAL_MS) as MonoMs;
   const isActive = transfer.servedBytes > log.servedBytes || isLargeAndActive(state, transfer);
@@ -79,13 +80,12 @@ export function reportWait(state: UploaderState, transfer: UploadTransfer): void
   log.reports += 1;
   log.reportAt = (state.now.mono +
     Math.min(REPORT_INTERVAL_MS_MAX, log.reports * EVALUATION_INTERVAL_MS)) as MonoMs;
-  emitReport(state, {
+  emitTransferReport(state, transfer, {
     type: "waiting",
     servers: awaited,
     changed,
     shortfall,
     ...(majority === null ? {} : { majority }),
-    ...subject,
   });
 }
 

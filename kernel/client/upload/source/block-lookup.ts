@@ -13,7 +13,7 @@ import type { IndexRange } from "../../../core/index/trees/common-ranges.ts";
 import { findFile, firstBlockOf, pathOf, locateBlock } from "../../../core/index/accessors.ts";
 import type { ByteString } from "../../../core/base/text.ts";
 import type { BlockHint } from "../../../core/wire/messages/message-types.ts";
-import type { SourceBlockRange, UploadSource } from "../state.ts";
+import type { SourceBlockRange, UploadSource, BlockSet } from "../state.ts";
 import { partitionPoint } from "../../../core/base/binary-search.ts";
 
 /** Returns the number of the source's block with this hash, or -1 if the source does not have it. */
@@ -75,4 +75,14 @@ export function locateInSource(
 function findRange(ranges: readonly SourceBlockRange[], block: number): SourceBlockRange | null {
   const range = ranges[partitionPoint(0, ranges.length, (at) => (ranges[at]?.block ?? 0) <= block) - 1];
   return range !== undefined && block < range.block + range.count ? range : null;
+}
+
+/** Adds blocks to a set, and returns those that it did not contain before. */
+export function addBlocks(set: BlockSet, { blockCount }: PackedIndex, blocks: readonly number[]): number[] {
+  if (set.bitmap.length === 0) set.bitmap = new Uint8Array(Math.ceil(blockCount / 8));
+  return blocks.filter((block) => {
+    const [bits, bit] = [set.bitmap[block >> 3] ?? 0, 1 << (block & 7)];
+    set.bitmap[block >> 3] = bits | bit;
+    return (bits & bit) === 0;
+  });
 }

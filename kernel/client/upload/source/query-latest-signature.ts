@@ -23,12 +23,13 @@ import { parseRfc3339 } from "../../../core/base/rfc3339.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";
 import { signatureChecksFor, findSigners, type TrustedSigners } from "../../../signatures/signers.ts";
 import { parseSignedStateEntry } from "../../survey/download-status.ts";
-import type {
-  UploadCluster,
-  TimestampQuery,
-  UploadTransfer,
-  UploaderState,
-  UploaderOperation,
+import {
+  type UploadCluster,
+  type TimestampQuery,
+  type UploadTransfer,
+  type UploaderState,
+  type OperationOf,
+  transfersTo,
 } from "../state.ts";
 
 /**
@@ -43,8 +44,6 @@ const STRAGGLER_WAIT_MS = 250;
 /** The last millisecond of the year 9999. A 0.6.12 server crashes when it prints a later time on a status page. */
 const TIMESTAMP_MS_MAX = 253_402_300_799_999;
 const NO_SIGNERS: TrustedSigners = { keys: [] };
-
-type TimestampPageRequest = Extract<UploaderOperation, { kind: "page" }>;
 
 /**
  * Queries the first few entry points of each cluster, replacing any that fail. Waits until every source is known to
@@ -85,7 +84,7 @@ export function awaitsTimestampQuery(state: UploaderState, transfer: UploadTrans
 /** Handles the response to a timestamp query, or its failure. */
 export function handleTimestampPage(
   state: UploaderState,
-  pending: TimestampPageRequest,
+  pending: OperationOf<"page">,
   body: Uint8Array | null,
 ): void {
   const { cluster, query, about } = pending;
@@ -103,11 +102,8 @@ export function handleTimestampPage(
         requestPage(state, { ...pending, about: { base } }, listPagePath(base));
   } else {
     const pathOf = (name: string): string | null => (about === "paths" ? name : joinVPath(about.base, name));
-    recordTimestamps(
-      state,
-      pending,
-      new Map(Object.entries(page).map(([name, entry]) => [pathOf(name), entry])),
-    );
+    const listed = new Map(Object.entries(page).map(([name, entry]) => [pathOf(name), entry]));
+    recordTimestamps(state, pending, listed);
   }
   completeQueryStep(cluster, query, state.now);
 }
@@ -117,7 +113,7 @@ export function handleTimestampPage(
  * timestamp only if a trusted key signed it.
  */
 export function handleTimestampVerified(
-  { transfer, query, timestamp }: Extract<UploaderOperation, { kind: "verify" }>,
+  { transfer, query, timestamp }: OperationOf<"verify">,
   validity: readonly boolean[],
   now: Now,
 ): void {
@@ -169,7 +165,7 @@ function isFarFuture(time: number, now: Now): boolean {
   return time > now.wall + FUTURE_TOLERANCE_MS;
 }
 
-function requestPage(state: UploaderState, request: TimestampPageRequest, path: string): void {
+function requestPage(state: UploaderState, request: OperationOf<"page">, path: string): void {
   request.query.open += 1;
   state.effects.push({
     kind: "http_get",
@@ -186,12 +182,12 @@ function requestPage(state: UploaderState, request: TimestampPageRequest, path: 
  */
 function recordTimestamps(
   state: UploaderState,
-  { cluster, query }: TimestampPageRequest,
+  { cluster, query }: OperationOf<"page">,
   listed: ReadonlyMap<string | null, unknown>,
 ): void {
-  for (const transfer of state.transfers) {
+  for (const transfer of transfersTo(state, cluster)) {
     const { path, trusted = NO_SIGNERS } = transfer.job;
-    const entry = transfer.cluster === cluster ? listed.get(path) : undefined;
+    const entry = listed.get(path);
     if (!isJsonObject(entry)) continue;
     query.newest.set(path, Math.max(newestTimestampIn(entry), reservedTimestampIn(entry, state.now)));
     const signed = parseSignedStateEntry(entry);
@@ -219,8 +215,8 @@ function reservedTimestampIn({ reserved }: JsonPage, now: Now): number {
 }
 
 function pathsOf(state: UploaderState, cluster: UploadCluster): readonly VPath[] {
-  return state.transfers
-    .filter((transfer) => transfer.cluster === cluster && needsTimestamp(state, transfer))
+  return transfersTo(state, cluster)
+    .filter((transfer) => needsTimestamp(state, transfer))
     .map(({ job }) => job.path);
 }
 

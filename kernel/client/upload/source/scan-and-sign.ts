@@ -8,9 +8,8 @@
  * and hashes the index. A sealed source is signed once the latest timestamp of its paths is known.
  */
 import { assert } from "../../../core/base/assert.ts";
-import type { ImageId, VPath } from "../../../core/model/ids.ts";
 import type { IndexBody } from "../../../core/index/builder.ts";
-import { KIND_LINK, type PackedIndex } from "../../../core/index/packed.ts";
+import { KIND_LINK } from "../../../core/index/packed.ts";
 import { overlayWithRanges } from "../../../core/index/trees/overlay.ts";
 import type { ReusableIndexText } from "../../../core/index/format/print.ts";
 import { composeRanges } from "../../../core/index/trees/common-ranges.ts";
@@ -27,51 +26,44 @@ import {
 import { type ByteString, textOfByteString } from "../../../core/base/text.ts";
 import { chooseSigningTime } from "./query-latest-signature.ts";
 import { blockTableOfFiles, blockTableOfRanges } from "./block-lookup.ts";
-import {
-  emitReport,
-  type UploadSource,
-  type UploadTransfer,
-  type UploaderState,
-  type UploaderOperation,
-} from "../state.ts";
+import type { UploadSource, UploadTransfer, UploaderState, OperationOf } from "../state.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
+import { emitReport, startDiskRequest } from "../effects.ts";
+import { INDEX_FRAME_BYTES_MAX } from "../../../core/wire/limits.ts";
 
 const NAMES_MAX = 100;
 /** Error code for a source that contains no file or symlink, if the upload requires at least one. */
 export const SOURCE_EMPTY = "source_empty";
 
+/** The reason why a source cannot be uploaded. */
+type SourceFailure = { readonly code: string; readonly detail: string };
+
 /** Starts the disk requests that the scan of a source needs next. */
 export function advanceScan(state: UploaderState, source: UploadSource): void {
   if (source.phase !== "walking" && source.phase !== "digesting") return;
-  if (source.prepared !== null) return beginSeal(state, source, source.prepared.tree);
+  if (source.prepared !== null) return beginSeal(state, source, null, source.prepared.tree);
   for (const { step, request } of planScan(source.scan, state.now.mono))
-    state.effects.push({
-      kind: "disk",
-      op: registerOperation(state, { kind: "scan", source, step }),
-      request,
-    });
+    startDiskRequest(state, { kind: "scan", source, step }, request);
 }
 
 function beginSeal(
   state: UploaderState,
   source: UploadSource,
+  scanned: ScannedTree | null,
   tree: IndexBody,
   older?: ReusableIndexText,
 ): void {
   source.phase = "sealing";
-  state.effects.push({
-    kind: "disk",
-    op: registerOperation(state, { kind: "seal", source }),
-    request: { kind: "seal_index", tree, ...(older === undefined ? {} : { older }) },
-  });
+  const request = { kind: "seal_index", tree, ...(older === undefined ? {} : { older }) } as const;
+  startDiskRequest(state, { kind: "seal", source, scanned }, request);
 }
 
 /** Handles the result of a scan step. Returns the error if the source cannot be uploaded, and null otherwise. */
 export function handleScanStep(
   state: UploaderState,
-  { source, step }: Extract<UploaderOperation, { kind: "scan" }>,
+  { source, step }: OperationOf<"scan">,
   result: DiskResult,
-): { readonly code: string; readonly detail: string } | null {
+): SourceFailure | null {
   const outcome = finishScanStep(source.scan, step, result, state.now.mono);
   source.phase = "digesting";
   if (outcome.kind === "complete") sealScanned(state, source, outcome.scanned);
@@ -81,21 +73,11 @@ export function handleScanStep(
 }
 
 function sealScanned(state: UploaderState, source: UploadSource, scanned: ScannedTree): void {
-  const { tree, known: digestCache = null } = scanned;
-  source.tree = tree;
-  source.digestCache = digestCache;
-  source.skipped = namesOf(scanned.skipped);
-  // Do not warn about private files if the source holds only changes to an existing image, because those files are
-  // temporary copies with their own permissions.
-  const privateFiles = source.base === null ? scanned.closed : [];
-  source.closed = namesOf(privateFiles);
-  source.closedCount = privateFiles.length;
-  source.privileged = source.base === null ? namesOf(scanned.privileged ?? []) : [];
-  if (source.base === null) return beginSeal(state, source, tree, digestCache?.older);
-  const { tree: merged, runs } = overlayWithRanges(source.base, tree);
-  const { baseText } = source;
+  const { base, baseText } = source;
+  if (base === null) return beginSeal(state, source, scanned, scanned.tree, scanned.known?.older);
+  const { tree, runs } = overlayWithRanges(base, scanned.tree);
   const older = baseText === null ? undefined : { ...baseText, runs: composeRanges(baseText.runs, runs) };
-  beginSeal(state, source, merged, older);
+  beginSeal(state, source, scanned, tree, older);
 }
 
 export function reportScan(state: UploaderState, source: UploadSource): void {
@@ -111,64 +93,57 @@ export function reportScan(state: UploaderState, source: UploadSource): void {
   });
 }
 
-/** Stores the finished index of a source, updates the cache of block hashes, and reports the scan result. */
+/**
+ * Stores the finished index of a source, updates the cache of block hashes, and reports the scan result. Returns the
+ * error if the source cannot be uploaded.
+ */
 export function handleIndexSealed(
   state: UploaderState,
-  source: UploadSource,
-  index: PackedIndex,
-  text: Uint8Array,
-): void {
+  { source, scanned }: OperationOf<"seal">,
+  result: DiskResult,
+): SourceFailure | null {
+  if (!result.ok) return result;
+  if (result.value.kind !== "sealed") return null;
+  const { index, text } = result.value;
+  if (text.length > INDEX_FRAME_BYTES_MAX) {
+    const detail = `the index is ${text.length} bytes, and the limit is ${INDEX_FRAME_BYTES_MAX}`;
+    return { code: "index_too_large", detail };
+  }
   source.phase = "sealed";
   source.index = index;
   source.text = text;
   if (source.prepared !== null) source.blocks = blockTableOfRanges(index, source.prepared.runs);
-  else
-    source.blocks =
-      source.base === null || source.tree === null ? null : blockTableOfFiles(index, source.tree);
-  const { digestCache } = source;
-  if (digestCache?.isStale === true && source.base === null) {
-    const op = registerOperation(state, { kind: "keep" }); // the result is ignored
-    state.effects.push({
-      kind: "disk",
-      op,
-      request: { kind: "keep_digests", known: digestCache, tree: index, text },
-    });
-  }
-  source.tree = null;
-  source.digestCache = null;
+  else if (source.base !== null && scanned !== null) source.blocks = blockTableOfFiles(index, scanned.tree);
+  // A source that holds only changes to an existing image consists of temporary copies with their own permissions, so
+  // we neither cache their hashes nor warn about private files.
+  const { known, closed = [], privileged = [] } = (source.base === null ? scanned : null) ?? {};
+  // The result of this request is ignored.
+  if (known?.isStale === true)
+    startDiskRequest(state, { kind: "keep" }, { kind: "keep_digests", known, tree: index, text });
   let links = 0;
   for (let at = index.kinds.indexOf(KIND_LINK); at >= 0; at = index.kinds.indexOf(KIND_LINK, at + 1))
     links += 1;
   const counts = { directories: index.entryCount - fileCount(index), links, files: fileCount(index) - links };
-  const transfers = state.transfers.filter((transfer) => transfer.source === source);
-  for (const path of new Set(transfers.map(({ job }) => job.path))) {
-    const { image, totalBytes: bytes } = index;
+  const jobs = state.transfers.flatMap((transfer) => (transfer.source === source ? [transfer.job] : []));
+  for (const path of new Set(jobs.map((job) => job.path)))
     emitReport(state, {
       type: "scanned",
       source: source.root,
       path,
-      image,
-      bytes,
-      skipped: source.skipped,
-      closed: source.closed,
-      closedCount: source.closedCount,
-      ...(source.privileged.length === 0 ? {} : { privileged: source.privileged }),
+      image: index.image,
+      bytes: index.totalBytes,
+      skipped: namesOf(scanned?.skipped ?? []),
+      closed: namesOf(closed),
+      closedCount: closed.length,
+      ...(privileged.length === 0 ? {} : { privileged: namesOf(privileged) }),
       ...counts,
     });
-  }
+  const isRefusedAsEmpty = fileCount(index) === 0 && jobs.some((job) => job.mustHaveFiles === true);
+  return isRefusedAsEmpty ? { code: SOURCE_EMPTY, detail: "not a regular file or symbolic link" } : null;
 }
 
 function namesOf(names: readonly ByteString[]): readonly string[] {
   return names.slice(0, NAMES_MAX).map((name) => textOfByteString(name) ?? name);
-}
-
-export function isRefusedAsEmpty(state: UploaderState, source: UploadSource): boolean {
-  const { index } = source;
-  return (
-    index !== null &&
-    fileCount(index) === 0 &&
-    state.transfers.some((each) => each.source === source && each.job.mustHaveFiles === true)
-  );
 }
 
 /** Requests signatures for a sealed source, with a timestamp later than every known version of its paths. */
@@ -199,40 +174,31 @@ export function signTransfers(
     timestamp,
     payloads: [
       ...transfers.map(({ job }) => uploadPayload(job.path, index.image, timestamp)),
-      ...plannedRollbacksOf(transfers).map(({ path, before }) =>
-        uploadPayload(path, before, timestamp + ROLLBACK_OFFSET_MS),
+      // A canary release also pre-signs its rollback: the image to restore if the release fails.
+      ...transfers.flatMap(({ job: { path, canary } }) =>
+        canary?.before ? [uploadPayload(path, canary.before, timestamp + ROLLBACK_OFFSET_MS)] : [],
       ),
     ],
   });
 }
 
-type PlannedRollback = { readonly transfer: UploadTransfer; readonly path: VPath; readonly before: ImageId };
-
-/** Returns the pre-signed rollbacks to sign along with the uploads: the images to restore if a canary release fails. */
-function plannedRollbacksOf(transfers: readonly UploadTransfer[]): readonly PlannedRollback[] {
-  return transfers.flatMap((transfer) => {
-    const { path, canary } = transfer.job;
-    const before = canary?.before ?? null;
-    return before === null ? [] : [{ transfer, path, before }];
-  });
-}
-
-/** Attaches the signatures to their transfers. They arrive in the order of the payloads in `requestSignatures`. */
+/** Attaches the signatures to their transfers. They arrive in the order of the payloads in `signTransfers`. */
 export function attachSignatures(
   transfers: readonly UploadTransfer[],
   timestamp: number,
   signatures: readonly (readonly Uint8Array[])[],
 ): void {
-  const rollbacks = new Map(
-    plannedRollbacksOf(transfers).map(({ transfer, before }, at) => {
-      const own = signatures[transfers.length + at] ?? [];
-      return [transfer, { image: before, timestamp: timestamp + ROLLBACK_OFFSET_MS, signatures: own }];
-    }),
-  );
+  const rollbacks = signatures.slice(transfers.length);
   for (const [at, transfer] of transfers.entries()) {
     const { canary } = transfer.job;
-    const plan = canary && { steps: canary.steps, retreat: rollbacks.get(transfer) ?? null };
-    const own = signatures[at] ?? [];
-    transfer.signed = { timestamp, signatures: own, ...(plan === undefined ? {} : { canary: plan }) };
+    const retreat = canary?.before
+      ? {
+          image: canary.before,
+          timestamp: timestamp + ROLLBACK_OFFSET_MS,
+          signatures: rollbacks.shift() ?? [],
+        }
+      : null;
+    const plan = canary === undefined ? {} : { canary: { steps: canary.steps, retreat } };
+    transfer.signed = { timestamp, signatures: signatures[at] ?? [], ...plan };
   }
 }

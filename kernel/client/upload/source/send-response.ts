@@ -2,37 +2,48 @@
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import type { ConnId } from "../../../core/model/ids.ts";
 import { isCompressible } from "../../../core/wire/compression.ts";
-import type { RequestId, Response } from "../../../core/wire/messages/message-types.ts";
+import type { Response } from "../../../core/wire/messages/message-types.ts";
 import { compressionLevelFor, responseMessageOf } from "../../../rpc/compression.ts";
 import { sendRpcMessage } from "../../../rpc/connections.ts";
-import type { UploaderOperation, UploaderState, UploadSource, UploadTransfer } from "../state.ts";
+import type { UploaderState, UploadSource, UploadTransfer, OperationOf, Requester } from "../state.ts";
 
-type PendingResponse = Omit<Extract<UploaderOperation, { kind: "compress" }>, "kind">;
+/** The error for a block that we cannot supply now. */
+export const CANT_READ_BLOCK = "CantReadBlock";
 
 /** @param source  the source whose data the response carries, so that its transfers count the bytes */
 export function sendUploaderResponse(
   state: UploaderState,
-  conn: ConnId,
-  request: RequestId,
+  { conn, id }: Requester,
   response: Response,
-  source: UploadSource | null = null,
+  source: UploadSource | null,
 ): void {
-  const pending = { conn, request, response, source };
+  const pending = { kind: "compress", conn, id, response, source } as const;
+  if (response.type !== "GetIndex" && "data" in response)
+    for (const transfer of transfersServedBy(state, source, conn))
+      transfer.servedBytes += response.data?.length ?? 0;
   const level = compressionLevelFor(state.links, conn, response);
   if (level === 0 || !isCompressible(response)) return transmitResponse(state, pending, null);
-  const op = registerOperation(state, { kind: "compress", ...pending });
-  state.effects.push({ kind: "compress", op, bytes: response.data, level });
+  state.effects.push({
+    kind: "compress",
+    op: registerOperation(state, pending),
+    bytes: response.data,
+    level,
+  });
+}
+
+export function refuseRequest(state: UploaderState, requester: Requester, text: string): void {
+  sendUploaderResponse(state, requester, { type: "Error", text }, null);
 }
 
 /** @param compressed  the compressed data of the response, or null to send it as it is */
 export function transmitResponse(
   state: UploaderState,
-  { conn, request, response, source }: PendingResponse,
+  { conn, id, response, source }: OperationOf<"compress">,
   compressed: Uint8Array | null,
 ): void {
   const stream =
     compressed && isCompressible(response) ? { bytes: compressed, length: response.data.length } : null;
-  const message = responseMessageOf(state.links, conn, request, response, stream, state.now.mono);
+  const message = responseMessageOf(state.links, conn, id, response, stream, state.now.mono);
   sendRpcMessage(state.links, conn, message, state.effects);
   const data = "data" in message.response ? message.response.data : null;
   for (const transfer of transfersServedBy(state, source, conn)) transfer.sentBytes += data?.length ?? 0;
@@ -42,9 +53,9 @@ export function transmitResponse(
  * Returns the transfers that count the data of a source on this connection. A server that has aborted our upload may
  * still fetch from us, if another client uploads the same image.
  */
-export function transfersServedBy(
+function transfersServedBy(
   { transfers, links }: UploaderState,
-  source: UploadSource | null | undefined,
+  source: UploadSource | null,
   conn: ConnId,
 ): readonly UploadTransfer[] {
   const address = links.conns.get(conn)?.address;

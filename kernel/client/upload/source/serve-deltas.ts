@@ -4,36 +4,24 @@
  * The bytes are not verified here. If the source has changed, the server's rebuilt block has the wrong hash, and the
  * server requests the whole block, which reveals the change.
  */
-import { registerOperation } from "../../../boundary/pending-operations.ts";
 import type { BlockRanges, DiskRequest, DiskResult } from "../../../storage/disk-requests.ts";
 import { locateRanges } from "../../../core/delta/ranges.ts";
 import { rangeBytesMaxOf, responseBytesOf, summaryFormatOf } from "../../../core/delta/requests.ts";
 import type { PackedIndex } from "../../../core/index/packed.ts";
-import type { ConnId } from "../../../core/model/ids.ts";
-import type { DeltaRequest, Response } from "../../../core/wire/messages/message-types.ts";
+import type { DeltaRequest } from "../../../core/wire/messages/message-types.ts";
 import { countChangedBlocks } from "../progress/changed-bytes.ts";
-import type { UploaderOperation, UploaderState, UploadSource } from "../state.ts";
+import type { UploaderState, UploadSource, OperationOf, Requester } from "../state.ts";
 import { locateInSource } from "./block-lookup.ts";
-import { sendUploaderResponse, transfersServedBy } from "./send-response.ts";
+import { sendUploaderResponse, CANT_READ_BLOCK, refuseRequest } from "./send-response.ts";
+import { startDiskRequest } from "../effects.ts";
 
-const UNREADABLE: Response = { type: "Error", text: "CantReadBlock" };
-
-export function serveDeltaRequest(
-  state: UploaderState,
-  conn: ConnId,
-  id: number,
-  message: DeltaRequest,
-): void {
+export function serveDeltaRequest(state: UploaderState, requester: Requester, message: DeltaRequest): void {
   const source = [...state.sources.values()].find(({ index }) => index?.image === message.image);
   const index = source?.index ?? null;
   const ranges = source === undefined || index === null ? null : locateInFiles(source, index, message);
-  if (source === undefined || ranges === null) return sendUploaderResponse(state, conn, id, UNREADABLE);
-  countChangedBlocks(
-    state,
-    source,
-    conn,
-    message.ranges.map(({ block }) => block),
-  );
+  if (source === undefined || ranges === null) return refuseRequest(state, requester, CANT_READ_BLOCK);
+  const blocks = message.ranges.map(({ block }) => block);
+  countChangedBlocks(state, source, requester.conn, blocks);
   const format = summaryFormatOf(message);
   const { root } = source;
   const request: DiskRequest =
@@ -41,15 +29,7 @@ export function serveDeltaRequest(
       ? { kind: "read_sources", root, hashes: new Uint8Array(0), unchecked: true, ...ranges }
       : { kind: "summarise_sources", root, format, ...ranges };
   const bytes = responseBytesOf(message, ranges.lengths);
-  const op = registerOperation(state, {
-    kind: "delta",
-    conn,
-    request: id,
-    source,
-    type: message.type,
-    bytes,
-  });
-  state.effects.push({ kind: "disk", op, request });
+  startDiskRequest(state, { kind: "delta", ...requester, source, type: message.type, bytes }, request);
 }
 
 /** Returns where the source stores the requested ranges, or null if it does not have all of them. */
@@ -67,12 +47,11 @@ function locateInFiles(source: UploadSource, index: PackedIndex, message: DeltaR
 
 export function handleDeltaRead(
   state: UploaderState,
-  { conn, request, source, type, bytes }: Extract<UploaderOperation, { kind: "delta" }>,
+  pending: OperationOf<"delta">,
   result: DiskResult,
 ): void {
   const value = result.ok ? result.value : null;
   const data = value?.kind === "bytes" ? value.bytes : value?.kind === "sums" ? value.sums : null;
-  if (data?.length !== bytes) return sendUploaderResponse(state, conn, request, UNREADABLE);
-  sendUploaderResponse(state, conn, request, { type, data }, source);
-  for (const transfer of transfersServedBy(state, source, conn)) transfer.servedBytes += bytes;
+  if (data?.length !== pending.bytes) return refuseRequest(state, pending, CANT_READ_BLOCK);
+  sendUploaderResponse(state, pending, { type: pending.type, data }, pending.source);
 }

@@ -1,0 +1,58 @@
+/** Emits the uploader's reports, messages and disk requests. */
+import { registerOperation } from "../../boundary/pending-operations.ts";
+import type { UploaderReport, UploadSubject } from "../../boundary/upload-events.ts";
+import type { Address, ConnId, MonoMs } from "../../core/model/ids.ts";
+import type { Notification, Request, Response } from "../../core/wire/messages/message-types.ts";
+import { connectionTo, sendRpcMessage, sendRpcRequest } from "../../rpc/connections.ts";
+import type { DiskRequest } from "../../storage/disk-requests.ts";
+import type { Requester, UploadTransfer, UploaderOperation, UploaderState } from "./state.ts";
+
+type WithoutSubject<Report> = Report extends UploadSubject ? Omit<Report, keyof UploadSubject> : never;
+
+export function emitReport(state: UploaderState, report: UploaderReport): void {
+  state.effects.push({ kind: "report", report });
+}
+
+/** Emits a report about one transfer, unless its image is not known yet. */
+export function emitTransferReport(
+  state: UploaderState,
+  { cluster, job, source: { index } }: UploadTransfer,
+  report: WithoutSubject<UploaderReport>,
+): void {
+  if (index === null) return;
+  emitReport(state, { ...report, cluster: cluster.job.name, path: job.path, image: index.image });
+}
+
+export function startDiskRequest(
+  state: UploaderState,
+  pending: UploaderOperation,
+  request: DiskRequest,
+): void {
+  state.effects.push({ kind: "disk", op: registerOperation(state, pending), request });
+}
+
+/** Returns the connection to an address, dialling it if necessary. Returns null if it may not be dialled yet. */
+export function connectTo({ links, now, effects }: UploaderState, address: Address): ConnId | null {
+  return connectionTo(links, address, now.mono, effects);
+}
+
+/** Returns false if the connection is closed or has too many outstanding requests. */
+export function sendTransferRequest(
+  { links, transfers, now, effects }: UploaderState,
+  transfer: UploadTransfer,
+  conn: ConnId,
+  request: Request,
+  timeoutMs: number,
+): boolean {
+  const tag = { type: request.type, at: transfers.indexOf(transfer), conn };
+  return sendRpcRequest(links, conn, request, (now.mono + timeoutMs) as MonoMs, tag, effects);
+}
+
+export function sendNotification(state: UploaderState, conn: ConnId, notification: Notification): void {
+  sendRpcMessage(state.links, conn, { kind: "notification", notification }, state.effects);
+}
+
+/** Sends a response as it is. `source/send-response.ts` also compresses a response and counts its data. */
+export function sendPlainResponse(state: UploaderState, { conn, id }: Requester, response: Response): void {
+  sendRpcMessage(state.links, conn, { kind: "response", id, response }, state.effects);
+}
