@@ -6,6 +6,7 @@ import type { Notification, Request, Response } from "../../core/wire/messages/m
 import { connectionTo, sendRpcMessage, sendRpcRequest } from "../../rpc/connections.ts";
 import type { DiskRequest } from "../../storage/disk-requests.ts";
 import type { Requester, UploadTransfer, UploaderOperation, UploaderState } from "./state.ts";
+import { recordResponse } from "./server-records.ts";
 
 type WithoutSubject<Report> = Report extends UploadSubject ? Omit<Report, keyof UploadSubject> : never;
 
@@ -21,6 +22,17 @@ export function emitTransferReport(
 ): void {
   if (index === null) return;
   emitReport(state, { ...report, cluster: cluster.job.name, path: job.path, image: index.image });
+}
+
+/** Records and reports a permanent rejection of the upload. */
+export function rejectAt(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  host: Address,
+  reason: string,
+): void {
+  recordResponse(transfer, host, { reason, fatal: true });
+  emitTransferReport(state, transfer, { type: "rejected", host, reason, fatal: true });
 }
 
 export function startDiskRequest(

@@ -31,15 +31,10 @@ import type { ScanStep, SourceScan, ScannedTree } from "../../storage/source/sou
 import type { ByteString } from "../../core/base/text.ts";
 import type { SurveyedServer, SurveyState } from "../survey/survey.ts";
 import type { ReportedPeerName } from "../peer-names.ts";
-import type {
-  AddressBook,
-  ClusterMembership,
-  DownloadPoll,
-  PollSchedule,
-  WaitLog,
-} from "./cluster/cluster-view.ts";
+import type { AddressBook, ClusterMembership, PollSchedule, WaitLog } from "./cluster/cluster-view.ts";
 import type { ConditionState } from "./conditional/state.ts";
 import type { ThroughputMeter } from "./progress/throughput.ts";
+import type { RelayedPoll, ServerRecord } from "./server-records.ts";
 
 export type UploadMode = "append" | "append_weak" | "replace";
 
@@ -189,8 +184,8 @@ export type ClusterSurveys = {
    * if it could not read a whole peer list.
    */
   unaddressed: readonly string[] | null;
-  /** The results of the latest survey, for each path that is being uploaded. */
-  readonly seen: Map<VPath, PathSurveyResult>;
+  /** True once a survey has stored results in the transfers, which may be preliminary. */
+  hasResults: boolean;
 };
 export type PathSurveyResult = {
   /** The surveyed machines, excluding those known not to be configured for the path. */
@@ -244,32 +239,6 @@ export type TimestampQuery = {
   readonly newest: Map<VPath, number>;
 };
 
-/**
- * The `--confirm` poll of one server. `until` is the deadline while a request is in flight, and otherwise the next poll
- * time.
- */
-export type ConfirmPoll = {
-  open: boolean;
-  until: MonoMs;
-  /** True if the server's latest receipt had already arrived when we sent the last confirmation request. */
-  reported: boolean;
-  /** The number of confirmation requests sent to the server. The count is reset when the server's receipt arrives. */
-  tries: number;
-  /** The outcome of the last request for the server's `/confirmation/` page. After a failure, we poll over a connection. */
-  page: "untried" | "working" | "failed";
-};
-
-/** The state of `--confirm` requests to one server through a relay. */
-export type RelayedPoll = {
-  isInFlight: boolean;
-  nextAt: MonoMs;
-  attempts: number;
-  /** True if the server's latest receipt had already arrived when we sent the last confirmation request. */
-  hadReceipt: boolean;
-  /** True if the server is too old to have the `/confirmation/` page. */
-  isOlderServer: boolean;
-};
-
 /** The state of one upload to one cluster. */
 export type UploadTransfer = {
   readonly job: UploadJob;
@@ -289,12 +258,7 @@ export type UploadTransfer = {
   } | null;
   /** The connections on which the upload has been offered and has not failed. */
   readonly conns: Map<ConnId, "asked" | "accepted">;
-  readonly accepted: Set<Address>;
-  /** The rejections by server address. `detail` is the explanation from a server that aborted the download. */
-  readonly rejected: Map<
-    Address,
-    { readonly reason: string; readonly fatal: boolean; readonly detail?: string }
-  >;
+  readonly servers: Map<Address, ServerRecord>;
   /** The servers that are known to be configured for the path, with their reported names. */
   readonly discovered: Map<MachineId, ReportedPeerName>;
   /**
@@ -302,36 +266,20 @@ export type UploadTransfer = {
    * map and `discovered`.
    */
   readonly nameUses: Map<ReportedPeerName, number>;
-  /**
-   * Servers that were busy downloading another image, each with the time at which we send it the upload request again.
-   */
-  readonly busyUntil: Map<Address, MonoMs>;
+  /** The results of the latest survey for the path. Empty until `cluster.surveys.hasResults` is set. */
+  surveyed: PathSurveyResult;
   /** True if more servers were reported than we can track. */
   hasTooManyServers: boolean;
+  /** The host name in each machine's receipt. Once there is a receipt, the image no longer depends on this client. */
   readonly receipts: Map<MachineId, string>;
-  readonly doneAt: Set<Address>;
+  /** The reason for which each machine aborted its download. */
   readonly aborted: Map<MachineId, string>;
   /** When a server first reported that another version superseded ours, or null if none has. */
   supersededAt: MonoMs | null;
-  /** The servers that have the image, but whose `after` hook failed. */
-  readonly hookFailed: Set<MachineId>;
-  /** The machine behind each connection address, learnt from the server's own receipt or abort, or from a survey. */
-  readonly machineAt: Map<Address, MachineId>;
-  /** The state of the `--confirm` poll of each server address. */
-  readonly confirmPolls: Map<Address, ConfirmPoll>;
-  /** The addresses of the servers that have confirmed the image. */
-  readonly confirmed: Set<Address>;
-  /**
-   * The machines that have confirmed, and the last one to do so at each address. Older servers do not identify
-   * themselves.
-   */
-  readonly confirmedMachines: Set<MachineId>;
-  readonly confirmedAt: Map<Address, MachineId>;
-  /** The digest of each confirming server's whole peer list, with the address at which the server reported it. */
-  readonly peerDigests: Map<MachineId, { readonly address: Address; readonly digest: string }>;
-  readonly relayedPolls: Map<Address, RelayedPoll>;
-  /** Servers in closed mode that refuse to confirm, because none of the user's keys may read the path. */
-  readonly unreadable: Set<Address>;
+  /** True if a server has the image, but its `after` hook failed. */
+  hasHookFailed: boolean;
+  /** The machines that have confirmed, each with the digest of its whole peer list and the address that reported it. */
+  readonly confirmedMachines: Map<MachineId, { readonly address: Address; readonly digest: string } | null>;
   /**
    * The state of the clock skew diagnosis. "alike" means that no skew is suspected, "wanted" that a server rejected our
    * signature as dated in the future, and "told" that we have reported the skew.
@@ -339,10 +287,7 @@ export type UploadTransfer = {
   clocks: "alike" | "wanted" | "told";
   /** True if an `--append-weak` upload found that the path already has another image, which counts as success. */
   foundExistingImage: boolean;
-  /** The download progress of each server from 0 to 1, counting only the blocks that it has to fetch. */
-  readonly serverProgress: Map<Address, number>;
-  /** The result of the latest `/downloading/` poll of each server. */
-  readonly polls: Map<Address, DownloadPoll>;
+
   readonly waitLog: WaitLog;
   /** A number that changes whenever the transfer advances, and the time of its last change. */
   activity: { readonly count: number; readonly at: MonoMs };
@@ -354,7 +299,7 @@ export type UploadTransfer = {
   /** The blocks that servers have requested, and their total size. */
   readonly changed: BlockSet & { bytes: number };
   readonly meter: ThroughputMeter;
-  safe: boolean;
+
   /**
    * True if a server requested a block that is no longer in the source directory, at a time when no server had the
    * whole image.
@@ -507,4 +452,8 @@ export type UploaderState = {
 /** Returns the uploads to one cluster. */
 export function transfersTo({ transfers }: UploaderState, cluster: UploadCluster): readonly UploadTransfer[] {
   return transfers.filter((each) => each.cluster === cluster);
+}
+
+export function hasOfferInFlight({ conns }: UploadTransfer): boolean {
+  return [...conns.values()].includes("asked");
 }

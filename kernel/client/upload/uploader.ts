@@ -73,7 +73,7 @@ import {
   handleIndexDelta,
   serveUploaderRequest,
 } from "./source/serve-requests.ts";
-import { createPollSchedule, isAdvancingNormally } from "./progress/poll-schedule.ts";
+import { createPollSchedule } from "./progress/poll-schedule.ts";
 import { pollServerProgress, handleProgressResponse } from "./progress/server-progress.ts";
 import { assignShares } from "./offers/share-assignment.ts";
 import type {
@@ -217,29 +217,20 @@ function newTransfer(
     verifiedTimestamp: 0,
     signed: null,
     conns: new Map(),
-    accepted: new Set(),
-    rejected: new Map(),
+    servers: new Map(),
     discovered: new Map(),
     nameUses: new Map(),
-    busyUntil: new Map(),
+    surveyed: { machines: [], byMachine: new Map() },
     hasTooManyServers: false,
     receipts: new Map(),
-    doneAt: new Set(),
+
     aborted: new Map(),
     supersededAt: null,
-    hookFailed: new Set(),
-    machineAt: new Map(),
-    confirmPolls: new Map(),
-    confirmed: new Set(),
-    confirmedMachines: new Set(),
-    confirmedAt: new Map(),
-    peerDigests: new Map(),
-    relayedPolls: new Map(),
-    unreadable: new Set(),
+    hasHookFailed: false,
+    confirmedMachines: new Map(),
     clocks: "alike",
     foundExistingImage: false,
-    serverProgress: new Map(),
-    polls: new Map(),
+
     waitLog: createWaitLog(),
     activity: { count: 0, at: now.mono },
     percent: null,
@@ -247,7 +238,7 @@ function newTransfer(
     sentBytes: 0,
     changed: { bitmap: new Uint8Array(0), bytes: 0 },
     meter: createThroughputMeter(),
-    safe: false,
+
     hasLostBlock: false,
     sharing: { conns: [], parts: 0 },
     announced: false,
@@ -387,7 +378,7 @@ function plan(state: UploaderState): void {
   // Send no upload request until every source is signed, because one unreadable source fails the whole command.
   if (state.transfers.some((transfer) => transfer.signed === null)) return connectEarly(state);
   for (const transfer of activeTransfers(state)) recordActivity(transfer, state.now.mono);
-  for (const cluster of state.clusters) surveyWhenDue(state, cluster, isAdvancingNormally);
+  for (const cluster of state.clusters) surveyWhenDue(state, cluster);
   for (const batch of state.batches) beginBatch(state, batch);
   for (const transfer of activeTransfers(state)) {
     reportOutcome(state, transfer);

@@ -46,7 +46,7 @@ const UPLOADER_LAWS: Laws<UploaderState> = {
       ({ conns, finished }) => finished !== null || all(conns.keys(), (conn) => links.conns.has(conn)),
     ),
   "relayed polls": ({ transfers, waiting }) =>
-    sum(transfers, ({ relayedPolls }) => sum(relayedPolls.values(), (each) => each.isInFlight)) <=
+    sum(transfers, ({ servers }) => sum(servers.values(), (each) => each.relayedPoll?.isInFlight === true)) <=
     sum(waiting.values(), ({ kind }) => kind === "relayed_confirm"),
 };
 

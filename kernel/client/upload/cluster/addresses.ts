@@ -13,6 +13,8 @@ import { unqualifiedPeerName, type ReportedPeerName } from "../../peer-names.ts"
 import type { HostDetails } from "../../../core/wire/messages/message-types.ts";
 import type { AddressBook } from "./cluster-view.ts";
 import type { UploadCluster, UploaderState, UploadTransfer } from "../state.ts";
+import type { SurveyedServer } from "../../survey/survey.ts";
+import { addressesWhere, isContactedAt, serverAt } from "../server-records.ts";
 
 /** The size of the largest supported cluster. */
 export const CLUSTER_SERVERS_MAX = 10_000;
@@ -76,7 +78,7 @@ export function addressesOfMachine(transfer: UploadTransfer, machine: MachineId)
 /** Returns the address and host name under which reports show a machine. */
 export function serverNameOf(transfer: UploadTransfer, machine: MachineId): ServerName {
   const { cluster, discovered, receipts } = transfer;
-  const surveyedServer = cluster.surveys.seen.get(transfer.job.path)?.byMachine.get(machine);
+  const surveyedServer = transfer.surveyed.byMachine.get(machine);
   const peerName = discovered.get(machine);
   const address = displayAddressOf(transfer, machine);
   const listedAs = peerName === undefined ? null : unqualifiedPeerName(peerName);
@@ -94,7 +96,7 @@ function displayAddressOf(transfer: UploadTransfer, machine: MachineId): Address
   const { book, candidates } = transfer.cluster;
   const shown = book.shownAt.get(machine);
   if (shown !== undefined && !hasWrongPort(transfer, machine, shown)) return shown;
-  const connected = [...transfer.machineAt, ...book.machineAt].find(([, each]) => each === machine)?.[0];
+  const connected = identifiedAddressesOf(transfer, machine)[0];
   // Do not show one address for two machines: a load balancer leads to a different server on each connection.
   const isTaken = connected !== undefined && [...book.shownAt.values()].includes(connected);
   const address = connected === undefined || isTaken ? namedAddressOf(transfer, machine) : connected;
@@ -111,11 +113,7 @@ function displayAddressOf(transfer: UploadTransfer, machine: MachineId): Address
 function hasWrongPort(transfer: UploadTransfer, machine: MachineId, address: Address): boolean {
   const listed = listedAddressOf(transfer, machine);
   if (listed === null || listed === address || portOf(listed) === portOf(address)) return false;
-  const { accepted, rejected, confirmed } = transfer;
-  return (
-    machineIdentifiedAt(transfer, address) === null &&
-    ![accepted, rejected, confirmed].some((each) => each.has(address))
-  );
+  return machineIdentifiedAt(transfer, address) === null && !isContactedAt(transfer, address);
 }
 
 export function portOf(address: Address): string {
@@ -132,17 +130,30 @@ function namedAddressOf(transfer: UploadTransfer, machine: MachineId): Address |
   return ipv6 > 1 || own.length - ipv6 > 1 ? listed : (own[0] ?? null);
 }
 
-function listedAddressOf({ cluster, job }: UploadTransfer, machine: MachineId): Address | null {
-  const surveyed = cluster.surveys.seen.get(job.path)?.byMachine.get(machine);
-  return cluster.book.listedAt.get(machine) ?? surveyed?.address ?? null;
+function listedAddressOf({ cluster, surveyed }: UploadTransfer, machine: MachineId): Address | null {
+  return cluster.book.listedAt.get(machine) ?? surveyed.byMachine.get(machine)?.address ?? null;
 }
 
 /** Returns the machine that has identified itself on a connection to this address, if any. */
-export function machineIdentifiedAt(
-  { machineAt, cluster }: UploadTransfer,
-  address: Address,
-): MachineId | null {
-  return machineAt.get(address) ?? cluster.book.machineAt.get(address) ?? null;
+export function machineIdentifiedAt(transfer: UploadTransfer, address: Address): MachineId | null {
+  return serverAt(transfer, address).machine ?? transfer.cluster.book.machineAt.get(address) ?? null;
+}
+
+/** Returns the addresses at which a machine has identified itself. */
+export function identifiedAddressesOf(transfer: UploadTransfer, machine: MachineId): readonly Address[] {
+  const addresses = addressesWhere(transfer, (server) => server.machine === machine);
+  for (const [address, each] of transfer.cluster.book.machineAt)
+    if (each === machine) addresses.push(address);
+  return addresses;
+}
+
+export function surveyedServerAt({ surveyed }: UploadTransfer, address: Address): SurveyedServer | null {
+  return surveyed.machines.find(({ addresses }) => addresses.includes(address)) ?? null;
+}
+
+/** Returns the servers with a duplicate machine ID. A message that carries such an ID could refer to any of them. */
+export function duplicateIdServersOf({ surveyed }: UploadTransfer): readonly SurveyedServer[] {
+  return surveyed.machines.filter(({ isCopy }) => isCopy);
 }
 
 /** Returns the machine at an address, based on connections, DNS or peer lists. */

@@ -16,12 +16,14 @@ import {
   serverNameOf,
   portOf,
   recordListedAddress,
+  identifiedAddressesOf,
 } from "./addresses.ts";
 import type { ClusterMember } from "./cluster-view.ts";
 import { updateMembership } from "./track-peer-lists.ts";
 import { discoverServer, setServerName } from "./discovery.ts";
 import type { UploadCluster, UploadTransfer, UploaderState } from "../state.ts";
 import { emitReport } from "../effects.ts";
+import { acceptedAddresses, ensureServer } from "../server-records.ts";
 
 function runningTransfersOf({ transfers }: UploaderState, cluster: UploadCluster): readonly UploadTransfer[] {
   return transfers.filter((each) => each.cluster === cluster && each.finished === null);
@@ -30,7 +32,7 @@ function runningTransfersOf({ transfers }: UploaderState, cluster: UploadCluster
 /**
  * Stops waiting for servers that have left the cluster. Returns true if another survey should follow immediately.
  *
- * Must be called while `surveys.seen` still holds the previous survey.
+ * Must be called while the transfers still hold the previous survey.
  */
 export function dropDepartedServers(
   state: UploaderState,
@@ -59,8 +61,7 @@ export function dropDepartedServers(
 /** Returns a member's name for reports, or null if the upload was not waiting for it. */
 function knownNameOf(transfer: UploadTransfer, { machine, addresses }: ClusterMember): ServerName | null {
   if (machine !== null && transfer.discovered.has(machine)) return serverNameOf(transfer, machine);
-  const rows = transfer.cluster.surveys.seen.get(transfer.job.path)?.machines ?? [];
-  const row = rows.find(({ address }) => addresses.has(address));
+  const row = transfer.surveyed.machines.find(({ address }) => addresses.has(address));
   return row === undefined ? null : { machine: row.machine, address: row.address, hostname: row.hostname };
 }
 
@@ -72,9 +73,7 @@ function dropMember(
 ): void {
   const { machine } = member;
   const { cluster } = transfer;
-  const connected = [...transfer.machineAt, ...cluster.book.machineAt].flatMap(([address, each]) =>
-    each === machine ? [address] : [],
-  );
+  const connected = machine === null ? [] : identifiedAddressesOf(transfer, machine);
   const named =
     machine !== null && transfer.discovered.has(machine) ? addressesOfMachine(transfer, machine) : [];
   // Forget the departed server's addresses, except for those still in use: another server may have taken one over, or
@@ -83,9 +82,9 @@ function dropMember(
   for (const address of vacated) member.addresses.add(address);
   const obsolete = new Set([...vacated, ...connected] as Address[]);
   for (const address of obsolete) {
-    for (const each of [transfer.accepted, transfer.doneAt, transfer.confirmed, transfer.unreadable])
-      each.delete(address);
-    transfer.machineAt.delete(address);
+    const server = ensureServer(transfer, address);
+    server.isAccepted = server.isDone = server.isConfirmed = server.isUnreadable = false;
+    server.machine = null;
   }
   for (const conn of transfer.conns.keys()) {
     const address = state.links.conns.get(conn)?.address;
@@ -127,9 +126,10 @@ function updateMovedAddresses(state: UploaderState, cluster: UploadCluster, surv
     if (book.shownAt.get(machine) === before) book.shownAt.delete(machine);
     if (book.machineAt.get(before) === machine) book.machineAt.delete(before);
     for (const transfer of runningTransfersOf(state, cluster)) {
-      if (transfer.doneAt.has(before)) continue;
-      transfer.accepted.delete(before);
-      transfer.machineAt.delete(before);
+      const server = ensureServer(transfer, before);
+      if (server.isDone) continue;
+      server.isAccepted = false;
+      server.machine = null;
     }
   }
 }
@@ -168,14 +168,13 @@ export function currentMembers(
 export function addJoinedServers(state: UploaderState, cluster: UploadCluster, survey: SurveyState): void {
   const joined = new Map<MachineId, ServerName>();
   for (const transfer of runningTransfersOf(state, cluster)) {
-    const seen = cluster.surveys.seen.get(transfer.job.path)?.byMachine;
-    for (const sender of transfer.accepted) {
+    for (const sender of acceptedAddresses(transfer)) {
       const port = String(cluster.book.listenPort.get(sender) ?? portOf(sender));
       const server =
         survey.servers.get(sender) ??
         survey.byMachine.get(machineIdentifiedAt(transfer, sender) as MachineId);
       for (const machine of server?.peers ?? []) {
-        const row = seen?.get(machine);
+        const row = transfer.surveyed.byMachine.get(machine);
         if (transfer.discovered.has(machine) || row?.isConfigured !== true) continue;
         if (!row.answered && portOf(row.address) !== port) continue;
         if (!discoverServerAt(transfer, machine, row.address)) break;
@@ -192,18 +191,13 @@ export function addJoinedServers(state: UploaderState, cluster: UploadCluster, s
  * Returns true if a canary release is waiting for a server that has left, and so can never finish: servers do not skip
  * canaries. They refer to a canary by its machine ID once it is no longer their peer.
  */
-export function isHeldForDepartedCanary({
-  signed,
-  accepted,
-  doneAt,
-  polls,
-  cluster,
-}: UploadTransfer): boolean {
+export function isHeldForDepartedCanary({ signed, servers, cluster }: UploadTransfer): boolean {
   if (signed?.canary === undefined) return false;
   const hasLeft = (name: string): boolean =>
     cluster.membership.members.get(name as MachineId)?.hasLeft === true;
-  return [...accepted].some(
-    (address) => !doneAt.has(address) && polls.get(address)?.download?.waitsFor?.some(hasLeft) === true,
+  return [...servers.values()].some(
+    ({ isAccepted, isDone, downloadPoll }) =>
+      isAccepted && !isDone && downloadPoll?.download?.waitsFor?.some(hasLeft) === true,
   );
 }
 

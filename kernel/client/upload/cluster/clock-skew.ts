@@ -6,6 +6,7 @@ import type { Address } from "../../../core/model/ids.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
 import type { UploadTransfer, UploaderState } from "../state.ts";
 import { emitTransferReport } from "../effects.ts";
+import { addressesWhere, isRejectedAt, serverAt } from "../server-records.ts";
 
 export const TIMESTAMP_IN_FUTURE = "timestamp_in_future";
 /** Two clocks agree if they differ by at most this much. */
@@ -24,7 +25,9 @@ export function reportClockSkew(
   transfer.clocks = "told";
   for (const server of machines) {
     const { aheadMs, addresses, address, hostname } = server;
-    const hasRefused = addresses.some((each) => transfer.rejected.get(each)?.reason === TIMESTAMP_IN_FUTURE);
+    const hasRefused = addresses.some(
+      (each) => serverAt(transfer, each).rejection?.reason === TIMESTAMP_IN_FUTURE,
+    );
     if (!hasRefused || aheadMs === null || clocksAgree(aheadMs, 0)) continue;
     const others = machines.flatMap((each) =>
       each === server || each.aheadMs === null ? [] : [each.aheadMs],
@@ -35,7 +38,7 @@ export function reportClockSkew(
     };
     const wrong =
       agreeing.client === agreeing.server ? null : agreeing.client > agreeing.server ? "server" : "client";
-    const host = addresses.find((each) => transfer.rejected.has(each)) ?? address;
+    const host = addresses.find((each) => isRejectedAt(transfer, each)) ?? address;
     const clocks = {
       aheadMs,
       wall: state.now.wall,
@@ -48,12 +51,14 @@ export function reportClockSkew(
 
 /** Returns true if every server that rejected the signature as dated in the future has reported its time. */
 export function areRefusingClocksKnown(
-  { rejected }: UploadTransfer,
+  transfer: UploadTransfer,
   machines: readonly SurveyedServer[],
 ): boolean {
   const isKnown = (address: Address): boolean =>
     machines.some(({ addresses, aheadMs }) => aheadMs !== null && addresses.includes(address));
-  return [...rejected].every(([address, { reason }]) => reason !== TIMESTAMP_IN_FUTURE || isKnown(address));
+  return addressesWhere(transfer, ({ rejection }) => rejection?.reason === TIMESTAMP_IN_FUTURE).every(
+    isKnown,
+  );
 }
 
 function clocksAgree(a: number, b: number): boolean {

@@ -1,9 +1,9 @@
 /**
- * Types for the uploader's view of a cluster, which `addresses.ts`, `track-peer-lists.ts`, `progress/server-progress.ts` and `progress/wait-reasons.ts`
+ * Types for the uploader's view of a cluster, which `addresses.ts`, `track-peer-lists.ts`, `progress/poll-schedule.ts` and `progress/wait-reasons.ts`
  * maintain.
  */
 import type { Address, MachineId, MonoMs } from "../../../core/model/ids.ts";
-import type { MajorityNotice, OutstandingServer, WaitCause } from "../../../boundary/upload-events.ts";
+import type { MajorityNotice, WaitCause } from "../../../boundary/upload-events.ts";
 
 export type AddressBook = {
   /** The machine that last identified itself at each dialled address. */
@@ -46,13 +46,6 @@ export type ClusterMembership = {
    * new ID reveals a restart.
    */
   readonly runs: Map<Address, { readonly run: string | null; readonly since: MonoMs }>;
-};
-
-export type DownloadPoll = {
-  /** The number of consecutive polls without a valid response. */
-  readonly failures: number;
-  /** The state of the server's download of our image, or null if it has none. */
-  readonly download: Pick<OutstandingServer, "cause" | "waitsFor"> | null;
 };
 
 /** The state of `progress/poll-schedule.ts`. */

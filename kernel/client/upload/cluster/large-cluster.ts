@@ -12,6 +12,7 @@ import { digestOfPeers } from "../../../boundary/status/peer-digest.ts";
 import type { MonoMs } from "../../../core/model/ids.ts";
 import { SMALL_CLUSTER_SERVERS_MAX } from "../../survey/peer-lists.ts";
 import type { UploaderState, UploadTransfer } from "../state.ts";
+import { acceptedAddresses, countConfirmedAddresses, serverAt } from "../server-records.ts";
 
 const QUIET_MS_MIN = 2_000;
 /** A conditional change that is decided waits only for the servers that are up, so it finds out sooner which are. */
@@ -26,15 +27,19 @@ export function isLargeCluster({ discovered }: UploadTransfer): boolean {
 
 /** Records the time if the transfer has sent data, or a server has accepted, received or confirmed it, since the last call. */
 export function recordActivity(transfer: UploadTransfer, now: MonoMs): void {
-  const { sentBytes, accepted, receipts, confirmed, activity } = transfer;
-  const count = sentBytes + accepted.size + receipts.size + confirmed.size;
+  const { sentBytes, receipts, activity } = transfer;
+  const count =
+    sentBytes + acceptedAddresses(transfer).length + receipts.size + countConfirmedAddresses(transfer);
   if (count !== activity.count) transfer.activity = { count, at: now };
 }
 
 /** Returns true if the cluster is large, and the transfer is waiting for servers but has advanced recently. */
 export function isLargeAndActive({ config, now }: UploaderState, transfer: UploadTransfer): boolean {
-  const { discovered, receipts, confirmedMachines, confirmed, activity, condition, cluster } = transfer;
-  const done = config.confirm === null ? receipts.size : Math.max(confirmedMachines.size, confirmed.size);
+  const { discovered, receipts, confirmedMachines, activity, condition, cluster } = transfer;
+  const done =
+    config.confirm === null
+      ? receipts.size
+      : Math.max(confirmedMachines.size, countConfirmedAddresses(transfer));
   if (!isLargeCluster(transfer) || done >= discovered.size) return false;
   const late = discovered.size - receipts.size;
   const quietMsMin = condition?.outcome?.kind === "made" ? MADE_QUIET_MS_MIN : QUIET_MS_MIN;
@@ -47,13 +52,17 @@ export function isLargeAndActive({ config, now }: UploaderState, transfer: Uploa
  * others, at the addresses that we know, and every entry point is a different one of them.
  */
 export function arePeerListsKnown(transfer: UploadTransfer): boolean {
-  const { discovered, peerDigests, confirmedAt, cluster } = transfer;
-  if (peerDigests.size !== discovered.size || cluster.resolving > 0) return false;
-  const entryPoints = new Set([...cluster.initial].flatMap((address) => confirmedAt.get(address) ?? []));
-  if (entryPoints.size !== cluster.initial.size) return false;
-  const members = [...peerDigests].map(([machine, { address, digest }]) => {
-    return { machine, address: cluster.book.listedAt.get(machine) ?? address, digest };
-  });
+  const { discovered, confirmedMachines, cluster } = transfer;
+  if (confirmedMachines.size < discovered.size || cluster.resolving > 0) return false;
+  const entryPoints = new Set(
+    [...cluster.initial].flatMap((address) => serverAt(transfer, address).confirmer ?? []),
+  );
+  const members = [...confirmedMachines].flatMap(([machine, peers]) =>
+    peers === null
+      ? []
+      : [{ machine, address: cluster.book.listedAt.get(machine) ?? peers.address, digest: peers.digest }],
+  );
+  if (members.length !== discovered.size || entryPoints.size !== cluster.initial.size) return false;
   const expected = digestOfPeers(members);
   return members.every(
     (member) => discovered.has(member.machine) && digestOfPeers([member], member.digest) === expected,

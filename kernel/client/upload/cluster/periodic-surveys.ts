@@ -10,7 +10,7 @@
  * `large-cluster.ts` why a large cluster is not surveyed at all during that time.
  */
 import type { Event } from "../../../boundary/event.ts";
-import { type Address, hostOf, type MachineId, type MonoMs, type Now } from "../../../core/model/ids.ts";
+import type { MachineId, MonoMs, Now } from "../../../core/model/ids.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import {
   createSurvey,
@@ -31,7 +31,18 @@ import {
 } from "./apply-membership-changes.ts";
 import { sharedNames } from "./discovery.ts";
 import { arePeerListsKnown, isLargeAndActive } from "./large-cluster.ts";
-import type { ClusterSurveys, UploadCluster, UploadTransfer, UploaderState, OperationOf } from "../state.ts";
+import {
+  type ClusterSurveys,
+  type UploadCluster,
+  type UploadTransfer,
+  type UploaderState,
+  type OperationOf,
+  hasOfferInFlight,
+  transfersTo,
+} from "../state.ts";
+import { acceptedAddresses, addressesWhere, ensureServer, serverAt } from "../server-records.ts";
+import { isAdvancingNormally } from "../progress/poll-schedule.ts";
+import { portOf } from "./addresses.ts";
 
 const SURVEY_DEADLINE_MS = 10_000;
 const PAUSE_MS = 1_000;
@@ -64,36 +75,29 @@ export function createSurveys(now: Now): ClusterSurveys {
     isFollowUp: false,
     areEntryPointsDown: false,
     unaddressed: null,
-    seen: new Map(),
+    hasResults: false,
   };
 }
 
-/** @param isAdvancing  returns true if a survey is unlikely to tell this transfer anything new */
-export function surveyWhenDue(
-  state: UploaderState,
-  cluster: UploadCluster,
-  isAdvancing: (transfer: UploadTransfer, now: MonoMs) => boolean,
-): void {
+export function surveyWhenDue(state: UploaderState, cluster: UploadCluster): void {
   const { surveys } = cluster;
   if (surveys.survey !== null) {
     if (state.now.mono >= wakeAt(surveys.survey)) stepSurvey(state, cluster, { kind: "wake" });
     return;
   }
   if (state.now.mono < surveys.nextAt) return;
-  const wanting = state.transfers.filter((each) => each.cluster === cluster && needsSurvey(state, each));
+  const wanting = transfersTo(state, cluster).filter((each) => needsSurvey(state, each));
   if (wanting.length === 0) return;
   const isPostponed =
     state.now.mono < surveys.latestAt &&
-    wanting.every((each) => each.clocks !== "wanted" && isAdvancing(each, state.now.mono));
+    wanting.every((each) => each.clocks !== "wanted" && isAdvancingNormally(each, state.now.mono));
   if (isPostponed) surveys.nextAt = (state.now.mono + PAUSE_MS) as MonoMs;
   else startSurvey(state, cluster);
 }
 
 function startSurvey(state: UploaderState, cluster: UploadCluster): void {
   const { surveys, job } = cluster;
-  const accepting = surveys.areEntryPointsDown
-    ? state.transfers.flatMap((each) => (each.cluster === cluster ? [...each.accepted] : []))
-    : [];
+  const accepting = surveys.areEntryPointsDown ? transfersTo(state, cluster).flatMap(acceptedAddresses) : [];
   const fallback = [...new Set(accepting)].filter((address) => !cluster.initial.has(address));
   const entryPoints = [...job.entryPoints, ...fallback.slice(-FALLBACK_ENTRY_POINTS_MAX)];
   const deadlineMs = SURVEY_DEADLINE_MS + (state.config.tunnelMs ?? 0);
@@ -104,8 +108,9 @@ function startSurvey(state: UploaderState, cluster: UploadCluster): void {
 
 function needsSurvey(state: UploaderState, transfer: UploadTransfer): boolean {
   const { config } = state;
-  const { signed, finished, accepted, rejected, clocks, startedAt } = transfer;
-  if (signed === null || finished !== null || accepted.size + rejected.size === 0) return false;
+  const { signed, finished, clocks, startedAt } = transfer;
+  const responding = addressesWhere(transfer, (each) => each.isAccepted || each.rejection !== null);
+  if (signed === null || finished !== null || responding.length === 0) return false;
   if (clocks === "wanted") return true;
   if (isLargeAndActive(state, transfer)) return false;
   // The confirmation that completes the digests normally ends the upload.
@@ -119,10 +124,10 @@ function needsSurvey(state: UploaderState, transfer: UploadTransfer): boolean {
 /**
  * Returns true if exactly one server accepted the upload and reported no peers: it either has none or cannot see them.
  */
-function hasSingleServer({ accepted, conns, discovered, machineAt }: UploadTransfer): boolean {
-  if (accepted.size !== 1 || [...conns.values()].includes("asked")) return false;
-  const acceptingMachines = [...accepted].map((address) => machineAt.get(address));
-  return [...discovered.keys()].every((machine) => acceptingMachines.includes(machine));
+function hasSingleServer(transfer: UploadTransfer): boolean {
+  const [address, second] = acceptedAddresses(transfer);
+  if (address === undefined || second !== undefined || hasOfferInFlight(transfer)) return false;
+  return [...transfer.discovered.keys()].every((machine) => machine === serverAt(transfer, address).machine);
 }
 
 /**
@@ -190,17 +195,10 @@ function stepSurvey(state: UploaderState, cluster: UploadCluster, event: Event):
   // still name the unresponsive servers.
   if (event.kind === "wake" && cluster.surveys.completedCount === 0 && isRetrying(survey))
     storeResults(state, cluster, survey);
-  reportClocksEarly(state, cluster, survey);
-}
-
-/**
- * Reports clock skew without waiting for the retries of unrelated servers, because the upload cannot end before that
- * report.
- */
-function reportClocksEarly(state: UploaderState, cluster: UploadCluster, survey: SurveyState): void {
-  for (const transfer of state.transfers)
-    if (transfer.cluster === cluster && transfer.clocks === "wanted" && isRetrying(survey))
-      reportKnownClocks(state, transfer, survey);
+  // Report clock skew without waiting for the retries of unrelated servers, because the upload cannot end before that
+  // report.
+  for (const transfer of transfersTo(state, cluster))
+    if (transfer.clocks === "wanted" && isRetrying(survey)) reportKnownClocks(state, transfer, survey);
 }
 
 function reportKnownClocks(state: UploaderState, transfer: UploadTransfer, survey: SurveyState): void {
@@ -224,10 +222,9 @@ function handleSurveyEnded(state: UploaderState, cluster: UploadCluster, survey:
   surveys.latestAt = (state.now.mono + (surveys.isFollowUp ? 0 : PAUSE_MS_MAX)) as MonoMs;
   storeResults(state, cluster, survey);
   addJoinedServers(state, cluster, survey);
-  for (const transfer of state.transfers) {
-    if (transfer.cluster !== cluster) continue;
-    const machines = surveys.seen.get(transfer.job.path)?.machines ?? [];
-    addSurveyedServers(transfer, state.config.confirm === null ? atOtherPorts(transfer, machines) : machines);
+  for (const transfer of transfersTo(state, cluster)) {
+    const { machines } = transfer.surveyed;
+    addSurveyedServers(transfer, state.config.confirm === null ? atOtherPorts(transfer) : machines);
     reportClockSkew(state, transfer, machines);
   }
 }
@@ -235,33 +232,25 @@ function handleSurveyEnded(state: UploaderState, cluster: UploadCluster, survey:
 /**
  * Returns the servers on other ports. Peers do not report them (see `client/peer-names.ts`), but the upload waits for them too.
  */
-function atOtherPorts(
-  { accepted }: UploadTransfer,
-  machines: readonly SurveyedServer[],
-): readonly SurveyedServer[] {
-  const portOf = (address: Address): string => address.slice(hostOf(address).length);
-  const ports = new Set([...accepted].map(portOf));
-  return ports.size === 0
-    ? []
-    : machines.filter(({ addresses }) => !addresses.some((each) => ports.has(portOf(each))));
+function atOtherPorts(transfer: UploadTransfer): readonly SurveyedServer[] {
+  const ports = new Set(acceptedAddresses(transfer).map(portOf));
+  if (ports.size === 0) return [];
+  return transfer.surveyed.machines.filter(
+    ({ addresses }) => !addresses.some((each) => ports.has(portOf(each))),
+  );
 }
 
-/** Stores the survey's current results for each path that is being uploaded. */
-function storeResults(state: UploaderState, { surveys }: UploadCluster, survey: SurveyState): void {
-  for (const { job, cluster } of state.transfers) {
-    if (cluster.surveys !== surveys) continue;
-    const { path } = job;
-    const members = currentMembers(
-      cluster,
-      survey,
-      surveyResults(survey, path),
-      surveys.seen.get(path)?.machines ?? [],
-    );
+/** Stores the survey's current results in each transfer. */
+function storeResults(state: UploaderState, cluster: UploadCluster, survey: SurveyState): void {
+  cluster.surveys.hasResults = true;
+  for (const transfer of transfersTo(state, cluster)) {
+    const found = surveyResults(survey, transfer.job.path);
+    const members = currentMembers(cluster, survey, found, transfer.surveyed.machines);
     const machines = members.filter(({ isConfigured }) => isConfigured !== false);
     const byMachine = new Map(
       machines.flatMap((each) => (each.machine === null ? [] : [[each.machine, each]])),
     );
-    surveys.seen.set(path, { machines, byMachine });
+    transfer.surveyed = { machines, byMachine };
   }
 }
 
@@ -270,26 +259,16 @@ function storeResults(state: UploaderState, { surveys }: UploadCluster, survey: 
  * name does not resolve for this client, or resolves to several servers.
  */
 function addSurveyedServers(transfer: UploadTransfer, machines: readonly SurveyedServer[]): void {
-  const { cluster, discovered, machineAt } = transfer;
+  const { cluster, discovered } = transfer;
   const shared = sharedNames(transfer);
   for (const { address, machine, answered } of machines) {
     if (!answered || machine === null) continue;
     const peerName = discovered.get(machine as MachineId);
     if (peerName !== undefined) {
       if (shared.has(peerName) || cluster.candidates.get(peerName)?.length === 0)
-        machineAt.set(address, machine as MachineId);
+        ensureServer(transfer, address).machine = machine as MachineId;
       continue;
     }
     if (!discoverServerAt(transfer, machine as MachineId, address)) return;
   }
-}
-
-/** Returns the servers with a duplicate machine ID. A message that carries such an ID could refer to any of them. */
-export function duplicateIdServersOf({ cluster, job }: UploadTransfer): readonly SurveyedServer[] {
-  return (cluster.surveys.seen.get(job.path)?.machines ?? []).filter(({ isCopy }) => isCopy);
-}
-
-export function surveyedServerAt({ cluster, job }: UploadTransfer, address: Address): SurveyedServer | null {
-  const machines = cluster.surveys.seen.get(job.path)?.machines ?? [];
-  return machines.find(({ addresses }) => addresses.includes(address)) ?? null;
 }

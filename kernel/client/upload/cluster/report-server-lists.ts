@@ -6,15 +6,28 @@ import type { MachineId } from "../../../core/model/ids.ts";
 import type { OutstandingServer, ServerName } from "../../../boundary/upload-events.ts";
 import { unqualifiedPeerName } from "../../peer-names.ts";
 import { type SurveyedServer, unlistedEntryPointsOf } from "../../survey/survey.ts";
-import { addressesOfMachine, machineIdentifiedAt, machineAtAddress, serverNameOf } from "./addresses.ts";
-import { duplicateIdServersOf, surveyedServerAt } from "./periodic-surveys.ts";
+import {
+  addressesOfMachine,
+  machineIdentifiedAt,
+  machineAtAddress,
+  serverNameOf,
+  duplicateIdServersOf,
+  surveyedServerAt,
+} from "./addresses.ts";
 import { confirmerOf } from "../progress/record-confirmations.ts";
 import type { UploadTransfer } from "../state.ts";
+import {
+  acceptedAddresses,
+  addressesWhere,
+  isContactedAt,
+  isRejectedAt,
+  serverAt,
+} from "../server-records.ts";
 
 /** Counts the servers that accepted the upload. A server that accepted it at two addresses counts once. */
 export function countAcceptingServers(transfer: UploadTransfer): number {
   const servers = new Set<string>();
-  for (const address of transfer.accepted) {
+  for (const address of acceptedAddresses(transfer)) {
     const surveyedServer = surveyedServerAt(transfer, address);
     const machine =
       surveyedServer?.isCopy === true
@@ -30,16 +43,15 @@ export function countAcceptingServers(transfer: UploadTransfer): number {
  * upload before the receipt arrives, which is usual for an image that the servers already had.
  */
 export function serversWithImage(transfer: UploadTransfer): readonly ServerName[] {
-  const { receipts, confirmedMachines, cluster, job } = transfer;
+  const { receipts, confirmedMachines } = transfer;
   const duplicates = duplicateIdServersOf(transfer);
   // Older servers do not identify themselves in a confirmation, so the survey supplies their machine IDs.
-  const confirmedByAddress = (cluster.surveys.seen.get(job.path)?.machines ?? []).flatMap(
-    ({ machine, addresses }) =>
-      machine !== null && confirmerOf(transfer, machine, addresses) !== null ? (machine as MachineId) : [],
+  const confirmedByAddress = transfer.surveyed.machines.flatMap(({ machine, addresses }) =>
+    machine !== null && confirmerOf(transfer, machine, addresses) !== null ? (machine as MachineId) : [],
   );
-  const single = [...new Set([...receipts.keys(), ...confirmedMachines, ...confirmedByAddress])].filter(
-    (id) => !duplicates.some(({ machine }) => machine === id),
-  );
+  const single = [
+    ...new Set([...receipts.keys(), ...confirmedMachines.keys(), ...confirmedByAddress]),
+  ].filter((id) => !duplicates.some(({ machine }) => machine === id));
   const holding = duplicates.filter((each) => hasImage(transfer, each.machine as MachineId, each));
   return [
     ...single.map((machine) => serverNameOf(transfer, machine)),
@@ -52,13 +64,13 @@ export function serversWithImage(transfer: UploadTransfer): readonly ServerName[
  * survey.
  */
 function problemsOf(
-  { job, rejected }: UploadTransfer,
+  transfer: UploadTransfer,
   { address }: ServerName,
   surveyedServer: SurveyedServer | null,
 ): OutstandingServer["problems"] {
   const surveyed = surveyedServer?.problems ?? [];
-  const detail = address === null ? undefined : rejected.get(address)?.detail;
-  const about = `download ${job.path}`;
+  const detail = address === null ? undefined : serverAt(transfer, address).rejection?.detail;
+  const about = `download ${transfer.job.path}`;
   return detail === undefined
     ? surveyed
     : [{ about, what: detail }, ...surveyed.filter((each) => each.about !== about)];
@@ -66,11 +78,12 @@ function problemsOf(
 
 /** Returns the servers that are not known to have the image, with the reason for each. */
 export function serversMissingImage(transfer: UploadTransfer): readonly OutstandingServer[] {
-  const { cluster, job, discovered, accepted, rejected, aborted } = transfer;
+  const { discovered, aborted } = transfer;
+  const { machines, byMachine } = transfer.surveyed;
   const missing: OutstandingServer[] = [];
   // Deduplicate, because the loops below can find one server by its machine ID and by each of its addresses.
   const listed = new Set<string>();
-  const unlisted = unlistedEntryPointsOf(cluster.surveys.seen.get(job.path)?.machines ?? []);
+  const unlisted = unlistedEntryPointsOf(machines);
   const add = (name: ServerName, surveyedServer: SurveyedServer | null, refusal: string | null): void => {
     const { silence = null, isCopy: hasDuplicateId = false, addresses = [] } = surveyedServer ?? {};
     const problems = problemsOf(transfer, name, surveyedServer);
@@ -88,36 +101,38 @@ export function serversMissingImage(transfer: UploadTransfer): readonly Outstand
           : {};
     if (!isListed) missing.push({ ...name, ...membership, refusal, problems, silence, ...unread });
   };
-  const byMachine = cluster.surveys.seen.get(job.path)?.byMachine;
+
   for (const machine of discovered.keys()) {
-    if (byMachine?.get(machine)?.isCopy === true || hasImage(transfer, machine)) continue;
+    if (byMachine.get(machine)?.isCopy === true || hasImage(transfer, machine)) continue;
     const name = serverNameOf(transfer, machine);
-    const refused = name.address === null ? undefined : rejected.get(name.address);
+    const refused = name.address === null ? null : serverAt(transfer, name.address).rejection;
     if (refused?.reason === "no_config") continue;
     // If the survey has no server with this machine ID, look it up by address. A survey cannot learn the ID of a server
     // that is down once its peers have forgotten it.
     const surveyedServer =
-      byMachine?.get(machine) ?? (name.address === null ? null : surveyedServerAt(transfer, name.address));
+      byMachine.get(machine) ?? (name.address === null ? null : surveyedServerAt(transfer, name.address));
     add(name, surveyedServer, aborted.get(machine) ?? refused?.reason ?? null);
     for (const address of addressesOfMachine(transfer, machine))
-      if (!rejected.has(address)) listed.add(address);
+      if (!isRejectedAt(transfer, address)) listed.add(address);
   }
-  for (const address of [...accepted, ...rejected.keys()]) {
-    const refusal = rejected.get(address)?.reason ?? null;
-    if (refusal === "no_config" || transfer.doneAt.has(address) || transfer.confirmed.has(address)) continue;
+  const rejecting = addressesWhere(
+    transfer,
+    ({ isAccepted, rejection }) => !isAccepted && rejection !== null,
+  );
+  for (const address of [...acceptedAddresses(transfer), ...rejecting]) {
+    const { rejection, isDone, isConfirmed } = serverAt(transfer, address);
+    const refusal = rejection?.reason ?? null;
+    if (refusal === "no_config" || isDone || isConfirmed) continue;
     const surveyedServer = surveyedServerAt(transfer, address);
     const machine = machineAtAddress(transfer, address) ?? surveyedServer?.machine ?? null;
     if (machine !== null && hasImage(transfer, machine as MachineId, surveyedServer)) continue;
     add({ machine, address, hostname: surveyedServer?.hostname ?? null }, surveyedServer, refusal);
   }
-  for (const surveyedServer of cluster.surveys.seen.get(job.path)?.machines ?? []) {
+  for (const surveyedServer of machines) {
     const { address, hostname, addresses } = surveyedServer;
     const machine = surveyedServer.machine ?? machineAtAddress(transfer, address);
-    const isContacted = addresses.some(
-      (each) => accepted.has(each) || rejected.has(each) || transfer.confirmed.has(each),
-    );
-    if (isContacted || (machine !== null && hasImage(transfer, machine as MachineId, surveyedServer)))
-      continue;
+    if (addresses.some((each) => isContactedAt(transfer, each))) continue;
+    if (machine !== null && hasImage(transfer, machine as MachineId, surveyedServer)) continue;
     add({ machine, address, hostname }, surveyedServer, null);
   }
   return missing;
@@ -133,14 +148,18 @@ function hasImage(
   machine: MachineId,
   surveyedServer: SurveyedServer | null = null,
 ): boolean {
-  const { receipts, doneAt, cluster, job, confirmed, confirmPolls } = transfer;
-  const hasDuplicateId = surveyedServer?.isCopy === true;
+  const { receipts, confirmedMachines, surveyed, servers } = transfer;
+  if (surveyedServer?.isCopy !== true) {
+    if (receipts.has(machine) || confirmedMachines.has(machine)) return true;
+    return (
+      surveyed.byMachine.get(machine)?.addresses.some((each) => serverAt(transfer, each).isConfirmed) === true
+    );
+  }
   // If two servers share this machine ID, either could have sent the receipt, so with `--confirm` the receipt alone is
   // not enough.
-  if (!hasDuplicateId && transfer.confirmedMachines.has(machine)) return true;
-  if (receipts.has(machine) && (!hasDuplicateId || confirmPolls.size === 0)) return true;
-  const { addresses = [] } = hasDuplicateId
-    ? surveyedServer
-    : (cluster.surveys.seen.get(job.path)?.byMachine.get(machine) ?? {});
-  return addresses.some((address) => confirmed.has(address) || (hasDuplicateId && doneAt.has(address)));
+  if (receipts.has(machine) && [...servers.values()].every(({ confirmPoll }) => confirmPoll === null))
+    return true;
+  return surveyedServer.addresses
+    .map((each) => serverAt(transfer, each))
+    .some(({ isConfirmed, isDone }) => isConfirmed || isDone);
 }

@@ -24,9 +24,10 @@ import { isClusterAddress } from "../offers/share-assignment.ts";
 import { isConflict } from "../replace-outcome.ts";
 import { FUTURE_TOLERANCE_MS } from "../source/query-latest-signature.ts";
 import { signTransfers } from "../source/scan-and-sign.ts";
-import type { UploaderState, UploadTransfer } from "../state.ts";
+import { type UploaderState, type UploadTransfer, hasOfferInFlight } from "../state.ts";
 import { type ConditionState, finalOutcomeOf, guardedConditionOf } from "./state.ts";
-import { connectTo, emitTransferReport, sendTransferRequest } from "../effects.ts";
+import { connectTo, emitTransferReport, sendTransferRequest, rejectAt } from "../effects.ts";
+import { acceptedAddresses, isRejectedAt } from "../server-records.ts";
 
 /** Mean pause before a refused change is offered again. It is random, so that rivals do not stay in step. */
 const RETRY_DELAY_MS = 100;
@@ -90,7 +91,7 @@ function chooseEntryServer({ state: { links, now }, transfer, condition }: Chang
   const { preferred, isolatedAt, next } = condition;
   const usable = [...links.conns].filter(
     ([, { address }]) =>
-      isClusterAddress(transfer, address) && (next === "query" || !transfer.rejected.has(address)),
+      isClusterAddress(transfer, address) && (next === "query" || !isRejectedAt(transfer, address)),
   );
   const wanted = usable.find(([, { address }]) => address === preferred?.address);
   if (wanted?.[1].open === false && now.mono < (preferred?.until ?? 0)) return null;
@@ -294,7 +295,8 @@ function handleLost(
 ): void {
   const { transfer, condition } = change;
   const { oldImage, isExclusive = false } = transfer.job;
-  const reason = transfer.accepted.size > 0 ? "superseded_by_newer" : "replace_doesnt_match_index";
+  const reason =
+    acceptedAddresses(transfer).length > 0 ? "superseded_by_newer" : "replace_doesnt_match_index";
   const head = arriving ?? newest;
   condition.isReserved = false;
   if (head === null) return conclude(change, address, { kind: "not_made" }, reason);
@@ -325,7 +327,7 @@ function retryOn(
   const trusted = Math.max(state.now.wall, condition.firstSignedAt ?? 0) + FUTURE_TOLERANCE_MS;
   if (head.timestamp > trusted && !head.isOwn)
     return conclude(change, entry, { kind: outcomeSoFar }, "older_than_present");
-  if (reserved > trusted + FUTURE_TOLERANCE_MS || [...transfer.conns.values()].includes("asked"))
+  if (reserved > trusted + FUTURE_TOLERANCE_MS || hasOfferInFlight(transfer))
     return schedule(change, "query", NO_MAJORITY_DELAY_MS);
   condition.base = { image: head.image, timestamp: head.isOwn ? head.timestamp : null };
   condition.preferred = {
@@ -350,6 +352,5 @@ function conclude(change: Change, host: Address, outcome: ChangeOutcome, reason:
   condition.outcome = outcome;
   condition.isReserved = false;
   schedule(change, null, 0);
-  transfer.rejected.set(host, { reason, fatal: true });
-  emitTransferReport(state, transfer, { type: "rejected", host, reason, fatal: true });
+  rejectAt(state, transfer, host, reason);
 }

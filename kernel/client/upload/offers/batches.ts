@@ -65,10 +65,13 @@ export function endBatch(state: UploaderState, batch: UploadBatch): void {
 
 function canLeaveBatch(
   { config, now }: UploaderState,
-  { finished, unreportedSince, safe, batchStartedAt }: UploadTransfer,
+  { finished, unreportedSince, receipts, batchStartedAt }: UploadTransfer,
 ): boolean {
   if (finished !== null) return unreportedSince === null;
-  return safe && now.mono - batchStartedAt >= Math.min(BATCH_MS_MAX, config.earlyMs + REQUEUE_DELAY_MS);
+  return (
+    receipts.size > 0 &&
+    now.mono - batchStartedAt >= Math.min(BATCH_MS_MAX, config.earlyMs + REQUEUE_DELAY_MS)
+  );
 }
 
 /** Fails the uploads whose deadline has passed while they were waiting in the queue. */

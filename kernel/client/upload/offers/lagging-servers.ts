@@ -7,6 +7,7 @@
  */
 import type { UploadTransfer, UploaderState } from "../state.ts";
 import { emitTransferReport } from "../effects.ts";
+import { rejectionsOf } from "../server-records.ts";
 
 const OLD_IMAGE_MISMATCH = "replace_doesnt_match_index";
 
@@ -16,7 +17,7 @@ export function isLaggingRejection({ job }: UploadTransfer, reason: string): boo
 
 /** Reports the rejections from lagging servers, which were withheld earlier. */
 export function reportLaggingRejections(state: UploaderState, transfer: UploadTransfer): void {
-  for (const [host, { reason }] of transfer.rejected)
+  for (const { address: host, reason } of rejectionsOf(transfer))
     if (isLaggingRejection(transfer, reason))
       emitTransferReport(state, transfer, { type: "rejected", host, reason, fatal: true });
 }

@@ -35,7 +35,9 @@ import {
   emitTransferReport,
   sendNotification,
   sendTransferRequest,
+  rejectAt,
 } from "../effects.ts";
+import { ensureServer, isRejectedAt, recordResponse, rejectionsOf, serverAt } from "../server-records.ts";
 
 /** Rejection reasons that apply to one server only, so that another server may still accept the upload. */
 const TRY_ELSEWHERE_REASONS = ["no_config"];
@@ -67,7 +69,7 @@ export function connectTransfer(state: UploaderState, transfer: UploadTransfer):
   if (left <= 0) return;
   // Filter before shuffling, because in a large cluster there is usually no server left to dial.
   const isDialable = (address: Address): boolean =>
-    !transfer.rejected.has(address) &&
+    !isRejectedAt(transfer, address) &&
     !state.links.dialled.has(address) &&
     mayDial(state.links, address, state.now.mono);
   const reported: Address[] = [];
@@ -86,7 +88,7 @@ export function announceTransfer(state: UploaderState, transfer: UploadTransfer)
   if (change !== null && entry !== null) {
     const { condition } = change;
     transfer.conns.delete(entry);
-    sendOffer(state, transfer, { conn: entry, oldImage: condition.base.image });
+    sendOffer(state, transfer, entry, condition.base.image);
     if (transfer.conns.has(entry)) condition.inFlight = { kind: "offer", conn: entry };
   }
   if (guardedConditionOf(transfer)?.isReserved === false) return;
@@ -95,12 +97,12 @@ export function announceTransfer(state: UploaderState, transfer: UploadTransfer)
     if (transfer.conns.size >= connections + DIRECT_OFFERS_MAX) break;
     transfer.cluster.named.add(address); // notifications are accepted only from known addresses
     const conn = connectTo(state, address);
-    if (conn !== null) sendOffer(state, transfer, { conn, oldImage: null });
+    if (conn !== null) sendOffer(state, transfer, conn, null);
   }
   if (transfer.conns.size >= connections) return;
   for (const conn of usableConnections(state, transfer)) {
     if (transfer.conns.size >= connections) return;
-    sendOffer(state, transfer, { conn, oldImage: expectedImageAt(state, transfer, conn) });
+    sendOffer(state, transfer, conn, expectedImageAt(state, transfer, conn));
   }
 }
 
@@ -126,21 +128,20 @@ function expectedImageAt(
 function sendOffer(
   state: UploaderState,
   transfer: UploadTransfer,
-  { conn, oldImage }: { readonly conn: ConnId; readonly oldImage: ImageId | null },
+  conn: ConnId,
+  oldImage: ImageId | null,
 ): void {
   const { job, signed, source, condition } = transfer;
   const image = source.index?.image;
   if (signed === null || image === undefined) return;
   const connection = state.links.conns.get(conn);
   if (transfer.conns.has(conn) || connection?.open !== true) return;
-  if (state.now.mono < (transfer.busyUntil.get(connection.address) ?? 0)) return;
+  const { address } = connection;
+  const { busyUntil } = serverAt(transfer, address);
+  if (state.now.mono < (busyUntil ?? 0)) return;
   // Do not retry a superseded upload: 0.6.12 does not compare timestamps, so it would replace the newer version.
-  if (transfer.supersededAt !== null && transfer.busyUntil.has(connection.address)) return;
-  if (
-    guardedConditionOf(transfer)?.isReserved === true &&
-    condition?.overtaken.has(connection.address) === true
-  )
-    return;
+  if (transfer.supersededAt !== null && busyUntil !== null) return;
+  if (condition?.unguarded === null && condition.isReserved && condition.overtaken.has(address)) return;
   const upload = { path: job.path, image, ...signed };
   const change =
     condition === null || oldImage === null || !connSupports(state.links, conn, "votes")
@@ -153,10 +154,9 @@ function sendOffer(
             isUnguarded: condition.unguarded !== null,
           },
         };
-  if (signed.canary !== undefined && !connSupports(state.links, conn, "canary")) {
-    refuseCanary(state, transfer, connection.address);
-    return;
-  }
+  // A server without canary support would commit and spread the version at once.
+  if (signed.canary !== undefined && !connSupports(state.links, conn, "canary"))
+    return rejectAt(state, transfer, address, CANARY_UNSUPPORTED);
   const request: Request =
     job.mode === "replace"
       ? { type: "ReplaceDir", oldImage, ...upload, ...change }
@@ -174,16 +174,6 @@ function sendOffer(
   if (text === null || text.length > pushedBytesMax || !connSupports(state.links, conn, "follow")) return;
   sendNotification(state, conn, { type: "Index", image, text });
   transfer.sentBytes += text.length;
-}
-
-/**
- * Treats a server without canary support as rejecting the upload, because it would commit and spread the version at
- * once.
- */
-function refuseCanary(state: UploaderState, transfer: UploadTransfer, host: Address): void {
-  transfer.rejected.set(host, { reason: CANARY_UNSUPPORTED, fatal: true });
-
-  emitTransferReport(state, transfer, { type: "rejected", host, reason: CANARY_UNSUPPORTED, fatal: true });
 }
 
 /**
@@ -207,132 +197,136 @@ export function handleUploadResponse(
     if (change !== null)
       handleOfferResponse(change, conn, address, { accepted: false, reason: message.text, hosts: new Map() });
     transfer.conns.delete(conn);
-    transfer.rejected.set(address, { reason: message.text, fatal: true });
-    return emitTransferReport(state, transfer, {
-      type: "rejected",
-      host: address,
-      reason: message.text,
-      fatal: true,
-    });
+    return rejectAt(state, transfer, address, message.text);
   }
   if (message.type !== "AppendDir" && message.type !== "ReplaceDir") return;
   discoverHosts(transfer, address, message.hosts, message.details);
   if (change !== null && handleOfferResponse(change, conn, address, message)) return;
+  const server = ensureServer(transfer, address);
+  const reason = message.reason ?? "unknown";
   const isWeak = transfer.job.mode === "append_weak";
-  if (message.reason === DOWNLOAD_IN_PROGRESS && (isWeak || stopsRelease(transfer))) {
+  if (reason === DOWNLOAD_IN_PROGRESS && (isWeak || stopsRelease(transfer))) {
     // The server is downloading another image. Retry until it has committed or aborted that download.
-    if (!transfer.busyUntil.has(address))
-      emitTransferReport(state, transfer, {
-        type: "rejected",
-        host: address,
-        reason: DOWNLOAD_IN_PROGRESS,
-        fatal: false,
-      });
-    transfer.busyUntil.set(address, (state.now.mono + BUSY_RETRY_MS) as MonoMs);
+    if (server.busyUntil === null)
+      emitTransferReport(state, transfer, { type: "rejected", host: address, reason, fatal: false });
+    server.busyUntil = (state.now.mono + BUSY_RETRY_MS) as MonoMs;
     transfer.conns.delete(conn);
     return;
   }
-  transfer.busyUntil.delete(address);
-  const weak = isWeak && message.reason === ALREADY_EXISTS;
-  if (message.accepted || weak) {
+  server.busyUntil = null;
+  const hasImage = isWeak && reason === ALREADY_EXISTS;
+  if (message.accepted || hasImage) {
     transfer.conns.set(conn, "accepted");
-    transfer.accepted.add(address);
-    if (weak) {
-      transfer.doneAt.add(address);
-      transfer.foundExistingImage = true;
-    }
+    recordResponse(transfer, address, "accepted");
+    server.isDone ||= hasImage;
+    transfer.foundExistingImage ||= hasImage;
     return emitTransferReport(state, transfer, { type: "accepted", host: address });
   }
-  const reason = message.reason ?? "unknown";
   const isBehind = isLaggingRejection(transfer, reason);
   const fatal = !TRY_ELSEWHERE_REASONS.includes(reason) && !isBehind;
   if (SUPERSEDED_REASONS.includes(reason)) transfer.supersededAt ??= state.now.mono;
   if (reason === TIMESTAMP_IN_FUTURE && transfer.clocks === "alike") transfer.clocks = "wanted";
   transfer.conns.delete(conn);
-  transfer.rejected.set(address, { reason, fatal });
+  recordResponse(transfer, address, { reason, fatal });
   if (!isBehind) emitTransferReport(state, transfer, { type: "rejected", host: address, reason, fatal });
 }
 
 /** Handles a receipt or an abort notification, which the sender may have forwarded for a peer. */
 export function handleUploadNotification(state: UploaderState, conn: ConnId, message: Notification): void {
-  if (message.type !== "ReceivedImage" && message.type !== "AbortedImage") return;
   const address = state.links.conns.get(conn)?.address;
+  if (address === undefined || (message.type !== "ReceivedImage" && message.type !== "AbortedImage")) return;
+  const { machine, hostname, forwarded } = message;
   for (const transfer of state.transfers) {
-    const image = transfer.source.index?.image;
-    if (image === undefined || transfer.job.path !== message.path || address === undefined) continue;
-    if (!isClusterAddress(transfer, address)) continue;
-    if (message.image !== image) {
+    const { job, source } = transfer;
+    if (source.index === null || job.path !== message.path || !isClusterAddress(transfer, address)) continue;
+    if (message.image !== source.index.image) {
       // A receipt for a different image does not count towards our upload. It does show that the server is no longer
       // busy, so an `--append-weak` upload can be retried now.
-      if (transfer.job.mode === "append_weak") transfer.busyUntil.clear();
+      if (job.mode === "append_weak") for (const server of transfer.servers.values()) server.busyUntil = null;
       continue;
     }
     // If the server has not responded to us yet, this abort refers to another client's earlier upload of the same
     // image.
-    if (message.type === "AbortedImage" && !message.forwarded && transfer.conns.get(conn) === "asked")
-      continue;
-    const { machine, hostname: host } = message;
-    if (!discoverServer(transfer, machine, qualifiedName(transfer.cluster, address, host))) continue;
-    if (!message.forwarded) transfer.machineAt.set(address, machine);
+    if (message.type === "AbortedImage" && !forwarded && transfer.conns.get(conn) === "asked") continue;
+    if (!discoverServer(transfer, machine, qualifiedName(transfer.cluster, address, hostname))) continue;
+    if (!forwarded) ensureServer(transfer, address).machine = machine;
     const change = changeOf(state, transfer);
     if (change !== null) noteProgress(change);
-    if (message.type === "AbortedImage" && change !== null && isConflict(message.reason)) {
-      if (!message.forwarded) noteOvertaken(change, conn);
-      continue;
-    }
-    if (message.type === "AbortedImage") {
-      // A server that rejected our own offer also reports that through its peers.
-      const isRepeat = (at: Address): boolean =>
-        transfer.rejected.get(at)?.reason === message.reason && machineIdentifiedAt(transfer, at) === machine;
-      if (message.forwarded && message.hooks === undefined && [...transfer.rejected.keys()].some(isRepeat))
-        continue;
-      const detail = message.detail === undefined ? {} : { detail: message.detail };
-      if (SUPERSEDED_REASONS.includes(message.reason)) transfer.supersededAt ??= state.now.mono;
-      if (!transfer.aborted.has(machine))
-        emitTransferReport(state, transfer, {
-          type: "aborted",
-          host,
-          machine,
-          ...identityOf(transfer, machine),
-          ...reasonOf(transfer, message.reason),
-          ...detail,
-          hooks: message.hooks ?? null,
-        });
-      transfer.aborted.set(machine, message.reason);
-      if (!message.forwarded) {
-        transfer.conns.delete(conn);
-        transfer.rejected.set(address, { reason: message.reason, fatal: true, ...detail });
-      }
-      continue;
-    }
-    if (!message.forwarded) {
-      transfer.doneAt.add(address);
-      transfer.rejected.delete(address); // the server was busy or aborted, but has since fetched the image from a peer
-      // A server that was still verifying the image at the last poll sends another receipt when it can confirm.
-      const poll = transfer.confirmPolls.get(address);
-      if (poll !== undefined) poll.reported = false;
-    }
-    if (message.hooks?.after === "failed") transfer.hookFailed.add(machine);
-    if (transfer.receipts.has(machine)) {
-      if (message.hooks !== undefined)
-        emitTransferReport(state, transfer, { type: "hooks", machine, hooks: message.hooks });
-      continue;
-    }
-    transfer.receipts.set(machine, host);
-    transfer.aborted.delete(machine);
-    if (message.forwarded) clearRejection(transfer, machine);
+    if (message.type === "ReceivedImage") handleReceipt(state, transfer, address, message);
+    else if (change === null || !isConflict(message.reason))
+      handleAbort(state, transfer, conn, address, message);
+    else if (!forwarded) noteOvertaken(change, conn);
+  }
+}
+
+function handleAbort(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  conn: ConnId,
+  address: Address,
+  {
+    machine,
+    hostname: host,
+    forwarded,
+    reason,
+    detail,
+    hooks,
+  }: Extract<Notification, { type: "AbortedImage" }>,
+): void {
+  // A server that rejected our own offer also reports that through its peers.
+  const isRepeat = rejectionsOf(transfer).some(
+    (each) => each.reason === reason && machineIdentifiedAt(transfer, each.address) === machine,
+  );
+  if (forwarded && hooks === undefined && isRepeat) return;
+  if (SUPERSEDED_REASONS.includes(reason)) transfer.supersededAt ??= state.now.mono;
+  const explanation = detail === undefined ? {} : { detail };
+  if (!transfer.aborted.has(machine)) {
+    const cause = { ...reasonOf(transfer, reason), ...explanation, hooks: hooks ?? null };
     emitTransferReport(state, transfer, {
-      type: "received",
+      type: "aborted",
       host,
       machine,
       ...identityOf(transfer, machine),
-      forwarded: message.forwarded,
-      waitingFor: outstandingServerNames(transfer),
-      hooks: message.hooks ?? null,
+      ...cause,
     });
-    transfer.safe = true;
-    emitTransferReport(state, transfer, { type: "safe", servers: transfer.receipts.size });
   }
+  transfer.aborted.set(machine, reason);
+  if (forwarded) return;
+  transfer.conns.delete(conn);
+  recordResponse(transfer, address, { reason, fatal: true, ...explanation });
+}
+
+function handleReceipt(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  address: Address,
+  { machine, hostname: host, forwarded, hooks }: Extract<Notification, { type: "ReceivedImage" }>,
+): void {
+  if (!forwarded) {
+    const server = ensureServer(transfer, address);
+    server.isDone = true;
+    server.rejection = null; // the server was busy or aborted, but has since fetched the image from a peer
+    // A server that was still verifying the image at the last poll sends another receipt when it can confirm.
+    if (server.confirmPoll !== null) server.confirmPoll.reported = false;
+  }
+  transfer.hasHookFailed ||= hooks?.after === "failed";
+  if (transfer.receipts.has(machine)) {
+    if (hooks !== undefined) emitTransferReport(state, transfer, { type: "hooks", machine, hooks });
+    return;
+  }
+  transfer.receipts.set(machine, host);
+  transfer.aborted.delete(machine);
+  if (forwarded) clearRejection(transfer, machine);
+  emitTransferReport(state, transfer, {
+    type: "received",
+    host,
+    machine,
+    ...identityOf(transfer, machine),
+    forwarded,
+    waitingFor: outstandingServerNames(transfer),
+    hooks: hooks ?? null,
+  });
+  emitTransferReport(state, transfer, { type: "safe", servers: transfer.receipts.size });
 }
 
 /**
@@ -340,10 +334,9 @@ export function handleUploadNotification(state: UploaderState, conn: ConnId, mes
  * signature stay, because the receipt may predate that version and does not cover the signature.
  */
 function clearRejection(transfer: UploadTransfer, machine: MachineId): void {
-  const { rejected } = transfer;
-  for (const [address, { reason }] of rejected) {
+  for (const { address, reason } of rejectionsOf(transfer)) {
     if (SUPERSEDED_REASONS.includes(reason) || SIGNATURE_REASONS.includes(reason)) continue;
-    if (machineAtAddress(transfer, address) === machine) rejected.delete(address);
+    if (machineAtAddress(transfer, address) === machine) ensureServer(transfer, address).rejection = null;
   }
 }
 
@@ -371,7 +364,7 @@ export function handleUploadConnectionClosed(state: UploaderState, conn: ConnId)
   for (const transfer of state.transfers) {
     const change = changeOf(state, transfer);
     if (change !== null) handleRequestLost(change, conn);
-    if (!transfer.conns.delete(conn) && wasOpen) continue;
+    transfer.conns.delete(conn);
     if (!wasOpen && transfer.signed !== null && address !== undefined)
       reportUnreachable(state, transfer, address);
   }

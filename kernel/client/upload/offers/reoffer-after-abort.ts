@@ -12,6 +12,7 @@
 import type { Address, MachineId } from "../../../core/model/ids.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
 import type { UploadTransfer } from "../state.ts";
+import { serverAt } from "../server-records.ts";
 
 /**
  * Maximum number of extra connections for offering the upload directly to servers that seem to have aborted its
@@ -21,16 +22,19 @@ export const DIRECT_OFFERS_MAX = 8;
 
 export function directOfferTargets(transfer: UploadTransfer): readonly Address[] {
   if (transfer.receipts.size === 0) return [];
-  const machines = transfer.cluster.surveys.seen.get(transfer.job.path)?.machines ?? [];
-  return machines.filter((server) => needsOffer(transfer, server)).map(({ address }) => address);
+  return transfer.surveyed.machines
+    .filter((server) => needsOffer(transfer, server))
+    .map(({ address }) => address);
 }
 
 function needsOffer(transfer: UploadTransfer, server: SurveyedServer): boolean {
-  const { job, discovered, receipts, aborted, accepted, rejected, polls } = transfer;
+  const { job, discovered, receipts, aborted } = transfer;
   if (!server.problems.some(({ about }) => about === `download ${job.path}`)) return false;
   if (!server.answered || server.relayedBy !== undefined || server.isMisrouted === true) return false;
   const machine = server.machine as MachineId;
   if (!discovered.has(machine) || receipts.has(machine) || aborted.has(machine)) return false;
-  const isDownloading = (address: Address): boolean => (polls.get(address)?.download ?? null) !== null;
-  return !server.addresses.some((each) => accepted.has(each) || rejected.has(each) || isDownloading(each));
+  return server.addresses.every((address) => {
+    const { isAccepted, rejection, downloadPoll } = serverAt(transfer, address);
+    return !isAccepted && rejection === null && (downloadPoll?.download ?? null) === null;
+  });
 }

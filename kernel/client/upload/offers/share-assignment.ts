@@ -10,6 +10,7 @@ import type { Address, ConnId } from "../../../core/model/ids.ts";
 import { connSupports } from "../../../rpc/connections.ts";
 import type { UploadTransfer, UploaderState } from "../state.ts";
 import { sendNotification } from "../effects.ts";
+import { isRejectedAt } from "../server-records.ts";
 
 /** Factor by which the number of connections is increased for a large image. */
 const LARGE_IMAGE_FACTOR = 4;
@@ -61,7 +62,7 @@ export function assignShares(state: UploaderState, transfer: UploadTransfer): vo
 export function usableConnections(state: UploaderState, transfer: UploadTransfer): readonly ConnId[] {
   const out: ConnId[] = [];
   for (const [id, { address }] of state.links.conns) {
-    if (isClusterAddress(transfer, address) && !transfer.rejected.has(address)) out.push(id);
+    if (isClusterAddress(transfer, address) && !isRejectedAt(transfer, address)) out.push(id);
   }
   return out;
 }

@@ -10,8 +10,8 @@
 import { ATTEMPTS_BY_DISK_ERROR } from "../../../boundary/disk-reports.ts";
 import type { Address, MachineId } from "../../../core/model/ids.ts";
 import type { EarlyRule, UploadProgress, UploadEndReason } from "../../../boundary/upload-events.ts";
-import { unqualifiedPeerName } from "../../peer-names.ts";
-import { addressesOfMachine, machineIdentifiedAt } from "../cluster/addresses.ts";
+import { unqualifiedPeerName, type ReportedPeerName } from "../../peer-names.ts";
+import { addressesOfMachine, machineIdentifiedAt, hasDialFailed } from "../cluster/addresses.ts";
 import { awaitsClocks, awaitsPeerDiscovery, awaitsFailureDiagnosis } from "../cluster/periodic-surveys.ts";
 import { reportLaggingRejections } from "../offers/lagging-servers.ts";
 import {
@@ -30,9 +30,16 @@ import {
   serversMissingImage,
 } from "../cluster/report-server-lists.ts";
 import { updateOverallPercent } from "./server-progress.ts";
-import type { UploadTransfer, UploaderState } from "../state.ts";
+import { type UploadTransfer, type UploaderState, hasOfferInFlight } from "../state.ts";
 import { explainMissing, unconfirmedServersOf } from "./wait-reasons.ts";
 import { emitTransferReport } from "../effects.ts";
+import {
+  acceptedAddresses,
+  addressesWhere,
+  isRejectedAt,
+  rejectionsOf,
+  serverAt,
+} from "../server-records.ts";
 
 /**
  * An upload whose request has not been sent to any server fails once all servers have been unreachable for this long.
@@ -59,7 +66,7 @@ export function finishIfDecided(state: UploaderState, transfer: UploadTransfer):
   if (why === "received" && awaitsPeerDiscovery(state, transfer)) return;
   const isReceivedByAll =
     why === "received" && !hasPermanentRejection(transfer, toleratedReasons(state, transfer));
-  const ok = isReceivedByAll && transfer.hookFailed.size === 0;
+  const ok = isReceivedByAll && !transfer.hasHookFailed;
   transfer.finished = { ok, why: ok || why !== "received" ? why : isReceivedByAll ? "hook" : "rejected" };
   transfer.unreportedSince = state.now.mono;
   reportOutcome(state, transfer);
@@ -78,7 +85,7 @@ function toleratedReasons({ config }: UploaderState, transfer: UploadTransfer): 
  * servers that rejected the upload send receipts during that delay, the outcome is withdrawn and `finishIfDecided` decides again.
  */
 export function reportOutcome(state: UploaderState, transfer: UploadTransfer): void {
-  const { finished, unreportedSince, accepted } = transfer;
+  const { finished, unreportedSince } = transfer;
   if (finished === null || unreportedSince === null) return;
   if (
     finished.why === "rejected" &&
@@ -95,7 +102,7 @@ export function reportOutcome(state: UploaderState, transfer: UploadTransfer): v
     condition?.outcome?.kind !== "superseded" &&
     finished.why !== "deadline" &&
     finished.why !== "may_not_read" &&
-    accepted.size > 0;
+    acceptedAddresses(transfer).length > 0;
   const hasUnexplainedServers =
     isEarly && serversMissingImage(transfer).some(({ refusal }) => refusal === null);
   if (hasUnexplainedServers && awaitsFailureDiagnosis(state, transfer)) return;
@@ -126,7 +133,7 @@ export function transferProgressOf(state: UploaderState, transfer: UploadTransfe
     changedBytes: transfer.changed.bytes,
     sentBytes: transfer.sentBytes,
     bytesTotal,
-    accepted: [...transfer.accepted],
+    accepted: acceptedAddresses(transfer),
     received: [...transfer.receipts.values()],
     waitingFor: outstandingServerNames(transfer),
     ...servers,
@@ -164,15 +171,12 @@ export function unmetCounts(
 
 /** Returns the names of the servers that have not reported an outcome yet. */
 export function outstandingServerNames(transfer: UploadTransfer): readonly string[] {
-  const names: string[] = [];
-  for (const [machine, name] of transfer.discovered)
-    if (!hasOutcome(transfer, machine)) names.push(unqualifiedPeerName(name));
-  return names;
+  return outstandingServersOf(transfer).map(([, name]) => unqualifiedPeerName(name));
 }
 
 /** Returns true if a server has rejected the upload for a reason that the other servers will share. */
-function hasFatalRejection({ rejected }: UploadTransfer): boolean {
-  return [...rejected.values()].some(({ fatal, reason }) => fatal && !DISK_REASONS.includes(reason));
+function hasFatalRejection(transfer: UploadTransfer): boolean {
+  return rejectionsOf(transfer).some(({ fatal, reason }) => fatal && !DISK_REASONS.includes(reason));
 }
 
 /** Counts the receipts, excluding those of servers that have left the cluster. */
@@ -202,16 +206,17 @@ function isRollback({ job }: UploadTransfer): boolean {
   return job.withoutMajority === "unconditional";
 }
 
-/** Returns true if a server has the image, has aborted the download, or has permanently rejected the upload. */
-function hasOutcome(transfer: UploadTransfer, machine: MachineId): boolean {
-  const { receipts, aborted, rejected } = transfer;
-  if (receipts.has(machine) || aborted.has(machine)) return true;
-  if (rejected.size === 0) return false;
-  for (const [address, { fatal }] of rejected)
-    if (fatal && machineIdentifiedAt(transfer, address) === machine) return true;
-  // A rejection from an older server carries no machine ID, so match it by address.
-  const addresses = addressesOfMachine(transfer, machine);
-  return addresses.length > 0 && addresses.every((address) => rejected.get(address)?.fatal === true);
+/** Returns the servers that do not have the image, and have neither aborted nor permanently rejected the upload. */
+function outstandingServersOf(transfer: UploadTransfer): readonly [MachineId, ReportedPeerName][] {
+  const { discovered, receipts, aborted } = transfer;
+  const refusing = addressesWhere(transfer, ({ rejection }) => rejection?.fatal === true);
+  const identified = new Set(refusing.map((address) => machineIdentifiedAt(transfer, address)));
+  return [...discovered].filter(([machine]) => {
+    if (receipts.has(machine) || aborted.has(machine) || identified.has(machine)) return false;
+    // A rejection from an older server carries no machine ID, so match it by address.
+    const addresses = refusing.length === 0 ? [] : addressesOfMachine(transfer, machine);
+    return addresses.length === 0 || addresses.some((address) => !refusing.includes(address));
+  });
 }
 
 /**
@@ -219,7 +224,7 @@ function hasOutcome(transfer: UploadTransfer, machine: MachineId): boolean {
  * peer has forwarded under the server's name.
  */
 function isDoneAt(transfer: UploadTransfer, address: Address): boolean {
-  if (transfer.doneAt.has(address)) return true;
+  if (serverAt(transfer, address).isDone) return true;
   for (const machine of transfer.receipts.keys())
     if (addressesOfMachine(transfer, machine).includes(address)) return true;
   return false;
@@ -228,19 +233,17 @@ function isDoneAt(transfer: UploadTransfer, address: Address): boolean {
 /**
  * Applies the success rules of 0.6.12: all servers have the image, or enough of them do after the early-success time.
  */
-function isReceived({ config }: UploaderState, transfer: UploadTransfer, elapsed: number): boolean {
-  const { accepted, doneAt, rejected } = transfer;
-  const hasOfferInFlight = [...transfer.conns.values()].includes("asked");
+function isReceived({ config, now }: UploaderState, transfer: UploadTransfer): boolean {
+  const accepted = acceptedAddresses(transfer);
   const allDone =
-    [...accepted].some((address) => doneAt.has(address)) &&
-    [...accepted].every((address) => isDoneAt(transfer, address) || rejected.has(address));
-  if (!hasOfferInFlight && allDone) {
+    accepted.some((address) => serverAt(transfer, address).isDone) &&
+    accepted.every((address) => isDoneAt(transfer, address) || isRejectedAt(transfer, address));
+  if (allDone && !hasOfferInFlight(transfer)) {
     const allReported =
-      transfer.discovered.size >= countKnownVoters(transfer) &&
-      [...transfer.discovered.keys()].every((machine) => hasOutcome(transfer, machine));
+      transfer.discovered.size >= countKnownVoters(transfer) && outstandingServersOf(transfer).length === 0;
     if (allReported || transfer.job.mode === "append_weak") return true;
   }
-  if (elapsed < config.earlyMs) return false;
+  if (now.mono - (transfer.begunAt ?? now.mono) < config.earlyMs) return false;
   const known = countKnownServers(transfer);
   const isAnyNeeded = known > 0 && Math.max(config.earlyHosts, config.earlyShare) > 0;
   return isAnyNeeded && unmetCounts(config, countReceipts(transfer), known).length === 0;
@@ -248,15 +251,11 @@ function isReceived({ config }: UploaderState, transfer: UploadTransfer, elapsed
 
 /** Returns true if every known server has reported, or is down according to the latest survey. */
 function haveLiveServersReported(transfer: UploadTransfer): boolean {
-  const surveyed = transfer.cluster.surveys.seen.get(transfer.job.path)?.byMachine;
-  const isDown = (machine: MachineId): boolean => {
-    const server = surveyed?.get(machine);
+  if (transfer.receipts.size === 0) return false;
+  return outstandingServersOf(transfer).every(([machine]) => {
+    const server = transfer.surveyed.byMachine.get(machine);
     return server !== undefined && isServerDown(transfer, server);
-  };
-  return (
-    transfer.receipts.size > 0 &&
-    [...transfer.discovered.keys()].every((each) => hasOutcome(transfer, each) || isDown(each))
-  );
+  });
 }
 
 function decideOutcome(state: UploaderState, transfer: UploadTransfer): UploadEndReason | null {
@@ -286,53 +285,42 @@ function decideOutcome(state: UploaderState, transfer: UploadTransfer): UploadEn
 }
 
 function decideByReceipts(state: UploaderState, transfer: UploadTransfer): UploadEndReason | null {
-  const { config } = state;
-  const elapsed = state.now.mono - transfer.startedAt;
-  const hasOfferInFlight = [...transfer.conns.values()].includes("asked");
-  const { accepted, rejected } = transfer;
+  const { config, links, now } = state;
+  const { cluster, supersededAt } = transfer;
   if (config.confirm !== null && !transfer.foundExistingImage) {
     const { confirm } = config;
     if (confirm === "majority" ? hasConfirmedMajority(state, transfer) : isUploadConfirmed(transfer, confirm))
       return "received";
     const isDecided = (): boolean =>
       haveAllServersDecided(transfer) || (confirm === "majority" && haveLiveServersDecided(state, transfer));
-    if (hasPermanentRejection(transfer) && !hasOfferInFlight && isDecided()) return "rejected";
+    if (hasPermanentRejection(transfer) && !hasOfferInFlight(transfer) && isDecided()) return "rejected";
     if (isUnconfirmable(transfer, confirm)) return "may_not_read";
-  } else if (isReceived(state, transfer, state.now.mono - (transfer.begunAt ?? state.now.mono)))
-    return "received";
+  } else if (isReceived(state, transfer)) return "received";
   if (transfer.hasLostBlock) return "source";
   if (isHeldForDepartedCanary(transfer)) return "canary_left";
-  if (transfer.supersededAt !== null && state.now.mono - transfer.supersededAt >= SUPERSEDED_GRACE_MS)
-    return "rejected";
-  if (elapsed >= config.deadlineMs) return "deadline";
-  const { cluster } = transfer;
+  if (supersededAt !== null && now.mono - supersededAt >= SUPERSEDED_GRACE_MS) return "rejected";
+  if (now.mono - transfer.startedAt >= config.deadlineMs) return "deadline";
   // After a `no_config` rejection, wait for pending DNS lookups, because another peer may serve the path. After a
   // permanent rejection, other peers cannot help.
   const awaitsOtherServers = [...cluster.candidates.values()].includes(null) && !hasFatalRejection(transfer);
-  const busy = cluster.resolving > 0 || hasOfferInFlight || awaitsOtherServers;
+  const busy = cluster.resolving > 0 || hasOfferInFlight(transfer) || awaitsOtherServers;
   // Ignore servers that accepted the upload and later rejected it, which happens when a newer image arrives or a server
   // restarts without our image.
-  const isStillAccepted = [...accepted].some((address) => !rejected.has(address));
-  if (!isStillAccepted && !busy) {
+  const accepted = acceptedAddresses(transfer);
+  if (!busy && accepted.every((address) => isRejectedAt(transfer, address))) {
     const addresses = [...cluster.initial, ...[...cluster.candidates.values()].flatMap((each) => each ?? [])];
     const failed = (address: Address): boolean =>
-      !state.links.dialled.has(address) && (state.links.failures.get(address)?.count ?? 0) > 0;
-    if (addresses.length > 0 && addresses.every((address) => transfer.rejected.has(address)))
-      return "rejected";
-    const isExhausted = addresses.every((address) => transfer.rejected.has(address) || failed(address));
-    if (isExhausted && transfer.rejected.size > 0) return "rejected";
+      !links.dialled.has(address) && hasDialFailed(state, address);
+    const isExhausted = addresses.every((address) => isRejectedAt(transfer, address) || failed(address));
+    if (isExhausted && rejectionsOf(transfer).length > 0) return "rejected";
     // Servers may still need blocks that only this client has, so keep reconnecting for as long as they would wait for
     // a source of those blocks.
-    const disconnectedMs = state.now.mono - (transfer.disconnectedSince ?? state.now.mono);
+    const disconnectedMs = now.mono - (transfer.disconnectedSince ?? now.mono);
     const timeoutMs = transfer.announced ? config.limits.abandonMs : UNREACHABLE_TIMEOUT_MS;
     if (isExhausted && disconnectedMs >= timeoutMs) return "unreachable";
   }
   // Fail if every server that accepted the upload has aborted it.
-  if (
-    transfer.accepted.size > 0 &&
-    transfer.conns.size === 0 &&
-    transfer.aborted.size >= transfer.accepted.size
-  )
-    return "rejected";
-  return null;
+  const isAborted =
+    accepted.length > 0 && transfer.conns.size === 0 && transfer.aborted.size >= accepted.length;
+  return isAborted ? "rejected" : null;
 }

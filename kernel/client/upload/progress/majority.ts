@@ -23,12 +23,13 @@ import {
   serversToConfirm,
 } from "./poll-confirmation.ts";
 import { confirmerOf } from "./record-confirmations.ts";
+import { countConfirmedAddresses } from "../server-records.ts";
 
 /** The number of the path's servers in each state. A `failed` server has rejected or aborted the upload. */
 type ServerTally = Record<"confirmed" | "down" | "failed" | "pending", number>;
 
 export function hasConfirmedMajority(state: UploaderState, transfer: UploadTransfer): boolean {
-  if (transfer.cluster.surveys.seen.size === 0) return isUploadConfirmed(transfer, "all");
+  if (!transfer.cluster.surveys.hasResults) return isUploadConfirmed(transfer, "all");
   const tally = tallyServers(state, transfer);
   return tally !== null && tally.pending + tally.failed === 0 && tally.confirmed > tally.down;
 }
@@ -55,7 +56,7 @@ export function majorityNoticeOf(
     const down = missing.length + (unaddressed?.length ?? 0);
     return isOnlyOutage && serversWithImage(transfer).length > down ? { kind: "suggested" } : null;
   }
-  if (confirm !== "majority" || transfer.confirmed.size === 0) return null;
+  if (confirm !== "majority" || countConfirmedAddresses(transfer) === 0) return null;
   const tally = tallyServers(state, transfer);
   // A single survey may have coincided with a server's start.
   if (tally === null) return completedCount > 1 ? { kind: "uncounted" } : null;
@@ -84,10 +85,9 @@ export function unaddressedServersOf(
 
 /** Returns null until a server has confirmed, and while the size of the cluster is unknown. */
 function tallyServers(state: UploaderState, transfer: UploadTransfer): ServerTally | null {
-  const { seen, unaddressed } = transfer.cluster.surveys;
-  const surveyed = seen.get(transfer.job.path);
-  if (transfer.confirmed.size === 0 || transfer.hasTooManyServers) return null;
-  if (unaddressed === null || surveyed === undefined) return null;
+  const { surveyed, hasTooManyServers, cluster } = transfer;
+  const { unaddressed } = cluster.surveys;
+  if (unaddressed === null || hasTooManyServers || countConfirmedAddresses(transfer) === 0) return null;
   const tally = { confirmed: 0, down: unaddressed.length, failed: 0, pending: 0 };
   const confirmers = new Set<string>();
   const count = (

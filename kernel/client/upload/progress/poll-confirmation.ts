@@ -28,18 +28,20 @@ import type { SurveyedServer } from "../../survey/survey.ts";
 import { MAY_NOT_READ } from "../../../boundary/security-mode.ts";
 import { equalBytes } from "../../../core/base/text.ts";
 import type { Response } from "../../../core/wire/messages/message-types.ts";
-import { confirmerOf, recordConfirmation } from "./record-confirmations.ts";
-import { duplicateIdServersOf, surveyedServerAt } from "../cluster/periodic-surveys.ts";
-import { addressesOfMachine } from "../cluster/addresses.ts";
+import { confirmerOf } from "./record-confirmations.ts";
+import { duplicateIdServersOf, surveyedServerAt, addressesOfMachine } from "../cluster/addresses.ts";
 import { discoverHosts, resolveCandidate, sharedNames } from "../cluster/discovery.ts";
-import type {
-  ConfirmPoll,
-  ConfirmRequirement,
-  UploadTransfer,
-  UploaderState,
-  OperationOf,
-} from "../state.ts";
+import type { ConfirmRequirement, UploadTransfer, UploaderState, OperationOf } from "../state.ts";
 import { connectTo, emitTransferReport, sendTransferRequest } from "../effects.ts";
+import {
+  type ConfirmPoll,
+  acceptedAddresses,
+  addressesWhere,
+  countConfirmedAddresses,
+  ensureServer,
+  rejectionsOf,
+  serverAt,
+} from "../server-records.ts";
 
 const POLL_BACKOFF_MS = 2_000;
 const POLL_BACKOFF_MS_MAX = 30_000; // matches the longest reconnection backoff
@@ -57,33 +59,37 @@ const SURVEYS_MIN = 3;
  */
 export function pollForConfirmations(state: UploaderState, transfer: UploadTransfer): void {
   if (state.config.confirm === null || transfer.receipts.size === 0) return;
-  const { confirmPolls, receipts, doneAt } = transfer;
   for (const name of transfer.discovered.values()) resolveCandidate(state, transfer.cluster, name);
-  let inFlight = [...confirmPolls.values()].filter((poll) => poll.open && state.now.mono < poll.until).length;
+  const { now, config } = state;
+  const timeoutMs = config.limits.requestMs * 3;
+  let inFlight = addressesWhere(
+    transfer,
+    ({ confirmPoll: poll }) => poll?.open === true && now.mono < poll.until,
+  ).length;
   const needsReceipt = isLargeAndActive(state, transfer);
-  for (const [server, serverAddresses] of serversToConfirm(transfer)) {
+  for (const [key, serverAddresses] of serversToConfirm(transfer)) {
     const reported =
-      receipts.has(server as MachineId) || serverAddresses.some((address) => doneAt.has(address));
+      transfer.receipts.has(key as MachineId) ||
+      serverAddresses.some((each) => serverAt(transfer, each).isDone);
     if (needsReceipt && !reported) continue;
     for (const address of serverAddresses) {
       if (inFlight >= POLLS_IN_FLIGHT_MAX) return;
-      if (transfer.confirmed.has(address)) continue;
-      const before: ConfirmPoll = confirmPolls.get(address) ?? {
+      const server = ensureServer(transfer, address);
+      if (server.isConfirmed) continue;
+      server.confirmPoll ??= {
         open: false,
-        until: nextPollTime(state.now, 1),
+        until: nextPollTime(now, 1),
         reported: false,
         tries: 0,
         page: "untried",
       };
-      confirmPolls.set(address, before);
-      const hasNewReceipt = reported && !before.reported;
-      if (state.now.mono < before.until && (before.open || !hasNewReceipt)) continue;
-      const timeoutMs = state.config.limits.requestMs * 3;
-      if (isLargeCluster(transfer) && before.page !== "failed") requestPage(state, transfer, address);
+      const poll = server.confirmPoll;
+      const hasNewReceipt = reported && !poll.reported;
+      if (now.mono < poll.until && (poll.open || !hasNewReceipt)) continue;
+      if (isLargeCluster(transfer) && poll.page !== "failed") requestPage(state, transfer, address);
       else if (!requestIndex(state, transfer, address, timeoutMs)) continue;
-      const until = (state.now.mono + timeoutMs) as MonoMs;
-      const tries = hasNewReceipt ? 1 : before.tries + 1;
-      confirmPolls.set(address, { ...before, open: true, until, reported, tries });
+      const tries = hasNewReceipt ? 1 : poll.tries + 1;
+      server.confirmPoll = { ...poll, open: true, until: (now.mono + timeoutMs) as MonoMs, reported, tries };
       inFlight += 1;
     }
   }
@@ -121,35 +127,27 @@ export function handleConfirmationPage(
   { transfer, address }: OperationOf<"confirmation_page">,
   { body, machine, timedOut }: Extract<Event, { kind: "http_got" }>,
 ): void {
-  const poll = transfer.confirmPolls.get(address);
+  const poll = serverAt(transfer, address).confirmPoll;
   const page = parseJsonPage(body);
-  if (poll === undefined || transfer.finished !== null) return;
-  if (timedOut === true && poll.tries < PAGE_ATTEMPTS_MAX) {
-    Object.assign(poll, { open: false, until: nextPollTime(state.now, poll.tries) });
-    return;
-  }
+  if (poll === null || transfer.finished !== null) return;
+  poll.open = false;
+  poll.until = nextPollTime(state.now, poll.tries);
+  if (timedOut === true && poll.tries < PAGE_ATTEMPTS_MAX) return;
+  const pollAgain = (outcome: ConfirmPoll["page"]): void =>
+    void Object.assign(poll, { until: state.now.mono, page: outcome });
   // Leave every unusual case to `handleConfirmResponse`, such as an older server, a denial or an unknown machine.
-  if (page === null || machine === undefined || !transfer.discovered.has(machine)) {
-    Object.assign(poll, { open: false, until: state.now.mono, page: "failed" });
-    return;
-  }
-  Object.assign(poll, { open: false, until: nextPollTime(state.now, poll.tries), page: "working" });
+  if (page === null || machine === undefined || !transfer.discovered.has(machine)) return pollAgain("failed");
+  poll.page = "working";
   const { book } = transfer.cluster;
   book.machineAt.set(address, machine);
   const hostname = stringFieldOf(page, "hostname");
   if (hostname !== null) book.hostnames.set(machine, hostname);
   if (stringFieldOf(page, "image") !== transfer.source.index?.image) return;
   // Only a receipt shows that the server has written or verified the index during this upload.
-  if (!poll.reported) {
-    Object.assign(poll, {
-      until: state.now.mono,
-      page: transfer.receipts.has(machine) ? "working" : "failed",
-    });
-    return;
-  }
+  if (!poll.reported) return pollAgain(transfer.receipts.has(machine) ? "working" : "failed");
   const digest = parsePeerDigest(page["peers_digest"]);
-  if (digest !== null) transfer.peerDigests.set(machine, { address, digest });
   confirmAt(state, transfer, address, machine);
+  if (digest !== null) transfer.confirmedMachines.set(machine, { address, digest });
 }
 
 export function handleConfirmResponse(
@@ -159,16 +157,17 @@ export function handleConfirmResponse(
   address: Address,
   message: Response,
 ): void {
-  const poll = transfer.confirmPolls.get(address);
-  if (poll !== undefined) Object.assign(poll, { open: false, until: nextPollTime(state.now, poll.tries) });
+  const server = ensureServer(transfer, address);
+  const poll = server.confirmPoll;
+  if (poll !== null) Object.assign(poll, { open: false, until: nextPollTime(state.now, poll.tries) });
   const responder = message.type === "GetIndexAt" ? (message.details?.machine ?? null) : null;
   if (responder !== null && !isMember(transfer, address, responder)) {
     transfer.cluster.book.machineAt.set(address, responder);
     return;
   }
-  if (message.type === "Error" && message.text === MAY_NOT_READ) transfer.unreadable.add(address);
+  if (message.type === "Error" && message.text === MAY_NOT_READ) server.isUnreadable = true;
   if (message.type !== "GetIndexAt") return;
-  transfer.unreadable.delete(address);
+  server.isUnreadable = false;
   discoverHosts(transfer, address, message.hosts, message.details);
   const { index, text } = transfer.source;
   if (index === null || message.data === null || message.isOwing === true) return;
@@ -190,7 +189,11 @@ export function confirmAt(
   route?: { readonly relayedBy: Address },
 ): void {
   const isFirstConfirmation = responder === null || confirmerOf(transfer, responder, []) === null;
-  recordConfirmation(transfer, host, responder);
+  const server = ensureServer(transfer, host);
+  server.isConfirmed = true;
+  server.confirmer = responder ?? server.confirmer;
+  if (responder !== null && !transfer.confirmedMachines.has(responder))
+    transfer.confirmedMachines.set(responder, null);
   if (!isFirstConfirmation) return;
   const servers = countConfirmedServers(transfer);
   emitTransferReport(state, transfer, { type: "confirmed", host, ...route, servers });
@@ -200,13 +203,10 @@ export function confirmAt(
  * Returns true if the server belongs to the cluster that we upload to. From the client's network, a private address may
  * lead to a server of a different cluster.
  */
-function isMember(
-  { cluster, job, discovered, accepted }: UploadTransfer,
-  address: Address,
-  machine: MachineId,
-): boolean {
-  const isSurveyed = cluster.surveys.seen.get(job.path)?.byMachine.has(machine) === true;
-  return isSurveyed || discovered.has(machine) || cluster.initial.has(address) || accepted.has(address);
+function isMember(transfer: UploadTransfer, address: Address, machine: MachineId): boolean {
+  const { cluster, discovered, surveyed } = transfer;
+  if (surveyed.byMachine.has(machine) || discovered.has(machine)) return true;
+  return cluster.initial.has(address) || serverAt(transfer, address).isAccepted;
 }
 
 /**
@@ -217,20 +217,13 @@ export function isUploadConfirmed(
   transfer: UploadTransfer,
   required: Exclude<ConfirmRequirement, "majority">,
 ): boolean {
-  const unconfirmed = [...serversToConfirm(transfer)].filter(
-    ([server, serverAddresses]) => !hasConfirmed(transfer, server, serverAddresses),
-  );
-  if (required === "all")
-    return (
-      transfer.confirmed.size > 0 &&
-      unconfirmed.length === 0 &&
-      !transfer.hasTooManyServers &&
-      haveAllListedConfirmed(transfer)
-    );
+  const unconfirmed = confirmationsOf(transfer).filter(({ confirmer }) => confirmer === null);
+  if (required === "all") {
+    if (unconfirmed.length > 0 || transfer.hasTooManyServers) return false;
+    return countConfirmedAddresses(transfer) > 0 && haveAllListedConfirmed(transfer);
+  }
   if (countConfirmedServers(transfer) < required) return false;
-  return !unconfirmed.some(([, serverAddresses]) =>
-    serverAddresses.some((address) => mayStillAdopt(transfer, address)),
-  );
+  return !unconfirmed.some(({ addresses }) => addresses.some((each) => mayStillAdopt(transfer, each)));
 }
 
 /**
@@ -238,9 +231,9 @@ export function isUploadConfirmed(
  * seen.
  */
 function haveAllListedConfirmed(transfer: UploadTransfer): boolean {
-  const { seen, completedCount } = transfer.cluster.surveys;
-  const machines = seen.get(transfer.job.path)?.machines;
-  if (machines === undefined) return arePeerListsKnown(transfer);
+  const { hasResults, completedCount } = transfer.cluster.surveys;
+  const { machines } = transfer.surveyed;
+  if (!hasResults) return arePeerListsKnown(transfer);
   const isAccountedFor = ({ machine, addresses, answered }: SurveyedServer): boolean =>
     confirmerOf(transfer, machine, addresses) !== null && (answered || completedCount >= SURVEYS_MIN);
   return machines.length > 0 && machines.every(isAccountedFor);
@@ -248,37 +241,27 @@ function haveAllListedConfirmed(transfer: UploadTransfer): boolean {
 
 /** Returns true if so many servers deny this user read access to the path that confirmation cannot succeed. */
 export function isUnconfirmable(transfer: UploadTransfer, required: ConfirmRequirement): boolean {
-  const { unreadable } = transfer;
+  const unreadable = new Set(addressesWhere(transfer, ({ isUnreadable }) => isUnreadable));
   if (unreadable.size === 0) return false;
-  const deniesRead = (serverAddresses: readonly Address[]): boolean =>
-    serverAddresses.some((address) => unreadable.has(address));
-  return (
-    typeof required !== "number" ||
-    [...serversToConfirm(transfer).values()].filter((serverAddresses) => !deniesRead(serverAddresses))
-      .length < required
-  );
+  if (typeof required !== "number") return true;
+  const isReadable = (addresses: readonly Address[]): boolean =>
+    !addresses.some((each) => unreadable.has(each));
+  return [...serversToConfirm(transfer).values()].filter(isReadable).length < required;
 }
 
 /** Returns true if every server has either confirmed the image, rejected it permanently or aborted its download. */
 export function haveAllServersDecided(transfer: UploadTransfer): boolean {
-  return (
-    transfer.confirmed.size > 0 &&
-    [...serversToConfirm(transfer)].every(
-      ([server, serverAddresses]) =>
-        hasConfirmed(transfer, server, serverAddresses) || hasFailedAt(transfer, server, serverAddresses),
-    )
+  if (countConfirmedAddresses(transfer) === 0) return false;
+  return confirmationsOf(transfer).every(
+    ({ key, addresses, confirmer }) => confirmer !== null || hasFailedAt(transfer, key, addresses),
   );
 }
 
 /** Returns true if this server has aborted its download or permanently rejected the upload. */
-export function hasFailedAt(
-  transfer: UploadTransfer,
-  server: string,
-  serverAddresses: readonly Address[],
-): boolean {
+export function hasFailedAt(transfer: UploadTransfer, key: string, addresses: readonly Address[]): boolean {
   const refuses = (address: Address): boolean =>
-    transfer.rejected.get(address)?.fatal === true && !mayStillAdopt(transfer, address);
-  return transfer.aborted.has(server as MachineId) || serverAddresses.some(refuses);
+    serverAt(transfer, address).rejection?.fatal === true && !mayStillAdopt(transfer, address);
+  return transfer.aborted.has(key as MachineId) || addresses.some(refuses);
 }
 
 /**
@@ -287,17 +270,13 @@ export function hasFailedAt(
  * @param tolerated reason codes that do not count
  */
 export function hasPermanentRejection(transfer: UploadTransfer, tolerated: readonly string[] = []): boolean {
-  const { aborted, rejected } = transfer;
-  const holding = [...serversToConfirm(transfer)].filter(([server, serverAddresses]) =>
-    hasConfirmed(transfer, server, serverAddresses),
-  );
-  const machines = new Set(holding.map(([server]) => server));
-  const addresses = new Set(holding.flatMap(([, serverAddresses]) => serverAddresses));
+  const holding = confirmationsOf(transfer).filter(({ confirmer }) => confirmer !== null);
+  const confirmed = new Set(holding.flatMap(({ key, addresses }) => [key, ...addresses]));
+  const counts = (server: string, reason: string): boolean =>
+    !confirmed.has(server) && !tolerated.includes(reason);
   return (
-    [...aborted].some(([machine, reason]) => !machines.has(machine) && !tolerated.includes(reason)) ||
-    [...rejected].some(
-      ([address, { fatal, reason }]) => fatal && !addresses.has(address) && !tolerated.includes(reason),
-    )
+    [...transfer.aborted].some(([machine, reason]) => counts(machine, reason)) ||
+    rejectionsOf(transfer).some(({ address, fatal, reason }) => fatal && counts(address, reason))
   );
 }
 
@@ -305,24 +284,21 @@ export function hasPermanentRejection(transfer: UploadTransfer, tolerated: reado
  * Returns true if this server rejected our upload because of a competing version, but may still adopt ours later
  * through anti-entropy.
  */
-export function mayStillAdopt({ rejected }: UploadTransfer, address: Address): boolean {
-  return isUndecidedConflict(rejected.get(address)?.reason ?? "");
+export function mayStillAdopt(transfer: UploadTransfer, address: Address): boolean {
+  return isUndecidedConflict(serverAt(transfer, address).rejection?.reason ?? "");
 }
 
 export function countConfirmedServers(transfer: UploadTransfer): number {
-  return new Set(
-    [...serversToConfirm(transfer)].flatMap(
-      ([server, serverAddresses]) => confirmerFor(transfer, server, serverAddresses) ?? [],
-    ),
-  ).size;
+  return new Set(confirmationsOf(transfer).flatMap(({ confirmer }) => confirmer ?? [])).size;
 }
 
-function hasConfirmed(
-  transfer: UploadTransfer,
-  server: string,
-  serverAddresses: readonly Address[],
-): boolean {
-  return confirmerFor(transfer, server, serverAddresses) !== null;
+/** `confirmer` is the identity whose confirmation counts for the server, or null if it has not confirmed. */
+type ServerConfirmation = { key: string; addresses: readonly Address[]; confirmer: string | null };
+
+function confirmationsOf(transfer: UploadTransfer): readonly Readonly<ServerConfirmation>[] {
+  return Array.from(serversToConfirm(transfer), ([key, addresses]) => {
+    return { key, addresses, confirmer: confirmerFor(transfer, key, addresses) };
+  });
 }
 
 /**
@@ -351,23 +327,24 @@ export function confirmerFor(
  * machine ID, and the unidentified addresses of a shared name, so that one server cannot confirm on behalf of another.
  */
 export function serversToConfirm(transfer: UploadTransfer): ReadonlyMap<string, readonly Address[]> {
-  const { cluster, discovered, machineAt, accepted, rejected } = transfer;
+  const { cluster, discovered } = transfer;
   const servers = new Map<string, Address[]>();
   const shared = sharedNames(transfer);
   for (const [machine, name] of discovered)
     servers.set(machine, [
       ...(shared.has(name) ? addressesOfMachine(transfer, machine) : (cluster.candidates.get(name) ?? [])),
     ]);
-  for (const [address, machine] of machineAt) servers.get(machine)?.push(address);
-  for (const [machine, seen] of cluster.surveys.seen.get(transfer.job.path)?.byMachine ?? []) {
+  for (const [address, { machine }] of transfer.servers)
+    if (machine !== null) servers.get(machine)?.push(address);
+  for (const [machine, seen] of transfer.surveyed.byMachine) {
     const serverAddresses = servers.get(machine);
     if (seen.answered && serverAddresses?.includes(seen.address) === false)
       serverAddresses.push(seen.address);
   }
   const named = new Set([...servers.values()].flat());
   const others = [
-    ...accepted,
-    ...[...rejected.keys()].filter((address) => mayStillAdopt(transfer, address)),
+    ...acceptedAddresses(transfer),
+    ...addressesWhere(transfer, ({ rejection }) => isUndecidedConflict(rejection?.reason ?? "")),
     ...[...shared].flatMap((name) => cluster.candidates.get(name) ?? []),
   ];
   for (const address of others) if (!named.has(address)) servers.set(address, [address]);

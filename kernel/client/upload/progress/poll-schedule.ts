@@ -15,6 +15,7 @@ import type { PollSchedule } from "../cluster/cluster-view.ts";
 import { serversMissingImage } from "../cluster/report-server-lists.ts";
 import { isLargeAndActive } from "../cluster/large-cluster.ts";
 import type { UploaderState, UploadTransfer } from "../state.ts";
+import { serverAt } from "../server-records.ts";
 
 /**
  * Maximum number of polls per round, including those still in flight, so that slow servers are polled less often. Larger
@@ -76,7 +77,7 @@ export function choosePolledServers(
 /** Returns the same servers in each round, until they have the image or stop responding. A stale share would distort the mean. */
 function sampleOf(transfers: readonly UploadTransfer[], missing: readonly Address[]): readonly Address[] {
   const isDown = (address: Address): boolean =>
-    transfers.some(({ polls }) => (polls.get(address)?.failures ?? 0) >= POLL_FAILURES_MAX);
+    transfers.some((each) => (serverAt(each, address).downloadPoll?.failures ?? 0) >= POLL_FAILURES_MAX);
   return missing.toSorted((a, b) => Number(isDown(a)) - Number(isDown(b))).slice(0, SAMPLE_SIZE);
 }
 
@@ -86,8 +87,8 @@ export function isAdvancingNormally(transfer: UploadTransfer, now: MonoMs): bool
   const isStarting = now < (transfer.begunAt ?? now) + START_MS;
   const isHealthy = ({ address, refusal, silence, isUnread }: OutstandingServer): boolean => {
     if (address === null || refusal !== null || silence !== null || isUnread === true) return false;
-    const poll = transfer.polls.get(address);
-    return poll === undefined || isFetching(transfer, address) || (isStarting && poll.failures === 0);
+    const poll = serverAt(transfer, address).downloadPoll;
+    return poll === null || isFetching(transfer, address) || (isStarting && poll.failures === 0);
   };
   return (
     now - transfer.cluster.pollSchedule.advancedAt < STALL_MS &&
@@ -96,6 +97,6 @@ export function isAdvancingNormally(transfer: UploadTransfer, now: MonoMs): bool
   );
 }
 
-function isFetching({ polls }: UploadTransfer, address: Address): boolean {
-  return polls.get(address)?.download?.cause === "fetching";
+function isFetching(transfer: UploadTransfer, address: Address): boolean {
+  return serverAt(transfer, address).downloadPoll?.download?.cause === "fetching";
 }

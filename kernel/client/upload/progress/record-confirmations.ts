@@ -1,28 +1,13 @@
 /**
- * Records which servers have confirmed an upload.
+ * Determines which servers have confirmed an upload.
  *
  * A confirmation counts for the machine that sent it, not for the address that we dialled. Behind a port forward or a
  * load balancer, several addresses may lead to one machine, and one address to several machines.
  */
 import type { Address, MachineId } from "../../../core/model/ids.ts";
 import type { UploadTransfer } from "../state.ts";
-import { surveyedServerAt } from "../cluster/periodic-surveys.ts";
-
-/**
- * Records a confirmation that arrived from `address`.
- *
- * @param responder the sender's machine ID, or null for an older server, which does not report it
- */
-export function recordConfirmation(
-  transfer: UploadTransfer,
-  address: Address,
-  responder: MachineId | null,
-): void {
-  transfer.confirmed.add(address);
-  if (responder === null) return;
-  transfer.confirmedAt.set(address, responder);
-  transfer.confirmedMachines.add(responder);
-}
+import { surveyedServerAt } from "../cluster/addresses.ts";
+import { serverAt } from "../server-records.ts";
 
 /**
  * Returns the identity whose confirmation counts for a server, or null if there is none. Equal results mean the same
@@ -35,18 +20,18 @@ export function confirmerOf(
   machine: string | null,
   addresses: readonly Address[],
 ): string | null {
-  const byMachine = transfer.cluster.surveys.seen.get(transfer.job.path)?.byMachine;
-  const hasDuplicateId = machine !== null && byMachine?.get(machine)?.isCopy === true;
+  const { byMachine } = transfer.surveyed;
+  const hasDuplicateId = machine !== null && byMachine.get(machine)?.isCopy === true;
   if (!hasDuplicateId && transfer.confirmedMachines.has(machine as MachineId)) return machine;
   for (const address of addresses) {
-    if (!transfer.confirmed.has(address)) continue;
-    const responder = transfer.confirmedAt.get(address);
+    const { isConfirmed, confirmer: responder } = serverAt(transfer, address);
+    if (!isConfirmed) continue;
     const surveyedServer = surveyedServerAt(transfer, address);
-    if (surveyedServer?.isMisrouted === true && responder !== surveyedServer.machine) continue;
-    if (responder === undefined) return address;
+    if (surveyedServer?.isMisrouted === true && (responder === null || responder !== surveyedServer.machine))
+      continue;
+    if (responder === null) return address;
     if (surveyedServer?.isCopy === true) return surveyedServer.address;
-    const wasReplaced =
-      machine !== null && byMachine?.has(machine) === false && surveyedServer?.machine === responder;
+    const wasReplaced = machine !== null && !byMachine.has(machine) && surveyedServer?.machine === responder;
     if (machine === null || machine === responder || wasReplaced) return responder;
   }
   return null;

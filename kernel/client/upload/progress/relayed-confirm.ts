@@ -25,7 +25,8 @@ import { addressesOfMachine, machineIdentifiedAt } from "../cluster/addresses.ts
 import { isLargeAndActive } from "../cluster/large-cluster.ts";
 import { confirmAt } from "./poll-confirmation.ts";
 import { confirmerOf } from "./record-confirmations.ts";
-import type { RelayedPoll, UploadTransfer, UploaderState, OperationOf } from "../state.ts";
+import type { UploadTransfer, UploaderState, OperationOf } from "../state.ts";
+import { type RelayedPoll, addressesWhere, ensureServer, serverAt } from "../server-records.ts";
 
 /**
  * How long to wait for a direct connection to a server before confirming through a relay. There is no wait if a survey
@@ -40,26 +41,26 @@ type RelayedConfirmRequest = OperationOf<"relayed_confirm">;
 
 export function pollThroughRelays(state: UploaderState, transfer: UploadTransfer): void {
   if (state.config.confirm === null || transfer.receipts.size === 0) return;
-  const { cluster, job, relayedPolls } = transfer;
-  let inFlight = [...relayedPolls.values()].filter(({ isInFlight }) => isInFlight).length;
+  const { job } = transfer;
+  let inFlight = addressesWhere(transfer, ({ relayedPoll }) => relayedPoll?.isInFlight === true).length;
   const needsReceipt = isLargeAndActive(state, transfer);
-  for (const server of cluster.surveys.seen.get(job.path)?.machines ?? []) {
+  for (const server of transfer.surveyed.machines) {
     if (inFlight >= IN_FLIGHT_MAX) return;
     const { address, addresses, machine, relayRoute } = server;
     if (relayRoute === undefined || machine === null || confirmerOf(transfer, machine, addresses) !== null)
       continue;
-    if (needsReceipt && !transfer.receipts.has(machine as MachineId)) continue;
+    const hasReceipt = transfer.receipts.has(machine as MachineId);
+    if (needsReceipt && !hasReceipt) continue;
+    const record = ensureServer(transfer, address);
     if (isPolledDirectly(state, transfer, server)) {
-      if (relayedPolls.get(address)?.attempts === 0) relayedPolls.delete(address);
+      if (record.relayedPoll?.attempts === 0) record.relayedPoll = null;
       continue;
     }
-    const poll = relayedPolls.get(address) ?? createPoll(server, state.now);
-    relayedPolls.set(address, poll);
-    const hasNewReceipt =
-      poll.attempts > 0 && !poll.hadReceipt && transfer.receipts.has(machine as MachineId);
+    const poll = (record.relayedPoll ??= createPoll(server, state.now));
+    const hasNewReceipt = poll.attempts > 0 && !poll.hadReceipt && hasReceipt;
     if (poll.isInFlight || (state.now.mono < poll.nextAt && !hasNewReceipt)) continue;
     poll.isInFlight = true;
-    poll.hadReceipt = transfer.receipts.has(machine as MachineId);
+    poll.hadReceipt = hasReceipt;
     poll.attempts = hasNewReceipt ? 1 : poll.attempts + 1;
     inFlight += 1;
     const { relay, target } = relayRoute;
@@ -85,8 +86,9 @@ export function handleRelayedPollResponse(
   const [first] = responses;
 
   if (first === undefined || transfer.finished !== null) return;
-  if (first.status === 401 || first.status === 403) transfer.unreadable.add(server.address);
-  if (first.status === 200) transfer.unreadable.delete(server.address);
+  if (first.status === 401 || first.status === 403)
+    ensureServer(transfer, server.address).isUnreadable = true;
+  if (first.status === 200) ensureServer(transfer, server.address).isUnreadable = false;
   const image = poll.isOlderServer ? listedImage(request, responses) : confirmedImage(server, first);
   if (first.machine === undefined && first.status === 404 && !poll.isOlderServer) {
     poll.isOlderServer = true;
@@ -116,9 +118,9 @@ function isPolledDirectly(
   const reaches = (address: Address): boolean => {
     const conn = links.dialled.get(address);
     const isConnected = conn !== undefined && isConnOpen(links, conn);
-    if (!isConnected && transfer.confirmPolls.get(address)?.page !== "working") return false;
-    const isPolled = transfer.confirmPolls.has(address) && !transfer.confirmed.has(address);
-    return isPolled && (machineIdentifiedAt(transfer, address) ?? machine) === machine;
+    const { confirmPoll, isConfirmed } = serverAt(transfer, address);
+    if (confirmPoll === null || isConfirmed || (!isConnected && confirmPoll.page !== "working")) return false;
+    return (machineIdentifiedAt(transfer, address) ?? machine) === machine;
   };
   const machineAddresses = server.isCopy ? [] : addressesOfMachine(transfer, machine);
   return server.isMisrouted !== true && [...server.addresses, ...machineAddresses].some(reaches);

@@ -15,12 +15,12 @@ import type { UploadProgress } from "../../../boundary/upload-events.ts";
 import { parseRelayResponse, printRelayRequest } from "../../../boundary/status/relay.ts";
 import { MASK_WHOLE } from "../../../core/wire/packets/packet-codec.ts";
 import { parseReportedDownload } from "../../survey/download-status.ts";
-import type { DownloadPoll } from "../cluster/cluster-view.ts";
 import { serversMissingImage } from "../cluster/report-server-lists.ts";
 import { type UploadTransfer, type UploaderState, type OperationOf, transfersTo } from "../state.ts";
-import { surveyedServerAt } from "../cluster/periodic-surveys.ts";
 import { choosePolledServers } from "./poll-schedule.ts";
 import { emitTransferReport } from "../effects.ts";
+import { type DownloadPoll, ensureServer, serverAt } from "../server-records.ts";
+import { surveyedServerAt } from "../cluster/addresses.ts";
 
 /**
  * Number of slices in which a server reports a download's progress, with one bit each. One further bit stands for the
@@ -43,16 +43,11 @@ export function pollServerProgress(state: UploaderState): void {
     );
     const missing = [...new Set(addresses)];
     for (const address of choosePolledServers(state, cluster.pollSchedule, transfers, missing, inFlight)) {
-      const acceptedTransfers = transfers.filter(({ accepted }) => accepted.has(address));
+      const taken = transfers.filter((each) => serverAt(each, address).isAccepted);
       const [seen] = transfers.slice(0, 1).map((transfer) => surveyedServerAt(transfer, address));
       const route = seen?.relayedBy === undefined ? undefined : seen.relayRoute;
-      const op = registerOperation(state, {
-        kind: "share",
-        cluster,
-        address,
-        taken: acceptedTransfers,
-        isRelayed: route !== undefined,
-      });
+      const isRelayed = route !== undefined;
+      const op = registerOperation(state, { kind: "share", cluster, address, taken, isRelayed });
       const path =
         route === undefined
           ? DOWNLOADING_PAGE
@@ -64,26 +59,26 @@ export function pollServerProgress(state: UploaderState): void {
 
 export function handleProgressResponse(
   state: UploaderState,
-  { cluster, address, taken: acceptedTransfers, isRelayed }: OperationOf<"share">,
+  { cluster, address, taken, isRelayed }: OperationOf<"share">,
   body: Uint8Array | null,
 ): void {
   const page = isRelayed
     ? (parseRelayResponse(parseJsonPage(body), 1)?.[0]?.page ?? null)
     : parseJsonPage(body);
   for (const transfer of transfersTo(state, cluster)) {
+    const server = ensureServer(transfer, address);
     if (page === null) {
-      const failures = (transfer.polls.get(address)?.failures ?? 0) + 1;
-      transfer.polls.set(address, { failures, download: null });
+      server.downloadPoll = { failures: (server.downloadPoll?.failures ?? 0) + 1, download: null };
       continue;
     }
-    transfer.polls.set(address, { failures: 0, download: downloadIn(page, transfer) });
-    const before = transfer.serverProgress.get(address) ?? 0;
+    server.downloadPoll = { failures: 0, download: downloadIn(page, transfer) };
+    const before = server.progress ?? 0;
     const reported = progressIn(page, transfer.job.path, transfer.source.index?.image ?? null);
     // A download is absent from `/downloading/` both before it starts and after it finishes, so treat it as finished
     // only if we know that it had started.
-    const hasBegun = before > 0 || acceptedTransfers.includes(transfer);
+    const hasBegun = before > 0 || taken.includes(transfer);
     const fraction = Math.max(before, reported ?? (hasBegun ? 1 : 0));
-    transfer.serverProgress.set(address, fraction);
+    server.progress = fraction;
     if (fraction > before) cluster.pollSchedule.advancedAt = state.now.mono;
 
     if (fraction === 1 && before < 1) emitTransferReport(state, transfer, { type: "whole", address });

@@ -9,8 +9,13 @@ import type { Address, MachineId, MonoMs } from "../../../core/model/ids.ts";
 import type { OutstandingServer } from "../../../boundary/upload-events.ts";
 import type { PendingHook } from "../../../boundary/status/server-status.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
-import { addressesOfMachine, hasDialFailed, machineAtAddress } from "../cluster/addresses.ts";
-import type { DownloadPoll, WaitLog } from "../cluster/cluster-view.ts";
+import {
+  addressesOfMachine,
+  hasDialFailed,
+  machineAtAddress,
+  surveyedServerAt,
+} from "../cluster/addresses.ts";
+import type { WaitLog } from "../cluster/cluster-view.ts";
 import { majorityNoticeOf, unaddressedServersOf } from "./majority.ts";
 import { countConfirmedServers } from "./poll-confirmation.ts";
 import { isLargeAndActive } from "../cluster/large-cluster.ts";
@@ -18,8 +23,8 @@ import { POLL_FAILURES_MAX } from "./poll-schedule.ts";
 import { confirmerOf } from "./record-confirmations.ts";
 import { serversWithImage, serversMissingImage } from "../cluster/report-server-lists.ts";
 import type { UploadTransfer, UploaderState } from "../state.ts";
-import { surveyedServerAt } from "../cluster/periodic-surveys.ts";
 import { emitTransferReport } from "../effects.ts";
+import { type DownloadPoll, addressesWhere, serverAt } from "../server-records.ts";
 
 /**
  * Delay before we first determine why an upload is still waiting. Most uploads finish sooner, and so report no wait.
@@ -100,8 +105,8 @@ function summaryOf({ job }: UploadTransfer, { cause = "pending", problems }: Out
   return problems.some(({ about }) => about === `download ${job.path}`) ? `${kind} with problem` : kind;
 }
 
-function hasResponded({ polls }: UploadTransfer, address: Address | null): boolean {
-  return address !== null && polls.get(address)?.failures === 0;
+function hasResponded(transfer: UploadTransfer, address: Address | null): boolean {
+  return address !== null && serverAt(transfer, address).downloadPoll?.failures === 0;
 }
 
 function keyOf({ machine, address, hostname }: OutstandingServer): string {
@@ -117,7 +122,7 @@ function awaitedServers(state: UploaderState, transfer: UploadTransfer): readonl
     (state.config.confirm !== null ||
       transfer.discovered.has(machine as MachineId) ||
       (address !== null &&
-        (transfer.accepted.has(address) || offersInFlight(state, transfer).includes(address))));
+        (serverAt(transfer, address).isAccepted || offersInFlight(state, transfer).includes(address))));
   return [...explainMissing(state, transfer).filter(isAwaited), ...unconfirmedServersOf(state, transfer)];
 }
 
@@ -149,7 +154,7 @@ export function explainMissing(state: UploaderState, transfer: UploadTransfer): 
     const isKnown = (each: OutstandingServer): boolean =>
       each.address === address || (machine !== null && each.machine === machine);
     if (missing.some(isKnown) || (machine !== null && transfer.receipts.has(machine))) continue;
-    if (transfer.confirmed.has(address) || surveyedServerAt(transfer, address) !== null) continue;
+    if (serverAt(transfer, address).isConfirmed || surveyedServerAt(transfer, address) !== null) continue;
     missing.push({
       machine,
       address,
@@ -173,15 +178,15 @@ function explain(
   inFlight: readonly Address[],
 ): Pick<OutstandingServer, "cause" | "share" | "waitsFor"> {
   if (address === null) return { cause: "pending" };
-  const poll = transfer.polls.get(address);
-  const known = transfer.cluster.surveys.seen.get(transfer.job.path)?.byMachine.get(machine ?? "");
+  const { downloadPoll: poll, progress: share } = serverAt(transfer, address);
+  const known = transfer.surveyed.byMachine.get(machine ?? "");
   const surveyedServer = known?.isCopy === false ? known : surveyedServerAt(transfer, address);
   // Omit the progress of an unreachable server, because its last report may be stale.
   if (isUnreachable(transfer, surveyedServer, poll, hasDialFailed(state, address)))
     return { cause: "unreachable" };
-  const share = transfer.serverProgress.get(address);
-  const progress = share === undefined ? {} : { share };
-  if (poll !== undefined && poll.download !== null) return { ...poll.download, ...progress };
+
+  const progress = share === null ? {} : { share };
+  if (poll !== null && poll.download !== null) return { ...poll.download, ...progress };
   if (inFlight.includes(address)) return { cause: "no_response", ...progress };
   const isForOurImage = ({ path, image }: PendingHook): boolean =>
     path === transfer.job.path && image === transfer.source.index?.image;
@@ -194,7 +199,7 @@ function explain(
 function isUnreachable(
   transfer: UploadTransfer,
   surveyedServer: SurveyedServer | null,
-  poll: DownloadPoll | undefined,
+  poll: DownloadPoll | null,
   isDialFailing: boolean,
 ): boolean {
   if (surveyedServer?.answered === false) return true;
@@ -206,7 +211,10 @@ function isUnreachable(
   const { book } = transfer.cluster;
   const isDirect = (dialled: Address): boolean =>
     book.listedAt.get(book.machineAt.get(dialled) as MachineId) === dialled;
-  return surveyedServer !== null || [...transfer.accepted, ...transfer.confirmed].some(isDirect);
+  return (
+    surveyedServer !== null ||
+    addressesWhere(transfer, (each) => each.isAccepted || each.isConfirmed).some(isDirect)
+  );
 }
 
 /** Returns the addresses at which the upload request is in flight. */
@@ -221,13 +229,13 @@ export function unconfirmedServersOf(
   { config }: UploaderState,
   transfer: UploadTransfer,
 ): readonly OutstandingServer[] {
-  const { discovered, cluster, job } = transfer;
+  const { discovered, surveyed } = transfer;
   if (config.confirm === null || transfer.foundExistingImage) return [];
-  const byMachine = cluster.surveys.seen.get(job.path)?.byMachine;
+
   return serversWithImage(transfer).flatMap((name) => {
     const machine = name.machine as MachineId;
     if (!discovered.has(machine)) return [];
-    const known = byMachine?.get(machine);
+    const known = surveyed.byMachine.get(machine);
     const surveyedServer =
       known?.isCopy === true && name.address !== null ? surveyedServerAt(transfer, name.address) : known;
     const machineAddresses = surveyedServer?.isCopy === true ? [] : addressesOfMachine(transfer, machine);

@@ -6,6 +6,7 @@ import type { Response } from "../../../core/wire/messages/message-types.ts";
 import { compressionLevelFor, responseMessageOf } from "../../../rpc/compression.ts";
 import { sendRpcMessage } from "../../../rpc/connections.ts";
 import type { UploaderState, UploadSource, UploadTransfer, OperationOf, Requester } from "../state.ts";
+import { serverAt } from "../server-records.ts";
 
 /** The error for a block that we cannot supply now. */
 export const CANT_READ_BLOCK = "CantReadBlock";
@@ -62,6 +63,6 @@ function transfersServedBy(
   return transfers.filter(
     (each) =>
       each.source === source &&
-      (each.conns.has(conn) || (address !== undefined && each.accepted.has(address))),
+      (each.conns.has(conn) || (address !== undefined && serverAt(each, address).isAccepted)),
   );
 }

@@ -186,7 +186,10 @@ function handleLostBlock(
 ): void {
   const failed = state.transfers.filter(
     (each) =>
-      findSourceBlock(each.source, hash) >= 0 && each.conns.has(conn) && each.finished === null && !each.safe,
+      findSourceBlock(each.source, hash) >= 0 &&
+      each.conns.has(conn) &&
+      each.finished === null &&
+      each.receipts.size === 0,
   );
   if (failed.length === 0) return;
   for (const transfer of failed) transfer.hasLostBlock = true;

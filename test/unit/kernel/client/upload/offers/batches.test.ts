@@ -67,7 +67,7 @@ test("starts the next batch while delivered uploads are still waiting for confir
       .forEach(({ conn, id }) => bench.state.links.conns.get(conn)?.calls.delete(id));
     bench.wait(31_000);
   }
-  expect(bench.state.transfers.filter(({ safe }) => safe)).toHaveLength(COUNT);
+  expect(bench.state.transfers.filter(({ receipts }) => receipts.size > 0)).toHaveLength(COUNT);
   expect(finishReasons(bench)).toEqual([]);
 });
 

@@ -2,9 +2,10 @@
 import { expect, test } from "vitest";
 import { createConditionState } from "../../../../../../kernel/client/upload/conditional/state.ts";
 import { finishIfDecided } from "../../../../../../kernel/client/upload/progress/completion-rules.ts";
+import { ensureServer } from "../../../../../../kernel/client/upload/server-records.ts";
 import type { UploadTransfer } from "../../../../../../kernel/client/upload/state.ts";
 import type { Address, MachineId, Now } from "../../../../../../kernel/core/model/ids.ts";
-import { IMAGE, PATH, UploaderTestBench } from "../uploader-test-bench.ts";
+import { IMAGE, UploaderTestBench } from "../uploader-test-bench.ts";
 
 type Situation = {
   readonly command: "rollback" | "--without-majority";
@@ -30,13 +31,12 @@ function endingsOf({ command, isDecided, live, known }: Situation): readonly (st
     for (let number = 1; number <= known; number++) {
       const [machine, address] = [`${number}` as MachineId, `10.0.0.${number}:1` as Address];
       transfer.discovered.set(machine, `n${number}`);
-      byMachine.set(machine, { machine, answered: number <= live, silence: null });
+      byMachine.set(machine, { machine, addresses: [], answered: number <= live, silence: null });
       if (number > live) continue;
       transfer.receipts.set(machine, `n${number}`);
-      transfer.accepted.add(address);
-      transfer.doneAt.add(address);
+      Object.assign(ensureServer(transfer, address), { isAccepted: true, isDone: true });
     }
-    transfer.cluster.surveys.seen.set(PATH, { machines: [], byMachine } as never);
+    transfer.surveyed = { machines: [], byMachine } as never;
     state.now = { mono, wall: 0 } as Now;
     finishIfDecided(state, transfer);
     return transfer.decidedAt === null ? undefined : (transfer.finished?.why ?? "received");
