@@ -176,19 +176,22 @@ export function requeueAfterBackoff(fetching: ReaderFetchState, now: MonoMs): vo
 
 /** Cancels all block requests on a connection, and moves those blocks to the front of the queue. */
 export function requeueConnectionBlocks(fetching: ReaderFetchState, conn: ConnId): void {
+  const slots = [...fetching.slots.values()].filter(({ requestedOn }) => requestedOn.includes(conn));
+  requeueOmittedSlots(fetching, slots, conn);
+}
+
+/** Moves blocks that were requested on `conn`, but will not arrive there, to the front of the queue. */
+export function requeueOmittedSlots(
+  { queue }: ReaderFetchState,
+  slots: readonly ReadSlot[],
+  conn: ConnId,
+): void {
   const unrequested: ReadSlot[] = [];
-  for (const slot of fetching.slots.values()) {
-    if (!slot.requestedOn.includes(conn)) continue;
+  for (const slot of slots) {
     slot.requestedOn = slot.requestedOn.filter((each) => each !== conn);
     if (needsRequest(slot)) unrequested.push(slot);
   }
-  fetching.queue.unshift(...unrequested);
-}
-
-/** Requeues a block that the server on `conn` left out of a multi-block response because it did not fit. */
-export function requeueOmittedSlot({ queue }: ReaderFetchState, slot: ReadSlot, conn: ConnId): void {
-  slot.requestedOn = slot.requestedOn.filter((each) => each !== conn);
-  if (needsRequest(slot)) queue.unshift(slot);
+  queue.unshift(...unrequested);
 }
 
 /** Discards the data that was received for a block, and requeues the block unless another request is in flight. */

@@ -8,10 +8,8 @@
  * If a server sends nothing for a few seconds, the request is repeated at another server, so one slow server cannot
  * stall a read.
  */
-import type { BlockErrorCode, Effect } from "../../boundary/effect.ts";
-import type { Address, ConnId, MonoMs, Now } from "../../core/model/ids.ts";
-import type { PackedIndex } from "../../core/index/packed.ts";
-import { locateBlock } from "../../core/index/accessors.ts";
+import type { BlockErrorCode } from "../../boundary/effect.ts";
+import type { Address, ConnId, MonoMs } from "../../core/model/ids.ts";
 import { shuffle } from "../../core/base/prng.ts";
 import { type Result, errorResult } from "../../core/base/result.ts";
 import {
@@ -22,17 +20,14 @@ import {
   mayDial,
   connSupports,
 } from "../../rpc/connections.ts";
-import { BLOCKS_PER_REQUEST_MAX } from "../../core/wire/limits.ts";
 import { resolveDiscoveredNames, resolveEntryPoints } from "./discovery.ts";
 import {
   retrySlot,
   type ReaderFetchState,
-  nextSlotToRequest,
   type BlockRefusal,
   requeueConnectionBlocks,
   type ReadSlot,
   requeueAfterBackoff,
-  type BlockLookupMethod,
 } from "./block-queue.ts";
 import type { ReaderBlockSources, BlockSourceConnection, ReaderState } from "./state.ts";
 
@@ -43,7 +38,7 @@ import type { ReaderBlockSources, BlockSourceConnection, ReaderState } from "./s
 export type SourceChoice = ConnId | "busy" | "none";
 
 const REQUESTS_PER_SERVER_MAX = 16; // requests in flight per server: up to 2 MiB
-const BATCH_BYTES_MAX = 128 * 1024; // maximum size of one batched request
+
 const UNRESPONSIVE_MS = 2_000; // idle time before we also try another server
 const REFUSAL_BACKOFF_MS = 750; // retry delay after all servers refuse a block
 const GONE_AFTER_MS = 3_000; // outlasts the refusals during a version switch
@@ -57,15 +52,15 @@ const RESOLVE_RETRY_MS = 1_000; // interval between DNS lookups with no address
  * Sets up the block sources of a long-lived reader. If no address is known yet, DNS is queried when a block is first
  * needed.
  */
-export function openBlockSources(state: ReaderState, { mono }: Now): void {
+export function openBlockSources(state: ReaderState): void {
   const { conn, initial, discovered, prng } = state;
   const address = conn === null ? undefined : state.links.conns.get(conn)?.address;
   const remaining = shuffle(prng, [...initial, ...discovered.addresses]).filter((each) => each !== address);
   const connections = new Map<ConnId, BlockSourceConnection>();
   if (conn !== null && address !== undefined)
-    connections.set(conn, { address, method: "number", lastActiveAt: mono });
+    connections.set(conn, { address, method: "number", lastActiveAt: state.now.mono });
   const known = address === undefined ? remaining : [address, ...remaining];
-  const resolveAt = (known.length === 0 ? mono : mono + RESOLVE_INTERVAL_MS) as MonoMs;
+  const resolveAt = (known.length === 0 ? state.now.mono : state.now.mono + RESOLVE_INTERVAL_MS) as MonoMs;
   state.blockSources = { known, connections, penalisedUntil: new Map(), resolveAt };
   state.conn = null;
   state.untried.length = 0;
@@ -78,35 +73,23 @@ const RANK_CONNECTING = 2;
 const RANK_UNRESPONSIVE = 3;
 const RANK_CORRUPT = 4;
 
-function rankOf(
-  { links }: ReaderState,
-  blockSources: ReaderBlockSources,
-  address: Address,
-  now: MonoMs,
-): number | null {
+function rankOf(state: ReaderState, blockSources: ReaderBlockSources, address: Address): number | null {
+  const { links, now } = state;
   const conn = links.dialled.get(address);
-  if (conn === undefined && !mayDial(links, address, now)) return null;
-  if ((blockSources.penalisedUntil.get(address) ?? 0) > now) return RANK_CORRUPT;
+  if (conn === undefined && !mayDial(links, address, now.mono)) return null;
+  if ((blockSources.penalisedUntil.get(address) ?? 0) > now.mono) return RANK_CORRUPT;
   if (conn === undefined) return RANK_UNCONNECTED;
-  if (isUnresponsive(links, blockSources.connections.get(conn), conn, now)) return RANK_UNRESPONSIVE;
+  if (isUnresponsive(state, conn)) return RANK_UNRESPONSIVE;
   return isConnOpen(links, conn) ? RANK_RESPONSIVE : RANK_CONNECTING;
 }
 
-function requestsInFlight({ conns }: ReaderState["links"], conn: ConnId): number {
+export function requestsInFlight({ conns }: ReaderState["links"], conn: ConnId): number {
   return conns.get(conn)?.calls.size ?? 0;
 }
 
-function isUnresponsive(
-  links: ReaderState["links"],
-  connection: BlockSourceConnection | undefined,
-  conn: ConnId,
-  now: MonoMs,
-): boolean {
-  return (
-    connection !== undefined &&
-    requestsInFlight(links, conn) > 0 &&
-    now - connection.lastActiveAt >= UNRESPONSIVE_MS
-  );
+function isUnresponsive({ links, blockSources, now }: ReaderState, conn: ConnId): boolean {
+  const idleMs = now.mono - (blockSources?.connections.get(conn)?.lastActiveAt ?? now.mono);
+  return requestsInFlight(links, conn) > 0 && idleMs >= UNRESPONSIVE_MS;
 }
 
 /**
@@ -117,11 +100,9 @@ export function chooseBlockSource(
   state: ReaderState,
   blockSources: ReaderBlockSources,
   slot: ReadSlot,
-  now: Now,
-  out: Effect[],
 ): SourceChoice {
   const { links, untried } = state;
-  const { mono } = now;
+  const { mono } = state.now;
   for (const address of untried.splice(0))
     if (!blockSources.known.includes(address)) blockSources.known.push(address);
   let best: Address | null = null;
@@ -130,7 +111,7 @@ export function chooseBlockSource(
   let isAnyUnreachable = false;
   for (const address of blockSources.known) {
     if (isRefused(slot, address)) continue;
-    const rank = rankOf(state, blockSources, address, mono);
+    const rank = rankOf(state, blockSources, address);
     // An unreachable server might have the block, so it delays reporting the block as gone. Ignore servers that have
     // been down for a long time.
     isAnyUnreachable ||= rank === null && (links.failures.get(address)?.count ?? 0) < DOWN_AFTER_FAILURES;
@@ -146,7 +127,7 @@ export function chooseBlockSource(
   }
   if (isBusy && bestRank > RANK_RESPONSIVE) return "busy";
   if (slot.requestedOn.length > 0 && bestRank >= RANK_UNRESPONSIVE) return "none";
-  const conn = best === null ? null : connectionTo(links, best, mono, out);
+  const conn = best === null ? null : connectionTo(links, best, mono, state.effects);
   if (best !== null && conn !== null) {
     const connection = blockSources.connections.get(conn);
     if (connection === undefined)
@@ -154,8 +135,8 @@ export function chooseBlockSource(
     else if (requestsInFlight(links, conn) === 0) connection.lastActiveAt = mono;
     return conn;
   }
-  if (slot.requestedOn.length > 0 || state.resolving > 0 || resolveDiscoveredNames(state, out)) return "none";
-  if (blockSources.known.length === 0) refreshEntryPoints(state, blockSources, now, out);
+  if (slot.requestedOn.length > 0 || state.resolving > 0 || resolveDiscoveredNames(state)) return "none";
+  if (blockSources.known.length === 0) refreshEntryPoints(state, blockSources);
   if (slot.refusals.length === 0) return "none";
   const isFinal = slot.refusals.every((each) => each.isFinal);
   const goneAt =
@@ -172,98 +153,58 @@ function isRefused({ refusals }: ReadSlot, address: Address): boolean {
 }
 
 /**
- * Chooses between requesting by number and by hash: the method that last worked, unless it was refused for this block.
+ * Returns false to request a block by hash. The method that last worked is used, unless it was refused for this block.
  */
-export function chooseLookupMethod(
+export function isRequestedByNumber(
   { links }: ReaderState,
   { connections }: ReaderBlockSources,
-  { refusals }: ReadSlot,
+  slot: ReadSlot,
   conn: ConnId,
-): BlockLookupMethod {
+): boolean {
   const connection = connections.get(conn);
-  if (connection === undefined || !connSupports(links, conn, "many-blocks")) return "hash";
-  const refusal = refusals.find(({ address }) => address === connection.address);
-  return refusal === undefined ? connection.method : refusal.of === "number" ? "hash" : "number";
-}
-
-/**
- * Builds one batched request from `first` and the slots that follow it in the queue, and marks them as requested.
- * Without batching, the cost per request would dominate for an image of 100,000 small files.
- */
-export function takeSourceBatch(
-  state: ReaderState,
-  blockSources: ReaderBlockSources,
-  fetching: ReaderFetchState,
-  index: PackedIndex,
-  first: ReadSlot,
-  conn: ConnId,
-): readonly ReadSlot[] {
-  const address = blockSources.connections.get(conn)?.address;
-  const batch: ReadSlot[] = [];
-  let bytes = 0;
-  for (let slot: ReadSlot | null = first; slot !== null; slot = nextSlotToRequest(fetching)) {
-    const method = chooseLookupMethod(state, blockSources, slot, conn);
-    bytes += locateBlock(index, slot.block).length;
-    const isFull = batch.length === BLOCKS_PER_REQUEST_MAX || bytes > BATCH_BYTES_MAX;
-    const isOther = method === "hash" || address === undefined || isRefused(slot, address);
-    if (batch.length > 0 && (isFull || isOther)) break;
-    slot.requestedOn = [...slot.requestedOn, conn];
-    batch.push(slot);
-    if (method === "hash") break;
-  }
-  return batch;
+  if (connection === undefined || !connSupports(links, conn, "many-blocks")) return false;
+  const refusal = slot.refusals.find(({ address }) => address === connection.address);
+  if (refusal === undefined) return connection.method === "number";
+  return refusal.of !== "number" && !isRefused(slot, connection.address);
 }
 
 /** Records that a server refused a block or sent a corrupt copy, and requeues the block. */
 export function recordBlockRefusal(
   state: ReaderState,
-  blockSources: ReaderBlockSources,
   conn: ConnId,
   slot: ReadSlot,
   refusal: Omit<BlockRefusal, "address">,
-  now: Now,
-  out: Effect[],
 ): void {
-  const address = blockSources.connections.get(conn)?.address;
-  if (address === undefined || state.fetching === null) return;
+  const { blockSources, fetching } = state;
+  const address = blockSources?.connections.get(conn)?.address;
+  if (blockSources === null || fetching === null || address === undefined) return;
   slot.requestedOn = slot.requestedOn.filter((each) => each !== conn);
   const { of } = refusal;
   const both: readonly BlockRefusal["of"][] =
     of === "hash" && !connSupports(state.links, conn, "many-blocks") ? (["hash", "number"] as const) : [of];
   slot.refusals = [...slot.refusals, ...both.map((each) => ({ ...refusal, address, of: each }))];
-  retrySlot(state.fetching, slot);
+  retrySlot(fetching, slot);
   if (of !== "forged") return;
-  blockSources.penalisedUntil.set(address, (now.mono + CORRUPT_PENALTY_MS) as MonoMs);
-  closeSource(state, blockSources, conn, now, out);
+  blockSources.penalisedUntil.set(address, (state.now.mono + CORRUPT_PENALTY_MS) as MonoMs);
+  closeSource(state, conn);
 }
 
 /** Closes a connection and requeues its outstanding blocks. Any later response on it is ignored. */
-function closeSource(
-  state: ReaderState,
-  blockSources: ReaderBlockSources,
-  conn: ConnId,
-  now: Now,
-  out: Effect[],
-): void {
+function closeSource(state: ReaderState, conn: ConnId): void {
   if (!state.links.conns.has(conn)) return;
-  out.push({ kind: "close", conn });
-  handleSourceClosed(state, blockSources, conn, now);
+  state.effects.push({ kind: "close", conn });
+  handleSourceClosed(state, conn);
 }
 
-export function handleSourceClosed(
-  state: ReaderState,
-  { connections }: ReaderBlockSources,
-  conn: ConnId,
-  { mono }: Now,
-): void {
-  handleConnClosed(state.links, conn, mono);
-  connections.delete(conn);
+export function handleSourceClosed(state: ReaderState, conn: ConnId): void {
+  handleConnClosed(state.links, conn, state.now.mono);
+  state.blockSources?.connections.delete(conn);
   if (state.fetching !== null) requeueConnectionBlocks(state.fetching, conn);
 }
 
-export function recordSourceActivity({ connections }: ReaderBlockSources, conn: ConnId, { mono }: Now): void {
-  const connection = connections.get(conn);
-  if (connection !== undefined) connection.lastActiveAt = mono;
+export function recordSourceActivity({ blockSources, now }: ReaderState, conn: ConnId): void {
+  const connection = blockSources?.connections.get(conn);
+  if (connection !== undefined) connection.lastActiveAt = now.mono;
 }
 
 /**
@@ -274,30 +215,19 @@ export function checkBlockTimeouts(
   state: ReaderState,
   blockSources: ReaderBlockSources,
   fetching: ReaderFetchState,
-  now: Now,
-  out: Effect[],
 ): readonly ReadSlot[] {
-  const { links } = state;
-  for (const { conn } of expireRpcRequests(links, now.mono)) closeSource(state, blockSources, conn, now, out);
+  const { links, now } = state;
+  for (const { conn } of expireRpcRequests(links, now.mono)) closeSource(state, conn);
   const stalled: ReadSlot[] = [];
   for (const slot of fetching.slots.values()) {
-    if (slot.until !== null && now.mono >= slot.until) {
-      deliverBlockResult(fetching, slot, errorResult("deadline"), out);
-    } else if (
-      !failIfGone(fetching, slot, now, out) &&
-      slot.receivedOn === null &&
-      slot.requestedOn.length > 0
-    ) {
-      if (
-        slot.requestedOn.every((conn) =>
-          isUnresponsive(links, blockSources.connections.get(conn), conn, now.mono),
-        )
-      )
-        stalled.push(slot);
-    }
+    const { until, receivedOn, requestedOn } = slot;
+    if (until !== null && now.mono >= until) deliverBlockResult(state, slot, errorResult("deadline"));
+    else if (requestedOn.length === 0) failIfGone(state, slot);
+    else if (receivedOn === null && requestedOn.every((conn) => isUnresponsive(state, conn)))
+      stalled.push(slot);
   }
-  if (fetching.inBackoff.length > 0) refreshEntryPoints(state, blockSources, now, out);
-  requeueAfterBackoff(fetching, now.mono);
+  if (fetching.inBackoff.length > 0) refreshEntryPoints(state, blockSources);
+  requeueAfterBackoff(fetching, state.now.mono);
   return stalled;
 }
 
@@ -305,44 +235,34 @@ export function checkBlockTimeouts(
  * Reports a block as `gone` if all servers are still refusing it at its `goneAt` deadline. Returns true if the block
  * was reported.
  */
-export function failIfGone(
-  fetching: ReaderFetchState,
-  slot: ReadSlot,
-  { mono }: Now,
-  out: Effect[],
-): boolean {
+export function failIfGone(state: ReaderState, slot: ReadSlot): boolean {
   const { receivedOn, requestedOn, goneAt, refusals } = slot;
-  if (receivedOn !== null || requestedOn.length > 0 || goneAt === null || mono < goneAt) return false;
+  if (receivedOn !== null || requestedOn.length > 0 || goneAt === null || state.now.mono < goneAt)
+    return false;
   const isForged = refusals.some(({ of }) => of === "forged");
   const code = refusals.some(({ isForbidden }) => isForbidden === true) ? "may_not_read" : "gone";
-  deliverBlockResult(fetching, slot, errorResult(isForged ? "forged" : code), out);
+  deliverBlockResult(state, slot, errorResult(isForged ? "forged" : code));
   return true;
 }
 
 /** Resolves the entry points again, because their names may now lead to different servers. */
-function refreshEntryPoints(
-  state: ReaderState,
-  blockSources: ReaderBlockSources,
-  { mono }: Now,
-  out: Effect[],
-): void {
-  if (mono < blockSources.resolveAt || state.resolving > 0) return;
-  blockSources.resolveAt = (mono +
+function refreshEntryPoints(state: ReaderState, blockSources: ReaderBlockSources): void {
+  if (state.now.mono < blockSources.resolveAt || state.resolving > 0) return;
+  blockSources.resolveAt = (state.now.mono +
     (blockSources.known.length === 0 ? RESOLVE_RETRY_MS : RESOLVE_INTERVAL_MS)) as MonoMs;
-  resolveEntryPoints(state, out);
+  resolveEntryPoints(state);
 }
 
 /** Delivers a block, or the reason why it is unavailable, to the driver, and frees its slot. */
 export function deliverBlockResult(
-  fetching: ReaderFetchState,
+  { fetching, effects }: ReaderState,
   { block }: ReadSlot,
   result: Result<Uint8Array, BlockErrorCode>,
-  out: Effect[],
 ): void {
-  if (fetching.slots.delete(block)) out.push({ kind: "block", block, given: result });
+  if (fetching?.slots.delete(block) === true) effects.push({ kind: "block", block, given: result });
 }
 
-export function failOutstandingBlocks({ fetching }: ReaderState, out: Effect[]): void {
-  if (fetching === null) return;
-  for (const slot of fetching.slots.values()) deliverBlockResult(fetching, slot, errorResult("stopped"), out);
+export function failOutstandingBlocks(state: ReaderState): void {
+  for (const slot of state.fetching?.slots.values() ?? [])
+    deliverBlockResult(state, slot, errorResult("stopped"));
 }

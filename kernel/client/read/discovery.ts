@@ -2,7 +2,6 @@
  * Server discovery for the reader. Servers report the peers that are configured for the path, and the reader falls back
  * on a few of them after the user's entry points.
  */
-import type { Effect } from "../../boundary/effect.ts";
 import type { Address } from "../../core/model/ids.ts";
 import { withoutLocalAddresses } from "../local-addresses.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
@@ -34,23 +33,21 @@ export function queueReportedPeers(state: ReaderState, sender: Address, { hosts,
 }
 
 /** Starts resolving the entry points that the user gave. */
-export function resolveEntryPoints(state: ReaderState, out: Effect[]): void {
+export function resolveEntryPoints(state: ReaderState): void {
   for (const name of state.config.entryPoints) {
     state.resolving += 1;
-    out.push({
-      kind: "resolve",
-      op: registerOperation(state, { kind: "resolve", isDiscovered: false }),
-      name,
-    });
+    const op = registerOperation(state, { kind: "resolve", isDiscovered: false });
+    state.effects.push({ kind: "resolve", op, name });
   }
 }
 
 /** Starts resolving the queued peer names. Returns true if there were any. */
-export function resolveDiscoveredNames(state: ReaderState, out: Effect[]): boolean {
+export function resolveDiscoveredNames(state: ReaderState): boolean {
   const names = state.discovered.unresolved.splice(0);
   for (const name of names) {
     state.resolving += 1;
-    out.push(resolvePeerName(registerOperation(state, { kind: "resolve", isDiscovered: true }), name));
+    const op = registerOperation(state, { kind: "resolve", isDiscovered: true });
+    state.effects.push(resolvePeerName(op, name));
   }
   return names.length > 0;
 }

@@ -4,8 +4,7 @@
  *
  * This is best effort: if the times do not arrive within a few seconds, the reader becomes ready without them.
  */
-import type { Effect } from "../../boundary/effect.ts";
-import type { ConnId, MonoMs, Now } from "../../core/model/ids.ts";
+import type { ConnId, MonoMs } from "../../core/model/ids.ts";
 import { type PackedIndex, MTIME_BYTES } from "../../core/index/packed.ts";
 import { completeRpcRequest, sendRpcRequest, connSupports } from "../../rpc/connections.ts";
 import { MTIMES_PER_RESPONSE } from "../../core/wire/limits.ts";
@@ -29,41 +28,21 @@ export function needsMtimes(times: boolean | VersionRank, { index, origin }: Ver
 /**
  * Starts fetching modification times. Returns null if the server does not support that, or the request cannot be sent.
  */
-export function beginMtimeFetch(
-  state: ReaderState,
-  { image, entryCount }: PackedIndex,
-  { mono }: Now,
-  out: Effect[],
-): MtimeFetch | null {
+export function beginMtimeFetch(state: ReaderState, { image, entryCount }: PackedIndex): MtimeFetch | null {
   const { conn, links, deadline } = state;
   if (conn === null || !connSupports(links, conn, "times")) return null;
-  const until = Math.min(mono + MTIME_TIMEOUT_MS, deadline) as MonoMs;
+  const until = Math.min(state.now.mono + MTIME_TIMEOUT_MS, deadline) as MonoMs;
   const mtimeFetch = { conn, image, times: new Float64Array(entryCount), from: 0, until };
-  return requestMtimes(state, mtimeFetch, out) ? mtimeFetch : null;
+  return requestMtimes(state, mtimeFetch) ? mtimeFetch : null;
 }
 
-function requestMtimes(
-  { links, config: { path } }: ReaderState,
-  { conn, image, from, until }: MtimeFetch,
-  out: Effect[],
-): boolean {
-  return sendRpcRequest(
-    links,
-    conn,
-    { type: "GetTimes", image, path, from },
-    until,
-    { conn, what: "times" },
-    out,
-  );
+function requestMtimes(state: ReaderState, { conn, image, from, until }: MtimeFetch): boolean {
+  const request = { type: "GetTimes", image, path: state.config.path, from } as const;
+  return sendRpcRequest(state.links, conn, request, until, { conn, what: "times" }, state.effects);
 }
 
 /** Stores one batch of modification times. Returns true if the next batch was requested, false if the fetch is over. */
-export function storeMtimeBatch(
-  state: ReaderState,
-  mtimeFetch: MtimeFetch,
-  response: Response,
-  out: Effect[],
-): boolean {
+export function storeMtimeBatch(state: ReaderState, mtimeFetch: MtimeFetch, response: Response): boolean {
   const { times, from } = mtimeFetch;
   const data = response.type === "GetTimes" ? response.data : null;
   const count = Math.min(MTIMES_PER_RESPONSE, times.length - from);
@@ -74,7 +53,7 @@ export function storeMtimeBatch(
     times[from + at] = Math.min(high * 2 ** 32 + low, TIME_MS_MAX);
   }
   mtimeFetch.from += count;
-  return mtimeFetch.from < times.length && requestMtimes(state, mtimeFetch, out);
+  return mtimeFetch.from < times.length && requestMtimes(state, mtimeFetch);
 }
 
 /** Cancels the outstanding request for modification times, without counting it as a failure of the server. */

@@ -69,13 +69,16 @@ import {
   type ReaderState,
   stopReader,
   type ReaderRequestTag,
-  type ReaderOperation,
+  type OperationOf,
+  failRead,
+  requestDeadlineOf,
+  sendReaderRequest,
+  startDiskRequest,
 } from "./state.ts";
 import { beginQuorumRead, continueAfterQuorumRead, handleQuorumResponse } from "./quorum-read.ts";
 import { storeMtimeBatch } from "./fetch-mtimes.ts";
 import {
   completeRpcRequest,
-  sendRpcRequest,
   handleConnClosed,
   connectionTo,
   expireRpcRequests,
@@ -89,10 +92,9 @@ import { MAY_NOT_READ } from "../../boundary/security-mode.ts";
 import { uploadPayload } from "../../signatures/payload.ts";
 import { signatureChecksFor, findSigners } from "../../signatures/signers.ts";
 import type { DiskResult } from "../../storage/disk-requests.ts";
-import { type VersionRank, type Version, versionOf } from "../../reconciliation/version.ts";
+import { type Version, versionOf } from "../../reconciliation/version.ts";
 import { decodeFrame } from "../../core/wire/messages/frame-codec.ts";
 import {
-  type Hosts,
   isTransientError,
   type Request,
   type RequestId,
@@ -103,7 +105,8 @@ import { registerOperation, takeOperation } from "../../boundary/pending-operati
 
 export type { VersionRank } from "../../reconciliation/version.ts";
 export type { SignerMatches, TrustedSigners } from "../../signatures/signers.ts";
-export { signatureChecksFor, findSigners, uploadPayload };
+export { signatureChecksFor, findSigners } from "../../signatures/signers.ts";
+export { uploadPayload } from "../../signatures/payload.ts";
 export {
   READ_RESPONSE_TIMEOUT_MS,
   createReader,
@@ -118,6 +121,8 @@ import { handleNamesChecked } from "./check-names.ts";
 
 /** Delay before retrying a server whose error suggests that it was in the middle of switching versions. */
 const RETRY_DELAY_MS = 500;
+
+const RESPONSE_MISMATCH = "the response does not match the request";
 
 const CLOSE_MESSAGES: Readonly<Record<Exclude<CloseReason, "silent">, string>> = {
   refused: "the connection was refused",
@@ -145,22 +150,22 @@ export function wakeAt(state: ReaderState): MonoMs {
 }
 
 export function step(state: ReaderState, event: Event, now: Now): readonly Effect[] {
-  const out: Effect[] = [];
-  if (state.result !== null) return out;
-  handle(state, event, now, out);
-  if (state.pendingResult === null) plan(state, now, out);
-  return out;
+  if (state.result !== null) return [];
+  state.now = now;
+  handle(state, event);
+  if (state.pendingResult === null) plan(state);
+  return state.effects.splice(0);
 }
 
-function handle(state: ReaderState, event: Event, now: Now, out: Effect[]): void {
+function handle(state: ReaderState, event: Event): void {
   switch (event.kind) {
     case "wake":
-      return handleWake(state, now, out);
+      return handleWake(state);
     case "resolved": {
       const pending = takeOperation(state, event.op);
       if (pending?.kind !== "resolve") return;
       state.resolving -= 1;
-      if (state.blockSources !== null) state.tickAt = now.mono; // blocks may be waiting for an address
+      if (state.blockSources !== null) state.tickAt = state.now.mono; // blocks may be waiting for an address
       if (pending.isDiscovered) return addDiscoveredAddresses(state, event.addresses);
       for (const address of event.addresses) state.initial.add(address);
       state.untried.push(...shuffle(state.prng, event.addresses));
@@ -169,111 +174,110 @@ function handle(state: ReaderState, event: Event, now: Now, out: Effect[]): void
       return;
     }
     case "conn_open":
-      if (state.blockSources !== null) recordSourceActivity(state.blockSources, event.conn, now);
-      handleConnOpened(state.links, event, now.mono, out);
+      recordSourceActivity(state, event.conn);
+      handleConnOpened(state.links, event, state.now.mono, state.effects);
       if (event.conn !== state.conn) return;
-      sendReaderRequest(state, event.conn, indexRequest(state), "index", now, out);
-      return beginQuorumRead(state, event.conn, now, out);
+      requestIndex(state, event.conn);
+      return beginQuorumRead(state, event.conn);
     case "conn_closed":
-      if (state.blockSources !== null) return handleSourceClosed(state, state.blockSources, event.conn, now);
+      if (state.blockSources !== null) return handleSourceClosed(state, event.conn);
       if (event.conn === state.conn && state.mtimeFetch === null) {
-        if (event.why === "silent") abandonUnresponsiveServer(state, out);
-        else abandonCurrentServer(state, "unreachable", CLOSE_MESSAGES[event.why], out);
+        if (event.why === "silent") abandonUnresponsiveServer(state);
+        else abandonCurrentServer(state, "unreachable", CLOSE_MESSAGES[event.why]);
       }
-      handleConnClosed(state.links, event.conn, now.mono);
-      if (event.conn === state.mtimeFetch?.conn) openForBlocks(state, now, out);
+      handleConnClosed(state.links, event.conn, state.now.mono);
+      if (event.conn === state.mtimeFetch?.conn) openForBlocks(state);
       return;
     case "arriving":
-      if (state.blockSources !== null) recordSourceActivity(state.blockSources, event.conn, now);
-      return extendRequestDeadlines(state.links, event.conn, (now.mono + state.limits.requestMs) as MonoMs);
+      recordSourceActivity(state, event.conn);
+      return extendRequestDeadlines(state.links, event.conn, requestDeadlineOf(state));
     case "frame":
-      if (state.pendingResult === null) handleFrame(state, event.conn, event.bytes, now, out);
+      if (state.pendingResult === null) handleFrame(state, event.conn, event.bytes);
       return;
     case "decompressed": {
-      const outcome = handleDecompressed(state.links, event, out);
-      if (state.pendingResult === null) handleOutcome(state, outcome, now, out);
+      const outcome = handleDecompressed(state.links, event, state.effects);
+      if (state.pendingResult === null) handleOutcome(state, outcome);
       return;
     }
     case "disk_done":
-      return handleDiskResult(state, event.op, event.result, now, out);
+      return handleDiskResult(state, event.op, event.result);
     case "digested": {
       const pending = takeOperation(state, event.op);
-      if (pending?.kind === "block") handleBlockDigest(state, pending, event.digest, now, out);
+      if (pending?.kind === "block") handleBlockDigest(state, pending, event.digest);
       return;
     }
     case "verified": {
       const pending = takeOperation(state, event.op);
       if (pending?.kind !== "verify" || pending.conn !== state.conn) return;
-      return acceptIndex(state, pending.conn, pending, event.holds, now, out);
+      return acceptIndex(state, pending.conn, pending, event.holds);
     }
     case "http_got": {
       const pending = takeOperation(state, event.op);
       if (pending?.kind !== "arriving" || pending.conn !== state.conn) return;
-      return handleDownloadingPage(state, pending.conn, pending.listed, parseJsonPage(event.body), now, out);
+      return handleDownloadingPage(state, pending, parseJsonPage(event.body));
     }
     case "want_blocks":
-      return queueDriverBlocks(state, event, now);
+      return queueDriverBlocks(state, event);
     case "stop":
-      if (state.blockSources !== null) failOutstandingBlocks(state, out);
-      return endRead(state, { ok: false, code: "stopped", detail: "" }, out);
+      if (state.blockSources !== null) failOutstandingBlocks(state);
+      return failRead(state, "stopped", "");
     default:
       return;
   }
 }
 
-function handleWake(state: ReaderState, now: Now, out: Effect[]): void {
+function handleWake(state: ReaderState): void {
   if (!state.started) {
     state.started = true;
     const text = suppliedIndexText(state.config);
-    if (text === null) checksumPreviousIndex(state, out);
-    if (text === null) resolveEntryPoints(state, out);
-    else checkIndex(state, { kind: "check_own", text }, out);
+    if (text === null) checksumPreviousIndex(state);
+    if (text === null) resolveEntryPoints(state);
+    else checkIndex(state, { kind: "check_own", text });
   }
-  state.tickAt = (now.mono + READER_TICK_MS) as MonoMs;
-  reportFetchProgress(state, out);
+  state.tickAt = (state.now.mono + READER_TICK_MS) as MonoMs;
+  reportFetchProgress(state);
   if (state.pendingResult !== null) return;
-  if (state.blockSources !== null) return retryStalledBlocks(state, state.blockSources, now, out);
-  if (state.mtimeFetch !== null && now.mono >= state.mtimeFetch.until) return openForBlocks(state, now, out);
-  if (now.mono >= state.deadline && !state.finishing) return failAtDeadline(state, now, out);
-  if (state.fetching !== null) requeueAfterBackoff(state.fetching, now.mono);
-  if (now.mono >= state.retryAt) state.untried.push(...state.retryQueue.splice(0));
-  if (!awaitsOnlyServer(state, now)) abandonIfOverdue(state, now, out);
+  if (state.blockSources !== null) return retryStalledBlocks(state, state.blockSources);
+  if (state.mtimeFetch !== null && state.now.mono >= state.mtimeFetch.until) return openForBlocks(state);
+  if (state.now.mono >= state.deadline && !state.finishing) return failAtDeadline(state);
+  if (state.fetching !== null) requeueAfterBackoff(state.fetching, state.now.mono);
+  if (state.now.mono >= state.retryAt) state.untried.push(...state.retryQueue.splice(0));
+  if (!awaitsOnlyServer(state)) abandonIfOverdue(state);
 }
 
 /** Abandons the current server if one of its responses is overdue. Returns true if it did. */
-function abandonIfOverdue(state: ReaderState, now: Now, out: Effect[]): boolean {
-  const isLate = expireRpcRequests(state.links, now.mono).some(({ conn }) => conn === state.conn);
-  if (isLate) abandonUnresponsiveServer(state, out);
+function abandonIfOverdue(state: ReaderState): boolean {
+  const isLate = expireRpcRequests(state.links, state.now.mono).some(({ conn }) => conn === state.conn);
+  if (isLate) abandonUnresponsiveServer(state);
   return isLate;
 }
 
 /**
  * Ends the read at its deadline. If we were waiting for unresponsive servers, that is reported instead of the deadline.
  */
-function failAtDeadline(state: ReaderState, now: Now, out: Effect[]): void {
-  const isSilent =
-    state.unresponsive.isRetrying || (awaitsOnlyServer(state, now) && abandonIfOverdue(state, now, out));
-  endRead(state, failureOf(state, isSilent ? null : "deadline"), out);
+function failAtDeadline(state: ReaderState): void {
+  const isSilent = state.unresponsive.isRetrying || (awaitsOnlyServer(state) && abandonIfOverdue(state));
+  endRead(state, failureOf(state, isSilent ? null : "deadline"));
 }
 
 /** Requests the blocks that are due, and connects to the next server if there is no current one. */
-function plan(state: ReaderState, now: Now, out: Effect[]): void {
-  planBlockRequests(state, now, out);
+function plan(state: ReaderState): void {
+  planBlockRequests(state);
   if (state.pendingResult !== null || state.finishing || state.blockSources !== null) return;
   if (suppliedIndexText(state.config) !== null || state.sums === "coming") return;
   while (state.conn === null) {
     const [address] = state.untried;
     if (address === undefined) {
-      if (state.resolving > 0 || resolveDiscoveredNames(state, out)) return;
-      if (retryUnresponsiveServer(state, now)) {
+      if (state.resolving > 0 || resolveDiscoveredNames(state)) return;
+      if (retryUnresponsiveServer(state)) {
         if (state.untried.length === 0) return;
         continue;
       }
-      if (state.retryQueue.length === 0) return endRead(state, failureOf(state, null), out);
-      if (now.mono >= state.retryAt) state.retryAt = (now.mono + RETRY_DELAY_MS) as MonoMs;
+      if (state.retryQueue.length === 0) return endRead(state, failureOf(state, null));
+      if (state.now.mono >= state.retryAt) state.retryAt = (state.now.mono + RETRY_DELAY_MS) as MonoMs;
       return;
     }
-    state.conn = connectionTo(state.links, address, now.mono, out);
+    state.conn = connectionTo(state.links, address, state.now.mono, state.effects);
     if (state.conn === null) return; // connection limit or backoff: retry later
     state.untried.shift();
   }
@@ -284,259 +288,189 @@ function suppliedIndexText({ wanted }: ReaderConfig): Uint8Array | null {
   return wanted.kind === "blocks" ? (wanted.text ?? null) : null;
 }
 
-function checkIndex(
-  state: ReaderState,
-  pending: Extract<ReaderOperation, { kind: "check" | "check_own" }>,
-  out: Effect[],
-): void {
-  const { text } = pending;
-  out.push({ kind: "disk", op: registerOperation(state, pending), request: { kind: "check_index", text } });
+function checkIndex(state: ReaderState, pending: OperationOf<"check" | "check_own">): void {
+  startDiskRequest(state, pending, { kind: "check_index", text: pending.text });
 }
 
-function checksumPreviousIndex(state: ReaderState, out: Effect[]): void {
+function checksumPreviousIndex(state: ReaderState): void {
   const { last: text } = state.config;
   if (text === undefined) return;
   state.sums = "coming";
-  out.push({
-    kind: "disk",
-    op: registerOperation(state, { kind: "sum" }),
-    request: { kind: "sum_index", text },
-  });
+  startDiskRequest(state, { kind: "sum" }, { kind: "sum_index", text });
 }
 
-function indexRequest({ config: { path, version = null }, sums }: ReaderState): Request {
-  const delta = sums instanceof Uint8Array ? { sums } : {};
-  return version === null
-    ? { type: "GetIndexAt", path, ...delta }
-    : { type: "GetIndex", image: version, hint: path, ...delta };
+function requestIndex(state: ReaderState, conn: ConnId): void {
+  const { path, version = null } = state.config;
+  const delta = state.sums instanceof Uint8Array ? { sums: state.sums } : {};
+  const request: Request =
+    version === null
+      ? { type: "GetIndexAt", path, ...delta }
+      : { type: "GetIndex", image: version, hint: path, ...delta };
+  sendReaderRequest(state, { conn, what: "index" }, request);
 }
 
-function handleIndex(
-  state: ReaderState,
-  conn: ConnId,
-  data: Uint8Array,
-  isDifference: boolean,
-  hosts: Hosts,
-  out: Effect[],
-): void {
-  if (!isDifference) return checkIndex(state, { kind: "check", conn, text: data, hosts }, out);
-  const { last: like } = state.config;
-  if (like === undefined || state.sums === null)
-    return abandonCurrentServer(
+function handleIndexResponse(state: ReaderState, conn: ConnId, response: Response): void {
+  const { last: like, version = null } = state.config;
+  if (response.type === "Error") {
+    const code = response.text === MAY_NOT_READ ? response.text : version === null ? "unreachable" : "gone";
+    return abandonCurrentServer(state, code, response.text);
+  }
+  if (response.type !== "GetIndexAt" && response.type !== "GetIndex")
+    return abandonCurrentServer(state, "unreachable", RESPONSE_MISMATCH);
+  const address = state.links.conns.get(conn)?.address;
+  if (response.type === "GetIndexAt" && address !== undefined) queueReportedPeers(state, address, response);
+  const { data, isDifference } = response;
+  const hosts = response.type === "GetIndexAt" ? response.hosts : new Map();
+  if (data === null) return abandonCurrentServer(state, "nothing_there", "");
+  if (isDifference !== true) return checkIndex(state, { kind: "check", conn, text: data, hosts });
+  if (like !== undefined && state.sums !== null)
+    return startDiskRequest(
       state,
-      "index_invalid",
-      "the server sent an index difference that was not requested",
-      out,
+      { kind: "join", conn, hosts },
+      { kind: "join_index", like, difference: data },
     );
-  const op = registerOperation(state, { kind: "join", conn, hosts });
-  out.push({ kind: "disk", op, request: { kind: "join_index", like, difference: data } });
+  abandonCurrentServer(state, "index_invalid", "the server sent an index difference that was not requested");
+}
+
+function handleIndexJoined(state: ReaderState, pending: OperationOf<"join">, result: DiskResult): void {
+  if (!result.ok || result.value.kind !== "bytes") return requestFullIndex(state, pending.conn);
+  checkIndex(state, { ...pending, kind: "check", text: result.value.bytes, isJoined: true });
+}
+
+function handleIndexChecked(state: ReaderState, pending: OperationOf<"check">, result: DiskResult): void {
+  const { conn, text, hosts, isJoined } = pending;
+  if (!result.ok && isJoined === true) return requestFullIndex(state, conn);
+  const reject = (reason: string): void => abandonCurrentServer(state, "index_invalid", reason, text);
+  if (!result.ok || result.value.kind !== "index") return reject(result.ok ? "" : result.detail);
+  const { index } = result.value;
+  const { version = null, path } = state.config;
+  if (version !== null && version !== index.image)
+    return reject("the server sent the index of a different version");
+  state.candidate = { index, text, hosts };
+  const parent = parentOf(path);
+  if (version !== null || parent === null) return acceptIndex(state, conn, UNLISTED, []);
+  // Request the listing only now that we know the path has an image, and hence that its parent is a base directory. A
+  // 0.6.12 server crashes on a listing request for any other directory.
+  requestListing(state, { conn, what: "listing" }, parent);
 }
 
 /** Requests the full index from the same server after a delta failed to apply, which a checksum collision can cause. */
-function requestFullIndex(state: ReaderState, conn: ConnId, now: Now, out: Effect[]): void {
+function requestFullIndex(state: ReaderState, conn: ConnId): void {
   state.sums = null;
-  sendReaderRequest(state, conn, indexRequest(state), "index", now, out);
+  requestIndex(state, conn);
 }
 
-function listingRequest({ links, config }: ReaderState, conn: ConnId, base: VPath): Request {
-  const part = connSupports(links, conn, "short-listings") ? { part: { name: nameOf(config.path) } } : {};
-  return { type: "GetBaseDir", path: base, ...part };
+function requestListing(state: ReaderState, tag: ReaderRequestTag, base: VPath): void {
+  const isShort = connSupports(state.links, tag.conn, "short-listings");
+  const part = isShort ? { part: { name: nameOf(state.config.path) } } : {};
+  sendReaderRequest(state, tag, { type: "GetBaseDir", path: base, ...part });
 }
 
-function sendReaderRequest(
-  state: ReaderState,
-  conn: ConnId,
-  message: Request,
-  what: ReaderRequestTag["what"],
-  now: Now,
-  out: Effect[],
-): void {
-  const until = (now.mono + state.limits.requestMs) as MonoMs;
-  sendRpcRequest(state.links, conn, message, until, { conn, what }, out, now.mono);
-}
-
-function handleFrame(state: ReaderState, conn: ConnId, bytes: Uint8Array, now: Now, out: Effect[]): void {
+function handleFrame(state: ReaderState, conn: ConnId, bytes: Uint8Array): void {
   const decoded = decodeFrame(bytes);
   const about = decoded.ok ? decoded.message : decoded.about;
   if (about?.kind !== "response") return;
   // Treat a malformed response as an error response, because the server will not send another one.
   if (!decoded.ok || decoded.message.kind !== "response")
-    return routeResponse(state, conn, about.id, INVALID_RESPONSE, now, out);
-  const policy = { expectedBytes: expectedBytesOf(state) };
-  handleOutcome(state, receiveResponse(state.links, conn, decoded.message, policy, now.mono, out), now, out);
+    return routeResponse(state, conn, about.id, INVALID_RESPONSE);
+  const policy = { expectedBytes: expectedBytesOf.bind(null, state) };
+  const { links, now, effects } = state;
+  handleOutcome(state, receiveResponse(links, conn, decoded.message, policy, now.mono, effects));
 }
 
 const INVALID_RESPONSE: Response = { type: "Error", text: "invalid response" };
 
-/** Returns a function that gives the length of a response to a block request, according to the index. */
-function expectedBytesOf({
-  found,
-}: ReaderState): (tag: ReaderRequestTag, response: Response) => number | null {
-  return ({ what, blocks }, response) => {
-    if (found === null || typeof what !== "number") return null;
-    const requested = blocks ?? [what];
-    // The request may predate a switch to another version, whose block numbers differ.
-    if (requested.some((block) => block >= found.index.blockCount)) return null;
-    return bytesOfGivenBlocks(found.index, requested, "given" in response ? response.given : null);
-  };
+/** Returns the length of a response to a block request, according to the index. */
+function expectedBytesOf({ found }: ReaderState, tag: ReaderRequestTag, response: Response): number | null {
+  if (found === null || typeof tag.what !== "number") return null;
+  const requested = tag.blocks ?? [tag.what];
+  // The request may predate a switch to another version, whose block numbers differ.
+  if (requested.some((block) => block >= found.index.blockCount)) return null;
+  return bytesOfGivenBlocks(found.index, requested, "given" in response ? response.given : null);
 }
 
-function handleOutcome(state: ReaderState, outcome: ResponseOutcome, now: Now, out: Effect[]): void {
+function handleOutcome(state: ReaderState, outcome: ResponseOutcome): void {
   if (outcome.kind === "none") return;
   const response = outcome.kind === "ready" ? outcome.response : INVALID_RESPONSE;
-  routeResponse(state, outcome.conn, outcome.id, response, now, out);
+  routeResponse(state, outcome.conn, outcome.id, response);
 }
 
-function routeResponse(
-  state: ReaderState,
-  conn: ConnId,
-  id: RequestId,
-  response: Response,
-  now: Now,
-  out: Effect[],
-): void {
+function routeResponse(state: ReaderState, conn: ConnId, id: RequestId, response: Response): void {
   const tag = completeRpcRequest(state.links, conn, id);
   if (tag === null || (conn !== state.conn && state.blockSources === null)) return;
   // Extend the deadlines of the other requests, because a rate-limited server works through its queue slowly.
-  extendRequestDeadlines(state.links, conn, (now.mono + state.limits.requestMs) as MonoMs);
-  extendResponseTimeout(state, tag, now);
-  if (state.blockSources === null) return handleResponse(state, tag, response, now, out);
-  recordSourceActivity(state.blockSources, conn, now);
-  handleSourceResponse(state, state.blockSources, tag, response, now, out);
+  extendRequestDeadlines(state.links, conn, requestDeadlineOf(state));
+  extendResponseTimeout(state, tag);
+  if (state.blockSources === null) return handleResponse(state, tag, response);
+  recordSourceActivity(state, conn);
+  handleSourceResponse(state, tag, response);
 }
 
-function handleResponse(
-  state: ReaderState,
-  { conn, what, blocks }: ReaderRequestTag,
-  response: Response,
-  now: Now,
-  out: Effect[],
-): void {
-  if (blocks !== undefined) return handleBatchResponse(state, conn, blocks, response, now, out);
-  if (what === "listing") {
-    // Use the listing if the server sent one. Otherwise continue without signatures, because the index may still be
-    // usable.
-    if (response.type === "GetBaseDir") {
-      if (state.candidate !== null && response.canaries?.has(nameOf(state.config.path)) === true)
-        state.candidate = { ...state.candidate, hasCanaryPlan: true };
-      return handleListing(state, conn, response.listing, now, out);
-    }
-    return acceptIndex(state, conn, UNLISTED, [], now, out);
-  }
-  if (what === "newest") return handleQuorumResponse(state, response, now, out);
+function handleResponse(state: ReaderState, tag: ReaderRequestTag, response: Response): void {
+  const { conn, what, blocks } = tag;
+  if (blocks !== undefined) return handleBatchResponse(state, conn, blocks, response);
+  if (what === "index") return handleIndexResponse(state, conn, response);
+  if (what === "listing") return handleListing(state, conn, response);
+  if (what === "newest") return handleQuorumResponse(state, response);
   if (what === "times") {
-    if (state.mtimeFetch !== null && !storeMtimeBatch(state, state.mtimeFetch, response, out))
-      openForBlocks(state, now, out);
+    if (state.mtimeFetch !== null && !storeMtimeBatch(state, state.mtimeFetch, response))
+      openForBlocks(state);
     return;
   }
   if (typeof what === "object") {
     const isListed =
       response.type === "GetBaseDir" &&
       findListedState(response.listing, state.config.path)?.image === state.found?.index.image;
-    return abandonCurrentServer(state, isListed ? "incomplete" : "gone", what.refusal, out);
+    return abandonCurrentServer(state, isListed ? "incomplete" : "gone", what.refusal);
   }
-  if (response.type === "Error") {
-    if (what === "index") {
-      const wantsSpecificVersion = (state.config.version ?? null) !== null;
-      const code =
-        response.text === MAY_NOT_READ ? response.text : wantsSpecificVersion ? "gone" : "unreachable";
-      return abandonCurrentServer(state, code, response.text, out);
-    }
-    if (typeof what === "number" && isTransientError(response.text))
-      return deferBlockRequests(state, conn, [what], now);
-    return handleBlockRefusal(state, conn, response.text, now, out);
-  }
-  if (what === "index" && response.type === "GetIndexAt") {
-    const address = state.links.conns.get(conn)?.address;
-    if (address !== undefined) queueReportedPeers(state, address, response);
-    if (response.data === null) return abandonCurrentServer(state, "nothing_there", "", out);
-    handleIndex(state, conn, response.data, response.isDifference === true, response.hosts, out);
-  } else if (what === "index" && response.type === "GetIndex") {
-    handleIndex(state, conn, response.data, response.isDifference === true, new Map(), out);
-  } else if (typeof what === "number" && response.type === "GetBlock") {
-    handleReceivedBlock(state, conn, what, response.data, now, out);
-  } else {
-    abandonCurrentServer(state, "unreachable", "the response does not match the request", out);
-  }
+  if (response.type === "GetBlock") return handleReceivedBlock(state, conn, what, response.data);
+  if (response.type !== "Error") return abandonCurrentServer(state, "unreachable", RESPONSE_MISMATCH);
+  if (isTransientError(response.text)) return deferBlockRequests(state, conn, [what]);
+  handleBlockRefusal(state, conn, response.text);
 }
 
 /**
  * Requests the listing after a block was refused, to find out whether the version was replaced or is incomplete there.
  */
-function handleBlockRefusal(
-  state: ReaderState,
-  conn: ConnId,
-  refusal: string,
-  now: Now,
-  out: Effect[],
-): void {
+function handleBlockRefusal(state: ReaderState, conn: ConnId, refusal: string): void {
   const parent = parentOf(state.config.path);
   if (parent === null || !state.current) return;
   state.current = false;
-  sendReaderRequest(state, conn, listingRequest(state, conn, parent), { refusal }, now, out);
+  requestListing(state, { conn, what: { refusal } }, parent);
 }
 
-function handleDiskResult(state: ReaderState, op: OpId, result: DiskResult, now: Now, out: Effect[]): void {
+function handleDiskResult(state: ReaderState, op: OpId, result: DiskResult): void {
   const pending = takeOperation(state, op);
   if (pending?.kind === "drop")
-    return state.pendingResult === null ? restartTreeFetch(state) : stopReader(state, out);
+    return state.pendingResult === null ? restartTreeFetch(state) : stopReader(state);
   if (pending?.kind === "block" || pending?.kind === "check_names") {
-    if (state.pendingResult !== null || state.isRestarting) return deletePartialTreeWhenIdle(state, out);
-    if (pending.kind !== "block") return handleNamesChecked(state, result, out);
-    return handleBlockWritten(state, pending, result, now, out);
+    if (state.pendingResult !== null || state.isRestarting) return deletePartialTreeWhenIdle(state);
+    if (pending.kind !== "block") return handleNamesChecked(state, result);
+    return handleBlockWritten(state, pending, result);
   }
   if (pending?.kind === "finish") {
-    if (!result.ok) endRead(state, { ok: false, code: "local_disk", detail: result.detail }, out);
-    else if (state.found !== null) completeRead(state, state.found, null, out);
+    if (!result.ok) failRead(state, "local_disk", result.detail);
+    else if (state.found !== null) completeRead(state, state.found, null);
     return;
   }
-  if (pending?.kind === "check_own") return handleSuppliedIndexChecked(state, pending.text, result, now, out);
+  if (pending?.kind === "check_own") return handleSuppliedIndexChecked(state, pending.text, result);
   if (pending?.kind === "sum") {
     state.sums = result.ok && result.value.kind === "sums" ? result.value.sums : null;
     return;
   }
-  if ((pending?.kind !== "join" && pending?.kind !== "check") || pending.conn !== state.conn) return;
-  if (pending.kind === "join") {
-    if (!result.ok || result.value.kind !== "bytes") return requestFullIndex(state, pending.conn, now, out);
-    return checkIndex(state, { ...pending, kind: "check", text: result.value.bytes, isJoined: true }, out);
-  }
-  if (!result.ok && pending.isJoined === true) return requestFullIndex(state, pending.conn, now, out);
-  if (!result.ok || result.value.kind !== "index")
-    return abandonCurrentServer(state, "index_invalid", result.ok ? "" : result.detail, out, pending.text);
-  const { text, hosts } = pending;
-  state.candidate = { index: result.value.index, text, hosts };
-  const { version = null } = state.config;
-  if (version !== null && version !== result.value.index.image)
-    return abandonCurrentServer(
-      state,
-      "index_invalid",
-      "the server sent the index of a different version",
-      out,
-      text,
-    );
-  if (version !== null) return acceptIndex(state, pending.conn, UNLISTED, [], now, out);
-  const parent = parentOf(state.config.path);
-  if (parent === null) return acceptIndex(state, pending.conn, UNLISTED, [], now, out);
-  // Request the listing only now that we know the path has an image, and hence that its parent is a base directory. A
-  // 0.6.12 server crashes on a listing request for any other directory.
-  sendReaderRequest(state, pending.conn, listingRequest(state, pending.conn, parent), "listing", now, out);
+  if (pending?.kind === "join" && pending.conn === state.conn) handleIndexJoined(state, pending, result);
+  if (pending?.kind === "check" && pending.conn === state.conn) handleIndexChecked(state, pending, result);
 }
 
-function handleSuppliedIndexChecked(
-  state: ReaderState,
-  text: Uint8Array,
-  result: DiskResult,
-  now: Now,
-  out: Effect[],
-): void {
+function handleSuppliedIndexChecked(state: ReaderState, text: Uint8Array, result: DiskResult): void {
   const index = result.ok && result.value.kind === "index" ? result.value.index : null;
   if (index !== null && index.image === state.config.version) {
     const hosts = new Map();
     const origin = { address: null, ...UNLISTED, signers: [], hosts };
-    return beginBlockFetch(state, { index, text, hosts, origin }, now, out);
+    return beginBlockFetch(state, { index, text, hosts, origin });
   }
   const detail = result.ok ? "the saved index belongs to a different version" : result.detail;
-  endRead(state, { ok: false, code: "index_invalid", detail, text }, out);
+  endRead(state, { ok: false, code: "index_invalid", detail, text });
 }
 
 function findListedState(list: Listing, path: VPath): SignedState | undefined {
@@ -546,18 +480,22 @@ function findListedState(list: Listing, path: VPath): SignedState | undefined {
 /**
  * Handles a listing. If it names a different image than the index, checks whether the server is downloading that image.
  */
-function handleListing(state: ReaderState, conn: ConnId, list: Listing, now: Now, out: Effect[]): void {
-  const signed = findListedState(list, state.config.path);
+function handleListing(state: ReaderState, conn: ConnId, response: Response): void {
+  // Without a listing, continue without signatures, because the index may still be usable.
+  if (response.type !== "GetBaseDir") return acceptIndex(state, conn, UNLISTED, []);
+  if (state.candidate !== null && response.canaries?.has(nameOf(state.config.path)) === true)
+    state.candidate = { ...state.candidate, hasCanaryPlan: true };
+  const signed = findListedState(response.listing, state.config.path);
   // Auto-clean may have removed the image since we fetched its index, or hidden it from the full listing.
   if (signed === undefined && state.config.mustBeSigned)
-    return abandonCurrentServer(state, "gone", "the server no longer lists the version", out);
+    return abandonCurrentServer(state, "gone", "the server no longer lists the version");
   const version = signed === undefined ? null : versionOf(signed);
   if (signed === undefined || version === null || signed.image === state.candidate?.index.image)
-    return verifySignatures(state, conn, version, null, now, out);
+    return verifySignatures(state, conn, version, null);
   const address = state.links.conns.get(conn)?.address;
   if (address === undefined) return;
   const op = registerOperation(state, { kind: "arriving", conn, listed: version });
-  out.push({ kind: "http_get", op, address, path: "/downloading/" });
+  state.effects.push({ kind: "http_get", op, address, path: "/downloading/" });
 }
 
 /**
@@ -566,11 +504,8 @@ function handleListing(state: ReaderState, conn: ConnId, list: Listing, now: Now
  */
 function handleDownloadingPage(
   state: ReaderState,
-  conn: ConnId,
-  rank: VersionRank,
+  { conn, listed: rank }: OperationOf<"arriving">,
   page: JsonPage | null,
-  now: Now,
-  out: Effect[],
 ): void {
   const download = page === null ? null : parseReportedDownload(page, state.config.path);
   const isCommitted =
@@ -580,15 +515,9 @@ function handleDownloadingPage(
     (download.committed === undefined
       ? !state.config.mustBeSigned
       : download.committed?.image === state.candidate?.index.image);
-  if (!isCommitted) return abandonCurrentServer(state, "not_as_listed", `lists ${rank.image}`, out);
-  verifySignatures(
-    state,
-    conn,
-    download.committed ? versionOf(download.committed) : null,
-    { ...rank, hasSource: download.hasSource },
-    now,
-    out,
-  );
+  if (!isCommitted) return abandonCurrentServer(state, "not_as_listed", `lists ${rank.image}`);
+  const committed = download.committed ? versionOf(download.committed) : null;
+  verifySignatures(state, conn, committed, { ...rank, hasSource: download.hasSource });
 }
 
 function verifySignatures(
@@ -596,13 +525,11 @@ function verifySignatures(
   conn: ConnId,
   version: Version | null,
   newer: IncomingVersion | null,
-  now: Now,
-  out: Effect[],
 ): void {
   const { config } = state;
-  if (version === null) return acceptIndex(state, conn, { ...UNLISTED, arriving: newer }, [], now, out);
+  if (version === null) return acceptIndex(state, conn, { ...UNLISTED, arriving: newer }, []);
   const { timestamp, image, signatures } = version;
-  out.push({
+  state.effects.push({
     kind: "verify",
     op: registerOperation(state, { kind: "verify", conn, timestamp, signatures, arriving: newer }),
     checks: signatureChecksFor(config, uploadPayload(config.path, image, timestamp), signatures),
@@ -622,30 +549,24 @@ function acceptIndex(
   conn: ConnId,
   { timestamp, signatures, arriving: newer }: Pick<IndexOrigin, "timestamp" | "signatures" | "arriving">,
   validity: readonly boolean[],
-  now: Now,
-  out: Effect[],
 ): void {
   const { candidate, config } = state;
   const address = state.links.conns.get(conn)?.address;
   if (candidate === null || address === undefined) return;
   const { signers, expired } = findSigners(config, timestamp ?? 0, validity);
   if (config.mustBeSigned && signers.length === 0) {
-    const late = "the version was signed after the key's expiry-time";
-    return abandonCurrentServer(
-      state,
-      "not_signed",
-      expired.length > 0 ? late : "the version is not signed by a trusted key",
-      out,
-    );
+    const reason =
+      expired.length > 0
+        ? "the version was signed after the key's expiry-time"
+        : "the version is not signed by a trusted key";
+    return abandonCurrentServer(state, "not_signed", reason);
   }
-  const origin = { address, timestamp, signatures, signers, hosts: candidate.hosts, arriving: newer };
   const { hasCanaryPlan, ...verified } = candidate;
-  continueAfterQuorumRead(
-    state,
-    { ...verified, origin: hasCanaryPlan ? { ...origin, hasCanaryPlan } : origin },
-    now,
-    out,
-  );
+  const origin = { address, timestamp, signatures, signers, hosts: candidate.hosts, arriving: newer };
+  continueAfterQuorumRead(state, {
+    ...verified,
+    origin: hasCanaryPlan ? { ...origin, hasCanaryPlan } : origin,
+  });
 }
 
 /** Error codes, most informative first. The reader reports the first one that any server produced. */

@@ -35,27 +35,30 @@ export function fillBatchWindow(fetching: ReaderFetchState, { blockCount, totalB
   if (fetching.slots.size + blocks <= window) fillBlockWindow(fetching, window);
 }
 
-/** Builds one batched request from `first` and the slots that follow it in the queue, and marks them as requested. */
+/**
+ * Builds one batched request from `first` and the slots that follow it in the queue, and marks them as requested.
+ * Without batching, the cost per request would dominate for an image of 100,000 small files.
+ *
+ * @param canJoin  returns false for a block that must not be requested by number on this connection
+ */
 export function takeNextBatch(
   fetching: ReaderFetchState,
   index: PackedIndex,
   first: ReadSlot,
   conn: ConnId,
   bytesMax: number,
-): readonly ReadSlot[] {
-  const batch: ReadSlot[] = [];
-  let remainingBytes = Math.min(bytesMax, fetching.batchBytes);
-  for (
-    let slot: ReadSlot | null = first;
-    slot !== null && batch.length < BLOCKS_PER_REQUEST_MAX;
-    slot = nextSlotToRequest(fetching)
-  ) {
-    remainingBytes -= locateBlock(index, slot.block).length;
-    if (remainingBytes < 0 && batch.length > 0) break;
-    slot.requestedOn = [conn];
-    batch.push(slot);
+  canJoin: (slot: ReadSlot) => boolean,
+): readonly number[] {
+  const blocks: number[] = [];
+  let bytes = 0;
+  for (let slot: ReadSlot | null = first; slot !== null; slot = nextSlotToRequest(fetching)) {
+    bytes += locateBlock(index, slot.block).length;
+    if (slot !== first && (blocks.length === BLOCKS_PER_REQUEST_MAX || bytes > bytesMax || !canJoin(slot)))
+      break;
+    slot.requestedOn = [...slot.requestedOn, conn];
+    blocks.push(slot.block);
   }
-  return batch;
+  return blocks;
 }
 
 /**

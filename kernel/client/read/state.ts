@@ -1,4 +1,4 @@
-/** The reader's configuration, state and result types, and the transitions that abandon a server or end the read. */
+/** The reader's configuration, state and result types, its requests, and the transitions that abandon a server or end the read. */
 import { DEFAULT_LIMITS, type Limits } from "../../boundary/config.ts";
 import type { PublicKey } from "../../signatures/public-key.ts";
 import type { TrustedSigners } from "../../signatures/signers.ts";
@@ -7,15 +7,16 @@ import type { Features } from "../../core/features/feature.ts";
 import type { Address, ConnId, ImageId, MonoMs, Now, OpId, VPath } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { type Prng, keyedPrng } from "../../core/base/prng.ts";
-import { createConnectionTable, type ConnectionTable } from "../../rpc/connections.ts";
+import { createConnectionTable, type ConnectionTable, sendRpcRequest } from "../../rpc/connections.ts";
 import type { RootName } from "../../storage/io/syscall-types.ts";
 import type { ByteString } from "../../core/base/text.ts";
 import type { ReportedPeerName } from "../peer-names.ts";
 import type { VersionRank } from "../../reconciliation/version.ts";
-import type { Hosts } from "../../core/wire/messages/message-types.ts";
+import type { Hosts, Request } from "../../core/wire/messages/message-types.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
 import type { ChangeAttempt, ChangeVerdict, LocatedVersion } from "../../core/wire/messages/vote-types.ts";
 import { type ReaderFetchState, requeueConnectionBlocks, type BlockLookupMethod } from "./block-queue.ts";
+import type { DiskRequest } from "../../storage/disk-requests.ts";
 
 /** The parameters of a read, including the keys whose signatures the reader checks. */
 export type ReaderConfig = TrustedSigners & {
@@ -105,13 +106,10 @@ export type IndexOrigin = {
   readonly verdict?: ChangeVerdict;
 };
 
-export type QuorumRead = {
-  /** Undefined until the server responds, and null if it could not ask a majority. */
-  newest: LocatedVersion | null | undefined;
-  verdict?: ChangeVerdict;
-  /** The verified index, if it is waiting for the response. */
-  verified: VerifiedIndex | null;
-};
+export type QuorumRead =
+  /** `verified` is the index that is waiting for the response, if any. */
+  | { readonly kind: "pending"; verified: VerifiedIndex | null }
+  | { readonly kind: "read"; readonly newest: LocatedVersion; readonly verdict: ChangeVerdict };
 
 /** A newer version that is being downloaded. `hasSource` is true if a client or peer can supply its missing blocks. */
 export type IncomingVersion = VersionRank & { readonly hasSource: boolean };
@@ -141,11 +139,7 @@ export type ReadErrorCode =
  */
 export type ReaderRequestTag = {
   readonly conn: ConnId;
-  /**
-   * For a block request, whether the server looks blocks up by number or by hash. For a multi-block request, `blocks`
-   * lists the block numbers.
-   */
-  readonly way?: BlockLookupMethod;
+  /** The blocks of a request by block number. Absent for a request by hash. */
   readonly blocks?: readonly number[];
   readonly what: "index" | "listing" | "times" | "newest" | number | { readonly refusal: string };
 };
@@ -180,6 +174,8 @@ export type ReaderOperation =
     }
   | { readonly kind: "block"; readonly conn: ConnId; readonly block: number; readonly bytes: Uint8Array }
   | { readonly kind: "check_names" | "finish" | "drop" };
+
+export type OperationOf<Kind extends ReaderOperation["kind"]> = Extract<ReaderOperation, { kind: Kind }>;
 
 /** An index that matches its hash, but whose signatures have not been checked yet. */
 export type CandidateIndex = {
@@ -235,7 +231,7 @@ export type DiscoveredServers = {
 
 export type ReaderState = {
   readonly config: ReaderConfig;
-  readonly limits: Limits;
+
   readonly prng: Prng;
   readonly links: ConnectionTable<ReaderRequestTag>;
   readonly waiting: Map<OpId, ReaderOperation>;
@@ -258,7 +254,7 @@ export type ReaderState = {
    * apply.
    */
   sums: Uint8Array | "coming" | null;
-  /** The request for the newest version among the voters, or null if none was sent. */
+  /** The request for the newest version among the voters, or null if none was sent or it named no version. */
   quorumRead: QuorumRead | null;
   candidate: CandidateIndex | null;
   /** The verified index in use, and its origin. It is kept when the reader moves on to another server. */
@@ -283,6 +279,9 @@ export type ReaderState = {
   deadline: MonoMs;
   tickAt: MonoMs;
   nextOp: number;
+  /** The time of the event that is being handled, and the effects of that event so far. */
+  now: Now;
+  readonly effects: Effect[];
   started: boolean;
   pendingResult: ReadResult | null;
   result: ReadResult | null;
@@ -300,7 +299,6 @@ function limitsOf({ wanted }: ReaderConfig): Limits {
 export function createReader(config: ReaderConfig, seed: string, now: Now): ReaderState {
   return {
     config,
-    limits: DEFAULT_LIMITS,
     prng: keyedPrng(seed, "reader"),
     links: createConnectionTable(limitsOf(config), config.features),
     waiting: new Map(),
@@ -327,10 +325,27 @@ export function createReader(config: ReaderConfig, seed: string, now: Now): Read
     deadline: (now.mono + config.deadlineMs) as MonoMs,
     tickAt: now.mono,
     nextOp: 1,
+    now,
+    effects: [],
     started: false,
     pendingResult: null,
     result: null,
   };
+}
+
+export function startDiskRequest(state: ReaderState, pending: ReaderOperation, request: DiskRequest): void {
+  state.effects.push({ kind: "disk", op: registerOperation(state, pending), request });
+}
+
+/** Returns the deadline of a request that is sent, or that makes progress, now. */
+export function requestDeadlineOf({ links, now }: ReaderState): MonoMs {
+  return (now.mono + links.limits.requestMs) as MonoMs;
+}
+
+/** Sends a request whose response also measures the link. Returns false if it cannot be sent. */
+export function sendReaderRequest(state: ReaderState, tag: ReaderRequestTag, request: Request): boolean {
+  const { links, effects, now } = state;
+  return sendRpcRequest(links, tag.conn, request, requestDeadlineOf(state), tag, effects, now.mono);
 }
 
 /** Errors that can occur while a server switches versions, so that a retry may succeed. */
@@ -344,7 +359,6 @@ export function abandonCurrentServer(
   state: ReaderState,
   code: ReadErrorCode,
   reason: string,
-  out: Effect[],
   text?: Uint8Array,
 ): void {
   const { conn } = state;
@@ -353,7 +367,7 @@ export function abandonCurrentServer(
   const detail = address === undefined || reason === "" ? reason : `${address}: ${reason}`;
   state.failures.push({ code, detail, ...(text === undefined ? {} : { text }) });
   if (TRANSIENT_ERRORS.includes(code) && address !== undefined) state.retryQueue.push(address);
-  out.push({ kind: "close", conn });
+  state.effects.push({ kind: "close", conn });
   state.conn = null;
   state.candidate = null;
   state.current = false;
@@ -361,37 +375,39 @@ export function abandonCurrentServer(
 }
 
 /** Ends the read with the given result, after deleting any partly downloaded tree. */
-export function endRead(state: ReaderState, result: ReadResult, out: Effect[]): void {
+export function endRead(state: ReaderState, result: ReadResult): void {
   if (state.pendingResult !== null) return;
   state.pendingResult = result;
-  for (const conn of state.links.conns.keys()) out.push({ kind: "close", conn });
+  for (const conn of state.links.conns.keys()) state.effects.push({ kind: "close", conn });
   if (state.isRestarting) return; // the partial tree is already being deleted
-  if (result.ok || state.config.wanted.kind !== "tree" || state.fetching === null)
-    return stopReader(state, out);
-  deletePartialTreeWhenIdle(state, out);
+  if (result.ok || state.config.wanted.kind !== "tree" || state.fetching === null) return stopReader(state);
+  deletePartialTreeWhenIdle(state);
+}
+
+export function failRead(state: ReaderState, code: ReadErrorCode, detail: string): void {
+  endRead(state, { ok: false, code, detail });
 }
 
 /** Deletes the partly downloaded tree, so that the download can restart with a different version. */
-export function restartWithVersion(state: ReaderState, found: VerifiedIndex, out: Effect[]): void {
+export function restartWithVersion(state: ReaderState, found: VerifiedIndex): void {
   state.found = found;
   state.fetching = null;
   state.isRestarting = true;
-  deletePartialTreeWhenIdle(state, out);
+  deletePartialTreeWhenIdle(state);
 }
 
 /** Deletes the partly downloaded tree, but only once no write is in flight, because a write would recreate it. */
-export function deletePartialTreeWhenIdle(state: ReaderState, out: Effect[]): void {
+export function deletePartialTreeWhenIdle(state: ReaderState): void {
   const { wanted } = state.config;
   const isWriting = [...state.waiting.values()].some(
     ({ kind }) => kind === "block" || kind === "check_names",
   );
   if (wanted.kind !== "tree" || isWriting) return;
   const { root, name, stage } = wanted;
-  const op = registerOperation(state, { kind: "drop" });
-  out.push({ kind: "disk", op, request: { kind: "drop_copy", root, name, stage } });
+  startDiskRequest(state, { kind: "drop" }, { kind: "drop_copy", root, name, stage });
 }
 
-export function stopReader(state: ReaderState, out: Effect[]): void {
+export function stopReader(state: ReaderState): void {
   state.result = state.pendingResult;
-  out.push({ kind: "stopped" });
+  state.effects.push({ kind: "stopped" });
 }
