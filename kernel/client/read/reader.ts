@@ -5,30 +5,21 @@
  *   resolving -> requesting (index, listing, mtimes) -> fetching blocks -> finishing (trees only) -> done | failed
  *
  * Everything that a server sends is verified: the index against its ID, the ID against the server's listing, the
- * listing's signature against the known keys, and each block against the index.
+ * listing's signature against the known keys, and each block against the index. See `fetch-index.ts`,
+ * `verify-signatures.ts` and `block-fetcher.ts`.
  *
  * Servers are tried one at a time: first the user's entry points, then a few of the peers that they report. The reader
  * moves on when a server fails, sends invalid data or has no image. `timeouts.ts` handles unresponsive servers.
  *
  * By contrast, the 0.6.12 client verifies nothing and has no timeout.
  */
-import { parseReportedDownload } from "../survey/download-status.ts";
 import type { Effect } from "../../boundary/effect.ts";
 import type { CloseReason, Event } from "../../boundary/event.ts";
-import {
-  type ConnId,
-  type MonoMs,
-  type Now,
-  type OpId,
-  type VPath,
-  nameOf,
-  parentOf,
-} from "../../core/model/ids.ts";
-import { type JsonPage, parseJsonPage } from "../../boundary/status/status-page-parser.ts";
+import { type ConnId, type MonoMs, type Now, type OpId, parentOf } from "../../core/model/ids.ts";
+import { parseJsonPage } from "../../boundary/status/status-page-parser.ts";
 import { shuffle } from "../../core/base/prng.ts";
 import {
   handleSourceResponse,
-  beginBlockFetch,
   handleBlockDigest,
   openForBlocks,
   handleBatchResponse,
@@ -45,12 +36,7 @@ import {
 } from "./block-fetcher.ts";
 import { requeueAfterBackoff } from "./block-queue.ts";
 import { recordSourceActivity, handleSourceClosed, failOutstandingBlocks } from "./block-sources.ts";
-import {
-  addDiscoveredAddresses,
-  resolveDiscoveredNames,
-  resolveEntryPoints,
-  queueReportedPeers,
-} from "./discovery.ts";
+import { addDiscoveredAddresses, resolveDiscoveredNames, resolveEntryPoints } from "./discovery.ts";
 import {
   extendResponseTimeout,
   retryUnresponsiveServer,
@@ -62,20 +48,14 @@ import {
   endRead,
   type VerifiedIndex,
   abandonCurrentServer,
-  type IncomingVersion,
-  type IndexOrigin,
-  type ReaderConfig,
   type ReadResult,
   type ReaderState,
   stopReader,
   type ReaderRequestTag,
-  type OperationOf,
   failRead,
   requestDeadlineOf,
-  sendReaderRequest,
-  startDiskRequest,
 } from "./state.ts";
-import { beginQuorumRead, continueAfterQuorumRead, handleQuorumResponse } from "./quorum-read.ts";
+import { beginQuorumRead, handleQuorumResponse } from "./quorum-read.ts";
 import { storeMtimeBatch } from "./fetch-mtimes.ts";
 import {
   completeRpcRequest,
@@ -84,24 +64,13 @@ import {
   expireRpcRequests,
   handleConnOpened,
   extendRequestDeadlines,
-  connSupports,
 } from "../../rpc/connections.ts";
 import { handleDecompressed, receiveResponse, type ResponseOutcome } from "../../rpc/compression.ts";
 import { bytesOfGivenBlocks } from "../../core/index/blocks/block-batch.ts";
-import { MAY_NOT_READ } from "../../boundary/security-mode.ts";
-import { uploadPayload } from "../../signatures/payload.ts";
-import { signatureChecksFor, findSigners } from "../../signatures/signers.ts";
 import type { DiskResult } from "../../storage/disk-requests.ts";
-import { type Version, versionOf } from "../../reconciliation/version.ts";
 import { decodeFrame } from "../../core/wire/messages/frame-codec.ts";
-import {
-  isTransientError,
-  type Request,
-  type RequestId,
-  type Response,
-} from "../../core/wire/messages/message-types.ts";
-import type { Listing, SignedState } from "../../core/wire/signed-state.ts";
-import { registerOperation, takeOperation } from "../../boundary/pending-operations.ts";
+import { isTransientError, type RequestId, type Response } from "../../core/wire/messages/message-types.ts";
+import { takeOperation } from "../../boundary/pending-operations.ts";
 
 export type { VersionRank } from "../../reconciliation/version.ts";
 export type { SignerMatches, TrustedSigners } from "../../signatures/signers.ts";
@@ -118,11 +87,27 @@ export {
   type ReadTarget,
 } from "./state.ts";
 import { handleNamesChecked } from "./check-names.ts";
+import {
+  RESPONSE_MISMATCH,
+  checkIndex,
+  checksumPreviousIndex,
+  handleIndexChecked,
+  handleIndexJoined,
+  handleIndexResponse,
+  handleSuppliedIndexChecked,
+  requestIndex,
+  suppliedIndexText,
+} from "./fetch-index.ts";
+import {
+  acceptIndex,
+  findListedState,
+  handleDownloadingPage,
+  handleListing,
+  requestListing,
+} from "./verify-signatures.ts";
 
 /** Delay before retrying a server whose error suggests that it was in the middle of switching versions. */
 const RETRY_DELAY_MS = 500;
-
-const RESPONSE_MISMATCH = "the response does not match the request";
 
 const CLOSE_MESSAGES: Readonly<Record<Exclude<CloseReason, "silent">, string>> = {
   refused: "the connection was refused",
@@ -283,89 +268,6 @@ function plan(state: ReaderState): void {
   }
 }
 
-/** Returns the index text that the caller supplied, if any. Servers are then needed only for blocks. */
-function suppliedIndexText({ wanted }: ReaderConfig): Uint8Array | null {
-  return wanted.kind === "blocks" ? (wanted.text ?? null) : null;
-}
-
-function checkIndex(state: ReaderState, pending: OperationOf<"check" | "check_own">): void {
-  startDiskRequest(state, pending, { kind: "check_index", text: pending.text });
-}
-
-function checksumPreviousIndex(state: ReaderState): void {
-  const { last: text } = state.config;
-  if (text === undefined) return;
-  state.sums = "coming";
-  startDiskRequest(state, { kind: "sum" }, { kind: "sum_index", text });
-}
-
-function requestIndex(state: ReaderState, conn: ConnId): void {
-  const { path, version = null } = state.config;
-  const delta = state.sums instanceof Uint8Array ? { sums: state.sums } : {};
-  const request: Request =
-    version === null
-      ? { type: "GetIndexAt", path, ...delta }
-      : { type: "GetIndex", image: version, hint: path, ...delta };
-  sendReaderRequest(state, { conn, what: "index" }, request);
-}
-
-function handleIndexResponse(state: ReaderState, conn: ConnId, response: Response): void {
-  const { last: like, version = null } = state.config;
-  if (response.type === "Error") {
-    const code = response.text === MAY_NOT_READ ? response.text : version === null ? "unreachable" : "gone";
-    return abandonCurrentServer(state, code, response.text);
-  }
-  if (response.type !== "GetIndexAt" && response.type !== "GetIndex")
-    return abandonCurrentServer(state, "unreachable", RESPONSE_MISMATCH);
-  const address = state.links.conns.get(conn)?.address;
-  if (response.type === "GetIndexAt" && address !== undefined) queueReportedPeers(state, address, response);
-  const { data, isDifference } = response;
-  const hosts = response.type === "GetIndexAt" ? response.hosts : new Map();
-  if (data === null) return abandonCurrentServer(state, "nothing_there", "");
-  if (isDifference !== true) return checkIndex(state, { kind: "check", conn, text: data, hosts });
-  if (like !== undefined && state.sums !== null)
-    return startDiskRequest(
-      state,
-      { kind: "join", conn, hosts },
-      { kind: "join_index", like, difference: data },
-    );
-  abandonCurrentServer(state, "index_invalid", "the server sent an index difference that was not requested");
-}
-
-function handleIndexJoined(state: ReaderState, pending: OperationOf<"join">, result: DiskResult): void {
-  if (!result.ok || result.value.kind !== "bytes") return requestFullIndex(state, pending.conn);
-  checkIndex(state, { ...pending, kind: "check", text: result.value.bytes, isJoined: true });
-}
-
-function handleIndexChecked(state: ReaderState, pending: OperationOf<"check">, result: DiskResult): void {
-  const { conn, text, hosts, isJoined } = pending;
-  if (!result.ok && isJoined === true) return requestFullIndex(state, conn);
-  const reject = (reason: string): void => abandonCurrentServer(state, "index_invalid", reason, text);
-  if (!result.ok || result.value.kind !== "index") return reject(result.ok ? "" : result.detail);
-  const { index } = result.value;
-  const { version = null, path } = state.config;
-  if (version !== null && version !== index.image)
-    return reject("the server sent the index of a different version");
-  state.candidate = { index, text, hosts };
-  const parent = parentOf(path);
-  if (version !== null || parent === null) return acceptIndex(state, conn, UNLISTED, []);
-  // Request the listing only now that we know the path has an image, and hence that its parent is a base directory. A
-  // 0.6.12 server crashes on a listing request for any other directory.
-  requestListing(state, { conn, what: "listing" }, parent);
-}
-
-/** Requests the full index from the same server after a delta failed to apply, which a checksum collision can cause. */
-function requestFullIndex(state: ReaderState, conn: ConnId): void {
-  state.sums = null;
-  requestIndex(state, conn);
-}
-
-function requestListing(state: ReaderState, tag: ReaderRequestTag, base: VPath): void {
-  const isShort = connSupports(state.links, tag.conn, "short-listings");
-  const part = isShort ? { part: { name: nameOf(state.config.path) } } : {};
-  sendReaderRequest(state, tag, { type: "GetBaseDir", path: base, ...part });
-}
-
 function handleFrame(state: ReaderState, conn: ConnId, bytes: Uint8Array): void {
   const decoded = decodeFrame(bytes);
   const about = decoded.ok ? decoded.message : decoded.about;
@@ -460,113 +362,6 @@ function handleDiskResult(state: ReaderState, op: OpId, result: DiskResult): voi
   }
   if (pending?.kind === "join" && pending.conn === state.conn) handleIndexJoined(state, pending, result);
   if (pending?.kind === "check" && pending.conn === state.conn) handleIndexChecked(state, pending, result);
-}
-
-function handleSuppliedIndexChecked(state: ReaderState, text: Uint8Array, result: DiskResult): void {
-  const index = result.ok && result.value.kind === "index" ? result.value.index : null;
-  if (index !== null && index.image === state.config.version) {
-    const hosts = new Map();
-    const origin = { address: null, ...UNLISTED, signers: [], hosts };
-    return beginBlockFetch(state, { index, text, hosts, origin });
-  }
-  const detail = result.ok ? "the saved index belongs to a different version" : result.detail;
-  endRead(state, { ok: false, code: "index_invalid", detail, text });
-}
-
-function findListedState(list: Listing, path: VPath): SignedState | undefined {
-  return list.find(([name]) => name === nameOf(path))?.[1];
-}
-
-/**
- * Handles a listing. If it names a different image than the index, checks whether the server is downloading that image.
- */
-function handleListing(state: ReaderState, conn: ConnId, response: Response): void {
-  // Without a listing, continue without signatures, because the index may still be usable.
-  if (response.type !== "GetBaseDir") return acceptIndex(state, conn, UNLISTED, []);
-  if (state.candidate !== null && response.canaries?.has(nameOf(state.config.path)) === true)
-    state.candidate = { ...state.candidate, hasCanaryPlan: true };
-  const signed = findListedState(response.listing, state.config.path);
-  // Auto-clean may have removed the image since we fetched its index, or hidden it from the full listing.
-  if (signed === undefined && state.config.mustBeSigned)
-    return abandonCurrentServer(state, "gone", "the server no longer lists the version");
-  const version = signed === undefined ? null : versionOf(signed);
-  if (signed === undefined || version === null || signed.image === state.candidate?.index.image)
-    return verifySignatures(state, conn, version, null);
-  const address = state.links.conns.get(conn)?.address;
-  if (address === undefined) return;
-  const op = registerOperation(state, { kind: "arriving", conn, listed: version });
-  state.effects.push({ kind: "http_get", op, address, path: "/downloading/" });
-}
-
-/**
- * Handles the `/downloading/` page. While a newer version downloads, we read the committed one, whose signatures it
- * lists.
- */
-function handleDownloadingPage(
-  state: ReaderState,
-  { conn, listed: rank }: OperationOf<"arriving">,
-  page: JsonPage | null,
-): void {
-  const download = page === null ? null : parseReportedDownload(page, state.config.path);
-  const isCommitted =
-    download?.image === rank.image &&
-    // A 0.6.12 server does not report which image is committed while it downloads another, so we accept its index only
-    // if no signature is required.
-    (download.committed === undefined
-      ? !state.config.mustBeSigned
-      : download.committed?.image === state.candidate?.index.image);
-  if (!isCommitted) return abandonCurrentServer(state, "not_as_listed", `lists ${rank.image}`);
-  const committed = download.committed ? versionOf(download.committed) : null;
-  verifySignatures(state, conn, committed, { ...rank, hasSource: download.hasSource });
-}
-
-function verifySignatures(
-  state: ReaderState,
-  conn: ConnId,
-  version: Version | null,
-  newer: IncomingVersion | null,
-): void {
-  const { config } = state;
-  if (version === null) return acceptIndex(state, conn, { ...UNLISTED, arriving: newer }, []);
-  const { timestamp, image, signatures } = version;
-  state.effects.push({
-    kind: "verify",
-    op: registerOperation(state, { kind: "verify", conn, timestamp, signatures, arriving: newer }),
-    checks: signatureChecksFor(config, uploadPayload(config.path, image, timestamp), signatures),
-  });
-}
-
-/** Signature details to use when the server provides no listing entry for the image. */
-const UNLISTED = { timestamp: null, signatures: [], arriving: null } as const;
-
-/**
- * Checks the signature results against the trusted keys, and accepts the candidate index if they suffice.
- *
- * @param validity for each key in turn, one verification result per signature
- */
-function acceptIndex(
-  state: ReaderState,
-  conn: ConnId,
-  { timestamp, signatures, arriving: newer }: Pick<IndexOrigin, "timestamp" | "signatures" | "arriving">,
-  validity: readonly boolean[],
-): void {
-  const { candidate, config } = state;
-  const address = state.links.conns.get(conn)?.address;
-  if (candidate === null || address === undefined) return;
-  const { signers, expired } = findSigners(config, timestamp ?? 0, validity);
-  if (config.mustBeSigned && signers.length === 0) {
-    const reason =
-      expired.length > 0
-        ? "the version was signed after the key's expiry-time"
-        : "the version is not signed by a trusted key";
-    return abandonCurrentServer(state, "not_signed", reason);
-  }
-  const { hasCanaryPlan, ...verified } = candidate;
-  const origin = { address, timestamp, signatures, signers, hosts: candidate.hosts, arriving: newer };
-  continueAfterQuorumRead(state, {
-    ...verified,
-    origin: hasCanaryPlan ? { ...origin, hasCanaryPlan } : origin,
-  });
 }
 
 /** Error codes, most informative first. The reader reports the first one that any server produced. */
