@@ -14,7 +14,7 @@ import {
   duplicateIdServersOf,
   surveyedServerAt,
 } from "./addresses.ts";
-import { confirmerOf } from "../progress/record-confirmations.ts";
+import { confirmerOf } from "../progress/confirmer.ts";
 import type { UploadTransfer } from "../state.ts";
 import {
   acceptedAddresses,

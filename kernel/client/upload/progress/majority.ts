@@ -22,7 +22,7 @@ import {
   mayStillAdopt,
   serversToConfirm,
 } from "./poll-confirmation.ts";
-import { confirmerOf } from "./record-confirmations.ts";
+import { confirmerOf } from "./confirmer.ts";
 import { countConfirmedAddresses } from "../server-records.ts";
 
 /** The number of the path's servers in each state. A `failed` server has rejected or aborted the upload. */

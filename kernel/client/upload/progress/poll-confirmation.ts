@@ -28,7 +28,7 @@ import type { SurveyedServer } from "../../survey/survey.ts";
 import { MAY_NOT_READ } from "../../../boundary/security-mode.ts";
 import { equalBytes } from "../../../core/base/text.ts";
 import type { Response } from "../../../core/wire/messages/message-types.ts";
-import { confirmerOf } from "./record-confirmations.ts";
+import { confirmerOf } from "./confirmer.ts";
 import { duplicateIdServersOf, surveyedServerAt, addressesOfMachine } from "../cluster/addresses.ts";
 import { discoverHosts, resolveCandidate, sharedNames } from "../cluster/discovery.ts";
 import type { ConfirmRequirement, UploadTransfer, UploaderState, OperationOf } from "../state.ts";

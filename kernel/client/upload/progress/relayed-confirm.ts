@@ -24,7 +24,7 @@ import type { SurveyedServer } from "../../survey/survey.ts";
 import { addressesOfMachine, machineIdentifiedAt } from "../cluster/addresses.ts";
 import { isLargeAndActive } from "../cluster/large-cluster.ts";
 import { confirmAt } from "./poll-confirmation.ts";
-import { confirmerOf } from "./record-confirmations.ts";
+import { confirmerOf } from "./confirmer.ts";
 import type { UploadTransfer, UploaderState, OperationOf } from "../state.ts";
 import { type RelayedPoll, addressesWhere, ensureServer, serverAt } from "../server-records.ts";
 

@@ -20,7 +20,7 @@ import { majorityNoticeOf, unaddressedServersOf } from "./majority.ts";
 import { countConfirmedServers } from "./poll-confirmation.ts";
 import { isLargeAndActive } from "../cluster/large-cluster.ts";
 import { POLL_FAILURES_MAX } from "./poll-schedule.ts";
-import { confirmerOf } from "./record-confirmations.ts";
+import { confirmerOf } from "./confirmer.ts";
 import { serversWithImage, serversMissingImage } from "../cluster/report-server-lists.ts";
 import type { UploadTransfer, UploaderState } from "../state.ts";
 import { emitTransferReport } from "../effects.ts";
