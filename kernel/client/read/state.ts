@@ -231,7 +231,6 @@ export type DiscoveredServers = {
 
 export type ReaderState = {
   readonly config: ReaderConfig;
-
   readonly prng: Prng;
   readonly links: ConnectionTable<ReaderRequestTag>;
   readonly waiting: Map<OpId, ReaderOperation>;

@@ -34,28 +34,23 @@ export type ServerRecord = {
 /** `detail` is the explanation from a server that aborted the download. */
 export type Rejection = { readonly reason: string; readonly fatal: boolean; readonly detail?: string };
 
-/**
- * The `--confirm` poll of one server. `until` is the deadline while a request is in flight, and otherwise the next poll
- * time.
- */
-export type ConfirmPoll = {
-  open: boolean;
-  until: MonoMs;
-  /** True if the server's latest receipt had already arrived when we sent the last confirmation request. */
-  reported: boolean;
-  /** The number of confirmation requests sent to the server. The count is reset when the server's receipt arrives. */
-  tries: number;
+/** The `--confirm` requests to one server. */
+type Poll = {
+  isInFlight: boolean;
+  /** The time of the next request. For a direct request that is in flight, its deadline. */
+  nextAt: MonoMs;
+  /** The number of requests sent to the server. The count is reset when the server's receipt arrives. */
+  attempts: number;
+  /** True if the server's latest receipt had already arrived when we sent the last request. */
+  hadReceipt: boolean;
+};
+
+export type ConfirmPoll = Poll & {
   /** The outcome of the last request for the server's `/confirmation/` page. After a failure, we poll over a connection. */
   page: "untried" | "working" | "failed";
 };
 
-/** The state of `--confirm` requests to one server through a relay. */
-export type RelayedPoll = {
-  isInFlight: boolean;
-  nextAt: MonoMs;
-  attempts: number;
-  /** True if the server's latest receipt had already arrived when we sent the last confirmation request. */
-  hadReceipt: boolean;
+export type RelayedPoll = Poll & {
   /** True if the server is too old to have the `/confirmation/` page. */
   isOlderServer: boolean;
 };
@@ -66,6 +61,8 @@ export type DownloadPoll = {
   /** The state of the server's download of our image, or null if it has none. */
   readonly download: Pick<OutstandingServer, "cause" | "waitsFor"> | null;
 };
+
+export const UNSENT_POLL = { isInFlight: false, attempts: 0, hadReceipt: false } as const;
 
 const EMPTY_RECORD: Readonly<ServerRecord> = {
   isAccepted: false,
@@ -119,11 +116,9 @@ export function countConfirmedAddresses(table: RecordTable): number {
   return addressesWhere(table, ({ isConfirmed }) => isConfirmed).length;
 }
 
-export function rejectionsOf({
-  servers,
-}: RecordTable): readonly (Rejection & { readonly address: Address })[] {
+export function rejectionsOf(table: RecordTable): readonly (Rejection & { readonly address: Address })[] {
   const rejections = [];
-  for (const [address, { rejection }] of servers)
+  for (const [address, { rejection }] of table.servers)
     if (rejection !== null) rejections.push({ ...rejection, address });
   return rejections;
 }

@@ -150,7 +150,6 @@ export type UploadSource = {
   readonly prepared: PreparedTree | null;
   phase: "walking" | "digesting" | "sealing" | "sealed" | "ready";
   readonly scan: SourceScan;
-
   index: PackedIndex | null;
   text: Uint8Array | null;
   /** The blocks that have been sent to any server in response to a batched request. */
@@ -287,7 +286,6 @@ export type UploadTransfer = {
   clocks: "alike" | "wanted" | "told";
   /** True if an `--append-weak` upload found that the path already has another image, which counts as success. */
   foundExistingImage: boolean;
-
   readonly waitLog: WaitLog;
   /** A number that changes whenever the transfer advances, and the time of its last change. */
   activity: { readonly count: number; readonly at: MonoMs };
@@ -299,7 +297,6 @@ export type UploadTransfer = {
   /** The blocks that servers have requested, and their total size. */
   readonly changed: BlockSet & { bytes: number };
   readonly meter: ThroughputMeter;
-
   /**
    * True if a server requested a block that is no longer in the source directory, at a time when no server had the
    * whole image.

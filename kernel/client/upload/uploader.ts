@@ -190,7 +190,6 @@ function newSource({ source: root, base, baseText, prepared, known: image }: Upl
     prepared: prepared ?? null,
     phase: image === undefined ? "walking" : "sealed",
     scan: createScan(root),
-
     index: image === undefined ? null : placeholderIndexFor(image),
     text: null,
     sent: { bitmap: new Uint8Array(0) },
@@ -223,14 +222,12 @@ function newTransfer(
     surveyed: { machines: [], byMachine: new Map() },
     hasTooManyServers: false,
     receipts: new Map(),
-
     aborted: new Map(),
     supersededAt: null,
     hasHookFailed: false,
     confirmedMachines: new Map(),
     clocks: "alike",
     foundExistingImage: false,
-
     waitLog: createWaitLog(),
     activity: { count: 0, at: now.mono },
     percent: null,
@@ -238,7 +235,6 @@ function newTransfer(
     sentBytes: 0,
     changed: { bitmap: new Uint8Array(0), bytes: 0 },
     meter: createThroughputMeter(),
-
     hasLostBlock: false,
     sharing: { conns: [], parts: 0 },
     announced: false,
@@ -449,18 +445,16 @@ function handleFrame(state: UploaderState, conn: ConnId, bytes: Uint8Array): voi
   const decoded = decodeFrame(bytes);
   if (!decoded.ok) return handleMalformedFrame(state, conn, decoded.code, decoded.about);
   const { message } = decoded;
+  const { links, now, effects } = state;
   switch (message.kind) {
     case "request":
-      recordRequestArrival(state.links, conn, message.id, state.now.mono);
+      recordRequestArrival(links, conn, message.id, now.mono);
       return serveUploaderRequest(state, { conn, id: message.id }, message.request);
     case "response":
-      return routeResponse(
-        state,
-        receiveResponse(state.links, conn, message, {}, state.now.mono, state.effects),
-      );
+      return routeResponse(state, receiveResponse(links, conn, message, {}, now.mono, effects));
     case "notification":
       if (message.notification.type === "Compression")
-        return setSendLevel(state.links, conn, message.notification.level);
+        return setSendLevel(links, conn, message.notification.level);
       return handleUploadNotification(state, conn, message.notification);
     default:
       return unreachable(message);

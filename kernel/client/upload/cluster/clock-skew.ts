@@ -6,7 +6,7 @@ import type { Address } from "../../../core/model/ids.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
 import type { UploadTransfer, UploaderState } from "../state.ts";
 import { emitTransferReport } from "../effects.ts";
-import { addressesWhere, isRejectedAt, serverAt } from "../server-records.ts";
+import { addressesWhere, isRejectedAt, type ServerRecord } from "../server-records.ts";
 
 export const TIMESTAMP_IN_FUTURE = "timestamp_in_future";
 /** Two clocks agree if they differ by at most this much. */
@@ -23,11 +23,10 @@ export function reportClockSkew(
 ): void {
   if (transfer.clocks !== "wanted") return;
   transfer.clocks = "told";
+  const refusing = addressesWhere(transfer, hasRefusedAsFuture);
   for (const server of machines) {
     const { aheadMs, addresses, address, hostname } = server;
-    const hasRefused = addresses.some(
-      (each) => serverAt(transfer, each).rejection?.reason === TIMESTAMP_IN_FUTURE,
-    );
+    const hasRefused = addresses.some((each) => refusing.includes(each));
     if (!hasRefused || aheadMs === null || clocksAgree(aheadMs, 0)) continue;
     const others = machines.flatMap((each) =>
       each === server || each.aheadMs === null ? [] : [each.aheadMs],
@@ -56,9 +55,11 @@ export function areRefusingClocksKnown(
 ): boolean {
   const isKnown = (address: Address): boolean =>
     machines.some(({ addresses, aheadMs }) => aheadMs !== null && addresses.includes(address));
-  return addressesWhere(transfer, ({ rejection }) => rejection?.reason === TIMESTAMP_IN_FUTURE).every(
-    isKnown,
-  );
+  return addressesWhere(transfer, hasRefusedAsFuture).every(isKnown);
+}
+
+function hasRefusedAsFuture({ rejection }: ServerRecord): boolean {
+  return rejection?.reason === TIMESTAMP_IN_FUTURE;
 }
 
 function clocksAgree(a: number, b: number): boolean {

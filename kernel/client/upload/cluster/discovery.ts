@@ -31,7 +31,7 @@ export function discoverHosts(
     const name = qualifiedName(cluster, sender, text);
     if (!discoverServer(transfer, machine, name)) return;
     setServerName(transfer, machine, name);
-    const address = cluster.book.listedAt.get(machine) ?? addressOfName(name);
+    const address = cluster.book.listedAt.get(machine) ?? (isIpAndPort(name) ? name : null);
     recordPeerListEntry(cluster.membership, details?.machine ?? sender, { machine, address, name: text });
     if (!cluster.candidates.has(name) && cluster.candidates.size < CANDIDATES_MAX)
       cluster.candidates.set(name, null);
@@ -55,11 +55,6 @@ export function discoverServer(
   }
   setServerName(transfer, machine, name);
   return true;
-}
-
-/** Returns the name itself if it is an IP address and port, and null otherwise. */
-function addressOfName(name: ReportedPeerName): string | null {
-  return isIpAndPort(name) ? name : null;
 }
 
 /**
@@ -97,11 +92,8 @@ export function sharedNames(transfer: UploadTransfer): ReadonlySet<ReportedPeerN
 /** Starts resolving an entry point that the user gave. */
 export function resolveEntryPoint(state: UploaderState, cluster: UploadCluster, name: string): void {
   cluster.resolving += 1;
-  state.effects.push({
-    kind: "resolve",
-    op: registerOperation(state, { kind: "resolve", cluster, name }),
-    name,
-  });
+  const op = registerOperation(state, { kind: "resolve", cluster, name });
+  state.effects.push({ kind: "resolve", op, name });
 }
 
 export function handleEntryPointResolved(

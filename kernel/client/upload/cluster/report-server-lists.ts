@@ -2,7 +2,7 @@
  * Lists the servers that have or are missing an upload, for reports. Each server keeps the same address and host name
  * in all reports of one command.
  */
-import type { MachineId } from "../../../core/model/ids.ts";
+import type { MachineId, Address } from "../../../core/model/ids.ts";
 import type { OutstandingServer, ServerName } from "../../../boundary/upload-events.ts";
 import { unqualifiedPeerName } from "../../peer-names.ts";
 import { type SurveyedServer, unlistedEntryPointsOf } from "../../survey/survey.ts";
@@ -101,7 +101,6 @@ export function serversMissingImage(transfer: UploadTransfer): readonly Outstand
           : {};
     if (!isListed) missing.push({ ...name, ...membership, refusal, problems, silence, ...unread });
   };
-
   for (const machine of discovered.keys()) {
     if (byMachine.get(machine)?.isCopy === true || hasImage(transfer, machine)) continue;
     const name = serverNameOf(transfer, machine);
@@ -115,11 +114,8 @@ export function serversMissingImage(transfer: UploadTransfer): readonly Outstand
     for (const address of addressesOfMachine(transfer, machine))
       if (!isRejectedAt(transfer, address)) listed.add(address);
   }
-  const rejecting = addressesWhere(
-    transfer,
-    ({ isAccepted, rejection }) => !isAccepted && rejection !== null,
-  );
-  for (const address of [...acceptedAddresses(transfer), ...rejecting]) {
+  const rejecting = addressesWhere(transfer, ({ rejection }) => rejection !== null);
+  for (const address of new Set([...acceptedAddresses(transfer), ...rejecting])) {
     const { rejection, isDone, isConfirmed } = serverAt(transfer, address);
     const refusal = rejection?.reason ?? null;
     if (refusal === "no_config" || isDone || isConfirmed) continue;
@@ -150,10 +146,9 @@ function hasImage(
 ): boolean {
   const { receipts, confirmedMachines, surveyed, servers } = transfer;
   if (surveyedServer?.isCopy !== true) {
-    if (receipts.has(machine) || confirmedMachines.has(machine)) return true;
-    return (
-      surveyed.byMachine.get(machine)?.addresses.some((each) => serverAt(transfer, each).isConfirmed) === true
-    );
+    const { addresses = [] } = surveyed.byMachine.get(machine) ?? {};
+    const isConfirmed = (address: Address): boolean => serverAt(transfer, address).isConfirmed;
+    return receipts.has(machine) || confirmedMachines.has(machine) || addresses.some(isConfirmed);
   }
   // If two servers share this machine ID, either could have sent the receipt, so with `--confirm` the receipt alone is
   // not enough.

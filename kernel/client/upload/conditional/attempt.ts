@@ -203,7 +203,6 @@ function handleMissingMajority(
 function proceedUnguarded({ state, condition, transfer }: Change, reason: UnguardedReason): void {
   const isUnconditional = reason === "no_majority" && transfer.job.withoutMajority === "unconditional";
   condition.unguarded = reason;
-
   emitTransferReport(state, transfer, {
     type: "unguarded",
     reason,
@@ -348,7 +347,6 @@ function retryOn(
 /** Ends a change that has failed, and reports it as a rejection by the entry server. */
 function conclude(change: Change, host: Address, outcome: ChangeOutcome, reason: string): void {
   const { state, transfer, condition } = change;
-
   condition.outcome = outcome;
   condition.isReserved = false;
   schedule(change, null, 0);

@@ -7,7 +7,6 @@ import { escapeBytes } from "../../../core/index/format/escape.ts";
 import { findNonUtf8File } from "../../../core/index/format/non-utf8-names.ts";
 import type { Address, ConnId, ImageId, MachineId, MonoMs } from "../../../core/model/ids.ts";
 import { shuffle } from "../../../core/base/prng.ts";
-import type { ServerName } from "../../../boundary/upload-events.ts";
 import { handleConnClosed, mayDial, connSupports } from "../../../rpc/connections.ts";
 import { PUSHED_INDEX_BYTES_MAX, PUSHED_INDEX_COMPRESSION_BYTES_MAX } from "../../../core/wire/limits.ts";
 import { machineAtAddress, machineIdentifiedAt, serverNameOf } from "../cluster/addresses.ts";
@@ -264,15 +263,9 @@ function handleAbort(
   transfer: UploadTransfer,
   conn: ConnId,
   address: Address,
-  {
-    machine,
-    hostname: host,
-    forwarded,
-    reason,
-    detail,
-    hooks,
-  }: Extract<Notification, { type: "AbortedImage" }>,
+  message: Extract<Notification, { type: "AbortedImage" }>,
 ): void {
+  const { machine, hostname: host, forwarded, reason, detail, hooks } = message;
   // A server that rejected our own offer also reports that through its peers.
   const isRepeat = rejectionsOf(transfer).some(
     (each) => each.reason === reason && machineIdentifiedAt(transfer, each.address) === machine,
@@ -281,14 +274,9 @@ function handleAbort(
   if (SUPERSEDED_REASONS.includes(reason)) transfer.supersededAt ??= state.now.mono;
   const explanation = detail === undefined ? {} : { detail };
   if (!transfer.aborted.has(machine)) {
+    const server = { host, ...serverNameOf(transfer, machine), machine };
     const cause = { ...reasonOf(transfer, reason), ...explanation, hooks: hooks ?? null };
-    emitTransferReport(state, transfer, {
-      type: "aborted",
-      host,
-      machine,
-      ...identityOf(transfer, machine),
-      ...cause,
-    });
+    emitTransferReport(state, transfer, { type: "aborted", ...server, ...cause });
   }
   transfer.aborted.set(machine, reason);
   if (forwarded) return;
@@ -303,11 +291,11 @@ function handleReceipt(
   { machine, hostname: host, forwarded, hooks }: Extract<Notification, { type: "ReceivedImage" }>,
 ): void {
   if (!forwarded) {
-    const server = ensureServer(transfer, address);
-    server.isDone = true;
-    server.rejection = null; // the server was busy or aborted, but has since fetched the image from a peer
+    const record = ensureServer(transfer, address);
+    record.isDone = true;
+    record.rejection = null; // the server was busy or aborted, but has since fetched the image from a peer
     // A server that was still verifying the image at the last poll sends another receipt when it can confirm.
-    if (server.confirmPoll !== null) server.confirmPoll.reported = false;
+    if (record.confirmPoll !== null) record.confirmPoll.hadReceipt = false;
   }
   transfer.hasHookFailed ||= hooks?.after === "failed";
   if (transfer.receipts.has(machine)) {
@@ -317,15 +305,10 @@ function handleReceipt(
   transfer.receipts.set(machine, host);
   transfer.aborted.delete(machine);
   if (forwarded) clearRejection(transfer, machine);
-  emitTransferReport(state, transfer, {
-    type: "received",
-    host,
-    machine,
-    ...identityOf(transfer, machine),
-    forwarded,
-    waitingFor: outstandingServerNames(transfer),
-    hooks: hooks ?? null,
-  });
+  // The host name in a receipt may be just a name from a peer list, so add the server's own.
+  const server = { host, ...serverNameOf(transfer, machine), machine };
+  const details = { forwarded, waitingFor: outstandingServerNames(transfer), hooks: hooks ?? null };
+  emitTransferReport(state, transfer, { type: "received", ...server, ...details });
   emitTransferReport(state, transfer, { type: "safe", servers: transfer.receipts.size });
 }
 
@@ -347,14 +330,6 @@ function reasonOf(
 ): { readonly reason: string; readonly file?: string } {
   const file = reason === "index_not_text" && source.index !== null ? findNonUtf8File(source.index) : null;
   return file === null ? { reason } : { reason, file: escapeBytes(file) };
-}
-
-/**
- * Returns a machine's address and host name for a report. The `host` in a receipt may be just a name from a peer list.
- */
-function identityOf(transfer: UploadTransfer, machine: MachineId): Pick<ServerName, "address" | "hostname"> {
-  const { address, hostname } = serverNameOf(transfer, machine);
-  return { address, hostname };
 }
 
 export function handleUploadConnectionClosed(state: UploaderState, conn: ConnId): void {

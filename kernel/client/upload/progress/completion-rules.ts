@@ -107,7 +107,6 @@ export function reportOutcome(state: UploaderState, transfer: UploadTransfer): v
     isEarly && serversMissingImage(transfer).some(({ refusal }) => refusal === null);
   if (hasUnexplainedServers && awaitsFailureDiagnosis(state, transfer)) return;
   transfer.unreportedSince = null;
-
   if (transfer.receipts.size === 0 || finished.why === "rejected") reportLaggingRejections(state, transfer);
   emitTransferReport(state, transfer, {
     type: "finished",
@@ -117,7 +116,6 @@ export function reportOutcome(state: UploaderState, transfer: UploadTransfer): v
     servers: [...transfer.receipts.values()],
     known: countKnownServers(transfer),
     elapsedMs: unreportedSince - transfer.startedAt,
-
     ...transferProgressOf(state, transfer),
   });
 }

@@ -27,11 +27,11 @@ export function confirmerOf(
     const { isConfirmed, confirmer: responder } = serverAt(transfer, address);
     if (!isConfirmed) continue;
     const surveyedServer = surveyedServerAt(transfer, address);
-    if (surveyedServer?.isMisrouted === true && (responder === null || responder !== surveyedServer.machine))
-      continue;
+    const isSurveyedMachine = responder !== null && responder === surveyedServer?.machine;
+    if (surveyedServer?.isMisrouted === true && !isSurveyedMachine) continue;
     if (responder === null) return address;
     if (surveyedServer?.isCopy === true) return surveyedServer.address;
-    const wasReplaced = machine !== null && !byMachine.has(machine) && surveyedServer?.machine === responder;
+    const wasReplaced = machine !== null && !byMachine.has(machine) && isSurveyedMachine;
     if (machine === null || machine === responder || wasReplaced) return responder;
   }
   return null;

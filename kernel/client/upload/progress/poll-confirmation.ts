@@ -41,6 +41,8 @@ import {
   ensureServer,
   rejectionsOf,
   serverAt,
+  type ServerRecord,
+  UNSENT_POLL,
 } from "../server-records.ts";
 
 const POLL_BACKOFF_MS = 2_000;
@@ -62,34 +64,28 @@ export function pollForConfirmations(state: UploaderState, transfer: UploadTrans
   for (const name of transfer.discovered.values()) resolveCandidate(state, transfer.cluster, name);
   const { now, config } = state;
   const timeoutMs = config.limits.requestMs * 3;
-  let inFlight = addressesWhere(
-    transfer,
-    ({ confirmPoll: poll }) => poll?.open === true && now.mono < poll.until,
-  ).length;
+  const isAwaited = ({ confirmPoll: poll }: ServerRecord): boolean =>
+    poll?.isInFlight === true && now.mono < poll.nextAt;
+  let inFlight = addressesWhere(transfer, isAwaited).length;
   const needsReceipt = isLargeAndActive(state, transfer);
   for (const [key, serverAddresses] of serversToConfirm(transfer)) {
-    const reported =
+    const hasReceipt =
       transfer.receipts.has(key as MachineId) ||
       serverAddresses.some((each) => serverAt(transfer, each).isDone);
-    if (needsReceipt && !reported) continue;
+    if (needsReceipt && !hasReceipt) continue;
     for (const address of serverAddresses) {
       if (inFlight >= POLLS_IN_FLIGHT_MAX) return;
       const server = ensureServer(transfer, address);
       if (server.isConfirmed) continue;
-      server.confirmPoll ??= {
-        open: false,
-        until: nextPollTime(now, 1),
-        reported: false,
-        tries: 0,
-        page: "untried",
-      };
-      const poll = server.confirmPoll;
-      const hasNewReceipt = reported && !poll.reported;
-      if (now.mono < poll.until && (poll.open || !hasNewReceipt)) continue;
+      const poll = (server.confirmPoll ??= { ...UNSENT_POLL, nextAt: nextPollTime(now, 1), page: "untried" });
+      const hasNewReceipt = hasReceipt && !poll.hadReceipt;
+      if (now.mono < poll.nextAt && (poll.isInFlight || !hasNewReceipt)) continue;
       if (isLargeCluster(transfer) && poll.page !== "failed") requestPage(state, transfer, address);
       else if (!requestIndex(state, transfer, address, timeoutMs)) continue;
-      const tries = hasNewReceipt ? 1 : poll.tries + 1;
-      server.confirmPoll = { ...poll, open: true, until: (now.mono + timeoutMs) as MonoMs, reported, tries };
+      poll.isInFlight = true;
+      poll.nextAt = (now.mono + timeoutMs) as MonoMs;
+      poll.hadReceipt = hasReceipt;
+      poll.attempts = hasNewReceipt ? 1 : poll.attempts + 1;
       inFlight += 1;
     }
   }
@@ -118,8 +114,9 @@ function requestIndex(
  * Returns the time of the next poll. It backs off exponentially, because each response may be an index of several
  * megabytes.
  */
-function nextPollTime(now: Now, tries: number): MonoMs {
-  return (now.mono + Math.min(POLL_BACKOFF_MS_MAX, POLL_BACKOFF_MS * 2 ** Math.min(tries - 1, 16))) as MonoMs;
+function nextPollTime(now: Now, attempts: number): MonoMs {
+  return (now.mono +
+    Math.min(POLL_BACKOFF_MS_MAX, POLL_BACKOFF_MS * 2 ** Math.min(attempts - 1, 16))) as MonoMs;
 }
 
 export function handleConfirmationPage(
@@ -130,11 +127,11 @@ export function handleConfirmationPage(
   const poll = serverAt(transfer, address).confirmPoll;
   const page = parseJsonPage(body);
   if (poll === null || transfer.finished !== null) return;
-  poll.open = false;
-  poll.until = nextPollTime(state.now, poll.tries);
-  if (timedOut === true && poll.tries < PAGE_ATTEMPTS_MAX) return;
+  poll.isInFlight = false;
+  poll.nextAt = nextPollTime(state.now, poll.attempts);
+  if (timedOut === true && poll.attempts < PAGE_ATTEMPTS_MAX) return;
   const pollAgain = (outcome: ConfirmPoll["page"]): void =>
-    void Object.assign(poll, { until: state.now.mono, page: outcome });
+    void Object.assign(poll, { nextAt: state.now.mono, page: outcome });
   // Leave every unusual case to `handleConfirmResponse`, such as an older server, a denial or an unknown machine.
   if (page === null || machine === undefined || !transfer.discovered.has(machine)) return pollAgain("failed");
   poll.page = "working";
@@ -144,9 +141,9 @@ export function handleConfirmationPage(
   if (hostname !== null) book.hostnames.set(machine, hostname);
   if (stringFieldOf(page, "image") !== transfer.source.index?.image) return;
   // Only a receipt shows that the server has written or verified the index during this upload.
-  if (!poll.reported) return pollAgain(transfer.receipts.has(machine) ? "working" : "failed");
-  const digest = parsePeerDigest(page["peers_digest"]);
+  if (!poll.hadReceipt) return pollAgain(transfer.receipts.has(machine) ? "working" : "failed");
   confirmAt(state, transfer, address, machine);
+  const digest = parsePeerDigest(page["peers_digest"]);
   if (digest !== null) transfer.confirmedMachines.set(machine, { address, digest });
 }
 
@@ -159,7 +156,8 @@ export function handleConfirmResponse(
 ): void {
   const server = ensureServer(transfer, address);
   const poll = server.confirmPoll;
-  if (poll !== null) Object.assign(poll, { open: false, until: nextPollTime(state.now, poll.tries) });
+  if (poll !== null)
+    Object.assign(poll, { isInFlight: false, nextAt: nextPollTime(state.now, poll.attempts) });
   const responder = message.type === "GetIndexAt" ? (message.details?.machine ?? null) : null;
   if (responder !== null && !isMember(transfer, address, responder)) {
     transfer.cluster.book.machineAt.set(address, responder);
@@ -295,7 +293,7 @@ export function countConfirmedServers(transfer: UploadTransfer): number {
 /** `confirmer` is the identity whose confirmation counts for the server, or null if it has not confirmed. */
 type ServerConfirmation = { key: string; addresses: readonly Address[]; confirmer: string | null };
 
-function confirmationsOf(transfer: UploadTransfer): readonly Readonly<ServerConfirmation>[] {
+function confirmationsOf(transfer: UploadTransfer): ServerConfirmation[] {
   return Array.from(serversToConfirm(transfer), ([key, addresses]) => {
     return { key, addresses, confirmer: confirmerFor(transfer, key, addresses) };
   });

@@ -5,7 +5,7 @@
  * Older servers do not have that page. Such a server counts as confirmed if it has sent a receipt, which it does after
  * its hooks, and its relayed pages still list the image with no download at the path.
  */
-import { type Address, type MachineId, type MonoMs, type Now, parentOf } from "../../../core/model/ids.ts";
+import { type Address, type MachineId, type MonoMs, parentOf } from "../../../core/model/ids.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import {
   listPagePath,
@@ -26,7 +26,7 @@ import { isLargeAndActive } from "../cluster/large-cluster.ts";
 import { confirmAt } from "./poll-confirmation.ts";
 import { confirmerOf } from "./confirmer.ts";
 import type { UploadTransfer, UploaderState, OperationOf } from "../state.ts";
-import { type RelayedPoll, addressesWhere, ensureServer, serverAt } from "../server-records.ts";
+import { addressesWhere, ensureServer, serverAt, UNSENT_POLL } from "../server-records.ts";
 
 /**
  * How long to wait for a direct connection to a server before confirming through a relay. There is no wait if a survey
@@ -56,7 +56,8 @@ export function pollThroughRelays(state: UploaderState, transfer: UploadTransfer
       if (record.relayedPoll?.attempts === 0) record.relayedPoll = null;
       continue;
     }
-    const poll = (record.relayedPoll ??= createPoll(server, state.now));
+    const nextAt = (state.now.mono + (server.relayedBy === undefined ? DIRECT_FIRST_MS : 0)) as MonoMs;
+    const poll = (record.relayedPoll ??= { ...UNSENT_POLL, nextAt, isOlderServer: false });
     const hasNewReceipt = poll.attempts > 0 && !poll.hadReceipt && hasReceipt;
     if (poll.isInFlight || (state.now.mono < poll.nextAt && !hasNewReceipt)) continue;
     poll.isInFlight = true;
@@ -84,28 +85,19 @@ export function handleRelayedPollResponse(
   poll.nextAt = (state.now.mono + backoffMs) as MonoMs;
   const responses = parseRelayResponse(parseJsonPage(body), pages.length) ?? [];
   const [first] = responses;
-
   if (first === undefined || transfer.finished !== null) return;
-  if (first.status === 401 || first.status === 403)
-    ensureServer(transfer, server.address).isUnreadable = true;
-  if (first.status === 200) ensureServer(transfer, server.address).isUnreadable = false;
+  const record = ensureServer(transfer, server.address);
+  if (first.status === 401 || first.status === 403) record.isUnreadable = true;
+  if (first.status === 200) record.isUnreadable = false;
   const image = poll.isOlderServer ? listedImage(request, responses) : confirmedImage(server, first);
   if (first.machine === undefined && first.status === 404 && !poll.isOlderServer) {
     poll.isOlderServer = true;
     poll.nextAt = state.now.mono;
   }
   if (first.machine !== undefined) poll.isOlderServer = false;
-  if (
-    image !== transfer.source.index?.image ||
-    confirmerOf(transfer, server.machine, server.addresses) !== null
-  )
-    return;
-  confirmAt(state, transfer, server.address, server.machine as MachineId, { relayedBy: relay });
-}
-
-function createPoll({ relayedBy }: SurveyedServer, now: Now): RelayedPoll {
-  const nextAt = (now.mono + (relayedBy === undefined ? DIRECT_FIRST_MS : 0)) as MonoMs;
-  return { isInFlight: false, nextAt, attempts: 0, hadReceipt: false, isOlderServer: false };
+  if (image !== transfer.source.index?.image) return;
+  if (confirmerOf(transfer, server.machine, server.addresses) === null)
+    confirmAt(state, transfer, server.address, server.machine as MachineId, { relayedBy: relay });
 }
 
 /** Returns true if `poll-confirmation.ts` is polling this same machine, over an open connection or by its status page. */

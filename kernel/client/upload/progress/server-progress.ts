@@ -80,7 +80,6 @@ export function handleProgressResponse(
     const fraction = Math.max(before, reported ?? (hasBegun ? 1 : 0));
     server.progress = fraction;
     if (fraction > before) cluster.pollSchedule.advancedAt = state.now.mono;
-
     if (fraction === 1 && before < 1) emitTransferReport(state, transfer, { type: "whole", address });
   }
 }

@@ -54,7 +54,6 @@ export function createWaitLog(): WaitLog {
 
 export function reportWait(state: UploaderState, transfer: UploadTransfer): void {
   const { waitLog: log, begunAt, finished } = transfer;
-
   if (begunAt === null || finished !== null) return;
   if (state.now.mono < Math.max(begunAt + FIRST_EVALUATION_MS, log.evaluateAt)) return;
   log.evaluateAt = (state.now.mono + EVALUATION_INTERVAL_MS) as MonoMs;
@@ -184,7 +183,6 @@ function explain(
   // Omit the progress of an unreachable server, because its last report may be stale.
   if (isUnreachable(transfer, surveyedServer, poll, hasDialFailed(state, address)))
     return { cause: "unreachable" };
-
   const progress = share === null ? {} : { share };
   if (poll !== null && poll.download !== null) return { ...poll.download, ...progress };
   if (inFlight.includes(address)) return { cause: "no_response", ...progress };
@@ -231,7 +229,6 @@ export function unconfirmedServersOf(
 ): readonly OutstandingServer[] {
   const { discovered, surveyed } = transfer;
   if (config.confirm === null || transfer.foundExistingImage) return [];
-
   return serversWithImage(transfer).flatMap((name) => {
     const machine = name.machine as MachineId;
     if (!discovered.has(machine)) return [];

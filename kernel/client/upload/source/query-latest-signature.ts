@@ -56,10 +56,7 @@ export function queryLatestTimestamps(state: UploaderState): void {
   if (state.now.mono >= state.timestampQueryDeadline) return;
   for (const cluster of state.clusters) {
     for (const address of cluster.initial) {
-      if (
-        [...cluster.timestampQueries.values()].filter(({ phase }) => phase !== "failed").length >= QUERIES_MAX
-      )
-        break;
+      if (usableQueriesOf(cluster).length >= QUERIES_MAX) break;
       if (cluster.timestampQueries.has(address)) continue;
       const pages = newestPagePaths(pathsOf(state, cluster));
       if (pages.length === 0) break;
@@ -157,8 +154,11 @@ export function chooseSigningTime(transfers: readonly UploadTransfer[], now: Now
 }
 
 function knownTimestampsOf({ job, cluster }: UploadTransfer): readonly number[] {
-  const queries = [...cluster.timestampQueries.values()].filter(({ phase }) => phase !== "failed");
-  return [job.newest ?? 0, ...queries.map((each) => each.newest.get(job.path) ?? 0)];
+  return [job.newest ?? 0, ...usableQueriesOf(cluster).map((each) => each.newest.get(job.path) ?? 0)];
+}
+
+function usableQueriesOf({ timestampQueries }: UploadCluster): readonly TimestampQuery[] {
+  return [...timestampQueries.values()].filter(({ phase }) => phase !== "failed");
 }
 
 function isFarFuture(time: number, now: Now): boolean {
@@ -167,12 +167,8 @@ function isFarFuture(time: number, now: Now): boolean {
 
 function requestPage(state: UploaderState, request: OperationOf<"page">, path: string): void {
   request.query.open += 1;
-  state.effects.push({
-    kind: "http_get",
-    op: registerOperation(state, request),
-    address: request.address,
-    path,
-  });
+  const op = registerOperation(state, request);
+  state.effects.push({ kind: "http_get", op, address: request.address, path });
 }
 
 /**

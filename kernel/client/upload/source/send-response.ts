@@ -24,12 +24,8 @@ export function sendUploaderResponse(
       transfer.servedBytes += response.data?.length ?? 0;
   const level = compressionLevelFor(state.links, conn, response);
   if (level === 0 || !isCompressible(response)) return transmitResponse(state, pending, null);
-  state.effects.push({
-    kind: "compress",
-    op: registerOperation(state, pending),
-    bytes: response.data,
-    level,
-  });
+  const op = registerOperation(state, pending);
+  state.effects.push({ kind: "compress", op, bytes: response.data, level });
 }
 
 export function refuseRequest(state: UploaderState, requester: Requester, text: string): void {

@@ -121,12 +121,8 @@ export function handleBlocksRead(
   const data = result.ok && result.value.kind === "bytes" ? result.value.bytes : new Uint8Array();
   const count = countWholeBlocks(pending.lengths, data.length);
   if (count === 0) return refuseRequest(state, pending, CANT_READ_BLOCK);
-  sendUploaderResponse(
-    state,
-    pending,
-    { type: "GetBlocks", given: prefixBitmap(count), data },
-    pending.source,
-  );
+  const given = prefixBitmap(count);
+  sendUploaderResponse(state, pending, { type: "GetBlocks", given, data }, pending.source);
 }
 
 type PendingBlockRead = Omit<OperationOf<"block">, "kind" | "source">;
@@ -193,7 +189,6 @@ function handleLostBlock(
   );
   if (failed.length === 0) return;
   for (const transfer of failed) transfer.hasLostBlock = true;
-
   if (code !== "source_changed") return emitReport(state, { type: "error", code, detail, source });
   const file = textOfByteString(detail as ByteString) ?? detail;
   emitReport(state, { type: "error", code: "changed_while_uploaded", detail: file, source });
