@@ -1,4 +1,7 @@
-/** The reader's configuration, state and result types, its requests, and the transitions that abandon a server or end the read. */
+/**
+ * The reader's configuration, state and result types, its requests, and the transitions that abandon a server or end
+ * the read.
+ */
 import { DEFAULT_LIMITS, type Limits } from "../../boundary/config.ts";
 import type { PublicKey } from "../../signatures/public-key.ts";
 import type { TrustedSigners } from "../../signatures/signers.ts";
