@@ -1,5 +1,6 @@
 /** Tests when a change succeeds that proceeds without a majority of the voters, or reaches only some of the servers. */
 import { expect, test } from "vitest";
+import type { ReportedPeerName } from "../../../../../../kernel/client/peer-names.ts";
 import { createConditionState } from "../../../../../../kernel/client/upload/conditional/state.ts";
 import { finishIfDecided } from "../../../../../../kernel/client/upload/progress/completion-rules.ts";
 import { ensureServer } from "../../../../../../kernel/client/upload/server-records.ts";
@@ -30,7 +31,7 @@ function endingsOf({ command, isDecided, live, known }: Situation): readonly (st
     const byMachine = new Map<string, unknown>();
     for (let number = 1; number <= known; number++) {
       const [machine, address] = [`${number}` as MachineId, `10.0.0.${number}:1` as Address];
-      transfer.discovered.set(machine, `n${number}`);
+      transfer.discovered.set(machine, `n${number}` as ReportedPeerName);
       byMachine.set(machine, { machine, addresses: [], answered: number <= live, silence: null });
       if (number > live) continue;
       transfer.receipts.set(machine, `n${number}`);
