@@ -29,6 +29,7 @@ const parsedBy = (parse: (text: string) => unknown, expected: string): Rule => [
   expected,
 ];
 
+const BOM = "\ufeff";
 const NAME: Rule = [
   (value) => isText(value) && value !== "" && !value.includes("\0"),
   "a string that is not empty",
@@ -169,14 +170,21 @@ export function sourceArgument(source: unknown): string | ReadonlyMap<ByteString
   return contents;
 }
 
-/** Decodes a file strictly, because an `update` would otherwise deploy replacement characters. */
+/** Encodes the result of a change. Text keeps the byte order mark of the `original` file, which the change did not see. */
+export function encodeContent(content: unknown, original: Uint8Array = new Uint8Array()): Buffer {
+  const hasMark =
+    isText(content) && !content.startsWith(BOM) && Buffer.from(BOM).equals(original.subarray(0, 3));
+  return contentArgument(hasMark ? BOM + content : content, "the result of the change");
+}
+
+/** Decodes a file without its byte order mark. It refuses invalid text, for which `update` would deploy replacement characters. */
 export function decodeContent(
   bytes: Uint8Array,
   file: ByteString,
   { binary }: { readonly binary?: boolean },
 ): api.Content {
   if (binary === true) return Uint8Array.from(bytes);
-  if (isUtf8(bytes)) return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("utf8");
+  if (isUtf8(bytes)) return new TextDecoder().decode(bytes);
   throw usageError(
     `${quoted(textOfPath(file))} is not UTF-8 text: add the option { binary: true } to receive its bytes`,
   );

@@ -39,6 +39,7 @@ import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { serverNamesOf } from "../report/server-names.ts";
 import { surveyFailedUploads } from "../upload/post-upload-queries.ts";
 import { unlessAborted } from "../../runtime/unless-aborted.ts";
+import { quoted } from "../report/text-formatting.ts";
 import { CiruelaError, unwrap } from "./error.ts";
 import type { Configuration } from "./configuration.ts";
 import { usageError } from "./arguments.ts";
@@ -55,8 +56,8 @@ export class Call {
   readonly reporter: Reporter;
   /** Set once a signed version may have reached a server. An interruption then leaves the outcome unknown. */
   mayHaveSent = false;
-  /** Set if the source is a temporary directory, whose file modes mean nothing. */
-  isStaged = false;
+  /** The source, if it is a temporary directory. Its name and file modes mean nothing to the caller. */
+  stagedDirectory: string | null = null;
   readonly #configuration: Configuration;
   readonly #options: api.WriteOptions;
   readonly #closed: AbortSignal;
@@ -65,8 +66,8 @@ export class Call {
   readonly #errors: ReportedError[] = [];
   /** The first failed authentication, which explains a later `unreachable`. */
   #denial: ReportedError | null = null;
-  /** The exception of one of the caller's callbacks. */
-  #callbackFailure: { readonly error: unknown } | null = null;
+  /** Replaces the error for an interruption, if one of the caller's callbacks has caused it. */
+  #failure: { readonly error: unknown } | null = null;
 
   constructor(configuration: Configuration, closed: AbortSignal, options: api.WriteOptions) {
     if (closed.aborted) throw usageError("the cluster is closed: call connect again");
@@ -90,7 +91,7 @@ export class Call {
       ...this.settings,
       deadlineMs: Math.ceil(timeoutMs ?? UPLOADER_DEFAULTS.deadlineMs),
       confirm,
-      clusters: [{ name: entryPoints.join(" "), entryPoints }],
+      clusters: [{ name: entryPoints.join(","), entryPoints }],
       diskThreads: 1,
     };
     this.reporter = this.#createReporter();
@@ -130,19 +131,19 @@ export class Call {
     }
   }
 
-  /** Marks the exception of one of the caller's callbacks, so that the call rejects with it. */
-  failInCallback(error: unknown): void {
-    this.#callbackFailure ??= { error };
+  /** Ends the call, and makes it reject with this error. */
+  failWith(error: unknown): void {
+    this.#failure ??= { error };
     this.end();
   }
 
-  throwCallbackFailure(): void {
-    if (this.#callbackFailure !== null) throw this.#callbackFailure.error;
+  throwIfFailed(): void {
+    if (this.#failure !== null) throw this.#failure.error;
   }
 
   /** Converts the exception that ended the call into the one that the caller receives. */
   toError(error: unknown): unknown {
-    if (this.#callbackFailure !== null) return this.#callbackFailure.error;
+    if (this.#failure !== null) return this.#failure.error;
     const outcome = this.mayHaveSent ? "unknown" : "not_applied";
     if (this.#controller.signal.aborted) {
       const { signal } = this.#options;
@@ -159,11 +160,15 @@ export class Call {
     }
     if (!(error instanceof CiruelaError))
       return new CiruelaError(...classifyError(error), { outcome, cause: error });
-    const denial = this.#denial;
+    const { keyProblem } = this.#configuration;
+    const isKeyUnusable = this.#denial?.code === "key_not_allowed" && keyProblem !== null;
+    const denial = isKeyUnusable
+      ? { code: "keys", message: `the cluster is closed, and no key can be used: ${keyProblem}` }
+      : this.#denial;
     const isConsequence =
       error.code === "unreachable" ||
       (error.code === "deadline" && error.outcome === "not_applied") ||
-      (error.code === "may_not_read" && denial?.code === "key_not_allowed");
+      (error.code === "may_not_read" && this.#denial?.code === "key_not_allowed");
     return denial !== null && isConsequence
       ? new CiruelaError(denial.code, denial.message, { outcome: error.outcome })
       : error;
@@ -189,7 +194,12 @@ export class Call {
     const [upload] = this.#state.uploads.values();
     const outcome = known ?? (upload === undefined ? "not_applied" : outcomeOf(upload));
     const [reported] = this.#errors;
-    if (reported !== undefined) return new CiruelaError(reported.code, reported.message, { outcome });
+    if (reported !== undefined)
+      return new CiruelaError(
+        reported.code,
+        reported.message.replace(quoted(this.stagedDirectory ?? "\0"), "the source"),
+        { outcome },
+      );
     assert(upload !== undefined, "an upload that fails before it starts reports an error");
     const causes = describeFailureCauses(
       upload,
@@ -226,14 +236,15 @@ export class Call {
     const upload = applyReport(this.#state, report);
     if (report.type === "scanned") this.mayHaveSent = true;
     if (report.type === "error") this.#errors.push({ code: report.code, message: formatSourceError(report) });
-    if (report.type === "scanned" && !this.isStaged)
+    if (report.type === "scanned" && this.stagedDirectory === null)
       for (const line of formatSourceWarnings(report)) this.#warn(null, line);
     if (isWarningReport(report)) {
       const { reason, message } = warningOf(report);
       this.#warn(reason, message);
     }
     if (report.type !== "scan" && report.type !== "progress" && report.type !== "finished") return;
-    const { bytes, bytesTotal } = report;
+    const { bytesTotal } = report;
+    const bytes = Math.min(report.bytes, bytesTotal); // Several servers can request the same block.
     const servers = upload?.holders.map(serverOf) ?? [];
     this.#notify(() =>
       this.#options.onProgress?.({ phase: upload === null ? "scan" : "upload", bytes, bytesTotal, servers }),
@@ -245,13 +256,21 @@ export class Call {
       this.#notify(() => this.#configuration.warn(code, line.replace(/^(?:warning|note): /, "")));
   }
 
-  /** Runs a callback of the caller. Its exception must not unwind the state machine, where it would be uncaught. */
-  #notify(callback: () => void): void {
-    try {
-      if (!this.#controller.signal.aborted) callback();
-    } catch (error) {
-      this.failInCallback(error);
-    }
+  /** Runs `onProgress` or `onWarning`. An exception must not unwind the state machine, and the caller still needs the outcome. */
+  #notify(callback: () => unknown): void {
+    const { signal } = this.#controller;
+    if (signal.aborted) return;
+    void (async () => callback())().catch((cause: unknown) => {
+      // Once the call has ended, this is an unhandled rejection like any other.
+      if (signal.aborted && this.#failure === null) throw cause;
+      const outcome = this.mayHaveSent ? "unknown" : "not_applied";
+      this.failWith(
+        new CiruelaError("interrupted", `onProgress or onWarning failed: ${String(cause)}`, {
+          outcome,
+          cause,
+        }),
+      );
+    });
   }
 }
 

@@ -11,7 +11,7 @@ import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { applyTarget } from "../project/apply-target.ts";
 import { discoverSigningKeys } from "../../crypto/ssh-keys/key-discovery.ts";
 import { knownClustersFile, readKnownClusters } from "../../net/tls/known-clusters.ts";
-import { loadTarget } from "../project/find-target.ts";
+import { loadTarget, resolveIdentity } from "../project/find-target.ts";
 import { loadTrustPolicy } from "../trust/trusted-keys.ts";
 import { quoted } from "../report/text-formatting.ts";
 import { readPipes } from "../../crypto/ssh-keys/piped-keys.ts";
@@ -27,7 +27,7 @@ export type Configuration = Omit<ReadSettings, "access" | "deadlineMs"> & {
   readonly keys: readonly SigningKey[];
   /** Why nothing can be signed, or null. It is no error until a call deploys, because reading from an open cluster needs no key. */
   readonly keyProblem: string | null;
-  readonly warn: (code: string | null, message: string) => void;
+  readonly warn: (code: string | null, message: string) => unknown;
 };
 
 export async function loadConfiguration(options: api.ConnectOptions): Promise<Configuration> {
@@ -115,9 +115,11 @@ async function loadKeys(
   // Anything that could be a key is treated as one, because the error for a missing file would quote it.
   const isFileName = (key: api.Content): key is string =>
     typeof key === "string" && !/PRIVATE KEY|\n|[\w+/=]{200}|b3BlbnNza/.test(key);
-  const files = given.filter(isFileName);
+  const files = given.filter(isFileName).map((file) => resolveIdentity(file, "."));
   const texts = given.flatMap((key, at) =>
-    isFileName(key) ? [] : [[`key[${at}]`, Buffer.from(key).toString()] as const],
+    isFileName(key)
+      ? []
+      : [[given.length === 1 ? "key" : `key[${at}]`, Buffer.from(key).toString()] as const],
   );
   await readPipes(files);
   const { keys, problems, warnings } = await discoverSigningKeys(
@@ -128,7 +130,11 @@ async function loadKeys(
   const hint = problems.some((each) => each.includes(PASSPHRASE_PROTECTED))
     ? "; or set the option passphrase"
     : "";
-  const problem = problems.join("; ").replaceAll("variable key[", "the option key[") + hint;
+  const problem =
+    problems
+      .join("; ")
+      .replace(/\bvariable key\b/g, "the option key")
+      .replaceAll("no passphrase was given", "the option passphrase is missing or wrong") + hint;
   if (problem !== "" && given.length > 0) throw new CiruelaError("keys", problem);
   return { keys, warnings, keyProblem: problem || (keys.length === 0 ? NO_KEY_CAUSE : null) };
 }

@@ -40,7 +40,7 @@ export interface ConnectOptions {
   readonly onWarning?: ((warning: Warning) => void) | undefined;
 }
 
-/** Every method rejects with a `CiruelaError`, except for an error that one of your callbacks has thrown. Calls may overlap. */
+/** Every method rejects with a `CiruelaError`, except that `update` passes on the exception of `change`. Calls may overlap. */
 export interface Cluster extends AsyncDisposable {
   /**
    * Makes `source` the whole content of `path` on every server, atomically. With a project file, `path` and `source` default to those
@@ -65,7 +65,10 @@ export interface Cluster extends AsyncDisposable {
   ): Promise<Update>;
   /** Makes an earlier version current again. By default, that is the previous version. */
   rollback(path: string, options?: RollbackOptions): Promise<Deployment>;
-  /** Downloads and verifies one file. It returns UTF-8 text, or bytes with `binary`. */
+  /**
+   * Downloads and verifies one file of the newest version, as UTF-8 text or, with `binary`, as bytes. If most servers are unreachable, the
+   * version can be outdated.
+   */
   read(path: string, file: string, options?: ReadOptions & { readonly binary?: false }): Promise<string>;
   read(path: string, file: string, options: ReadOptions & { readonly binary: true }): Promise<Uint8Array>;
   /** Lists the files, directories and symbolic links of a version. */
@@ -93,19 +96,25 @@ export type Source = { readonly directory: string } | { readonly files: Readonly
 export interface CallOptions {
   /** Interrupts the call, which then rejects with the code `interrupted`. */
   readonly signal?: AbortSignal | undefined;
-  /** The deadline. The default is 30 minutes for a call that deploys, and one minute for a call that reads. */
+  /** The deadline of each step, such as an upload. The default is 30 minutes for a call that deploys, and one minute for a call that reads. */
   readonly timeoutMs?: number | undefined;
 }
 
 export interface WriteOptions extends CallOptions {
-  /** How many servers must confirm the version. By default, all must have it or, after 30 seconds, three quarters and at least three. */
+  /**
+   * How many servers must confirm the version. By default, `deploy` needs all or, after 30 seconds, three quarters and at least three. A
+   * compare-and-swap needs a majority, and every server that is up.
+   */
   readonly confirm?: "all" | "majority" | number | undefined;
   /** Called about once a second, and when the upload ends. */
   readonly onProgress?: ((progress: Progress) => void) | undefined;
 }
 
 export interface DeployOptions extends WriteOptions {
-  /** What happens if the path has another version: `replace` (the default) replaces it, `append` fails, and `append_weak` keeps it. */
+  /**
+   * What happens if the path has another version: `replace` (the default) replaces it, `append` fails, and `append_weak` keeps it.
+   * Each server checks this alone, so it is no compare-and-swap.
+   */
   readonly mode?: "replace" | "append" | "append_weak" | undefined;
   /** Makes the deployment a compare-and-swap, which fails unless the current version has this full image ID. */
   readonly oldImage?: string | undefined;
@@ -169,11 +178,11 @@ export interface Progress {
 
 export interface Deployment {
   readonly path: string;
-  /** The image ID, which identifies the content. */
+  /** The image ID of your content, even if `append_weak` kept another version. */
   readonly image: string;
   /** False if nothing was deployed: `append_weak` kept another version, or the target of a rollback was already current. */
   readonly deployed: boolean;
-  /** The servers that have the version. */
+  /** The servers that have the version. The list is empty if nothing was deployed. */
   readonly servers: readonly Server[];
   /** The servers that do not have it yet. They catch up without the client. */
   readonly missing: readonly Server[];
@@ -181,7 +190,7 @@ export interface Deployment {
   readonly sentBytes: number;
 }
 
-/** If `change` returns the current content, nothing is deployed, and `image` is the current version. */
+/** If `change` returns the content that a majority confirms as current, nothing is deployed, and `image` is the current version. */
 export interface Update extends Deployment {
   /** How many times `change` was called. */
   readonly attempts: number;
@@ -271,7 +280,7 @@ export type ReasonCode = string;
  *
  * - `not_applied`: the change is not live, and never will be. It is safe to repeat.
  * - `applied`: the change is live on at least one server, although the call did not meet its other conditions.
- * - `unknown`: the change may have taken effect, or may still do so. Read the path before you repeat an `update`.
+ * - `unknown`: the change may have taken effect, or may still do so. Repeating an `update` can apply it twice.
  */
 export type Outcome = "not_applied" | "applied" | "unknown";
 

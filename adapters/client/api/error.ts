@@ -6,6 +6,7 @@ import type * as api from "./declarations.d.ts";
 const OPTION_BY_FLAG: ReadonlyMap<string, string> = new Map([
   ["-i", "key"],
   ["--allow-empty", "allowEmpty"],
+  ["--append", 'mode: "append"'],
   ["--canary", "canary"],
   ["--cluster", "cluster"],
   ["--confirm", "confirm"],
@@ -16,6 +17,7 @@ const OPTION_BY_FLAG: ReadonlyMap<string, string> = new Map([
   ["--file", "file"],
   ["--old-image", "oldImage"],
   ["--proxy", "proxy"],
+  ["--replace", 'mode: "replace"'],
   ["--target", "target"],
   ["--to", "to"],
   ["--trusted-keys", "trustedKeys"],

@@ -4,6 +4,7 @@ import type { ReadResult, ReadTarget } from "../../../kernel/client/read/reader.
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { type VPath, parseVPath } from "../../../kernel/core/model/ids.ts";
 import { entryOf } from "../../../kernel/core/index/accessors.ts";
+import { readBaseVersion } from "../../../kernel/client/update/read-base.ts";
 import { CHANGE_LABELS, compareVersions } from "../read/version-diff.ts";
 import {
   explainUntrustedVersion,
@@ -17,8 +18,10 @@ import { formatReadError } from "../read/read-errors.ts";
 import { listVersions } from "../read/list-versions.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { quoted, textOfPath } from "../report/text-formatting.ts";
-import { readImage, surveyStatus } from "../read/read-image.ts";
+import { surveyStatus } from "../read/read-image.ts";
 import { watchPath } from "../read/watch-path.ts";
+import { queryPerformers } from "../update/cluster-tasks.ts";
+import { runUpdateRoutine } from "../update/run-routine.ts";
 import { Call, serverOf } from "./call.ts";
 import { CiruelaError } from "./error.ts";
 import { decodeContent, pathArgument } from "./arguments.ts";
@@ -52,6 +55,11 @@ async function readVersion(
   { version }: api.ReadOptions,
 ): Promise<Extract<ReadResult, { ok: true }>> {
   const [source, trust] = [{ ...call.settings, path }, await call.trustPolicy(path)];
+  const readNewest = (): Promise<ReadResult> =>
+    runUpdateRoutine(
+      readBaseVersion(source, { wanted, readMs: source.deadlineMs, waitMs: 0 }),
+      queryPerformers(source, () => trust),
+    );
   const readKept = async (prefix: string): Promise<ReadResult> => {
     const history = unwrap(await fetchVersionHistory(path, source, trust, call.reporter));
     const found = unwrap(await findVersionByPrefix(history, prefix, source, call.reporter));
@@ -59,9 +67,7 @@ async function readVersion(
       unwrap(historyError(source, "not_signed", explainUntrustedVersion(found, trust)));
     return readVersionIndex(source, found, wanted);
   };
-  const read = await (version === undefined
-    ? readImage(path, wanted, source, trust)
-    : readKept(version.toLowerCase()));
+  const read = await (version === undefined ? readNewest() : readKept(version.toLowerCase()));
   if (read.ok) return read;
   const where = wanted.kind === "file" ? `${path} ${quoted(textOfPath(wanted.file))}` : path;
   throw new CiruelaError(read.code, formatReadError(where, read, source.access.diagnostics));
@@ -79,7 +85,7 @@ export async function* watchVersions(
       if (!settings.access.signal.aborted)
         yield { path, image, oldImage: old, signed: signed === 0 ? null : new Date(signed) };
     }
-    call.throwCallbackFailure();
+    call.throwIfFailed();
   } catch (error) {
     throw call.toError(error);
   } finally {

@@ -3,6 +3,7 @@ import { writeFileSync } from "node:fs";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { type VPath, parseImageId } from "../../../kernel/core/model/ids.ts";
+import { isConfirmedNewest } from "../../../kernel/client/update/read-base.ts";
 import { canaryStepsOf } from "../input/canary-steps.ts";
 import { changeFile, describeStagingError } from "../update/change-file.ts";
 import { createPathStager } from "../local/staged-paths.ts";
@@ -14,15 +15,16 @@ import { prepareRollback } from "../upload/plan-rollback.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 import { resignVersion } from "../upload/re-sign-version.ts";
 import { textOfPath } from "../report/text-formatting.ts";
+import { unlessAborted } from "../../runtime/unless-aborted.ts";
 import { Call } from "./call.ts";
 import { CiruelaError } from "./error.ts";
 import {
-  contentArgument,
   decodeContent,
   pathArgument,
   patternsArgument,
   sourceArgument,
   usageError,
+  encodeContent,
 } from "./arguments.ts";
 import { unwrap } from "./error.ts";
 import type * as api from "./declarations.d.ts";
@@ -47,7 +49,6 @@ export async function deploySource(
   if (oldImage !== undefined && mode !== "replace")
     throw usageError('oldImage applies only to the mode "replace"');
   const isStaged = typeof content !== "string";
-  call.isStaged = isStaged;
   if (isStaged && options.exclude !== undefined)
     throw usageError("exclude applies only to a directory: leave those entries out of files");
   const keys = call.signingKeys();
@@ -62,7 +63,10 @@ export async function deploySource(
     canary: canary === undefined ? null : canaryStepsOf(canary),
   };
   const upload = async (directory: string): Promise<api.Deployment> => {
+    if (isStaged) call.stagedDirectory = directory;
     const job = {
+      isExclusive: true, // Two programs that derive the same content from `oldImage` must not both succeed.
+
       source: directory as RootName,
       path,
       mode,
@@ -126,12 +130,13 @@ export async function updateFile(
         );
       const old = base.file === null ? undefined : decodeContent(base.file.bytes, file, options);
       [attempts, image] = [attempts + 1, base.index.image];
-      const returned = await (async () => change(old as never))().catch((error: unknown) =>
-        call.failInCallback(error),
-      );
-      call.settings.access.signal.throwIfAborted();
-      const bytes = contentArgument(returned, "the result of the change");
-      if (base.file !== null && bytes.equals(base.file.bytes)) return { kind: "unchanged", message: "" };
+      const { signal } = uploadSettings.access;
+      const changing = (async () => change(old as never))().catch((error: unknown) => call.failWith(error));
+      const returned = await unlessAborted(changing, signal);
+      signal.throwIfAborted();
+      const bytes = encodeContent(returned, options.binary === true ? undefined : base.file?.bytes);
+      if (base.file !== null && bytes.equals(base.file.bytes) && isConfirmedNewest(base))
+        return { kind: "unchanged", message: "" };
       writeFileSync(staged, bytes);
       return null;
     },

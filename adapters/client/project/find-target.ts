@@ -174,7 +174,7 @@ function leavesProject(source: string, directory: string): boolean {
   return existsSync(source) && pathWithin(realpathSync(directory), realpathSync(source)) === null;
 }
 
-function resolveIdentity(identity: string, directory: string): string {
+export function resolveIdentity(identity: string, directory: string): string {
   if (/^~[/\\]/.test(identity)) return join(homeDirectoryOf(process.env) ?? homedir(), identity.slice(2));
   return isAbsolute(identity) ? identity : resolve(directory, identity);
 }

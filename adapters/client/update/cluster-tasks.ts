@@ -36,7 +36,7 @@ export function statusPerformers(access: ClusterAccess): StepPerformers {
 
 /** Returns the performers of all tasks that change nothing. */
 export function queryPerformers(
-  { path, access, features }: UploadSettings & { readonly path: VPath },
+  { path, access, features }: Pick<UploadSettings, "access" | "features"> & { readonly path: VPath },
   trust: () => TrustPolicy,
 ): StepPerformers {
   return {

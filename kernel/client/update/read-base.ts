@@ -143,3 +143,11 @@ export function* readNextBase(
 export function newestTimestampOf({ timestamp, arriving }: IndexOrigin): number {
   return Math.max(timestamp ?? 0, arriving?.timestamp ?? 0);
 }
+
+/**
+ * Returns true if a majority of the voters has confirmed that no newer version exists. Only then may a change that leaves the version as it
+ * is succeed without an upload.
+ */
+export function isConfirmedNewest({ origin }: BaseVersion): boolean {
+  return origin.newest?.address === null;
+}

@@ -241,14 +241,36 @@ test("an aborted deployment has an unknown outcome only once it may have been se
   await until("the version is live", () => readdirSync(rig.rootOf(1)).includes("aborted"));
   stop.abort();
   expect(await late).toMatchObject({ code: "interrupted", outcome: "unknown" });
-  const own = new Error("ours");
-  await expect(
-    cluster.deploy("/site/aborted", source, {
-      onProgress() {
-        throw own;
-      },
-    }),
-  ).rejects.toBe(own);
+  const cause = new Error("ours");
+  const onProgress = () => Promise.reject(cause);
+  expect(await failureOf(cluster.deploy("/site/aborted", source, { onProgress }))).toMatchObject({
+    code: "interrupted",
+    outcome: "unknown",
+    cause,
+  });
+  const hanging = new AbortController();
+  const hang = () => new Promise<string>(() => hanging.abort());
+  expect(
+    await failureOf(cluster.update("/site/aborted", "a", hang, { signal: hanging.signal })),
+  ).toMatchObject({ outcome: "not_applied" });
+  await until("the temporary files are gone", () => readdirSync(rig.path("tmp")).length === 0);
+});
+
+test("a deployment with oldImage fails if a rival has deployed the same content", async () => {
+  const { image: oldImage } = await cluster.deploy("/site/swap", { files: { count: "0" } });
+  await cluster.deploy("/site/swap", { files: { count: "1" } }, { oldImage });
+  expect(
+    await failureOf(cluster.deploy("/site/swap", { files: { count: "1" } }, { oldImage })),
+  ).toMatchObject({ code: "superseded", outcome: "not_applied" });
+});
+
+test("hides a byte order mark from text, and keeps it in the file", async () => {
+  await cluster.deploy("/site/bom", { files: { "a.json": "\ufeff[1]" } });
+  await cluster.update("/site/bom", "a.json", (old) => JSON.stringify([...JSON.parse(old!), 2]));
+  expect([await cluster.read("/site/bom", "a.json"), served("bom/a.json")[0]]).toEqual([
+    "[1,2]",
+    "\ufeff[1,2]",
+  ]);
 });
 
 test("a project file supplies the hosts, key, source, destination and exclusions", async () => {
@@ -291,4 +313,20 @@ test("refuses invalid arguments with a code, and never quotes a damaged key", as
   );
   const body = rig.key.privateText.split("\n").slice(1, 4).join("");
   expect((await failureOf(connect({ key: body }))).message).not.toContain(body.slice(-40));
+});
+
+test("a server that missed a change neither confirms its own content nor returns it to a read", async () => {
+  await cluster.deploy("/site/switch", { files: { state: "off" } });
+  await rig.stop(1);
+  const others = await connect({ hosts: [rig.addressOf(2)] });
+  await others.update("/site/switch", "state", () => "on", { confirm: 2 });
+  await Promise.all([rig.stop(2), rig.stop(3)]);
+  await rig.start(1);
+  expect(
+    await failureOf(cluster.update("/site/switch", "state", () => "off", { timeoutMs: 4_000 })),
+  ).toMatchObject({ code: "no_majority", outcome: "not_applied" });
+  await rig.stop(1);
+  await Promise.all([rig.start(2), rig.start(3)]);
+  await rig.start(1);
+  expect(await cluster.read("/site/switch", "state")).toBe("on");
 });

@@ -28,7 +28,10 @@ test("the manual's examples pass strict type checks, and work against three serv
     skipLibCheck: false,
   };
   const cwd = writeFileTree(rig.path("project"), {
-    "main.mts": examples.replace('"web1"', `"${rig.addressOf(1)}:${rig.port}"`),
+    "main.mts": examples.replace(
+      /"web(\d)"/g,
+      (_, server) => `"${rig.addressOf(Number(server))}:${rig.port}"`,
+    ),
     "typed.cts": `import ciruela = require("ciruela");\n// @ts-expect-error\nciruela.connect({ hosts: "web1" });\n`,
     "tsconfig.json": JSON.stringify({ compilerOptions }),
     "build/index.html": "page",
@@ -58,6 +61,6 @@ test("the manual's examples pass strict type checks, and work against three serv
     / is on 3 servers\n\{"USD":1.0842,"CHF":0.9514\}\n(?:.*\n){5}added \/flags.json\n$/,
   );
   const served = (file: string) => readFileSync(`${rig.rootOf(2)}/${file}`, "utf8");
-  expect([served("current/index.html"), served("data/count")]).toEqual(["page", "1"]);
+  expect([served("current/index.html"), JSON.parse(served("data/count.json")).count]).toEqual(["page", 1]);
   expect(() => served("data/flags.json")).toThrow(/ENOENT/);
 });
