@@ -1,15 +1,13 @@
 /**
- * Registers the tsx loader, so that a test process can import TypeScript. A Node flag would do the same, but would also
- * slow down every worker thread that a test starts.
+ * Registers the TypeScript loader, so that a test process can import the sources. A Node flag would do the same, but
+ * would also slow down every worker thread that a test starts.
  */
-import { register as registerHooks } from "node:module";
-import { register } from "tsx/esm/api";
+import { register } from "node:module";
 
 /** Guards against registering twice, because Vitest runs this file before each test file. */
-const REGISTERED = Symbol.for("tsx is registered");
+const REGISTERED = Symbol.for("the TypeScript loader is registered");
 
 if (!(REGISTERED in globalThis)) {
-  Object.assign(globalThis, { [REGISTERED]: register() });
-  registerHooks("./drop-name-helper.mjs", import.meta.url);
-  registerHooks("./instrument-constants.mjs", import.meta.url);
+  Object.assign(globalThis, { [REGISTERED]: true });
+  register("./typescript-loader.mjs", import.meta.url);
 }
