@@ -15,9 +15,12 @@ export function hasScript(bug: Mutant): bug is MutantWithScript {
 export async function detectByScript(bug: MutantWithScript): Promise<ScriptVerdict> {
   const { oracles } = bug.script;
   let description = "SURVIVED its script";
-  for (const script of scriptVariantsOf(bug.script)) {
+  const variants = scriptVariantsOf(bug.script);
+  // A run that fails without trace hashing is repeated with it, so hash from the start when a failure is expected.
+  const hashed = variants.length === 1;
+  for (const script of variants) {
     const task = { of: { script }, hashed: false, twice: oracles.includes("nondeterminism") };
-    const code = failureCodeOf(await runTask({ mutant: [bug] }, task));
+    const code = failureCodeOf(await runTask({ mutant: [bug] }, { ...task, hashed }));
     if (code === null) continue;
     const baseline = failureCodeOf(await runTask({}, task));
     if (baseline !== null)
