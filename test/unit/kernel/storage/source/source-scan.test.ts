@@ -116,16 +116,19 @@ function changeBoth(world: StorageWorld, change: SourceChange): void {
  * the old or the new state.
  */
 function expectNoMixture(prepare: () => StorageWorld, change: SourceChange, isCached = false): void {
+  const reference = prepare();
+  const before = sealSource(reference).index.image;
+  changeBoth(reference, change);
+  const after = sealSource(reference).index.image;
   for (let nth = 1, isReached = true; isReached; nth++) {
     const world = prepare();
-    const states = [sealSource(world).index.image];
     let count = 0;
     const changing = withCallObserver(world, (call) => {
       if (call.call !== "close" && call.call !== "digest" && ++count === nth) changeBoth(world, change);
     });
     const { image } = scan(changing, isCached);
     isReached = count >= nth;
-    expect([...states, sealSource(world).index.image], `before call ${nth}`).toContain(image);
+    expect(isReached ? [before, after] : [before], `before call ${nth}`).toContain(image);
   }
 }
 
