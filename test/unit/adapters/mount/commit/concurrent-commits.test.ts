@@ -225,9 +225,10 @@ async function runScenario(actions: readonly Action[], mutant: CommitMutant): Pr
   }
 }
 
+const FIXED_SET = { seed: 46, numRuns: 200 };
 /** Set TREE_RUNS=5000 to run that many unseeded scenarios instead of the fixed set. */
 const EXTRA_RUNS = process.env["TREE_RUNS"];
-const RUN_OPTIONS = EXTRA_RUNS === undefined ? { seed: 46, numRuns: 200 } : { numRuns: Number(EXTRA_RUNS) };
+const RUN_OPTIONS = EXTRA_RUNS === undefined ? FIXED_SET : { numRuns: Number(EXTRA_RUNS) };
 const scenarios = fc.array(action, { minLength: 4, maxLength: 25 });
 
 test("interrupted mount commits never lose a local write or another client's change, and never leave the mount stuck", async () => {
@@ -237,12 +238,19 @@ test("interrupted mount commits never lose a local write or another client's cha
   );
 }, 3_600_000);
 
-test.each<NonNullable<CommitMutant>>(["kept_text", "forgotten_upload", "lost_write"])(
+// The number is the index of the first scenario that exposes the bug. If it is outdated, the test only takes longer.
+test.each<[NonNullable<CommitMutant>, number]>([
+  ["kept_text", 20],
+  ["forgotten_upload", 20],
+  ["lost_write", 173],
+])(
   "the randomised mount commit test fails when the bug %s is deliberately reintroduced",
-  async (mutant) => {
+  async (mutant, first) => {
+    const fixed = fc.sample(scenarios, FIXED_SET);
+    const examples = [...fixed.slice(first), ...fixed.slice(0, first)].map((each): [Action[]] => [each]);
     const found = await fc.check(
       fc.asyncProperty(scenarios, (actions) => runScenario(actions, mutant)),
-      { seed: 46, numRuns: 200, endOnFailure: true },
+      { examples, numRuns: examples.length, endOnFailure: true },
     );
     expect(found.failed).toBe(true);
   },
