@@ -63,6 +63,16 @@ const SLOWEST = [
   "passphrases-and-ssh-agent",
   "unclean-shutdown",
   "demo",
+  "voters",
+  "concurrent-changes",
+  "migration-to-closed-mode",
+  "atomic-replace",
+  "cluster/replication",
+  "volume-inside-image",
+  "conflicts/conflicts",
+  "scenarios/block-deltas",
+  "retention-clock-skew",
+  "crash-during-rollback",
 ];
 
 class SlowestFirst extends BaseSequencer {
