@@ -1,6 +1,6 @@
 /**
  * Tests the pool of storage threads: buffer transfer, locking, queue limits, startup and failure. Most tests use the
- * stub routines in `tiny-program.mjs`.
+ * stub routines in `stub-storage-routines.mjs`.
  */
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";

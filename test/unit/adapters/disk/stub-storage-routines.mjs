@@ -2,6 +2,9 @@
 // thread loads this file directly.
 import { threadId } from "node:worker_threads";
 
+/** Blocks the thread as a slow system call does, without using the CPU. */
+const blockThread = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+
 export function* programOf(request, context) {
   switch (request.kind) {
     case "write_block": {
@@ -35,7 +38,7 @@ export function* programOf(request, context) {
     }
     case "delete_old": // runs for a second, with 1,000 checkpoints
       for (let piece = 0; piece < 1000; piece++) {
-        for (const end = performance.now() + 1; performance.now() < end; );
+        blockThread(1);
         yield { call: "checkpoint" };
       }
       return { ok: true, value: { kind: "done" } };
