@@ -301,33 +301,15 @@ type DiskRequestFields = {
    * Finalises, syncs and verifies a stage without making it visible, so that a check hook can inspect it before
    * `commit`.
    */
-  ready_stage: StagedImage & {
-    wall: UnixMs;
-    comeback?: RestoreSource;
-    inherited?: InheritedEntries;
-    verifiedCache?: VerifiedCacheMode;
-    copyBytesMax?: number;
-  };
+  ready_stage: StageToFinalise;
   /** Finalises, syncs and verifies a stage, switches it into place, and renames the upload record to the state file. */
-  commit: StagedImage & {
+  commit: StageToFinalise & {
     mode: UploadMode;
     /**
      * True if this commit is a retry. The earlier attempt may already have moved the image to its path, leaving the
      * replaced tree under the stage's name.
      */
     again: boolean;
-    /** The current wall-clock time. The commit never sets a file's modification time far beyond it. */
-    wall: UnixMs;
-    comeback?: RestoreSource;
-    /**
-     * For a large image: the value that `prepare_stage` returned, or empty lists. If set, the result includes the file
-     * ages (`descent`).
-     */
-    inherited?: InheritedEntries;
-    /** How to use the verified-file cache for linked files. If this is set, new files get a record. */
-    verifiedCache?: VerifiedCacheMode;
-    /** Disk space in bytes that is reserved for replacing hard links with copies. */
-    copyBytesMax?: number;
     /** Set if `ready_stage` has finalised the stage and nothing has modified it since. */
     isReady?: true;
     /** The hook state to persist before the image becomes visible. */
@@ -356,15 +338,7 @@ type DiskRequestFields = {
    */
   list_changes: { image: ImageId; before: ImageId | null };
   /** Durably retains the tree that a commit replaced. `state` holds the signatures of that version. */
-  keep_version: {
-    place: ImageLocation;
-    state: SignedState;
-    stage: string;
-    isTakenBack: boolean;
-    hasFailed?: true;
-    isRejected?: true;
-    canarySteps?: CanaryPlan["steps"];
-  };
+  keep_version: Omit<RetainedTree, "path"> & { place: ImageLocation };
   /** Deletes the record of a retained version, so that a restart no longer finds it. `delete_old` deletes its tree. */
   forget_version: { place: ImageLocation; stage: string };
   /** Estimates the space that deleting all of these hidden trees would free. */
@@ -478,6 +452,21 @@ type DiskRequestFields = {
 /** Identifies an image and the stage in which it is assembled. */
 type StagedImage = { readonly place: ImageLocation; readonly image: ImageId; readonly stage: string };
 
+type StageToFinalise = StagedImage & {
+  /** The current wall-clock time. The commit never sets a file's modification time far beyond it. */
+  wall: UnixMs;
+  comeback?: RestoreSource;
+  /**
+   * For a large image: the value that `prepare_stage` returned, or empty lists. If set, the result includes the file
+   * ages (`descent`).
+   */
+  inherited?: InheritedEntries;
+  /** How to use the verified-file cache for linked files. If this is set, new files get a record. */
+  verifiedCache?: VerifiedCacheMode;
+  /** Disk space in bytes that is reserved for replacing hard links with copies. */
+  copyBytesMax?: number;
+};
+
 /** A received block, with its hash and its position in the tree. */
 export type BlockData = {
   readonly file: ByteString;
@@ -508,13 +497,14 @@ export type PieceMatches = { readonly windows: Uint8Array; readonly offsets: Uin
 export type LocalCopyTarget = { readonly root: RootName; readonly name: string; readonly stage: string };
 
 /** Cumulative transfer counters since the database was created. They count only block payload. */
-export type TransferCounters = {
-  readonly fetched: DataAmount;
-  readonly reused: DataAmount;
-  readonly linked: DataAmount;
-  readonly served: DataAmount;
-};
+export type TransferCounters = Readonly<Record<"fetched" | "reused" | "linked" | "served", DataAmount>>;
 export type DataAmount = { readonly bytes: number; readonly blocks: number };
+
+/** The fields of one kind of result, as a routine returns them. */
+export type DiskValueFields<Kind extends DiskValue["kind"]> = Omit<
+  Extract<DiskValue, { kind: Kind }>,
+  "kind"
+>;
 
 export type DiskValue =
   | ({ readonly kind: "recovered" } & PreviousRunState)
@@ -526,7 +516,9 @@ export type DiskValue =
       readonly kind: "tree";
       readonly tree: IndexBody;
       readonly skipped: readonly ByteString[];
+      /** Entries that are not world-readable. If a directory is in this list, its contents are not added too. */
       readonly closed: readonly ByteString[];
+      /** Executables with the setuid or setgid bit in the source, which an index cannot represent. */
       readonly privileged?: readonly ByteString[];
       readonly exclusions?: AppliedExclusions;
       readonly observed: Observations;
@@ -693,12 +685,7 @@ export type FoundImage = {
    * another image.
    */
   readonly isOther: boolean;
-  readonly promised: {
-    readonly state: SignedState;
-    readonly stage: string;
-    readonly mode: UploadMode;
-    readonly canary?: CanaryPlan;
-  } | null;
+  readonly promised: Omit<DiskRequest<"put_promise">, "kind" | "place"> | null;
   /** The canary plan of the committed version, if its release had not finished. */
   readonly canary?: CanaryPlan;
   /**

@@ -42,9 +42,7 @@ export function enqueueRequest(state: DispatchState, op: OpId, request: DiskRequ
 }
 
 /** Marks the next eligible request as running and returns it. Returns null if no request can start. */
-export function startNextRequest(
-  state: DispatchState,
-): { readonly op: OpId; readonly request: DiskRequest } | null {
+export function startNextRequest(state: DispatchState): QueuedRequest | null {
   return (
     startFirst(state, state.reads, oldestExclusiveWaiters(state)) ??
     startFirst(state, state.others, new Map())

@@ -251,12 +251,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
     (db, { place, stage }) => deleteRetainedRecord(db, place.path, stage),
     done,
   ),
-  count_reclaimable: row(
-    null,
-    READS,
-    (_, request) => countReclaimable(request),
-    (space) => ({ kind: "reclaimable", ...space }),
-  ),
+  count_reclaimable: row(null, READS, (_, request) => countReclaimable(request), tagged("reclaimable")),
   delete_old: row(PATH, WRITES, deleteReplacedTree, done),
   trim_spare: row(
     PATH,

@@ -1,14 +1,13 @@
 /** Lists the files that differ between two images, as text lines for a hook command. */
-import type { ImageId } from "../../core/model/ids.ts";
 import { escapeBytes } from "../../core/index/format/escape.ts";
 import { differencesBetween } from "../../core/index/trees/difference.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import { kindOf, pathOf } from "../../core/index/accessors.ts";
 import { KIND_DIRECTORY } from "../../core/index/packed.ts";
 import { utf8Encode } from "../../core/base/text.ts";
+import { unlessRefused } from "../io/storage-error.ts";
 import type { RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { loadIndex } from "../database/index-file.ts";
-import { StorageRefusal } from "../io/storage-error.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 
 /**
@@ -18,19 +17,10 @@ import type { DiskRequest } from "../disk-requests.ts";
 export function* listChanges(db: RootName, request: DiskRequest<"list_changes">): StorageRoutine<Uint8Array> {
   const { image, before } = request;
   const index = yield* loadIndex(db, image);
-  const old = before === null ? null : yield* indexOrNull(db, before);
+  const old = before === null ? null : yield* unlessRefused(loadIndex(db, before));
   const lines =
     old === null ? filePathsOf(index).map((path) => `added ${path}\n`) : changesBetween(old, index);
   return utf8Encode(lines.join(""));
-}
-
-function* indexOrNull(db: RootName, image: ImageId): StorageRoutine<IndexBody | null> {
-  try {
-    return yield* loadIndex(db, image);
-  } catch (failure) {
-    if (failure instanceof StorageRefusal) return null;
-    throw failure;
-  }
 }
 
 function filePathsOf(index: IndexBody): readonly string[] {

@@ -59,7 +59,7 @@ import {
 } from "../io/on-disk-names.ts";
 import { finaliseStage } from "./finalise-stage.ts";
 import { FailureBeforeSwitch, StorageRefusal, refuse } from "../io/storage-error.ts";
-import type { DiskRequest, DiskValue } from "../disk-requests.ts";
+import type { DiskRequest, DiskValue, DiskValueFields } from "../disk-requests.ts";
 import { isDurableImage, isWriteLoss } from "./sync-tree.ts";
 import { firstDifference } from "../recovery/verify-tree.ts";
 import { committedImageOf, foreignNameFor, unusedForeignName } from "./foreign-content.ts";
@@ -74,12 +74,12 @@ export function* commitStage(
   largeBytes = SYNCFS_BYTES_MIN,
 ): StorageRoutine<DiskValue> {
   const { place, image } = request;
-  const progress: CommitProgress = { db, hasReachedSwitch: false, foreign: null };
+  const progress: CommitProgress = { db, request, largeBytes, hasReachedSwitch: false, foreign: null };
   try {
     const index = yield* loadIndex(db, image);
     if (request.mark !== undefined) yield* writeHookState(db, place.path, request.mark);
     const descent = yield* usingPath(yield* root(db), statePathOf(place.path), (states) =>
-      commitPendingUpload(states, index, request, largeBytes, progress),
+      commitPendingUpload(states, index, progress),
     );
     if (progress.foreign !== null) return { kind: "done", foreign: progress.foreign };
     return descent === null ? { kind: "done" } : { kind: "committed", descent };
@@ -89,7 +89,13 @@ export function* commitStage(
     throw new FailureBeforeSwitch(failure.code, failure.message);
   }
 }
-type CommitProgress = { readonly db: RootName; hasReachedSwitch: boolean; foreign: FileName | null };
+type CommitProgress = {
+  readonly db: RootName;
+  readonly request: CommitRequest;
+  readonly largeBytes: number;
+  hasReachedSwitch: boolean;
+  foreign: FileName | null;
+};
 
 /**
  * Completes an interrupted first commit before a newer upload record overwrites its own. The earlier image may be at
@@ -122,21 +128,15 @@ export function* finishInterruptedCommit(
   }
 }
 
-type FinaliseResult = Omit<Extract<DiskValue, { kind: "ready" }>, "kind">;
-
 /** Finalises, syncs and verifies a stage without making it visible. */
 export function* finaliseWithoutCommit(
   db: RootName,
   request: FinaliseRequest,
   largeBytes = SYNCFS_BYTES_MIN,
-): StorageRoutine<FinaliseResult> {
+): StorageRoutine<DiskValueFields<"ready">> {
   const { place, image, stage } = request;
   const index = yield* loadIndex(db, image);
-  return yield* usingPath(yield* root(db), statePathOf(place.path), (states) =>
-    finaliseInStateDirectory(states),
-  );
-
-  function* finaliseInStateDirectory(states: Handle): StorageRoutine<FinaliseResult> {
+  return yield* usingPath(yield* root(db), statePathOf(place.path), function* (states) {
     const name = nameOf(place.path);
     const pending = yield* readUploadRecord(states, name);
     if (pending?.state.image !== image) refuse("stage_incomplete", "the version has no upload record");
@@ -148,7 +148,7 @@ export function* finaliseWithoutCommit(
       // the tree became complete.
       return { isThere: false, at: (yield* statName(base, stageName(name, stage))).changedMs, ...finalised };
     });
-  }
+  });
 }
 
 /**
@@ -160,11 +160,9 @@ const SYNCFS_BYTES_MIN = 8 * 1024 * 1024;
 function* commitPendingUpload(
   states: Handle,
   index: PackedIndex,
-  request: CommitRequest,
-  largeBytes: number,
   progress: CommitProgress,
 ): StorageRoutine<FileGenerations | null> {
-  const { place, image } = request;
+  const { place, image } = progress.request;
   const name = nameOf(place.path);
   const pending = yield* readUploadRecord(states, name);
   // An earlier attempt has already renamed the upload record to the state file.
@@ -175,9 +173,7 @@ function* commitPendingUpload(
     return null;
   }
   if (pending?.state.image !== image) refuse("stage_incomplete", "the version has no upload record");
-  return yield* usingBase(place, (base) =>
-    commitIn(base, states, index, request, pending.state, largeBytes, progress),
-  );
+  return yield* usingBase(place, (base) => commitIn(base, states, index, pending.state, progress));
 }
 
 /** Computes the modification times for the stage's files, given the time of the tree that it replaces. */
@@ -198,11 +194,10 @@ function* commitIn(
   base: Handle,
   states: Handle,
   index: PackedIndex,
-  request: CommitRequest,
   state: SignedState,
-  largeBytes: number,
   progress: CommitProgress,
 ): StorageRoutine<FileGenerations | null> {
+  const { request, largeBytes } = progress;
   const { place, stage, mode, again, isReady } = request;
   const name = nameOf(place.path);
   const hasStateFile = (yield* unless("missing", statName(states, stateFile(name)))) !== null;

@@ -187,7 +187,10 @@ export function* replaceLinkWithCopy(
   const { temporary, copy } = yield* createTemporary(dir);
   try {
     try {
-      yield* copyBytes(file, size, copy);
+      for (let offset = 0; offset < size; offset += COPY_BYTES) {
+        yield* write(copy, offset, yield* read(file, offset, Math.min(COPY_BYTES, size - offset)));
+        yield* checkpoint();
+      }
     } finally {
       yield* close(copy);
     }
@@ -206,12 +209,5 @@ function* createTemporary(dir: Handle): StorageRoutine<{ temporary: FileName; co
     const temporary = `.tmp.copy.${attempt}` as FileName;
     const copy = yield* unless("exists", createFile(dir, temporary));
     if (copy !== null) return { temporary, copy };
-  }
-}
-
-function* copyBytes(from: Handle, size: number, to: Handle): StorageRoutine<void> {
-  for (let offset = 0; offset < size; offset += COPY_BYTES) {
-    yield* write(to, offset, yield* read(from, offset, Math.min(COPY_BYTES, size - offset)));
-    yield* checkpoint();
   }
 }

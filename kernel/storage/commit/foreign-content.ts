@@ -15,6 +15,7 @@ import { readFloor } from "../database/replay-protection.ts";
 import { readState } from "../database/state-files.ts";
 import { digestFile } from "../io/hash-blocks.ts";
 import {
+  allNamesIn,
   entryNames,
   type IndexDirectory,
   rootDirectoryOf,
@@ -67,8 +68,7 @@ export function* foreignNameFor(
     const top = rootDirectoryOf(yield* loadIndex(db, image));
     const walk = { mounts: yield* listMounts(tree), mayBeEdited };
     const present = new Set(yield* list(tree));
-    const names = [...entryNames(top), ...subdirectoriesIn(top).map((each) => each.name)];
-    const mayBeDeployed = image !== next && names.every((each) => present.has(each));
+    const mayBeDeployed = image !== next && allNamesIn(top).every((each) => present.has(each));
     if (mayBeDeployed && (yield* hasEntry("own", tree, top, walk))) return false;
     return yield* hasEntry("foreign", tree, top, walk);
   };

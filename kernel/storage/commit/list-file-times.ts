@@ -38,13 +38,11 @@ export function* listTimes(
   const to = Math.min(index.entryCount, from + MTIMES_PER_RESPONSE);
   const bytes = new Uint8Array(Math.max(0, to - from) * MTIME_BYTES);
   const times = { from, to, view: new DataView(bytes.buffer) };
-  yield* usingTree(place, null, (tree) => collectTreeTimes(tree, index, times));
+  yield* usingTree(place, null, function* (tree) {
+    if (from === 0) writeTime(times, 0, (yield* stat(tree)).modifiedMs);
+    yield* collectDirectoryTimes(tree, index, rootDirectoryOf(index), times);
+  });
   return bytes;
-}
-
-function* collectTreeTimes(tree: Handle, index: PackedIndex, times: TimesBuffer): StorageRoutine<void> {
-  if (times.from === 0) writeTime(times, 0, (yield* stat(tree)).modifiedMs);
-  yield* collectDirectoryTimes(tree, index, rootDirectoryOf(index), times);
 }
 
 function* collectDirectoryTimes(

@@ -8,7 +8,7 @@
  *
  * Like a replaced tree, the hidden tree is deleted later, because an application may still be reading it.
  */
-import { type VPath, type ImageId, nameOf } from "../../core/model/ids.ts";
+import { type VPath, nameOf } from "../../core/model/ids.ts";
 import { versionOf } from "../../reconciliation/version.ts";
 import type { VersionRef, FloorFile } from "../../core/wire/files/floor-file.ts";
 import { decodeState } from "../../core/wire/files/state-file.ts";
@@ -30,13 +30,9 @@ import { foreignNameFor } from "./foreign-content.ts";
  * Fails with `state_changed`, `images_of_other_levels` or `removal_begun`. Also fails with `missing` if the base
  * directory does not exist, because its disk may not be mounted.
  */
-export function* removeImage(
-  db: RootName,
-  { place, floor, stage }: DiskRequest<"remove">,
-): StorageRoutine<DiskValue> {
-  const { path } = place;
-  return yield* usingPath(yield* root(db), statePathOf(path), (states) =>
-    usingBase(place, (base) => removeFrom(db, base, states, path, floor, stage)),
+export function* removeImage(db: RootName, request: DiskRequest<"remove">): StorageRoutine<DiskValue> {
+  return yield* usingPath(yield* root(db), statePathOf(request.place.path), (states) =>
+    usingBase(request.place, (base) => removeFrom(db, base, states, request)),
   );
 }
 
@@ -44,16 +40,14 @@ function* removeFrom(
   db: RootName,
   base: Handle,
   states: Handle,
-  path: VPath,
-  floor: VersionRef,
-  stage: string,
+  { place: { path }, floor, stage }: DiskRequest<"remove">,
 ): StorageRoutine<DiskValue> {
   yield* recheckRemoval(states, path, floor);
   const foreign = yield* foreignNameFor(db, base, states, nameOf(path), stage, null);
   if (foreign !== null) yield* rename(base, imageName(nameOf(path)), base, foreign, "keep");
   const before = yield* readFloor(states, nameOf(path));
   // The tree is renamed only after its tombstone is written, by this attempt or an earlier one.
-  let mayBeHidden = before.removed?.image === floor.image && before.removed.timestamp === floor.timestamp;
+  let mayBeHidden = isSameVersion(before.removed, floor);
   try {
     yield* writeTombstone(states, nameOf(path), { ...floor, removing: true });
     mayBeHidden = true;
@@ -82,33 +76,29 @@ function floorToRestore(before: FloorFile, { timestamp, image }: VersionRef): Fl
   return { ...before, published: { timestamp, image } };
 }
 
-function* recheckRemoval(
-  states: Handle,
-  path: VPath,
-  { timestamp, image }: VersionRef,
-): StorageRoutine<void> {
+function* recheckRemoval(states: Handle, path: VPath, floor: VersionRef): StorageRoutine<void> {
   const name = nameOf(path);
   const contents = yield* readBoundedFile(states, stateFile(name), STATE_BYTES_MAX);
   // An earlier attempt deleted the state file, and then failed at a later step.
-  if (contents.kind === "missing" && (yield* hasTombstone(states, name, timestamp, image))) return;
+  if (contents.kind === "missing" && (yield* hasTombstone(states, name, floor))) return;
   const state = contents.kind === "bytes" ? decodeState(contents.bytes) : null;
   const version = state !== null && state.ok ? versionOf(state.value) : null;
-  if (version?.image !== image || version.timestamp !== timestamp)
+  if (!isSameVersion(version, floor))
     refuse("state_changed", `${path} is no longer the version that was to be removed`);
   yield* rejectIfContainsImages(states, path);
   if ((yield* readUploadRecord(states, name)) !== null)
     refuse("state_changed", `${path} is about to be replaced`);
 }
 
-function* hasTombstone(
-  states: Handle,
-  name: string,
-  timestamp: number,
-  image: ImageId,
-): StorageRoutine<boolean> {
+function* hasTombstone(states: Handle, name: string, floor: VersionRef): StorageRoutine<boolean> {
   const { removed } = yield* readFloor(states, name);
-  if (removed === null || (yield* readUploadRecord(states, name)) !== null) return false;
-  return removed.timestamp === timestamp && removed.image === image;
+  return (
+    removed !== null && (yield* readUploadRecord(states, name)) === null && isSameVersion(removed, floor)
+  );
+}
+
+function isSameVersion(stored: VersionRef | null, { image, timestamp }: VersionRef): boolean {
+  return stored?.image === image && stored.timestamp === timestamp;
 }
 
 /**

@@ -101,18 +101,13 @@ export function* syncStage(
       const isWorthIt = isLarge(unsynced) || unsynced.bytes >= largeBytes;
       const { known, written } = unsynced;
       for (let at = 0; at < known.length; at++) if (known[at] !== 0) written[at] = known[at] ?? 0;
-      if (isWorthIt && (yield* trySyncFileSystem(watch)))
+      if (isWorthIt && (yield* orElse("lost", syncFileSystem(watch))) !== "lost")
         return yield* differenceSinceWrite(dir, index, written, unsynced);
     } finally {
       yield* close(watch);
     }
   }
   return yield* syncTree(dir, index, unsynced, unsynced.known);
-}
-
-function* trySyncFileSystem(watch: Handle): StorageRoutine<boolean> {
-  const lost = yield* orElse("lost", syncFileSystem(watch));
-  return lost !== "lost";
 }
 
 function isLarge({ files, folders: directories }: UnsyncedEntries): boolean {

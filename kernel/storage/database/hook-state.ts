@@ -18,11 +18,10 @@ import {
   root,
   statName,
   sync,
-  unless,
   unlink,
   using,
+  usingDatabaseIfPresent,
   usingMadePath,
-  usingPath,
 } from "../io/syscalls.ts";
 import { hookFile, hookPathOf, HOOK_SUFFIX } from "../io/on-disk-names.ts";
 import { childPathOf } from "./num-levels-conflicts.ts";
@@ -46,15 +45,10 @@ export function* writeHookState(
     );
     return;
   }
-  yield* unless(
-    "missing",
-    usingPath(yield* root(db), directories, (dir) => removeDurably(dir, file)),
-  );
-}
-
-function* removeDurably(dir: Handle, file: FileName): StorageRoutine<void> {
-  yield* unlink(dir, file);
-  yield* sync(dir);
+  yield* usingDatabaseIfPresent(db, directories, function* (dir) {
+    yield* unlink(dir, file);
+    yield* sync(dir);
+  });
 }
 
 /** Reads the hook state of every path under one configured directory (`key`). */
@@ -64,11 +58,7 @@ export function* readHookStates(
 ): StorageRoutine<readonly PathHookState[]> {
   const found: PathHookState[] = [];
   const top = `/${key}` as VPath;
-  const directories = hookPathOf(`${top}/-` as VPath);
-  yield* unless(
-    "missing",
-    usingPath(yield* root(db), directories, (dir) => readDirectory(dir, top, found)),
-  );
+  yield* usingDatabaseIfPresent(db, hookPathOf(`${top}/-` as VPath), (dir) => readDirectory(dir, top, found));
   return found;
 }
 

@@ -23,7 +23,16 @@ import { okResult, type Result } from "../../core/base/result.ts";
 import { byteString, compareText, toHex } from "../../core/base/text.ts";
 import { readBoundedFile, replaceFile, moveToBackup } from "../io/atomic-file.ts";
 import type { Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import { digest, list, orElse, root, unless, unlink, usingMadePath, usingPath } from "../io/syscalls.ts";
+import {
+  digest,
+  list,
+  orElse,
+  root,
+  unlink,
+  usingDatabaseIfPresent,
+  usingMadePath,
+  usingPath,
+} from "../io/syscalls.ts";
 import { cacheParsedIndex, lentIndex, findParsedIndex } from "./parsed-index-cache.ts";
 import {
   INDEXES_PATH,
@@ -145,7 +154,7 @@ export function rejectNonUtf8Paths(index: PackedIndex): void {
 
 /** Returns the sorted names of the subdirectories that may contain index files. */
 export function* listIndexDirectories(db: RootName): StorageRoutine<readonly string[]> {
-  const names = yield* unless("missing", usingPath(yield* root(db), INDEXES_PATH, list));
+  const names = yield* usingDatabaseIfPresent(db, INDEXES_PATH, list);
   return (names ?? []).filter(isIndexDirectoryName).toSorted(compareText);
 }
 
@@ -154,7 +163,7 @@ export function* listIndexes(
   db: RootName,
   { folder }: DiskRequest<"list_indexes">,
 ): StorageRoutine<readonly ImageId[]> {
-  const names = yield* unless("missing", usingPath(yield* root(db), indexDirectoryPath(folder), list));
+  const names = yield* usingDatabaseIfPresent(db, indexDirectoryPath(folder), list);
   return (names ?? []).flatMap((name) => {
     const image = name.endsWith(INDEX_SUFFIX) ? parseImageId(name.slice(0, -INDEX_SUFFIX.length)) : null;
     return image === null || !image.startsWith(folder) ? [] : [image];
@@ -166,11 +175,7 @@ export function* listIndexes(
  * again.
  */
 export function* dropIndex(db: RootName, { image }: DiskRequest<"drop_index">): StorageRoutine<void> {
-  const directories = indexPathOf(image);
-  yield* unless(
-    "missing",
-    usingPath(yield* root(db), directories, (dir) => unlink(dir, indexFile(image))),
-  );
+  yield* usingDatabaseIfPresent(db, indexPathOf(image), (dir) => unlink(dir, indexFile(image)));
 }
 
 /**
@@ -199,10 +204,7 @@ export function* readUnverifiedIndex(db: RootName, image: ImageId): StorageRouti
 }
 
 function* readVerified(db: RootName, image: ImageId): StorageRoutine<VerifiedIndexText> {
-  const read = yield* unless(
-    "missing",
-    usingPath(yield* root(db), indexPathOf(image), (dir) => readVerifiedIn(dir, image)),
-  );
+  const read = yield* usingDatabaseIfPresent(db, indexPathOf(image), (dir) => readVerifiedIn(dir, image));
   return read ?? refuse("index_missing", image);
 }
 

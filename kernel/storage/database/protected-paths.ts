@@ -6,7 +6,7 @@ import type { VPath } from "../../core/model/ids.ts";
 import { encodeCbor } from "../../core/wire/cbor/codec.ts";
 import { decodeFile, validItemsOf } from "../../core/wire/cbor/schema.ts";
 import { path } from "../../core/wire/cbor/value-codecs.ts";
-import { moveToBackup, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
+import { type BackupReporter, moveToBackup, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { root } from "../io/syscalls.ts";
 import type { DiskRequest } from "../disk-requests.ts";
@@ -27,7 +27,7 @@ export function* saveProtectedPaths(
 export function* loadProtectedPaths(
   db: Handle,
   tag: string,
-  report: (what: string, backup: FileName) => void,
+  report: BackupReporter,
 ): StorageRoutine<readonly VPath[]> {
   const contents = yield* readBoundedFile(db, PROTECTED_FILE, BYTES_MAX);
   if (contents.kind === "missing") return [];

@@ -19,9 +19,10 @@ import {
   list,
   root,
   statName,
-  unless,
   sync,
+  unless,
   unlink,
+  usingDatabaseIfPresent,
   usingMadePath,
   usingPath,
 } from "../io/syscalls.ts";
@@ -79,13 +80,10 @@ export function* retainVersion(db: RootName, request: DiskRequest<"keep_version"
  * could treat it as still retained.
  */
 export function* deleteRetainedRecord(db: RootName, path: VPath, stage: string): StorageRoutine<void> {
-  yield* unless(
-    "missing",
-    usingPath(yield* root(db), retainedRecordsPathOf(keyOf(path)), function* (records) {
-      yield* unlink(records, retainedRecordFile(path, stage));
-      yield* sync(records);
-    }),
-  );
+  yield* usingDatabaseIfPresent(db, retainedRecordsPathOf(keyOf(path)), function* (records) {
+    yield* unlink(records, retainedRecordFile(path, stage));
+    yield* sync(records);
+  });
 }
 
 /**

@@ -8,8 +8,8 @@
  * The upload record is restored first and the floor last. A power failure in between therefore leaves the files in a
  * state that the failed write itself could have left.
  */
-import { compareVersions, type VersionRank, versionOf } from "../../reconciliation/version.ts";
-import { type ImageId, nameOf, type VPath } from "../../core/model/ids.ts";
+import { compareVersions, versionOf } from "../../reconciliation/version.ts";
+import { nameOf, type VPath } from "../../core/model/ids.ts";
 import type { SignedState } from "../../core/wire/signed-state.ts";
 import { encodeState } from "../../core/wire/files/state-file.ts";
 import type { Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
@@ -82,16 +82,9 @@ function* revertFloor(
 ): StorageRoutine<void> {
   if (published === null || resignedImages.length === 0) return;
   const floor = yield* readFloor(states, name);
-  if (isRefusedFloor(floor.published, published, resignedImages))
+  const stored = floor.published;
+  if (stored !== null && resignedImages.includes(stored.image) && compareVersions(stored, published) > 0)
     yield* putFloor(states, name, { ...floor, published });
-}
-
-function isRefusedFloor(
-  stored: VersionRank | null,
-  published: VersionRank,
-  resignedImages: readonly ImageId[],
-): boolean {
-  return stored !== null && resignedImages.includes(stored.image) && compareVersions(stored, published) > 0;
 }
 
 function isSignedLater(state: SignedState, than: SignedState): boolean {

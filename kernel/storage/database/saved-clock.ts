@@ -10,7 +10,7 @@ import { equalBytes } from "../../core/base/text.ts";
 import { encodeCbor } from "../../core/wire/cbor/codec.ts";
 import { decodeFile, omitWhen, orElse, struct, validItemsOf } from "../../core/wire/cbor/schema.ts";
 import { checksum, checksumOfCbor, text, unsigned } from "../../core/wire/cbor/value-codecs.ts";
-import { readBoundedFile, replaceFile, moveToBackup } from "../io/atomic-file.ts";
+import { type BackupReporter, moveToBackup, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { root } from "../io/syscalls.ts";
 import type { DiskRequest, PreviousRunState } from "../disk-requests.ts";
@@ -37,7 +37,7 @@ export function* saveTime(db: RootName, { time, listed }: DiskRequest<"save_time
 export function* loadTime(
   db: Handle,
   tag: string,
-  report: (what: string, backup: FileName) => void,
+  report: BackupReporter,
 ): StorageRoutine<Pick<PreviousRunState, "ranUntil" | "listed"> | null> {
   const contents = yield* readBoundedFile(db, TIME_FILE, BYTES_MAX);
   if (contents.kind === "missing") return { ranUntil: null, listed: [] };

@@ -27,8 +27,8 @@ import {
   unless,
   unlink,
   using,
+  usingDatabaseIfPresent,
   usingMadePath,
-  usingPath,
 } from "../io/syscalls.ts";
 import {
   imageName,
@@ -154,17 +154,13 @@ function* linkBackup(dir: Handle, file: FileName, name: FileName): StorageRoutin
  */
 function* rejectConflictingTree(
   dir: Handle,
-  { place: { path }, state, stage, mode }: UploadRecordRequest,
+  { place: { path }, state: offered, stage, mode }: UploadRecordRequest,
 ): StorageRoutine<void> {
   const name = nameOf(path);
   const isUnrecorded =
     mode === "append" && (yield* unless("missing", statName(dir, stateFile(name)))) === null;
   if (isUnrecorded && (yield* readUploadRecord(dir, name))?.stage !== stage)
     refuse("already_exists", `${path} exists without an upload record`);
-  yield* rejectOlderVersion(dir, name, state);
-}
-
-function* rejectOlderVersion(dir: Handle, name: string, offered: SignedState): StorageRoutine<void> {
   const state = yield* readState(dir, name);
   const [stored, incoming] = [state && versionOf(state), versionOf(offered)];
   if (stored !== null && incoming !== null && compareVersions(incoming, stored) < 0)
@@ -181,20 +177,15 @@ function* imageExists(place: ImageLocation): StorageRoutine<boolean> {
  * at all times.
  */
 export function* putState(db: RootName, request: DiskRequest<"put_state">): StorageRoutine<void> {
-  const { path } = request.place;
-  yield* usingMadePath(yield* root(db), statePathOf(path), (dir) => replaceState(dir, path, request));
-}
-
-function* replaceState(
-  dir: Handle,
-  path: VPath,
-  { state, supersedes, canary }: DiskRequest<"put_state">,
-): StorageRoutine<void> {
-  const name = nameOf(path);
-  const version = versionOf(state);
-  if (version !== null) yield* raiseFloor(dir, name, version, null);
-  yield* replaceFile(dir, stateFile(name), encodeState(path, state, null, canary), STATE_TAG);
-  if (supersedes !== null) yield* deleteUploadRecord(dir, name, supersedes);
+  const { place, state, supersedes, canary } = request;
+  const { path } = place;
+  yield* usingMadePath(yield* root(db), statePathOf(path), function* (dir) {
+    const name = nameOf(path);
+    const version = versionOf(state);
+    if (version !== null) yield* raiseFloor(dir, name, version, null);
+    yield* replaceFile(dir, stateFile(name), encodeState(path, state, null, canary), STATE_TAG);
+    if (supersedes !== null) yield* deleteUploadRecord(dir, name, supersedes);
+  });
 }
 
 /** Reads the state file of a path. Returns null if it is missing or corrupt. */
@@ -216,10 +207,7 @@ export function* readUploadRecord(dir: Handle, name: string): StorageRoutine<Sto
  */
 export function* abortUpload(db: RootName, { place, stage, isKept }: AbortRequest): StorageRoutine<void> {
   const name = nameOf(place.path);
-  yield* unless(
-    "missing",
-    usingPath(yield* root(db), statePathOf(place.path), (dir) => deleteUploadRecord(dir, name, stage)),
-  );
+  yield* usingDatabaseIfPresent(db, statePathOf(place.path), (dir) => deleteUploadRecord(dir, name, stage));
   if (isKept !== true) yield* discardStage(place, stage);
 }
 type AbortRequest = Omit<DiskRequest<"abort">, "kind">;
@@ -240,9 +228,9 @@ export function* deleteReplacedTree(
   db: RootName,
   { place, stage }: DiskRequest<"delete_old">,
 ): StorageRoutine<void> {
-  const record = yield* unless(
-    "missing",
-    usingPath(yield* root(db), statePathOf(place.path), (dir) => readUploadRecord(dir, nameOf(place.path))),
+  const name = nameOf(place.path);
+  const record = yield* usingDatabaseIfPresent(db, statePathOf(place.path), (dir) =>
+    readUploadRecord(dir, name),
   );
   if (record?.stage === stage) refuse("stage_incomplete", `${stage} is not committed`);
   yield* deleteRetainedRecord(db, place.path, stage);

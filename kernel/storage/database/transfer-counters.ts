@@ -4,7 +4,7 @@
  */
 import { encodeCbor } from "../../core/wire/cbor/codec.ts";
 import { unsigned } from "../../core/wire/cbor/value-codecs.ts";
-import { readBoundedFile, replaceFile, moveToBackup } from "../io/atomic-file.ts";
+import { type BackupReporter, moveToBackup, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { root } from "../io/syscalls.ts";
 import type { DataAmount, DiskRequest, TransferCounters } from "../disk-requests.ts";
@@ -34,7 +34,7 @@ export function* saveTransfer(
 export function* loadTransfer(
   db: Handle,
   tag: string,
-  report: (what: string, backup: FileName) => void,
+  report: BackupReporter,
 ): StorageRoutine<TransferCounters> {
   const contents = yield* readBoundedFile(db, TRANSFER_FILE, BYTES_MAX);
   if (contents.kind === "missing") return NO_TRANSFER;

@@ -64,6 +64,9 @@ export function* moveToBackup(dir: Handle, name: FileName, tag: string): Storage
   throw new FsFailure("exists", "rename", `${BACKUPS_MAX} backups of one file`);
 }
 
+/** Receives the message about a corrupt file, and the name that `moveToBackup` gave it. */
+export type BackupReporter = (what: string, backup: FileName) => void;
+
 export type BoundedFileRead =
   | { readonly kind: "bytes"; readonly bytes: Uint8Array }
   | { readonly kind: "missing" }

@@ -92,6 +92,11 @@ export function entryNames({ index: { names, nameStarts }, first, end }: IndexDi
   return result;
 }
 
+/** Returns the names of a directory's files and symbolic links, followed by those of its subdirectories. */
+export function allNamesIn(directory: IndexDirectory): FileName[] {
+  return [...entryNames(directory), ...subdirectoriesIn(directory).map(({ name }) => name)];
+}
+
 /** Returns the permission bits that a file of the image must have. */
 export function modeOf(index: PackedIndex, entry: number): number {
   return kindOf(index, entry) === KIND_EXECUTABLE ? 0o755 : 0o644;

@@ -1,5 +1,5 @@
 /** Storage-level errors. A routine throws one, and the request's top-level routine converts it into a failed result. */
-import type { FsCode } from "./syscall-types.ts";
+import type { FsCode, StorageRoutine } from "./syscall-types.ts";
 import type { StorageCode } from "../disk-requests.ts";
 
 /**
@@ -22,4 +22,14 @@ export class FailureBeforeSwitch extends StorageRefusal {}
 /** Fails the current storage routine with a storage error code. */
 export function refuse(code: StorageCode, detail: string): never {
   throw new StorageRefusal(code, detail);
+}
+
+/** Returns the routine's result, or null if it fails with a storage error. File-system failures propagate. */
+export function* unlessRefused<T>(routine: StorageRoutine<T>): StorageRoutine<T | null> {
+  try {
+    return yield* routine;
+  } catch (failure) {
+    if (failure instanceof StorageRefusal) return null;
+    throw failure;
+  }
 }

@@ -18,41 +18,25 @@ import {
 } from "./syscall-types.ts";
 import { temporaryName } from "./on-disk-names.ts";
 
-function isHandle(value: FsValue): value is Handle {
-  return typeof value === "number";
-}
-function isBytes(value: FsValue): value is Uint8Array {
-  return value instanceof Uint8Array;
-}
-function isText(value: FsValue): value is ByteString {
-  return typeof value === "string";
-}
-function isNames(value: FsValue): value is readonly FileName[] {
-  return Array.isArray(value);
-}
-function isStat(value: FsValue): value is FileStat {
-  return typeof value === "object" && "identity" in value;
-}
-
 export function* perform(call: FsCall): StorageRoutine<FsValue> {
   return yield call;
 }
 
 function* handleOf(call: FsCall): StorageRoutine<Handle> {
   const value = yield call;
-  assert(isHandle(value), `${call.call} returns a handle`);
+  assert(typeof value === "number", `${call.call} returns a handle`);
   return value;
 }
 
 function* bytesOfCall(call: FsCall): StorageRoutine<Uint8Array> {
   const value = yield call;
-  assert(isBytes(value), `${call.call} returns bytes`);
+  assert(value instanceof Uint8Array, `${call.call} returns bytes`);
   return value;
 }
 
 function* statOf(call: FsCall): StorageRoutine<FileStat> {
   const value = yield call;
-  assert(isStat(value), `${call.call} returns a stat result`);
+  assert(typeof value === "object" && "identity" in value, `${call.call} returns a stat result`);
   return value;
 }
 
@@ -104,12 +88,12 @@ export function statName(dir: Handle, name: FileName): StorageRoutine<FileStat> 
 }
 export function* list(dir: Handle): StorageRoutine<readonly FileName[]> {
   const value = yield { call: "list", dir };
-  assert(isNames(value), "list returns names");
+  assert(Array.isArray(value), "list returns names");
   return value;
 }
 export function* listMounts(dir: Handle): StorageRoutine<readonly ByteString[]> {
   const value = yield { call: "list_mounts", dir };
-  assert(isNames(value), "list_mounts returns paths");
+  assert(Array.isArray(value), "list_mounts returns paths");
   return value;
 }
 export function read(handle: Handle, offset: number, length: number): StorageRoutine<Uint8Array> {
@@ -142,7 +126,7 @@ export function* watch(dir: Handle): StorageRoutine<void> {
 }
 export function* takeWatch(dir: Handle): StorageRoutine<Handle | null> {
   const value = yield { call: "take_watch", dir };
-  return isHandle(value) ? value : null;
+  return typeof value === "number" ? value : null;
 }
 export function* checkWritten(handle: Handle): StorageRoutine<void> {
   yield { call: "check_written", handle };
@@ -163,7 +147,7 @@ export function* makeLink(
 }
 export function* readLink(dir: Handle, name: FileName): StorageRoutine<ByteString> {
   const value = yield { call: "read_link", dir, name };
-  assert(isText(value), "read_link returns a link target");
+  assert(typeof value === "string", "read_link returns a link target");
   return value;
 }
 export function* rename(
@@ -243,20 +227,20 @@ export function* unlessMounted<T>(routine: StorageRoutine<T>): StorageRoutine<T 
 }
 
 /**
- * Opens a handle, runs `use` on it, and always closes it.
+ * Opens a handle, runs `use` on it, and always closes it. If `open` returns null, `use` receives that instead.
  *
  * In hot paths, `use` should call a named generator function. An inline one is recreated on every use, which costs the
  * engine as much as ten calls.
  */
-export function* using<T>(
-  open: StorageRoutine<Handle>,
-  use: (handle: Handle) => StorageRoutine<T>,
+export function* using<T, Opened extends Handle | null = Handle>(
+  open: StorageRoutine<Opened>,
+  use: (handle: Opened) => StorageRoutine<T>,
 ): StorageRoutine<T> {
   const handle = yield* open;
   try {
     return yield* use(handle);
   } finally {
-    yield* close(handle);
+    if (handle !== null) yield* close(handle);
   }
 }
 
@@ -272,6 +256,15 @@ export function* usingPath<T>(
   return yield* using(openDirectory(dir, first, mounts), (inner) =>
     rest.length === 0 ? apart(use(inner)) : usingPath(inner, rest, use, mounts),
   );
+}
+
+/** Like `usingPath` from the database's root. Returns null if the directory, or a name that `use` needs, is missing. */
+export function* usingDatabaseIfPresent<T>(
+  db: RootName,
+  names: readonly FileName[],
+  use: (dir: Handle) => StorageRoutine<T>,
+): StorageRoutine<T | null> {
+  return yield* unless("missing", usingPath(yield* root(db), names, use));
 }
 
 /**

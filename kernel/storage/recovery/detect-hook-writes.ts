@@ -32,35 +32,28 @@ const FILES_PER_CHECKPOINT = 64;
  */
 const REPORTED_PATHS_MAX = 10;
 
-type CollectedPaths = { readonly [Kind in keyof ModifiedPaths]: ByteString[] };
+type TreeScan = {
+  readonly since: number;
+  readonly mounts: MountPoints;
+  readonly found: { readonly [Kind in keyof ModifiedPaths]: ByteString[] };
+};
 
 export function* findModifiedPaths(
   db: RootName,
   { place, image, stage, since }: DiskRequest<"find_written">,
 ): StorageRoutine<ModifiedPaths> {
   const index = yield* loadCachedIndex(db, image);
-  const found: CollectedPaths = { files: [], others: [] };
-  yield* unlessMounted(usingTree(place, stage, (tree) => scanTree(tree, index, since, found)));
+  const found: TreeScan["found"] = { files: [], others: [] };
+  const scan = usingTree(place, stage, function* (tree) {
+    yield* scanDirectory(tree, rootDirectoryOf(index), { since, mounts: yield* listMounts(tree), found });
+  });
+  yield* unlessMounted(scan);
   return found;
 }
 
-function* scanTree(
-  tree: Handle,
-  index: PackedIndex,
-  since: number,
-  found: CollectedPaths,
-): StorageRoutine<void> {
-  yield* scanDirectory(tree, index, rootDirectoryOf(index), since, found, yield* listMounts(tree));
-}
-
-function* scanDirectory(
-  dir: Handle,
-  index: PackedIndex,
-  directory: IndexDirectory,
-  since: number,
-  found: CollectedPaths,
-  mounts: MountPoints,
-): StorageRoutine<void> {
+function* scanDirectory(dir: Handle, directory: IndexDirectory, scan: TreeScan): StorageRoutine<void> {
+  const { since, mounts, found } = scan;
+  const { index } = directory;
   const names = new Set(yield* list(dir));
   for (let at = directory.first; at < directory.end && found.files.length < REPORTED_PATHS_MAX; at++) {
     if ((at - directory.first) % FILES_PER_CHECKPOINT === FILES_PER_CHECKPOINT - 1) yield* checkpoint();
@@ -79,7 +72,7 @@ function* scanDirectory(
       continue;
     }
     try {
-      yield* scanDirectory(handle, index, inner, since, found, mounts);
+      yield* scanDirectory(handle, inner, scan);
     } finally {
       yield* close(handle);
     }

@@ -3,14 +3,14 @@
  *
  * The request takes no lock, so the caller must discard the result for a path that has changed meanwhile.
  */
-import { type ImageId, nameOf, parentOf, type VPath } from "../../core/model/ids.ts";
+import { nameOf, parentOf, type VPath } from "../../core/model/ids.ts";
 import { loadCachedIndex } from "../database/index-file.ts";
 import type { DiskRequest, LiveTree } from "../disk-requests.ts";
 import { usingBaseIfPresent } from "../io/base-directory.ts";
-import { entryNames, rootDirectoryOf, subdirectoriesIn } from "../io/index-directories.ts";
+import { allNamesIn, rootDirectoryOf } from "../io/index-directories.ts";
 import { imageName, stageName, statePathOf } from "../io/on-disk-names.ts";
-import { StorageRefusal } from "../io/storage-error.ts";
-import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
+import { unlessRefused } from "../io/storage-error.ts";
+import type { Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import {
   checkpoint,
   list,
@@ -81,15 +81,6 @@ export function* isDeleted(
       isTreeTouched(states, nameOf(path), status);
     if (isRoutine && !(yield* usingPath(yield* root(db), statePathOf(path), isTouched))) return false;
   }
-  return (yield* topLevelNamesOf(db, image)).some((name) => !present.has(name));
-}
-
-function* topLevelNamesOf(db: RootName, image: ImageId): StorageRoutine<readonly FileName[]> {
-  try {
-    const top = rootDirectoryOf(yield* loadCachedIndex(db, image));
-    return [...entryNames(top), ...subdirectoriesIn(top).map(({ name }) => name)];
-  } catch (failure) {
-    if (failure instanceof StorageRefusal) return [];
-    throw failure;
-  }
+  const index = yield* unlessRefused(loadCachedIndex(db, image));
+  return index !== null && allNamesIn(rootDirectoryOf(index)).some((name) => !present.has(name));
 }

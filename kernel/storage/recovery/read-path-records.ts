@@ -102,25 +102,21 @@ export function* readRecords(
 }
 
 function emptyRecordsOf(path: VPath): PathRecords {
-  const nothing = {
+  return {
+    path,
     committed: null,
     canary: null,
     pending: null,
     floor: null,
     published: null,
     treeTime: null,
+    floorUnread: false,
+    stateUnread: false,
   };
-  return { path, ...nothing, floorUnread: false, stateUnread: false };
 }
 
-function hasAnyRecord({
-  committed,
-  pending,
-  floor,
-  published,
-  floorUnread,
-  stateUnread,
-}: PathRecords): boolean {
+function hasAnyRecord(record: PathRecords): boolean {
+  const { committed, pending, floor, published, floorUnread, stateUnread } = record;
   return floorUnread || stateUnread || [committed, pending, floor, published].some((each) => each !== null);
 }
 

@@ -5,6 +5,7 @@
 import { type VPath, nameOf, parentOf } from "../../core/model/ids.ts";
 import { compareVersions, versionOf } from "../../reconciliation/version.ts";
 import type { Tombstone } from "../../core/wire/files/floor-file.ts";
+import { unlessRefused } from "../io/storage-error.ts";
 import type { FileName, FileStat, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { checkpoint, imagesRoot, statName, sync, unless, usingPath, list, orElse } from "../io/syscalls.ts";
 import { recordCommit, preserveForeignTree } from "../commit/commit.ts";
@@ -19,7 +20,6 @@ import {
   FOREIGN_PREFIX,
 } from "../io/on-disk-names.ts";
 import { finishRemoval } from "../commit/remove-image.ts";
-import { StorageRefusal } from "../io/storage-error.ts";
 import type { ImageLocation } from "../disk-requests.ts";
 import { isDurableImage } from "../commit/sync-tree.ts";
 import { treeMatchesImage } from "./verify-tree.ts";
@@ -163,17 +163,9 @@ function* isCommitted(
 ): StorageRoutine<boolean> {
   if (yield* isPreviousTree(base, record, pending)) return false;
   const isSame = record.committed === null ? isDurableImage : treeMatchesImage;
-  try {
-    return yield* isSame(
-      base,
-      imageName(nameOf(record.path)),
-      yield* loadIndex(recovery.db, pending.state.image),
-    );
-  } catch (failure) {
-    // The pending image's index was never stored, so that image cannot have been committed.
-    if (failure instanceof StorageRefusal) return false;
-    throw failure;
-  }
+  const index = yield* unlessRefused(loadIndex(recovery.db, pending.state.image));
+  // If the pending image's index was never stored, that image cannot have been committed.
+  return index !== null && (yield* isSame(base, imageName(nameOf(record.path)), index));
 }
 
 /**

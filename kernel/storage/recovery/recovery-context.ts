@@ -142,10 +142,6 @@ export function* attemptSweep(
   live: ReadonlySet<FileName> = new Set(),
   deferral?: DeferredDeletion,
 ): StorageRoutine<void> {
-  reportUndeleted(
-    recovery,
-    about,
-    directory,
-    (yield* attempt(recovery, about, deleteLeftovers(dir, live, deferral))) ?? [],
-  );
+  const undeleted = yield* attempt(recovery, about, deleteLeftovers(dir, live, deferral));
+  reportUndeleted(recovery, about, directory, undeleted ?? []);
 }

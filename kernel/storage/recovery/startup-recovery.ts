@@ -89,14 +89,8 @@ export function* recoverDatabase(
     // Load the cache before any leftover tree is deleted, so that the records follow the new ctimes of shared files.
     if (wasClean) yield* loadVerifiedFiles(top);
     yield* attemptSweep(recovery, "database", { root: null, names: [] }, top);
-    yield* attempt(
-      recovery,
-      "indexes",
-      unless(
-        "missing",
-        usingPath(top, INDEXES_PATH, (indexes) => sweepIndexes(recovery, indexes)),
-      ),
-    );
+    const sweep = usingPath(top, INDEXES_PATH, (indexes) => sweepIndexes(recovery, indexes));
+    yield* attempt(recovery, "indexes", unless("missing", sweep));
     const transfer =
       (yield* attempt(recovery, "database", loadTransfer(top, tag, reportBackup))) ?? NO_TRANSFER;
     const lastRun =
@@ -170,13 +164,8 @@ function* recoverKey(
   recovery.records = yield* attempt(recovery, path, readRetainedRecords(db, key, undeleted));
   reportUndeleted(recovery, path, { root: null, names: retainedRecordsPathOf(key) }, undeleted);
   yield* attempt(recovery, path, unless("missing", open));
-  recovery.retained.push(
-    ...((yield* attempt(
-      recovery,
-      path,
-      filterRecordsWithTrees(recovery.db, images, recovery.records ?? []),
-    )) ?? []),
-  );
+  const withTrees = filterRecordsWithTrees(recovery.db, images, recovery.records ?? []);
+  recovery.retained.push(...((yield* attempt(recovery, path, withTrees)) ?? []));
   if (recovery.otherDepthImage !== null)
     reportOtherDepth(recovery, path, recovery.otherDepthImage, { kind: "levels", ...configured });
 }

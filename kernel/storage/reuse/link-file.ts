@@ -64,13 +64,8 @@ export function* linkOpenFile(
   name: FileName,
   onRemoved: () => void,
 ): StorageRoutine<void> {
-  if ((yield* unless("exists", linkReturningTrue(file, dir, name))) !== null) return;
+  if ((yield* unless("exists", link(file, dir, name))) !== null) return;
   yield* unlink(dir, name);
   onRemoved();
   yield* link(file, dir, name);
-}
-
-function* linkReturningTrue(file: Handle, dir: Handle, name: FileName): StorageRoutine<true> {
-  yield* link(file, dir, name);
-  return true;
 }

@@ -64,7 +64,9 @@ function* linkDirectory(
     context.cache === "trust" ? yield* linkVerified(from, to, context, unchanged) : unchanged;
   for (const [count, entry] of unverified.entries()) {
     if (count % FILES_PER_CHECKPOINT === FILES_PER_CHECKPOINT - 1) yield* checkpoint();
-    yield* orElse(undefined, linkOne(from, to, context, entry));
+    const name = entryName(context.index, entry);
+    const linking = using(openFile(from, name), (file) => linkIfValid(file, to, name, context, entry));
+    yield* orElse(undefined, linking);
   }
   yield* checkpoint();
   const settled = context.prepared.inherited?.settled ?? null;
@@ -130,11 +132,6 @@ function* linkVerified(
     yield* checkpoint();
   }
   return remaining;
-}
-
-function* linkOne(from: Handle, to: Handle, context: LinkContext, entry: number): StorageRoutine<void> {
-  const name = entryName(context.index, entry);
-  yield* using(openFile(from, name), (file) => linkIfValid(file, to, name, context, entry));
 }
 
 function* linkIfValid(

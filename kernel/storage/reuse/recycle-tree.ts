@@ -85,8 +85,7 @@ type SpareComparison = {
   readonly newFingerprints: number[];
 };
 
-type RecyclingState = SpareComparison &
-  Pick<RecyclingTarget, "prepared" | "usesCache"> & { readonly settled: Uint8Array };
+type RecyclingState = SpareComparison & { readonly prepared: PreparedStage; readonly settled: Uint8Array };
 
 /**
  * Deletes everything from a spare tree that the current version does not share. Returns the tree's updated directory
@@ -109,24 +108,11 @@ export function* trimSpare(
   // Delete the tree's retained-version record before trimming it, or a restart would mistake the trimmed tree for a
   // complete retained version.
   yield* deleteRetainedRecord(db, place.path, spare.stage);
-  yield* usingTree(place, spare.stage, (dir) => trimTree(dir, top, comparison));
+  yield* usingTree(place, spare.stage, function* (tree) {
+    yield* failOnMounts(tree);
+    yield* trimDirectory(tree, top, comparison);
+  });
   return mergeFingerprints(stamps, comparison.newFingerprints);
-}
-
-function* trimTree(tree: Handle, top: IndexDirectory, comparison: SpareComparison): StorageRoutine<void> {
-  yield* failOnMounts(tree);
-  yield* trimDirectory(tree, top, comparison);
-}
-
-function* moveTree(
-  from: Handle,
-  to: Handle,
-  top: IndexDirectory,
-  recycling: RecyclingState,
-): StorageRoutine<void> {
-  yield* failOnMounts(from);
-  if (recycling.usesCache) yield* apart(excludeModifiedFiles(from, top, recycling));
-  yield* moveDirectoryContents(from, to, top, recycling);
 }
 
 function* failOnMounts(tree: Handle): StorageRoutine<void> {
@@ -210,12 +196,16 @@ export function* recycleSpareTree(
     stamps,
     newFingerprints: [],
     prepared,
-    usesCache,
     settled,
   };
   const tree = stageName(nameOf(place.path), spare.stage);
   const isDropped = (yield* orElse(null, deleteRetainedRecord(db, place.path, spare.stage))) !== null;
-  const take = usingPath(base, [tree], (from) => moveTree(from, dir, rootDirectoryOf(index), recycling));
+  const take = usingPath(base, [tree], function* (from) {
+    const top = rootDirectoryOf(index);
+    yield* failOnMounts(from);
+    if (usesCache) yield* apart(excludeModifiedFiles(from, top, recycling));
+    yield* moveDirectoryContents(from, dir, top, recycling);
+  });
   if (isDropped) yield* orElse(undefined, take);
   return { ages, settled, stamps: mergeFingerprints(NOTHING_INHERITED.stamps, recycling.newFingerprints) };
 }

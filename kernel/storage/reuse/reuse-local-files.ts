@@ -158,13 +158,14 @@ function sharesBlocks(index: PackedIndex, entry: number, { source, entry: from }
 }
 
 export function* copyFromSources(
-  { base, stage, index, prepared }: ReuseTarget,
+  target: ReuseTarget,
   copies: readonly BlockCopy[],
   shiftedTails: boolean,
 ): StorageRoutine<void> {
+  const { base, stage, index, prepared } = target;
   for (const [count, { entry, candidates }] of copies.entries()) {
     if (count % FILES_PER_CHECKPOINT === FILES_PER_CHECKPOINT - 1) yield* checkpoint();
-    yield* copyBlocks(base, stage, index, entry, candidates, prepared);
+    yield* copyBlocks(target, entry, candidates);
     const [best] = candidates;
     if (!shiftedTails || best === undefined || isFileComplete(index, prepared.stored, entry)) continue;
     const oldSize = sizeOf(best.source.index, best.entry);
@@ -256,7 +257,9 @@ function* linkFirst(
   candidates: readonly SourceFile[],
 ): StorageRoutine<boolean> {
   for (const { source, entry: from } of candidates) {
-    const linking = usingFile(target.base, source, from, (file) => linkIfValid(file, target, entry));
+    const linking = using(openCandidate(target.base, source, from), (file) =>
+      linkIfValid(file, target, entry),
+    );
     if (yield* orElse(false, linking)) return true;
   }
   return false;
@@ -279,12 +282,9 @@ function* linkIfValid(
  * have them.
  */
 function* copyBlocks(
-  base: Handle,
-  stage: Handle,
-  index: PackedIndex,
+  { base, stage, index, prepared }: ReuseTarget,
   entry: number,
   candidates: readonly SourceFile[],
-  prepared: PreparedStage,
 ): StorageRoutine<void> {
   for (const { source, entry: from } of candidates) {
     if (isFileComplete(index, prepared.stored, entry)) return;
@@ -340,15 +340,6 @@ export function* openCandidate(base: Handle, source: ReusedImage, entry: number)
   const parts = [source.name, ...partsOfPath(pathOf(source.index, entry))];
   const name = parts.at(-1) ?? source.name;
   return yield* usingPath(base, parts.slice(0, -1), (dir) => openFile(dir, name));
-}
-
-function* usingFile<T>(
-  base: Handle,
-  source: ReusedImage,
-  entry: number,
-  use: (file: Handle) => StorageRoutine<T>,
-): StorageRoutine<T> {
-  return yield* using(openCandidate(base, source, entry), use);
 }
 
 function usingStageDirectory(

@@ -153,23 +153,17 @@ export function* findShiftedBlocks(
   const [source] = yield* loadSources(db, index, [older]);
   const from = source === undefined ? -1 : findFile(source.index, older.file);
   if (source === undefined || from < 0) return search.found;
-  yield* usingBase(place, function* (base) {
-    const old = yield* orElse(null, openCandidate(base, source, from));
-    if (old === null) return;
-    yield* using(opened(old), (file) =>
-      usingPath(base, [stageName(nameOf(place.path), stage)], (dir) =>
+  yield* usingBase(place, (base) =>
+    using(orElse(null, openCandidate(base, source, from)), function* (old) {
+      if (old === null) return;
+      yield* usingPath(base, [stageName(nameOf(place.path), stage)], (dir) =>
         usingParentDirectory(dir, partsOfPath(path), (directory, name) =>
-          using(openOrCreate(directory, name, false), (into) => searchFile(file, into, search)),
+          using(openOrCreate(directory, name, false), (into) => searchFile(old, into, search)),
         ),
-      ),
-    );
-  });
+      );
+    }),
+  );
   return search.found;
-}
-
-// oxlint-disable-next-line require-yield -- a program that has its answer already
-function* opened(handle: Handle): StorageRoutine<Handle> {
-  return handle;
 }
 
 function* searchFile(old: Handle, into: Handle, search: BlockSearch): StorageRoutine<void> {
@@ -273,13 +267,9 @@ export function* checksumCommittedFile(
   );
 }
 
-export function* checksumSourceFile({
-  root: name,
-  file,
-  offset,
-  length,
-}: DiskRequest<"sum_source">): StorageRoutine<Uint8Array> {
-  return yield* usingFileAt(yield* root(name), partsOfPath(file), (handle) =>
+export function* checksumSourceFile(request: DiskRequest<"sum_source">): StorageRoutine<Uint8Array> {
+  const { file, offset, length } = request;
+  return yield* usingFileAt(yield* root(request.root), partsOfPath(file), (handle) =>
     checksumRange(handle, offset, length, BLOCK_BYTES),
   );
 }

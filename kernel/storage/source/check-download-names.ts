@@ -64,7 +64,7 @@ export function* checkDownloadNames(
   collectExamples(top, examples);
   if (examples.names.size + examples.links.size + examples.aliases.length > 0)
     yield* usingProbeDirectory(base, stage, (dir) => probeExamples(dir, examples));
-  yield* probeIndexNames(base, stage, index, top, null);
+  yield* probeIndexNames(base, stage, top, null);
 }
 
 function collectExamples(directory: IndexDirectory, examples: Examples): void {

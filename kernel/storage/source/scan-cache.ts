@@ -109,14 +109,8 @@ export function* compareWithCache(
     );
     if (found !== null) same.set(found, first - directory.entry);
   }
-  return {
-    entry: directory.entry,
-    end: directory.end,
-    subdirectories: directory.subdirectories,
-    tree,
-    same,
-    processed: 1,
-  };
+  const { entry, end, subdirectories } = directory;
+  return { entry, end, subdirectories, tree, same, processed: 1 };
 }
 
 export function* compareFingerprints(dir: Handle, stamped: FingerprintQuery): StorageRoutine<Uint8Array> {

@@ -48,9 +48,8 @@ import {
   usingPath,
 } from "../io/syscalls.ts";
 import { digestFile } from "../io/hash-blocks.ts";
-import { lookUpCachedDigests, isWorthCaching, type DigestCacheLookup } from "./digest-cache.ts";
+import { lookUpCachedDigests, isWorthCaching } from "./digest-cache.ts";
 import {
-  type AppliedExclusions,
   createExclusions,
   type ExclusionRules,
   type Exclusions,
@@ -82,7 +81,7 @@ import {
 import { partsOfPath } from "../io/on-disk-names.ts";
 import { matchesBlockHash, usingFileAt } from "../staging/block-io.ts";
 import { refuse } from "../io/storage-error.ts";
-import type { DiskRequest } from "../disk-requests.ts";
+import type { DiskRequest, DiskValueFields } from "../disk-requests.ts";
 import { readScanCache, type ScanCacheLocation } from "./scan-cache-file.ts";
 import { isSameExceptCtime, type Observations, UNCACHEABLE } from "./stat-fingerprints.ts";
 
@@ -96,21 +95,6 @@ const WORLD_READABLE_DIRECTORY = 0o005;
 type DigestFilesRequest = DiskRequest<"digest_files">;
 type ReadSourceRequest = DiskRequest<"read_source">;
 
-export type SourceWalkResult = {
-  readonly tree: IndexBody;
-  readonly skipped: readonly ByteString[];
-  /**
-   * Files and directories in the source that are not world-readable. If a directory is in this list, its contents are
-   * not added too.
-   */
-  readonly closed: readonly ByteString[];
-  /** Executables with the setuid or setgid bit in the source, which an index cannot represent. */
-  readonly privileged: readonly ByteString[];
-  readonly exclusions?: AppliedExclusions;
-  readonly observed: Observations;
-  readonly known?: DigestCacheLookup;
-};
-
 /**
  * Lists a source directory recursively, without hashing its files.
  * @param shelf  the scan cache of an earlier upload, so that only changed entries need to be listed and hashed
@@ -121,7 +105,7 @@ export function* walkSource(
   shelf?: ScanCacheLocation,
   rules?: ExclusionRules,
   precompose?: Precompose,
-): StorageRoutine<SourceWalkResult> {
+): StorageRoutine<DiskValueFields<"tree">> {
   const top = yield* repinRoot(rootName);
   const cached = shelf === undefined ? null : yield* readScanCache(shelf);
   const { nowMs: startedAtMs } = yield* statNames(top, []);

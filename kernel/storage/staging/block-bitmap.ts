@@ -1,26 +1,12 @@
 /** The result of preparing a stage: a bitmap of the blocks that it contains, and counters for where they came from. */
 import type { PackedIndex } from "../../core/index/packed.ts";
-import type { InheritedEntries } from "../reuse/file-generations.ts";
-import type { DeltaCandidate } from "../disk-requests.ts";
 import { firstBlockOf, sizeOf } from "../../core/index/accessors.ts";
+import type { DiskValueFields } from "../disk-requests.ts";
 
-export type PreparedStage = {
-  readonly stored: Uint8Array;
-  readonly rings: Uint32Array;
-  movable: readonly DeltaCandidate[];
-  linkedBlocks: number;
-  linkedBytes: number;
-  reusedBlocks: number;
-  reusedBytes: number;
-  replacedBytes?: number;
-  inherited?: InheritedEntries;
+export type PreparedStage = { -readonly [Field in keyof StageFields]: StageFields[Field] } & {
   pendingCopies?: { bytes: number; blocks: number; diskBytes: number };
-  newInodes?: number;
-  newLinks?: number;
-  pendingInodes?: number;
-  directoryBytes?: number;
-  hasDeferredCopies?: true;
 };
+type StageFields = DiskValueFields<"stage">;
 
 export function isStored(stored: Uint8Array, block: number): boolean {
   return (((stored[block >> 3] ?? 0) >> (block & 7)) & 1) === 1;

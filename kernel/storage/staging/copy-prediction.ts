@@ -11,7 +11,7 @@
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { firstBlockOf } from "../../core/index/accessors.ts";
 import type { Handle, StorageRoutine } from "../io/syscall-types.ts";
-import { apart, checkpoint, close, openDirectory, statName, using } from "../io/syscalls.ts";
+import { apart, checkpoint, openDirectory, statName, using } from "../io/syscalls.ts";
 import { type HiddenTrees, isLinkedOnlyFromHiddenTrees } from "../reuse/restore-retained.ts";
 import {
   canStayLinked,
@@ -88,14 +88,9 @@ function* predictIn(
   }
   for (const inner of subdirectoriesIn(directory)) {
     if (!hasCandidates(candidates.subarray(inner.first, inner.endBelow))) continue;
-    const old = yield* openPreviousDirectory(current, inner.name);
-    try {
-      yield* using(openDirectory(dir, inner.name), (handle) =>
-        apart(predictIn(handle, old, inner, prediction)),
-      );
-    } finally {
-      if (old !== null) yield* close(old);
-    }
+    yield* using(openPreviousDirectory(current, inner.name), (old) =>
+      using(openDirectory(dir, inner.name), (handle) => apart(predictIn(handle, old, inner, prediction))),
+    );
   }
 }
 

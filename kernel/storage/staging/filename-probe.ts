@@ -9,7 +9,6 @@
  */
 import { nameOf } from "../../core/model/ids.ts";
 import { escapeBytes } from "../../core/index/format/escape.ts";
-import type { PackedIndex } from "../../core/index/packed.ts";
 import type { ByteString } from "../../core/base/text.ts";
 import { groupCollidingNames } from "./name-collisions.ts";
 import {
@@ -31,7 +30,7 @@ import {
   unlink,
   using,
 } from "../io/syscalls.ts";
-import { entryNames, type IndexDirectory, subdirectoriesIn } from "../io/index-directories.ts";
+import { allNamesIn, type IndexDirectory, subdirectoriesIn } from "../io/index-directories.ts";
 import { foreignName, probeName } from "../io/on-disk-names.ts";
 import { refuse } from "../io/storage-error.ts";
 import { removeTree } from "../io/remove-tree.ts";
@@ -56,7 +55,6 @@ export function* probeFileNames(
   base: Handle,
   { path }: ImageLocation,
   stage: string,
-  index: PackedIndex,
   top: IndexDirectory,
   ages: Uint8Array | null,
 ): StorageRoutine<void> {
@@ -69,25 +67,26 @@ export function* probeFileNames(
       "stat_name",
       `cannot create a name of ${longestTemporary.length} bytes, such as ${longestTemporary}`,
     );
-  yield* probeIndexNames(base, stage, index, top, ages);
+  yield* probeIndexNames(base, stage, top, ages);
 }
 
 /** Like `probeFileNames`, for the names inside the image only. */
 export function* probeIndexNames(
   base: Handle,
   stage: string,
-  index: PackedIndex,
   top: IndexDirectory,
   ages: Uint8Array | null,
 ): StorageRoutine<void> {
-  const { longest, collisions } = findSuspectNames(index, top, ages);
+  const { longest, collisions } = findSuspectNames(top, ages);
   if (longest !== null && !(yield* acceptsNameLength(base, longest.name)))
     refuse(
       "index_name_too_long",
       `cannot create a name of ${longest.name.length} bytes, such as ${formatPath(longest.prefix, longest.name)}`,
     );
   if (collisions.size === 0) return;
-  yield* usingProbeDirectory(base, stage, (dir) => probeGroups(dir, collisions.values()));
+  yield* usingProbeDirectory(base, stage, function* (dir) {
+    for (const group of collisions.values()) yield* probeGroup(dir, group);
+  });
 }
 
 /** Runs `use` in a new temporary directory, and then removes it. */
@@ -120,10 +119,6 @@ function* orMissing(program: StorageRoutine<FileStat>): StorageRoutine<FileStat 
 
 function* createEmptyFile(dir: Handle, name: FileName): StorageRoutine<void> {
   yield* close(yield* createFile(dir, name));
-}
-
-function* probeGroups(dir: Handle, groups: Iterable<CollisionGroup>): StorageRoutine<void> {
-  for (const group of groups) yield* probeGroup(dir, group);
 }
 
 /**
@@ -170,11 +165,11 @@ type SuspectNames = {
   readonly collisions: Map<string, CollisionGroup>;
 };
 
-function findSuspectNames(index: PackedIndex, top: IndexDirectory, ages: Uint8Array | null): SuspectNames {
+function findSuspectNames(top: IndexDirectory, ages: Uint8Array | null): SuspectNames {
   const suspects: SuspectNames = { longest: null, collisions: new Map() };
   function visit(directory: IndexDirectory): void {
     if ((ages?.[directory.first - 1] ?? 0) > 0) return;
-    const names = hasOnlySafeNames(index, directory) ? [] : namesIn(directory);
+    const names = hasOnlySafeNames(directory) ? [] : allNamesIn(directory);
     for (const name of names)
       if (name.length > (suspects.longest?.name.length ?? SHORT_NAME_BYTES))
         suspects.longest = { prefix: directory.prefix, name };
@@ -194,8 +189,8 @@ function findSuspectNames(index: PackedIndex, top: IndexDirectory, ages: Uint8Ar
  * hashes, because most directories pass and an index may have a million entries. A hash collision only causes the full
  * check to run.
  */
-function hasOnlySafeNames(index: PackedIndex, directory: IndexDirectory): boolean {
-  const { first, end } = directory;
+function hasOnlySafeNames(directory: IndexDirectory): boolean {
+  const { index, first, end } = directory;
   const seen = new Set<number>();
   for (let at = first; at < end; at++) {
     const start = index.nameStarts[at] ?? 0;
@@ -226,8 +221,3 @@ function isSafeName(length: number, byteAt: (nth: number) => number, seen: Set<n
 }
 
 const FNV_PRIME = 0x0100_0193;
-
-/** Returns the names of a directory's files and symbolic links, followed by those of its subdirectories. */
-function namesIn(directory: IndexDirectory): FileName[] {
-  return [...entryNames(directory), ...subdirectoriesIn(directory).map(({ name }) => name)];
-}

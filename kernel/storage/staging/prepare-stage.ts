@@ -14,9 +14,8 @@ import { usingCreatedBase } from "../io/base-directory.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import {
   apart,
-  checkWritten,
   checkpoint,
-  close,
+  checkWritten,
   list,
   makeDirectory,
   openDirectory,
@@ -31,6 +30,7 @@ import {
   truncate,
   unless,
   using,
+  usingDatabaseIfPresent,
   usingPath,
   watch,
   write,
@@ -65,9 +65,8 @@ import {
   loadSources,
   type ReusedImage,
   type ReuseTarget,
-  type SourceImage,
 } from "../reuse/reuse-local-files.ts";
-import { fitsIn, missingBytes, missingFiles, PAGE_BYTES, remainingBytes, type Space } from "./stage-size.ts";
+import { fitsIn, missingBytes, missingFiles, PAGE_BYTES, remainingBytes } from "./stage-size.ts";
 import { recycleSpareTree } from "../reuse/recycle-tree.ts";
 import { inspectOpenFile, recordVerdicts, type VerifiedCacheMode } from "../reuse/verified-files.ts";
 import { treeMatchesImage } from "../recovery/verify-tree.ts";
@@ -88,24 +87,9 @@ const SOURCE_INDEX_FACTOR = 16;
 
 export function* prepareStage(
   db: RootName,
-  {
-    place,
-    image,
-    stage,
-    sources,
-    afresh,
-    textOnly,
-    movedBytesMin,
-    shiftedTails,
-    kept,
-    hidden = [],
-    wall,
-    heritage,
-    verifiedCache,
-    copyBytesMax = Infinity,
-    copyInodesMax = Infinity,
-  }: DiskRequest<"prepare_stage">,
+  request: DiskRequest<"prepare_stage">,
 ): StorageRoutine<PreparedStage> {
+  const { place, image, sources, textOnly, movedBytesMin, kept, hidden = [], heritage } = request;
   const index = yield* loadCachedIndex(db, image);
   if (textOnly === true) rejectNonUtf8Paths(index);
   const prepared: PreparedStage = {
@@ -119,42 +103,22 @@ export function* prepareStage(
   };
   const restore = kept === undefined ? null : { kept, hidden };
   const predecessor = heritage === undefined ? null : yield* loadPredecessor(db, place, index, heritage);
-  const preparation: Preparation = {
-    db,
-    place,
-    stage,
-    index,
-    sources,
-    afresh,
-    prepared,
-    restore,
-    predecessor,
-    cache: verifiedCache ?? null,
-    shiftedTails: shiftedTails === true,
-    wall: wall ?? Infinity,
-    copyLimit: { bytes: copyBytesMax, inodes: copyInodesMax },
-  };
+  const cache = request.verifiedCache ?? null;
+  const preparation: Preparation = { ...request, db, index, prepared, restore, predecessor, cache };
   yield* usingCreatedBase(place, (base) => prepareIn(base, preparation));
   if (movedBytesMin !== undefined)
     prepared.movable = yield* findDeltaCandidates(db, index, sources, prepared.stored, movedBytesMin);
   return prepared;
 }
 
-type Preparation = {
+type Preparation = DiskRequest<"prepare_stage"> & {
   readonly db: RootName;
-  readonly place: ImageLocation;
-  readonly stage: string;
   readonly index: PackedIndex;
-  readonly sources: readonly SourceImage[];
-  readonly afresh: boolean;
   readonly prepared: PreparedStage;
   /** Set when a retained version is being restored. */
   readonly restore: RestoreSource | null;
-  readonly wall: number;
   readonly predecessor: PredecessorInfo | null;
   readonly cache: VerifiedCacheMode | null;
-  readonly copyLimit: Space;
-  readonly shiftedTails: boolean;
 };
 
 /**
@@ -190,7 +154,7 @@ function* prepareIn(base: Handle, preparation: Preparation): StorageRoutine<void
     return;
   }
   if (afresh) yield* removeTree(base, name);
-  yield* probeFileNames(base, place, stage, index, top, preparation.predecessor?.ages ?? null);
+  yield* probeFileNames(base, place, stage, top, preparation.predecessor?.ages ?? null);
   const isNew = (yield* unless("exists", makeDirectory(base, name))) !== null;
   if (!isNew && !(yield* isOwnDirectory(base, name))) {
     yield* removeTree(base, name);
@@ -241,11 +205,11 @@ function* fillStage(
 ): StorageRoutine<void> {
   const { db, place, index, prepared, predecessor, cache } = preparation;
   const copyCandidates = new Uint8Array(index.entryCount);
-  const resumed: ResumeFindings = { cache, copyCandidates, directories: 0 };
+  const resumed: Resumption = { index, prepared, cache, copyCandidates, directories: 0 };
   // Only watch a new stage for write-back errors. A resumed stage may have lost data before we could start watching it.
   if (before === null) yield* orElse(undefined, watch(dir));
   const isSynced = (yield* stat(dir)).mode !== FILLING_MODE;
-  if (before !== null) yield* resumeDirectory(dir, index, before, prepared, isSynced, resumed);
+  if (before !== null) yield* resumeDirectory(dir, before, isSynced, resumed);
   if (isSynced) yield* setMode(dir, FILLING_MODE);
   if (predecessor !== null && before === null)
     prepared.inherited = yield* recycleSpareTree(db, base, predecessor.spare, {
@@ -270,8 +234,10 @@ function* fillStage(
   if (hasCandidates(copyCandidates)) yield* orElse(undefined, predict(target, preparation, before === null));
   if (copies.length === 0) return;
   const inodes = prepared.newInodes + (prepared.pendingInodes ?? 0);
-  if (fitsIn({ bytes: remainingBytes(index, prepared), inodes }, preparation.copyLimit))
-    yield* copyFromSources(target, copies, preparation.shiftedTails);
+  const { copyBytesMax = Infinity, copyInodesMax = Infinity, shiftedTails = false } = preparation;
+  const limit = { bytes: copyBytesMax, inodes: copyInodesMax };
+  if (fitsIn({ bytes: remainingBytes(index, prepared), inodes }, limit))
+    yield* copyFromSources(target, copies, shiftedTails);
   else prepared.hasDeferredCopies = true;
 }
 
@@ -328,14 +294,10 @@ function isWorthAnotherSource({ index, prepared }: ReuseTarget, loaded: readonly
 
 function* predict(target: ReuseTarget, preparation: Preparation, isNewStage: boolean): StorageRoutine<void> {
   const { base, stage, index, prepared, copyCandidates } = target;
-  const { db, place, restore, wall } = preparation;
+  const { db, place, restore, wall = Infinity } = preparation;
   const name = nameOf(place.path);
-  const floor = yield* unless(
-    "missing",
-    usingPath(yield* root(db), statePathOf(place.path), (states) => readFloor(states, name)),
-  );
-  const current = yield* openPreviousDirectory(base, target.current);
-  try {
+  const floor = yield* usingDatabaseIfPresent(db, statePathOf(place.path), (dir) => readFloor(dir, name));
+  yield* using(openPreviousDirectory(base, target.current), function* (current) {
     const seen = Math.max(floor?.treeTime ?? 0, current === null ? 0 : (yield* stat(current)).modified);
     // Skip the prediction for the first version at a path. Its commit only copies linked files whose mtime is in the
     // future, which is too rare to justify examining every link.
@@ -343,15 +305,11 @@ function* predict(target: ReuseTarget, preparation: Preparation, isNewStage: boo
     const hidden = restore === null ? null : hiddenTreesOf(base, name, restore);
     const times = timeBoundsOf(wall, seen);
     yield* predictCopies(stage, current, { index, candidates: copyCandidates, times, hidden, prepared });
-  } finally {
-    if (current !== null) yield* close(current);
-  }
+  });
 }
 
-/** The hard links and the number of directories found in a resumed stage, and the cache with which links are verified. */
-type ResumeFindings = {
-  readonly cache: VerifiedCacheMode | null;
-  readonly copyCandidates: Uint8Array;
+/** A stage that is being resumed. `copyCandidates` receives its hard links, and `directories` counts its directories. */
+type Resumption = Pick<ReuseTarget, "index" | "prepared" | "cache" | "copyCandidates"> & {
   directories: number;
 };
 
@@ -366,12 +324,11 @@ function* isOwnDirectory(dir: Handle, name: FileName): StorageRoutine<boolean> {
  */
 function* resumeDirectory(
   dir: Handle,
-  index: PackedIndex,
   directory: IndexDirectory,
-  prepared: PreparedStage,
   isSynced: boolean,
-  resumed: ResumeFindings,
+  resumed: Resumption,
 ): StorageRoutine<void> {
+  const { index } = resumed;
   const files = new Map<FileName, number>();
   for (let at = directory.first; at < directory.end; at++) files.set(entryName(index, at), at);
   const directories = new Map(subdirectoriesIn(directory).map((each) => [each.name, each]));
@@ -380,9 +337,7 @@ function* resumeDirectory(
     if (++seen % FILES_PER_CHECKPOINT === 0) yield* checkpoint();
     const inner = directories.get(name);
     if (inner !== undefined && (yield* isOwnDirectory(dir, name))) {
-      yield* using(openDirectory(dir, name), (handle) =>
-        resumeDirectory(handle, index, inner, prepared, isSynced, resumed),
-      );
+      yield* using(openDirectory(dir, name), (handle) => resumeDirectory(handle, inner, isSynced, resumed));
       resumed.directories += 1;
       continue;
     }
@@ -392,7 +347,7 @@ function* resumeDirectory(
     const isValid =
       entry !== undefined &&
       sizeOf(index, entry) > 0 &&
-      (yield* resumeFile(dir, name, index, entry, prepared, isSynced, resumed));
+      (yield* resumeFile(dir, name, entry, isSynced, resumed));
     if (!isValid) yield* removeTree(dir, name);
   }
 }
@@ -400,27 +355,26 @@ function* resumeDirectory(
 function* resumeFile(
   dir: Handle,
   name: FileName,
-  index: PackedIndex,
   entry: number,
-  prepared: PreparedStage,
   isSynced: boolean,
-  resumed: ResumeFindings,
+  { index, prepared, cache, copyCandidates }: Resumption,
 ): StorageRoutine<boolean> {
   const { kind, own, links, mode, size } = yield* statName(dir, name);
   const expectedSize = sizeOf(index, entry);
   if (kind !== "file" || !own) return false;
   const shared = links > 1;
   if (shared && (size !== expectedSize || mode !== modeOf(index, entry))) return false;
-  if (size > expectedSize) yield* shorten(dir, name, expectedSize);
+  // Another process may have made the file too long.
+  if (size > expectedSize) yield* using(openForWrite(dir, name), (file) => truncate(file, expectedSize));
   const whole = size >= expectedSize ? expectedSize : size - (size % index.blockBytes);
   const digests = yield* using(openFile(dir, name), (file) =>
-    shared && resumed.cache !== null
-      ? digestLinkedFile(file, index, entry, resumed.cache)
+    shared && cache !== null
+      ? digestLinkedFile(file, index, entry, cache)
       : digestFile(file, whole, index.blockBytes, index.hashName),
   );
   const expected = hashesOf(index, entry);
   if (shared && !equalBytes(digests, expected)) return false;
-  if (shared) resumed.copyCandidates[entry] = LINKED_EARLIER;
+  if (shared) copyCandidates[entry] = LINKED_EARLIER;
   for (let at = 0; at < digests.length / 32; at++) {
     if (sameHash(digests, at, expected, at)) setStored(prepared.stored, firstBlockOf(index, entry) + at);
   }
@@ -442,11 +396,6 @@ function* digestLinkedFile(
   const digests = yield* digestFile(file, sizeOf(index, entry), index.blockBytes, index.hashName);
   if (inspected !== null) yield* recordVerdicts(inspected, [equalBytes(digests, expected)]);
   return digests;
-}
-
-/** Truncates a staged file that another process has made too long. */
-function shorten(dir: Handle, name: FileName, size: number): StorageRoutine<void> {
-  return using(openForWrite(dir, name), (file) => truncate(file, size));
 }
 
 /**
