@@ -1,6 +1,11 @@
 /** Process metrics for `/metrics`, under the standard names of the Prometheus client libraries. */
 import { readdirSync } from "node:fs";
-import { type Metric, printMetrics } from "../../../kernel/server/monitoring/status/status.ts";
+import {
+  counter,
+  gauge,
+  type Metric,
+  printMetrics,
+} from "../../../kernel/server/monitoring/status/status.ts";
 import { TextPage } from "../../net/http/page-queue.ts";
 import { memoryBytes } from "../../process/process-stats.ts";
 import { readOpenFilesLimit } from "../lifecycle/descriptor-limit.ts";
@@ -20,38 +25,20 @@ export function processMetrics(version: string): readonly Metric[] {
   const { user, system } = process.cpuUsage();
   const memory = memoryBytes();
   const startedAt = (Date.now() - process.uptime() * 1_000) / 1_000;
+  const build = { labels: { version, node: process.version }, value: 1 };
   return [
-    metric("ciruela_build_info", "Ciruela and Node.js versions, as labels.", 1, {
-      version,
-      node: process.version,
-    }),
-    {
-      ...metric(
-        "process_cpu_seconds_total",
-        "Total CPU time of the process in seconds.",
-        (user + system) / 1e6,
-      ),
-      type: "counter",
-    },
-    metric("process_resident_memory_bytes", "Resident memory size in bytes.", memory.get("VmRSS")),
-    metric("process_virtual_memory_bytes", "Virtual memory size in bytes.", memory.get("VmSize")),
-    metric(
+    gauge("ciruela_build_info", "Ciruela and Node.js versions, as labels.", [build]),
+    counter("process_cpu_seconds_total", "Total CPU time of the process in seconds.", (user + system) / 1e6),
+    gauge("process_resident_memory_bytes", "Resident memory size in bytes.", memory.get("VmRSS") ?? null),
+    gauge("process_virtual_memory_bytes", "Virtual memory size in bytes.", memory.get("VmSize") ?? null),
+    gauge(
       "process_start_time_seconds",
       "Start time of the process in seconds since the Unix epoch.",
       Math.round(startedAt),
     ),
-    metric("process_open_fds", "Open file descriptors.", countOpenFiles()),
-    metric("process_max_fds", "Maximum number of open file descriptors.", readOpenFilesLimit()),
+    gauge("process_open_fds", "Open file descriptors.", countOpenFiles()),
+    gauge("process_max_fds", "Maximum number of open file descriptors.", readOpenFilesLimit()),
   ];
-}
-
-function metric(
-  name: string,
-  help: string,
-  value: number | null | undefined,
-  labels: Readonly<Record<string, string>> = {},
-): Metric {
-  return { name, type: "gauge", help, samples: value == null ? [] : [{ labels, value }] };
 }
 
 function countOpenFiles(): number | null {

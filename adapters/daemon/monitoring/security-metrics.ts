@@ -1,6 +1,6 @@
 /** TLS metrics for `/metrics`: whether this server accepts only TLS, and when its certificate expires. */
 import { X509Certificate } from "node:crypto";
-import type { Metric } from "../../../kernel/server/monitoring/status/status.ts";
+import { gauge, type Metric } from "../../../kernel/server/monitoring/status/status.ts";
 import { buildCertificateChain } from "../config/credentials/certificate-chain.ts";
 import { memoiseLast } from "../config/values/memoise.ts";
 import type { ServerCredentials } from "../../crypto/auth/keyring.ts";
@@ -16,18 +16,16 @@ export function securityMetrics(
   const expiry = chain === null ? null : memoised(chain, () => chainExpiryOf(chain));
   const source = certificate === null ? "cluster_key" : "tls_certificate";
   return [
-    {
-      name: "ciruela_closed",
-      type: "gauge",
-      help: "Whether the server accepts only TLS connections (closed mode): 1 or 0.",
-      samples: [{ labels: {}, value: mode === "closed" ? 1 : 0 }],
-    },
-    {
-      name: "ciruela_certificate_expiry_timestamp_seconds",
-      type: "gauge",
-      help: "Earliest expiry time in the certificate chain that browsers receive.",
-      samples: expiry === null ? [] : [{ labels: { source }, value: expiry / 1_000 }],
-    },
+    gauge(
+      "ciruela_closed",
+      "Whether the server accepts only TLS connections (closed mode): 1 or 0.",
+      mode === "closed" ? 1 : 0,
+    ),
+    gauge(
+      "ciruela_certificate_expiry_timestamp_seconds",
+      "Earliest expiry time in the certificate chain that browsers receive.",
+      expiry === null ? null : [{ labels: { source }, value: expiry / 1_000 }],
+    ),
   ];
 }
 

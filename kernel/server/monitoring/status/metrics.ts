@@ -73,46 +73,42 @@ export function metricsOf(node: NodeState): readonly Metric[] {
       countServers(view),
     ),
     gauge("ciruela_silent_peers", "Listed servers that are not responding.", silentPeerEntries(node).length),
-    {
-      ...counter("ciruela_refused_datagrams_total", "Dropped datagrams, by reason.", 0),
-      samples: [
-        { labels: { reason: "undecodable" }, value: view.undecodable },
-        { labels: { reason: "unlisted" }, value: view.unlisted },
-      ],
-    },
+    counter("ciruela_refused_datagrams_total", "Dropped datagrams, by reason.", [
+      { labels: { reason: "undecodable" }, value: view.undecodable },
+      { labels: { reason: "unlisted" }, value: view.unlisted },
+    ]),
     gauge(
       "ciruela_conflicts",
       "Paths with two conflicting versions, neither of which may replace the other.",
       node.antiEntropy.conflicts.size,
     ),
-    {
-      ...gauge("ciruela_problems", "Problems that need an operator's attention, by kind.", 0),
-      samples: countByKind(node.problems.list).map(([kind, value]) => ({ labels: { kind }, value })),
-    },
-    {
-      ...gauge(
-        "ciruela_last_change_timestamp_seconds",
-        "Signing time of the newest complete version in the base directory, or 0 if there is none.",
-        0,
-      ),
-      samples: lastChangeSamples(node),
-    },
-    {
-      ...gauge(
-        "ciruela_paths_behind",
-        "Paths for which this server knows of a newer version than the one it serves.",
-        0,
-      ),
-      samples: outdatedPathSamples(node),
-    },
+    gauge(
+      "ciruela_problems",
+      "Problems that need an operator's attention, by kind.",
+      countByKind(node.problems.list).map(([kind, value]) => ({ labels: { kind }, value })),
+    ),
+    gauge(
+      "ciruela_last_change_timestamp_seconds",
+      "Signing time of the newest complete version in the base directory, or 0 if there is none.",
+      lastChangeSamples(node),
+    ),
+    gauge(
+      "ciruela_paths_behind",
+      "Paths for which this server knows of a newer version than the one it serves.",
+      outdatedPathSamples(node),
+    ),
   ];
 }
 
-function gauge(name: string, help: string, value: number): Metric {
-  return { name, type: "gauge", help, samples: [{ labels: {}, value }] };
+/** A number stands for one sample without labels, and null for no sample. */
+type MetricValue = number | null | readonly MetricSample[];
+
+export function gauge(name: string, help: string, value: MetricValue): Metric {
+  const samples = typeof value === "number" ? [{ labels: {}, value }] : (value ?? []);
+  return { name, type: "gauge", help, samples };
 }
 
-function counter(name: string, help: string, value: number): Metric {
+export function counter(name: string, help: string, value: MetricValue): Metric {
   return { ...gauge(name, help, value), type: "counter" };
 }
 

@@ -41,7 +41,7 @@ import type { Version } from "../../../reconciliation/version.ts";
 export { keysAcceptedFromPeers } from "./diagnostics.ts";
 export { type Health, formatHealth, formatHealthSummary } from "./health.ts";
 export { type HistoryPage, type HistoryRow, signedBytes } from "../../releases/history/history-endpoint.ts";
-export { type Metric, metricsOf, printMetrics } from "./metrics.ts";
+export { counter, gauge, type Metric, metricsOf, printMetrics } from "./metrics.ts";
 export { planRelay, type RelayPlan } from "../../cluster/membership/relay-authorisation.ts";
 export { authorisationQueryFor } from "../../cluster/auth/remote-authorisation.ts";
 export { renderFilteredPage };
@@ -78,9 +78,12 @@ const PAGES: ReadonlyMap<string, (node: NodeState) => Json> = new Map<string, (n
   ["/watched/", watchedPage],
   ["/peers/", peersPage],
   ["/cluster/downloading/", clusterDownloading],
-  ["/cluster/complete/", clusterComplete],
-  ["/cluster/deleted/", clusterDeleted],
-  ["/cluster/watching/", clusterWatching],
+  ["/cluster/complete/", (node) => byMachine(node, ({ complete }) => [...complete])],
+  [
+    "/cluster/deleted/",
+    (node) => byMachine(node, (peer) => peer.deleted.map(([path, image]) => [path, image])),
+  ],
+  ["/cluster/watching/", (node) => byMachine(node, ({ watching }) => [...watching].toSorted(compareVPath))],
   ["/cluster/dirs/", clusterDirs],
   ["/cluster/configs/", clusterConfigs],
   [DIAGNOSTICS_ROUTE, diagnosticsPage],
@@ -365,18 +368,6 @@ function clusterDownloading(node: NodeState): Json {
       ]),
     ),
   );
-}
-
-function clusterComplete(node: NodeState): Json {
-  return byMachine(node, (peer) => [...peer.complete].map(([path, image]) => [path, image]));
-}
-
-function clusterDeleted(node: NodeState): Json {
-  return byMachine(node, (peer) => peer.deleted.map(([path, image]) => [path, image]));
-}
-
-function clusterWatching(node: NodeState): Json {
-  return byMachine(node, (peer) => [...peer.watching].toSorted(compareVPath));
 }
 
 function clusterDirs(node: NodeState): Json {
