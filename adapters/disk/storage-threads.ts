@@ -72,6 +72,11 @@ export type StorageThreadPoolOptions = StorageThreadOptions & {
   readonly died: (error: Error) => void;
 };
 
+type Callbacks = {
+  readonly done: (result: DiskResult) => void;
+  readonly onProgress: (() => void) | undefined;
+};
+
 type Assignment = {
   readonly thread: PoolThread;
   readonly slow: boolean;
@@ -91,8 +96,7 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
   const script = compiledUrl("./storage-thread.ts", import.meta.url);
   prepare(fileURLToPath(compiledUrl("../../code/storage-thread.ts", import.meta.url)));
   const dispatch = createDispatch();
-  const completionCallbacks = new Map<OpId, (result: DiskResult) => void>();
-  const progressCallbacks = new Map<OpId, () => void>();
+  const callbacks = new Map<OpId, Callbacks>();
   const assignments = new Map<OpId, Assignment>();
   const slots = new SharedArrayBuffer(BUFFER_POOL_BYTES);
   const bufferPool = createSharedBufferPool(slots);
@@ -143,7 +147,7 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
         resolve(thread);
         for (const { op, result, parsed } of results) {
           if (result === null) {
-            progressCallbacks.get(op)?.();
+            callbacks.get(op)?.onProgress?.();
             continue;
           }
           for (const each of parsed) {
@@ -164,7 +168,7 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
 
   function completeRequest(op: OpId, result: DiskResult): void {
     const assignment = assignments.get(op);
-    const done = completionCallbacks.get(op);
+    const done = callbacks.get(op)?.done;
     assert(
       assignment !== undefined && done !== undefined,
       "a thread only returns results for requests assigned to it",
@@ -173,8 +177,7 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
     else assignment.thread.quick -= 1;
     if (assignment.slot !== null) bufferPool.free(assignment.slot);
     assignments.delete(op);
-    completionCallbacks.delete(op);
-    progressCallbacks.delete(op);
+    callbacks.delete(op);
     finishRequest(dispatch, op);
     scheduleDispatch();
     done(result);
@@ -255,9 +258,7 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
         setImmediate(() => done({ ok: false, code: "queue_full", detail: "too many storage requests" }));
         return;
       }
-      completionCallbacks.set(op, done);
-      if (onProgress !== undefined && !requestSpecOf(request).work.isQuick)
-        progressCallbacks.set(op, onProgress);
+      callbacks.set(op, { done, onProgress: requestSpecOf(request).work.isQuick ? undefined : onProgress });
       scheduleDispatch();
     },
     async close() {

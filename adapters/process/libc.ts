@@ -124,49 +124,47 @@ export function renameat2(fromDir: number, from: string, toDir: number, to: stri
 }
 const AT_SYMLINK_NOFOLLOW = 0x100;
 const STATX_BASIC_STATS = 0x7ff;
-/** Writes the `struct statx` of an open file to `into`. */
-export function statxOpen(fd: number, into: Buffer): void {
-  checkResult(statxC(fd, NO_NAME, AT_EMPTY_PATH, STATX_BASIC_STATS, into));
+const STATX_BYTES = 256;
+/**
+ * The `struct statx` of the most recent stat call on this thread, which `lastStat` (`disk/linux/stat.ts`) decodes. The
+ * calls allocate nothing, because they run in loops over many files.
+ */
+export const STATX_RESULT = Buffer.alloc(STATX_BYTES);
+export function loadStatByFd(fd: number): void {
+  checkResult(statxC(fd, NO_NAME, AT_EMPTY_PATH, STATX_BASIC_STATS, STATX_RESULT));
 }
-/** Writes the `struct statx` of a directory entry to `into`, without following a symbolic link. */
-export function statxAt(dir: number, name: string, into: Buffer): void {
-  checkResult(statxC(dir, encodeName(name), AT_SYMLINK_NOFOLLOW, STATX_BASIC_STATS, into));
+/** Loads the status of a directory entry, without following a symbolic link. */
+export function loadStatAt(dir: number, name: string): void {
+  checkResult(statxC(dir, encodeName(name), AT_SYMLINK_NOFOLLOW, STATX_BASIC_STATS, STATX_RESULT));
 }
 /**
- * Like `statxAt`, or like `statxOpen` of `dir` if the name is empty. Returns false on any error.
- * @param isCached  do not contact a network or FUSE file system, as in `statxCached`
+ * Like `loadStatAt`, or like `loadStatByFd` if the name is empty. Returns false on any error.
+ * @param isCached  do not contact a network or FUSE file system, as in `loadCachedStatAt`
  */
-export function tryStatx(dir: number, name: string, into: Buffer, isCached: boolean): boolean {
+export function tryLoadStat(dir: number, name: string, isCached = false): boolean {
   const flags = AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH | (isCached ? AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC : 0);
-  return statxC(dir, encodeName(name), flags, STATX_BASIC_STATS, into) >= 0;
+  return statxC(dir, encodeName(name), flags, STATX_BASIC_STATS, STATX_RESULT) >= 0;
 }
-/** Like `tryStatx`, for a name that is a range of a byte array, which saves creating a string. */
-export function tryStatxOfBytes(
-  dir: number,
-  names: Uint8Array,
-  start: number,
-  end: number,
-  into: Buffer,
-): boolean {
+/** Like `tryLoadStat`, for a name that is a range of a byte array, which saves creating a string. */
+export function tryLoadStatOfBytes(dir: number, names: Uint8Array, start: number, end: number): boolean {
   if (end - start > NAME_BYTES_MAX) return false;
   for (let at = start; at < end; at++) NAME_BUFFER[at - start] = names[at] as number;
   NAME_BUFFER[end - start] = 0;
-  return statxC(dir, NAME_BUFFER, AT_SYMLINK_NOFOLLOW, STATX_BASIC_STATS, into) >= 0;
+  return statxC(dir, NAME_BUFFER, AT_SYMLINK_NOFOLLOW, STATX_BASIC_STATS, STATX_RESULT) >= 0;
 }
 const AT_NO_AUTOMOUNT = 0x800;
 const AT_STATX_DONT_SYNC = 0x4000;
 /**
- * Like `statxAt`, but uses cached attributes, so a network or FUSE file system is not contacted. Returns false on any
- * error.
+ * Like `loadStatAt`, but uses cached attributes, so a network or FUSE file system is not contacted. Afterwards, only
+ * `lastStat.isMountRoot` is valid. Returns false on any error.
  */
-export function statxCached(dir: number, name: string, into: Buffer): boolean {
-  return (
-    statxC(dir, encodeName(name), AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, 0, into) >= 0
-  );
+export function loadCachedStatAt(dir: number, name: string): boolean {
+  const flags = AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
+  return statxC(dir, encodeName(name), flags, 0, STATX_RESULT) >= 0;
 }
-/** Writes the `struct statx` of a NUL-terminated path to `into`, following symbolic links. */
-export function statxFollowingLinks(path: Buffer, into: Buffer): void {
-  checkResult(statxC(AT_FDCWD, path, 0, STATX_BASIC_STATS, into));
+/** Loads the status of a NUL-terminated path, following symbolic links. */
+export function loadStatFollowingLinks(path: Buffer): void {
+  checkResult(statxC(AT_FDCWD, path, 0, STATX_BASIC_STATS, STATX_RESULT));
 }
 /**
  * Returns freed memory to the operating system, which the allocator otherwise largely retains. Runs on a background

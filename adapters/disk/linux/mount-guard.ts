@@ -6,8 +6,9 @@
  * STATX_ATTR_MOUNT_ROOT (Linux 5.8), and falls back to the mount IDs in /proc where `statx` does not report that attribute.
  */
 import { basename } from "node:path";
+import { loadCachedStatAt, loadStatByFd } from "../../process/libc.ts";
 import { mountIdOf, mountPointsBelow, readMountTable } from "./mount-table.ts";
-import { lastStat, loadCachedStatAt, loadStatByFd } from "./stat.ts";
+import { lastStat } from "./stat.ts";
 
 export type MountGuard = {
   /**

@@ -5,16 +5,8 @@
  * That cost matters, because a client stats every source file, and a server stats every file of an image several times.
  */
 import type { FileKind, FileStat } from "../../../kernel/storage/io/syscall-types.ts";
-import {
-  statxAt,
-  statxCached,
-  statxOpen,
-  statxFollowingLinks,
-  tryStatx,
-  tryStatxOfBytes,
-} from "../../process/libc.ts";
+import { loadStatAt, loadStatByFd, STATX_RESULT } from "../../process/libc.ts";
 
-const STATX_BYTES = 256;
 /** Field offsets in `struct statx` (linux/stat.h), in 32-bit words. Times and sizes take two words, low word first. */
 const ATTRIBUTES = 2;
 const LINKS = 4;
@@ -39,48 +31,17 @@ const TWO_TO_32 = 2 ** 32;
 const SECTOR_BYTES = 512;
 const EFFECTIVE_UID = process.geteuid?.() ?? -1;
 
-/** Result buffer, overwritten by each call. */
-const bytes = Buffer.alloc(STATX_BYTES);
-const words = new Uint32Array(bytes.buffer, bytes.byteOffset, STATX_BYTES / 4);
+const words = new Uint32Array(STATX_RESULT.buffer, STATX_RESULT.byteOffset, STATX_RESULT.length / 4);
 
 export function statOpen(fd: number): FileStat {
-  statxOpen(fd, bytes);
+  loadStatByFd(fd);
   return decodeStat();
 }
 
 /** Returns the status of a directory entry, without following a symbolic link. */
 export function statAt(dir: number, name: string): FileStat {
-  statxAt(dir, name, bytes);
+  loadStatAt(dir, name);
   return decodeStat();
-}
-
-/**
- * Like `statOpen`, but allocates nothing, for use in loops over many files. The result is in `lastStat` until the next
- * call.
- */
-export function loadStatByFd(fd: number): void {
-  statxOpen(fd, bytes);
-}
-export function loadStatAt(dir: number, name: string): void {
-  statxAt(dir, name, bytes);
-}
-/** Like `loadStatAt`, or like `loadStatByFd` if the name is empty. Returns false on any error. */
-export function tryLoadStat(dir: number, name: string, isCached = false): boolean {
-  return tryStatx(dir, name, bytes, isCached);
-}
-/** Like `tryLoadStat`, for a name that is a range of a byte array. */
-export function tryLoadStatOfBytes(dir: number, names: Uint8Array, start: number, end: number): boolean {
-  return tryStatxOfBytes(dir, names, start, end, bytes);
-}
-/**
- * Loads cached attributes, after which only `lastStat.isMountRoot` is valid. Returns false if the name cannot be examined.
- */
-export function loadCachedStatAt(dir: number, name: string): boolean {
-  return statxCached(dir, name, bytes);
-}
-/** Loads the status of a NUL-terminated path into `lastStat`, following symbolic links. */
-export function loadStatFollowingLinks(path: Buffer): void {
-  statxFollowingLinks(path, bytes);
 }
 
 /** Accessors for the result of the most recent stat call on this thread. */

@@ -4,7 +4,6 @@
  * A tight loop over system calls handles a small file in a third of the time that a storage routine needs, because a
  * routine yields and allocates an object for every call.
  */
-import * as fs from "node:fs";
 import { assert, unreachable } from "../../../kernel/core/base/assert.ts";
 import { HEADROOM_BYTES, withHeadroom } from "../../../kernel/core/base/headroom.ts";
 import {
@@ -24,6 +23,7 @@ import {
 import type { Blake2b } from "../../crypto/primitives/blake2b.ts";
 import { closeQuietly, ErrnoError, osErrorName } from "../../process/io/os-error.ts";
 import type { TimestampTrust } from "../linux/file-system-types.ts";
+import { readFully } from "./content-calls.ts";
 
 const EXECUTABLE_BIT = 0o100;
 const DIGEST_BYTES = 32;
@@ -219,11 +219,7 @@ function compareFingerprints(
 }
 
 function readExactly(fd: number, into: Uint8Array, start: number, length: number, offset: number): void {
-  for (let bytesRead = 0; bytesRead < length; ) {
-    const count = fs.readSync(fd, into, start + bytesRead, length - bytesRead, offset + bytesRead);
-    if (count === 0) failBatch(); // The file is shorter than expected.
-    bytesRead += count;
-  }
+  if (readFully(fd, into, length, offset, start) < length) failBatch(); // The file is shorter than expected.
 }
 
 /**

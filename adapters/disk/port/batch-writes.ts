@@ -3,8 +3,9 @@ import * as fs from "node:fs";
 import type { BatchWriteCall, FileName, FilePart } from "../../../kernel/storage/io/syscall-types.ts";
 import type { Blake2b } from "../../crypto/primitives/blake2b.ts";
 import { osErrorName } from "../../process/io/os-error.ts";
-import { setTimes, setTimesAt, tryOpenat } from "../../process/libc.ts";
-import { lastStat, loadStatByFd } from "../linux/stat.ts";
+import { loadStatByFd, setTimes, setTimesAt, tryOpenat } from "../../process/libc.ts";
+import { lastStat } from "../linux/stat.ts";
+import { writeFully } from "./content-calls.ts";
 
 const { O_CREAT, O_EXCL, O_NOFOLLOW, O_WRONLY } = fs.constants;
 const O_CLOEXEC = 0o2000000; // Node's `fs.constants` does not include this flag.
@@ -35,8 +36,7 @@ export function writeNames({ dir, parts, ms }: CallOf<"write_names">): Uint8Arra
       try {
         needsMode ??= modeOf(fd) !== FILE_MODE;
         if (needsMode) fs.fchmodSync(fd, FILE_MODE);
-        for (let done = 0; done < bytes.length; )
-          done += fs.writeSync(fd, bytes, done, bytes.length - done, done);
+        writeFully(fd, bytes, 0);
         setTimes(fd, ms);
       } finally {
         fs.closeSync(fd);

@@ -113,17 +113,18 @@ export function createContentCallHandler(
   };
 }
 
-function readFully(fd: number, into: Buffer, length: number, offset: number): number {
+/** Reads into `into` from position `start`. Returns fewer bytes than `length` only at the end of the file. */
+export function readFully(fd: number, into: Uint8Array, length: number, offset: number, start = 0): number {
   let bytesRead = 0;
   while (bytesRead < length) {
-    const count = fs.readSync(fd, into, bytesRead, length - bytesRead, offset + bytesRead);
+    const count = fs.readSync(fd, into, start + bytesRead, length - bytesRead, offset + bytesRead);
     if (count === 0) break;
     bytesRead += count;
   }
   return bytesRead;
 }
 
-function writeFully(fd: number, bytes: Uint8Array, offset: number): void {
+export function writeFully(fd: number, bytes: Uint8Array, offset: number): void {
   for (let done = 0; done < bytes.length; ) {
     done += fs.writeSync(fd, bytes, done, bytes.length - done, offset + done);
   }

@@ -33,7 +33,7 @@ import { type TimestampTrust, timestampTrustOf } from "../linux/file-system-type
 import { createMountGuard, type MountGuard } from "../linux/mount-guard.ts";
 import { mountPointsBelow } from "../linux/mount-table.ts";
 import { createOpenFiles } from "./open-files.ts";
-import { lastStat, loadStatAt, loadStatByFd, statAt, statOpen } from "../linux/stat.ts";
+import { lastStat, statAt, statOpen } from "../linux/stat.ts";
 import { checkWriteBack, syncFileSystem } from "../linux/sync-file-system.ts";
 import { createSyncWatches } from "./sync-watches.ts";
 import { SYNC_WATCH_TABLE_BYTES } from "./sync-watch-table.ts";
@@ -75,8 +75,8 @@ export async function createFileSystem(
   const performContentCall = createContentCallHandler(blake2b, buffer, onRead);
   const manyFiles = createBatchCallHandler(blake2b, buffer, {
     lastStat,
-    loadStatAt,
-    loadStatByFd,
+    loadStatAt: libc.loadStatAt,
+    loadStatByFd: libc.loadStatByFd,
     open: (dir, name) => libc.openat(dir, name, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC, 0),
     hasCrossedMount: (dir, name, fd) => guard.hasCrossed(dir, name, fd, false),
     timestampTrust,

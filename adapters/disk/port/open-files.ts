@@ -21,31 +21,13 @@ type OpenCall = Extract<FsCall, { readonly call: "open_directory" | "open_file" 
  */
 type DescriptorOrigin = PathNode & { readonly isConfined: boolean };
 
-export type OpenFiles = {
-  addRoot(fd: number, root: string, isConfined: boolean): void;
-  /** Registers a descriptor that was opened as `name` in `dir`. */
-  add(fd: number, dir: number, name: FileName): void;
-  forget(fd: number): void;
-  isConfined(dir: number): boolean;
-  /**
-   * Opens a directory entry. Throws `mountPointFailure` if the entry is a mount point and the call's `MountPolicy`
-   * forbids crossing it.
-   */
-  open(call: OpenCall, flags: number): number;
-  /**
-   * Returns true if the previous call opened `fd`, in which case `lastStat` still holds its status. It returns true at
-   * most once per open.
-   */
-  takeFreshStatus(fd: number | null): boolean;
-  locationOf(call: FsCall): PathNode | null;
-};
-
-export function createOpenFiles(guard: MountGuard): OpenFiles {
+export function createOpenFiles(guard: MountGuard) {
   const origins = new Map<number, DescriptorOrigin>();
   let freshFd: number | null = null;
 
   const isConfined = (dir: number): boolean => origins.get(dir)?.isConfined === true;
 
+  /** Registers a descriptor that was opened as `name` in `dir`. */
   function add(fd: number, dir: number, name: FileName): void {
     const parent = origins.get(dir) ?? null;
     origins.set(fd, { parent, name, isConfined: parent?.isConfined === true });
@@ -81,12 +63,16 @@ export function createOpenFiles(guard: MountGuard): OpenFiles {
   }
 
   return {
-    addRoot: (fd, root, confined) =>
+    addRoot: (fd: number, root: string, confined: boolean) =>
       void origins.set(fd, { parent: null, name: byteStringOfText(root), isConfined: confined }),
     add,
-    forget: (fd) => void origins.delete(fd),
+    forget: (fd: number) => void origins.delete(fd),
     isConfined,
-    open(call, flags) {
+    /**
+     * Opens a directory entry. Throws `mountPointFailure` if the entry is a mount point and the call's `MountPolicy`
+     * forbids crossing it.
+     */
+    open(call: OpenCall, flags: number): number {
       const policy = call.call === "open_directory" ? call.mounts : undefined;
       const isGuarded = policy === undefined ? isConfined(call.dir) : policy === "stop";
       const fd = isGuarded
@@ -95,7 +81,11 @@ export function createOpenFiles(guard: MountGuard): OpenFiles {
       add(fd, call.dir, call.name);
       return fd;
     },
-    takeFreshStatus(fd) {
+    /**
+     * Returns true if the previous call opened `fd`, in which case `lastStat` still holds its status. It returns true at
+     * most once per open.
+     */
+    takeFreshStatus(fd: number | null): boolean {
       const isFresh = fd !== null && fd === freshFd;
       freshFd = null;
       return isFresh;

@@ -13,19 +13,8 @@ import { openat } from "../../process/libc.ts";
 /** Flags for opening a directory. 0o2000000 is O_CLOEXEC, which Node's `fs.constants` does not include. */
 const FLAGS = constants.O_RDONLY | constants.O_DIRECTORY | 0o2000000;
 
-export type SyncWatches = {
-  /** Opens a second descriptor for the directory and stores it. Does nothing if the table is full. */
-  add(dir: number): void;
-  /**
-   * Removes the stored descriptor for this directory and gives it to the caller. Returns undefined if there is none.
-   */
-  take(dir: number): Handle | undefined;
-  /** Closes all stored descriptors. */
-  closeAll(): void;
-};
-
 /** @param list  `SYNC_WATCH_TABLE_BYTES` of zeroed memory, in which the table of descriptors is stored */
-export function createSyncWatches(list: ArrayBuffer | SharedArrayBuffer): SyncWatches {
+export function createSyncWatches(list: ArrayBuffer | SharedArrayBuffer) {
   const slots = new Int32Array(list);
 
   /**
@@ -48,7 +37,8 @@ export function createSyncWatches(list: ArrayBuffer | SharedArrayBuffer): SyncWa
   }
 
   return {
-    add(dir) {
+    /** Opens a second descriptor for the directory and stores it. Does nothing if the table is full. */
+    add(dir: number): void {
       closeWhere(isRemoved); // Close the descriptors of abandoned stages.
       // If we already hold a descriptor for this directory, keep it: a syncfs on it reports all write errors since it
       // was opened.
@@ -57,7 +47,8 @@ export function createSyncWatches(list: ArrayBuffer | SharedArrayBuffer): SyncWa
       for (let at = 0; at < slots.length; at++) if (Atomics.compareExchange(slots, at, 0, fd) === 0) return;
       closeQuietly(fd);
     },
-    take(dir) {
+    /** Removes the stored descriptor for this directory and gives it to the caller. Returns undefined if there is none. */
+    take(dir: number): Handle | undefined {
       for (let at = 0; at < slots.length; at++) {
         const fd = takeIf(at, (each) => isSameFile(each, dir));
         if (fd === null) continue;
@@ -66,6 +57,7 @@ export function createSyncWatches(list: ArrayBuffer | SharedArrayBuffer): SyncWa
       }
       return undefined;
     },
+    /** Closes all stored descriptors. */
     closeAll: () => closeWhere(() => true),
   };
 }

@@ -25,7 +25,7 @@ import { hasFraction } from "../../../kernel/storage/source/stat-fingerprints.ts
 import { closeQuietly } from "../../process/io/os-error.ts";
 import type { TimestampTrust } from "../linux/file-system-types.ts";
 import * as libc from "../../process/libc.ts";
-import { lastStat, loadStatAt, loadStatByFd, tryLoadStat, tryLoadStatOfBytes } from "../linux/stat.ts";
+import { lastStat } from "../linux/stat.ts";
 
 const O_PATH_NOFOLLOW_CLOEXEC = 0o10000000 | constants.O_NOFOLLOW | 0o2000000; // Node has only the second flag.
 
@@ -43,7 +43,7 @@ export function inspectNames(
   const count = Math.max(1, names.length);
   const stamps = new Uint32Array(count * FINGERPRINT_WORDS);
   const files: (InspectedFile | null)[] = [];
-  loadStatByFd(dir);
+  libc.loadStatByFd(dir);
   const isLocal = timestampTrust(dir, lastStat.device()) !== "none";
   for (let nth = 0; nth < count; nth++) {
     if ((names.length > 0 && !loadStatIfPresent(dir, names[nth] as FileName)) || lastStat.kind() !== "file") {
@@ -69,9 +69,9 @@ export function inspectNames(
 }
 
 function loadStatIfPresent(dir: number, name: FileName): boolean {
-  if (tryLoadStat(dir, name)) return true;
+  if (libc.tryLoadStat(dir, name)) return true;
   if (libc.wasMissing()) return false;
-  loadStatAt(dir, name); // This throws the error, unless it was transient.
+  libc.loadStatAt(dir, name); // This throws the error, unless it was transient.
   return true;
 }
 
@@ -90,8 +90,12 @@ export function findModified(
       const entry = entries[nth] as number;
       const size = sizes[entry];
       const isFile =
-        tryLoadStatOfBytes(parent, names, nameStarts[entry] as number, nameStarts[entry + 1] as number) &&
-        lastStat.kind() === "file";
+        libc.tryLoadStatOfBytes(
+          parent,
+          names,
+          nameStarts[entry] as number,
+          nameStarts[entry + 1] as number,
+        ) && lastStat.kind() === "file";
       if (!isFile || !lastStat.isOwn() || lastStat.size() !== size || lastStat.mode() !== modes[nth]) {
         modified.push(entry);
         continue;
@@ -167,7 +171,7 @@ export function unlinkKeepingRecord(table: VerifiedFileTable, { dir, name }: Cal
 /** Loads the fingerprint of a name, or of `dir` itself if the name is empty. Returns false on any error. */
 function loadFingerprint(dir: number, name: string, into: Uint32Array): boolean {
   // The name may be a mount point whose file system hangs. Only local files have records, and their cached status is exact.
-  if (!tryLoadStat(dir, name, true)) return false;
+  if (!libc.tryLoadStat(dir, name, true)) return false;
   lastStat.putStamp(into, 0);
   return true;
 }

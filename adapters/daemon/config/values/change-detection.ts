@@ -7,8 +7,8 @@
  * fingerprint only if the file was read at least one tick after we first saw that fingerprint. This does not depend on
  * the file system's clock being correct.
  */
-import { ErrnoError } from "../../../process/libc.ts";
-import { lastStat, loadStatFollowingLinks } from "../../../disk/linux/stat.ts";
+import { ErrnoError, loadStatFollowingLinks } from "../../../process/libc.ts";
+import { lastStat } from "../../../disk/linux/stat.ts";
 import { FINGERPRINT_WORDS } from "../../../../kernel/storage/io/syscall-types.ts";
 
 /** The coarsest timestamp resolution of any file system. */
