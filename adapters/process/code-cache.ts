@@ -9,7 +9,8 @@ import * as fs from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
 import { cachedDataVersionTag } from "node:v8";
 import * as zlib from "node:zlib";
-import { closeQuietly, ignoreOsError } from "./io/os-error.ts";
+import { closeQuietly, ignoreOsError, tryOr } from "./io/os-error.ts";
+import type { Environment } from "./platform.ts";
 import { cacheDirectoryOf } from "./user-directories.ts";
 
 const DISABLE_VARIABLE = "CIRUELA_NO_CODE_CACHE";
@@ -38,8 +39,6 @@ export type CodeCache = {
    */
   writer(): ((code: Buffer) => void) | null;
 };
-
-type Environment = Readonly<Record<string, string | undefined>>;
 
 /**
  * @param program  path of a file in `dist/code/`
@@ -105,11 +104,7 @@ function cacheLocationsOf(program: string, user: number, environment: Environmen
 
 /** Returns the user ID of a directory's owner, or -1, which matches no user, if the directory cannot be examined. */
 function ownerOf(directory: string): number {
-  try {
-    return fs.statSync(directory).uid;
-  } catch {
-    return -1;
-  }
+  return tryOr(-1, () => fs.statSync(directory).uid);
 }
 
 function isTrusted(stats: fs.Stats, owner: number): boolean {

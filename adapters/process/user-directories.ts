@@ -5,8 +5,7 @@
  * macOS, configuration is in `~/.config`, as it is for Git, because users edit it in a terminal.
  */
 import { posix, win32 } from "node:path";
-
-type Environment = Readonly<Record<string, string | undefined>>;
+import type { Environment } from "./platform.ts";
 
 const APPLICATION = "ciruela";
 

@@ -17,6 +17,7 @@ import type { KeyId } from "../../../kernel/boundary/security-mode.ts";
 import { linesOf } from "../../../kernel/core/base/text.ts";
 import { type ConfigProblem, quoteForMessage } from "../../config/config-problem.ts";
 import { nonTextProblem, readTextFile } from "../../config/text-file.ts";
+import type { Environment } from "../../process/platform.ts";
 import { isIPv6, isMalformedIPv4, normaliseHost, normaliseDnsName } from "../address.ts";
 import { splitHostPort } from "../dns/host-lookup.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
@@ -57,8 +58,6 @@ export type KnownClusters = {
    */
   save(host: string, keys: readonly KeyId[], before?: readonly KeyId[]): string | null;
 };
-
-type Environment = Readonly<Record<string, string | undefined>>;
 
 const FINGERPRINT = /^SHA256:[A-Za-z0-9+/]{43}$/;
 const REPLACED = /^# replaced (SHA256:\S{43}) by (SHA256:\S{43})/;

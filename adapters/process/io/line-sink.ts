@@ -39,25 +39,20 @@ export function createLineSink(fd: number): LineSink {
     return remaining;
   }
 
-  function drain(): void {
-    timer = null;
-    const remaining = tryWrite(Buffer.concat(backlog));
+  /** Writes the backlog, or a new line if there is none. Whatever remains becomes the backlog. */
+  function flush(bytes: Buffer): void {
+    const remaining = tryWrite(bytes);
     backlog = remaining.length > 0 ? [remaining] : [];
     backlogBytes = remaining.length;
-    if (remaining.length > 0) timer = setTimeout(drain, RETRY_MS);
+    timer = remaining.length > 0 ? setTimeout(() => flush(Buffer.concat(backlog)), RETRY_MS) : null;
   }
 
   return {
     write(line) {
       if (isClosed) return;
       const bytes = Buffer.from(line);
-      if (timer === null) {
-        const remaining = tryWrite(bytes);
-        if (remaining.length === 0) return;
-        backlog = [remaining];
-        backlogBytes = remaining.length;
-        timer = setTimeout(drain, RETRY_MS);
-      } else if (backlogBytes + bytes.length <= BACKLOG_BYTES_MAX) {
+      if (timer === null) flush(bytes);
+      else if (backlogBytes + bytes.length <= BACKLOG_BYTES_MAX) {
         backlog.push(bytes);
         backlogBytes += bytes.length;
       } else {
