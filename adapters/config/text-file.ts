@@ -20,6 +20,8 @@ export type TextFileResult =
   | { readonly kind: "wrong"; readonly what: string; readonly remedy: string };
 
 export const TEXT_FILE_BYTES_MAX = 1024 * 1024; // About a thousand times the size of a typical file.
+const TOO_LARGE = wrong(`larger than ${TEXT_FILE_BYTES_MAX} bytes`, "reduce its size");
+const REPLACE_REMEDY = "replace it with a regular file";
 
 /**
  * Reads a whole file.
@@ -32,13 +34,8 @@ export function readTextFile(path: string, inside: string | null = null): TextFi
   try {
     if (inside !== null) {
       const directory = realpathSync(inside);
-      if (!realpathSync(path).startsWith(directory.endsWith(sep) ? directory : directory + sep)) {
-        return {
-          kind: "wrong",
-          what: "a symbolic link to a file outside its directory",
-          remedy: "copy the file into the directory",
-        };
-      }
+      if (!realpathSync(path).startsWith(directory.endsWith(sep) ? directory : directory + sep))
+        return wrong("a symbolic link to a file outside its directory", "copy the file into the directory");
     }
     fd = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOCTTY);
   } catch (error) {
@@ -46,18 +43,13 @@ export function readTextFile(path: string, inside: string | null = null): TextFi
   }
   try {
     const stat = fstatSync(fd);
-    if (!stat.isFile())
-      return { kind: "wrong", what: "not a regular file", remedy: "replace it with a regular file" };
-    if (stat.size > TEXT_FILE_BYTES_MAX) {
-      return { kind: "wrong", what: `larger than ${TEXT_FILE_BYTES_MAX} bytes`, remedy: "reduce its size" };
-    }
+    if (!stat.isFile()) return wrong("not a regular file", REPLACE_REMEDY);
+    if (stat.size > TEXT_FILE_BYTES_MAX) return TOO_LARGE;
     // Read one byte more than the size from `stat`. If that byte exists, the file has grown or its size was wrong, so
     // read again up to the size limit.
     let bytes = readUpTo(fd, stat.size + 1);
     if (bytes.length > stat.size) bytes = readUpTo(fd, TEXT_FILE_BYTES_MAX + 1);
-    if (bytes.length > TEXT_FILE_BYTES_MAX) {
-      return { kind: "wrong", what: `larger than ${TEXT_FILE_BYTES_MAX} bytes`, remedy: "reduce its size" };
-    }
+    if (bytes.length > TEXT_FILE_BYTES_MAX) return TOO_LARGE;
     return { kind: "read", bytes, mode: stat.mode & 0o7777 };
   } catch (error) {
     return resultFromErrno(error, path);
@@ -181,22 +173,14 @@ export function unusualWhitespaceProblem(
 function resultFromErrno(error: unknown, path: string): TextFileResult {
   const code = errnoOf(error);
   if (code === "ENOENT" && !isLink(path)) return { kind: "missing" };
-  if (code === "ENOENT")
-    return {
-      kind: "wrong",
-      what: "a symbolic link to a missing file",
-      remedy: "remove it, or fix its target",
-    };
-  if (code === "ELOOP")
-    return { kind: "wrong", what: "a symbolic link loop", remedy: "replace it with a regular file" };
-  if (code === "EACCES") {
-    return {
-      kind: "wrong",
-      what: "not readable",
-      remedy: "give the user that runs this program read access",
-    };
-  }
-  return { kind: "wrong", what: `not readable (${code})`, remedy: "replace it with a regular file" };
+  if (code === "ENOENT") return wrong("a symbolic link to a missing file", "remove it, or fix its target");
+  if (code === "ELOOP") return wrong("a symbolic link loop", REPLACE_REMEDY);
+  if (code === "EACCES") return wrong("not readable", "give the user that runs this program read access");
+  return wrong(`not readable (${code})`, REPLACE_REMEDY);
+}
+
+function wrong(what: string, remedy: string): TextFileResult {
+  return { kind: "wrong", what, remedy };
 }
 
 function isLink(path: string): boolean {

@@ -15,9 +15,7 @@ import {
   type KeyUnlockers,
   type SigningKey,
 } from "./private-keys.ts";
-import { IS_WINDOWS } from "../../process/platform.ts";
-
-type Environment = Readonly<Record<string, string | undefined>>;
+import { type Environment, IS_WINDOWS } from "../../process/platform.ts";
 
 /** The OpenSSH agent of Windows is a service with a fixed address, and sets no environment variable. */
 const WINDOWS_AGENT_PIPE = String.raw`\\.\pipe\openssh-ssh-agent`;
@@ -31,18 +29,7 @@ export async function discoverSigningKeys(
 ): Promise<FoundKeys> {
   const unencrypted = findPrivateKeys(choice, environment);
   if (unencrypted.problems.length === 0 && unencrypted.keys.length > 0) return unencrypted;
-  const agentResult = await queryAgent(choice, environment);
-  const keysInAgent = typeof agentResult === "string" ? [] : agentResult;
-  const found = findPrivateKeys(choice, environment, {
-    findInAgent: (key) => keysInAgent.find(({ publicKey }) => publicKey === key),
-    promptPassphrase,
-  });
-  const agentErrors =
-    typeof agentResult === "string"
-      ? [
-          `SSH_AUTH_SOCK: cannot list the keys in ssh-agent (${agentResult}): restart the agent, or unset the variable`,
-        ]
-      : [];
+  const { found, keysInAgent, agentErrors } = await findWithAgent(choice, environment, promptPassphrase);
   if (found.problems.length > 0) return { ...found, problems: [...found.problems, ...agentErrors] };
   if (found.keys.length > 0) return found;
   return { keys: keysInAgent, problems: [], warnings: [...found.warnings, ...agentErrors] };
@@ -70,14 +57,27 @@ export async function findUnlockedKeys(
 ): Promise<readonly SigningKey[]> {
   const unencrypted = findPrivateKeys(choice, environment);
   if (unencrypted.problems.length === 0 && unencrypted.keys.length > 0) return unencrypted.keys;
-  const agentResult = await queryAgent(choice, environment);
-  const keysInAgent = typeof agentResult === "string" ? [] : agentResult;
-  const unlockers: KeyUnlockers = {
-    findInAgent: (key) => keysInAgent.find(({ publicKey }) => publicKey === key),
-    promptPassphrase: () => null,
-  };
-  const { keys } = findPrivateKeys(choice, environment, unlockers);
-  return keys.length > 0 || hasExplicitKeys(choice) ? keys : keysInAgent;
+  const { found, keysInAgent } = await findWithAgent(choice, environment, () => null);
+  return found.keys.length > 0 || hasExplicitKeys(choice) ? found.keys : keysInAgent;
+}
+
+/** Loads the keys again, and unlocks encrypted ones through the user's agent or with `promptPassphrase`. */
+async function findWithAgent(
+  choice: KeySelection,
+  environment: Environment,
+  promptPassphrase: KeyUnlockers["promptPassphrase"],
+) {
+  const listed = await queryAgent(choice, environment);
+  const keysInAgent = typeof listed === "string" ? [] : listed;
+  const findInAgent: KeyUnlockers["findInAgent"] = (key) =>
+    keysInAgent.find(({ publicKey }) => publicKey === key);
+  const remedy = "restart the agent, or unset the variable";
+  const agentErrors =
+    typeof listed === "string"
+      ? [`SSH_AUTH_SOCK: cannot list the keys in ssh-agent (${listed}): ${remedy}`]
+      : [];
+  const found = findPrivateKeys(choice, environment, { findInAgent, promptPassphrase });
+  return { found, keysInAgent, agentErrors };
 }
 
 /** Returns the keys in the user's agent, or an error message if `SSH_AUTH_SOCK` names one that does not respond. */

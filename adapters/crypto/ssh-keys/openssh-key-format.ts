@@ -24,26 +24,23 @@ type Cipher = {
   readonly tagBytes: number;
 };
 
-const unauthenticatedCipher = (name: string, keyBytes: number, ivBytes: number): Cipher => ({
-  name,
-  keyBytes,
-  ivBytes,
-  tagBytes: 0,
-});
+function cipherOf(name: string, keyBytes: number, ivBytes: number, tagBytes = 0): Cipher {
+  return { name, keyBytes, ivBytes, tagBytes };
+}
 
 const CIPHERS: Readonly<Record<string, Cipher>> = {
-  "3des-cbc": unauthenticatedCipher("des-ede3-cbc", 24, 8),
-  "aes128-cbc": unauthenticatedCipher("aes-128-cbc", 16, 16),
-  "aes192-cbc": unauthenticatedCipher("aes-192-cbc", 24, 16),
-  "aes256-cbc": unauthenticatedCipher("aes-256-cbc", 32, 16),
-  "rijndael-cbc@lysator.liu.se": unauthenticatedCipher("aes-256-cbc", 32, 16),
-  "aes128-ctr": unauthenticatedCipher("aes-128-ctr", 16, 16),
-  "aes192-ctr": unauthenticatedCipher("aes-192-ctr", 24, 16),
-  "aes256-ctr": unauthenticatedCipher("aes-256-ctr", 32, 16),
-  "aes128-gcm@openssh.com": { name: "aes-128-gcm", keyBytes: 16, ivBytes: 12, tagBytes: GCM_TAG_BYTES },
-  "aes256-gcm@openssh.com": { name: "aes-256-gcm", keyBytes: 32, ivBytes: 12, tagBytes: GCM_TAG_BYTES },
+  "3des-cbc": cipherOf("des-ede3-cbc", 24, 8),
+  "aes128-cbc": cipherOf("aes-128-cbc", 16, 16),
+  "aes192-cbc": cipherOf("aes-192-cbc", 24, 16),
+  "aes256-cbc": cipherOf("aes-256-cbc", 32, 16),
+  "rijndael-cbc@lysator.liu.se": cipherOf("aes-256-cbc", 32, 16),
+  "aes128-ctr": cipherOf("aes-128-ctr", 16, 16),
+  "aes192-ctr": cipherOf("aes-192-ctr", 24, 16),
+  "aes256-ctr": cipherOf("aes-256-ctr", 32, 16),
+  "aes128-gcm@openssh.com": cipherOf("aes-128-gcm", 16, 12, GCM_TAG_BYTES),
+  "aes256-gcm@openssh.com": cipherOf("aes-256-gcm", 32, 12, GCM_TAG_BYTES),
   // The second half of this cipher's 64-byte key only encrypts SSH packet lengths, so we do not use that half.
-  "chacha20-poly1305@openssh.com": { name: "chacha20", keyBytes: 64, ivBytes: 0, tagBytes: 16 },
+  "chacha20-poly1305@openssh.com": cipherOf("chacha20", 64, 0, 16),
 };
 /** ChaCha20 IV with the block counter set to 1, because block 0 generates the Poly1305 key. */
 const CHACHA_IV = Buffer.from("01000000000000000000000000000000", "hex");
@@ -116,19 +113,8 @@ function decrypt({ cipher, salt, rounds, secret, tag }: OpenSshKey, passphrase: 
   if (cipherSpec === undefined || tag.length !== cipherSpec.tagBytes) return null;
   const { name, keyBytes, ivBytes } = cipherSpec;
   const derived = Buffer.alloc(keyBytes + ivBytes);
-  const passphraseBytes = Buffer.from(passphrase);
-  if (
-    bcrypt.pbkdf(
-      passphraseBytes,
-      passphraseBytes.length,
-      salt,
-      salt.length,
-      derived,
-      derived.length,
-      rounds,
-    ) !== 0
-  )
-    return null;
+  const pass = Buffer.from(passphrase);
+  if (bcrypt.pbkdf(pass, pass.length, salt, salt.length, derived, derived.length, rounds) !== 0) return null;
   const [key, iv] = [derived.subarray(0, keyBytes), derived.subarray(keyBytes)];
   try {
     if (name.endsWith("-gcm")) {

@@ -11,12 +11,10 @@ import { spawnSync, type SpawnSyncReturns } from "node:child_process";
 import { openSync } from "node:fs";
 import { closeQuietly, tryOr } from "../../process/io/os-error.ts";
 import { escapeForTerminal } from "../../process/io/terminal-escaping.ts";
-import { IS_WINDOWS } from "../../process/platform.ts";
+import { type Environment, IS_WINDOWS } from "../../process/platform.ts";
 import { hasConsoleUser, promptAtConsole } from "./windows-console.ts";
 
 const SLOW_ROUNDS = 48; // This many KDF rounds take a second or two. ssh-keygen uses 16 or 24 by default.
-
-type Environment = Readonly<Record<string, string | undefined>>;
 
 const TERMINAL = "/dev/tty";
 /**

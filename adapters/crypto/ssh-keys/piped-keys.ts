@@ -26,25 +26,24 @@ export function isPipe(file: string): boolean {
 }
 
 async function readPipe(file: string): Promise<TextFileResult> {
+  const bytes = await readBoundedStream(() => openReadStream(file));
+  if (typeof bytes !== "string" && bytes.length > 0) return { kind: "read", bytes, mode: 0o600 };
+  const what = typeof bytes === "string" ? bytes : "an empty pipe";
+  return { kind: "wrong", what, remedy: "check that the program writing to it prints a private key" };
+}
+
+/** Opens a stream and reads it to its end. Returns a description of the problem if it fails or is too long. */
+export async function readBoundedStream(open: () => AsyncIterable<Buffer>): Promise<Buffer | string> {
   const chunks: Buffer[] = [];
   let length = 0;
   try {
-    for await (const chunk of openReadStream(file) as AsyncIterable<Buffer>) {
+    for await (const chunk of open()) {
       chunks.push(chunk);
       length += chunk.length;
-      if (length > TEXT_FILE_BYTES_MAX) return pipeError(`larger than ${TEXT_FILE_BYTES_MAX} bytes`);
+      if (length > TEXT_FILE_BYTES_MAX) return `larger than ${TEXT_FILE_BYTES_MAX} bytes`;
     }
   } catch (error) {
-    return pipeError(`not readable (${errnoOf(error)})`);
+    return `not readable (${errnoOf(error)})`;
   }
-  if (length === 0) return pipeError("an empty pipe");
-  return { kind: "read", bytes: Buffer.concat(chunks), mode: 0o600 };
-}
-
-function pipeError(problem: string): TextFileResult {
-  return {
-    kind: "wrong",
-    what: problem,
-    remedy: "check that the program writing to it prints a private key",
-  };
+  return Buffer.concat(chunks);
 }

@@ -144,43 +144,25 @@ function joinedKeyIn(line: string): number | null {
   return null;
 }
 
+/** Returns the offset of the key type. Any options precede it, and end at the first blank outside double quotes. */
 function typeAt(line: string): number {
-  return KEY_TYPE_PATTERN.test(fieldAt(line, 0)) ? 0 : afterOptions(line);
+  return KEY_TYPE_PATTERN.test(fieldAt(line, 0)) ? 0 : afterBlanks(line, endOfOption(line, 0, " \t"));
 }
 
 function parseLine(line: string): ParsedLine {
   const offset = typeAt(line);
   const type = fieldAt(line, offset);
   // These messages appear in the log and on the dashboard, so they must never quote a secret.
-  if (!KEY_TYPE_PATTERN.test(type) && line.includes("ciruela-cluster-key"))
-    return {
-      kind: "wrong",
-      offset: 0,
-      what: "expected a public key, but found a cluster key",
-      remedy: "move it to cluster.key in the configuration directory",
-    };
-  if (!KEY_TYPE_PATTERN.test(type))
-    return {
-      kind: "wrong",
-      offset: 0,
-      what: `not a key: ${quoteForMessage(Buffer.from(line, "latin1").toString())}`,
-      remedy: VALID_KEY_REMEDY,
-    };
-  const blobAt = offset + type.length + (/^[ \t]*/.exec(line.slice(offset + type.length))?.[0].length ?? 0);
-  if (type !== ED25519 && type !== RSA) {
-    return {
-      kind: "wrong",
-      offset,
-      what: `unsupported key type ${quoteForMessage(type)}`,
-      remedy: VALID_KEY_REMEDY,
-    };
+  if (!KEY_TYPE_PATTERN.test(type) && line.includes("ciruela-cluster-key")) {
+    const remedy = "move it to cluster.key in the configuration directory";
+    return wrongLine(0, "expected a public key, but found a cluster key", remedy);
   }
-  const invalid = (what: string): ParsedLine => ({
-    kind: "wrong",
-    offset: blobAt,
-    what,
-    remedy: VALID_KEY_REMEDY,
-  });
+  if (!KEY_TYPE_PATTERN.test(type))
+    return wrongLine(0, `not a key: ${quoteForMessage(Buffer.from(line, "latin1").toString())}`);
+  if (type !== ED25519 && type !== RSA)
+    return wrongLine(offset, `unsupported key type ${quoteForMessage(type)}`);
+  const blobAt = afterBlanks(line, offset + type.length);
+  const invalid = (what: string): ParsedLine => wrongLine(blobAt, what);
   const blob = decodeBase64(fieldAt(line, blobAt));
   if (blob === null) return invalid("the key is not valid base64");
   const inner = readString(blob, 0);
@@ -196,17 +178,23 @@ function parseLine(line: string): ParsedLine {
   const key = decodeKeyBlob(blob);
   if (typeof key === "string") return invalid(key);
   const options = line.slice(0, offset);
-  if (optionsIn(options).some(({ name }) => name === "cert-authority")) {
-    const what = "the option cert-authority is not supported";
-    return { kind: "wrong", offset: 0, what, remedy: "list the keys themselves, one per line" };
-  }
+  const names = optionsIn(options).map(({ name }) => name);
+  if (names.includes("cert-authority"))
+    return wrongLine(
+      0,
+      "the option cert-authority is not supported",
+      "list the keys themselves, one per line",
+    );
   const until = expiryIn(options);
   const comment = commentIn(line.slice(blobAt + fieldAt(line, blobAt).length));
-  const names = optionsIn(options).map(({ name }) => name);
   const ignored = [...IGNORED_RESTRICTIONS.keys()].filter((name) => names.includes(name));
   if (until !== "bad_date") return { kind: "key", key: key.key, until, comment, ignored };
   const remedy = 'use expiry-time="YYYYMMDDZ" or "YYYYMMDDHHMMSSZ", or omit the Z for local time';
-  return { kind: "wrong", offset: 0, what: "expiry-time is not a valid date", remedy };
+  return wrongLine(0, "expiry-time is not a valid date", remedy);
+}
+
+function wrongLine(offset: number, what: string, remedy = VALID_KEY_REMEDY): ParsedLine {
+  return { kind: "wrong", offset, what, remedy };
 }
 
 /** Extracts a key's comment. The result is unsanitised user input, so code that displays it must escape it. */
@@ -301,13 +289,8 @@ function fieldAt(line: string, offset: number): string {
   return /^[^ \t]*/.exec(line.slice(offset))?.[0] ?? "";
 }
 
-/**
- * Returns the offset at which the key type starts in an `authorized_keys` line with options. The options end at the
- * first blank outside double quotes.
- */
-function afterOptions(line: string): number {
-  const end = endOfOption(line, 0, " \t");
-  return end + (/^[ \t]*/.exec(line.slice(end))?.[0].length ?? 0);
+function afterBlanks(line: string, offset: number): number {
+  return offset + (/^[ \t]*/.exec(line.slice(offset))?.[0].length ?? 0);
 }
 
 /** Returns the offset of the first unquoted character that is in `ends`, or the length of the text. */

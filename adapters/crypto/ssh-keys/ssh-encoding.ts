@@ -5,20 +5,7 @@
  */
 const EMPTY = Buffer.alloc(0);
 
-export type SshReader = {
-  /** Reads a length-prefixed string. The result is a view of the input, not a copy. */
-  string(): Buffer;
-  uint32(): number;
-  /** Reads exactly `length` bytes that have no length prefix. */
-  bytes(length: number): Buffer;
-  rest(): Buffer;
-  /**
-   * Returns true if a read went past the end of the input. That read and all later ones return an empty buffer or 0.
-   */
-  isTruncated(): boolean;
-};
-
-export function createSshReader(bytes: Buffer): SshReader {
+export function createSshReader(bytes: Buffer) {
   let at = 0;
   let truncated = false;
   const take = (length: number): Buffer => {
@@ -32,10 +19,13 @@ export function createSshReader(bytes: Buffer): SshReader {
     return word.length === 4 ? word.readUInt32BE() : 0;
   };
   return {
+    /** Reads a length-prefixed string. The result is a view of the input, not a copy. */
     string: () => take(uint32()),
     uint32,
+    /** Reads exactly `length` bytes that have no length prefix. */
     bytes: take,
     rest: () => take(bytes.length - at),
+    /** Returns true if a read went past the end of the input. That read and all later ones return an empty buffer or 0. */
     isTruncated: () => truncated,
   };
 }

@@ -3,12 +3,11 @@ import { spawnSync } from "node:child_process";
 import { isatty } from "node:tty";
 import { linesOf } from "../../../../kernel/core/base/text.ts";
 import { type ClusterKey, parseClusterKeys } from "../../../crypto/auth/cluster-key.ts";
-import { isPipe } from "../../../crypto/ssh-keys/piped-keys.ts";
+import { isPipe, readBoundedStream } from "../../../crypto/ssh-keys/piped-keys.ts";
 import { parsePublicKeys } from "../../../crypto/ssh-keys/public-keys.ts";
 import { openReadStream } from "../../../process/io/open-read-stream.ts";
-import { errnoOf } from "../../../process/io/os-error.ts";
 import { type ConfigProblem, fileProblem } from "../../../config/config-problem.ts";
-import { readTextFile, TEXT_FILE_BYTES_MAX } from "../../../config/text-file.ts";
+import { readTextFile } from "../../../config/text-file.ts";
 import type { DeployKey } from "./plan.ts";
 
 export type FileOwner = { readonly uid: number; readonly gid: number; readonly groups: readonly number[] };
@@ -72,20 +71,8 @@ async function readInput(file: string, remedy: string, problems: ConfigProblem[]
     return read.kind === "missing" ? fail("no such file") : fail(read.what);
   }
   if (file === STDIN && isatty(0)) return fail("is a terminal", "redirect it from the key file with < FILE");
-  const chunks: Buffer[] = [];
-  let length = 0;
-  try {
-    for await (const chunk of (file === STDIN
-      ? process.stdin
-      : openReadStream(file)) as AsyncIterable<Buffer>) {
-      chunks.push(chunk);
-      length += chunk.length;
-      if (length > TEXT_FILE_BYTES_MAX) return fail(`larger than ${TEXT_FILE_BYTES_MAX} bytes`);
-    }
-  } catch (error) {
-    return fail(`not readable (${errnoOf(error)})`);
-  }
-  return Buffer.concat(chunks);
+  const bytes = await readBoundedStream(() => (file === STDIN ? process.stdin : openReadStream(file)));
+  return typeof bytes === "string" ? fail(bytes) : bytes;
 }
 
 function labelOf(file: string): string {
