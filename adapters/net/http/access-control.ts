@@ -56,21 +56,7 @@ export type AccessGrant = {
   readonly userKeys?: readonly PublicKey[];
 };
 
-export type AccessControl = {
-  isClosed(): boolean;
-  /**
-   * Authorises a WebSocket upgrade. `proof` is null for an unauthenticated client, which only a closed server rejects.
-   */
-  authoriseUpgrade(
-    request: IncomingMessage,
-    done: (denial: AccessDenial | null, proof: AuthProof | null) => void,
-  ): void;
-  authorisePage(
-    request: IncomingMessage,
-    target: string,
-    done: (decision: AccessDenial | AccessGrant) => void,
-  ): void;
-};
+type OnDecision = (decision: AccessDenial | AccessGrant) => void;
 
 /** Response to a plaintext request in closed mode (RFC 9110, section 15.5.22). */
 const NEEDS_TLS: AccessDenial = {
@@ -97,7 +83,7 @@ const NOT_READABLE: AccessDenial = {
 
 const METRICS_ONLY: AccessDenial = { ...NOT_READABLE, body: "This token grants access only to /metrics.\n" };
 
-export function createAccessControl(options: AccessOptions): AccessControl {
+export function createAccessControl(options: AccessOptions) {
   const { keyring, verifier, mayOpen, pageFor, readElsewhere = (_, __, done) => done([]) } = options;
   const check = createProofCheck(keyring, verifier);
   const watch = createSessionWatch(keyring);
@@ -112,11 +98,7 @@ export function createAccessControl(options: AccessOptions): AccessControl {
 
   const isKnown = (proof: AuthProof): boolean => (mayOpen ?? isServer)(proof);
 
-  function grant(
-    proof: AuthProof,
-    target: string,
-    done: (decision: AccessDenial | AccessGrant) => void,
-  ): void {
+  function grant(proof: AuthProof, target: string, done: OnDecision): void {
     readElsewhere(proof, target, (remoteDirectories) => {
       const allowedTarget = pageFor === undefined ? target : pageFor(proof, target, remoteDirectories);
       done(
@@ -131,11 +113,7 @@ export function createAccessControl(options: AccessOptions): AccessControl {
    * Authorises a relay request. Only user keys are forwarded, since our page tokens and cluster keys may not be valid
    * at the target.
    */
-  function grantRelay(
-    request: IncomingMessage,
-    target: string,
-    done: (decision: AccessDenial | AccessGrant) => void,
-  ): void {
+  function grantRelay(request: IncomingMessage, target: string, done: OnDecision): void {
     if (!(request.socket instanceof TLSSocket)) return done(isClosed() ? NEEDS_TLS : { target, headers: {} });
     proofOf(request, (proof) => {
       if (isClosed() && (proof === null || !isKnown(proof))) return done(NEEDS_PROOF);
@@ -146,14 +124,18 @@ export function createAccessControl(options: AccessOptions): AccessControl {
 
   return {
     isClosed,
-    authoriseUpgrade(request, done) {
+    /** Authorises a WebSocket upgrade. `proof` is null for an unauthenticated client, which only a closed server rejects. */
+    authoriseUpgrade(
+      request: IncomingMessage,
+      done: (denial: AccessDenial | null, proof: AuthProof | null) => void,
+    ): void {
       if (isClosed() && !(request.socket instanceof TLSSocket)) return done(NEEDS_TLS, null);
       proofOf(request, (proof) => {
         const isAllowed = !isClosed() || (proof !== null && isKnown(proof));
         done(isAllowed ? null : NEEDS_PROOF, proof);
       });
     },
-    authorisePage(request, target, done) {
+    authorisePage(request: IncomingMessage, target: string, done: OnDecision): void {
       if (isRelayRequest(target)) return grantRelay(request, target, done);
       const delegated = parseDelegatedRequest(target);
       const granted: AccessGrant = { target, headers: {} };

@@ -11,6 +11,7 @@ import type { Duplex } from "node:stream";
 import type { Address, MachineId } from "../../../kernel/core/model/ids.ts";
 import { isRelayRequest, MACHINE_HEADER } from "../../../kernel/boundary/status/relay.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
+import { ignoreOsError } from "../../process/io/os-error.ts";
 import { acceptInBatches } from "../tcp/batch-accept.ts";
 import {
   type AccessOptions,
@@ -31,8 +32,8 @@ import { createVerifier } from "../../crypto/primitives/signature-verifier.ts";
 import { sniffTls } from "../tcp/tls-sniffing.ts";
 import { rawSocketOf } from "../tcp/raw-socket.ts";
 import { replyAndClose } from "./reply-and-close.ts";
-import { ErrnoError, limitUnsent } from "../../process/libc.ts";
-import { createPageQueue, type PageQueue } from "./page-queue.ts";
+import { limitUnsent } from "../../process/libc.ts";
+import { createPageQueue, type PageQueue, type PageQueueOptions } from "./page-queue.ts";
 
 const HEADERS_TIMEOUT_MS = 5_000; // The same first-byte timeout as in 0.6.12.
 const REQUEST_TIMEOUT_MS = 10_000;
@@ -68,7 +69,7 @@ export type HttpServer = {
   close(): Promise<void>;
 };
 
-export type HttpOptions = {
+export type HttpOptions = PageQueueOptions & {
   readonly host: string;
   readonly port: number;
   readonly version: string;
@@ -79,14 +80,8 @@ export type HttpOptions = {
   readonly isPeer?: (address: string) => boolean;
   /** Returns the lower-case names allowed in the `Host` header, besides IP addresses and names without a dot. */
   readonly ownNames: () => ReadonlySet<string>;
-  /**
-   * Returns the status page for this exact URL path and query, as a JSON value or a `TextPage`. Returns null if there
-   * is no such page.
-   */
-  readonly page: (path: string) => unknown;
   /** Returns the health check response for this target, or null if it is not a health endpoint. */
   readonly health?: (path: string) => Health | null;
-  readonly pageFailed: (path: string, error: unknown) => void;
   /** Returns the dashboard HTML if the path and `Accept` header call for it instead of JSON, and null otherwise. */
   readonly document?: (path: string, accept: string | undefined) => Buffer | null;
   /**
@@ -139,15 +134,7 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
       access.authorisePage(request, url, (granted) => {
         if ("status" in granted) return sendDenial(response, granted);
         for (const [name, value] of Object.entries(granted.headers)) response.setHeader(name, value);
-        respond(
-          options,
-          queues,
-          request,
-          response,
-          { url: granted.target, host },
-          granted,
-          access.isClosed(),
-        );
+        respond(options, queues, request, response, granted, access.isClosed());
       });
     },
   );
@@ -237,12 +224,8 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
  */
 function limitKernelSendQueue(socket: Socket): void {
   const fd = descriptorOf(socket);
-  if (fd === null) return;
-  try {
-    limitUnsent(fd, UNSENT_BYTES_MAX);
-  } catch (error) {
-    if (!(error instanceof ErrnoError)) throw error; // The socket has closed, or Linux does not support the option.
-  }
+  // This fails if the socket has closed, or if Linux does not support the option.
+  if (fd !== null) ignoreOsError(() => limitUnsent(fd, UNSENT_BYTES_MAX));
 }
 
 const UNKNOWN_HOST_MESSAGE =
@@ -293,10 +276,10 @@ function respond(
   queues: PageQueues,
   request: IncomingMessage,
   response: ServerResponse,
-  { url, host }: RequestTarget,
-  { userKeys }: AccessGrant,
+  { target: url, userKeys }: AccessGrant,
   isClosed: boolean,
 ): void {
+  const { host } = targetOf(request);
   const { method } = request;
   response.setHeader("Server", `ciruela/${options.version}`);
   if (options.wall !== undefined) response.setHeader("Date", new Date(options.wall()).toUTCString());
@@ -358,13 +341,11 @@ function relayRequest(
   });
 }
 
-type RequestTarget = { readonly url: string; readonly host: string | undefined };
-
 /**
  * Splits the request target. An absolute URL, as sent to a proxy, overrides the `Host` header (RFC 9112, section
  * 3.2.2).
  */
-function targetOf({ url = "", headers }: IncomingMessage): RequestTarget {
+function targetOf({ url = "", headers }: IncomingMessage): { url: string; host: string | undefined } {
   const [, host, path] = /^https?:\/\/([^/?#]+)(\/.*)?$/i.exec(url) ?? [];
   return host === undefined ? { url, host: headers.host } : { url: path ?? "/", host };
 }

@@ -28,30 +28,11 @@ const TIMEOUT_MESSAGE = `a closed cluster waits only ${PROOF_TIMEOUT_MS / 1_000}
 
 export type ProvedSession = { readonly connected: TlsConnection; readonly proof: string | null };
 
-export type SessionProver = {
-  /**
-   * Signs the proof for a TLS session. The session is closed if signing fails, or if `reconnect` opens a new one in its
-   * place.
-   */
-  prove(
-    connected: TlsConnection,
-    keys: readonly SigningKey[],
-    reconnect: () => Promise<TlsConnection>,
-  ): Promise<ProvedSession>;
-  /**
-   * Called when a server rejects a proof. The next proof then retries the keys that the ssh-agent refused to sign with.
-   */
-  proofRefused(): void;
-};
-
 /**
  * Creates the prover. `failed` receives key errors, which are fatal to the command; errors from `reconnect` only
  * reject.
  */
-export function createSessionProver(
-  warn: (warning: AgentWarning) => void,
-  failed: (error: unknown) => void,
-): SessionProver {
+export function createSessionProver(warn: (warning: AgentWarning) => void, failed: (error: unknown) => void) {
   const signer = createKeySigner(warn);
   let queue: Promise<unknown> = Promise.resolve();
   let lateSignatures = 0;
@@ -107,7 +88,15 @@ export function createSessionProver(
   }
 
   return {
-    prove(connected, keys, reconnect) {
+    /**
+     * Signs the proof for a TLS session. The session is closed if signing fails, or if `reconnect` opens a new one in its
+     * place.
+     */
+    prove(
+      connected: TlsConnection,
+      keys: readonly SigningKey[],
+      reconnect: () => Promise<TlsConnection>,
+    ): Promise<ProvedSession> {
       if (keys.every(({ agent }) => agent === undefined)) return sign(connected, keys);
       const queuedAt = performance.now();
       const earlierFailure = failure;
@@ -122,6 +111,7 @@ export function createSessionProver(
       queue = task.catch(() => {}); // The caller handles the rejection.
       return task;
     },
+    /** Called when a server rejects a proof. The next proof then retries the keys that the ssh-agent refused to sign with. */
     proofRefused: () => signer.retrySkipped(),
   };
 }

@@ -12,17 +12,8 @@ import { attachFilter, detachFilter, ErrnoError } from "../../process/libc.ts";
 const UNLISTED_DATAGRAMS_MAX = 2_000; // Per window. Even a large cluster that lists us by mistake sends fewer.
 const WINDOW_MS = 1_000;
 
-export type DatagramRateLimiter = {
-  /** Counts a received datagram. */
-  onDatagram(from: Address): void;
-  close(): void;
-};
-
 /** Starts rate-limiting `socket`. `peers` returns the addresses that are exempt. */
-export function limitUnlistedDatagrams(
-  socket: Socket,
-  peers: () => ReadonlySet<Address>,
-): DatagramRateLimiter {
+export function limitUnlistedDatagrams(socket: Socket, peers: () => ReadonlySet<Address>) {
   let count = 0;
   let isFiltered = false;
   let windowTimer: NodeJS.Timeout | undefined;
@@ -43,7 +34,8 @@ export function limitUnlistedDatagrams(
   }
 
   return {
-    onDatagram(from) {
+    /** Counts a received datagram. */
+    onDatagram(from: Address): void {
       if (peers().has(from)) return;
       count += 1;
       if (count === 1) scheduleWindowEnd();
