@@ -168,6 +168,7 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
   const names = createHostResolver({ port: options.port });
   const stats = createProcessStats();
   const memory = createMemoryRelease();
+  const mono = (): number => performance.now();
   const dialler = createPeerDialler(keyring);
   const verifier = createVerifier();
   const links = createWebSocketLinks({
@@ -217,18 +218,18 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
       createPageClient({ localHost: host, bytesMax: OVERVIEW_BYTES_MAX, keepAlive: true, dialler }),
     ),
     wall: options.wall,
-    mono: () => performance.now(),
+    mono,
     run: options.dashboard.run,
     lastHeard: options.dashboard.lastHeard,
   });
   const longPages = createPeerListingCache({
     pages: withTlsChoice(createPageClient({ localHost: host, bytesMax: LONG_PAGE_BYTES_MAX, dialler })),
     isListed: (address) => relay.isListed(address),
-    mono: () => performance.now(),
+    mono,
   });
   const queryPeers = createRemoteAccessQuery(
     createPageClient({ localHost: host, bytesMax: OVERVIEW_BYTES_MAX, dialler }),
-    () => performance.now(),
+    mono,
   );
   const readElsewhere: NonNullable<AccessOptions["readElsewhere"]> = (proof, target, done) => {
     const query = options.remoteQueryFor?.(proof, target) ?? null;
@@ -242,22 +243,11 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
     longPages,
     version: options.version,
   });
-  const cantal = !options.cantal
-    ? null
-    : createCantalWatch({
-        pages: createPageClient({ localHost: "0.0.0.0" }),
-        port: options.port,
-        mono: () => performance.now(),
-        resolved: onPeersResolved,
-      });
-  const peers = options.cantal
-    ? null
-    : createPeerWatch({
-        names,
-        port: options.port,
-        mono: () => performance.now(),
-        resolved: onPeersResolved,
-      });
+  const watchOptions = { port: options.port, mono, resolved: onPeersResolved };
+  const cantal = options.cantal
+    ? createCantalWatch({ ...watchOptions, pages: createPageClient({ localHost: "0.0.0.0" }) })
+    : null;
+  const peers = options.cantal ? null : createPeerWatch({ ...watchOptions, names });
   const space = createSpaceWatch({
     db: options.db,
     roots: options.files.roots,

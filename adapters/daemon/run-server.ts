@@ -32,16 +32,14 @@ import {
   authorisationQueryFor,
   statusPage,
 } from "../../kernel/server/monitoring/status/status.ts";
-import type { RootName } from "../../kernel/storage/io/syscall-types.ts";
 import { now } from "../runtime/clock.ts";
 import { createLineSink } from "../process/io/line-sink.ts";
 import { createLog, logLevel } from "./monitoring/log.ts";
 import { openChangeLog } from "./dashboard/change-log-file.ts";
 import { type Recording, openRecording } from "./recording/triggers.ts";
 import type { Keyring } from "../crypto/auth/keyring.ts";
-import type { LiveConfig } from "./watchers/live-config.ts";
 import { isThreadRefused } from "../disk/storage-threads.ts";
-import { type ServerOutcome, type RunningServer, serve } from "./assemble-server.ts";
+import { type RunningServer, serve, type ServeOptions, type ServerOutcome } from "./assemble-server.ts";
 import { restrictLockFile } from "./lifecycle/database-directory.ts";
 import { createServiceNotifier } from "./lifecycle/systemd-notify.ts";
 import type { OnHangup } from "./lifecycle/signals.ts";
@@ -58,16 +56,16 @@ const THREADS_MIN = 2; // One thread for short requests and one for long ones.
  */
 const HEAP_GROWTH_FLAG = "--heap-growing-percent=250";
 
-export type DaemonSettings = {
+/** The settings that are passed on to `serve` unchanged. */
+type ServeSettings = Pick<
+  ServeOptions,
+  "host" | "db" | "connectionsMax" | "cantal" | "wall" | "version" | "files"
+>;
+
+export type DaemonSettings = ServeSettings & {
   readonly config: Config;
-  readonly host: string;
-  readonly db: RootName;
   /** Maximum number of storage threads. A machine with few CPUs uses fewer. */
   readonly diskThreads: number;
-  readonly connectionsMax: number;
-  readonly cantal: boolean;
-  readonly wall: () => number;
-  readonly version: string;
   readonly logMachineId: boolean;
   /** Non-fatal configuration warnings to log at start-up. */
   readonly warnings: readonly string[];
@@ -75,7 +73,6 @@ export type DaemonSettings = {
   readonly keyring: Keyring;
   /** Returns `page-names` from the most recently loaded `server.yaml`. */
   readonly pageNames: () => readonly string[];
-  readonly files: LiveConfig;
   readonly onHangup: OnHangup;
   /** Path of a file in which to record every event of this process, or null. */
   readonly recordFile: string | null;
@@ -136,15 +133,11 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
   restrictLockFile(settings.db);
   try {
     server = await serve({
-      host: settings.host,
+      ...settings,
       port: config.port,
-      wall,
       names: () => [config.hostname, hostname(), ...settings.pageNames()],
-      cantal: settings.cantal,
       acceptUnlisted: config.acceptUnlisted,
-      connectionsMax: settings.connectionsMax,
       features: config.features,
-      version,
       machine: recording.machine,
       storage: {
         threads: storageThreadCount(settings.diskThreads),
@@ -165,8 +158,6 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
       },
       changeLog: openChangeLog(settings.db, wall),
       notifyServiceManager,
-      db: settings.db,
-      keyring: settings.keyring,
       access: {
         mayOpen: (proof) => mayConnect(node, proof),
         pageFor: (proof, target, elsewhere) => authorisePageRequest(node, proof, target, elsewhere),
@@ -174,7 +165,6 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
       remoteQueryFor: (proof, target) => authorisationQueryFor(node, proof, target),
       statusRelay: { machine: config.machine, plan: (userKeys, url) => planRelay(node, userKeys, url) },
       speaksTls: (address) => requiresTls(node, address),
-      files: settings.files,
       log,
       logFields: {
         machine_id: config.machine,

@@ -84,13 +84,8 @@ export function readImageSettings<Other extends string>(
   return { everywhere: resolveSettings(defaults), directories };
 }
 
-function resolveSettings({
-  commands,
-  timeoutMs,
-  directory,
-  keepVersions,
-  voting,
-}: RawImageSettings): DirectorySettings {
+function resolveSettings(raw: RawImageSettings): DirectorySettings {
+  const { commands, timeoutMs, directory, keepVersions, voting } = raw;
   const hookOf = (command: readonly string[] | null): Hook | null =>
     command === null ? null : { command, timeoutMs, ...(directory === null ? {} : { directory }) };
   return { ...byHookEvent((event) => hookOf(commands[event])), keepVersions, ...voting };

@@ -86,26 +86,22 @@ export function locateOption(
 export function loadConfigDirectory(path: string, db: string): ConfigLoadResult {
   const collector: ProblemCollector = { problems: [], warnings: [] };
   const locators = new Map<string, OptionLocator>();
-  const {
-    directories,
-    invalidKeys,
-    keyNames,
-    optionWarnings: directoryWarnings,
-  } = readDirectories(path, db, collector, locators);
+  const { directories, invalidKeys, keyNames, ...configs } = readDirectories(path, db, collector, locators);
   const ring = readKeyFiles(path);
   const keys = buildKeyRing(ring.files);
   collector.warnings.push(...ring.warnings);
   const { peers } = readPeersFile(path, collector, collector.warnings);
   const { settings, security, warnings: serverWarnings, locate } = readServerFile(path, collector);
   locators.set(join(path, "server.yaml"), locate);
-  const optionWarnings = [...directoryWarnings, ...serverWarnings];
+  const optionWarnings = [...configs.optionWarnings, ...serverWarnings];
   collector.warnings.push(
     ...downloadKeyWarnings(path, { settings, directories, keys, locators }, invalidKeys),
   );
   const missingKeys = keyNames.flatMap(({ file, name, line, col }): readonly ConfigProblem[] => {
     const remedy = missingKeyRemedy(path, name);
-    const exists = keys.named.has(name) || keys.ending.some((each) => each.name === name);
-    return exists ? [] : [{ file, line, col, what: `key ${quoteForMessage(name)} not found`, remedy }];
+    return hasKeyFile(keys, name)
+      ? []
+      : [{ file, line, col, what: `key ${quoteForMessage(name)} not found`, remedy }];
   });
   const { problems, warnings } = collector;
   // An error in `retired-keys/` prevents start-up. This cannot break a configuration written for 0.6.12, which has no
@@ -154,6 +150,10 @@ type PeersFileContent = {
   readonly skipped: readonly ConfigProblem[];
 };
 
+function hasKeyFile({ named, ending }: KeyRing, name: string): boolean {
+  return named.has(name) || ending.some((each) => each.name === name);
+}
+
 function missingKeyRemedy(path: string, name: string): string {
   const bare = name.replace(/(\.key|\.pub)+$/i, "");
   const put = `put the public key in ${join(path, "keys", `${bare}.key`)}`;
@@ -169,12 +169,7 @@ function missingKeyRemedy(path: string, name: string): string {
  */
 function downloadKeyWarnings(
   path: string,
-  {
-    settings,
-    directories,
-    keys: { named, ending },
-    locators,
-  }: Omit<LoadedConfig, "peers" | "optionWarnings">,
+  { settings, directories, keys, locators }: Omit<LoadedConfig, "peers" | "optionWarnings">,
   invalidKeys: ReadonlySet<string>,
 ): readonly ConfigProblem[] {
   const { enforceDownloadKeys, directories: perDirectory } = settings;
@@ -191,9 +186,8 @@ function downloadKeyWarnings(
     const directory = directories.find((each) => each.key === key);
     if (invalidKeys.has(key)) return [];
     if (directory === undefined) return [noDirectory("enforce-download-keys", key)];
-    const exists = (name: string): boolean => named.has(name) || ending.some((each) => each.name === name);
     return (directory.downloadKeys ?? [])
-      .filter((name) => !exists(name))
+      .filter((name) => !hasKeyFile(keys, name))
       .map((name) => ({
         ...locateOption(locators, join(path, "configs", `${key}.yaml`), ["download-keys", name]),
         what: `key ${quoteForMessage(name)} in download-keys not found`,
@@ -280,14 +274,9 @@ function readDirectories(
   db: string,
   collector: ProblemCollector,
   locators: Map<string, OptionLocator>,
-): {
-  readonly directories: readonly DirectoryConfig[];
-  /** The NAME of each `configs/NAME.yaml` that is invalid. */
-  readonly invalidKeys: ReadonlySet<string>;
-  readonly keyNames: readonly (KeyReference & { file: string })[];
-  readonly optionWarnings: readonly ConfigProblem[];
-} {
+) {
   const optionWarnings: ConfigProblem[] = [];
+  /** The NAME of each `configs/NAME.yaml` that is invalid. */
   const invalidKeys = new Set<string>();
   const directories: DirectoryConfig[] = [];
   const keyNames: (KeyReference & { file: string })[] = [];
@@ -347,12 +336,8 @@ function readDirectories(
     directories.push(parsed.directory);
     keyNames.push(...parsed.keyNames.map((keyName) => ({ ...keyName, file })));
   }
-  return {
-    directories: directories.sort((a, b) => compareText(a.key, b.key)),
-    invalidKeys,
-    keyNames,
-    optionWarnings,
-  };
+  directories.sort((a, b) => compareText(a.key, b.key));
+  return { directories, invalidKeys, keyNames, optionWarnings };
 }
 
 /** The database or configuration directory, which uploads must never write to. */

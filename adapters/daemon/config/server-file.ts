@@ -19,6 +19,7 @@ import { IMAGE_OPTIONS, readImageSettings } from "./image-settings.ts";
 import { type ConfigProblem, quoteForMessage } from "../../config/config-problem.ts";
 import { parseRate } from "./values/bandwidth.ts";
 
+const CERTIFICATE_OPTIONS = ["tls-certificate", "tls-key", "tls-authority"] as const;
 /** Keep this list in sync with `docs/reference/configuration.md`. */
 export const SERVER_OPTIONS = [
   "zone",
@@ -26,14 +27,11 @@ export const SERVER_OPTIONS = [
   "download-rate",
   "enforce-download-keys",
   "mode",
-  "tls-certificate",
-  "tls-key",
-  "tls-authority",
+  ...CERTIFICATE_OPTIONS,
   "page-names",
   ...IMAGE_OPTIONS,
   "directories",
 ] as const;
-const CERTIFICATE_OPTIONS = ["tls-certificate", "tls-key", "tls-authority"] as const;
 const OPTION_SPELLINGS = optionSpellings(SERVER_OPTIONS);
 
 /** The TLS and HTTP settings of `server.yaml`. The cluster key is in a file of its own. */

@@ -1,5 +1,6 @@
 /** Serves the dashboard's HTML and the JSON endpoints that it polls. All responses are built from memory. */
 import { readFileSync } from "node:fs";
+import { tryOr } from "../../process/io/os-error.ts";
 import type { ChangeLog } from "./change-log.ts";
 import type { PeerListingCache } from "./peer-listing-cache.ts";
 import type { PeerPoller } from "./peer-poller.ts";
@@ -49,12 +50,7 @@ export function createDashboardEndpoints(options: DashboardEndpointsOptions): Da
   return {
     document(target, accept = "") {
       if (target !== "/" || !accept.includes("text/html")) return null;
-      try {
-        html ??= readFileSync(DASHBOARD_HTML);
-      } catch {
-        return null;
-      }
-      return html;
+      return (html ??= tryOr(null, () => readFileSync(DASHBOARD_HTML)));
     },
     page(target) {
       const [path = "", query = ""] = target.split("?", 2);

@@ -352,7 +352,12 @@ export function createPeerPoller({ pages, wall, mono, run, lastHeard }: PeerPoll
 }
 
 function newServer(address: Address): PolledPeer {
-  const initial = {
+  return {
+    address,
+    name: address,
+    state: "unasked",
+    polledAt: -UNPOLLED_AGE_MS,
+    useStatusPage: false,
     text: null,
     query: "",
     lastResponseAt: null,
@@ -360,14 +365,6 @@ function newServer(address: Address): PolledPeer {
     isInFlight: false,
     failures: 0,
     changed: 0,
-  };
-  return {
-    address,
-    name: address,
-    state: "unasked",
-    polledAt: -UNPOLLED_AGE_MS,
-    useStatusPage: false,
-    ...initial,
   };
 }
 

@@ -29,8 +29,8 @@ const EVENT_LINES_MAX = 1_000; // Limit per window for one event with any fields
 const SUPPRESSED_EVENT: LogEvent = "lines_held_back";
 const RATE_LIMIT_KEYS_MAX = 4_096; // Maximum number of distinct lines and events that the rate limiter tracks.
 
-export type LogLevel = "trace" | "debug" | "info" | "warn" | "error" | "silent";
-const LEVELS: readonly LogLevel[] = ["trace", "debug", "info", "warn", "error", "silent"];
+const LEVELS = ["trace", "debug", "info", "warn", "error", "silent"] as const;
+export type LogLevel = (typeof LEVELS)[number];
 
 function levelOf(eventName: string, fields: TraceFields): LogLevel {
   const row = logEventSpecOf(eventName);
@@ -66,12 +66,6 @@ export function createLog(options: LogOptions): Tracer {
   );
   const windows = new BoundedMap<RateLimitWindow>(RATE_LIMIT_KEYS_MAX);
 
-  function write(eventName: string, fields: TraceFields): void {
-    const level = levelOf(eventName, fields);
-    if (level === "silent") return;
-    logger[level](fields, eventName);
-  }
-
   /**
    * Applies the rate limit, and returns false if the line must be suppressed. The first line after a window ends also
    * logs how many were suppressed.
@@ -103,7 +97,7 @@ export function createLog(options: LogOptions): Tracer {
         !admit(`${eventName} ${JSON.stringify(sanitised)}`, SAME_LINES_MAX, { of: eventName, ...sanitised })
       )
         return;
-      write(eventName, sanitised);
+      if (level !== "silent") logger[level](sanitised, eventName);
     },
   };
 }

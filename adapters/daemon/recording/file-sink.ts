@@ -1,7 +1,6 @@
 /** Streams a recording to a file as it is produced (`--record`). It stops if the disk fails or cannot keep up. */
 import { openSync, readSync, statSync, write, writeSync } from "node:fs";
 import { closeQuietly, errnoOf } from "../../process/io/os-error.ts";
-import { RECORDING_FILE_MODE } from "./rotation.ts";
 import {
   type RecordingHeader,
   END_OF_RECORDING,
@@ -12,6 +11,7 @@ import type { RecordingSink } from "./in-memory-recorder.ts";
 
 const BUFFERED_BYTES_MAX = 8 * 1024 * 1024; // Write buffer for a disk that is slower than the server.
 const MAGIC = "ciruela recording";
+const FILE_MODE = 0o600;
 
 export type RecordingFileSink = RecordingSink & {
   /** Synchronously writes the remaining data and closes the file. */
@@ -35,7 +35,7 @@ export function openRecordingFile(
       failed(obstacle);
       return null;
     }
-    fd = openSync(file, "w", RECORDING_FILE_MODE);
+    fd = openSync(file, "w", FILE_MODE);
   } catch (error) {
     failed(`${file} cannot be written (${errnoOf(error)})`);
     return null;

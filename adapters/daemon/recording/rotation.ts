@@ -5,7 +5,7 @@
  * A server in a crash loop may hit the same bug on every restart. The first recording of a bug shows how it began, so
  * repetitions replace only each other and never that first one.
  */
-import { closeSync, mkdirSync, openSync, readdirSync, renameSync, rmSync, writevSync } from "node:fs";
+import { mkdirSync, readdirSync, renameSync, rmSync, writevSync } from "node:fs";
 import { join } from "node:path";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 import {
@@ -14,7 +14,7 @@ import {
   frameRecordingPart,
   type RecordingHeader,
 } from "./file-format.ts";
-import { readHead } from "../../process/io/open-file.ts";
+import { readHead, withOpenFile } from "../../process/io/open-file.ts";
 
 const RECORDINGS_MAX = 3;
 const SUFFIX = ".recording";
@@ -22,7 +22,6 @@ const TEMPORARY_SUFFIX = ".new";
 const RECORDING_NAME = /^\d{4}-\d\d-\d\dT[\d-]+Z\.recording(\.new)?$/;
 const HEAD_BYTES_MAX = 4096;
 const DIRECTORY_MODE = 0o700;
-export const RECORDING_FILE_MODE = 0o600;
 
 /**
  * Writes a recording synchronously, because the process may be about to exit. It does not call fsync, since the disk
@@ -40,17 +39,14 @@ export function writeRecording(
   const file = join(directory, `${header.written.replace(/[:.]/g, "-")}${SUFFIX}`);
   const temporary = `${file}${TEMPORARY_SUFFIX}`;
   try {
-    const fd = openSync(temporary, "wx", RECORDING_FILE_MODE);
-    try {
-      for (const bytes of [
+    withOpenFile(temporary, "wx", (fd) => {
+      const contents = [
         encodeRecordingHeader(header),
         ...parts.flatMap(frameRecordingPart),
         END_OF_RECORDING,
-      ])
-        writeAll(fd, bytes);
-    } finally {
-      closeSync(fd);
-    }
+      ];
+      for (const bytes of contents) writeAll(fd, bytes);
+    });
     renameSync(temporary, file);
   } catch (error) {
     removeQuietly(temporary);
@@ -60,7 +56,7 @@ export function writeRecording(
   return file;
 }
 
-export function writeAll(fd: number, bytes: Uint8Array): void {
+function writeAll(fd: number, bytes: Uint8Array): void {
   for (let at = 0; at < bytes.length; ) at += writevSync(fd, [bytes.subarray(at)]);
 }
 

@@ -8,12 +8,10 @@
 import {
   chmodSync,
   chownSync,
-  closeSync,
   existsSync,
   fsyncSync,
   linkSync,
   mkdirSync,
-  openSync,
   renameSync,
   rmdirSync,
   rmSync,
@@ -24,14 +22,13 @@ import { errnoOf } from "../../../process/io/os-error.ts";
 import { type ConfigProblem, fileProblem } from "../../../config/config-problem.ts";
 import type { FileOwner } from "./inputs.ts";
 import type { PlannedFile } from "./plan.ts";
-import { syncDirectory } from "../../../process/io/open-file.ts";
+import { syncDirectory, withOpenFile } from "../../../process/io/open-file.ts";
 
 /** A directory that the server writes to. */
 export type DataDirectory = { readonly path: string; readonly mode: number };
 
 export const PUBLIC_DIRECTORY_MODE = 0o755;
 const PUBLIC_FILE_MODE = 0o644;
-const SECRET_FILE_MODE = 0o600;
 
 /** Writes the files and creates the missing directories. Returns the problem that prevented it, or null on success. */
 export function writePlannedFiles(
@@ -47,16 +44,13 @@ export function writePlannedFiles(
     for (const { path, content, isSecret } of files) {
       current = path;
       createDirectory(resolve(dirname(path)), PUBLIC_DIRECTORY_MODE, created);
-      const fd = openSync(temporaryOf(path), "wx", SECRET_FILE_MODE);
-      temporaries.push(temporaryOf(path));
-      try {
+      withOpenFile(temporaryOf(path), "wx", (fd) => {
+        temporaries.push(temporaryOf(path));
         writeFileSync(fd, content);
         if (isSecret !== true) chmodSync(temporaryOf(path), PUBLIC_FILE_MODE);
         else if (owner !== null) chownSync(temporaryOf(path), owner.uid, owner.gid);
         fsyncSync(fd);
-      } finally {
-        closeSync(fd);
-      }
+      });
     }
     for (const { path, mode } of directories) {
       current = path;

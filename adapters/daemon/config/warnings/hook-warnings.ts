@@ -34,38 +34,26 @@ export function hookWarnings(
     const { command, directory = null } = hook;
     const directoryError = directory === null ? null : checkWorkingDirectory(directory);
     if (directoryError !== null) {
-      warn(
-        `hook-directory ${quoteForMessage(directory ?? "")}: ${directoryError}`,
-        "create it, or specify another directory",
-        "hook-directory",
-      );
-      return;
+      const what = `hook-directory ${quoteForMessage(directory ?? "")}: ${directoryError}`;
+      return warn(what, "create it, or specify another directory", "hook-directory");
     }
     const [program = ""] = command;
-    if (SHELL_EXPANSION.test(program) && checkExecutable(program, directory ?? path) !== null) {
-      warn(
-        `${event} ${quoteForMessage(program)} cannot be started: ${NOT_EXPANDED_MESSAGE}`,
-        "use an absolute path",
-      );
-      return;
-    }
+    const subject = `${event} ${quoteForMessage(program)}`;
+    if (SHELL_EXPANSION.test(program) && checkExecutable(program, directory ?? path) !== null)
+      return warn(`${subject} cannot be started: ${NOT_EXPANDED_MESSAGE}`, "use an absolute path");
     if (
       directory === null &&
       program.includes("/") &&
       !isAbsolute(program) &&
       checkExecutable(program, path) === null
     ) {
-      const what = `${event} ${quoteForMessage(program)} is a relative path, so it runs from the deployed files, not from the configuration directory`;
-      warn(what, "use an absolute path");
-      return;
+      const what = `${subject} is a relative path, so it runs from the deployed files, not from the configuration directory`;
+      return warn(what, "use an absolute path");
     }
     // `{}` stands for the image's directory, so a program path that contains it cannot be checked before an upload.
     const spawnError = program.includes("{}") ? null : checkExecutable(program, directory);
     if (spawnError !== null)
-      warn(
-        `${event} ${quoteForMessage(program)} cannot be started: ${spawnError}`,
-        "install it, or specify another program",
-      );
+      warn(`${subject} cannot be started: ${spawnError}`, "install it, or specify another program");
   };
   for (const [key, hooks] of [[null, settings.everywhere] as const, ...settings.directories])
     for (const event of HOOK_EVENTS) checkHook(key, event, hooks[event]);
