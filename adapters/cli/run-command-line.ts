@@ -99,8 +99,8 @@ async function executeCommand(parsed: CommandInvocation): Promise<number> {
     ? await createConciseReporter(invocation)
     : await createReporter(invocation, uploads, invocation.access.diagnostics);
   for (const message of invocation.repeatedOptions ?? []) {
-    const { jsonObject } = await import("../client/report/json-schema.ts");
-    reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "repeated_option", message }));
+    const { printWarning } = await import("../client/report/reporter.ts");
+    printWarning(reporter, { reason: "repeated_option", message });
   }
   behaviour.reportsUploads = uploads;
   let signalStatus: number | null = null;

@@ -20,6 +20,7 @@ import { pluralise } from "../../plural.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
 import { KIND_EXECUTABLE } from "../../../kernel/core/index/packed.ts";
 import { failRead } from "../output/failures.ts";
+import { printWarning } from "../../client/report/reporter.ts";
 
 export default defineCommand({
   options: {
@@ -60,7 +61,7 @@ export default defineCommand({
     const executables = IS_WINDOWS ? result.index.kinds.filter((kind) => kind === KIND_EXECUTABLE).length : 0;
     if (executables > 0) {
       const message = `${pluralise(executables, "file is", "files are")} executable on the servers, but Windows has no such bit: deploying this copy to ${path} keeps the bits, but another path needs --executable`;
-      reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "executable_bits", message }));
+      printWarning(reporter, { reason: "executable_bits", message });
     }
     reporter.data(
       `${quoted(output)}: ${pluralise(entryCount, "entry", "entries")}, ${formatBytes(totalBytes)}`,

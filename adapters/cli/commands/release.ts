@@ -16,10 +16,9 @@ import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
-import { jsonObject } from "../../client/report/json-schema.ts";
 import { formatServerNames } from "../../client/report/notices/server-descriptions.ts";
 import { printable, shellQuote } from "../../client/report/text-formatting.ts";
-import { displayId, type Reporter } from "../../client/report/reporter.ts";
+import { displayId, type Reporter, printWarning } from "../../client/report/reporter.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseSingleCluster } from "../args/hosts.ts";
 import {
@@ -230,10 +229,7 @@ async function retry(
   else if (canary === null && target.canarySteps !== undefined) {
     const option = `--canary ${shellQuote(formatCanarySteps(target.canarySteps, state.responding))}`;
     const message = `${printable(path)}: the failed rollout of ${displayId(reporter, target.image)} had canary steps, but this retry deploys to all servers at once; to repeat the steps, add ${option}`;
-    reporter.note(
-      `warning: ${message}`,
-      jsonObject("warning", { reason: "canary_skipped", message, path, image: target.image }),
-    );
+    printWarning(reporter, { reason: "canary_skipped", message, path, image: target.image });
   } else if (canary === null)
     reporter.note(
       "note: a retry deploys to all servers at once, without canary steps; to retry in steps, add an option such as --canary 1,all",

@@ -28,8 +28,7 @@ import { findStalledDownloads } from "../output/notices/stalled-downloads.ts";
 import { renderStatus } from "../output/terminal/status-table.ts";
 import { formatUntrustedSigner } from "../../client/report/notices/version-origin.ts";
 import { printable, shortId } from "../../client/report/text-formatting.ts";
-import type { WARNING_REASONS } from "../../client/report/reason-codes.ts";
-import type { Reporter } from "../../client/report/reporter.ts";
+import { type Reporter, printWarning } from "../../client/report/reporter.ts";
 import { combineResults, invalidDirError } from "../args/path-arguments.ts";
 import { parseEntryPoints } from "../args/hosts.ts";
 import {
@@ -114,10 +113,9 @@ function parse({ dir }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) 
 
 /** The lines on stdout show a stalled download as `downloading`, which scripts rely on. */
 function warnAboutStalledDownloads(servers: readonly SurveyedServer[], reporter: Reporter): void {
-  const reason: keyof typeof WARNING_REASONS = "download_stalled";
   for (const stalled of findStalledDownloads(servers)) {
     const message = `${stalled.message}: ${stalled.remedy}`;
-    reporter.note(`warning: ${message}`, jsonObject("warning", { reason, ...stalled, message }));
+    printWarning(reporter, { reason: "download_stalled", ...stalled, message });
   }
 }
 
@@ -128,12 +126,17 @@ async function warnAboutRevokedVersions(
   reporter: Reporter,
 ): Promise<void> {
   const { fetchRevokedVersions } = await import("../workflows/cluster/fetch-status-details.ts");
-  const reason: keyof typeof WARNING_REASONS = "revoked_live";
   for (const { path, image, signer } of await fetchRevokedVersions(servers, access)) {
     const message = `${printable(path)}: the live version ${shortId(image)} was signed by ${formatUntrustedSigner(signer)} and may be forged: deploy a trusted copy with \`ciruela sync\`, or use \`ciruela rollback\``;
     const key = signer.key === null ? null : printPublicKey(signer.key);
-    const fields = { reason, message, path, image, key, key_comment: signer.comment };
-    reporter.note(`warning: ${message}`, jsonObject("warning", fields));
+    printWarning(reporter, {
+      reason: "revoked_live",
+      message,
+      path,
+      image,
+      key,
+      key_comment: signer.comment,
+    });
   }
 }
 
@@ -151,8 +154,7 @@ async function printVoters(
     else terminal.conclude([`Voters of ${summary}.`]);
     if (risk === null) continue;
     const message = `${risk.message}: ${risk.remedy}`;
-    if (terminal === undefined)
-      reporter.note(`warning: ${message}`, jsonObject("warning", { ...risk, message, path: list.path }));
+    if (terminal === undefined) printWarning(reporter, { ...risk, message, path: list.path });
     else terminal.conclude([`Warning: ${message}.`]);
   }
 }
@@ -164,9 +166,7 @@ function noteHiddenPaths(servers: readonly SurveyedServer[], destination: VPath,
   if (hidden.size === 0) return;
   const count = `${pluralise(hidden.size, "other path")} ${hidden.size === 1 ? "is" : "are"} not shown`;
   const message = `${count}, because the target selects ${printable(destination)}: use --all to show every path`;
-  const reason: keyof typeof WARNING_REASONS = "paths_hidden";
-  if (reporter.terminal === undefined)
-    reporter.note(`note: ${message}`, jsonObject("warning", { reason, message }));
+  if (reporter.terminal === undefined) printWarning(reporter, { reason: "paths_hidden", message }, "note");
   else reporter.terminal.conclude([`Note: ${message}.`]);
 }
 

@@ -15,7 +15,7 @@ import { DEFAULT_STATUSES, SYSEXIT, type ErrorClass, EXIT_BY_READ_ERROR } from "
 import { withClusterAccess } from "../session/load-credentials.ts";
 import { jsonObject, type JsonFields } from "../../client/report/json-schema.ts";
 import { printable, quoted } from "../../client/report/text-formatting.ts";
-import type { Reporter } from "../../client/report/reporter.ts";
+import { type Reporter, printWarning } from "../../client/report/reporter.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseClusters } from "../args/hosts.ts";
 import { accessOptions, dirOption, flag, type OptionValues } from "../args/options.ts";
@@ -146,7 +146,7 @@ async function runOrPrint(
   if (result.kind === "not_started") {
     const message = `${program} ${result.how}`;
     if (isFatalOnError) return reporter.fail("source", message, SYSEXIT.noInput);
-    reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "source", message }));
+    printWarning(reporter, { reason: "source", message });
     return null;
   }
   const { status, signal } = result;

@@ -8,7 +8,7 @@ import { originToJson, formatOrigin } from "../../client/report/notices/version-
 import { printable, textOfPath } from "../../client/report/text-formatting.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { lookUpUntrustedSigner } from "../../client/trust/identify-signer.ts";
-import { type TrustPolicy, formatTrustedKeysWarning } from "../../client/trust/trusted-keys.ts";
+import { type TrustPolicy, warnAboutTrustedKeysFile } from "../../client/trust/trusted-keys.ts";
 import { ClusterAccess } from "../../client/connection/cluster-access.ts";
 
 export const VERIFICATION_REMARK =
@@ -30,9 +30,7 @@ export async function printOrigin(
   trust: TrustPolicy,
 ): Promise<void> {
   const untrusted = await lookUpUntrustedSigner({ path, access }, index.image, origin);
-  const message = origin.signers.length === 0 ? formatTrustedKeysWarning(trust) : null;
-  if (message !== null)
-    reporter.note(message, jsonObject("warning", { reason: "trusted_keys_wrong", message }));
+  if (origin.signers.length === 0) warnAboutTrustedKeysFile(trust, reporter);
   reporter.note(
     formatOrigin(path, index.image, origin, untrusted),
     jsonObject("image", { path, image: index.image, ...originToJson(origin) }),

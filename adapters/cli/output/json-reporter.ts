@@ -1,6 +1,6 @@
 /** The reporter for `--json`, which prints one object per line on stdout. The last object has the type `result`. */
 import { unreachable } from "../../../kernel/core/base/assert.ts";
-import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import type { UploaderReport, ServerName } from "../../../kernel/boundary/upload-events.ts";
 import { EXIT } from "../session/exit-status.ts";
 import {
   createOutputState,
@@ -21,13 +21,12 @@ import { deriveOutcome } from "../../client/report/outcome/derive-outcome.ts";
 import { describeOutcome } from "../../client/report/outcome/describe-outcome.ts";
 import type { Output } from "./sync-writer.ts";
 import { type ClientErrorCode, explainUploadReason } from "../../client/report/reason-codes.ts";
-import { formatVoterWarning } from "../../client/report/notices/voter-messages.ts";
 import { formatUploadFailure, formatInterruption } from "./plain/messages.ts";
 import { missingServerToJson, relayToJson } from "../../client/report/notices/server-descriptions.ts";
 import { type ErrorDetails, type Reporter, withFail } from "../../client/report/reporter.ts";
 import { formatSourceError, formatConnectionFailure } from "../../client/report/notices/upload-messages.ts";
 import { ConnectionDiagnostics } from "../../client/connection/diagnostics.ts";
-import { warningOf, isWarningReport } from "../../client/report/notices/upload-warnings.ts";
+import { warningOf, isWarningReport, isNewWarning } from "../../client/report/notices/upload-warnings.ts";
 import { formatMembershipChange, formatWaitingLines } from "./notices/waiting-messages.ts";
 
 export type JsonReporterOptions = {
@@ -69,13 +68,8 @@ export function createJsonReporter({
       // These reports are summarised in the final result object instead of being printed separately.
       if (report.type === "finished" || report.type === "whole" || report.type === "hooks") return;
       if (report.type === "fetching") return; // `ciruela get` prints its own download progress.
-      if (report.type === "slow_clock" && !shouldPrintOnce(state, report.type)) return;
+      if (isWarningReport(report) && !isNewWarning(state, report)) return;
       if (report.type === "unreachable" && !shouldPrintOnce(state, `${report.cluster} ${report.host}`))
-        return;
-      if (
-        (report.type === "unguarded" || report.type === "voters") &&
-        !shouldPrintOnce(state, formatVoterWarning(report))
-      )
         return;
       emit(reportToJson(report, publicKeys, state.diagnostics));
     },
@@ -88,20 +82,14 @@ export function createJsonReporter({
       // If the command succeeded, leave earlier errors out of the result object. It can succeed despite them, for
       // example when other servers accepted the upload.
       const errorFields = status === EXIT.ok ? null : failure;
+      if (uploads)
+        return emit(
+          jsonObject("result", { version, ...buildResult(status, elapsedMs, state), ...errorFields }),
+        );
       const commits =
         state.uploads.size > 0 ? { uploads: [...state.uploads.values()].map(uploadToJson) } : {};
-      if (uploads)
-        emit(jsonObject("result", { version, ...buildResult(status, elapsedMs, state), ...errorFields }));
-      else
-        emit(
-          jsonObject("result of reading", {
-            version,
-            status,
-            elapsed_ms: elapsedMs,
-            ...commits,
-            ...errorFields,
-          }),
-        );
+      const fields = { version, status, elapsed_ms: elapsedMs, ...commits, ...errorFields };
+      emit(jsonObject("result of reading", fields));
     },
   });
 }
@@ -128,47 +116,36 @@ function reportToJson(
       const sizes = { closed_count: closedCount, bytes, bytes_total: bytes };
       return jsonObject("scan", { done: true, ...rest, ...sizes });
     }
-    case "progress": {
-      const {
-        bytesTotal,
-        bytesPerSecond: rate,
-        remainingMs,
-        waitingFor,
-        held: percent = null,
-        unmet: _,
-        changedBytes = 0,
-        sentBytes = 0,
-        ...rest
-      } = report;
-      const measured = {
-        bytes_total: bytesTotal,
-        changed_bytes: changedBytes,
-        sent_bytes: sentBytes,
-        percent,
-        bytes_per_second: rate,
-        remaining_ms: remainingMs,
-      };
-      return jsonObject("progress", { ...rest, ...measured, waiting_for: waitingFor });
-    }
+    case "progress":
+      return jsonObject("progress", {
+        ...report,
+        bytes_total: report.bytesTotal,
+        changed_bytes: report.changedBytes ?? 0,
+        sent_bytes: report.sentBytes ?? 0,
+        percent: report.held ?? null,
+        bytes_per_second: report.bytesPerSecond,
+        remaining_ms: report.remainingMs,
+        waiting_for: report.waitingFor,
+      });
     case "waiting": {
       const message = formatWaitingLines(report, report.servers, diagnostics).join("\n");
       return jsonObject("waiting", { ...report, servers: report.servers.map(missingServerToJson), message });
     }
     case "membership": {
-      const { machine, address, hostname } = report.server;
       const message = formatMembershipChange(report);
-      return jsonObject("membership", { ...report, machine_id: machine, address, hostname, message });
+      return jsonObject("membership", { ...report, ...serverNameToJson(report.server), message });
     }
-    case "received": {
-      const { machine, waitingFor, ...rest } = report;
-      return jsonObject("received", { ...rest, machine_id: machine, waiting_for: waitingFor });
-    }
+    case "received":
+      return jsonObject("received", {
+        ...report,
+        machine_id: report.machine,
+        waiting_for: report.waitingFor,
+      });
     case "rejected":
       return jsonObject("rejected", { ...report, ...adviceFieldsFor(report.reason, publicKeys) });
     case "aborted": {
-      const { machine, ...rest } = report;
       const advice = adviceFieldsFor(report.reason, publicKeys);
-      return jsonObject("aborted", { ...rest, machine_id: machine, ...advice });
+      return jsonObject("aborted", { ...report, machine_id: report.machine, ...advice });
     }
     case "unreachable": {
       const { cluster, host } = report;
@@ -180,12 +157,11 @@ function reportToJson(
         message: formatConnectionFailure(report, diagnostics),
       });
     }
-    case "accepted":
-      return jsonObject("accepted", report);
     case "confirmed":
       return jsonObject("confirmed", { ...report, ...relayToJson(report) });
+    case "accepted":
     case "safe":
-      return jsonObject("safe", report);
+      return jsonObject(report.type, report);
     default:
       return unreachable(report);
   }
@@ -208,8 +184,7 @@ function buildResult(
   state: OutputState,
 ): Omit<JsonFields<"result">, "version"> {
   const uploads = [...state.uploads.values()];
-  const [first] = uploads;
-  const only = uploads.length === 1 && first !== undefined ? first : null;
+  const only = uploads.length === 1 ? uploads[0] : undefined;
   return {
     ok: status === EXIT.ok,
     status,
@@ -217,7 +192,7 @@ function buildResult(
     elapsed_ms: elapsedMs,
     bytes: uploads.reduce((sum, { bytes }) => sum + bytes, 0),
     sent_bytes: uploads.reduce((sum, { sentBytes }) => sum + sentBytes, 0),
-    ...(only === null ? {} : { cluster: only.cluster, path: only.path, image: only.image }),
+    ...(only === undefined ? {} : { cluster: only.cluster, path: only.path, image: only.image }),
     ...(status !== EXIT.ok && only?.finished
       ? { reason: only.finished.why, message: formatUploadFailure(only) }
       : {}),
@@ -246,11 +221,9 @@ function uploadToJson(upload: UploadStatus): NestedJsonFields<"upload"> {
     confirmed,
     ...(upload.relayed.size === 0 ? {} : { relayed: Object.fromEntries(upload.relayed) }),
     safe,
-    holders: upload.holders.map(({ machine, address, hostname }) => ({
-      machine_id: machine,
-      address,
-      hostname,
-      hooks: upload.hooks.get(machine ?? "") ?? null,
+    holders: upload.holders.map((server) => ({
+      ...serverNameToJson(server),
+      hooks: upload.hooks.get(server.machine ?? "") ?? null,
     })),
     missing: outstandingServersOf(upload).map(missingServerToJson),
     servers: finished?.known ?? received.length,
@@ -260,12 +233,11 @@ function uploadToJson(upload: UploadStatus): NestedJsonFields<"upload"> {
 
 function outcomeToJson(upload: UploadStatus): Partial<NestedJsonFields<"upload">> {
   const outcome = deriveOutcome(upload);
-  const live = outcome.live.map(({ server: { machine, address, hostname }, image }) => ({
-    machine_id: machine,
-    address,
-    hostname,
-    image,
-  }));
+  const live = outcome.live.map(({ server, image }) => ({ ...serverNameToJson(server), image }));
   const summary = describeOutcome(upload, upload.path, outcome);
   return { state: outcome.state, cause: outcome.cause, may_go_live: outcome.mayGoLive, live, summary };
+}
+
+function serverNameToJson({ machine, address, hostname }: ServerName) {
+  return { machine_id: machine, address, hostname };
 }

@@ -10,7 +10,7 @@ import type { CommandContext } from "../command.ts";
 import { SYSEXIT } from "./exit-status.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
 import type { TlsNoticeMessage } from "../../client/report/notices/tls-notices.ts";
-import type { Reporter } from "../../client/report/reporter.ts";
+import { type Reporter, printWarning } from "../../client/report/reporter.ts";
 import type { AccessOptions, ClusterOptions, GlobalOptions, ReadOptions } from "../args/options.ts";
 import { announceTarget } from "../project/announce-target.ts";
 import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
@@ -123,7 +123,7 @@ export async function setUpReadAccess(
     if (collect !== undefined && reason !== "new_cluster") collect({ reason, message, host });
     else if (reason !== "new_cluster" && reason !== "outdated_fingerprint")
       context.reporter.error(reason, message);
-    else context.reporter.note(`warning: ${message}`, jsonObject("warning", { reason, message, host }));
+    else printWarning(context.reporter, { reason, message, host });
   });
 }
 
@@ -143,8 +143,7 @@ async function setUpAccess(
   notify: (line: TlsNoticeMessage) => void,
 ): Promise<number | null> {
   announceTarget(project, reporter);
-  const warn = (warning: AgentWarning): void =>
-    reporter.note(`warning: ${warning.message}`, jsonObject("warning", warning));
+  const warn = (warning: AgentWarning): void => printWarning(reporter, warning);
   const isClusterFromProject = project !== undefined && project.cluster !== null;
   const options = { files, variables, cluster, isClusterFromProject, proxy, port, isOneCluster, keys, warn };
   const opened = access.configure({ ...options, notify }, process.env);

@@ -5,10 +5,10 @@
 import type { Stats } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, resolve } from "node:path";
-import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
+import type { ReportOf } from "../report/reporter.ts";
 
-type ScanReport = Extract<UploaderReport, { type: "scanned" }>;
+type ScanReport = ReportOf<"scanned">;
 
 /**
  * Permission bits that make an entry world-readable: read for a file, read and execute for a directory. The source scan

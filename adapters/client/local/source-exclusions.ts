@@ -23,7 +23,7 @@ import type { Storage } from "../../runtime/ports.ts";
 import { findPatternMistake, type PatternMistake } from "../input/exclude-pattern.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import type { WARNING_REASONS } from "../report/reason-codes.ts";
-import type { Reporter } from "../report/reporter.ts";
+import { type Reporter, printWarning } from "../report/reporter.ts";
 import { printable, quoted, textOfPath } from "../report/text-formatting.ts";
 import { PROJECT_FILE_NAME } from "../project/target.ts";
 import type { UploadSettings } from "../settings.ts";
@@ -145,7 +145,7 @@ export function createExclusionReporter(
   const printed = new Set<string>();
   const isNew = (line: string): boolean => !printed.has(line) && printed.add(line).has(line);
   const warn = (reason: keyof typeof WARNING_REASONS, message: string): void => {
-    if (isNew(message)) reporter.note(`warning: ${message}`, jsonObject("warning", { reason, message }));
+    if (isNew(message)) printWarning(reporter, { reason, message });
   };
   return (report) => {
     const { source, prefix, rules, excluded, listing, suspects, hasFiles } = report;

@@ -3,9 +3,8 @@ import { openSync, type PathLike, readSync } from "node:fs";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import { pluralise } from "../../plural.ts";
 import { closeQuietly, osErrorName } from "../../process/io/os-error.ts";
-import { jsonObject } from "../report/json-schema.ts";
-import type { Reporter } from "../report/reporter.ts";
-import { quoted, textOfPath } from "../report/text-formatting.ts";
+import { type Reporter, printWarning } from "../report/reporter.ts";
+import { quoted, textOfPath, truncatedList } from "../report/text-formatting.ts";
 
 const NAMES_MAX = 3;
 /** Opening a file is slow on Windows, so we examine only names without an extension or with that of a program. */
@@ -25,10 +24,9 @@ export function warnAboutUnmarkedPrograms(
 ): void {
   const programs = paths.filter((path) => PROGRAM_NAME.test(path) && hasProgramHeader(localPathOf(path)));
   if (programs.length === 0) return;
-  const names = programs.slice(0, NAMES_MAX).map((path) => quoted(textOfPath(path)));
-  const list = `${names.join(", ")}${programs.length > NAMES_MAX ? ", ..." : ""}`;
+  const list = truncatedList(programs.map(textOfPath).map(quoted), NAMES_MAX);
   const message = `Windows has no executable bit, so ${pluralise(programs.length, "new program")} will not be executable (${list}): set the bit with ${remedy}`;
-  reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "executable_bits", message }));
+  printWarning(reporter, { reason: "executable_bits", message });
 }
 
 function hasProgramHeader(file: PathLike): boolean {

@@ -16,6 +16,12 @@ const SERVER_FIELDS = {
   hostname: "string or null",
   machine_id: "string or null",
 } as const;
+/** Fields that identify a server of which any part may be unknown. */
+const SERVER_NAME_FIELDS = {
+  machine_id: "string or null",
+  address: "string or null",
+  hostname: "string or null",
+} as const;
 const ADVICE_FIELDS = { "message?": "string", "keys?": "string[]" } as const;
 const FAILURE_FIELDS = { "reason?": "string", "message?": "string" } as const;
 const ORIGIN_FIELDS = { signed: "string or null", signers: "string[]", "arriving?": "string" } as const;
@@ -32,17 +38,10 @@ const FILE_CHANGE_FIELDS = {
 export const NESTED_JSON_SCHEMAS = {
   problem: { about: "string", what: "string" },
   hooks: { ...byHookEvent(() => "string or null" as const), how: "string", output: "string" },
-  holder: {
-    machine_id: "string or null",
-    address: "string or null",
-    hostname: "string or null",
-    hooks: "hooks or null",
-  },
+  holder: { ...SERVER_NAME_FIELDS, hooks: "hooks or null" },
   live: { ...SERVER_FIELDS, address: "string or null", image: "string or null" },
   missing: {
-    machine_id: "string or null",
-    address: "string or null",
-    hostname: "string or null",
+    ...SERVER_NAME_FIELDS,
     "reason?": "string",
     "cause?": "string",
     "percent?": "number",
@@ -128,14 +127,7 @@ export const JSON_SCHEMAS = {
     waiting_for: "string[]",
   },
   waiting: { ...UPLOAD_FIELDS, servers: "missing[]", message: "string" },
-  membership: {
-    cluster: "string",
-    change: "string",
-    machine_id: "string or null",
-    address: "string or null",
-    hostname: "string or null",
-    message: "string",
-  },
+  membership: { cluster: "string", change: "string", ...SERVER_NAME_FIELDS, message: "string" },
   received: {
     ...UPLOAD_FIELDS,
     host: "string",

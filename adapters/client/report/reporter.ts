@@ -7,12 +7,18 @@
  */
 import type { UploaderReport, UploadSubject } from "../../../kernel/boundary/upload-events.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
-import type { JsonObject, JsonFields } from "./json-schema.ts";
-import type { ClientErrorCode } from "./reason-codes.ts";
+import { type JsonObject, type JsonFields, jsonObject } from "./json-schema.ts";
+import type { ClientErrorCode, WARNING_REASONS } from "./reason-codes.ts";
 import type { OutputState } from "./upload-state.ts";
 import { shortId } from "./text-formatting.ts";
 import type { ReleaseOperation } from "./operation-messages.ts";
 
+/** The uploader's reports of the given types. */
+export type ReportOf<Type extends UploaderReport["type"]> = Extract<UploaderReport, { type: Type }>;
+
+export type Warning = JsonFields<"warning"> & {
+  readonly reason: keyof typeof WARNING_REASONS | ClientErrorCode;
+};
 export type ErrorDetails = Omit<JsonFields<"error">, "reason" | "message">;
 
 /** Methods that only the concise terminal format supports. */
@@ -77,6 +83,15 @@ export type Reporter = {
  */
 export function displayId(reporter: Reporter, image: string): string {
   return reporter.terminal === undefined ? image : shortId(image);
+}
+
+/** Prints a warning. The text formats start its line with `label`, and JSON has the message alone. */
+export function printWarning(
+  reporter: Reporter,
+  warning: Warning,
+  label: "warning" | "note" = "warning",
+): void {
+  reporter.note(`${label}: ${warning.message}`, jsonObject("warning", warning));
 }
 
 /** Completes a reporter by adding the `fail` method. */

@@ -4,6 +4,7 @@ import type { ServerName } from "../../../kernel/boundary/upload-events.ts";
 import { printable } from "./text-formatting.ts";
 import type { UploadStatus } from "./upload-state.ts";
 import { compareNames, groupBy, joinNames } from "./format.ts";
+import type { Address } from "../../../kernel/core/model/ids.ts";
 
 export type NamedServer = ServerName & {
   readonly addresses?: readonly string[];
@@ -11,7 +12,7 @@ export type NamedServer = ServerName & {
 };
 
 export type ServerNames = {
-  of(server: NamedServer): string;
+  readonly of: (server: NamedServer) => string;
   /** Joins the sorted server names into a phrase, such as "web1 and web2". */
   list(servers: readonly NamedServer[]): string;
   /** Joins server names into a phrase, given the servers' entries in another server's `peers.txt`. */
@@ -59,6 +60,11 @@ export function createServerNames(known: readonly NamedServer[]): ServerNames {
 
 export function serverNamesOf(upload: UploadStatus, preferred: readonly NamedServer[] = []): ServerNames {
   return createServerNames([...upload.survey, ...preferred, ...upload.holders, ...upload.missing]);
+}
+
+/** Returns a server of which only the address is known. */
+export function serverAt(address: string): NamedServer {
+  return { machine: null, address: address as Address, hostname: null };
 }
 
 export function isSameServer({ machine, address, addresses = [] }: NamedServer, other: NamedServer): boolean {

@@ -5,7 +5,7 @@ import type { OutstandingServer } from "../../../kernel/boundary/upload-events.t
 import { type AccessDenial, describeDenial, ConnectionDiagnostics } from "../connection/diagnostics.ts";
 import { formatServerProblems, describeConnectivity } from "./notices/server-descriptions.ts";
 import { groupBy, relativeTime } from "./format.ts";
-import type { NamedServer, ServerNames } from "./server-names.ts";
+import { type ServerNames, serverAt } from "./server-names.ts";
 
 /** A server found by a survey. If `denial` is set, the server is running but authentication or authorisation failed. */
 export type SurveyedServer = Surveyed &
@@ -97,7 +97,6 @@ export function describeUnresponsiveServers(
 export function describeRelays(servers: readonly Surveyed[], names: ServerNames): readonly string[] {
   return [...groupBy(servers, ({ relayedBy }) => relayedBy)].flatMap(([address, relayed]) => {
     if (address === undefined) return [];
-    const relay: NamedServer = { machine: null, address, hostname: null };
-    return `Note: ${names.list(relayed)} ${relayed.length === 1 ? "was" : "were"} reached through ${names.of(relay)}.`;
+    return `Note: ${names.list(relayed)} ${relayed.length === 1 ? "was" : "were"} reached through ${names.of(serverAt(address))}.`;
   });
 }

@@ -45,6 +45,11 @@ function octalOf(character: string): string {
   return bytes.map((byte) => `\\${byte.toString(8).padStart(3, "0")}`).join("");
 }
 
+/** Joins the first `max` items with commas, and appends `more` if there are others. */
+export function truncatedList(items: readonly string[], max: number, more = ", ..."): string {
+  return items.slice(0, max).join(", ") + (items.length > max ? more : "");
+}
+
 const SHORT_ID_LENGTH = 8;
 
 /** Abbreviates an image ID. The result is longer than usual if that is needed to distinguish it from one of `others`. */

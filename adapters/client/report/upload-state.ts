@@ -10,10 +10,12 @@ import type {
   OutstandingServer,
   UploaderReport,
   ServerName,
+  UploadSubject,
 } from "../../../kernel/boundary/upload-events.ts";
-import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
-import { type AccessDenial, ConnectionDiagnostics } from "../connection/diagnostics.ts";
+import { ConnectionDiagnostics } from "../connection/diagnostics.ts";
+import type { SurveyedServer } from "./server-state.ts";
 import { isOutcomeUnknown } from "./notices/voter-messages.ts";
+import type { ReportOf } from "./reporter.ts";
 
 export type UploadStatus = {
   readonly cluster: string;
@@ -34,7 +36,7 @@ export type UploadStatus = {
   /** The reason code from each server that aborted its download, keyed by server name. */
   readonly aborted: Map<string, string>;
   /** The full report from each server that aborted its download, keyed by machine ID. */
-  readonly abortReports: Map<string, Extract<UploaderReport, { type: "aborted" }>>;
+  readonly abortReports: Map<string, ReportOf<"aborted">>;
   /** Names of the servers that have all blocks of the image. */
   received: readonly string[];
   waitingFor: readonly string[];
@@ -61,10 +63,9 @@ export type UploadStatus = {
   readonly receipts: Map<string, "direct" | "forwarded">;
   /** True if a conditional change has ended, but may still take effect. */
   isOutcomeUnknown: boolean;
-  finished: (Extract<UploaderReport, { type: "finished" }> & { readonly isSignedAgain?: true }) | null;
+  finished: (ReportOf<"finished"> & { readonly isSignedAgain?: true }) | null;
   /** The state of the servers after a failure. Empty if no survey was made. */
-  survey: readonly (SurveyedServer &
-    Pick<OutstandingServer, "isUnlisted"> & { readonly denial: AccessDenial | null })[];
+  survey: readonly SurveyedServer[];
   /** Why authentication with the cluster failed, if it did. */
   denial: string | null;
   readonly diagnostics: ConnectionDiagnostics;
@@ -82,8 +83,10 @@ export type OutputState = {
    * arrives.
    */
   readonly sizes: Map<ImageId, number>;
+  /** The latest progress of each source that is being scanned. */
+  readonly scans: Map<string, ReportOf<"scan">>;
   /** The latest failure to connect to each host. */
-  readonly connectionFailures: Map<string, Extract<UploaderReport, { type: "unreachable" }>>;
+  readonly connectionFailures: Map<string, ReportOf<"unreachable">>;
 };
 
 export function createOutputState(diagnostics = new ConnectionDiagnostics()): OutputState {
@@ -92,6 +95,7 @@ export function createOutputState(diagnostics = new ConnectionDiagnostics()): Ou
     uploads: new Map(),
     printedKeys: new Set(),
     sizes: new Map(),
+    scans: new Map(),
     connectionFailures: new Map(),
   };
 }
@@ -105,7 +109,12 @@ export function shouldPrintOnce(state: OutputState, key: string): boolean {
 
 /** Applies a report to the state. Returns the upload that it concerns, or null if it does not concern an upload. */
 export function applyReport(state: OutputState, report: UploaderReport): UploadStatus | null {
-  if (report.type === "scanned") state.sizes.set(report.image, report.bytes);
+  if (report.type === "scan") state.scans.set(report.source, report);
+  if (report.type === "error") state.scans.clear();
+  if (report.type === "scanned") {
+    state.scans.delete(report.source);
+    state.sizes.set(report.image, report.bytes);
+  }
   if (report.type === "unreachable") state.connectionFailures.set(`${report.cluster} ${report.host}`, report);
   if (!("cluster" in report && "image" in report)) return null;
   const upload = getOrCreateUpload(state, report);
@@ -201,10 +210,7 @@ export function serverCount(upload: UploadStatus): number {
   return Math.max(upload.finished?.known ?? 0, surveyed.length, holderCount(upload) + members.length);
 }
 
-function getOrCreateUpload(
-  state: OutputState,
-  { cluster, path, image }: { readonly cluster: string; readonly path: VPath; readonly image: ImageId },
-): UploadStatus {
+function getOrCreateUpload(state: OutputState, { cluster, path, image }: UploadSubject): UploadStatus {
   const name = `${cluster}\n${path}`;
   const existing = state.uploads.get(name);
   if (existing?.image === image) return existing; // A different image means that `--redo` started a new upload.

@@ -19,7 +19,7 @@ import { printable, quoted, shortId } from "../report/text-formatting.ts";
 import type { Reporter } from "../report/reporter.ts";
 import type { Prompt } from "../settings.ts";
 import { type VersionSigner, identifySigner, lookUpSigner, describeSigner } from "./identify-signer.ts";
-import { formatTrustedKeysWarning, NO_TRUST, type TrustPolicy, type SignerLookup } from "./trusted-keys.ts";
+import { NO_TRUST, type TrustPolicy, type SignerLookup, warnAboutTrustedKeysFile } from "./trusted-keys.ts";
 
 export type BaseSignerCheck = {
   readonly scope: SignerLookup;
@@ -124,12 +124,6 @@ export async function describeRefusedBase(
     return { code: "revoked_signer", message: formatRevokedRefusal(path, base.image, signer, remedy) };
   const message = `${printable(path)}: unverified_base: ${shortId(base.image)} has not passed its canary rollout. Nothing was changed, because its files would go to every server: ${remedy}`;
   return { code: "unverified_base", message };
-}
-
-function warnAboutTrustedKeysFile(trust: TrustPolicy, reporter: Reporter): void {
-  const message = formatTrustedKeysWarning(trust);
-  if (message !== null)
-    reporter.note(message, jsonObject("warning", { reason: "trusted_keys_wrong", message }));
 }
 
 function describeUntrustedSigner(base: BaseSignerCheck): string {

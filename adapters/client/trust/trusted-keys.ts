@@ -23,6 +23,8 @@ import {
 import { quoted } from "../report/text-formatting.ts";
 import type { UploadSettings } from "../settings.ts";
 import { ClusterAccess } from "../connection/cluster-access.ts";
+import type { Reporter } from "../report/reporter.ts";
+import { jsonObject } from "../report/json-schema.ts";
 
 export type TrustPolicy = Signers & {
   /** True with `--trusted-keys`, in which case a version that none of these keys has signed is rejected. */
@@ -81,9 +83,15 @@ export async function loadTrustPolicy(
  * Returns a warning about invalid lines in the trusted key file, since one of them may have been meant to trust the
  * signer.
  */
-export function formatTrustedKeysWarning({ problems: [first, ...more] = [] }: TrustPolicy): string | null {
+function formatTrustedKeysWarning({ problems: [first, ...more] = [] }: TrustPolicy): string | null {
   const suffix = more.length === 0 ? "" : ` (and ${more.length} more)`;
   return first === undefined ? null : `warning: ${first}${suffix}`;
+}
+
+export function warnAboutTrustedKeysFile(trust: TrustPolicy, reporter: Reporter): void {
+  const message = formatTrustedKeysWarning(trust);
+  if (message !== null)
+    reporter.note(message, jsonObject("warning", { reason: "trusted_keys_wrong", message }));
 }
 
 /** Appends any warning about invalid trusted key lines to an error message. */

@@ -13,7 +13,7 @@ import { locally, runUpdateRoutine } from "../../../client/update/run-routine.ts
 import { SYSEXIT, replaceExitStatusOf } from "../../session/exit-status.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
 import { READ_REASONS, type ClientErrorCode, formatReasonText } from "../../../client/report/reason-codes.ts";
-import { printable, quoted, textOfPath } from "../../../client/report/text-formatting.ts";
+import { printable, quoted, textOfPath, truncatedList } from "../../../client/report/text-formatting.ts";
 import type { ErrorDetails, Reporter } from "../../../client/report/reporter.ts";
 import type { ChangedTree } from "../../../mount/commit/changed-tree.ts";
 import { localRangesIn, withMovedBlocks } from "../../../mount/commit/block-sources.ts";
@@ -148,11 +148,8 @@ function reportConflict(
   keptMessage: string,
   paths: readonly ByteString[],
 ): CommitOutcome {
-  const more = paths.length > PATHS_MAX ? ", ..." : "";
-  const names = paths
-    .slice(0, PATHS_MAX)
-    .map((each) => quoted(textOfPath(each === "" ? ("/" as ByteString) : each)));
-  const description = `another deployment changed the same files or directories: ${names.join(", ")}${more}`;
+  const names = paths.map((each) => quoted(textOfPath(each) || "/"));
+  const description = `another deployment changed the same files or directories: ${truncatedList(names, PATHS_MAX)}`;
   const remedy = "copy these files elsewhere, run `ciruela mount discard` and make your changes again";
   return failCommit(
     reporter,

@@ -11,7 +11,7 @@ import { SYSEXIT } from "../../session/exit-status.ts";
 import { jsonObject, type NestedJsonFields } from "../../../client/report/json-schema.ts";
 import { voterRiskOf } from "../../../client/report/notices/voter-messages.ts";
 import { VOTERS_REASONS } from "../../../client/report/reason-codes.ts";
-import type { Reporter } from "../../../client/report/reporter.ts";
+import { type Reporter, printWarning } from "../../../client/report/reporter.ts";
 import { alignColumns, joinNames } from "../../../client/report/format.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
@@ -101,7 +101,7 @@ function printSuccess(
   const message = printable(
     `${add.join(", ")} was already a voter, so the list has shrunk from ${before.voters.length} to ${voters.length}`,
   );
-  reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "voters_shrunk", message, path }));
+  printWarning(reporter, { reason: "voters_shrunk", message, path });
 }
 
 function printRisk(path: string, view: VotersView, before: VotersView, reporter: Reporter): void {
@@ -110,7 +110,7 @@ function printRisk(path: string, view: VotersView, before: VotersView, reporter:
   const risk = voterRiskOf({ ...view, path }, missingVotersOf(view).map(nameOf), serverCount);
   if (risk === null) return;
   const message = `${risk.message}: ${risk.remedy}`;
-  reporter.note(`warning: ${message}`, jsonObject("warning", { ...risk, message, path }));
+  printWarning(reporter, { ...risk, message, path });
 }
 
 export function printResetWarning(path: string, view: VotersView, reporter: Reporter): void {
@@ -132,7 +132,7 @@ export function printResetWarning(path: string, view: VotersView, reporter: Repo
   else if (voters.length - missing.length >= majorityOf(voters.length))
     parts.push("a majority is available, so the safe way is `ciruela voters add`, `remove` or `replace`");
   const message = `${printable(path)}: ${parts.join("; ")}`;
-  reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "voters_reset", message, path }));
+  printWarning(reporter, { reason: "voters_reset", message, path });
 }
 
 /** An older release is assumed to vote. A joining voter is about to, if it can copy the records of an active one. */

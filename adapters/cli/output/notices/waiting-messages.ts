@@ -6,7 +6,6 @@ import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import {
   type MajorityNotice,
   type OutstandingServer,
-  type UploaderReport,
   WAIT_CAUSES,
   type WaitCause,
 } from "../../../../kernel/boundary/upload-events.ts";
@@ -14,12 +13,13 @@ import {
   explainMissingServer,
   formatServerName,
 } from "../../../client/report/notices/server-descriptions.ts";
-import { printable } from "../../../client/report/text-formatting.ts";
+import { printable, truncatedList } from "../../../client/report/text-formatting.ts";
 import { clusterLabelOf } from "../../../client/input/hosts.ts";
 import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
 import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
+import type { ReportOf } from "../../../client/report/reporter.ts";
 
-type WaitingReport = Extract<UploaderReport, { type: "waiting" }>;
+type WaitingReport = ReportOf<"waiting">;
 
 /** Short labels for the reasons why an upload is waiting for a server, as shown in the terminal's status line. */
 export const WAIT_CAUSE_LABELS: Readonly<Record<WaitCause, string>> = {
@@ -49,11 +49,9 @@ export function formatWaitingLines(
       return group.map(
         (server) => `waiting for ${formatServerName(server)}: ${explainMissingServer(server, diagnostics)}`,
       );
-    const names = group.slice(0, NAMES_MAX).map(formatServerName).join(", ");
+    const names = truncatedList(group.map(formatServerName), NAMES_MAX);
     const label = cause === "pending" ? "no receipt yet" : WAIT_CAUSE_LABELS[cause];
-    return [
-      `waiting for ${group.length} servers (${label}): ${names}${group.length > NAMES_MAX ? ", ..." : ""}`,
-    ];
+    return [`waiting for ${group.length} servers (${label}): ${names}`];
   });
   if (report.shortfall !== null) lines.push(formatServerShortfall(report.shortfall));
   if (report.majority !== undefined) lines.push(formatMajorityNotice(report.majority));
@@ -81,7 +79,7 @@ export function formatServerShortfall({
 }
 
 export function formatMembershipChange(
-  { cluster, change, server }: Extract<UploaderReport, { type: "membership" }>,
+  { cluster, change, server }: ReportOf<"membership">,
   name: string = formatServerName(server),
 ): string {
   const description =

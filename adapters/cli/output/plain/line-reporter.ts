@@ -3,7 +3,7 @@
  * progress line at a fixed interval. A cause that several servers report is printed once, for the first of them; the
  * result lines name the others.
  */
-import type { UploaderReport, UploadSubject } from "../../../../kernel/boundary/upload-events.ts";
+import type { UploadSubject } from "../../../../kernel/boundary/upload-events.ts";
 import { escapeForTerminal } from "../../../process/io/terminal-escaping.ts";
 import { createOutputState, applyReport, shouldPrintOnce } from "../../../client/report/upload-state.ts";
 import type { Output } from "../sync-writer.ts";
@@ -19,27 +19,29 @@ import {
   formatScanResult,
   formatScanProgress,
   formatUncheckedNote,
+  describeTraffic,
 } from "./messages.ts";
 import { formatOutcomeLines } from "./outcome-lines.ts";
 import { type CommandError, isAuthenticationError, splitHostError } from "../terminal/command-summary.ts";
-import { formatRescanWarning } from "../../../client/report/notices/rescan-warning.ts";
-import { formatVoterWarning, UNKNOWN_OUTCOME_TEXT } from "../../../client/report/notices/voter-messages.ts";
-import { type Reporter, withFail } from "../../../client/report/reporter.ts";
+import { UNKNOWN_OUTCOME_TEXT } from "../../../client/report/notices/voter-messages.ts";
+import { type Reporter, withFail, type ReportOf } from "../../../client/report/reporter.ts";
 import {
   createOutageFilter,
   formatMembershipChange,
   formatWaitingLines,
 } from "../notices/waiting-messages.ts";
-import { describeTraffic } from "../notices/traffic-summary.ts";
 import {
-  formatClockSkewWarning,
   formatUploadName,
-  formatSlowClockWarning,
   formatSourceError,
   formatSourceWarnings,
   formatConnectionFailure,
 } from "../../../client/report/notices/upload-messages.ts";
 import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
+import {
+  formatWarningLine,
+  isNewWarning,
+  isWarningReport,
+} from "../../../client/report/notices/upload-warnings.ts";
 
 export type LineReporterOptions = {
   readonly version: string;
@@ -67,7 +69,9 @@ export function createLineReporter({
   const errors: CommandError[] = [];
   let publicKeys: readonly string[] | null = null;
   let isInterrupted = false;
-  const print = (line: string) => stderr.write(`${escapeForTerminal(line)}\n`);
+  const print = (...lines: readonly string[]): void => {
+    for (const line of lines) stderr.write(`${escapeForTerminal(line)}\n`);
+  };
 
   function isNewCause({ cluster, path, image }: UploadSubject, ...cause: readonly unknown[]): boolean {
     return shouldPrintOnce(state, JSON.stringify([cluster, path, image, ...cause]));
@@ -83,10 +87,9 @@ export function createLineReporter({
     return message.includes(reference) || (isReadDenied && isKeyRefused);
   }
 
-  function printHookFailure(report: Extract<UploaderReport, { type: "received" | "aborted" }>): void {
+  function printHookFailure(report: ReportOf<"received" | "aborted">): void {
     const lines = formatHookFailure(report);
-    if (lines.length > 0 && isNewCause(report, report.hooks?.how, report.hooks?.output))
-      for (const line of lines) print(line);
+    if (lines.length > 0 && isNewCause(report, report.hooks?.how, report.hooks?.output)) print(...lines);
   }
 
   return withFail({
@@ -94,26 +97,25 @@ export function createLineReporter({
     uploads: state.uploads,
     keys(keys, warnings) {
       publicKeys = keys;
-      for (const line of formatKeyLines(version, keys, warnings)) print(line);
+      print(...formatKeyLines(version, keys, warnings));
     },
     report(report) {
       const upload = applyReport(state, report);
+      if (isWarningReport(report)) {
+        if (isNewWarning(state, report)) print(formatWarningLine(report));
+        return;
+      }
       switch (report.type) {
         case "scan":
           return print(formatScanProgress(report));
-        case "rescan":
-          return print(`warning: ${formatRescanWarning(report)}`);
-        case "scanned": {
+        case "scanned":
           if (!shouldPrintOnce(state, `scanned ${report.source}`)) return;
-          for (const line of formatSourceWarnings(report)) print(line);
-          return print(formatScanResult(report, elapsedMs()));
-        }
+          return print(...formatSourceWarnings(report), formatScanResult(report, elapsedMs()));
         case "progress":
           if (upload !== null) print(formatUploadProgress(upload));
           return;
         case "waiting":
-          for (const line of formatWaitingLines(report, withoutRepeats(report), diagnostics)) print(line);
-          return;
+          return print(...formatWaitingLines(report, withoutRepeats(report), diagnostics));
         case "membership":
           return print(`note: ${formatMembershipChange(report)}`);
         case "rejected":
@@ -130,14 +132,6 @@ export function createLineReporter({
           if (diagnostics.authFailureAdvice(report.host) === null)
             print(formatConnectionFailure(report, diagnostics));
           return;
-        case "slow_clock":
-          if (shouldPrintOnce(state, "slow_clock")) print(formatSlowClockWarning(report));
-          return;
-        case "unguarded":
-        case "voters":
-          if (shouldPrintOnce(state, formatVoterWarning(report)))
-            print(`warning: ${formatVoterWarning(report)}`);
-          return;
         case "safe":
           if (shouldPrintOnce(state, `safe ${report.cluster} ${report.path}`))
             stdout.write(`${escapeForTerminal(formatSafeToDisconnect(report))}\n`);
@@ -146,8 +140,7 @@ export function createLineReporter({
           if (upload === null) return;
           const traffic = report.ok ? describeTraffic(upload) : null;
           if (traffic !== null) print(`Traffic of ${formatUploadName(upload)}: ${traffic}`);
-          print(formatUploadResult(upload));
-          for (const line of formatMissingServers(upload)) print(line);
+          print(formatUploadResult(upload), ...formatMissingServers(upload));
           if (upload.isOutcomeUnknown) print(`note: ${UNKNOWN_OUTCOME_TEXT}`);
           // Omit the note that servers did not run a `check` hook if the version is only being re-signed, because they
           // ran the hook when it first arrived.
@@ -155,8 +148,6 @@ export function createLineReporter({
           if (unchecked !== null) print(unchecked);
           return;
         }
-        case "clocks":
-          return print(formatClockSkewWarning(report));
         case "error":
           return print(`error: ${formatSourceError(report)}`);
         case "fetching": // `ciruela get` prints its own download progress.
@@ -173,7 +164,7 @@ export function createLineReporter({
       if (line !== null) stdout.write(`${escapeForTerminal(line)}\n`);
     },
     bytes: (bytes) => stdout.write(bytes),
-    note: print,
+    note: (line) => print(line),
     error(reason, message) {
       const error = { reason, message };
       if (isConsequence(error)) return;
@@ -185,20 +176,13 @@ export function createLineReporter({
     interrupted(signal) {
       isInterrupted = true;
       for (const upload of state.uploads.values())
-        if (upload.finished === null) for (const line of formatMissingServers(upload)) print(line);
-      for (const line of formatInterruption(state, signal)) print(line);
+        if (upload.finished === null) print(...formatMissingServers(upload));
+      print(...formatInterruption(state, signal));
     },
     result(status) {
       const uploads = [...state.uploads.values()];
-      const run = {
-        status,
-        uploads,
-        errors,
-        diagnostics,
-        isInterrupted,
-        isDeployment: isUploadCommand && publicKeys !== null,
-      };
-      for (const line of formatOutcomeLines(run)) print(line);
+      const isDeployment = isUploadCommand && publicKeys !== null;
+      print(...formatOutcomeLines({ status, uploads, errors, diagnostics, isInterrupted, isDeployment }));
     },
   });
 }

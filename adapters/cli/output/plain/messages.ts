@@ -6,7 +6,7 @@
  * `Upload error: network error:`, `fetched from` (the servers that have the image), `rejected by` and `N servers left`.
  */
 import { failedEvent } from "../../../../kernel/core/model/hook-report.ts";
-import type { UploaderReport, ServerName } from "../../../../kernel/boundary/upload-events.ts";
+import type { ServerName } from "../../../../kernel/boundary/upload-events.ts";
 import {
   holderCount,
   type OutputState,
@@ -26,8 +26,11 @@ import {
   formatByteProgress,
   printable,
   quoted,
+  truncatedList,
 } from "../../../client/report/text-formatting.ts";
 import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
+import type { ReportOf } from "../../../client/report/reporter.ts";
+import { pluralise } from "../../../plural.ts";
 
 const NAMES_MAX = 3;
 /**
@@ -44,45 +47,31 @@ export function formatKeyLines(
   publicKeys: readonly string[],
   warnings: readonly string[],
 ): readonly string[] {
-  const count = `${publicKeys.length} private key${publicKeys.length === 1 ? "" : "s"}`;
   return [
     ...warnings.map((warning) => `warning: ${printable(warning)}`),
     ...(publicKeys.length === 0 ? [NO_KEY_WARNING] : []),
-    `Ciruela ${version}: read ${count}, listing public:`,
+    `Ciruela ${version}: read ${pluralise(publicKeys.length, "private key")}, listing public:`,
     ...publicKeys.map((key) => `  ${key}`),
   ];
 }
 
-export function formatScanResult(
-  report: Extract<UploaderReport, { type: "scanned" }>,
-  elapsedMs: number,
-): string {
+export function formatScanResult(report: ReportOf<"scanned">, elapsedMs: number): string {
   const { image, directories, files, links, bytes } = report;
   const counts = `${directories} dirs, ${files} files, ${links} symlinks`;
   return `Done ${image.slice(0, 8)}. Indexed ${counts} (${formatBytes(bytes)}) in ${formatElapsed(elapsedMs)}.`;
 }
 
-export function formatScanProgress({
-  source,
-  bytes,
-  bytesTotal,
-}: Extract<UploaderReport, { type: "scan" }>): string {
+export function formatScanProgress({ source, bytes, bytesTotal }: ReportOf<"scan">): string {
   return `Indexing ${quoted(source)}: ${formatByteProgress(bytes, bytesTotal)}`;
 }
 
 /** Formats one line that explains why a server rejected or aborted an upload, and what to do about it. */
 export function formatRejection(
-  report: Extract<UploaderReport, { type: "rejected" | "aborted" }>,
+  report: ReportOf<"rejected" | "aborted">,
   publicKeys: readonly string[],
 ): string {
   const verb = report.type === "rejected" ? "rejected by" : "aborted by";
-  const host =
-    report.type === "rejected"
-      ? report.host
-      : formatServerName({
-          address: report.address ?? null,
-          hostname: report.hostname ?? (report.address ? null : report.host),
-        });
+  const host = report.type === "rejected" ? report.host : formatReportingServer(report);
   const reason = printable(report.reason);
   const isAwaited = report.type === "rejected" && !report.fatal && report.reason === UPLOAD_IN_PROGRESS;
   const explanation = isAwaited
@@ -96,17 +85,18 @@ export function formatRejection(
   return `${formatUploadName(report)}: ${verb} ${printable(host)}: ${reason}${file}${explanation === null ? "" : `: ${explanation}`}${tried}`;
 }
 
+function formatReportingServer({ host, address = null, hostname }: ReportOf<"received" | "aborted">): string {
+  return formatServerName({ address, hostname: hostname ?? (address === null ? host : null) });
+}
+
 /** Formats the status and output of a failed hook, line by line. Returns no lines if no hook failed. */
-export function formatHookFailure(
-  report: Extract<UploaderReport, { type: "received" | "aborted" }>,
-): readonly string[] {
-  const { hooks, host, address = null, hostname = null } = report;
+export function formatHookFailure(report: ReportOf<"received" | "aborted">): readonly string[] {
+  const { hooks } = report;
   const event = hooks ? failedEvent(hooks) : null;
   if (!hooks || event === null) return [];
-  const name = formatServerName({ address, hostname: hostname ?? (address === null ? host : null) });
   const lines = hooks.output.split("\n").filter((line) => line.trim() !== "");
   return [
-    `${formatUploadName(report)}: \`${event}\` on ${name}: ${printable(hooks.how)}`,
+    `${formatUploadName(report)}: \`${event}\` on ${formatReportingServer(report)}: ${printable(hooks.how)}`,
     ...lines.map((line) => `    ${printable(line)}`),
   ];
 }
@@ -137,7 +127,7 @@ export function describeUncheckedServers(
 
 export function formatUncheckedNote(upload: UploadStatus): string | null {
   const text = describeUncheckedServers(upload, (servers) =>
-    formatNameList(servers.map(formatServerName), ", ..."),
+    truncatedList(servers.map(formatServerName).map(printable), NAMES_MAX),
   );
   return text === null ? null : `note: ${formatUploadName(upload)}: ${text}`;
 }
@@ -157,18 +147,15 @@ export function formatMissingServers(upload: UploadStatus): readonly string[] {
     const problems = server.problems.filter(({ about }) => about !== `download ${upload.path}`);
     return problems.length > 0 || server.cause === "unreachable" ? { ...server, problems } : [];
   });
+  const lines = missing
+    .slice(0, MISSING_SERVER_LINES_MAX)
+    .map(
+      (server) => `missing: ${formatServerName(server)}: ${explainMissingServer(server, upload.diagnostics)}`,
+    );
   const more = missing.slice(MISSING_SERVER_LINES_MAX).map(formatServerName);
-  return [
-    ...missing
-      .slice(0, MISSING_SERVER_LINES_MAX)
-      .map(
-        (server) =>
-          `missing: ${formatServerName(server)}: ${explainMissingServer(server, upload.diagnostics)}`,
-      ),
-    ...(more.length > 0
-      ? [`missing: ${more.length} more servers, which --json lists: ${more.join(", ")}`]
-      : []),
-  ];
+  if (more.length > 0)
+    lines.push(`missing: ${more.length} more servers, which --json lists: ${more.join(", ")}`);
+  return lines;
 }
 
 /** Returns true if the upload has failed and every server that responded rejected or aborted it. */
@@ -196,10 +183,7 @@ function outstandingNamesOf({ missing, waitingFor }: UploadStatus): readonly str
  * Formats the only line that an upload prints on stdout. Scripts match it, so it says "servers" even for a single
  * server.
  */
-export function formatSafeToDisconnect({
-  servers,
-  image,
-}: Extract<UploaderReport, { type: "safe" }>): string {
+export function formatSafeToDisconnect({ servers, image }: ReportOf<"safe">): string {
   return `safe to disconnect: ${servers} servers hold all blocks of ${image}`;
 }
 
@@ -213,6 +197,18 @@ export function formatUploadProgress(upload: UploadStatus): string {
   const share =
     held === null ? `${percentComplete(bytes, bytesTotal)}%` : `${held}% of the new data is on the servers`;
   return `Progress of ${formatUploadName(upload)}: ${share}${amount}${formatRejections(upload)}${formatServersLeft(upload)}${formatThresholdHint(upload)}`;
+}
+
+/** For a smaller change, the index is most of the traffic, and the comparison would only confuse. */
+const CHANGED_BYTES_MIN = 4_096;
+
+/**
+ * Shows what compression and deltas have saved, as in "49 MiB of 64 MiB changed, 210 KiB sent". Returns null if the change
+ * is too small to matter.
+ */
+export function describeTraffic({ bytesTotal, changedBytes, sentBytes }: UploadStatus): string | null {
+  if (changedBytes < CHANGED_BYTES_MIN) return null;
+  return `${formatBytes(changedBytes)} of ${formatBytes(bytesTotal)} changed, ${formatBytes(sentBytes)} sent`;
 }
 
 /** Returns a whole percentage, capped at 100 because the same block may be sent to several servers. */
@@ -315,7 +311,9 @@ function formatRejections({ rejected, aborted }: UploadStatus): string {
 
 function formatServersLeft(upload: UploadStatus): string {
   const names = outstandingNamesOf(upload);
-  return names.length === 0 ? "" : `, ${names.length} servers left: ${formatNameList(names, "[...]")}`;
+  return names.length === 0
+    ? ""
+    : `, ${names.length} servers left: ${truncatedList(names.map(printable), NAMES_MAX, "[...]")}`;
 }
 
 /**
@@ -333,8 +331,4 @@ function formatHosts(names: readonly string[], known: number): string {
   const hosts =
     names.length > 0 && names.length <= NAMES_MAX ? names.map(printable).join(", ") : `${names.length} hosts`;
   return known > names.length ? `${hosts} (out of ${known} hosts)` : hosts;
-}
-
-function formatNameList(names: readonly string[], more: string): string {
-  return names.slice(0, NAMES_MAX).map(printable).join(", ") + (names.length > NAMES_MAX ? more : "");
 }

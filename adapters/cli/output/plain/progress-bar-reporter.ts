@@ -2,7 +2,6 @@
  * A reporter that prints the plain lines of `line-reporter.ts` with progress bars below them. Used when stderr is a terminal
  * and the concise format is off.
  */
-import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
 import { createOutputState, applyReport } from "../../../client/report/upload-state.ts";
 import { createLineReporter, type LineReporterOptions } from "./line-reporter.ts";
 import { createLiveRegion } from "../live-region.ts";
@@ -18,13 +17,12 @@ export function createProgressBarReporter(options: ProgressBarOptions): Reporter
   const { stdout, stderr, screen } = options;
   const state = createOutputState(options.diagnostics);
   const region = createLiveRegion(stderr);
-  let scans = new Map<string, Extract<UploaderReport, { type: "scan" }>>();
 
   function draw(): void {
     const size = screen();
     region.show([
-      ...[...scans.values()].slice(0, size.rows - 1).map((scan) => drawScan(scan, size)),
-      ...(scans.size > 0 ? [] : drawUploads([...state.uploads.values()], size)),
+      ...[...state.scans.values()].slice(0, size.rows - 1).map((scan) => drawScan(scan, size)),
+      ...(state.scans.size > 0 ? [] : drawUploads([...state.uploads.values()], size)),
     ]);
   }
 
@@ -38,10 +36,7 @@ export function createProgressBarReporter(options: ProgressBarOptions): Reporter
     ...lines,
     report(report) {
       applyReport(state, report);
-      if (report.type === "scan") scans.set(report.source, report);
-      else if (report.type !== "progress") lines.report(report);
-      if (report.type === "scanned") scans.delete(report.source);
-      if (report.type === "error") scans = new Map();
+      if (report.type !== "scan" && report.type !== "progress") lines.report(report);
       draw();
     },
     result(status, elapsedMs) {

@@ -2,12 +2,7 @@
  * Renders progress bars and server states as lines that fit the terminal's width. The rendering depends only on the
  * upload state and the screen size.
  */
-import type { Address } from "../../../../kernel/core/model/ids.ts";
-import {
-  type UploaderReport,
-  type ServerName,
-  WAIT_CAUSES,
-} from "../../../../kernel/boundary/upload-events.ts";
+import { type ServerName, WAIT_CAUSES } from "../../../../kernel/boundary/upload-events.ts";
 import { holderCount, type UploadStatus } from "../../../client/report/upload-state.ts";
 import { percentComplete } from "./messages.ts";
 import { formatServerName } from "../../../client/report/notices/server-descriptions.ts";
@@ -20,6 +15,8 @@ import {
 } from "../../../client/report/text-formatting.ts";
 import { WAIT_CAUSE_LABELS } from "../notices/waiting-messages.ts";
 import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
+import type { ReportOf } from "../../../client/report/reporter.ts";
+import { serverAt } from "../../../client/report/server-names.ts";
 
 export type Screen = { readonly columns: number; readonly rows: number; readonly color: boolean };
 
@@ -29,6 +26,7 @@ export const GREEN = 32;
 export const YELLOW = 33;
 export const RED = 31;
 
+type ByteProgress = Pick<UploadStatus, "bytes" | "bytesTotal">;
 type ServerNamer = (server: ServerName) => string;
 
 /**
@@ -50,22 +48,12 @@ export function drawUploads(
   ];
 }
 
-export function drawScan(scan: Extract<UploaderReport, { type: "scan" }>, screen: Screen): string {
-  const { source, bytes, bytesTotal } = scan;
-  return drawLine(
-    `Indexing ${printable(source)}`,
-    bytes,
-    bytesTotal,
-    formatAmount(bytes, bytesTotal),
-    screen,
-  );
+export function drawScan(scan: ReportOf<"scan">, screen: Screen): string {
+  return drawBytes(`Indexing ${printable(scan.source)}`, scan, screen);
 }
 
-export function drawDownload(
-  { path, bytes, bytesTotal }: Extract<UploaderReport, { type: "fetching" }>,
-  screen: Screen,
-): string {
-  return drawLine(printable(path), bytes, bytesTotal, formatAmount(bytes, bytesTotal), screen);
+export function drawDownload(download: ReportOf<"fetching">, screen: Screen): string {
+  return drawBytes(printable(download.path), download, screen);
 }
 
 /** Returns the current size and colour support of the terminal on stderr. */
@@ -80,7 +68,7 @@ export function currentScreen(): Screen {
 }
 
 function drawBar(upload: UploadStatus, screen: Screen): string {
-  const { bytes, bytesTotal, sentBytes, bytesPerSecond, remainingMs } = upload;
+  const { bytes, sentBytes, bytesPerSecond, remainingMs } = upload;
   // Until the servers request blocks, the size of the image says nothing about the size of the upload.
   const held = percentOnServers(upload) ?? (bytes === 0 ? 0 : null);
   // The uploader measures its rate before compression. Beside the bytes sent, show the rate after compression.
@@ -88,14 +76,7 @@ function drawBar(upload: UploadStatus, screen: Screen): string {
     held === null ? bytesPerSecond : Math.floor((bytesPerSecond * sentBytes) / Math.max(1, bytes));
   const rate = shownRate > 0 && !upload.safe ? ` ${formatBytes(shownRate)}/s` : "";
   const remaining = remainingMs === null || held === 100 ? "" : ` ${formatClock(remainingMs)}`;
-  if (held === null)
-    return drawLine(
-      formatUploadName(upload),
-      bytes,
-      bytesTotal,
-      formatAmount(bytes, bytesTotal) + rate + remaining,
-      screen,
-    );
+  if (held === null) return drawBytes(formatUploadName(upload), upload, screen, rate + remaining);
   const numbers = `${held}% on the servers, ${formatBytes(sentBytes)} sent${rate}${remaining}`;
   return drawLine(formatUploadName(upload), held, 100, numbers, screen);
 }
@@ -115,8 +96,9 @@ function percentOnServers(upload: UploadStatus): number | null {
   return Math.max(held ?? 0, Math.floor((100 * live) / (live + pending.length)));
 }
 
-function formatAmount(bytes: number, total: number): string {
-  return `${percentComplete(bytes, total)}% ${formatByteProgress(bytes, total)}`;
+function drawBytes(name: string, { bytes, bytesTotal }: ByteProgress, screen: Screen, suffix = ""): string {
+  const amount = `${percentComplete(bytes, bytesTotal)}% ${formatByteProgress(bytes, bytesTotal)}`;
+  return drawLine(name, bytes, bytesTotal, amount + suffix, screen);
 }
 
 /**
@@ -141,7 +123,7 @@ function drawHosts(upload: UploadStatus, screen: Screen, name: ServerNamer): str
     { label: "live", names: holders.length === 0 ? received : holders.map(name), color: GREEN },
     ...waitingGroups(upload, name),
     { label: "aborted", names: [...upload.aborted.keys()], color: RED },
-    { label: "rejected", names: rejectingServers(upload).map(name), color: RED },
+    { label: "rejected", names: [...upload.rejected.keys()].map(serverAt).map(name), color: RED },
   ];
   const filled = groups.filter(({ names }) => names.length > 0);
   if (filled.length === 0) {
@@ -163,14 +145,6 @@ function drawHosts(upload: UploadStatus, screen: Screen, name: ServerNamer): str
     freeColumns -= displayWidthOf(text) + 2;
   }
   return parts.length === 0 ? "" : `  ${parts.join("; ")}`;
-}
-
-function rejectingServers({ rejected }: UploadStatus): readonly ServerName[] {
-  return [...rejected.keys()].map((address) => ({
-    machine: null,
-    address: address as Address,
-    hostname: null,
-  }));
 }
 
 /**

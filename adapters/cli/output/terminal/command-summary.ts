@@ -2,7 +2,6 @@
  * The last lines of a command: details first, then the outcome of each upload, with failures last. Errors are collected until the end,
  * because only then is it known whether an error ended the command, and which errors are merely consequences of another.
  */
-import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
 import { pluralise } from "../../../plural.ts";
 import { EXIT } from "../../session/exit-status.ts";
 import type { UploadStatus } from "../../../client/report/upload-state.ts";
@@ -11,9 +10,10 @@ import { printable } from "../../../client/report/text-formatting.ts";
 import { capitalise, compareNames, groupBy, joinNames } from "../../../client/report/format.ts";
 import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
 import { summariseUpload, type UploadContext, type UploadSummary } from "./upload-summary.ts";
+import type { ReportOf } from "../../../client/report/reporter.ts";
 
 export type CommandError = { readonly reason: string; readonly message: string };
-type ConnectionFailure = Extract<UploaderReport, { type: "unreachable" }>;
+type ConnectionFailure = ReportOf<"unreachable">;
 
 export type CommandOutcome = {
   readonly status: number;

@@ -1,5 +1,5 @@
 /** The progress display of the concise format: a bar for each upload, the state of its servers, and the reasons for a wait. */
-import type { OutstandingServer, UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
+import type { OutstandingServer } from "../../../../kernel/boundary/upload-events.ts";
 import type { UploadStatus } from "../../../client/report/upload-state.ts";
 import { drawScan, drawUploads, truncateToWidth, type Screen } from "../plain/progress-view.ts";
 import { UPLOAD_IN_PROGRESS } from "../plain/messages.ts";
@@ -7,22 +7,18 @@ import { compareNames, groupBy } from "../../../client/report/format.ts";
 import { describeMissingServer, withSubject } from "../../../client/report/server-state.ts";
 import { serverNamesOf } from "../../../client/report/server-names.ts";
 import { adviseFewerServers } from "./upload-summary.ts";
+import type { ReportOf } from "../../../client/report/reporter.ts";
 
 const WAIT_REASONS_MAX = 4;
 
-export type ScanProgress = Extract<UploaderReport, { type: "scan" }>;
-
 export function drawProgress(
-  scans: readonly ScanProgress[],
+  scans: readonly ReportOf<"scan">[],
   uploads: readonly UploadStatus[],
   screen: Screen,
   nowMs: number,
 ): readonly string[] {
   if (scans.length > 0) return scans.slice(0, screen.rows - 1).map((scan) => drawScan(scan, screen));
-  const bars = drawUploads(uploads, screen, (upload) => {
-    const names = serverNamesOf(upload);
-    return (server) => names.of(server);
-  });
+  const bars = drawUploads(uploads, screen, (upload) => serverNamesOf(upload).of);
   const reasons = uploads
     .filter(({ finished }) => finished === null)
     .flatMap((upload) => describeWait(upload, nowMs));

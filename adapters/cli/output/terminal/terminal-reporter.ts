@@ -21,30 +21,28 @@ import {
 import { createLiveRegion } from "../live-region.ts";
 import type { Output } from "../sync-writer.ts";
 import { GREEN, colourise, RED, type Screen, YELLOW } from "../plain/progress-view.ts";
-import { formatRescanWarning } from "../../../client/report/notices/rescan-warning.ts";
-import {
-  formatVoterWarning,
-  isOutcomeUnknown,
-  UNKNOWN_OUTCOME_TEXT,
-} from "../../../client/report/notices/voter-messages.ts";
+import { isOutcomeUnknown, UNKNOWN_OUTCOME_TEXT } from "../../../client/report/notices/voter-messages.ts";
 import { NO_KEY_WARNING } from "../plain/messages.ts";
 import { formatBytes, printable, shellQuote, shortId } from "../../../client/report/text-formatting.ts";
-import { type Reporter, withFail } from "../../../client/report/reporter.ts";
+import { type Reporter, withFail, type ReportOf } from "../../../client/report/reporter.ts";
 import { formatMembershipChange, formatServerShortfall } from "../notices/waiting-messages.ts";
 import { capitalise, joinNames, keyName } from "../../../client/report/format.ts";
 import { describeStart, type ReleaseOperation } from "../../../client/report/operation-messages.ts";
-import { drawProgress, type ScanProgress } from "./progress.ts";
+import { drawProgress } from "./progress.ts";
 import { type CommandError, summariseCommand } from "./command-summary.ts";
 import { createServerNames } from "../../../client/report/server-names.ts";
 import {
-  formatClockSkewWarning,
   NO_KEY_CAUSE,
-  formatSlowClockWarning,
   formatSourceError,
   formatSourceWarnings,
 } from "../../../client/report/notices/upload-messages.ts";
 import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
 import { SERVER_ROWS_MAX, type UploadContext } from "./upload-summary.ts";
+import {
+  formatWarningLine,
+  isNewWarning,
+  isWarningReport,
+} from "../../../client/report/notices/upload-warnings.ts";
 
 const HIGHLIGHTS: readonly (readonly [start: RegExp, color: number])[] = [
   [/^Error:/, RED],
@@ -78,7 +76,6 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
   const state = createOutputState(options.diagnostics);
   const region = createLiveRegion(options.stderr);
   const [stdout, stderr] = [region.above(options.stdout), region.above(options.stderr)];
-  const scans = new Map<string, ScanProgress>();
   const errors: CommandError[] = [];
   let publicKeys: readonly string[] = [];
   let signedBy = "";
@@ -109,7 +106,7 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
     return printable(options.hasSeveralClusters ? `${first}:${path}` : path);
   }
 
-  function printScan(report: Extract<UploaderReport, { type: "scanned" }>): void {
+  function printScan(report: ReportOf<"scanned">): void {
     const { source, files, bytes } = report;
     if (options.showsScan)
       note(`Scanned ${shellQuote(source)}: ${pluralise(files, "file")}, ${formatBytes(bytes)}.${signedBy}`);
@@ -118,22 +115,10 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
 
   /** Prints urgent reports immediately, and records the others for the final summary. */
   function handle(report: UploaderReport): void {
-    if (report.type === "scan") scans.set(report.source, report);
-    else if (report.type === "scanned") {
-      scans.delete(report.source);
-      if (shouldPrintOnce(state, `scanned ${report.source}`)) printScan(report);
-    } else if (report.type === "error") {
-      scans.clear();
+    if (report.type === "scanned" && shouldPrintOnce(state, `scanned ${report.source}`)) printScan(report);
+    else if (report.type === "error")
       errors.push({ reason: report.code, message: formatSourceError(report) });
-    } else if (report.type === "rescan") note(`warning: ${formatRescanWarning(report)}`);
-    else if (report.type === "clocks") note(formatClockSkewWarning(report));
-    else if (report.type === "slow_clock" && shouldPrintOnce(state, report.type))
-      note(formatSlowClockWarning(report));
-    else if (
-      (report.type === "unguarded" || report.type === "voters") &&
-      shouldPrintOnce(state, formatVoterWarning(report))
-    )
-      note(`warning: ${formatVoterWarning(report)}`);
+    else if (isWarningReport(report) && isNewWarning(state, report)) note(formatWarningLine(report));
     else if (report.type === "finished" && isOutcomeUnknown(report)) note(`note: ${UNKNOWN_OUTCOME_TEXT}`);
     else if (report.type === "membership")
       note(`note: ${formatMembershipChange(report, createServerNames([]).of(report.server))}`);
@@ -143,7 +128,7 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
 
   function showProgress(report: UploaderReport, upload: UploadStatus | null): void {
     if (canRedraw)
-      region.show(drawProgress([...scans.values()], [...state.uploads.values()], screen(), now()));
+      region.show(drawProgress([...state.scans.values()], [...state.uploads.values()], screen(), now()));
     else if (report.type === "scan" || report.type === "progress" || report.type === "waiting") {
       const lines = drawProgress(
         report.type === "scan" ? [report] : [],
@@ -157,14 +142,7 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
 
   function contextOf(upload: UploadStatus): UploadContext {
     const isBrief = state.uploads.size > 1;
-    return {
-      label: labelOfUpload(upload),
-      operation,
-      ownNames,
-      publicKeys,
-      isBrief,
-      nowMs: now(),
-    };
+    return { label: labelOfUpload(upload), operation, ownNames, publicKeys, isBrief, nowMs: now() };
   }
 
   return withFail({

@@ -5,7 +5,7 @@
 import type { OutstandingServer, ServerName } from "../../../../kernel/boundary/upload-events.ts";
 import { pluralise } from "../../../plural.ts";
 import { holderCount, outstandingServersOf, type UploadStatus } from "../../../client/report/upload-state.ts";
-import { describeUncheckedServers } from "../plain/messages.ts";
+import { describeUncheckedServers, describeTraffic } from "../plain/messages.ts";
 import { formatBytes, printable, shellQuote, shortId } from "../../../client/report/text-formatting.ts";
 import { formatMajorityNotice } from "../notices/waiting-messages.ts";
 import {
@@ -19,6 +19,7 @@ import {
   formatDuration,
   groupBy,
   joinNames,
+  capitalise,
 } from "../../../client/report/format.ts";
 import { deriveOutcome, hasEnded } from "../../../client/report/outcome/derive-outcome.ts";
 import { coverageOf, describeOutcome } from "../../../client/report/outcome/describe-outcome.ts";
@@ -32,13 +33,13 @@ import {
   serverNamesOf,
   type NamedServer,
   type ServerNames,
+  serverAt,
 } from "../../../client/report/server-names.ts";
 import {
   describeMissingServer,
   type SurveyedServer,
   describeUnusualOutage,
 } from "../../../client/report/server-state.ts";
-import { describeTraffic } from "../notices/traffic-summary.ts";
 
 /** Maximum number of servers listed one per row. In a larger cluster, servers in the same state share a row. */
 export const SERVER_ROWS_MAX = 10;
@@ -100,10 +101,7 @@ export function summariseUpload(upload: UploadStatus, context: UploadContext): U
 /** Suggests a `--confirm` value when only unreachable servers keep an upload from succeeding. */
 export function adviseFewerServers(upload: UploadStatus): readonly string[] {
   const { holders, missing, unmet, majority } = upload;
-  if (majority !== undefined) {
-    const notice = formatMajorityNotice(majority);
-    return [`${notice.charAt(0).toUpperCase()}${notice.slice(1)}.`];
-  }
+  if (majority !== undefined) return [`${capitalise(formatMajorityNotice(majority))}.`];
   const isBlocked = missing.length > 0 && missing.every(({ cause }) => cause === "unreachable");
   if (!isBlocked || unmet.length === 0) return [];
   return [`Use --confirm ${holders.length} to succeed with ${pluralise(holders.length, "server")}.`];
@@ -213,7 +211,7 @@ function describeInterruption(upload: UploadStatus, { label }: UploadContext, na
   }
   const complete = [...upload.whole].filter((address) => !upload.rejected.has(address));
   if (complete.length > 0) {
-    const servers = names.list(complete.map((address) => ({ machine: null, address, hostname: null })));
+    const servers = names.list(complete.map(serverAt));
     return `Interrupted: ${id} was uploaded to ${servers}, so the deployment continues without this client. To cancel it, run \`ciruela release stop -d ${shellQuote(upload.path)} HOST\`.`;
   }
   return `Interrupted: no server has confirmed ${id} for ${label} yet. Check \`ciruela status -d ${shellQuote(upload.path)}\`, or run the command again.`;

@@ -29,7 +29,7 @@ import { NO_TRUST } from "../../../client/trust/trusted-keys.ts";
 import { formatServerName } from "../../../client/report/notices/server-descriptions.ts";
 import { renderSyncPreview } from "../../output/terminal/sync-preview.ts";
 import { formatBytes, quoted } from "../../../client/report/text-formatting.ts";
-import type { Reporter } from "../../../client/report/reporter.ts";
+import { type Reporter, printWarning } from "../../../client/report/reporter.ts";
 import {
   type ExecutableOptions,
   markIndex,
@@ -92,10 +92,8 @@ async function loadKeys(
   const { keys, problems } = await discoverSigningKeys(choice, process.env, () => null);
   if (problems.length === 0) return { keys, isUnusable: false };
   const errors = await findKeyErrors(choice, process.env);
-  for (const problem of errors) {
-    const message = `the upload would fail: ${problem}`;
-    reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "unusable_key", message }));
-  }
+  for (const problem of errors)
+    printWarning(reporter, { reason: "unusable_key", message: `the upload would fail: ${problem}` });
   return { keys: [], isUnusable: errors.length > 0 };
 }
 
@@ -137,8 +135,7 @@ async function previewUpload(
   const failure = (await predictFailure(command, job, facts, keys, reporter)) ?? conflict;
   if (failure !== null) {
     const message = `the upload would fail: ${failure.detail}`;
-    const fields = { reason: "would_fail", cause: failure.code, message, cluster: name, path };
-    reporter.note(`warning: ${message}`, jsonObject("warning", fields));
+    printWarning(reporter, { reason: "would_fail", cause: failure.code, message, cluster: name, path });
   }
   const failureCode = failure?.code ?? (isUnusable ? "keys" : null);
   const failureText =

@@ -8,10 +8,9 @@ import type {
   SurveyedServer,
 } from "../../../../kernel/client/survey/survey.ts";
 import { PROJECT_FILE_NAME } from "../../project/target.ts";
-import { type JsonFields, jsonObject, type NestedJsonFields } from "../json-schema.ts";
-import type { WARNING_REASONS } from "../reason-codes.ts";
-import type { Reporter } from "../reporter.ts";
-import { printable } from "../text-formatting.ts";
+import type { NestedJsonFields } from "../json-schema.ts";
+import { type Reporter, printWarning } from "../reporter.ts";
+import { printable, truncatedList } from "../text-formatting.ts";
 import { describeDenial, ConnectionDiagnostics } from "../../connection/diagnostics.ts";
 
 /** Maximum number of problems printed for each server. The server's `/status/` endpoint lists them all. */
@@ -63,10 +62,8 @@ function describeActivity({ cause, share = 0, waitsFor = [] }: OutstandingServer
       return "its `check` hook is running";
     case "after":
       return "it has the version, but its `after` hook has not finished";
-    case "canary": {
-      const names = waitsFor.slice(0, NAMES_MAX).map(printable).join(", ");
-      return `it is waiting for the canary servers (${names}${waitsFor.length > NAMES_MAX ? ", ..." : ""})`;
-    }
+    case "canary":
+      return `it is waiting for the canary servers (${truncatedList(waitsFor.map(printable), NAMES_MAX)})`;
     case "unconfirmed":
       return "it has sent a receipt, but has not confirmed the version to this client";
     case "unreachable":
@@ -97,16 +94,9 @@ export function missingServerToJson(server: OutstandingServer): NestedJsonFields
   };
 }
 
-export function serverToJson({
-  address,
-  hostname,
-  machine,
-  ...route
-}: SurveyedServer): Pick<
-  JsonFields<"server of status">,
-  "address" | "hostname" | "machine_id" | "relayed_by"
-> {
-  return { address, hostname, machine_id: machine, ...relayToJson(route) };
+export function serverToJson(server: SurveyedServer) {
+  const { address, hostname, machine } = server;
+  return { address, hostname, machine_id: machine, ...relayToJson(server) };
 }
 
 export function relayToJson({ relayedBy }: Pick<SurveyedServer, "relayedBy">): {
@@ -180,12 +170,10 @@ export function noteIncompleteServerList(servers: readonly SurveyedServer[], rep
   const older = responding.filter(({ reportsSilentPeers }) => !reportsSilentPeers);
   // Skip the warning if at least one responding server reports its unreachable peers.
   if (older.length === 0 || older.length < responding.length) return;
-  const names = older.slice(0, NAMES_MAX).map(formatServerName).join(", ");
-  const all = older.length > NAMES_MAX ? `${names}, ...` : names;
-  const message = `${all}: this release does not report unreachable peers, so a server that has been down since the others started is not listed`;
-  const reason: keyof typeof WARNING_REASONS = "silent_unknown";
+  const names = truncatedList(older.map(formatServerName), NAMES_MAX);
+  const message = `${names}: this release does not report unreachable peers, so a server that has been down since the others started is not listed`;
   const hosts = older.map(({ address }) => address);
-  reporter.note(`note: ${message}`, jsonObject("warning", { reason, message, hosts }));
+  printWarning(reporter, { reason: "silent_unknown", message, hosts }, "note");
 }
 
 /** Prints a note if only some servers support a protocol extension, because such a cluster is slower. */
@@ -201,14 +189,12 @@ export function noteFeatureDifferences(servers: readonly SurveyedServer[], repor
     ({ feature, without }) => `${formatServerNames(without)} without ${printable(feature)}`,
   );
   const message = `servers differ in features: ${descriptions.join("; ")}: run the same release on every server, without --disable-feature`;
-  const reason: keyof typeof WARNING_REASONS = "features_differ";
   const features = Object.fromEntries(
     unsupported.map(({ feature, without }) => [feature, without.map(({ address }) => address)]),
   );
-  reporter.note(`note: ${message}`, jsonObject("warning", { reason, message, features }));
+  printWarning(reporter, { reason: "features_differ", message, features }, "note");
 }
 
 export function formatServerNames(servers: readonly SurveyedServer[]): string {
-  const names = servers.slice(0, NAMES_MAX).map(formatServerName).join(", ");
-  return servers.length > NAMES_MAX ? `${names} and ${servers.length - NAMES_MAX} more` : names;
+  return truncatedList(servers.map(formatServerName), NAMES_MAX, ` and ${servers.length - NAMES_MAX} more`);
 }

@@ -1,31 +1,23 @@
 /** Formats the errors and warnings of an upload that every output format shares. */
 import { join } from "node:path";
-import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
 import { explainSourceReason } from "../reason-codes.ts";
 import { formatClock, printable, quoted } from "../text-formatting.ts";
 import { clusterLabelOf } from "../../input/hosts.ts";
 import { ConnectionDiagnostics } from "../../connection/diagnostics.ts";
 import { formatServerName } from "./server-descriptions.ts";
+import type { ReportOf } from "../reporter.ts";
 
 const NAMES_MAX = 3;
 /** The end of the error for a closed cluster when the user has no key. */
 export const NO_KEY_CAUSE =
   "no private key was found: create one with `ssh-keygen -t ed25519`, or specify one with -i";
 
-export function formatUploadName({
-  cluster,
-  path,
-}: {
-  readonly cluster: string;
-  readonly path: string;
-}): string {
+export function formatUploadName({ cluster, path }: Readonly<Record<"cluster" | "path", string>>): string {
   return printable(`${clusterLabelOf(cluster)}:${path}`);
 }
 
 /** Returns warnings about source files that are skipped, or whose permissions will differ on the servers. */
-export function formatSourceWarnings(
-  report: Extract<UploaderReport, { type: "scanned" }>,
-): readonly string[] {
+export function formatSourceWarnings(report: ReportOf<"scanned">): readonly string[] {
   const { source, skipped, closed, closedCount, privileged = [] } = report;
   const warning = (
     what: string,
@@ -50,7 +42,7 @@ export function formatSourceWarnings(
  * client's clock may be wrong.
  */
 export function formatSlowClockWarning(
-  { behindMs, isDoubted }: Extract<UploaderReport, { type: "slow_clock" }>,
+  { behindMs, isDoubted }: ReportOf<"slow_clock">,
   now: number = Date.now(),
 ): string {
   const times = `this machine ${formatUtcTime(now)}, signature ${formatUtcTime(now + behindMs)}`;
@@ -64,7 +56,7 @@ export function formatSlowClockWarning(
  * Warns of clock skew between this machine and a server, and names the wrong clock if the other servers agree on the
  * time.
  */
-export function formatClockSkewWarning(report: Extract<UploaderReport, { type: "clocks" }>): string {
+export function formatClockSkewWarning(report: ReportOf<"clocks">): string {
   const { host: address, hostname, aheadMs, wall, wrong, agreeing } = report;
   const name = formatServerName({ address, hostname });
   const times = `its clock shows ${formatUtcTime(wall + aheadMs)}, this machine ${formatUtcTime(wall)}`;
@@ -82,11 +74,7 @@ function formatUtcTime(ms: number): string {
   return `${new Date(ms).toISOString().slice(0, 19).replace("T", " ")} UTC`;
 }
 
-export function formatSourceError({
-  source,
-  code,
-  detail,
-}: Omit<Extract<UploaderReport, { type: "error" }>, "type">): string {
+export function formatSourceError({ source, code, detail }: Omit<ReportOf<"error">, "type">): string {
   // If the source directory itself is missing, its path is probably mistyped, so give different advice than for a file
   // that was removed during the scan.
   if (code === "missing" && detail.startsWith("root:"))
@@ -109,7 +97,7 @@ export function formatSuperseded(path: string, winner: string): string {
 }
 
 export function formatConnectionFailure(
-  report: Extract<UploaderReport, { type: "unreachable" }>,
+  report: ReportOf<"unreachable">,
   diagnostics: ConnectionDiagnostics,
 ): string {
   const remedy = diagnostics.unreachableAdvice(

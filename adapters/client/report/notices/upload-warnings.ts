@@ -1,25 +1,40 @@
-/** Converts the uploader's reports that are warnings into a reason code, a message and details. */
+/** Converts the uploader's reports that are warnings into a line of text, or a reason code, a message and details. */
+import { join } from "node:path";
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
-import type { JsonFields } from "../json-schema.ts";
-import { WARNING_REASONS } from "../reason-codes.ts";
 import { formatClockSkewWarning, formatSlowClockWarning } from "./upload-messages.ts";
-import { formatRescanWarning } from "./rescan-warning.ts";
 import { formatVoterWarning, voterWarningCodeOf } from "./voter-messages.ts";
+import { type OutputState, shouldPrintOnce } from "../upload-state.ts";
+import type { ReportOf, Warning } from "../reporter.ts";
+import { quoted } from "../text-formatting.ts";
 
 const WARNING_TYPES = ["rescan", "slow_clock", "clocks", "unguarded", "voters"] as const;
 
-export type WarningReport = Extract<UploaderReport, { type: (typeof WARNING_TYPES)[number] }>;
+export type WarningReport = ReportOf<(typeof WARNING_TYPES)[number]>;
 
 export function isWarningReport(report: UploaderReport): report is WarningReport {
   return WARNING_TYPES.some((type) => type === report.type);
 }
 
-export function warningOf(report: WarningReport): JsonFields<"warning"> {
+/** Returns false for a warning that has already been printed. Each rescan and each skewed clock is a new warning. */
+export function isNewWarning(state: OutputState, report: WarningReport): boolean {
+  if (report.type === "rescan" || report.type === "clocks") return true;
+  return shouldPrintOnce(state, report.type === "slow_clock" ? report.type : formatVoterWarning(report));
+}
+
+/** Formats a warning for the text formats. The messages about clocks include their prefix, even in JSON. */
+export function formatWarningLine(report: WarningReport): string {
+  const { message } = warningOf(report);
+  return report.type === "slow_clock" || report.type === "clocks" ? message : `warning: ${message}`;
+}
+
+export function warningOf(report: WarningReport): Warning {
   switch (report.type) {
     case "rescan": {
-      const reason: keyof typeof WARNING_REASONS = "source_rescanned";
-      return { reason, message: formatRescanWarning(report) };
+      const { source, file, attempt, attempts } = report;
+      const changedPath = file === "/" ? source : join(source, file);
+      const message = `${quoted(changedPath)} changed while the source was read; scanning again (attempt ${attempt} of ${attempts})`;
+      return { reason: "source_rescanned", message };
     }
     case "slow_clock": {
       const { type: reason, behindMs } = report;
@@ -28,14 +43,13 @@ export function warningOf(report: WarningReport): JsonFields<"warning"> {
     case "clocks": {
       const { cluster, path, host, hostname, aheadMs, wall, wrong } = report;
       const times = { server_time: formatIsoTime(wall + aheadMs), client_time: formatIsoTime(wall), wrong };
-      const reason: keyof typeof WARNING_REASONS = "clocks_differ";
       const message = formatClockSkewWarning(report);
-      return { reason, message, cluster, path, host, hostname, ...times };
+      return { reason: "clocks_differ", message, cluster, path, host, hostname, ...times };
     }
     case "unguarded":
     case "voters": {
       const { cluster, path, image } = report;
-      const reason: keyof typeof WARNING_REASONS = voterWarningCodeOf(report);
+      const reason = voterWarningCodeOf(report);
       const noMajority =
         report.type === "unguarded"
           ? report.noMajority
@@ -44,15 +58,7 @@ export function warningOf(report: WarningReport): JsonFields<"warning"> {
             : null;
       const hosts = noMajority === null ? {} : { hosts: noMajority.missing.map(({ name }) => name) };
       const cause = report.type === "unguarded" ? { cause: report.reason } : {};
-      return {
-        reason,
-        message: formatVoterWarning(report),
-        cluster,
-        path,
-        image,
-        ...cause,
-        ...hosts,
-      };
+      return { reason, message: formatVoterWarning(report), cluster, path, image, ...cause, ...hosts };
     }
     default:
       return unreachable(report);

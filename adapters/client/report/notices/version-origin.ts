@@ -1,9 +1,8 @@
 /** Formats the origin of a version, as text and as JSON: which server sent its index, and which key signed it. */
 import { quoteShellArgument } from "../../../../kernel/core/base/shell-quote.ts";
-import type { IndexOrigin, ReadResult } from "../../../../kernel/client/read/reader.ts";
+import type { IndexOrigin } from "../../../../kernel/client/read/reader.ts";
 import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { printFingerprint, printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
-import type { JsonFields } from "../json-schema.ts";
 import { joinNames, keyName } from "../format.ts";
 import { printable } from "../text-formatting.ts";
 
@@ -54,15 +53,8 @@ export function formatOrigin(
   return `${printable(path)}: ${image}, ${signed}${from}${newer}`;
 }
 
-export function originToJson({
-  address,
-  timestamp,
-  signers,
-  arriving,
-}: Extract<ReadResult, { ok: true }>["origin"]): Pick<
-  JsonFields<"image">,
-  "address" | "signed" | "signers" | "arriving"
-> {
+export function originToJson(origin: Extract<ReadResult, { ok: true }>["origin"]) {
+  const { address, timestamp, signers, arriving } = origin;
   return {
     address,
     signed: timestamp === null ? null : new Date(timestamp).toISOString(),

@@ -1,5 +1,4 @@
 /** Messages about the voters of a conditional change: a missing majority, and a change without the guarantee. */
-import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
 import {
   majorityOf,
   type MissingMajority,
@@ -8,8 +7,9 @@ import {
 } from "../../../../kernel/core/model/votes.ts";
 import { isConflict } from "../../../../kernel/client/upload/replace-outcome.ts";
 import { printable, shellQuote } from "../text-formatting.ts";
+import type { ReportOf } from "../reporter.ts";
 
-export type VoterReport = Extract<UploaderReport, { type: "unguarded" | "voters" }>;
+export type VoterReport = ReportOf<"unguarded" | "voters">;
 
 export type VoterRisk = {
   readonly reason: "voters_at_risk" | "voters_blocked";
@@ -156,11 +156,7 @@ export const UNKNOWN_OUTCOME_TEXT =
   "the outcome is unknown: the change may have taken effect, or may still do so; check the files before you repeat it";
 
 /** Returns true if a conditional change failed without an answer. A server's own rejection needs no such note. */
-export function isOutcomeUnknown({
-  outcome,
-  why,
-  missing = [],
-}: Extract<UploaderReport, { type: "finished" }>): boolean {
+export function isOutcomeUnknown({ outcome, why, missing = [] }: ReportOf<"finished">): boolean {
   const isExplained =
     why === "rejected" && missing.some(({ refusal }) => refusal !== null && !isConflict(refusal));
   return outcome?.kind === "unknown" && !isExplained;

@@ -10,7 +10,7 @@ import { rollbackTimestampOf, servedImageOf } from "../../../../kernel/client/su
 import { isConflict } from "../../../../kernel/client/upload/replace-outcome.ts";
 import type { ImageId } from "../../../../kernel/core/model/ids.ts";
 import { CANARY_FAILED, hookFailuresOf, rejectionsOf, SUPERSEDED, TAKEN_BACK } from "./failure-causes.ts";
-import { isSameServer, type NamedServer } from "../server-names.ts";
+import { isSameServer, type NamedServer, serverAt } from "../server-names.ts";
 import type { SurveyedServer } from "../server-state.ts";
 import { holderCount, type UploadStatus } from "../upload-state.ts";
 import { describeCause } from "./describe-cause.ts";
@@ -86,8 +86,7 @@ export function deriveOutcome(upload: UploadStatus): Outcome {
   const isUnobserved =
     upload.accepted.some(
       (address) =>
-        !responding.some(({ addresses }) => addresses.includes(address)) &&
-        isWilling({ machine: null, address, hostname: null }),
+        !responding.some(({ addresses }) => addresses.includes(address)) && isWilling(serverAt(address)),
     ) ||
     (finished?.offer !== undefined && !wasAccepted && finished.why !== "rejected");
   // A newer version that is live nowhere yet may still be refused.

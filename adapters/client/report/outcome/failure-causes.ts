@@ -7,13 +7,12 @@ import {
   failedEvent,
 } from "../../../../kernel/core/model/hook-report.ts";
 import type { HookEvent } from "../../../../kernel/core/model/hook-events.ts";
-import type { Address } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
 import type { UploadStatus } from "../upload-state.ts";
 import { explainUploadReason } from "../reason-codes.ts";
 import { printable } from "../text-formatting.ts";
 import { compareNames, groupBy } from "../format.ts";
-import type { NamedServer, ServerNames } from "../server-names.ts";
+import { type NamedServer, type ServerNames, serverAt } from "../server-names.ts";
 
 export const CANARY_FAILED = "canary_failed";
 export const TAKEN_BACK = "taken_back";
@@ -56,10 +55,7 @@ export function rejectionsOf(upload: UploadStatus): readonly ServerRejection[] {
   // and it is empty until the first progress report.
   const listed = new Set([...missing, ...holders].map(({ address }) => address));
   const unlisted = [...rejected]
-    .map(([address, reason]) => ({
-      server: { machine: null, address: address as Address, hostname: null },
-      reason,
-    }))
+    .map(([address, reason]) => ({ server: serverAt(address), reason }))
     .filter(({ server }) => !listed.has(server.address));
   const isConfigured = rejections.length + holders.length + upload.accepted.length > 0;
   return [...rejections, ...unlisted.filter(({ reason }) => reason !== "no_config" || !isConfigured)];
@@ -105,13 +101,12 @@ export function describeFailureCauses(
   names: ServerNames,
   publicKeys: readonly string[],
 ): readonly (readonly string[])[] {
-  const hooks = describeHookFailures(upload, names);
   const rejections = unexplainedRejectionsOf(upload);
   const byReason = [...groupBy(rejections, ({ reason }) => reason)].toSorted(([a], [b]) =>
     compareNames(a, b),
   );
   return [
-    ...hooks,
+    ...describeHookFailures(upload, names),
     ...byReason.map(([reason, group]) => describeRejections(reason, group, names, publicKeys)),
   ];
 }
