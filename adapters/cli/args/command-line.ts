@@ -17,7 +17,6 @@ import {
   type HostArguments,
   missingSettingError,
 } from "../project/choose-target.ts";
-import { checkProxy, CONNECTION_OPTIONS } from "./connection-options.ts";
 import { addHelp, PROGRAM_HELP } from "./help.ts";
 import {
   addOptions,
@@ -25,7 +24,9 @@ import {
   type GlobalOptions,
   type OptionSpecs,
   readOptionValues,
+  optional,
 } from "./options.ts";
+import { parseProxyUrl } from "../../net/proxy/proxy-url.ts";
 
 type Write = (text: string) => void;
 
@@ -42,6 +43,18 @@ export type CommandInvocation = Omit<GlobalOptions, "access"> & {
  * stderr, as in 0.6.12.
  */
 export type CommandLine = CommandInvocation | { readonly kind: "text" | "hint"; readonly text: string };
+
+/** The options that the parser adds to every command whose positional arguments are hosts. */
+const CONNECTION_OPTIONS = {
+  target: optional(
+    "--target <NAME>",
+    "take the hosts and other settings from this target of ciruela.yaml (default without HOST: $CIRUELA_TARGET, or the file's default target)",
+  ),
+  proxy: optional(
+    "--proxy <URL>",
+    "connect through this HTTP proxy, such as http://proxy:3128, or directly if URL is empty (default: $CIRUELA_PROXY)",
+  ),
+};
 
 const EMPTY_ENVIRONMENT: CommandEnvironment = { variables: {}, findTarget: async () => okResult(null) };
 
@@ -173,6 +186,18 @@ async function parseSubcommand(
   const { values, target } = applyTarget(chosen.value, own, isGiven, environment.variables);
   const { before = [], after = [] }: HostArguments = located ?? { hosts: [] };
   return parseValues(command, values, [...before, ...target.hosts, ...after], target);
+}
+
+/**
+ * Checks the proxy of `--proxy` or `CIRUELA_PROXY`. The option has no parser of its own, because commander would print
+ * an invalid value together with its password.
+ */
+function checkProxy(option: string | null, variable: string | undefined): Result<null, "usage"> {
+  const url = option ?? variable ?? "";
+  const proxy = url === "" ? okResult(null) : parseProxyUrl(url);
+  if (proxy.ok) return okResult(null);
+  const name = option === null ? "CIRUELA_PROXY" : "--proxy";
+  return errorResult("usage", `${name} ${proxy.detail}; for example: http://proxy:3128`);
 }
 
 /** Matches the errors about a missing argument that a project file would have supplied. */

@@ -86,17 +86,14 @@ export function withDefault<Value>(
   };
 }
 
+/** Declares an option that collects its values. `parse` may reject a value. */
 export function repeated(
   flags: string,
   description: string,
-  defaultDescription?: string,
+  parse: Parser<string> = String,
 ): OptionSpec<readonly string[]> {
-  const add = (value: string, before: readonly string[] = []) => [...before, value];
-  const option = new Option(flags, `${description}; can be repeated`).argParser(add);
-  return {
-    options: [defaultDescription === undefined ? option : option.default([], defaultDescription)],
-    absent: [],
-  };
+  const add = (text: string, before: readonly string[] = []) => [...before, parse(text)];
+  return { options: [new Option(flags, `${description}; can be repeated`).argParser(add)], absent: [] };
 }
 
 /** Omits a rarely needed or obsolete option from `--help`. It keeps working, and the reference still lists it. */
@@ -105,7 +102,7 @@ export function hidden<Value>(spec: OptionSpec<Value>): OptionSpec<Value> {
   return spec;
 }
 
-export function integerParser(min: number, max: number): Parser<number> {
+function integerParser(min: number, max: number): Parser<number> {
   return (text) => {
     const value = /^[0-9]{1,9}$/.test(text) ? Number(text) : Number.NaN;
     if (value >= min && value <= max) return value;
@@ -120,7 +117,7 @@ export function parseDurationOption(text: string): number {
 }
 
 /** Adapts a parser that returns null for invalid text. */
-function optionParser<Value>(parse: Parser<Value | null>, expected: string): Parser<Value> {
+export function optionParser<Value>(parse: Parser<Value | null>, expected: string): Parser<Value> {
   return (text) => {
     const value = parse(text);
     if (value === null) throw new InvalidArgumentError(`Expected ${expected}.`);
@@ -173,12 +170,10 @@ export type GlobalOptions = OptionValues<typeof GLOBAL_OPTIONS> & Pick<ReadSetti
  * @param keyUse the start of the help text for `-i` and `-k`, which says what the key is used for
  */
 export function accessOptions(keyUse: string) {
+  const identityFiles = repeated("-i, --identity <FILE>", `${keyUse} the private key in FILE`);
+  identityFiles.options[0]?.default([], DEFAULT_KEY_LOCATIONS);
   return {
-    identityFiles: repeated(
-      "-i, --identity <FILE>",
-      `${keyUse} the private key in FILE`,
-      DEFAULT_KEY_LOCATIONS,
-    ),
+    identityFiles,
     identityVariables: repeated(
       "-k, --key-from-env <VAR>",
       `${keyUse} the private key in the environment variable VAR`,
@@ -258,7 +253,7 @@ export type ReadOptions = GlobalOptions &
   OptionValues<ReturnType<typeof readOptions>> & { readonly entryPoints: readonly string[] };
 
 /** Options that determine when enough servers have the image for an upload to succeed. */
-export const SUCCESS_CRITERIA_OPTIONS = {
+const SUCCESS_CRITERIA_OPTIONS = {
   earlyMs: hidden(
     withDefault(
       "30s",
@@ -317,25 +312,22 @@ export type ClusterOptions = GlobalOptions &
   OptionValues<typeof SUCCESS_CRITERIA_OPTIONS> &
   UploadSettings;
 
-/** A repeatable option whose values are patterns in gitignore syntax. */
-function patternOption(flags: string, about: string): OptionSpec<readonly string[]> {
-  const option = new Option(flags, `${about}; can be repeated`).argParser(
-    (pattern: string, before: readonly string[] | undefined) => {
-      const mistake = findPatternMistake(pattern);
-      if (mistake !== null) throw new InvalidArgumentError(`The pattern ${mistake.what}: ${mistake.remedy}.`);
-      return [...(before ?? []), pattern];
-    },
-  );
-  return { options: [option], absent: [] };
+/** Accepts a pattern in gitignore syntax, unless it is a known mistake. */
+function parsePattern(pattern: string): string {
+  const mistake = findPatternMistake(pattern);
+  if (mistake === null) return pattern;
+  throw new InvalidArgumentError(`The pattern ${mistake.what}: ${mistake.remedy}.`);
 }
 
-export const EXCLUDE_OPTION = patternOption(
+export const EXCLUDE_OPTION = repeated(
   "--exclude <PATTERN>",
   "leave out the local files that match PATTERN (gitignore syntax), in addition to those in .ciruelaignore",
+  parsePattern,
 );
-export const EXECUTABLE_OPTION = patternOption(
+export const EXECUTABLE_OPTION = repeated(
   "--executable <PATTERN>",
   "treat the local files that match PATTERN (gitignore syntax) as executable, or with !PATTERN as not executable; on Windows, other files keep the bit of the current version",
+  parsePattern,
 );
 export const ALLOW_EMPTY_OPTION = flag(
   "--allow-empty",
@@ -344,12 +336,19 @@ export const ALLOW_EMPTY_OPTION = flag(
 /**
  * `--no-cache` is needed for sources written through memory maps, because such writes may not update file timestamps.
  */
-export const CACHE_OPTION = flag(
+const CACHE_OPTION = flag(
   "--no-cache",
   "read every file, even if its size and timestamps have not changed since the last upload",
 );
+/** The options of the commands that scan a source directory. */
+export const SOURCE_OPTIONS = {
+  exclude: EXCLUDE_OPTION,
+  executable: EXECUTABLE_OPTION,
+  allowEmpty: ALLOW_EMPTY_OPTION,
+  cache: CACHE_OPTION,
+};
 /** The `--redo` option, which reapplies a change that lost the race against a concurrent deployment. */
-export const REDO_OPTION = withDefault(
+const REDO_OPTION = withDefault(
   "0",
   "--redo <N>",
   "if another change is deployed first, reapply yours on top of it, up to N times",
@@ -374,3 +373,10 @@ export const WITHOUT_MAJORITY_OPTION = flag(
 export const TRUSTED_BASE_OPTION = trustedKeysOption(
   "require the current version to be signed by a key in FILE (authorized_keys format)",
 );
+
+/** The options of the commands that change some files of the current version. */
+export const CHANGE_OPTIONS = {
+  redo: REDO_OPTION,
+  withoutMajority: WITHOUT_MAJORITY_OPTION,
+  oldImage: OLD_IMAGE_OPTION,
+};

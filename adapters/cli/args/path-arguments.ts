@@ -1,5 +1,5 @@
 /** Parses the paths given with `--dir` and `--file`, and combines the results of several argument checks. */
-import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { type VPath, parseVPath } from "../../../kernel/core/model/ids.ts";
 import { type ErrorResult, type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { type ByteString, byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
@@ -26,6 +26,16 @@ export function combineResults<Checks extends Readonly<Record<string, Check>>>(
 /** Parses the hosts and `--dir` path of a command that reads an image. */
 export function parseReadArguments({ dir }: { readonly dir: string }, hosts: readonly string[]) {
   return combineResults({ entryPoints: parseEntryPoints(hosts), path: parseDirOption(dir) });
+}
+
+/** Returns the parser of a command that surveys a cluster, whose `--dir` is optional and may be a base directory. */
+export function surveyArgumentParser(example: string) {
+  return ({ dir }: { readonly dir: string | null }, hosts: readonly string[]) => {
+    const path = dir === null ? null : parseVPath(dir);
+    const checked =
+      dir !== null && path === null ? invalidDirError(dir, "is not a path", example) : okResult(path);
+    return combineResults({ entryPoints: parseEntryPoints(hosts), path: checked });
+  };
 }
 
 export function parseDirOption(text: string, parse = parseImagePath): Result<VPath, "destination"> {

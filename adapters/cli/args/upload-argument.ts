@@ -4,7 +4,7 @@
  * The source may contain colons, so the destination starts at the last `:/`. Destinations that a 0.6.12 server cannot
  * handle (too few components, `..`, a trailing slash) are rejected here, with an example of a valid argument.
  */
-import { type ImageId, parseImageId } from "../../../kernel/core/model/ids.ts";
+import { parseImageId } from "../../../kernel/core/model/ids.ts";
 import { type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { UploadJob, UploadMode } from "../../../kernel/client/upload/uploader.ts";
@@ -13,7 +13,7 @@ import { examplePath, parseDestination } from "../../client/input/paths.ts";
 import { URL_SCHEME } from "./hosts.ts";
 import { findPathSeparator } from "./windows-paths.ts";
 
-export const FLAG_BY_UPLOAD_MODE: Readonly<Record<UploadMode, string>> = {
+const FLAG_BY_UPLOAD_MODE: Readonly<Record<UploadMode, string>> = {
   append: "--append",
   append_weak: "--append-weak",
   replace: "--replace",
@@ -22,12 +22,10 @@ export const FLAG_BY_UPLOAD_MODE: Readonly<Record<UploadMode, string>> = {
 const OLD_ID_PATTERN = /:([0-9A-Fa-f]{64})$/;
 
 export function parseUploadArgument(mode: UploadMode, text: string): Result<UploadJob, "destination"> {
+  const flag = FLAG_BY_UPLOAD_MODE[mode];
   const invalid = (problem: string, suggestion: string) =>
-    errorResult(
-      "destination",
-      `${FLAG_BY_UPLOAD_MODE[mode]} ${quoted(text)}: ${problem}; for example: ${suggestion}`,
-    );
-  const example = `${FLAG_BY_UPLOAD_MODE[mode]} ./build:/site/current`;
+    errorResult("destination", `${flag} ${quoted(text)}: ${problem}; for example: ${suggestion}`);
+  const example = `${flag} ./build:/site/current`;
   const id = OLD_ID_PATTERN.exec(text);
   if (id !== null && mode !== "replace") return invalid("only --replace accepts an image ID", example);
   const pair = id === null ? text : text.slice(0, id.index);
@@ -51,13 +49,12 @@ export function parseUploadArgument(mode: UploadMode, text: string): Result<Uplo
       : invalid("the destination contains a colon", example);
   }
   const path = parseDestination(destination);
-  if (!path.ok)
-    return invalid(path.detail, `${FLAG_BY_UPLOAD_MODE[mode]} ${exampleSource(source)}:${path.code}`);
+  if (!path.ok) return invalid(path.detail, `${flag} ${exampleSource(source)}:${path.code}`);
   return okResult({
     source: source as RootName,
     path: path.value,
     mode,
-    oldImage: id === null ? null : imageOf(id[1] ?? ""),
+    oldImage: id === null ? null : parseImageId((id[1] ?? "").toLowerCase()),
   });
 }
 
@@ -68,10 +65,6 @@ export function checkMisplacedUpload(args: readonly string[]): string | null {
   const isUpload = parseUploadArgument("replace", arg).ok && /^[\w./:-]+$/.test(arg);
   const example = `ciruela sync --replace ${isUpload ? arg : "./build:/site/current"} HOST`;
   return `${quoted(arg)}: not a valid host; to deploy a directory, use --replace or --append, as in \`${example}\``;
-}
-
-function imageOf(hex: string): ImageId | null {
-  return parseImageId(hex.toLowerCase());
 }
 
 /**

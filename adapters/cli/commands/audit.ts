@@ -1,7 +1,6 @@
 /** `ciruela audit`: downloads the index of a path from every server and compares it with the expected version. */
 import { existsSync, renameSync, writeFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
-import { InvalidArgumentError } from "commander";
 import {
   type AuditExpectation,
   chooseExpectedImage,
@@ -50,11 +49,11 @@ import {
   readOptions,
   repeated,
   type OptionValues,
+  optionParser,
 } from "../args/options.ts";
 import { isReadAccessDenied, type SurveyedServerAccess } from "../../client/connection/access-denials.ts";
 import { readIndexFile, scanDirectoryIndex } from "../../client/local/local-index.ts";
 import { excludingStorage } from "../../client/local/source-exclusions.ts";
-import { formatEntryLine, entryToJson } from "../output/entry-output.ts";
 import { surveyWithRetry, readImage } from "../../client/read/read-image.ts";
 import { lookUpUntrustedSigner } from "../../client/trust/identify-signer.ts";
 import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
@@ -62,6 +61,8 @@ import { markIndex, planExecutables } from "../../client/upload/plan-executables
 import { describeDenial, isCausedByUserKey, reasonOfDenial } from "../../client/connection/diagnostics.ts";
 import { failRead } from "../output/failures.ts";
 import { READ_ACCESS_DENIED, formatReadError } from "../../client/read/read-errors.ts";
+import { mapConcurrently } from "../workflows/doctor/server-probes.ts";
+import { printEntry } from "../output/entry-output.ts";
 
 const CONCURRENT_SERVERS_MAX = 8; // Maximum number of servers to read from concurrently. Each may send an index of several megabytes.
 /**
@@ -82,6 +83,12 @@ type AuditRow = AuditedServer & { readonly finding: AuditFinding | null };
  * valid index.
  */
 type AuditComparison = { readonly expected: ExpectedVersion | null; readonly rows: readonly AuditRow[] };
+
+/** Rejects a prefix, because the servers under audit would resolve it, and a short one is easy to forge. */
+const parseFullImageId = optionParser(
+  (text) => parseImageId(text.toLowerCase()),
+  "the full 64-digit image ID, which `ciruela status --plain -d PATH HOST` prints. For an earlier version, use `ciruela history --plain -d PATH HOST`",
+);
 
 const OPTIONS = {
   ...readOptions("30s"),
@@ -128,16 +135,6 @@ export default defineCommand({
   run: withTrustedKeys(audit, ({ against }) => against.length === 0),
 });
 
-/** Rejects a prefix, because the servers under audit would resolve it, and a short one is easy to forge. */
-function parseFullImageId(text: string): ImageId {
-  const image = parseImageId(text.toLowerCase());
-  if (image === null)
-    throw new InvalidArgumentError(
-      "Expected the full 64-digit image ID, which `ciruela status --plain -d PATH HOST` prints. For an earlier version, use `ciruela history --plain -d PATH HOST`.",
-    );
-  return image;
-}
-
 function parse({ dir, against }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
   const others = parseClusters(against, true);
   return combineResults({
@@ -149,39 +146,31 @@ function parse({ dir, against }: OptionValues<typeof OPTIONS>, hosts: readonly s
 
 async function audit(command: AuditCommand, reporter: Reporter, trust: TrustPolicy): Promise<number> {
   const deadline = performance.now() + command.deadlineMs;
-  const expectedVersions = await loadExpectedVersions(command, trust, reporter);
-  if (!expectedVersions.ok)
-    return reporter.fail(
-      expectedVersions.code,
-      expectedVersions.detail,
-      EXIT_STATUS_BY_ERROR[expectedVersions.code],
-    );
-  let found = compare(expectedVersions.value, await readAllIndexes(command, trust));
+  const expected = await loadExpectedVersions(command, trust, reporter);
+  if (!expected.ok) return reporter.fail(expected.code, expected.detail, EXIT_STATUS_BY_ERROR[expected.code]);
+  let found = compare(expected.value, await readAllIndexes(command, trust));
   for (const ms of RETRY_DELAYS_MS) {
     const isOutOfTime = performance.now() + ms + SERVER_TIMEOUT_MS > deadline;
     if (isOutOfTime || !found.some(({ rows }) => mayBeChanging(rows.map(({ finding }) => finding)))) break;
     await setTimeout(ms);
-    found = compare(expectedVersions.value, await readAllIndexes(command, trust));
+    found = compare(expected.value, await readAllIndexes(command, trust));
   }
   const rows = found.flatMap((each) => each.rows);
-  const readings = (found[0]?.rows ?? []).map(({ reading }) => reading);
+  const firstRows = found[0]?.rows ?? [];
+  const readings = firstRows.map(({ reading }) => reading);
+  const servers = firstRows.map(({ server }) => server);
   if (isReadAccessDenied(rows.map(({ server }) => server)))
     return failRead(command, reporter, command.path, READ_ACCESS_DENIED);
-  if (readings.every(isUnreachable) && rows.every(({ server }) => server.relayedBy === undefined))
-    return failRead(command, reporter, command.path, errorResult("unreachable", firstErrorDetail(readings)));
+  const [detail = "no address"] = readings.flatMap((each) => (each.ok ? [] : [each.detail]));
+  if (readings.every(isUnreachable) && servers.every(({ relayedBy }) => relayedBy === undefined))
+    return failRead(command, reporter, command.path, errorResult("unreachable", detail));
   const signers = await lookUpSigners(command, readings);
   for (const each of found) printComparison(each, signers, reporter);
-  noteIfPathMissing(command.path, found[0]?.rows ?? [], reporter);
-  noteIncompleteServerList(
-    (found[0]?.rows ?? []).map(({ server }) => server),
-    reporter,
-  );
+  noteIfPathMissing(command.path, firstRows, reporter);
+  noteIncompleteServerList(servers, reporter);
   const index = found[0]?.expected?.index ?? null;
   if (command.list && index !== null)
-    for (let at = 0; at < index.entryCount; at++) {
-      const entry = entryOf(index, at);
-      reporter.data(formatEntryLine(entry), entryToJson(entry));
-    }
+    for (let at = 0; at < index.entryCount; at++) printEntry(entryOf(index, at), reporter);
   const kinds = new Set(rows.map(({ finding }) => finding?.kind ?? "ok"));
   const unresolvedKinds = ["silent", "arriving"].filter((kind) => kinds.delete(kind as AuditFinding["kind"]));
   const hasMatch = kinds.delete("ok");
@@ -208,11 +197,6 @@ const EXIT_STATUS_BY_ERROR = { source: SYSEXIT.noInput, other_cluster: SYSEXIT.u
 /** Placeholder for the expected version when the user specified none and no server sent a valid index. */
 const NO_EXPECTATION: AuditExpectation = { image: "0".repeat(64) as ImageId, index: null };
 
-function firstErrorDetail(readings: readonly ReadResult[]): string {
-  const [first] = readings.flatMap((each) => (each.ok ? [] : [each.detail]));
-  return first ?? "no address";
-}
-
 /** Loads the expected versions that the options specify, in the order in which `--help` lists those options. */
 async function loadExpectedVersions(
   command: AuditCommand,
@@ -222,29 +206,26 @@ async function loadExpectedVersions(
   const { expect, local, index, remember: file, against, path } = command;
   const out: ExpectedVersion[] = [];
   if (expect !== null) out.push({ name: "--expect", image: expect, index: null });
-  const files = [index, file !== null && existsSync(file) ? file : null];
-  const found = [
-    ...(local === null
-      ? []
-      : [[`--local ${quoted(local)}`, await scanLocalDirectory(local, command, reporter)] as const]),
-    ...(await Promise.all(
-      files
-        .flatMap((each) => (each === null ? [] : [each]))
-        .map(async (each) => [quoted(each), await readIndexFile(each)] as const),
-    )),
-  ];
-  for (const [name, own] of found) {
-    if (!own.ok) return own;
-    out.push({ name, image: own.value.image, index: own.value });
+  if (local !== null) {
+    const scanned = await scanLocalDirectory(local, command, reporter);
+    if (!scanned.ok) return scanned;
+    out.push({ name: `--local ${quoted(local)}`, image: scanned.value.image, index: scanned.value });
+  }
+  for (const each of [index, file !== null && existsSync(file) ? file : null]) {
+    if (each === null) continue;
+    const read = await readIndexFile(each);
+    if (!read.ok) return read;
+    out.push({ name: quoted(each), image: read.value.image, index: read.value });
   }
   if (against.length > 0) {
     const other = await readImage(path, { kind: "index" }, { ...command, entryPoints: against }, trust);
+    const name = `--against ${against.join(" ")}`;
     if (!other.ok)
       return errorResult(
         "other_cluster",
-        formatReadError(`--against ${against.join(" ")}: ${path}`, other, command.access.diagnostics),
+        formatReadError(`${name}: ${path}`, other, command.access.diagnostics),
       );
-    out.push({ name: `--against ${against.join(" ")}`, image: other.index.image, index: other.index });
+    out.push({ name, image: other.index.image, index: other.index });
   }
   return okResult(out);
 }
@@ -275,37 +256,29 @@ function withIndexFromServers(expected: ExpectedVersion, readings: readonly Read
 }
 
 async function readAllIndexes(command: AuditCommand, trust: TrustPolicy): Promise<readonly AuditedServer[]> {
-  const waiting = [...(await surveyWithRetry(command.path, { ...command, prefersDirect: true }))];
-  const out: AuditedServer[] = [];
+  const servers = await surveyWithRetry(command.path, { ...command, prefersDirect: true });
   const { access, features } = command;
   const deadlineMs = Math.min(command.access.withTunnelTime(SERVER_TIMEOUT_MS), command.deadlineMs);
-  const work = async (): Promise<void> => {
-    for (let server = waiting.shift(); server !== undefined; server = waiting.shift()) {
-      const from = { access, features, entryPoints: [server.address], deadlineMs, asksOthers: false };
-      const isDown = !server.answered && server.machine === null && server.silence !== null;
-      const reading: ReadResult = isDown
-        ? { ok: false, code: "unreachable", detail: `${server.address}: no response` }
-        : (deniedReadResult(server) ??
-          resultForRelayedServer(server) ??
-          (await readImage(command.path, { kind: "index" }, from, trust)));
-      out.push({ server, reading });
-    }
+  const read = async (server: SurveyedServerAccess): Promise<AuditedServer> => {
+    const from = { access, features, entryPoints: [server.address], deadlineMs, asksOthers: false };
+    const reading =
+      predictReadFailure(server) ?? (await readImage(command.path, { kind: "index" }, from, trust));
+    return { server, reading };
   };
-  await Promise.all(Array.from({ length: CONCURRENT_SERVERS_MAX }, work));
-  return out.toSorted((a, b) => (a.server.address < b.server.address ? -1 : 1));
+  const audited = await mapConcurrently(servers, read, CONCURRENT_SERVERS_MAX);
+  return audited.toSorted((a, b) => (a.server.address < b.server.address ? -1 : 1));
 }
 
 /**
- * Returns a failed read result for a server that denied the user access. Returns null if the audit should request the
- * server's index.
+ * Returns a failed read result for a server that is down, denied the user access or was reached only through a relay.
+ * Returns null if the audit should request the server's index.
  */
-function deniedReadResult({ denial, isConfigured }: SurveyedServerAccess): ReadResult | null {
-  if (denial === null) return null;
-  return {
-    ok: false,
-    code: isConfigured === false ? "nothing_there" : "unreachable",
-    detail: reasonOfDenial(denial),
-  };
+function predictReadFailure(server: SurveyedServerAccess): ReadResult | null {
+  const { answered, machine, silence, address, denial, isConfigured } = server;
+  if (!answered && machine === null && silence !== null)
+    return errorResult("unreachable", `${address}: no response`);
+  if (denial === null) return resultForRelayedServer(server);
+  return errorResult(isConfigured === false ? "nothing_there" : "unreachable", reasonOfDenial(denial));
 }
 
 /**
@@ -333,19 +306,18 @@ function compare(
   ];
 }
 
-/** Prints the expected version, followed by the result for each server. */
 /** Asks one server for each signing that no trusted key made. Keyed by `signingKeyOf`. */
 async function lookUpSigners(
   command: AuditCommand,
   readings: readonly AuditRow["reading"][],
 ): Promise<ReadonlyMap<string, VersionSigners>> {
   const signers = new Map<string, VersionSigners>();
-  for (const reading of readings)
-    if (reading.ok && !signers.has(signingKeyOf(reading)))
-      signers.set(
-        signingKeyOf(reading),
-        await lookUpUntrustedSigner(command, reading.index.image, reading.origin),
-      );
+  for (const reading of readings) {
+    if (!reading.ok) continue;
+    const key = signingKeyOf(reading);
+    if (!signers.has(key))
+      signers.set(key, await lookUpUntrustedSigner(command, reading.index.image, reading.origin));
+  }
   return signers;
 }
 
@@ -353,6 +325,7 @@ function signingKeyOf({ index, origin }: Extract<ReadResult, { ok: true }>): str
   return `${index.image} ${origin.timestamp} ${origin.signatures.join()}`;
 }
 
+/** Prints the expected version, followed by the result for each server. */
 function printComparison(
   { expected, rows }: AuditComparison,
   signers: ReadonlyMap<string, VersionSigners>,

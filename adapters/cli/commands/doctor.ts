@@ -1,26 +1,22 @@
 /** `ciruela doctor`: checks everything that a deployment depends on, and prints a remedy for each fault. */
 import { setTimeout } from "node:timers/promises";
-import { okResult } from "../../../kernel/core/base/result.ts";
-import { parseVPath } from "../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../plural.ts";
-import { parseEntryPoints } from "../args/hosts.ts";
 import {
   accessOptions,
   ALL_PATHS_OPTION,
   flag,
   optional,
-  type OptionValues,
   parseDurationOption,
   withDefault,
 } from "../args/options.ts";
-import { combineResults, invalidDirError } from "../args/path-arguments.ts";
 import { defineCommand } from "../command.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
-import { loadSigningKeys, setUpReadAccess, withoutKeyBanner } from "../session/load-credentials.ts";
+import { setUpReadAccess, withoutKeyBanner, requireSigningKeys } from "../session/load-credentials.ts";
 import { type CheckName, type CheckResult, CHECKS } from "../workflows/doctor/findings.ts";
 import type { TrustError } from "../workflows/doctor/network-checks.ts";
+import { surveyArgumentParser } from "../args/path-arguments.ts";
 
 const OPTIONS = {
   ...accessOptions("check the access of"),
@@ -64,12 +60,11 @@ export default defineCommand({
     [SYSEXIT.ok]: "no check failed",
     [SYSEXIT.different]: "a check failed, or there was a warning with --strict",
   },
-  parse,
+  parse: surveyArgumentParser("/site/current"),
   async run(command, context) {
     const { reporter } = context;
-    const { keys, problems } = await loadSigningKeys(command, withoutKeyBanner(reporter));
-    for (const problem of problems) reporter.error("keys", problem);
-    if (problems.length > 0) return context.exits.keys;
+    const keys = await requireSigningKeys(command, withoutKeyBanner(reporter));
+    if (keys === null) return context.exits.keys;
     // The TLS layer reports an untrusted server as an error. Collect those errors, because they are findings here.
     const trustErrors: TrustError[] = [];
     const refused = await setUpReadAccess(command, context, keys, true, (each) => trustErrors.push(each));
@@ -100,13 +95,6 @@ export default defineCommand({
     return (command.strict ? findings.length : failures) > 0 ? SYSEXIT.different : SYSEXIT.ok;
   },
 });
-
-function parse({ dir }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
-  const path = dir === null ? null : parseVPath(dir);
-  const checked =
-    dir !== null && path === null ? invalidDirError(dir, "is not a path", "/site/current") : okResult(path);
-  return combineResults({ entryPoints: parseEntryPoints(hosts), path: checked });
-}
 
 function printCheck(
   check: CheckName,

@@ -7,7 +7,7 @@ import { basename, dirname, join } from "node:path";
 import { isPipe } from "../../crypto/ssh-keys/piped-keys.ts";
 import { proxyWithoutCredentials } from "../../net/proxy/proxy-url.ts";
 import { defineCommand } from "../command.ts";
-import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
+import { EXIT, EXIT_BY_ERROR } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
 import { printable, quoted, shellQuote } from "../../client/report/text-formatting.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
@@ -18,25 +18,23 @@ import {
   flag,
   hidden,
   optional,
-  OLD_IMAGE_OPTION,
   PLAIN_OPTION,
-  REDO_OPTION,
   required,
   TRUSTED_BASE_OPTION,
   UPLOAD_OPTIONS,
-  WITHOUT_MAJORITY_OPTION,
   type ClusterOptions,
+  CHANGE_OPTIONS,
 } from "../args/options.ts";
 import type { FileCommand, StagingPaths, FileChangeStrategy } from "../../client/update/change-file.ts";
 import {
   promptYesNo,
   renderFileDiff,
   editFile,
-  isInteractive,
   mergeIntoFile,
+  promptOf,
 } from "../session/editor-and-prompts.ts";
 import { DEFAULT_PORT } from "../../client/input/hosts.ts";
-import { parseFileCommand, runFileCommand } from "../workflows/file-command.ts";
+import { parseFileCommand, runFileCommand, FILE_COMMAND_STATUSES } from "../workflows/file-command.ts";
 
 /**
  * If the editor exits within this time and the file is unchanged, it is probably a GUI editor that returned while its
@@ -54,9 +52,7 @@ export default defineCommand({
     ...UPLOAD_OPTIONS,
     dir: DIR_OPTION,
     file: required("-f, --file <PATH>", "file to edit, such as /data.json"),
-    redo: REDO_OPTION,
-    withoutMajority: WITHOUT_MAJORITY_OPTION,
-    oldImage: OLD_IMAGE_OPTION,
+    ...CHANGE_OPTIONS,
     trustedKeys: TRUSTED_BASE_OPTION,
     yes: flag(
       "-y, --yes",
@@ -75,18 +71,16 @@ export default defineCommand({
     CONDITIONAL_REMARK,
   ],
   statuses: {
-    ...LEGACY_STATUSES,
+    ...FILE_COMMAND_STATUSES,
     [EXIT.ok]: "the edited file was uploaded, or the editor left it unchanged",
     [EXIT.destination]:
       "a path is invalid, temporary files cannot be written, the editor failed, or you declined the signer or the upload; your edits are kept in a local file",
-    [EXIT.upload]:
-      "the path or file does not exist, `--file` is a directory, the current version is signed by a revoked key or not by a key in `--trusted-keys`, another change was deployed first, a server rejected the upload, no server responded, or the deadline passed",
   },
   uploads: true,
   exits: EXIT_BY_ERROR,
   parse: parseFileCommand,
   run: withSigningKeys((command, reporter, keys) => {
-    const canPrompt = !command.yes && !command.json && isInteractive();
+    const canPrompt = !command.yes && promptOf(command) !== undefined;
     return runFileCommand(command, reporter, keys, createEditorStrategy(command, reporter, canPrompt));
   }),
 });

@@ -39,11 +39,11 @@ async function history(
   const found = await listVersions(command, trust, reporter);
   if (!found.ok) return failVersionLookup(reporter, found);
   const { entries, silent, arriving } = found.value;
-  if (reporter.terminal === undefined) for (const entry of entries) printVersion(path, entry, reporter);
-  if (reporter.terminal === undefined)
+  if (reporter.terminal === undefined) {
+    for (const entry of entries) printVersion(path, entry, reporter);
     for (const [cause, affected] of groupByFailureCause(silent))
       reporter.note(`note: ${formatServerNames(affected)} ${cause}, and may have other versions`);
-  else {
+  } else {
     const facts = { path, entries, arriving: arriving?.image ?? null, silent, nowMs: Date.now() };
     reporter.terminal.conclude(renderHistory(facts, reporter.terminal.columns()));
   }
@@ -51,11 +51,8 @@ async function history(
 }
 
 function printVersion(path: VPath, version: VersionEntry, reporter: Reporter): void {
-  const {
-    servers: [holderCount, total],
-    changes: totals,
-    original,
-  } = version;
+  const { changes: totals, original } = version;
+  const [holderCount, total] = version.servers;
   const { image, isPresent, isTakenBack, afterFailed, timestamp, key, comment } = version;
   const first = version.first ?? version;
   const changesText = totals === null ? "" : `  ${formatChangeTotals(totals)}`;

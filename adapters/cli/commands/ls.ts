@@ -8,13 +8,7 @@ import { quoted, textOfPath } from "../../client/report/text-formatting.ts";
 import { combineResults, parseDirOption, parseFileOption } from "../args/path-arguments.ts";
 import { parseEntryPoints } from "../args/hosts.ts";
 import { DIR_OPTION, optional, readOptions, type OptionValues } from "../args/options.ts";
-import {
-  formatEntryLine,
-  entryToJson,
-  READ_STATUSES,
-  printOrigin,
-  VERIFICATION_REMARK,
-} from "../output/entry-output.ts";
+import { READ_STATUSES, printOrigin, VERIFICATION_REMARK, printEntry } from "../output/entry-output.ts";
 import { readImage } from "../../client/read/read-image.ts";
 import { failRead } from "../output/failures.ts";
 
@@ -43,7 +37,7 @@ export default defineCommand({
     if (entries.length === 0 && file !== null)
       return failRead(command, reporter, `${path} ${quoted(textOfPath(file))}`, errorResult("no_such_file"));
     await printOrigin(reporter, command, result, trust);
-    for (const entry of entries) reporter.data(formatEntryLine(entry), entryToJson(entry));
+    for (const entry of entries) printEntry(entry, reporter);
     return SYSEXIT.ok;
   }),
 });

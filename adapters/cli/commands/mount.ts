@@ -126,7 +126,7 @@ export default defineCommand({
 function parseCacheSize(text: string): number {
   const parsed = parseSize(text);
   if (parsed.ok) return parsed.value;
-  throw new InvalidArgumentError(`Expected a size in bytes, such as 500Mi or 4Gi.`);
+  throw new InvalidArgumentError("Expected a size in bytes, such as 500Mi or 4Gi.");
 }
 
 /**

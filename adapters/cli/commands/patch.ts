@@ -25,7 +25,12 @@ import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
-import { DEFAULT_STATUSES, SYSEXIT, replaceExitStatusOf } from "../session/exit-status.ts";
+import {
+  DEFAULT_STATUSES,
+  SYSEXIT,
+  replaceExitStatusOf,
+  EXIT_BY_READ_ERROR,
+} from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
 import { pluralise } from "../../plural.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
@@ -38,15 +43,13 @@ import {
   CONDITIONAL_REMARK,
   flag,
   ONE_CLUSTER_OPTIONS,
-  OLD_IMAGE_OPTION,
   optional,
   PLAIN_OPTION,
   EXCLUDE_OPTION,
-  REDO_OPTION,
   type OptionSpec,
   TRUSTED_BASE_OPTION,
   type OptionValues,
-  WITHOUT_MAJORITY_OPTION,
+  CHANGE_OPTIONS,
 } from "../args/options.ts";
 import { checkSignerOfRead, describeRefusedBase } from "../../client/trust/check-base-signer.ts";
 import { scanDirectoryIndex, buildIndex } from "../../client/local/local-index.ts";
@@ -113,7 +116,7 @@ type ChangeArguments = readonly { readonly name: string; readonly text: string }
  * The change options, such as `--put` and `--remove`. They all append to one list, which preserves their command-line
  * order.
  */
-const CHANGE_OPTIONS: OptionSpec<ChangeArguments> = {
+const DIRECTIVE_OPTIONS: OptionSpec<ChangeArguments> = {
   options: Object.entries(PATCH_DIRECTIVES).map(([name, [form, about]]) =>
     new Option(`--${name} <${form}>`, `${about}; can be repeated`).argParser(
       (text, before?: ChangeArguments) => [...(before ?? []), { name, text }],
@@ -123,12 +126,10 @@ const CHANGE_OPTIONS: OptionSpec<ChangeArguments> = {
 };
 const OPTIONS = {
   ...ONE_CLUSTER_OPTIONS,
-  written: CHANGE_OPTIONS,
+  written: DIRECTIVE_OPTIONS,
   changesFile: optional("--changes <FILE>", "read more changes from FILE, or from stdin if FILE is -"),
   exclude: EXCLUDE_OPTION,
-  redo: REDO_OPTION,
-  withoutMajority: WITHOUT_MAJORITY_OPTION,
-  oldImage: OLD_IMAGE_OPTION,
+  ...CHANGE_OPTIONS,
   dryRun: flag("--dry-run", "show the changes without deploying them"),
   trustedKeys: TRUSTED_BASE_OPTION,
   plain: PLAIN_OPTION,
@@ -296,12 +297,7 @@ async function stagePatch(run: PatchRun, base: BaseVersion): Promise<PreparedCha
   }
   if (command.dryRun) return { kind: "exit", exit: await dryRun(base, edited, directory, reporter) };
   const missing = await stageForLegacyServers(command, base, edited, directory);
-  if (missing !== null)
-    return fail(
-      missing.code,
-      missing.detail,
-      missing.code === "local_disk" ? SYSEXIT.local : SYSEXIT.unreachable,
-    );
+  if (missing !== null) return fail(missing.code, missing.detail, EXIT_BY_READ_ERROR[missing.code]);
   const baseText = { text: base.text, runs: edited.runs };
   return { kind: "ready", source: { source: directory as RootName, base: edited.base, baseText } };
 }

@@ -4,7 +4,7 @@ import { pipeline } from "node:stream/promises";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { defineCommand } from "../command.ts";
-import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
+import { EXIT, EXIT_BY_ERROR } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
@@ -13,26 +13,24 @@ import {
   DIR_OPTION,
   hidden,
   optional,
-  OLD_IMAGE_OPTION,
   PLAIN_OPTION,
-  REDO_OPTION,
   required,
   TRUSTED_BASE_OPTION,
   UPLOAD_OPTIONS,
-  WITHOUT_MAJORITY_OPTION,
+  CHANGE_OPTIONS,
 } from "../args/options.ts";
 import { type FileChangeResult, describeStagingError } from "../../client/update/change-file.ts";
 import { isPrivateEntry } from "../../client/local/permission-exposure.ts";
-import { copyContent } from "../workflows/patch/copy-content.ts";
 import {
   awaitRescan,
   awaitSettling,
   hasLocalEntryChanged,
   observeLocalEntry,
+  copyContent,
 } from "../workflows/patch/local-snapshot.ts";
 import { setExecutable } from "../../disk/portable/file-modes.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
-import { parseFileCommand, runFileCommand } from "../workflows/file-command.ts";
+import { parseFileCommand, runFileCommand, FILE_COMMAND_STATUSES } from "../workflows/file-command.ts";
 
 const SOURCE_OPTION = required("-s, --source <FILE>", "local file to upload, or - for standard input");
 const EMPTY_PIPE_WARNING =
@@ -50,9 +48,7 @@ export default defineCommand({
       ],
     },
     file: required("-f, --file <PATH>", "destination within the deployed directory, such as /data.json"),
-    redo: REDO_OPTION,
-    withoutMajority: WITHOUT_MAJORITY_OPTION,
-    oldImage: OLD_IMAGE_OPTION,
+    ...CHANGE_OPTIONS,
     trustedKeys: TRUSTED_BASE_OPTION,
     plain: PLAIN_OPTION,
   },
@@ -63,12 +59,10 @@ export default defineCommand({
   ],
   remarks: [CONDITIONAL_REMARK],
   statuses: {
-    ...LEGACY_STATUSES,
+    ...FILE_COMMAND_STATUSES,
     [EXIT.ok]: "the upload succeeded",
     [EXIT.destination]:
       "a path is invalid, the local file cannot be read or keeps changing, or temporary files cannot be written",
-    [EXIT.upload]:
-      "the path or file does not exist, `--file` is a directory, the current version is signed by a revoked key or not by a key in `--trusted-keys`, another change was deployed first, a server rejected the upload, no server responded, or the deadline passed",
   },
   uploads: true,
   exits: EXIT_BY_ERROR,

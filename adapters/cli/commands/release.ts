@@ -46,6 +46,8 @@ import { findVersionByPrefix, formatSignedBy } from "../../client/read/version-h
 import { printDryRun } from "../output/release-preview.ts";
 import type { ClientErrorCode } from "../../client/report/reason-codes.ts";
 import { failRelease } from "../output/failures.ts";
+import type { ImageId } from "../../../kernel/core/model/ids.ts";
+import type { SignedVersion } from "../../client/report/operation-messages.ts";
 
 const SUBCOMMANDS = ["stop", "retry"] as const;
 const OPTIONS = {
@@ -65,6 +67,8 @@ const OPTIONS = {
   plain: PLAIN_OPTION,
 };
 type ReleaseCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
+/** An exit status, or the reason why nothing was sent. */
+type ReleaseResult = number | ErrorResult<ClientErrorCode>;
 
 export default defineCommand({
   usage: "[options] stop|retry [-d PATH] [--] [HOST...]",
@@ -99,7 +103,8 @@ export default defineCommand({
   run: withSigningKeys(async (command: ReleaseCommand, reporter, keys) => {
     const state = await fetchReleaseState(command, keys, reporter);
     if (!state.ok) return failRelease(reporter, command.path, state);
-    return (command.wanted === "stop" ? stop : retry)(command, state.value, reporter, keys);
+    const status = await (command.wanted === "stop" ? stop : retry)(command, state.value, reporter, keys);
+    return typeof status === "number" ? status : failRelease(reporter, command.path, status);
   }),
 });
 
@@ -125,57 +130,39 @@ async function stop(
   state: ReleaseState,
   reporter: Reporter,
   keys: readonly SigningKey[],
-): Promise<number> {
+): Promise<ReleaseResult> {
   const { path, dryRun } = command;
-  const fail = (error: ErrorResult<ClientErrorCode>): number => failRelease(reporter, path, error);
   const newest = newestReleaseIn(state);
   const isInProgress = state.arriving !== null || state.behind.length > 0 || isInRollout(state);
   if (newest === null || !isInProgress)
-    return fail(
-      errorResult(
-        "nothing_open",
-        `${printable(path)}: there is nothing to stop, because every reachable server is serving ${newest === null ? "nothing" : displayId(reporter, newest.image)}; use \`ciruela rollback\` to return to the previous version`,
-      ),
+    return errorResult(
+      "nothing_open",
+      `${printable(path)}: there is nothing to stop, because every reachable server is serving ${newest === null ? "nothing" : displayId(reporter, newest.image)}; use \`ciruela rollback\` to return to the previous version`,
     );
   const cancelled = findVersionRolledBackBy(state, newest);
   const before = findFallbackVersion(state, newest);
   const survivor = cancelled === null ? before : newest;
   const refusal = survivor === null ? null : await checkTarget(command, state, survivor.image, reporter);
-  if (refusal !== null) return fail(refusal);
+  if (refusal !== null) return refusal;
+  const keep = async (target: SignedVersion, from: ImageId, signedAt: number, message: string) => {
+    const plan: ResignPlan = { message, operation: { kind: "stop", path, target, from } };
+    if (dryRun) return printDryRun(reporter, plan, { path, image: target.image, old_image: from });
+    announcePlan(reporter, plan);
+    return (await resignVersion(command, target.image, { signedAt }, reporter, keys)) ? EXIT.ok : EXIT.upload;
+  };
   if (cancelled !== null) {
     const message = `${printable(path)}: ${cancelled.image} is already cancelled; keeping ${newest.image}`;
-    const target = state.versions.find(({ image }) => image === newest.image) ?? {
-      ...newest,
-      ...UNKNOWN_SIGNER,
-    };
-    const plan: ResignPlan = { message, operation: { kind: "stop", path, target, from: cancelled.image } };
-    if (dryRun) return printDryRun(reporter, plan, { path, image: newest.image, old_image: cancelled.image });
-    announcePlan(reporter, plan);
-    return (await resignVersion(command, newest.image, { signedAt: newest.timestamp }, reporter, keys))
-      ? EXIT.ok
-      : EXIT.upload;
+    const listed = state.versions.find(({ image }) => image === newest.image);
+    return keep(listed ?? { ...newest, ...UNKNOWN_SIGNER }, cancelled.image, newest.timestamp, message);
   }
   if (before === null)
-    return fail(
-      missingVersionError(
-        command,
-        state,
-        `${printable(path)}: there is no version to return to, because ${displayId(reporter, newest.image)} is the first one or no server kept the previous one; deploy a corrected version instead`,
-      ),
+    return missingVersionError(
+      command,
+      state,
+      `${printable(path)}: there is no version to return to, because ${displayId(reporter, newest.image)} is the first one or no server kept the previous one; deploy a corrected version instead`,
     );
   const message = `${printable(path)}: cancelling ${newest.image} and keeping ${before.image}, ${formatSignedBy(before)}`;
-  const plan: ResignPlan = { message, operation: { kind: "stop", path, target: before, from: newest.image } };
-  if (dryRun) return printDryRun(reporter, plan, { path, image: before.image, old_image: newest.image });
-  announcePlan(reporter, plan);
-  return (await resignVersion(
-    command,
-    before.image,
-    { signedAt: rollbackTimestampOf(newest) },
-    reporter,
-    keys,
-  ))
-    ? EXIT.ok
-    : EXIT.upload;
+  return keep(before, newest.image, rollbackTimestampOf(newest), message);
 }
 
 async function retry(
@@ -183,38 +170,31 @@ async function retry(
   state: ReleaseState,
   reporter: Reporter,
   keys: readonly SigningKey[],
-): Promise<number> {
+): Promise<ReleaseResult> {
   const { path, canary, dryRun } = command;
-  const fail = (error: ErrorResult<ClientErrorCode>): number => failRelease(reporter, path, error);
   const { refused, arriving } = state;
   if (arriving !== null)
-    return fail(
-      errorResult(
-        "nothing_open",
-        `${printable(path)}: ${displayId(reporter, arriving.image)} is still being deployed: wait for it, or run \`ciruela release stop\` first`,
-      ),
+    return errorResult(
+      "nothing_open",
+      `${printable(path)}: ${displayId(reporter, arriving.image)} is still being deployed: wait for it, or run \`ciruela release stop\` first`,
     );
   const selected =
     command.to === null ? null : await findVersionByPrefix(state, command.to, command, reporter);
-  if (selected?.ok === false) return fail(selected);
+  if (selected?.ok === false) return selected;
   const target = selected?.value ?? findVersionToRerelease(state, canary !== null);
   if (target === null && refused !== null)
-    return fail(
-      missingVersionError(
-        command,
-        state,
-        `${printable(path)}: a \`check\` hook rejected ${displayId(reporter, refused.image)}, and no server has kept it: deploy it again with \`ciruela sync\``,
-      ),
+    return missingVersionError(
+      command,
+      state,
+      `${printable(path)}: a \`check\` hook rejected ${displayId(reporter, refused.image)}, and no server has kept it: deploy it again with \`ciruela sync\``,
     );
   if (target === null)
-    return fail(
-      errorResult(
-        "nothing_open",
-        `${printable(path)}: there is nothing to retry, because no version was rejected or cancelled`,
-      ),
+    return errorResult(
+      "nothing_open",
+      `${printable(path)}: there is nothing to retry, because no version was rejected or cancelled`,
     );
   const refusal = await checkTarget(command, state, target.image, reporter, "release retry");
-  if (refusal !== null) return fail(refusal);
+  if (refusal !== null) return refusal;
   // There is no current version if the path's first deployment failed.
   const current = state.versions.find(({ isPresent }) => isPresent) ?? null;
   const where =
@@ -234,39 +214,22 @@ async function retry(
     reporter.note(
       "note: a retry deploys to all servers at once, without canary steps; to retry in steps, add an option such as --canary 1,all",
     );
+  const oldImage = current?.image ?? null;
   if (dryRun)
-    return printDryRun(reporter, plan, {
-      path,
-      image: target.image,
-      old_image: current?.image ?? target.image,
-    });
+    return printDryRun(reporter, plan, { path, image: target.image, old_image: oldImage ?? target.image });
   announcePlan(reporter, plan);
   const job: UploadJob = {
     source: "" as RootName, // No local files are read.
     path,
     mode: "replace",
-    oldImage: current?.image ?? null,
+    oldImage,
     newest: Math.max(target.timestamp, current?.timestamp ?? 0),
   };
-  if (canary === null)
-    return (await resignVersion(
-      command,
-      target.image,
-      { ...job, keepsAuthor: !target.isRevoked },
-      reporter,
-      keys,
-    ))
-      ? EXIT.ok
-      : EXIT.upload;
-  const jobs = await planCanaryRollout(
-    { ...command, uploads: [job] },
-    canary,
-    keys,
-    reporter,
-    () => command.to,
-  );
-  if (!jobs.ok) return fail(jobs);
-  return (await resignVersion(command, target.image, jobs.value[0] ?? job, reporter, keys))
-    ? EXIT.ok
-    : EXIT.upload;
+  const jobs =
+    canary === null
+      ? okResult([{ ...job, keepsAuthor: !target.isRevoked }])
+      : await planCanaryRollout({ ...command, uploads: [job] }, canary, keys, reporter, () => command.to);
+  if (!jobs.ok) return jobs;
+  const isDeployed = await resignVersion(command, target.image, jobs.value[0] ?? job, reporter, keys);
+  return isDeployed ? EXIT.ok : EXIT.upload;
 }

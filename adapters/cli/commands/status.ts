@@ -7,14 +7,13 @@ import {
   type SurveyedServer,
 } from "../../../kernel/client/survey/survey.ts";
 import { formatConnectivityError } from "../../../kernel/boundary/status/connectivity-errors.ts";
-import { parseVPath, type VPath } from "../../../kernel/core/model/ids.ts";
-import { okResult } from "../../../kernel/core/base/result.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { pluralise } from "../../plural.ts";
 import { defineCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { withTrustedKeys } from "../session/load-credentials.ts";
-import { jsonObject, type JsonFields, type NestedJsonFields } from "../../client/report/json-schema.ts";
+import { jsonObject, type JsonFields } from "../../client/report/json-schema.ts";
 import {
   formatServerName,
   serverToJson,
@@ -29,8 +28,6 @@ import { renderStatus } from "../output/terminal/status-table.ts";
 import { formatUntrustedSigner } from "../../client/report/notices/version-origin.ts";
 import { printable, shortId } from "../../client/report/text-formatting.ts";
 import { type Reporter, printWarning } from "../../client/report/reporter.ts";
-import { combineResults, invalidDirError } from "../args/path-arguments.ts";
-import { parseEntryPoints } from "../args/hosts.ts";
 import {
   ALL_PATHS_OPTION,
   hidden,
@@ -38,7 +35,6 @@ import {
   PLAIN_OPTION,
   readOptions,
   trustedKeysOption,
-  type OptionValues,
 } from "../args/options.ts";
 import type { SurveyedServerAccess } from "../../client/connection/access-denials.ts";
 import { surveyWithRetry, surveyStatus } from "../../client/read/read-image.ts";
@@ -46,6 +42,7 @@ import { formatHostHint } from "../project/choose-target.ts";
 import { describeDenial, reasonOfDenial } from "../../client/connection/diagnostics.ts";
 import { failRead } from "../output/failures.ts";
 import { ClusterAccess } from "../../client/connection/cluster-access.ts";
+import { surveyArgumentParser } from "../args/path-arguments.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),
@@ -72,7 +69,7 @@ export default defineCommand({
     "For each base directory that has voters, the client also names them, and warns if conditional changes are blocked or one more failure would block them. In the plain format, these lines go to stderr.",
   ],
   statuses: { ...DEFAULT_STATUSES, [SYSEXIT.ok]: "at least one server responded" },
-  parse,
+  parse: surveyArgumentParser("/site"),
   run: withTrustedKeys(async (command, reporter) => {
     const destination = command.project?.destination ?? null;
     const [surveyed, unfiltered] = await Promise.all([
@@ -103,13 +100,6 @@ export default defineCommand({
     return SYSEXIT.ok;
   }),
 });
-
-function parse({ dir }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
-  const path = dir === null ? null : parseVPath(dir);
-  const checked =
-    dir !== null && path === null ? invalidDirError(dir, "is not a path", "/site") : okResult(path);
-  return combineResults({ entryPoints: parseEntryPoints(hosts), path: checked });
-}
 
 /** The lines on stdout show a stalled download as `downloading`, which scripts rely on. */
 function warnAboutStalledDownloads(servers: readonly SurveyedServer[], reporter: Reporter): void {
@@ -224,7 +214,9 @@ function printServer(
         state,
         since, // Older name of `signed`, kept for compatibility.
         signed: since === "" ? null : since,
-        ...(hold === undefined ? {} : { waits: holdToJson(hold) }),
+        ...(hold && {
+          waits: { check: hold.isChecked, servers: hold.waitsFor, step: hold.step, steps: hold.steps },
+        }),
         ...reasonsOf(relevantProblems),
       },
     );
@@ -240,10 +232,6 @@ function describeHold(hold: CommitHold | undefined): string {
   if (isChecked) return "  (the check hook is running)";
   const which = step === null ? "" : `, step ${step} of ${steps}`;
   return `  (canary rollout${which}: waiting for ${printable(waitsFor.join(", "))})`;
-}
-
-function holdToJson({ waitsFor, step, steps, isChecked }: CommitHold): NestedJsonFields<"waits"> {
-  return { check: isChecked, servers: waitsFor, step, steps };
 }
 
 /** Returns, for each path, the latest signature time that any server reports. */

@@ -1,6 +1,6 @@
 /** `ciruela sync`: deploys local directories to one or more clusters. */
 import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
-import type { VPath } from "../../../kernel/core/model/ids.ts";
+import type { VPath, MachineId } from "../../../kernel/core/model/ids.ts";
 import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
@@ -13,15 +13,10 @@ import {
   uploadExitStatusOf,
 } from "../session/exit-status.ts";
 import { setUpUploadAccess, withSigningKeys } from "../session/load-credentials.ts";
-import { quoted } from "../../client/report/text-formatting.ts";
-import { sameClusterHint } from "../workflows/cluster/duplicate-cluster-hint.ts";
+import { quoted, printable } from "../../client/report/text-formatting.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { parseClusters } from "../args/hosts.ts";
 import {
-  ALLOW_EMPTY_OPTION,
-  CACHE_OPTION,
-  EXCLUDE_OPTION,
-  EXECUTABLE_OPTION,
   flag,
   hidden,
   optional,
@@ -32,6 +27,7 @@ import {
   type OptionValues,
   WITHOUT_MAJORITY_OPTION,
   parseCanarySteps,
+  SOURCE_OPTIONS,
 } from "../args/options.ts";
 import { parseDirOption } from "../args/path-arguments.ts";
 import { checkMisplacedUpload, parseUploadArgument } from "../args/upload-argument.ts";
@@ -40,6 +36,7 @@ import { parseDestination } from "../../client/input/paths.ts";
 import { missingSettingError } from "../project/choose-target.ts";
 import { promptOf } from "../session/editor-and-prompts.ts";
 import { UPLOAD_MODES } from "../../client/input/values.ts";
+import type { UploaderState } from "../../../kernel/client/upload/state.ts";
 
 const OPTIONS = {
   ...UPLOAD_OPTIONS,
@@ -58,10 +55,7 @@ const OPTIONS = {
     "deploy the directory SRC to the path DEST, replacing the current version; with OLD_ID, only if that is the current version",
   ),
   dir: optional("-d, --dir <PATH>", "deploy the source of the target to PATH instead of its destination"),
-  exclude: EXCLUDE_OPTION,
-  executable: EXECUTABLE_OPTION,
-  allowEmpty: ALLOW_EMPTY_OPTION,
-  cache: CACHE_OPTION,
+  ...SOURCE_OPTIONS,
   withoutMajority: WITHOUT_MAJORITY_OPTION,
   canary: optional(
     "--canary <STEPS>",
@@ -175,4 +169,21 @@ async function sync(command: SyncCommand, reporter: Reporter, keys: readonly Sig
   const hint = sameClusterHint(result.value.transfers ?? []);
   if (hint !== null) reporter.note(`note: ${hint}`);
   return uploadExitStatusOf(result.value);
+}
+
+/**
+ * Returns a hint to use `-m` if the uploads to two clusters discovered the same server, or else null. Each upload already
+ * records the servers that it discovers, so this needs no extra requests.
+ */
+function sameClusterHint(transfers: Readonly<UploaderState["transfers"]>): string | null {
+  const clusterOf = new Map<MachineId, string>();
+  for (const { cluster, discovered } of transfers)
+    for (const machine of discovered.keys()) {
+      const { name } = cluster.job;
+      const first = clusterOf.get(machine) ?? name;
+      if (first !== name)
+        return `${printable(first)} and ${printable(name)} appear to be in the same cluster, but each got its own upload; add -m to upload only once`;
+      clusterOf.set(machine, name);
+    }
+  return null;
 }

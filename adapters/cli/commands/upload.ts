@@ -10,16 +10,7 @@ import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts"
 import { withSigningKeys } from "../session/load-credentials.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
 import { parseClusters } from "../args/hosts.ts";
-import {
-  ALLOW_EMPTY_OPTION,
-  CACHE_OPTION,
-  EXCLUDE_OPTION,
-  EXECUTABLE_OPTION,
-  flag,
-  optional,
-  UPLOAD_OPTIONS,
-  type OptionValues,
-} from "../args/options.ts";
+import { flag, optional, UPLOAD_OPTIONS, type OptionValues, SOURCE_OPTIONS } from "../args/options.ts";
 import type { SelectedTarget } from "../../client/project/target.ts";
 import { parseDestination } from "../../client/input/paths.ts";
 import { missingSettingError } from "../project/choose-target.ts";
@@ -29,10 +20,7 @@ const OPTIONS = {
   ...UPLOAD_OPTIONS,
   directory: optional("-d, --directory <DIR>", "directory to upload"),
   replace: flag("--replace", "replace the current version at the destination"),
-  exclude: EXCLUDE_OPTION,
-  executable: EXECUTABLE_OPTION,
-  allowEmpty: ALLOW_EMPTY_OPTION,
-  cache: CACHE_OPTION,
+  ...SOURCE_OPTIONS,
   failOnConflict: flag(
     "-x, --no-fail-on-conflict",
     "if the destination already has a different version, keep it and succeed",

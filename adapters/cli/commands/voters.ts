@@ -22,7 +22,7 @@ import {
 } from "../output/notices/voters-result.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
-import { loadSigningKeys, withClusterAccess, withoutKeyBanner } from "../session/load-credentials.ts";
+import { withClusterAccess, withoutKeyBanner, requireSigningKeys } from "../session/load-credentials.ts";
 
 /** The arguments of each subcommand that precede the hosts. */
 const SUBCOMMANDS = [
@@ -119,9 +119,8 @@ async function run(command: VotersArguments, context: CommandContext): Promise<n
   const { reporter, exits } = context;
   if (command.action === "list")
     return withClusterAccess(command, context, true, () => perform(command, context, []));
-  const { keys, problems } = await loadSigningKeys(command, withoutKeyBanner(reporter));
-  for (const problem of problems) reporter.error("keys", problem);
-  if (problems.length > 0) return exits.keys;
+  const keys = await requireSigningKeys(command, withoutKeyBanner(reporter));
+  if (keys === null) return exits.keys;
   if (keys.length === 0)
     return reporter.fail("keys", "no private key was found: give a master key with -i", exits.keys);
   return withClusterAccess(command, context, true, () => perform(command, context, keys), keys);
@@ -134,15 +133,12 @@ async function perform(
 ): Promise<number> {
   const { reporter } = context;
   if (command.action === "reset") {
-    const { isInteractive, promptYesNo } = await import("../session/editor-and-prompts.ts");
+    const { promptOf } = await import("../session/editor-and-prompts.ts");
     const current = await runClient({ ...command, action: "list" }, context, keys);
     if (current.view === null) return printVotersResult(command, current, reporter);
     printResetWarning(command.path, current.view, reporter);
-    if (
-      !command.json &&
-      isInteractive() &&
-      !(await promptYesNo(`Reset the voters to ${command.add.join(", ")}?`))
-    )
+    const isConfirmed = await promptOf(command)?.(`Reset the voters to ${command.add.join(", ")}?`);
+    if (isConfirmed === false)
       return reporter.fail("interrupted", "the voters were not reset", SYSEXIT.refused);
   }
   return printVotersResult(command, await runClient(command, context, keys), reporter);

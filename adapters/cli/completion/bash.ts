@@ -55,15 +55,10 @@ function generateLookupFunctions(program: CommandModel): string {
     ({ name, options }) => `    '${name}') echo '${options.flatMap(flagsOf).join(" ")}' ;;\n`,
   );
   const values = tables.flatMap(({ name, options }) =>
-    options.flatMap((row) =>
-      row.value === null
-        ? []
-        : [
-            `    ${flagsOf(row)
-              .map((flag) => `'${name} ${flag}'`)
-              .join("|")}) echo '${kindOf(row.value)}' ;;\n`,
-          ],
-    ),
+    options.flatMap((row) => {
+      const patterns = flagsOf(row).map((flag) => `'${name} ${flag}'`);
+      return row.value === null ? [] : [`    ${patterns.join("|")}) echo '${kindOf(row.value)}' ;;\n`];
+    }),
   );
   const words = tables.flatMap(({ name, words, commands }) => {
     if (commands.length > 0)

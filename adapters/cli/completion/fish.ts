@@ -1,5 +1,4 @@
 /** Generates the completion script for fish 3, to be installed as `completions/ciruela.fish`. */
-import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { OptionModel, CommandModel, CompletionKind } from "../args/help-model.ts";
 
 export function generateFishCompletion(programs: readonly CommandModel[]): string {
@@ -38,22 +37,16 @@ function argumentOf(value: CompletionKind): string {
   return candidates === "" ? " -x" : ` -x -a ${quote(candidates)}`;
 }
 
+const CANDIDATES = {
+  directory: "(__fish_complete_directories)",
+  host: "(__fish_print_hostnames)",
+  variable: "(set -n)",
+  file: "",
+  free: "",
+};
+
 function candidatesOf(value: CompletionKind): string {
-  switch (value.kind) {
-    case "directory":
-      return "(__fish_complete_directories)";
-    case "host":
-      return "(__fish_print_hostnames)";
-    case "variable":
-      return "(set -n)";
-    case "choices":
-      return value.choices.join(" ");
-    case "file":
-    case "free":
-      return "";
-    default:
-      return unreachable(value);
-  }
+  return value.kind === "choices" ? value.choices.join(" ") : CANDIDATES[value.kind];
 }
 
 function quote(text: string): string {

@@ -2,7 +2,6 @@
  * Generates the completion script for zsh 5. Install it as `_ciruela` in `$fpath`, or run
  * `source <(ciruela completion zsh)`.
  */
-import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { OptionModel, CommandModel, CompletionKind } from "../args/help-model.ts";
 import { singleQuote } from "../../../kernel/core/base/shell-quote.ts";
 
@@ -80,21 +79,14 @@ function positionalSpecsOf({ words }: CommandModel): readonly string[] {
   return [singleQuote(`*:server:${actionOf(words.value)}`)];
 }
 
+const ACTIONS = {
+  file: "_files",
+  directory: "_files -/",
+  host: "_hosts",
+  variable: "_parameters",
+  free: " ",
+};
+
 function actionOf(value: CompletionKind): string {
-  switch (value.kind) {
-    case "file":
-      return "_files";
-    case "directory":
-      return "_files -/";
-    case "host":
-      return "_hosts";
-    case "variable":
-      return "_parameters";
-    case "choices":
-      return `(${value.choices.join(" ")})`;
-    case "free":
-      return " ";
-    default:
-      return unreachable(value);
-  }
+  return value.kind === "choices" ? `(${value.choices.join(" ")})` : ACTIONS[value.kind];
 }

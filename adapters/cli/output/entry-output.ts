@@ -3,7 +3,7 @@ import type { ReadResult } from "../../../kernel/client/read/reader.ts";
 import type { IndexEntry } from "../../../kernel/core/index/packed.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
-import { type JsonObject, jsonObject } from "../../client/report/json-schema.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
 import { originToJson, formatOrigin } from "../../client/report/notices/version-origin.ts";
 import { printable, textOfPath } from "../../client/report/text-formatting.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
@@ -39,18 +39,22 @@ export async function printOrigin(
 
 const SIZE_COLUMNS = 12;
 
-export function formatEntryLine(entry: IndexEntry): string {
-  const name = printable(textOfPath(entry.path));
-  if (entry.kind === "directory") return `d ${"".padStart(SIZE_COLUMNS)} ${name}`;
-  if (entry.kind === "link")
-    return `l ${"".padStart(SIZE_COLUMNS)} ${name} -> ${printable(textOfPath(entry.target))}`;
-  return `${entry.executable ? "x" : "f"} ${String(entry.size).padStart(SIZE_COLUMNS)} ${name}`;
-}
-
-export function entryToJson(entry: IndexEntry): JsonObject {
+export function printEntry(entry: IndexEntry, reporter: Reporter): void {
   const { kind } = entry;
   const path = textOfPath(entry.path);
-  if (kind === "directory") return jsonObject("entry", { kind, path });
-  if (kind === "link") return jsonObject("entry", { kind, path, target: textOfPath(entry.target) });
-  return jsonObject("entry", { kind, path, size: entry.size, executable: entry.executable });
+  const lineOf = (type: string, size = ""): string =>
+    `${type} ${size.padStart(SIZE_COLUMNS)} ${printable(path)}`;
+  if (kind === "directory") return reporter.data(lineOf("d"), jsonObject("entry", { kind, path }));
+  if (kind === "link") {
+    const target = textOfPath(entry.target);
+    return reporter.data(
+      `${lineOf("l")} -> ${printable(target)}`,
+      jsonObject("entry", { kind, path, target }),
+    );
+  }
+  const { size, executable } = entry;
+  reporter.data(
+    lineOf(executable ? "x" : "f", String(size)),
+    jsonObject("entry", { kind, path, size, executable }),
+  );
 }

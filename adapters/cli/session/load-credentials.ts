@@ -12,8 +12,9 @@ import { jsonObject } from "../../client/report/json-schema.ts";
 import type { TlsNoticeMessage } from "../../client/report/notices/tls-notices.ts";
 import { type Reporter, printWarning } from "../../client/report/reporter.ts";
 import type { AccessOptions, ClusterOptions, GlobalOptions, ReadOptions } from "../args/options.ts";
-import { announceTarget } from "../project/announce-target.ts";
 import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
+import type { SelectedTarget } from "../../client/project/target.ts";
+import { printable } from "../../client/report/text-formatting.ts";
 
 type SigningKeys = readonly SigningKey[];
 type CommandRunner<Command> = (command: Command, context: CommandContext) => Promise<number>;
@@ -23,9 +24,8 @@ export function withSigningKeys<Command extends ClusterOptions>(
   perform: (command: Command, reporter: Reporter, keys: SigningKeys) => Promise<number>,
 ): CommandRunner<Command> {
   return async (command, context) => {
-    const { keys, problems } = await loadSigningKeys(command, context.reporter);
-    for (const problem of problems) context.reporter.error("keys", problem);
-    if (problems.length > 0) return context.exits.keys;
+    const keys = await requireSigningKeys(command, context.reporter);
+    if (keys === null) return context.exits.keys;
     return (await setUpUploadAccess(command, context, keys)) ?? perform(command, context.reporter, keys);
   };
 }
@@ -37,10 +37,8 @@ export function withTrustedKeys<Command extends ReadOptions & { readonly path: V
 ): CommandRunner<Command> {
   return (command, context) =>
     withClusterAccess(command, context, isOneCluster(command), async () => {
-      const trust = await (await import("../../client/trust/trusted-keys.ts")).loadTrustPolicy(
-        command,
-        command.path,
-      );
+      const { loadTrustPolicy } = await import("../../client/trust/trusted-keys.ts");
+      const trust = await loadTrustPolicy(command, command.path);
       if (!trust.ok) return context.reporter.fail("keys", trust.detail, context.exits.keys);
       return perform(command, context.reporter, trust.value, context.stop);
     });
@@ -71,6 +69,16 @@ export function withoutKeyBanner(reporter: Reporter): Reporter {
       for (const each of warnings) reporter.note(`warning: ${each}`);
     },
   };
+}
+
+/** Loads the signing keys. Returns null after reporting each key that cannot be loaded. */
+export async function requireSigningKeys(
+  options: AccessOptions,
+  reporter: Reporter,
+): Promise<SigningKeys | null> {
+  const { keys, problems } = await loadSigningKeys(options, reporter);
+  for (const problem of problems) reporter.error("keys", problem);
+  return problems.length > 0 ? null : keys;
 }
 
 /** Loads the signing keys and, if there were no errors, prints their public keys. */
@@ -128,24 +136,34 @@ export async function setUpReadAccess(
 }
 
 async function setUpAccess(
-  {
-    cluster,
-    identityFiles: files,
-    identityVariables: variables,
-    project,
-    proxy,
-    port,
-    access,
-  }: AccessOptions & GlobalOptions,
+  command: AccessOptions & GlobalOptions,
   { reporter, exits }: CommandContext,
   keys: SigningKeys | null,
   isOneCluster: boolean,
   notify: (line: TlsNoticeMessage) => void,
 ): Promise<number | null> {
+  const { cluster, identityFiles: files, identityVariables: variables, project, proxy, port } = command;
   announceTarget(project, reporter);
   const warn = (warning: AgentWarning): void => printWarning(reporter, warning);
   const isClusterFromProject = project !== undefined && project.cluster !== null;
   const options = { files, variables, cluster, isClusterFromProject, proxy, port, isOneCluster, keys, warn };
-  const opened = access.configure({ ...options, notify }, process.env);
+  const opened = command.access.configure({ ...options, notify }, process.env);
   return opened.ok ? null : reporter.fail(opened.code, opened.detail, exits[opened.code]);
+}
+
+let hasAnnounced = false;
+
+/**
+ * Prints which target of the project file a command uses, before the command prompts or connects. Prints at most once,
+ * because a command may load its keys and set up its connections in either order.
+ */
+function announceTarget(target: SelectedTarget | undefined, reporter: Reporter): void {
+  if (target === undefined || hasAnnounced) return;
+  hasAnnounced = true;
+  const { name, file, hosts, proxy } = target;
+  const route = proxy === null ? "" : `, through ${proxy}`;
+  reporter.note(
+    printable(`Using the target ${name} from ${file}: ${hosts.join(", ")}${route}.`),
+    jsonObject("target", { name, file, hosts }),
+  );
 }

@@ -3,8 +3,14 @@ import { errorResult } from "../../../kernel/core/base/result.ts";
 import { combineResults, parseFileOption } from "../args/path-arguments.ts";
 import { parseRequiredClusters } from "../args/hosts.ts";
 import { parseDestination } from "../../client/input/paths.ts";
-import { EXIT, EXIT_BY_ERROR, uploadExitStatusOf } from "../session/exit-status.ts";
+import { EXIT, EXIT_BY_ERROR, uploadExitStatusOf, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { changeFile } from "../../client/update/change-file.ts";
+
+export const FILE_COMMAND_STATUSES = {
+  ...LEGACY_STATUSES,
+  [EXIT.upload]:
+    "the path or file does not exist, `--file` is a directory, the current version is signed by a revoked key or not by a key in `--trusted-keys`, another change was deployed first, a server rejected the upload, no server responded, or the deadline passed",
+};
 
 export function parseFileCommand(
   { dir, file, multiple }: { readonly dir: string; readonly file: string; readonly multiple: boolean },

@@ -21,6 +21,7 @@ import { surveyWithRetry } from "../../../client/read/read-image.ts";
 import type { Proxy } from "../../../net/proxy/proxy-url.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { findBlockedTcpLinks, findUnauthorisedPaths, mapConcurrently } from "./server-probes.ts";
+import { groupBy } from "../../../client/report/format.ts";
 
 /** The survey has already reached these servers, so a slow response is no reason to give up on one. */
 const PAGE_TIMEOUT_MS = 10_000;
@@ -148,9 +149,10 @@ function withDisplayNames(examined: readonly ExaminedServer[]): readonly Examine
     examined.flatMap(({ peers }) => (peers ?? []).map(({ addr, name }) => [addr, name] as const)),
   );
   const servers = examined.map((server) => ({ ...server, name: listedAs.get(server.name) ?? server.name }));
-  const counts = new Map<string, number>();
-  for (const { name } of servers) counts.set(name, (counts.get(name) ?? 0) + 1);
+  const byName = groupBy(servers, ({ name }) => name);
   return servers.map((server) =>
-    counts.get(server.name) === 1 ? server : { ...server, name: `${server.name} (${server.survey.address})` },
+    byName.get(server.name)?.length === 1
+      ? server
+      : { ...server, name: `${server.name} (${server.survey.address})` },
   );
 }

@@ -53,14 +53,8 @@ export function checkNames(cluster: ClusterFacts): CheckResult {
   return { findings, summary: `all names resolve ${here}${up.length > 0 ? " and on the servers" : ""}` };
 }
 
-export function checkTcp({
-  servers,
-  up,
-  isProxied,
-  path,
-  blockedLinks,
-  diagnostics,
-}: ClusterFacts): CheckResult {
+export function checkTcp(cluster: ClusterFacts): CheckResult {
+  const { servers, up, isProxied, path, blockedLinks, diagnostics } = cluster;
   if (servers.length === 0) return skipped("no address to connect to");
   const down = servers.filter(({ isUp, survey }) => !isUp && survey.denial === null);
   const causes = down.map((server) => {

@@ -22,13 +22,14 @@ const CONCURRENT_REQUESTS_MAX = 16;
 export async function mapConcurrently<Item, Value>(
   items: readonly Item[],
   compute: (item: Item) => Promise<Value>,
+  limit = CONCURRENT_REQUESTS_MAX,
 ): Promise<readonly Value[]> {
   const values: Value[] = [];
   const queue = items.entries();
   const work = async (): Promise<void> => {
     for (const [at, item] of queue) values[at] = await compute(item);
   };
-  await Promise.all(Array.from({ length: CONCURRENT_REQUESTS_MAX }, work));
+  await Promise.all(Array.from({ length: limit }, work));
   return values;
 }
 

@@ -16,12 +16,10 @@ import { type ClusterJob, SOURCE_EMPTY, type UploadJob } from "../../../../kerne
 import { discoverSigningKeys, findKeyErrors } from "../../../crypto/ssh-keys/key-discovery.ts";
 import { readPipes } from "../../../crypto/ssh-keys/piped-keys.ts";
 import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
-import type { CanaryStep } from "../../../client/input/canary-steps.ts";
-import type { ClusterOptions } from "../../args/options.ts";
 import { pluralise } from "../../../plural.ts";
 import { EXIT } from "../../session/exit-status.ts";
 import { scanDirectoryIndex } from "../../../client/local/local-index.ts";
-import { excludingStorage, type ExclusionOptions } from "../../../client/local/source-exclusions.ts";
+import { excludingStorage } from "../../../client/local/source-exclusions.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
 import { readSourceOf, readImage } from "../../../client/read/read-image.ts";
 import { changesBetween, changeTotalsOf, type EntryChange } from "../../../client/read/version-diff.ts";
@@ -30,27 +28,18 @@ import { formatServerName } from "../../../client/report/notices/server-descript
 import { renderSyncPreview } from "../../output/terminal/sync-preview.ts";
 import { formatBytes, quoted } from "../../../client/report/text-formatting.ts";
 import { type Reporter, printWarning } from "../../../client/report/reporter.ts";
-import {
-  type ExecutableOptions,
-  markIndex,
-  planUploadExecutables,
-} from "../../../client/upload/plan-executables.ts";
+import { markIndex, planUploadExecutables } from "../../../client/upload/plan-executables.ts";
 import { examineCluster } from "../doctor/examine-cluster.ts";
 import { formatReadError } from "../../../client/read/read-errors.ts";
 import { entryChangeToJson, formatChangeTotals, formatEntryChange } from "../../output/entry-changes.ts";
 import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
 import { describeDenial } from "../../../client/connection/diagnostics.ts";
-import { predictFailure } from "./predict-failure.ts";
+import type { SyncCommand } from "../../commands/sync.ts";
+import type { ClusterFacts } from "../doctor/cluster-facts.ts";
+import { planCanaryRollout } from "../../../client/upload/canary.ts";
+import { predictDeployment } from "../doctor/predict-deployment.ts";
 
 const READ_TIMEOUT_MS = 30_000;
-
-type SyncCommand = ClusterOptions &
-  ExclusionOptions &
-  ExecutableOptions & {
-    readonly uploads: readonly UploadJob[];
-    readonly allowEmpty: boolean;
-    readonly canary: readonly CanaryStep[] | null;
-  };
 
 /** `keys` is empty unless every key could be loaded without a passphrase. */
 type UserKeys = { readonly keys: readonly SigningKey[]; readonly isUnusable: boolean };
@@ -63,15 +52,13 @@ export async function previewSync(command: SyncCommand, reporter: Reporter): Pro
   let status: number = EXIT.ok;
   const indexes = new Map<string, PackedIndex>();
   for (const job of command.uploads) {
-    const known = indexes.get(job.source);
-    const index =
-      known === undefined
-        ? await scanDirectoryIndex(job.source, reporter, excludingStorage(command, reporter))
-        : null;
-    if (index?.ok === false) return reporter.fail("source", index.detail, EXIT.destination);
-    const sourceIndex = index === null ? known : await markIndex(marker.value, job.source, index.value);
-    if (sourceIndex === undefined) continue;
-    indexes.set(job.source, sourceIndex);
+    let sourceIndex = indexes.get(job.source);
+    if (sourceIndex === undefined) {
+      const scanned = await scanDirectoryIndex(job.source, reporter, excludingStorage(command, reporter));
+      if (!scanned.ok) return reporter.fail("source", scanned.detail, EXIT.destination);
+      sourceIndex = await markIndex(marker.value, job.source, scanned.value);
+      indexes.set(job.source, sourceIndex);
+    }
     for (const cluster of command.clusters) {
       if (await previewUpload(command, job, cluster, sourceIndex, userKeys, reporter)) continue;
       const uploadName = formatUploadName({ cluster: cluster.name, path: job.path });
@@ -118,10 +105,7 @@ async function previewUpload(
   const changed = old === null ? null : differencesBetween(old, index).length;
   const uploadName = formatUploadName({ cluster: name, path });
   const needsAllowEmpty =
-    mode === "replace" &&
-    !command.allowEmpty &&
-    fileCount(index) === 0 &&
-    (old === null ? 0 : fileCount(old)) > 0;
+    mode === "replace" && !command.allowEmpty && fileCount(index) === 0 && old !== null && fileCount(old) > 0;
   // A server that denies read access still counts as reachable, because the user's key may be allowed to upload.
   const hasResponded = servers.some(({ answered, denial }) => answered || denial === "may_not_read");
   const isKnown = currentRead.ok || currentRead.code === "nothing_there";
@@ -138,12 +122,8 @@ async function previewUpload(
     printWarning(reporter, { reason: "would_fail", cause: failure.code, message, cluster: name, path });
   }
   const failureCode = failure?.code ?? (isUnusable ? "keys" : null);
-  const failureText =
-    failureCode === null
-      ? null
-      : failure !== null && failure === conflict
-        ? obstacle
-        : `the upload would fail (${failureCode})`;
+  const predicted = failureCode === null ? null : `the upload would fail (${failureCode})`;
+  const failureText = failure !== null && failure === conflict ? obstacle : predicted;
   const changes = !isKnown ? null : obstacle === null ? listChanges(index, old) : [];
   const changeLines = (changes ?? []).map(formatEntryChange);
   const totals = changes === null ? null : formatChangeTotals(changeTotalsOf(changes));
@@ -204,6 +184,38 @@ async function previewUpload(
   const outcome = failureText ?? (totals === null ? null : (obstacle ?? totals));
   if (outcome !== null) reporter.note(`${uploadName}: ${outcome}; nothing was changed`);
   return hasResponded;
+}
+
+/** The reason code and the message with which the upload would fail. */
+type PredictedFailure = { readonly code: string; readonly detail: string };
+
+/**
+ * Predicts why an upload would fail, with the checks of `doctor` and the canary planner.
+ *
+ * @param keys the user's keys, or none if they are unknown
+ */
+async function predictFailure(
+  command: SyncCommand,
+  job: UploadJob,
+  cluster: ClusterFacts,
+  keys: readonly SigningKey[],
+  reporter: Reporter,
+): Promise<PredictedFailure | null> {
+  // The planner's notes describe a rollout that is starting.
+  const silent = { ...reporter, note() {} };
+  const plan =
+    command.canary && (await planCanaryRollout({ ...command, uploads: [job] }, command.canary, keys, silent));
+  const prediction = predictDeployment(cluster, {
+    keys: keys.length > 0 ? keys : null,
+    replaces: job.mode === "replace",
+    confirm: command.confirm,
+    canaryMachines: plan?.ok === true ? plan.value.flatMap(({ canary }) => canary?.steps.flat() ?? []) : [],
+    // A conditional change and `--append-weak` do not wait for servers that are down.
+    early: job.oldImage === null && job.mode !== "append_weak" ? command : { earlyHosts: 1, earlyShare: 0 },
+  });
+  for (const { code, message, remedy } of Object.values(prediction).flatMap(({ findings }) => findings))
+    if (code !== undefined && cluster.up.length > 0) return { code, detail: `${message}: ${remedy}` };
+  return plan === null || plan.ok || plan.code === "unreachable" ? null : plan;
 }
 
 /** Explains why the servers would keep their current version, or returns null if the upload may replace it. */

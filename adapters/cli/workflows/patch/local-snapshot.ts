@@ -1,12 +1,13 @@
 /**
- * Detects changes to the local files that `patch` and `put-file` copy to a temporary directory, so that the copies form
- * a consistent snapshot.
+ * Copies the local files of `patch` and `put-file` to a temporary directory, and detects changes to them, so that the
+ * copies form a consistent snapshot.
  *
  * The files may be anywhere and may be reached through symbolic links, so the kernel's scan of a single root does not
  * cover them. The rules are those of `kernel/storage/source/verify-source.ts`: stat each entry before reading it, and check
  * all entries again after the last copy.
  */
 import * as fs from "node:fs";
+import { pipeline } from "node:stream/promises";
 import { setTimeout } from "node:timers/promises";
 import { rescanDelayMs, SCANS_MAX, settleMs } from "../../../../kernel/storage/source/source-scan.ts";
 import { settledAtMs } from "../../../../kernel/storage/source/stat-fingerprints.ts";
@@ -16,6 +17,7 @@ import { closeQuietly, errnoOf } from "../../../process/io/os-error.ts";
 import { textOfPath } from "../../../client/report/text-formatting.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
 import { formatSourceError } from "../../../client/report/notices/upload-messages.ts";
+import { openReadStream } from "../../../process/io/open-read-stream.ts";
 
 export type LocalEntry = {
   readonly file: Buffer;
@@ -39,6 +41,16 @@ export function observeLocalEntry(file: Buffer, isNamed: boolean): LocalEntry {
   const stats = isNamed ? fs.statSync(file) : fs.lstatSync(file);
   const names = stats.isDirectory() ? namesIn(file) : [];
   return { file, isNamed, stats, isRacy: settledAtMs(stats.ctimeMs) > nowMs, names };
+}
+
+/**
+ * Copies a file's contents. Pipes, devices and files in /proc and /sys occupy no disk blocks and may report a wrong
+ * size, which `copyFileSync` relies on, so they are streamed instead.
+ */
+export async function copyContent(from: fs.PathLike, to: fs.PathLike): Promise<void> {
+  const stats = fs.statSync(from);
+  if (stats.isFile() && stats.blocks > 0) fs.copyFileSync(from, to, fs.constants.COPYFILE_FICLONE);
+  else await pipeline(openReadStream(from), fs.createWriteStream(to));
 }
 
 /** Returns true if the error means that a previously seen entry was removed or changed its type. */

@@ -15,9 +15,9 @@ import { openReadStream } from "../../../process/io/open-read-stream.ts";
 import { errnoOf } from "../../../process/io/os-error.ts";
 import { isPrivateEntry, isTemporaryDirectory } from "../../../client/local/permission-exposure.ts";
 import { IgnoreFileError, type TreeFilter, type TreeFilterFactory } from "./tree-filter.ts";
-import { copyContent } from "./copy-content.ts";
 import {
   awaitSettling,
+  copyContent,
   hasLocalEntryChanged,
   isMissingEntryError,
   type LocalEntry,

@@ -5,6 +5,7 @@ import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { printFingerprint, printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
 import { joinNames, keyName } from "../format.ts";
 import { printable } from "../text-formatting.ts";
+import type { ReadResult } from "../../../../kernel/client/read/state.ts";
 
 export type NamedKey = {
   readonly key: PublicKey;
