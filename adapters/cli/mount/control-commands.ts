@@ -44,6 +44,8 @@ import { rebaseTree, type MountVersionSource, createMountVersionSource } from ".
 import { NO_TRUST } from "../../client/trust/trusted-keys.ts";
 import { runWithCleanup } from "../../client/local/temporary-directory.ts";
 import { failRead } from "../output/failures.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
+import { reportUnchanged } from "./commit/commit.ts";
 
 const LOCK_RETRY_MS = 100;
 const SUCCESS_REPLY: ControlResponse = { trouble: null };
@@ -55,24 +57,22 @@ const UPLOADED_ON_UNMOUNT_WARNING = `the directory was just unmounted, which upl
 
 type ControlCommand = Extract<MountRequest, { kind: "commit" | "discard" | "end" }>;
 
-/**
- * Runs a subcommand, and restarts it if the directory is unmounted or remounted in the meantime.
- *
- * @param wasUnmounted true if the directory was unmounted after this command started
- */
+/** Runs a subcommand, and restarts it if the directory is unmounted or remounted in the meantime. */
 export async function runMountSubcommand(
   command: MountCommand,
   wanted: ControlCommand,
   context: CommandContext,
-  wasUnmounted = false,
 ): Promise<number> {
-  const status = await attempt(command, wanted, context, wasUnmounted);
-  return status === MOUNT_EXITED_MESSAGE ? runMountSubcommand(command, wanted, context, true) : status;
+  let status = await attempt(command, wanted, context, false);
+  while (status === MOUNT_EXITED_MESSAGE) status = await attempt(command, wanted, context, true);
+  return status;
 }
 
 /**
  * Runs a subcommand once. Returns `MOUNT_EXITED_MESSAGE` if the directory was unmounted or remounted meanwhile, so that the caller
  * restarts it.
+ *
+ * @param wasUnmounted true if the directory was unmounted after this command started
  */
 async function attempt(
   command: MountCommand,
@@ -80,34 +80,35 @@ async function attempt(
   context: CommandContext,
   wasUnmounted: boolean,
 ): Promise<number | typeof MOUNT_EXITED_MESSAGE> {
-  const location = locateMount(mountPoint, context.reporter);
+  const { reporter } = context;
+  const location = locateMount(mountPoint, reporter);
   if (typeof location === "number") return location;
   const { directory, stateDirectory } = location;
   const control = await connectToMount(stateDirectory.path);
   try {
-    const waited = control === null ? await waitForUpload(stateDirectory, mountPoint, context) : "no";
+    const waited = control === null ? await waitForUpload(stateDirectory, mountPoint, reporter) : "no";
     if (waited === "mounted") return MOUNT_EXITED_MESSAGE;
     const hasWaited = control === null && (waited === "yes" || wasUnmounted);
     const isDead = control === null && unmountIfStale(directory);
     const leftoverChanges = control === null ? await readUncommittedChanges(stateDirectory) : null;
     if (leftoverChanges === "damaged")
       return kind === "discard"
-        ? await discard(stateDirectory, control, mountPoint, context)
-        : failDamagedChanges(context.reporter, mountPoint, stateDirectory);
+        ? await discard(stateDirectory, control, mountPoint, reporter)
+        : failDamagedChanges(reporter, mountPoint, stateDirectory);
     const found = stateDirectory.read();
     if (found === null || (control === null && leftoverChanges === null)) {
       if ((hasWaited && kind !== "discard") || (isDead && kind === "end")) return SYSEXIT.ok;
-      if (hasWaited && kind === "discard") context.reporter.note(`warning: ${UPLOADED_ON_UNMOUNT_WARNING}`);
-      return failNotMounted(context.reporter, mountPoint);
+      if (hasWaited && kind === "discard") reporter.note(`warning: ${UPLOADED_ON_UNMOUNT_WARNING}`);
+      return failNotMounted(reporter, mountPoint);
     }
     const { isWritable, isCommitOnly = false } = found.record;
     if (kind !== "end" && !isWritable)
-      return context.reporter.fail(
+      return reporter.fail(
         "usage",
         `${quoted(mountPoint)} is mounted read-only, so it has no changes`,
         SYSEXIT.usage,
       );
-    if (kind === "discard") return await discard(stateDirectory, control, mountPoint, context);
+    if (kind === "discard") return await discard(stateDirectory, control, mountPoint, reporter);
     const keepsChanges = kind === "end" && isCommitOnly;
     const upload = (connection: ControlClient | null): Promise<number | typeof MOUNT_EXITED_MESSAGE> => {
       const releaseLock = connection === null ? null : stateDirectory.joinLock();
@@ -126,26 +127,26 @@ async function attempt(
       status !== SYSEXIT.ok &&
       (await isMounted(stateDirectory))
     )
-      context.reporter.note(
+      reporter.note(
         `${quoted(mountPoint)} is still mounted: run \`umount\` to retry the upload and keep the changes locally if it fails, or \`ciruela mount discard\` to discard them`,
       );
     const keptMessage = `the changes in ${quoted(mountPoint)} are kept on this machine: deploy them with \`ciruela mount commit\``;
-    if (keepsChanges && control === null) context.reporter.note(keptMessage);
+    if (keepsChanges && control === null) reporter.note(keptMessage);
     if (kind === "commit" || status !== SYSEXIT.ok || control === null) return status;
     const { trouble: error } = await requestWhenIdle(control, { ask: "end" });
     if (error !== null && error !== MOUNT_EXITED_MESSAGE)
-      return context.reporter.fail("no_mount", `${quoted(directory)}: ${error}`, SYSEXIT.local);
+      return reporter.fail("no_mount", `${quoted(directory)}: ${error}`, SYSEXIT.local);
     await control.closed;
     if (!isWritable) return status;
     // After unmounting, the background mount process uploads any changes made since our commit. It has no terminal on
     // which to report a failure, so wait for that upload and check its result here.
-    if ((await waitForUpload(stateDirectory, mountPoint, context)) === "mounted") {
-      context.reporter.note(`${quoted(mountPoint)} was mounted again in the meantime`);
+    if ((await waitForUpload(stateDirectory, mountPoint, reporter)) === "mounted") {
+      reporter.note(`${quoted(mountPoint)} was mounted again in the meantime`);
       return status;
     }
     if ((await readUncommittedChanges(stateDirectory)) === null) return status;
     if (!keepsChanges) return await upload(null);
-    context.reporter.note(keptMessage);
+    reporter.note(keptMessage);
     return status;
   } finally {
     control?.close();
@@ -159,7 +160,7 @@ async function attempt(
 async function waitForUpload(
   stateDirectory: MountStateDirectory,
   mountPoint: string,
-  { reporter }: CommandContext,
+  reporter: Reporter,
 ): Promise<"yes" | "no" | "mounted"> {
   const startedAt = performance.now();
   let hasNotified = false;
@@ -180,7 +181,7 @@ async function discard(
   stateDirectory: MountStateDirectory,
   control: ControlClient | null,
   mountPoint: string,
-  context: CommandContext,
+  reporter: Reporter,
 ): Promise<number | typeof MOUNT_EXITED_MESSAGE> {
   const image = stateDirectory.read()?.record.image;
   const wasSent = image !== undefined && stateDirectory.uploadLog.hasAttempts(image);
@@ -189,14 +190,14 @@ async function discard(
     control === null ? SUCCESS_REPLY : await control.request({ ask: "discard" });
   if (error === MOUNT_EXITED_MESSAGE) return MOUNT_EXITED_MESSAGE;
   if (error !== null)
-    return context.reporter.fail(
+    return reporter.fail(
       "no_mount",
       `${quoted(mountPoint)}: ${error}`,
       error === MOUNT_BUSY_MESSAGE ? SYSEXIT.again : SYSEXIT.local,
     );
-  context.reporter.note(`the changes in ${quoted(mountPoint)} were discarded`);
-  if (wasSent) context.reporter.note(`warning: ${ALREADY_SENT_WARNING}`);
-  if (note !== undefined) context.reporter.note(`note: ${quoted(mountPoint)} shows ${note}`);
+  reporter.note(`the changes in ${quoted(mountPoint)} were discarded`);
+  if (wasSent) reporter.note(`warning: ${ALREADY_SENT_WARNING}`);
+  if (note !== undefined) reporter.note(`note: ${quoted(mountPoint)} shows ${note}`);
   return SYSEXIT.ok;
 }
 
@@ -214,13 +215,10 @@ async function commit(
   { control, waitsIfBusy, sharesLock }: CommitCoordination,
   context: CommandContext,
 ): Promise<number | typeof MOUNT_EXITED_MESSAGE> {
+  const { reporter } = context;
   const { stateDirectory, directory } = location;
-  const unchanged = (): number => {
-    context.reporter.note(`${quoted(directory)} has no changes: nothing was uploaded`);
-    return SYSEXIT.ok;
-  };
   const first = await readUncommittedChanges(stateDirectory);
-  if (first === null) return unchanged();
+  if (first === null) return reportUnchanged(reporter, directory).status;
   // Load the keys before blocking writes, so that applications do not wait for a passphrase prompt. A closed cluster
   // also needs the keys to serve blocks.
   const keys = await loadMountKeys(command, context);
@@ -233,10 +231,10 @@ async function commit(
       ? SUCCESS_REPLY
       : await (waitsIfBusy ? requestWhenIdle(control, hold) : control.request(hold));
   if (busy === MOUNT_EXITED_MESSAGE) return MOUNT_EXITED_MESSAGE;
-  if (busy !== null) return context.reporter.fail("no_mount", `${quoted(directory)}: ${busy}`, SYSEXIT.again);
+  if (busy !== null) return reporter.fail("no_mount", `${quoted(directory)}: ${busy}`, SYSEXIT.again);
   const localChanges = await readUncommittedChanges(stateDirectory);
-  if (localChanges === null) return unchanged();
-  if (localChanges === "damaged") return failDamagedChanges(context.reporter, directory, stateDirectory);
+  if (localChanges === null) return reportUnchanged(reporter, directory).status;
+  if (localChanges === "damaged") return failDamagedChanges(reporter, directory, stateDirectory);
   releaseReservedSpace(stateDirectory.path);
   const { record, text, index } = localChanges;
   const { cacheBytes = 0 } = record;
@@ -247,34 +245,27 @@ async function commit(
   // Open the version that the local changes are based on. If a write changed only part of a block, the remaining bytes
   // come from that version.
   const opened = await versions.byImageId(index.image, text);
-  if (!opened.ok) return failRead(command, context.reporter, record.path, opened);
+  if (!opened.ok) return failRead(command, reporter, record.path, opened);
   const version = opened.value;
   const uploadCommand = { ...command, path: record.path, allowEmpty };
   const { status, image } = await runWithCleanup(
-    () => uploadMountChanges(uploadCommand, version, context.reporter, location, keys, localChanges.draft),
+    () => uploadMountChanges(uploadCommand, version, reporter, location, keys, localChanges.draft),
     (exited) => {
       const remedy = "run `ciruela mount commit` again to resume";
-      if (exited) context.reporter.note(`${formatChangesLocation(location, record.path)}; ${remedy}`);
+      if (exited) reporter.note(`${formatChangesLocation(location, record.path)}; ${remedy}`);
     },
   );
-  if (status !== SYSEXIT.ok || control === null) {
-    if (status === SYSEXIT.ok)
-      await cleanUpAfterCommit(localChanges, version, image, stateDirectory, versions);
-    version.close();
-    return status;
+  const cleanUp = () => cleanUpAfterCommit(localChanges, version, image, stateDirectory, versions);
+  if (status === SYSEXIT.ok && control === null) await cleanUp();
+  if (status === SYSEXIT.ok && control !== null) {
+    const { trouble: error } = await control.request({ ask: "settle", image: image ?? index.image });
+    // If the mount process died before switching to the new version, clean up the committed changes on its behalf. This
+    // is safe because writes have been blocked since the commit began.
+    if (error === MOUNT_EXITED_MESSAGE) {
+      if (sharesLock && image !== null && stateDirectory.read()?.record.image !== image) await cleanUp();
+    } else if (error !== null)
+      reporter.note(`warning: ${quoted(directory)} still shows the previous version: ${error}`);
   }
-  const { trouble: error } = await control.request({ ask: "settle", image: image ?? index.image });
-  // If the mount process died before switching to the new version, clean up the committed changes on its behalf. This
-  // is safe because writes have been blocked since the commit began.
-  if (
-    error === MOUNT_EXITED_MESSAGE &&
-    sharesLock &&
-    image !== null &&
-    stateDirectory.read()?.record.image !== image
-  )
-    await cleanUpAfterCommit(localChanges, version, image, stateDirectory, versions);
-  else if (error !== null && error !== MOUNT_EXITED_MESSAGE)
-    context.reporter.note(`warning: ${quoted(directory)} still shows the previous version: ${error}`);
   version.close();
   return status;
 }

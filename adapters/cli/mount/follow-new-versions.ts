@@ -8,38 +8,30 @@ import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { Result } from "../../../kernel/core/base/result.ts";
 import type { VersionReader } from "../../client/blocks/version-reader.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
-import type { MountCommand } from "./options.ts";
-import { createVersionPoller } from "../../client/read/poll-version.ts";
+import { createVersionPoller, type VersionPollOptions } from "../../client/read/poll-version.ts";
 
 export type FollowOptions = {
-  readonly command: MountCommand;
+  readonly from: VersionPollOptions;
   readonly path: VPath;
   readonly newest: () => Promise<Result<VersionReader, ReadErrorCode>>;
   readonly reporter: Reporter;
   /** Switches the mount to the given version. */
   readonly switchTo: (version: VersionReader) => Promise<void>;
-  readonly gone: Promise<void>;
-};
-
-export type VersionFollower = {
-  /**
-   * Polls the cluster for a newer version immediately. Resolves once the mount has switched to that version, or once
-   * the poll has found none.
-   */
-  catchUp(): Promise<void>;
+  readonly unmounted: AbortSignal;
 };
 
 const POLL_INTERVAL_MS = 1_000;
 const POLL_BACKOFF_FACTOR = 20; // The delay between polls is at least this multiple of the time that the last poll took.
 
+/**
+ * Starts polling, and returns a function that polls immediately. That function resolves once the mount has switched to a
+ * newer version, or once the poll has found none.
+ */
 export function followVersions(
   first: VersionReader,
-  { command, path, newest, reporter, switchTo, gone }: FollowOptions,
-): VersionFollower {
-  const { access, clusters } = command;
-  const { poll } = createVersionPoller(path, { access, entryPoints: clusters[0]?.entryPoints ?? [] });
-  const unmounted = new AbortController();
-  void gone.then(() => unmounted.abort());
+  { from, path, newest, reporter, switchTo, unmounted }: FollowOptions,
+): () => Promise<void> {
+  const { poll } = createVersionPoller(path, from);
   let currentImage = first.index.image;
   let lastFailedImage: ImageId | null = null;
   let pollInFlight: Promise<void> | null = null;
@@ -47,9 +39,9 @@ export function followVersions(
   async function checkForUpdate(): Promise<void> {
     const response = await poll();
     const image = response.kind === "version" ? response.version.image : currentImage;
-    if (unmounted.signal.aborted || image === currentImage) return;
+    if (unmounted.aborted || image === currentImage) return;
     const opened = await newest();
-    if (opened.ok && !unmounted.signal.aborted) {
+    if (opened.ok && !unmounted.aborted) {
       currentImage = opened.value.index.image;
       await switchTo(opened.value);
     } else if (!opened.ok && lastFailedImage !== image) {
@@ -65,14 +57,14 @@ export function followVersions(
   };
 
   async function pollUntilUnmounted(): Promise<void> {
-    while (!unmounted.signal.aborted) {
+    while (!unmounted.aborted) {
       const startedAt = performance.now();
       await catchUp();
       const delayMs = Math.max(POLL_INTERVAL_MS, (performance.now() - startedAt) * POLL_BACKOFF_FACTOR);
-      await setTimeout(delayMs, undefined, { signal: unmounted.signal }).catch(() => {}); // The sleep is aborted on unmount.
+      await setTimeout(delayMs, undefined, { signal: unmounted }).catch(() => {}); // The sleep is aborted on unmount.
     }
   }
 
   void pollUntilUnmounted();
-  return { catchUp };
+  return catchUp;
 }

@@ -10,7 +10,7 @@ import { SYSEXIT } from "../session/exit-status.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
 import { printable, quoted } from "../../client/report/text-formatting.ts";
 import { printDifferences } from "../output/entry-changes.ts";
-import { failNotMounted, isMounted, locateMount } from "./subcommand-setup.ts";
+import { failNotMounted, isMounted, locateMount, mountToJson } from "./subcommand-setup.ts";
 import { readUncommittedChanges, failDamagedChanges, type UncommittedChanges } from "./upload-changes.ts";
 
 export async function printMountList({ reporter }: CommandContext): Promise<number> {
@@ -25,7 +25,7 @@ export async function printMountList({ reporter }: CommandContext): Promise<numb
     const mounted = await isMounted(stateDirectory);
     const isChanged = changes !== null;
     if (!mounted && !isChanged) continue; // Skip stale state left by a killed mount process.
-    const { directory, path, image, signedMs, isWritable } = found.record;
+    const { directory, path, image, isWritable } = found.record;
     const keepReason = isChanged ? stateDirectory.readKeepReason() : null;
     const describeUnmounted = (): string =>
       stateDirectory.isLocked() ? "unmounted, uploading" : "not mounted";
@@ -34,14 +34,7 @@ export async function printMountList({ reporter }: CommandContext): Promise<numb
     reporter.data(
       `${printable(directory)}  ${path}  ${image}  ${labels.join(", ")}  ${printable(stateDirectory.path)}`,
       jsonObject("mount", {
-        directory,
-        path,
-        image,
-        signed: signedMs === null ? null : new Date(signedMs).toISOString(),
-        writable: isWritable,
-        mounted,
-        changed: isChanged,
-        folder: stateDirectory.path,
+        ...mountToJson(found.record, stateDirectory, mounted, isChanged),
         ...keepReason,
       }),
     );
@@ -75,12 +68,8 @@ async function differencesOf(
   { index, draft }: UncommittedChanges,
   changes: string,
 ): Promise<readonly TreeDifference[]> {
-  const version = { index, read: neverRead };
-  const { tree } = await computeChangedTree(version, draft, {
-    changes,
-    completed: null,
-    onProgress: () => {},
-  });
+  const options = { changes, completed: null, onProgress: () => {} };
+  const { tree } = await computeChangedTree({ index, read: neverRead }, draft, options);
   return differencesBetween(index, tree);
 }
 

@@ -9,7 +9,7 @@ export type MountCommand = ClusterOptions & {
   readonly redo: number;
   /** Allows a commit that leaves the image without any files. */
   readonly allowEmpty: boolean;
-  /** The `--old-image` of `ciruela mount commit`. */
+  /** The ID of the only image that `ciruela mount commit` may replace, or a prefix of it. */
   readonly oldImage: string | null;
   readonly wanted: MountRequest;
 };

@@ -16,7 +16,7 @@ import { withPrefetchOnWrite } from "../../mount/tree/prefetch.ts";
 import type { StaleEntries } from "../../mount/tree/versions/switch-version.ts";
 import { createOverlayTree, type OverlayTree } from "../../mount/tree/overlay-tree.ts";
 import type { VersionReader } from "../../client/blocks/version-reader.ts";
-import { osErrorName } from "../../process/io/os-error.ts";
+import { osErrorName, tryOr } from "../../process/io/os-error.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
 import { formatOrigin, type VersionSigners } from "../../client/report/notices/version-origin.ts";
@@ -24,11 +24,17 @@ import { READ_REASONS } from "../../client/report/reason-codes.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
 import { lookUpUntrustedSigner } from "../../client/trust/identify-signer.ts";
 import { recordUploadArrival } from "./await-upload.ts";
-import { followVersions, type VersionFollower } from "./follow-new-versions.ts";
+import { followVersions } from "./follow-new-versions.ts";
 import { finishUnmount } from "./unmount.ts";
-import { failStateDirectoryWrite, createMountRecord, type ActiveMount } from "./subcommand-setup.ts";
+import {
+  failStateDirectoryWrite,
+  createMountRecord,
+  type ActiveMount,
+  mountToJson,
+} from "./subcommand-setup.ts";
 import { type MountSignature, mountSignatureOf } from "./verify-signer.ts";
 import { openNewestWithTimeout, rebaseTree } from "./open-and-rebase.ts";
+import { entryPointsOf } from "../../client/update/cluster-tasks.ts";
 
 export async function serveMount(
   first: VersionReader,
@@ -50,11 +56,8 @@ export async function serveMount(
   const prepareOwnRecord = (next: VersionReader): (() => void) =>
     prepareRecord(next, { signedMs: next.origin.timestamp });
   const times = await versions.times.timesOf(version);
-  const untrusted = await lookUpUntrustedSigner(
-    { path, access: command.access },
-    first.index.image,
-    first.origin,
-  );
+  const { access } = command;
+  const untrusted = await lookUpUntrustedSigner({ path, access }, first.index.image, first.origin);
   let reserve: SpaceReservation | null = null;
   let tree: OverlayTree;
   try {
@@ -65,23 +68,9 @@ export async function serveMount(
     if (osErrorName(error) === null) throw error;
     return failStateDirectoryWrite(reporter, stateDirectory, error);
   }
-  const renewReserve = (): void => {
-    try {
-      reserve?.reset(version.text.length);
-    } catch {
-      // The disk is full, so the mount cannot reserve its disk space again. Writes will succeed again once space is
-      // freed.
-    }
-  };
   const settle = async (image: ImageId): Promise<StaleEntries> => {
-    const settled = await rebaseTree(
-      tree,
-      version.index.image,
-      image,
-      stateDirectory,
-      versions,
-      prepareOwnRecord,
-    );
+    const base = version.index.image;
+    const settled = await rebaseTree(tree, base, image, stateDirectory, versions, prepareOwnRecord);
     version = settled.version;
     return settled.outdated;
   };
@@ -114,7 +103,7 @@ export async function serveMount(
   const unmounted = new AbortController();
   const watchPendingUpload = (): void => {
     const { image } = version.index;
-    const pollOptions = { access: command.access, entryPoints: command.clusters[0]?.entryPoints ?? [] };
+    const pollOptions = { access, entryPoints: entryPointsOf(command) };
     recordUploadArrival(path, pollOptions, stateDirectory.uploadLog, image, unmounted.signal).catch(
       (error: unknown) => {
         // Ignore operating system errors while tracking the pending upload, because the next commit queries the servers
@@ -123,20 +112,21 @@ export async function serveMount(
       },
     );
   };
-  let follower: VersionFollower | null = null;
+  let catchUp: (() => Promise<void>) | null = null;
   const mounted = await mountTree({
     directory,
     isShared,
     tree: reserve === null ? tree : withPrefetchOnWrite(withSpaceReservation(tree, reserve)),
     stateDirectory: stateDirectory.path,
     isPinned: mode === "pinned",
-    catchUp: mode === "follow" ? async () => follower?.catchUp() : null,
+    catchUp: mode === "follow" ? async () => catchUp?.() : null,
     accessMs,
     totalBytes: () => version.index.totalBytes,
     settle,
     discard,
     released() {
-      renewReserve();
+      // On a full disk, the mount cannot reserve its disk space again. Writes will succeed again once space is freed.
+      tryOr(null, () => reserve?.reset(version.text.length));
       watchPendingUpload();
     },
     crashed: (error) => reporter.note(`internal error, please report it: ${String(error)}`),
@@ -166,21 +156,19 @@ export async function serveMount(
     const switchTo = async (opened: VersionReader): Promise<void> => {
       const times = await versions.times.timesOf(opened);
       version = opened;
-      try {
-        prepareRemoteRecord(version)();
-      } catch {
-        // Ignore a failure to update the mount record, as on a full disk. `ciruela mount list` then shows the previous
-        // version.
-      }
+      // If the mount record cannot be updated, as on a full disk, `ciruela mount list` shows the previous version.
+      tryOr(null, () => prepareRemoteRecord(version)());
       await invalidateCaches(tree.switchTo({ version: opened, times }));
     };
-    follower = followVersions(version, {
-      command: uploadCommand,
+    const from = { access, entryPoints: entryPointsOf(uploadCommand) };
+    const { newest } = versions;
+    catchUp = followVersions(version, {
+      from,
       path,
-      newest: versions.newest,
+      newest,
       reporter,
       switchTo,
-      gone,
+      unmounted: unmounted.signal,
     });
   }
   await gone;
@@ -200,22 +188,16 @@ function printMounted(
 ): void {
   const { path, mode, directory: mountPoint } = wanted;
   const { directory, stateDirectory } = location;
-  const { timestamp } = origin;
   const description = isChanged
     ? `${path}: ${index.image}, with your uncommitted changes`
     : formatOrigin(path, index.image, origin, untrusted);
   reporter.note(`${quoted(mountPoint)} shows ${description}`);
-  reporter.data(
-    null,
-    jsonObject("mount", {
-      directory,
-      path,
-      image: index.image,
-      signed: timestamp === null ? null : new Date(timestamp).toISOString(),
-      writable: mode === "write",
-      mounted: true,
-      changed: isChanged,
-      folder: stateDirectory.path,
-    }),
-  );
+  const record = {
+    directory,
+    path,
+    image: index.image,
+    signedMs: origin.timestamp,
+    isWritable: mode === "write",
+  };
+  reporter.data(null, jsonObject("mount", mountToJson(record, stateDirectory, true, isChanged)));
 }

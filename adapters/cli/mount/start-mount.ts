@@ -3,8 +3,7 @@
  * mounted.
  */
 import { setTimeout } from "node:timers/promises";
-import { runInBackground } from "../../mount/lifecycle/daemonise.ts";
-import type { MountRecord } from "../../mount/lifecycle/state-directory.ts";
+import { runInBackground, isBackground } from "../../mount/lifecycle/daemonise.ts";
 import { readUtf8 } from "../../process/io/utf8-file.ts";
 import type { CommandContext } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
@@ -14,7 +13,6 @@ import type { MountCommand } from "./options.ts";
 import {
   type StartMountRequest,
   failStateDirectoryWrite,
-  shouldDaemonise,
   isMounted,
   loadMountKeys,
   withAbsolutePaths,
@@ -43,7 +41,7 @@ export async function startMount(
   context: CommandContext,
 ): Promise<number> {
   const { reporter } = context;
-  if (shouldDaemonise(command)) {
+  if (!wanted.isForeground && !isBackground()) {
     context.behaviour.printsResult = false;
     const result = await runInBackground();
     if (result.ok) return result.value;
@@ -74,12 +72,11 @@ async function openAndServe(
   const isWritable = wanted.mode === "write";
   if (localChanges === "damaged")
     return failDamagedChanges(reporter, wanted.directory, location.stateDirectory);
-  if (localChanges !== null && (!isWritable || localChanges.record.path !== wanted.path))
-    return reporter.fail(
-      "changes_kept",
-      formatUncommittedChangesError(wanted, localChanges.record),
-      SYSEXIT.local,
-    );
+  if (localChanges !== null && (!isWritable || localChanges.record.path !== wanted.path)) {
+    const { path } = localChanges.record;
+    const message = `${quoted(wanted.directory)} has uncommitted changes to ${path}: deploy them with \`ciruela mount commit\`, discard them with \`ciruela mount discard\`, or mount ${path} with --write to continue editing`;
+    return reporter.fail("changes_kept", message, SYSEXIT.local);
+  }
   const keys = isWritable
     ? await loadMountKeys(command, context)
     : await setUpReadAccess(command, context, null);
@@ -97,9 +94,7 @@ async function openAndServe(
       ? mountSignatureOf(first.value, command)
       : { signedMs: localChanges.record.signedMs, unproved: localChanges.record.unproved };
   const record = { path: wanted.path, image: first.value.index.image, ...signature };
-  const refusal = isWritable
-    ? await checkMountedSigner(command, record, trust.value, context.reporter)
-    : null;
+  const refusal = isWritable ? await checkMountedSigner(command, record, trust.value, reporter) : null;
   if (refusal !== null) {
     first.value.close();
     return reporter.fail("not_signed", refusal, SYSEXIT.data);
@@ -136,9 +131,4 @@ function isMountedInThisNamespace(directory: string): boolean {
     (char) => `\\${char.charCodeAt(0).toString(8).padStart(3, "0")}`,
   );
   return readUtf8("/proc/self/mountinfo").includes(` ${escapedPath} `);
-}
-
-function formatUncommittedChangesError({ directory }: StartMountRequest, { path }: MountRecord): string {
-  const name = quoted(directory);
-  return `${name} has uncommitted changes to ${path}: deploy them with \`ciruela mount commit\`, discard them with \`ciruela mount discard\`, or mount ${path} with --write to continue editing`;
 }

@@ -4,7 +4,6 @@
  */
 import { resolve } from "node:path";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
-import { isBackground } from "../../mount/lifecycle/daemonise.ts";
 import { connectToMount } from "../../mount/lifecycle/control-socket.ts";
 import {
   stateDirectoryOf,
@@ -21,6 +20,7 @@ import { quoted } from "../../client/report/text-formatting.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import type { MountCommand, MountRequest } from "./options.ts";
 import type { MountVersionSource } from "./open-and-rebase.ts";
+import type { JsonFields } from "../../client/report/json-schema.ts";
 
 /**
  * The signing keys are loaded once and cached, because there may be no terminal for a passphrase prompt at unmount
@@ -39,13 +39,6 @@ export async function loadMountKeys(
   const { keys, problems } = await (cachedKeys ??= loadSigningKeys(command, context.reporter));
   if (problems.length > 0) return context.reporter.fail("keys", problems.join("; "), SYSEXIT.config);
   return (await setUpReadAccess(command, context, keys)) ?? keys;
-}
-
-/**
- * Returns true if this process should start the mount in a background process and only wait for that process to report.
- */
-export function shouldDaemonise({ wanted }: MountCommand): boolean {
-  return wanted.kind === "begin" && !wanted.isForeground && !isBackground();
 }
 
 /** A mount point, and the directory that stores the mount's record and local changes. */
@@ -91,6 +84,17 @@ export async function isMounted({ path }: MountStateDirectory): Promise<boolean>
   const control = await connectToMount(path);
   control?.close();
   return control !== null;
+}
+
+export function mountToJson(
+  record: Pick<MountRecord, "directory" | "path" | "image" | "signedMs" | "isWritable">,
+  { path: folder }: MountStateDirectory,
+  mounted: boolean,
+  changed: boolean,
+): JsonFields<"mount"> {
+  const { directory, path, image, signedMs, isWritable: writable } = record;
+  const signed = signedMs === null ? null : new Date(signedMs).toISOString();
+  return { directory, path, image, signed, writable, mounted, changed, folder };
 }
 
 export function failNotMounted(reporter: Reporter, mountPoint: string): number {

@@ -2,7 +2,7 @@
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
-import { type CommitOutcome, commitChanges } from "./commit/commit.ts";
+import { commitChanges } from "./commit/commit.ts";
 import type { Draft } from "../../mount/commit/draft.ts";
 import type { MountStateDirectory, MountRecord } from "../../mount/lifecycle/state-directory.ts";
 import { readJournal } from "../../mount/tree/journal/journal.ts";
@@ -94,17 +94,12 @@ export async function uploadMountChanges(
   if (record?.unproved !== undefined) {
     const trust = await loadTrustPolicy(command, command.path, keys);
     if (!trust.ok) return fail(trust.code, trust.detail, SYSEXIT.config);
-    const refusal = await checkMountedSigner(
-      command,
-      record,
-      trust.value,
-      reporter,
-      command.oldImage === null,
-    );
+    const isRevocationHandled = command.oldImage === null;
+    const refusal = await checkMountedSigner(command, record, trust.value, reporter, isRevocationHandled);
     if (refusal !== null) return fail("not_signed", refusal, SYSEXIT.data);
   }
   const mounted = { directory, keptMessage, version, changes, draft, uploadLog, cacheBytes };
-  const result: CommitOutcome = await commitChanges(command, mounted, reporter, keys);
+  const result = await commitChanges(command, mounted, reporter, keys);
   if (result.status !== SYSEXIT.ok) await surveyFailedUploads(reporter, command);
   return { status: result.status, image: result.kind === "made" ? result.image : null };
 }

@@ -20,6 +20,7 @@ import { byteString, type ByteString } from "../../../kernel/core/base/text.ts";
 import { createBlake2b } from "../../crypto/primitives/blake2b.ts";
 import type { Draft, DraftEntry, DataRange } from "./draft.ts";
 import type { VersionReader } from "../../client/blocks/version-reader.ts";
+import { overlappingRanges, totalRangeBytes } from "../tree/byte-ranges.ts";
 
 /** A run of consecutive blocks of a changed file that are also stored consecutively in one local data file. */
 export type LocalBlockRange = {
@@ -105,7 +106,7 @@ async function digestChanged(
   const blake2b = await createBlake2b();
   const localRanges: LocalBlockRange[] = [];
   const partial: PartialBlock[] = [];
-  const bytesTotal = files.reduce((sum, { entry }) => sum + localBytes(entry), 0);
+  const bytesTotal = files.reduce((sum, { entry }) => sum + totalRangeBytes(entry.local?.pieces ?? []), 0);
   let bytes = 0;
   for (const changed of files) {
     const { entry, first } = changed;
@@ -229,24 +230,6 @@ async function bytesOfBlock(
       }
     });
   return bytes;
-}
-
-/** Returns the byte ranges that overlap `from` to `to`. The input must be sorted and disjoint. */
-function overlappingRanges(pieces: readonly DataRange[], from: number, to: number): readonly DataRange[] {
-  let low = 0;
-  let high = pieces.length;
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if ((pieces[middle]?.to ?? 0) <= from) low = middle + 1;
-    else high = middle;
-  }
-  let end = low;
-  while (end < pieces.length && (pieces[end]?.from ?? to) < to) end += 1;
-  return pieces.slice(low, end);
-}
-
-function localBytes({ local }: FileEntry): number {
-  return (local?.pieces ?? []).reduce((sum, { from, to }) => sum + to - from, 0);
 }
 
 async function withFileHandle<T>(

@@ -7,7 +7,7 @@
  */
 import { constants, fstatSync, ftruncateSync, openSync, truncateSync } from "node:fs";
 import { join } from "node:path";
-import { closeQuietly } from "../../process/io/os-error.ts";
+import { closeQuietly, tryOr } from "../../process/io/os-error.ts";
 import type { WriteOperations, MountFileSystem } from "../file-system-interface.ts";
 import { shrinkQuietly, syscall, writeAll } from "../tree/journal/fs-errors.ts";
 
@@ -81,11 +81,8 @@ export function openSpaceReservation(stateDirectory: string, indexBytes: number)
 
 /** Frees the reserved disk space so that the upload that is about to start can use it. */
 export function releaseReservedSpace(stateDirectory: string): void {
-  try {
-    truncateSync(join(stateDirectory, RESERVATION_FILE), 0);
-  } catch {
-    // The reservation file is missing if an older release created the mount.
-  }
+  // The reservation file is missing if an older release created the mount.
+  tryOr(null, () => truncateSync(join(stateDirectory, RESERVATION_FILE), 0));
 }
 
 /** Wraps a tree so that each write first reserves the space that its upload will need. Removals reserve nothing. */

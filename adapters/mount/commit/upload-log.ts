@@ -11,7 +11,7 @@ import type { CommitLog, EarlierCommit, LoggedAttempt } from "../../../kernel/cl
 import type { ImageId } from "../../../kernel/core/model/ids.ts";
 import { parseTrustedIndex, type SerialisedIndex } from "../../client/local/local-index.ts";
 import { removeRecursively } from "../../disk/remove-directory.ts";
-import { osErrorName, ignoreOsError } from "../../process/io/os-error.ts";
+import { osErrorName, ignoreOsError, tryOr } from "../../process/io/os-error.ts";
 import { readUtf8, writeUtf8 } from "../../process/io/utf8-file.ts";
 import { fsyncDirectory } from "../tree/journal/journal.ts";
 
@@ -127,11 +127,8 @@ export function openUploadLog(directory: string): UploadLog {
         write(found.number, { ...found.note, hasArrived: true });
     },
     clear() {
-      try {
-        removeRecursively(directory);
-      } catch {
-        // Records that could not be deleted are harmless, because they refer to a version that is no longer mounted.
-      }
+      // Records that could not be deleted are harmless, because they refer to a version that is no longer mounted.
+      tryOr(null, () => removeRecursively(directory));
     },
   };
 }

@@ -16,11 +16,6 @@ import { constants } from "node:os";
  */
 export type SignalIntent = "fatal" | "quit" | "continue" | "unknown";
 
-export type InterruptMonitor = {
-  /** Starts polling the pending signals of the thread that is blocked in this request. */
-  watch(request: number, thread: number): void;
-};
-
 export type InterruptMonitorOptions = {
   readonly isPending: (request: number) => boolean;
   readonly cancel: (request: number) => void;
@@ -49,7 +44,8 @@ const NON_FATAL_SIGNALS = maskOf(
   "SIGTTOU",
 );
 
-export function createInterruptMonitor({ isPending, cancel }: InterruptMonitorOptions): InterruptMonitor {
+/** Returns a function that starts polling the pending signals of the thread that is blocked in a request. */
+export function createInterruptMonitor({ isPending, cancel }: InterruptMonitorOptions) {
   function poll(request: number, thread: number, quitSince: number | null): void {
     if (!isPending(request)) return;
     const intent = signalIntentOf(threadStatus(thread));
@@ -58,7 +54,7 @@ export function createInterruptMonitor({ isPending, cancel }: InterruptMonitorOp
     if (intent === "fatal" || (since !== null && now - since >= QUIT_GRACE_MS)) cancel(request);
     else setTimeout(poll, POLL_MS, request, thread, since).unref();
   }
-  return { watch: (request, thread) => poll(request, thread, null) };
+  return (request: number, thread: number): void => poll(request, thread, null);
 }
 
 /** @param status  the text of `/proc/TID/status` */

@@ -165,12 +165,9 @@ export function direntBytes(name: ByteString): number {
 export function putDirent(
   into: Buffer,
   at: number,
-  {
-    name,
-    ino,
-    kind,
-    next,
-  }: Pick<InodeAttributes, "ino" | "kind"> & { readonly name: ByteString; readonly next: number },
+  name: ByteString,
+  { ino, kind }: Pick<InodeAttributes, "ino" | "kind">,
+  next: number,
 ): void {
   into.fill(0, at, at + direntBytes(name));
   putUint64(into, at, ino);
@@ -242,12 +239,10 @@ function finishNotification(message: Buffer, kind: number): Buffer {
   return message;
 }
 
-/** Decodes consecutive NUL-terminated names from a request. */
-export function decodeNames(request: Buffer, from: number, length: number): readonly ByteString[] {
-  return request
-    .toString("latin1", from, length)
-    .split("\0")
-    .slice(0, -1) as readonly string[] as readonly ByteString[];
+/** Decodes the first two NUL-terminated names from offset `from` of a request. A missing name is empty. */
+export function decodeNames(request: Buffer, from: number): readonly [ByteString, ByteString] {
+  const [first = "", second = ""] = request.toString("latin1", from).split("\0").slice(0, -1);
+  return [first as ByteString, second as ByteString];
 }
 
 const SETATTR_FLAGS = { mode: 1 << 0, size: 1 << 3, modified: 1 << 5, modifiedNow: 1 << 8 } as const;

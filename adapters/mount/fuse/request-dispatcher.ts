@@ -114,7 +114,7 @@ export function createFuseDispatcher(channel: FuseChannel, options: FuseDispatch
   let timedOutRead: { readonly ino: Ino; readonly offset: number; readonly at: number } | null = null;
   let deferred: DeferredWrite[] | null = null;
   let expiryTimer: NodeJS.Timeout | null = null;
-  const interrupts = createInterruptMonitor({
+  const watchInterrupt = createInterruptMonitor({
     isPending: (request) => pending.has(request),
     cancel: (request) => failRequest(request, "EINTR"),
   });
@@ -253,7 +253,7 @@ export function createFuseDispatcher(channel: FuseChannel, options: FuseDispatch
         } else into.fill(0, at, at + ENTRY_BYTES);
         at += ENTRY_BYTES;
       }
-      putDirent(into, at, { name, ino, kind, next: next + 1 });
+      putDirent(into, at, name, { ino, kind }, next + 1);
       at += direntBytes(name);
     }
     reply(request, at);
@@ -267,14 +267,7 @@ export function createFuseDispatcher(channel: FuseChannel, options: FuseDispatch
     bytes: Buffer,
   ): void {
     const at = REQUEST_HEADER_BYTES;
-    const namesAt = (skipped: number): readonly [ByteString, ByteString] => {
-      const [first = "" as ByteString, second = "" as ByteString] = decodeNames(
-        bytes,
-        at + skipped,
-        bytes.length,
-      );
-      return [first, second];
-    };
+    const namesAt = (skipped: number) => decodeNames(bytes, at + skipped);
     switch (operation) {
       case OP.setattr: {
         const { size, mode, modifiedNs } = decodeSetattr(bytes, nowNs());
@@ -346,7 +339,7 @@ export function createFuseDispatcher(channel: FuseChannel, options: FuseDispatch
     }
     switch (operation) {
       case OP.lookup:
-        return find(request, ino, decodeNames(bytes, at, bytes.length)[0] ?? ("" as ByteString));
+        return find(request, ino, decodeNames(bytes, at)[0]);
       case OP.forget:
         return files.forget(ino, readUint64(bytes, at));
       case OP.batchForget:
@@ -368,6 +361,7 @@ export function createFuseDispatcher(channel: FuseChannel, options: FuseDispatch
         if (catchUp === null) return channel.respond(request, ERRNO.ENOSYS, []);
         return replyWithData(request, bytes, openFile(ino, catchUp));
       case OP.release:
+      case OP.destroy:
         return reply(request, 0);
       case OP.opendir:
         putUint64(into, 0, nextHandle++);
@@ -392,11 +386,9 @@ export function createFuseDispatcher(channel: FuseChannel, options: FuseDispatch
       case OP.interrupt: {
         const interrupted = readUint64(bytes, at);
         const waiting = pending.get(interrupted);
-        if (waiting !== undefined) interrupts.watch(interrupted, waiting.thread);
+        if (waiting !== undefined) watchInterrupt(interrupted, waiting.thread);
         return;
       }
-      case OP.destroy:
-        return reply(request, 0);
       default: // ENOSYS makes Linux stop sending optional operations such as FLUSH.
         return channel.respond(request, ERRNO.ENOSYS, []);
     }

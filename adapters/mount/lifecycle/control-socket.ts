@@ -10,7 +10,7 @@ import { connect, createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { ImageId } from "../../../kernel/core/model/ids.ts";
-import { closeQuietly } from "../../process/io/os-error.ts";
+import { closeQuietly, tryOr } from "../../process/io/os-error.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 
 /** A control request. On the wire, the field `ask` holds the request type. */
@@ -50,16 +50,16 @@ export const MOUNT_BUSY_MESSAGE = "another command is uploading its changes: try
 
 /**
  * Builds a short path to the socket through a descriptor of its directory, because socket paths are limited to 107
- * bytes.
- * @param use  called with that path
+ * bytes. The path is valid until `close` is called.
  */
-function withSocketPath<T>(stateDirectory: string, use: (name: string, close: () => void) => T): T {
+function openSocketPath(stateDirectory: string): { readonly name: string; readonly close: () => void } {
   const fd = openSync(stateDirectory, "r");
   let isOpen = true;
-  return use(`/proc/self/fd/${fd}/${CONTROL_SOCKET_NAME}`, () => {
+  const close = (): void => {
     if (isOpen) closeQuietly(fd);
     isOpen = false; // Avoid a double close if the connection fails after it was established.
-  });
+  };
+  return { name: `/proc/self/fd/${fd}/${CONTROL_SOCKET_NAME}`, close };
 }
 
 /**
@@ -70,14 +70,9 @@ function onMessage(socket: Socket, handle: (message: unknown) => void): void {
   createInterface(socket)
     .on("error", () => {})
     .on("line", (line) => {
-      let message: unknown;
-      try {
-        message = JSON.parse(line);
-      } catch {
-        socket.destroy();
-        return;
-      }
-      handle(message);
+      const message = tryOr(undefined, (): unknown => JSON.parse(line));
+      if (message === undefined) socket.destroy();
+      else handle(message);
     });
 }
 
@@ -132,21 +127,20 @@ export function startControlServer(
       });
     });
   });
-  return withSocketPath(stateDirectory, (name, close) => {
-    return new Promise((done, fail) => {
-      server.on("error", fail); // After `listen` succeeds, an error affects only one accept.
-      server.listen(name, () => {
-        close();
-        done({
-          close() {
-            server.close();
-            removeQuietly(join(stateDirectory, CONTROL_SOCKET_NAME));
-            return new Promise((resolveClosed) => {
-              onClosed = resolveClosed;
-              closeIfFree();
-            });
-          },
-        });
+  const { name, close } = openSocketPath(stateDirectory);
+  return new Promise((done, fail) => {
+    server.on("error", fail); // After `listen` succeeds, an error affects only one accept.
+    server.listen(name, () => {
+      close();
+      done({
+        close() {
+          server.close();
+          removeQuietly(join(stateDirectory, CONTROL_SOCKET_NAME));
+          return new Promise((resolveClosed) => {
+            onClosed = resolveClosed;
+            closeIfFree();
+          });
+        },
       });
     });
   });
@@ -155,12 +149,8 @@ export function startControlServer(
 /** Connects to a mount's control socket. Resolves with null if no process is serving the mount. */
 export function connectToMount(stateDirectory: string): Promise<ControlClient | null> {
   return new Promise((done) => {
-    let opened: { readonly name: string; readonly close: () => void };
-    try {
-      opened = withSocketPath(stateDirectory, (name, close) => ({ name, close }));
-    } catch {
-      return done(null); // The state directory does not exist.
-    }
+    const opened = tryOr(null, () => openSocketPath(stateDirectory));
+    if (opened === null) return done(null); // The state directory does not exist.
     const socket = connect(opened.name);
     const waiting: ((reply: ControlResponse) => void)[] = [];
     const failPending = (): void => {

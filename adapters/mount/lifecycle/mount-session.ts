@@ -73,20 +73,7 @@ const INVALIDATIONS_MAX = 1_000;
 export async function mountTree(
   options: MountSessionOptions,
 ): Promise<Result<MountSession, "destination" | "local_disk">> {
-  const {
-    directory,
-    isShared,
-    tree,
-    stateDirectory,
-    isPinned,
-    catchUp,
-    accessMs,
-    totalBytes,
-    settle,
-    discard,
-    released,
-    crashed,
-  } = options;
+  const { directory, isShared, tree, stateDirectory, isPinned, catchUp, crashed } = options;
   const fuseMount = await mountFuse({ directory, isShared, isReadOnly: tree.changes === null });
   if (!fuseMount.ok) return fuseMount;
   const { fd, close } = fuseMount.value;
@@ -113,8 +100,10 @@ export async function mountTree(
     files: tree,
     defaults: { uid, gid, validMs: isPinned ? PINNED_CACHE_TIMEOUT_MS : CACHE_TIMEOUT_MS },
     usage: () =>
-      tree.changes === null ? { totalBytes: totalBytes(), freeBytes: 0 } : diskUsageAt(stateDirectory),
-    deadlineMs: accessMs + TIMEOUT_MARGIN_MS,
+      tree.changes === null
+        ? { totalBytes: options.totalBytes(), freeBytes: 0 }
+        : diskUsageAt(stateDirectory),
+    deadlineMs: options.accessMs + TIMEOUT_MARGIN_MS,
     catchUp,
     crashed,
   });
@@ -129,7 +118,7 @@ export async function mountTree(
       if (isOpen) await channel.notify(notification);
   };
   const release = (): void => {
-    released();
+    options.released();
     requests.release();
   };
   const handleControlRequest = async (
@@ -142,17 +131,17 @@ export async function mountTree(
         break;
       case "settle":
         try {
-          await invalidateCaches(await settle(controlRequest.image));
+          await invalidateCaches(await options.settle(controlRequest.image));
         } finally {
           release(); // Resume writes even if no server provides the version, in which case the changes remain.
         }
         break;
       case "discard": {
-        const discarded = await discard(isConnected);
+        const discarded = await options.discard(isConnected);
         if (discarded === null) break;
         const { outdated: stale, ...more } = discarded;
         await invalidateCaches(stale);
-        released();
+        options.released();
         return { trouble: null, ...more };
       }
       case "end":

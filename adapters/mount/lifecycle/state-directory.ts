@@ -134,7 +134,7 @@ export function canonicalMountPoint(directory: string): string {
 
 /**
  * Returns the state directory for a mount point.
- * @param directory  a canonical path from `positionOf`
+ * @param directory  a path from `canonicalMountPoint`
  */
 export function stateDirectoryOf(directory: string): MountStateDirectory | null {
   const mounts = mountsDirectory();
@@ -147,12 +147,10 @@ export function stateDirectoryOf(directory: string): MountStateDirectory | null 
 export function listStateDirectories(): readonly MountStateDirectory[] {
   const mounts = mountsDirectory();
   if (mounts === null) return [];
-  try {
-    const names = readdirSync(mounts).filter((name) => !name.endsWith(DELETED_SUFFIX));
-    return names.map((name) => openStateDirectory(join(mounts, name)));
-  } catch {
-    return []; // No state directory has been created yet.
-  }
+  const names = tryOr([], () => readdirSync(mounts)); // The directory is missing until the first mount.
+  return names
+    .filter((name) => !name.endsWith(DELETED_SUFFIX))
+    .map((name) => openStateDirectory(join(mounts, name)));
 }
 
 function openStateDirectory(path: string): MountStateDirectory {

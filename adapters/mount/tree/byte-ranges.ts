@@ -48,6 +48,18 @@ export function splitByLocality(
   return parts;
 }
 
+/** Returns the ranges that overlap `from` to `to`. */
+export function overlappingRanges(
+  ranges: readonly DataRange[],
+  from: number,
+  to: number,
+): readonly DataRange[] {
+  const first = firstEndingAt(ranges, from + 1);
+  let end = first;
+  while ((ranges[end]?.from ?? to) < to) end += 1;
+  return ranges.slice(first, end);
+}
+
 /** Returns the index of the first range that ends at or after `byte`. */
 function firstEndingAt(ranges: readonly DataRange[], byte: number): number {
   let low = 0;

@@ -120,6 +120,15 @@ export function createNodeTable(mounted: MountedVersion): NodeTable {
   };
 }
 
+/** Returns the fields that every locally created node starts with, before it is linked. */
+export function newNodeFields(
+  { nextIno: ino }: NodeTable,
+  name: ByteString,
+  modifiedNs: bigint,
+): Omit<NodeBase, "mode"> {
+  return { ino, lookupCount: 0, parent: null, name, otherLinks: NO_LINKS, modifiedNs, isReplaced: false };
+}
+
 /** Resolves an inode number to its node or, if it has none, to its entry in the mounted version. */
 export function resolveInode(nodes: NodeTable, ino: Ino): TreeNode | number {
   const node = nodes.all.get(ino);

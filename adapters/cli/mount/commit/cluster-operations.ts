@@ -25,22 +25,15 @@ import { areAllServersLegacy, copyFromVersion } from "../../../client/upload/leg
 import { EXIT_BY_READ_ERROR, SYSEXIT } from "../../session/exit-status.ts";
 import type { ClientErrorCode } from "../../../client/report/reason-codes.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
-import type { ClusterOptions } from "../../args/options.ts";
 import { ErrnoError } from "../../../process/libc.ts";
 import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
 import type { Storage } from "../../../runtime/ports.ts";
 import { localBlocks, withDownloadedBlocks } from "../../../mount/commit/block-sources.ts";
 import { formatReadError } from "../../../client/read/read-errors.ts";
+import type { MountCommand } from "../options.ts";
+import { entryPointsOf } from "../../../client/update/cluster-tasks.ts";
 
-export type CommitOptions = ClusterOptions & {
-  readonly path: VPath;
-  /** How many times the changes may be reapplied on top of a newer version. */
-  readonly redo: number;
-  /** True if the user allows an upload that contains no files. */
-  readonly allowEmpty: boolean;
-  /** The ID of the only image that may be replaced, or a prefix of it. */
-  readonly oldImage: string | null;
-};
+export type CommitOptions = Omit<MountCommand, "wanted"> & { readonly path: VPath };
 
 export type CommitError = {
   readonly code: ClientErrorCode;
@@ -99,12 +92,10 @@ export function createCommitCluster(
       if (!loaded.ok) return failure("keys", loaded.detail, SYSEXIT.config);
       trust = loaded.value;
       const base = yield* readBaseVersion({ ...settings, entryPoints });
-      if (!base.ok)
-        return failure(
-          base.code,
-          formatReadError(path, base, options.access.diagnostics),
-          EXIT_BY_READ_ERROR[base.code],
-        );
+      if (!base.ok) {
+        const message = formatReadError(path, base, options.access.diagnostics);
+        return failure(base.code, message, EXIT_BY_READ_ERROR[base.code]);
+      }
       const scope = trustScopeOf(options, path);
       const message = yield* locally(() => checkSignerOfRead(scope, base, loaded.value, reporter, true));
       return message === null ? base : failure("not_signed", message, SYSEXIT.data);
@@ -138,8 +129,7 @@ async function downloadLegacyBlocks(
   const blocks = legacyRequestsOf(tree, index).flatMap((each) => each.blocks);
   const local = localBlocks(runs);
   const missing = blocks.filter(({ block }) => !local.has(block));
-  const entryPoints = options.clusters[0]?.entryPoints ?? [];
-  const before = { path: options.path, index, entryPoints };
+  const before = { path: options.path, index, entryPoints: entryPointsOf(options) };
   if (missing.length === 0 || !(await areAllServersLegacy(before, options))) return runs;
   const { text } = await serialiseTree(index);
   const numbers = missing.map((each) => each.before);

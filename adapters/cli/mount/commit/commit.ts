@@ -12,7 +12,7 @@ import { SOURCE_EMPTY } from "../../../../kernel/client/upload/uploader.ts";
 import { serialiseTree } from "../../../client/local/local-index.ts";
 import { isWriteError, runWithCleanup } from "../../../client/local/temporary-directory.ts";
 import { EXIT_BY_READ_ERROR, SYSEXIT } from "../../session/exit-status.ts";
-import { READ_REASONS, formatReasonText, SOURCE_REASONS } from "../../../client/report/reason-codes.ts";
+import { formatReasonText, SOURCE_REASONS } from "../../../client/report/reason-codes.ts";
 import { printable, quoted, textOfPath } from "../../../client/report/text-formatting.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
 import { ErrnoError } from "../../../process/libc.ts";
@@ -24,8 +24,19 @@ import { withVersionReads } from "../../../mount/commit/block-sources.ts";
 import type { Draft } from "../../../mount/commit/draft.ts";
 import { cacheUploadedBlocks } from "../../../mount/commit/cache-uploaded-blocks.ts";
 import { detectEmptiedTree, emptiedTreeMessage } from "../../../mount/commit/empty-tree-guard.ts";
-import { type CommitOutcome, failCommit, type CommitSource, runCommit } from "./run-commit.ts";
-import { type CommitOptions, createCommitCluster, DOWNLOADED_BLOCKS_FILE } from "./cluster-operations.ts";
+import {
+  type CommitOutcome,
+  failCommit,
+  type CommitSource,
+  runCommit,
+  failUnsupported,
+} from "./run-commit.ts";
+import {
+  type CommitOptions,
+  createCommitCluster,
+  DOWNLOADED_BLOCKS_FILE,
+  type CommitError,
+} from "./cluster-operations.ts";
 
 export type { CommitOutcome } from "./run-commit.ts";
 
@@ -51,19 +62,13 @@ export async function commitChanges(
   const wasSent = mounted.uploadLog.hasAttempts(index.image);
   if (!draft.isChanged && !wasSent) return reportUnchanged(reporter, directory);
   if (index.hashName !== "blake2b/256" || index.blockBytes !== BLOCK_BYTES)
-    return failCommit(
-      reporter,
-      "unsupported",
-      `${options.path}: ${formatReasonText(READ_REASONS.unsupported)}`,
-      SYSEXIT.data,
-    );
-  if (!fitsInIndex(draft, index.blockBytes))
-    return failCommit(
-      reporter,
-      "index_too_large",
-      `${quoted(directory)}: ${formatReasonText(SOURCE_REASONS.index_too_large)}; ${mounted.keptMessage}`,
-      SYSEXIT.data,
-    );
+    return failUnsupported(reporter, options.path);
+  const fail = ({ code, message, status }: CommitError): CommitOutcome =>
+    failCommit(reporter, code, `${message}; ${mounted.keptMessage}`, status);
+  if (!fitsInIndex(draft, index.blockBytes)) {
+    const message = `${quoted(directory)}: ${formatReasonText(SOURCE_REASONS.index_too_large)}`;
+    return fail({ code: "index_too_large", message, status: SYSEXIT.data });
+  }
   const loss = options.allowEmpty ? null : detectEmptiedTree(index, draft);
   if (loss !== null) {
     const remedy = `add --allow-empty to upload it anyway, or run \`ciruela mount discard\` to restore the files`;
@@ -91,7 +96,7 @@ export async function commitChanges(
       if (end.kind === "made") await cacheUploadedBlocks(changed, changes, mounted.cacheBytes);
       return end;
     } catch (error) {
-      return reportIoError(error, options, mounted, reporter);
+      return fail(describeIoError(error, options.path, changes));
     }
   };
   return runWithCleanup(attempt, () => {
@@ -108,7 +113,7 @@ function fitsInIndex({ entries }: Draft, blockBytes: number): boolean {
   return entries.length <= ENTRIES_MAX && blocks <= BLOCKS_MAX;
 }
 
-function reportUnchanged(reporter: Reporter, directory: string): CommitOutcome {
+export function reportUnchanged(reporter: Reporter, directory: string): CommitOutcome {
   reporter.note(`${quoted(directory)} has no changes: nothing was uploaded`);
   return { kind: "unchanged", status: SYSEXIT.ok };
 }
@@ -123,44 +128,21 @@ const REASON_BY_ERRNO = new Map([
   ["EIO", "unreachable"],
 ] as const);
 
-/**
- * Reports an I/O error from a local file or from the version as a failed commit. Any other error is a bug and is
- * rethrown.
- */
-function reportIoError(
-  error: unknown,
-  { path }: CommitOptions,
-  { keptMessage, changes }: CommitSource,
-  reporter: Reporter,
-): CommitOutcome {
+/** Describes an I/O error from a local file or from the version. Any other error is a bug and is rethrown. */
+function describeIoError(error: unknown, path: string, changes: string): CommitError {
   if (error instanceof ErrnoError) {
     const code = REASON_BY_ERRNO.get(error.errno as "EIO") ?? "unreachable";
     const description =
       code === "gone"
         ? "a modified file needs data from the mounted version, which no server has any more"
         : "the unmodified part of a modified file cannot be downloaded from the servers";
-    return failCommit(
-      reporter,
-      code,
-      `${printable(path)}: ${code}: ${description}; ${keptMessage}`,
-      EXIT_BY_READ_ERROR[code],
-    );
+    return { code, message: `${printable(path)}: ${code}: ${description}`, status: EXIT_BY_READ_ERROR[code] };
   }
   if (osErrorName(error) === null) throw error;
-  const errno = errnoOf(error);
-  if (isWriteError(error))
-    return failCommit(
-      reporter,
-      "local_disk",
-      `${quoted(changes)} cannot be written (${errno}): free some disk space; ${keptMessage}`,
-      SYSEXIT.local,
-    );
-  return failCommit(
-    reporter,
-    "source",
-    `${quoted(changes)} cannot be used (${describeOsError(error)}): check the disk; ${keptMessage}`,
-    SYSEXIT.local,
-  );
+  const [code, problem] = isWriteError(error)
+    ? (["local_disk", `cannot be written (${errnoOf(error)}): free some disk space`] as const)
+    : (["source", `cannot be used (${describeOsError(error)}): check the disk`] as const);
+  return { code, message: `${quoted(changes)} ${problem}`, status: SYSEXIT.local };
 }
 
 /**

@@ -5,16 +5,15 @@ import type { UpdateNotice } from "../../../../kernel/client/update/routine.ts";
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import type { IndexBody } from "../../../../kernel/core/index/builder.ts";
 import type { ImageId } from "../../../../kernel/core/model/ids.ts";
-import type { ByteString } from "../../../../kernel/core/base/text.ts";
 import { type SerialisedIndex, serialiseTree } from "../../../client/local/local-index.ts";
 import { describeRefusedBase } from "../../../client/trust/check-base-signer.ts";
 import { entryPointsOf } from "../../../client/update/cluster-tasks.ts";
 import { locally, runUpdateRoutine } from "../../../client/update/run-routine.ts";
 import { SYSEXIT, replaceExitStatusOf } from "../../session/exit-status.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
-import { READ_REASONS, type ClientErrorCode, formatReasonText } from "../../../client/report/reason-codes.ts";
+import { READ_REASONS, formatReasonText } from "../../../client/report/reason-codes.ts";
 import { printable, quoted, textOfPath, truncatedList } from "../../../client/report/text-formatting.ts";
-import type { ErrorDetails, Reporter } from "../../../client/report/reporter.ts";
+import type { Reporter } from "../../../client/report/reporter.ts";
 import type { ChangedTree } from "../../../mount/commit/changed-tree.ts";
 import { localRangesIn, withMovedBlocks } from "../../../mount/commit/block-sources.ts";
 import type { Draft } from "../../../mount/commit/draft.ts";
@@ -86,12 +85,8 @@ export async function runCommit(
     },
     servers,
   );
-  return reportResult(
-    await runUpdateRoutine(routine, { ...servers.performers, notify }),
-    options,
-    source,
-    reporter,
-  );
+  const result = await runUpdateRoutine(routine, { ...servers.performers, notify });
+  return reportResult(result, options, source, reporter);
 }
 
 async function reportResult(
@@ -120,15 +115,15 @@ async function reportResult(
       const { code, message } = await describeRefusedBase(path, result.base, "run `ciruela mount commit`");
       return failCommit(reporter, code, `${message}; ${keptMessage}`, SYSEXIT.data);
     }
-    case "conflict":
-      return reportConflict(reporter, path, keptMessage, result.paths);
+    case "conflict": {
+      const names = result.paths.map((each) => quoted(textOfPath(each) || "/"));
+      const description = `another deployment changed the same files or directories: ${truncatedList(names, PATHS_MAX)}`;
+      const remedy = "copy these files elsewhere, run `ciruela mount discard` and make your changes again";
+      const message = `${printable(path)}: ${description}; ${keptMessage}. To continue, ${remedy}`;
+      return failCommit(reporter, "conflict", message, SYSEXIT.data);
+    }
     case "unsupported":
-      return failCommit(
-        reporter,
-        "unsupported",
-        `${path}: ${formatReasonText(READ_REASONS.unsupported)}`,
-        SYSEXIT.data,
-      );
+      return failUnsupported(reporter, path);
     case "unreadable": {
       const { code, message, status } = result.failure;
       return failCommit(reporter, code, `${message}; ${keptMessage}`, status);
@@ -142,29 +137,12 @@ async function reportResult(
   }
 }
 
-function reportConflict(
-  reporter: Reporter,
-  path: string,
-  keptMessage: string,
-  paths: readonly ByteString[],
-): CommitOutcome {
-  const names = paths.map((each) => quoted(textOfPath(each) || "/"));
-  const description = `another deployment changed the same files or directories: ${truncatedList(names, PATHS_MAX)}`;
-  const remedy = "copy these files elsewhere, run `ciruela mount discard` and make your changes again";
-  return failCommit(
-    reporter,
-    "conflict",
-    `${printable(path)}: ${description}; ${keptMessage}. To continue, ${remedy}`,
-    SYSEXIT.data,
-  );
+/** Reports a version whose hash function or block size this client cannot write. */
+export function failUnsupported(reporter: Reporter, path: string): CommitOutcome {
+  const message = `${path}: ${formatReasonText(READ_REASONS.unsupported)}`;
+  return failCommit(reporter, "unsupported", message, SYSEXIT.data);
 }
 
-export function failCommit(
-  reporter: Reporter,
-  code: ClientErrorCode,
-  message: string,
-  status: number,
-  more: ErrorDetails = {},
-): CommitOutcome {
-  return { kind: "failed", status: reporter.fail(code, message, status, more) };
+export function failCommit(reporter: Reporter, ...failure: Parameters<Reporter["fail"]>): CommitOutcome {
+  return { kind: "failed", status: reporter.fail(...failure) };
 }

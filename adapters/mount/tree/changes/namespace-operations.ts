@@ -22,12 +22,14 @@ import {
   type TreeNode,
   ensureNode,
   type NodeTable,
-  NO_LINKS,
   type NodeLink,
   resolveInode,
+  newNodeFields,
 } from "../nodes.ts";
 import { linkNode, checkPathLimits, unlinkNode, isInside, isInTree, pathIn } from "./node-links.ts";
 import type { ChangeStore } from "../journal/change-store.ts";
+
+type NewNodeFields = ReturnType<typeof newNodeFields>;
 
 /** @param onReleased  called when a node has been unlinked from every directory and Linux no longer references it */
 export function createWriteOperations(
@@ -66,16 +68,6 @@ export function createWriteOperations(
     if (released !== null) onReleased(released);
   }
 
-  type NewNodeFields = {
-    readonly ino: Ino;
-    readonly lookupCount: 0;
-    readonly parent: null;
-    name: ByteString;
-    otherLinks: readonly NodeLink[];
-    modifiedNs: bigint;
-    isReplaced: boolean;
-  };
-
   /** @param make  builds the new node and its journal record */
   function create(
     ino: Ino,
@@ -84,16 +76,7 @@ export function createWriteOperations(
   ): InodeAttributes {
     const directory = parentForNewEntry(ino, name);
     const at = nowNs();
-    const fields: NewNodeFields = {
-      ino: nodes.nextIno,
-      lookupCount: 0,
-      parent: null,
-      name,
-      otherLinks: NO_LINKS,
-      modifiedNs: at,
-      isReplaced: false,
-    };
-    const [node, change] = make(fields, pathIn(directory, name), at);
+    const [node, change] = make(newNodeFields(nodes, name, at), pathIn(directory, name), at);
     if (node.kind === "directory") checkPathLimits(nodes, directory, name, node);
     store.append(change);
     nodes.nextIno += 1;

@@ -9,7 +9,7 @@ import * as fs from "node:fs";
 import { join } from "node:path";
 import { syncFileSystem } from "../../../disk/linux/sync-file-system.ts";
 import { ErrnoError } from "../../../process/libc.ts";
-import { closeQuietly, osErrorName } from "../../../process/io/os-error.ts";
+import { closeQuietly, osErrorName, tryOr } from "../../../process/io/os-error.ts";
 import { fsyncDirectory } from "./journal.ts";
 import { syscall, writeAll } from "./fs-errors.ts";
 
@@ -97,11 +97,8 @@ export function openDataFiles(changes: string): DataFiles {
 
   function remove(data: number): void {
     untrack(data);
-    try {
-      fs.unlinkSync(dataPath(changes, data));
-    } catch {
-      // If the data file cannot be deleted now, the next mount process deletes it at start-up.
-    }
+    // If the data file cannot be deleted now, the next mount process deletes it at start-up.
+    tryOr(null, () => fs.unlinkSync(dataPath(changes, data)));
   }
 
   function syncContent(files: ReadonlySet<number>): void {

@@ -12,8 +12,8 @@ import {
   type TreeNode,
   ensureNode,
   type NodeTable,
-  NO_LINKS,
   type NodeLink,
+  newNodeFields,
 } from "../nodes.ts";
 import { linkNode, unlinkNode, pathIn } from "../changes/node-links.ts";
 
@@ -75,22 +75,12 @@ export function replayJournal(nodes: NodeTable, changes: readonly JournalRecord[
       // Update the node in place, because it may have other hard links.
       file = Object.assign(existing, { ...content, modifiedNs: at });
     } else {
-      file = { ...newNodeFields(name, at), kind: "file", ...content };
+      file = { ...newNodeFields(nodes, name, at), kind: "file", ...content };
       put(path, at, () => file);
     }
     if (data !== null) byData.set(data, file);
     if (existing !== null) parent.modifiedNs = before; // Modifying an existing file does not change its directory's mtime.
   }
-
-  const newNodeFields = (name: ByteString, at: bigint) => ({
-    ino: nodes.nextIno,
-    lookupCount: 0,
-    parent: null,
-    name,
-    otherLinks: NO_LINKS,
-    modifiedNs: at,
-    isReplaced: false,
-  });
 
   function applyRecord(change: JournalRecord): void {
     const { at } = change;
@@ -100,19 +90,14 @@ export function replayJournal(nodes: NodeTable, changes: readonly JournalRecord[
       case "directory":
         return put(change.path, at, (name) => {
           const { base, mode = DIRECTORY_MODE } = change;
-          const node: DirectoryNode = {
-            ...newNodeFields(name, at),
-            kind: "directory",
-            mode,
-            base,
-            overrides: new Map(),
-          };
+          const fields = newNodeFields(nodes, name, at);
+          const node: DirectoryNode = { ...fields, kind: "directory", mode, base, overrides: new Map() };
           if (base >= 0) nodes.byBase.set(base, node);
           return node;
         });
       case "link":
         return put(change.path, at, (name) => ({
-          ...newNodeFields(name, at),
+          ...newNodeFields(nodes, name, at),
           kind: "link",
           mode: LINK_MODE,
           target: change.target,
