@@ -1,5 +1,5 @@
 /** `ciruela sync`: deploys local directories to one or more clusters. */
-import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
+import type { UploaderState, UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import type { VPath, MachineId } from "../../../kernel/core/model/ids.ts";
 import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
@@ -36,7 +36,6 @@ import { parseDestination } from "../../client/input/paths.ts";
 import { missingSettingError } from "../project/choose-target.ts";
 import { promptOf } from "../session/editor-and-prompts.ts";
 import { UPLOAD_MODES } from "../../client/input/values.ts";
-import type { UploaderState } from "../../../kernel/client/upload/state.ts";
 
 const OPTIONS = {
   ...UPLOAD_OPTIONS,
@@ -69,7 +68,7 @@ const OPTIONS = {
   ),
   plain: PLAIN_OPTION,
 };
-export type SyncCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
+type SyncCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
 
 export default defineCommand({
   options: OPTIONS,

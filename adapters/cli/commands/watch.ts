@@ -120,7 +120,7 @@ function watch(command: WatchCommand, reporter: Reporter, stop: AbortSignal): Pr
   const handleVersion: VersionHandler = (event) => {
     const isFatalOnError = isFirst;
     isFirst = false;
-    return runOrPrint(event, command, { reporter, stop, isFatalOnError });
+    return runOrPrint(event, command, reporter, stop, isFatalOnError);
   };
   return watched.kind === "directory"
     ? watchDirectory(resolve(watched.directory), command, handleVersion, reporter, stop)
@@ -130,11 +130,9 @@ function watch(command: WatchCommand, reporter: Reporter, stop: AbortSignal): Pr
 async function runOrPrint(
   { location, line, fields, environment }: VersionEvent,
   { run, json }: WatchCommand,
-  {
-    reporter,
-    stop,
-    isFatalOnError,
-  }: { readonly reporter: Reporter; readonly stop: AbortSignal; readonly isFatalOnError: boolean },
+  reporter: Reporter,
+  stop: AbortSignal,
+  isFatalOnError: boolean,
 ): Promise<number | null> {
   if (run.length === 0) {
     reporter.data(line, jsonObject("version", fields));
@@ -177,7 +175,8 @@ function watchDirectory(
     const onVersion = async (version: Version): Promise<void> => {
       hasVersion = true;
       if (isStart && onlyNew) return;
-      const modified = modifiedAt(version).toISOString();
+      // Use the current time if `stat` fails, so that a disk error does not end the watch.
+      const modified = tryOr(new Date(), () => statSync(version.path).mtime).toISOString();
       handling = handleVersion({
         location: directory,
         line: `${printable(directory)}  modified ${modified}`,
@@ -196,14 +195,6 @@ function watchDirectory(
     if (!hasVersion) noteNoVersionYet(quoted(directory), reporter);
     stop.addEventListener("abort", () => end(SYSEXIT.ok), { once: true });
   });
-}
-
-/**
- * Returns the version's modification time, or the current time if `stat` fails, so that a disk error does not end the
- * watch.
- */
-function modifiedAt({ path }: Version): Date {
-  return tryOr(new Date(), () => statSync(path).mtime);
 }
 
 /** Returns the reason why a local directory cannot be watched, or null if it can be. */
@@ -234,12 +225,10 @@ async function watchCluster(
   // Without a listener, a signal would end the process while the user's command is running.
   stop.addEventListener("abort", () => {}, { once: true });
   for await (const found of watchPath(settings, reporter, stop)) {
-    if (!found.ok)
-      return reporter.fail(
-        found.code,
-        found.detail + (ADVICE[found.code] ?? ""),
-        EXIT_BY_READ_ERROR[found.code],
-      );
+    if (!found.ok) {
+      const { code, detail } = found;
+      return reporter.fail(code, detail + (ADVICE[code] ?? ""), EXIT_BY_READ_ERROR[code]);
+    }
     const status = await handleVersion(createVersionEvent(settings.path, found.value));
     if (status !== null) return status;
   }

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { basename } from "node:path";
 import { isatty } from "node:tty";
-import { closeQuietly } from "../../process/io/os-error.ts";
+import { closeQuietly, tryOr } from "../../process/io/os-error.ts";
 import { EXIT } from "./exit-status.ts";
 
 const EXIT_STATUS_BY_SIGNAL = {
@@ -32,10 +32,8 @@ export function onTerminationSignal(handler: (signal: string, status: number) =>
  */
 function isUnderNohup(): boolean {
   if (basename(process.env["_"] ?? "") === "nohup") return true;
-  try {
-    // `SigIgn` is a hexadecimal bit mask in which SIGHUP is the lowest bit.
-    return /^SigIgn:\s*[0-9a-f]*[13579bdf]$/m.test(readFileSync(`/proc/${process.ppid}/status`, "latin1"));
-  } catch {
-    return false; // The parent has exited or belongs to another user.
-  }
+  // The read fails if the parent has exited or belongs to another user.
+  const status = tryOr("", () => readFileSync(`/proc/${process.ppid}/status`, "latin1"));
+  // `SigIgn` is a hexadecimal bit mask in which SIGHUP is the lowest bit.
+  return /^SigIgn:\s*[0-9a-f]*[13579bdf]$/m.test(status);
 }

@@ -6,22 +6,26 @@ import type { Stats } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, resolve } from "node:path";
 import { IS_WINDOWS } from "../../process/platform.ts";
-import type { ReportOf } from "../report/reporter.ts";
+import type { ReportOf } from "../report/report-types.ts";
 
 type ScanReport = ReportOf<"scanned">;
 
 /**
- * Permission bits that make an entry world-readable: read for a file, read and execute for a directory. The source scan
- * uses the same rule.
+ * The permission bits that other users need to read a file, or to list and enter a directory. The source scan uses the same
+ * rule.
  */
-const PUBLIC_FILE_MODE = 0o004;
-const PUBLIC_DIRECTORY_MODE = 0o005;
+const WORLD_READABLE_BITS = { file: 0o004, directory: 0o005, link: 0 } as const;
 const ROOT = "/";
+
+/** Returns true if this mode denies read access to other users. */
+export function isPrivateMode(kind: keyof typeof WORLD_READABLE_BITS, mode: number): boolean {
+  return (mode & WORLD_READABLE_BITS[kind]) !== WORLD_READABLE_BITS[kind];
+}
 
 export function isPrivateEntry(stats: Stats): boolean {
   if (IS_WINDOWS) return false; // The mode does not reflect access control lists.
-  const needed = stats.isDirectory() ? PUBLIC_DIRECTORY_MODE : stats.isFile() ? PUBLIC_FILE_MODE : 0;
-  return (stats.mode & needed) !== needed;
+  const kind = stats.isDirectory() ? "directory" : stats.isFile() ? "file" : null;
+  return kind !== null && isPrivateMode(kind, stats.mode);
 }
 
 /**

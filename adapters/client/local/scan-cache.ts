@@ -49,23 +49,13 @@ const FILE_NAME_HEX_DIGITS = 32;
 
 /** Creates the cache directory and its parent, but never a missing home directory. */
 export function createCacheDirectory({ folder: directory }: ScanCacheLocation): void {
-  for (const each of [dirname(directory), directory]) {
-    try {
-      mkdirSync(each, { mode: 0o700 });
-    } catch {
-      // Ignore the error: either the directory already exists, or it cannot be created and the upload runs without a
-      // cache.
-    }
-  }
+  // If this fails, either the directory already exists, or it cannot be created and the upload runs without a cache.
+  for (const each of [dirname(directory), directory]) tryOr(null, () => mkdirSync(each, { mode: 0o700 }));
 }
 
 /** Updates a cache file's modification time when it is used, because the oldest files are evicted first. */
 export function touchCacheFile({ folder: directory, file }: ScanCacheLocation): void {
-  try {
-    lutimesSync(join(directory, file), new Date(), new Date());
-  } catch {
-    // The cache file does not exist yet.
-  }
+  tryOr(null, () => lutimesSync(join(directory, file), new Date(), new Date())); // The file may not exist yet.
 }
 
 /**
@@ -73,9 +63,6 @@ export function touchCacheFile({ folder: directory, file }: ScanCacheLocation): 
  * stale too.
  */
 export function deleteCacheFile({ folder: directory, file }: ScanCacheLocation): void {
-  try {
-    rmSync(join(directory, file), { force: true });
-  } catch {
-    // If the cache file cannot be deleted, uploads keep failing until the user passes `--no-cache`.
-  }
+  // If the cache file cannot be deleted, uploads keep failing until the user passes `--no-cache`.
+  tryOr(null, () => rmSync(join(directory, file), { force: true }));
 }

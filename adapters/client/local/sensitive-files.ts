@@ -12,6 +12,7 @@ import { KIND_DIRECTORY, KIND_LINK } from "../../../kernel/core/index/packed.ts"
 import type { ExclusionRules } from "../../../kernel/storage/source/exclusions.ts";
 import { createConsentTest } from "./named-entries.ts";
 import { readHead } from "../../process/io/open-file.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 
 /** A file or directory, by its path within the source. `size` is null for a directory. */
 export type SourceEntry = { readonly path: ByteString; readonly size: number | null };
@@ -108,10 +109,7 @@ export function findSensitiveEntries(
 }
 
 function containsKey(file: Buffer): boolean {
-  try {
-    const head = readHead(file, KEY_BYTES_MAX, constants.O_RDONLY | constants.O_NONBLOCK);
-    return KEY_PATTERN.test(head.toString("latin1"));
-  } catch {
-    return false; // The scan reports an unreadable file.
-  }
+  const flags = constants.O_RDONLY | constants.O_NONBLOCK;
+  // The scan reports an unreadable file.
+  return KEY_PATTERN.test(tryOr("", () => readHead(file, KEY_BYTES_MAX, flags).toString("latin1")));
 }

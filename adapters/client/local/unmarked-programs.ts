@@ -1,10 +1,11 @@
 /** Warns on Windows, which has no executable bit, about new files that look like programs but will not be executable. */
-import { openSync, type PathLike, readSync } from "node:fs";
+import type { PathLike } from "node:fs";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import { pluralise } from "../../plural.ts";
-import { closeQuietly, osErrorName } from "../../process/io/os-error.ts";
 import { type Reporter, printWarning } from "../report/reporter.ts";
 import { quoted, textOfPath, truncatedList } from "../report/text-formatting.ts";
+import { readHead } from "../../process/io/open-file.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 
 const NAMES_MAX = 3;
 /** Opening a file is slow on Windows, so we examine only names without an extension or with that of a program. */
@@ -30,16 +31,7 @@ export function warnAboutUnmarkedPrograms(
 }
 
 function hasProgramHeader(file: PathLike): boolean {
-  let fd: number | null = null;
-  try {
-    fd = openSync(file, "r");
-    const bytes = Buffer.alloc(HEADER_BYTES);
-    const header = bytes.toString("latin1", 0, readSync(fd, bytes));
-    return PROGRAM_HEADERS.some((each) => header.startsWith(each));
-  } catch (error) {
-    if (osErrorName(error) === null) throw error;
-    return false; // The upload reports a file that has become unreadable.
-  } finally {
-    if (fd !== null) closeQuietly(fd);
-  }
+  // The upload reports a file that has become unreadable.
+  const header = tryOr("", () => readHead(file, HEADER_BYTES).toString("latin1"));
+  return PROGRAM_HEADERS.some((each) => header.startsWith(each));
 }

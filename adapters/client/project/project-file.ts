@@ -44,7 +44,7 @@ export const TARGET_KEYS = [
 type TargetKey = (typeof TARGET_KEYS)[number];
 const PATTERN_KEYS: readonly TargetKey[] = ["exclude", "executable"];
 
-export const PROJECT_KEYS = ["default", "targets"] as const;
+const PROJECT_KEYS = ["default", "targets"] as const;
 /** Includes the keys of a target, so that one that is indented too little gets a specific message. */
 const ALL_KEYS = optionSpellings([...PROJECT_KEYS, ...TARGET_KEYS]);
 
@@ -89,16 +89,10 @@ function selectProblems(problems: readonly ConfigProblem[], text: string): reado
   // The YAML library often blames the line before a tab, with a message about nested mappings.
   const tabbed = lines.findIndex((line) => /^ *\t\s*[^\s#]/.test(line));
   const [first] = problems;
-  if (tabbed >= 0 && first !== undefined)
-    return [
-      {
-        file: first.file,
-        line: tabbed + 1,
-        col: 1,
-        what: "the line is indented with a tab",
-        remedy: "indent with spaces",
-      },
-    ];
+  if (tabbed >= 0 && first !== undefined) {
+    const problem = fileProblem(first.file, "the line is indented with a tab", "indent with spaces");
+    return [{ ...problem, line: tabbed + 1, col: 1 }];
+  }
   const byLine = new Map<number, ConfigProblem>();
   for (const problem of problems) {
     const line = lines[problem.line - 1] ?? "";

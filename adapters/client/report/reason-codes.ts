@@ -594,16 +594,3 @@ export const UPLOAD_OUTCOME_TEXTS = {
   canary_left:
     "a canary server has left the cluster, so the rollout cannot finish: deploy again, or run `ciruela release stop -d PATH`",
 } as const;
-
-/** Retry advice for each upload outcome, as reported in the `reason` field of the final JSON object. */
-export const UPLOAD_OUTCOME_RETRY_ADVICE: Readonly<
-  Partial<Record<keyof typeof UPLOAD_OUTCOME_TEXTS | "unfinished", RetryAdvice>>
-> = {
-  rejected: "by the codes in `rejected` and `aborted`",
-  deadline: "yes",
-  unreachable: "yes",
-  source: "yes",
-  canary_left: "yes",
-  no_majority: "yes",
-  unfinished: "yes",
-};

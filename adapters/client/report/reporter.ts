@@ -13,9 +13,6 @@ import type { OutputState } from "./upload-state.ts";
 import { shortId } from "./text-formatting.ts";
 import type { ReleaseOperation } from "./operation-messages.ts";
 
-/** The uploader's reports of the given types. */
-export type ReportOf<Type extends UploaderReport["type"]> = Extract<UploaderReport, { type: Type }>;
-
 export type Warning = JsonFields<"warning"> & {
   readonly reason: keyof typeof WARNING_REASONS | ClientErrorCode;
 };

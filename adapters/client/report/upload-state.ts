@@ -12,10 +12,10 @@ import type {
   ServerName,
   UploadSubject,
 } from "../../../kernel/boundary/upload-events.ts";
-import { ConnectionDiagnostics } from "../connection/diagnostics.ts";
-import type { SurveyedServer } from "./server-state.ts";
+import { ConnectionDiagnostics, type AccessDenial } from "../connection/diagnostics.ts";
+import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import { isOutcomeUnknown } from "./notices/voter-messages.ts";
-import type { ReportOf } from "./reporter.ts";
+import type { ReportOf } from "./report-types.ts";
 
 export type UploadStatus = {
   readonly cluster: string;
@@ -65,7 +65,8 @@ export type UploadStatus = {
   isOutcomeUnknown: boolean;
   finished: (ReportOf<"finished"> & { readonly isSignedAgain?: true }) | null;
   /** The state of the servers after a failure. Empty if no survey was made. */
-  survey: readonly SurveyedServer[];
+  survey: readonly (SurveyedServer &
+    Pick<OutstandingServer, "isUnlisted"> & { readonly denial: AccessDenial | null })[];
   /** Why authentication with the cluster failed, if it did. */
   denial: string | null;
   readonly diagnostics: ConnectionDiagnostics;

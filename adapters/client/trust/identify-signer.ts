@@ -18,7 +18,7 @@ import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import { parsePublicKeys, printFingerprint } from "../../crypto/ssh-keys/public-keys.ts";
 import { createVerifier } from "../../crypto/primitives/signature-verifier.ts";
 import type { NamedKey } from "../report/notices/version-origin.ts";
-import { quoted } from "../report/text-formatting.ts";
+import { quoted, shortId } from "../report/text-formatting.ts";
 import { createStatusClient } from "../connection/status-client.ts";
 import { NO_TRUST, type TrustPolicy, type SignerLookup, trustScopeOf } from "./trusted-keys.ts";
 
@@ -125,7 +125,7 @@ export async function describeCurrentSigner(scope: SignerLookup, trust: TrustPol
 /** Describes who signed a version that has no trusted signature. */
 export function describeSigner(image: ImageId, signer: VersionSigner): string {
   const { key, comment, trust, isRevoked } = signer.revokedAuthor ?? signer;
-  const version = image.slice(0, 8);
+  const version = shortId(image);
   const revoked = "by a key that the servers no longer accept";
   if (key === null && isRevoked) return `${version} was signed ${revoked}`;
   if (key === null)

@@ -62,15 +62,11 @@ export function withMovedBlocks(
       const isUnchanged = equalBytes(hashesAt(tree, first + at, 1), hashesAt(mounted, from + at, 1));
       if (!isUnchanged || local.has(first + at)) last = null;
       else if (last !== null) last.count += 1;
-      else
-        added.push(
-          (last = {
-            block: first + at,
-            count: 1,
-            file: VIRTUAL_VERSION_FILE,
-            offset: (from + at) * tree.blockBytes,
-          }),
-        );
+      else {
+        const offset = (from + at) * tree.blockBytes;
+        last = { block: first + at, count: 1, file: VIRTUAL_VERSION_FILE, offset };
+        added.push(last);
+      }
     }
   }
   return sortByBlock([...ranges, ...added]);

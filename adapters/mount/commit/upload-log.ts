@@ -10,10 +10,10 @@ import { join } from "node:path";
 import type { CommitLog, EarlierCommit, LoggedAttempt } from "../../../kernel/client/update/mount-commit.ts";
 import type { ImageId } from "../../../kernel/core/model/ids.ts";
 import { parseTrustedIndex, type SerialisedIndex } from "../../client/local/local-index.ts";
-import { removeRecursively } from "../../disk/remove-directory.ts";
-import { osErrorName, ignoreOsError, tryOr } from "../../process/io/os-error.ts";
+import { osErrorName, ignoreOsError } from "../../process/io/os-error.ts";
 import { readUtf8, writeUtf8 } from "../../process/io/utf8-file.ts";
 import { fsyncDirectory } from "../tree/journal/journal.ts";
+import { removeQuietly } from "../../disk/remove-directory.ts";
 
 export type UploadAttempt = SerialisedIndex & Omit<EarlierCommit, "index">;
 
@@ -126,10 +126,8 @@ export function openUploadLog(directory: string): UploadLog {
       if (found !== undefined && found.note.hasArrived !== true)
         write(found.number, { ...found.note, hasArrived: true });
     },
-    clear() {
-      // Records that could not be deleted are harmless, because they refer to a version that is no longer mounted.
-      tryOr(null, () => removeRecursively(directory));
-    },
+    // Records that could not be deleted are harmless, because they refer to a version that is no longer mounted.
+    clear: () => removeQuietly(directory),
   };
 }
 

@@ -17,9 +17,6 @@ const MODE_BY_KIND = {
   [KIND_LINK]: LINK_MODE,
 } as const;
 
-/** The permission bits that other users need to read a file, or to list and enter a directory. */
-const WORLD_READABLE_BITS = { file: 0o004, directory: 0o005, link: 0 } as const;
-
 /** Returns the mode that an entry has on the servers, and in the mount until an application changes it. */
 export function modeOfKind(kind: EntryKind): number {
   return MODE_BY_KIND[kind];
@@ -31,9 +28,4 @@ export function fileMode(executable: boolean): number {
 
 export function isExecutable(mode: number): boolean {
   return (mode & 0o100) !== 0;
-}
-
-/** Returns true if this mode denies read access to other users. */
-export function isPrivateMode(kind: keyof typeof WORLD_READABLE_BITS, mode: number): boolean {
-  return (mode & WORLD_READABLE_BITS[kind]) !== WORLD_READABLE_BITS[kind];
 }

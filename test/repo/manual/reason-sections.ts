@@ -7,7 +7,7 @@ import {
   UPLOAD_REASONS,
   VOTERS_REASONS,
   WARNING_REASONS,
-  UPLOAD_OUTCOME_RETRY_ADVICE,
+  type RetryAdvice,
   type UPLOAD_OUTCOME_TEXTS,
   type ReasonText,
 } from "../../../adapters/client/report/reason-codes.ts";
@@ -15,6 +15,17 @@ import { code, type MarkdownRow, sentence, table } from "./markdown.ts";
 
 type Reasons = Readonly<Record<string, ReasonText>>;
 type Outcome = keyof typeof UPLOAD_OUTCOME_TEXTS | "unfinished";
+
+/** Retry advice for each upload outcome, as reported in the `reason` field of the final JSON object. */
+const OUTCOME_RETRY_ADVICE: Readonly<Partial<Record<Outcome, RetryAdvice>>> = {
+  rejected: "by the codes in `rejected` and `aborted`",
+  deadline: "yes",
+  unreachable: "yes",
+  source: "yes",
+  canary_left: "yes",
+  no_majority: "yes",
+  unfinished: "yes",
+};
 
 /**
  * Descriptions of the upload outcomes. The client's own texts are frozen phrases from 0.6.12, which are too terse for
@@ -49,7 +60,7 @@ export function reasonSections(): Readonly<Record<string, string>> {
       Object.entries(OUTCOMES).map(([name, meaning]) => [
         code(name),
         meaning,
-        name === "received" ? "" : retry(UPLOAD_OUTCOME_RETRY_ADVICE[name as Outcome]),
+        name === "received" ? "" : retry(OUTCOME_RETRY_ADVICE[name as Outcome]),
       ]),
     ),
   };

@@ -17,7 +17,7 @@ import { printable, truncatedList } from "../../../client/report/text-formatting
 import { clusterLabelOf } from "../../../client/input/hosts.ts";
 import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
 import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
-import type { ReportOf } from "../../../client/report/reporter.ts";
+import type { ReportOf } from "../../../client/report/report-types.ts";
 
 type WaitingReport = ReportOf<"waiting">;
 

@@ -24,7 +24,7 @@ import {
 import { formatOutcomeLines } from "./outcome-lines.ts";
 import { type CommandError, isAuthenticationError, splitHostError } from "../terminal/command-summary.ts";
 import { UNKNOWN_OUTCOME_TEXT } from "../../../client/report/notices/voter-messages.ts";
-import { type Reporter, withFail, type ReportOf } from "../../../client/report/reporter.ts";
+import { type Reporter, withFail } from "../../../client/report/reporter.ts";
 import {
   createOutageFilter,
   formatMembershipChange,
@@ -42,6 +42,7 @@ import {
   isNewWarning,
   isWarningReport,
 } from "../../../client/report/notices/upload-warnings.ts";
+import type { ReportOf } from "../../../client/report/report-types.ts";
 
 export type LineReporterOptions = {
   readonly version: string;
@@ -55,16 +56,10 @@ export type LineReporterOptions = {
   readonly elapsedMs: () => number;
 };
 
-export function createLineReporter({
-  version,
-  stdout,
-  stderr,
-  progressMs,
-  uploads: isUploadCommand = false,
-  elapsedMs,
-  diagnostics = new ConnectionDiagnostics(),
-}: LineReporterOptions): Reporter {
-  const state = createOutputState(diagnostics);
+export function createLineReporter(options: LineReporterOptions): Reporter {
+  const { version, stdout, stderr, progressMs, uploads: isUploadCommand = false, elapsedMs } = options;
+  const state = createOutputState(options.diagnostics);
+  const { diagnostics } = state;
   const withoutRepeats = createOutageFilter();
   const errors: CommandError[] = [];
   let publicKeys: readonly string[] | null = null;

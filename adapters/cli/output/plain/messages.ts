@@ -29,8 +29,8 @@ import {
   truncatedList,
 } from "../../../client/report/text-formatting.ts";
 import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
-import type { ReportOf } from "../../../client/report/reporter.ts";
 import { pluralise } from "../../../plural.ts";
+import type { ReportOf } from "../../../client/report/report-types.ts";
 
 const NAMES_MAX = 3;
 /**

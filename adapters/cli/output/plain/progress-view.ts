@@ -15,8 +15,8 @@ import {
 } from "../../../client/report/text-formatting.ts";
 import { WAIT_CAUSE_LABELS } from "../notices/waiting-messages.ts";
 import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
-import type { ReportOf } from "../../../client/report/reporter.ts";
 import { serverAt } from "../../../client/report/server-names.ts";
+import type { ReportOf } from "../../../client/report/report-types.ts";
 
 export type Screen = { readonly columns: number; readonly rows: number; readonly color: boolean };
 

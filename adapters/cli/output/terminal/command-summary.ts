@@ -10,7 +10,7 @@ import { printable } from "../../../client/report/text-formatting.ts";
 import { capitalise, compareNames, groupBy, joinNames } from "../../../client/report/format.ts";
 import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
 import { summariseUpload, type UploadContext, type UploadSummary } from "./upload-summary.ts";
-import type { ReportOf } from "../../../client/report/reporter.ts";
+import type { ReportOf } from "../../../client/report/report-types.ts";
 
 export type CommandError = { readonly reason: string; readonly message: string };
 type ConnectionFailure = ReportOf<"unreachable">;

@@ -1,5 +1,4 @@
 /** The concise output of `ciruela history`: a table of versions, newest first, and a last line that names the current one. */
-import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
 import { pluralise } from "../../../plural.ts";
 import { formatBytes, printable, shortId } from "../../../client/report/text-formatting.ts";
@@ -8,27 +7,18 @@ import { relativeTime, renderTable } from "../../../client/report/format.ts";
 import type { SignedVersion } from "../../../client/report/operation-messages.ts";
 import { createServerNames } from "../../../client/report/server-names.ts";
 import { describeUnresponsiveServers, type SurveyedServer } from "../../../client/report/server-state.ts";
+import type { VersionEntry } from "../../../client/read/list-versions.ts";
+import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 
 const HEADERS = ["VERSION", "STATE", "DEPLOYED", "BY", "SERVERS", "CHANGES"];
 
+/** The parts of a listed version that the table shows. */
 export type HistoryEntry = SignedVersion &
-  VersionSigners & {
-    readonly isPresent: boolean;
-    readonly isTakenBack: boolean;
-    readonly wasRejected: boolean;
-    readonly isUnverified: boolean;
-    readonly afterFailed: boolean;
+  VersionSigners &
+  Pick<VersionEntry, "isPresent" | "isTakenBack" | "wasRejected" | "isUnverified" | "afterFailed"> &
+  Pick<VersionEntry, "servers" | "changes"> & {
     /** The signature of the version's first deployment if it was re-signed later, and otherwise null. */
     readonly original: (Omit<SignedVersion, "image"> & VersionSigners) | null;
-    /**
-     * The number of servers that have the version, and the total number of servers that could have it. The total includes
-     * unreachable servers.
-     */
-    readonly servers: readonly [holding: number, total: number];
-    /**
-     * Change counts relative to the previous version. Null if there is no previous version or its index is unavailable.
-     */
-    readonly changes: Readonly<Record<"added" | "changed" | "removed" | "bytes", number>> | null;
   };
 
 export type HistoryView = {

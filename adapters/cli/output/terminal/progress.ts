@@ -7,7 +7,7 @@ import { compareNames, groupBy } from "../../../client/report/format.ts";
 import { describeMissingServer, withSubject } from "../../../client/report/server-state.ts";
 import { serverNamesOf } from "../../../client/report/server-names.ts";
 import { adviseFewerServers } from "./upload-summary.ts";
-import type { ReportOf } from "../../../client/report/reporter.ts";
+import type { ReportOf } from "../../../client/report/report-types.ts";
 
 const WAIT_REASONS_MAX = 4;
 

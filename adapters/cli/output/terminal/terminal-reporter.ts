@@ -24,7 +24,7 @@ import { GREEN, colourise, RED, type Screen, YELLOW } from "../plain/progress-vi
 import { isOutcomeUnknown, UNKNOWN_OUTCOME_TEXT } from "../../../client/report/notices/voter-messages.ts";
 import { NO_KEY_WARNING } from "../plain/messages.ts";
 import { formatBytes, printable, shellQuote, shortId } from "../../../client/report/text-formatting.ts";
-import { type Reporter, withFail, type ReportOf } from "../../../client/report/reporter.ts";
+import { type Reporter, withFail } from "../../../client/report/reporter.ts";
 import { formatMembershipChange, formatServerShortfall } from "../notices/waiting-messages.ts";
 import { capitalise, joinNames, keyName } from "../../../client/report/format.ts";
 import { describeStart, type ReleaseOperation } from "../../../client/report/operation-messages.ts";
@@ -43,6 +43,7 @@ import {
   isNewWarning,
   isWarningReport,
 } from "../../../client/report/notices/upload-warnings.ts";
+import type { ReportOf } from "../../../client/report/report-types.ts";
 
 const HIGHLIGHTS: readonly (readonly [start: RegExp, color: number])[] = [
   [/^Error:/, RED],

@@ -19,7 +19,7 @@ import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
 import { pluralise } from "../../../plural.ts";
 import { EXIT } from "../../session/exit-status.ts";
 import { scanDirectoryIndex } from "../../../client/local/local-index.ts";
-import { excludingStorage } from "../../../client/local/source-exclusions.ts";
+import { excludingStorage, type ExclusionOptions } from "../../../client/local/source-exclusions.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
 import { readSourceOf, readImage } from "../../../client/read/read-image.ts";
 import { changesBetween, changeTotalsOf, type EntryChange } from "../../../client/read/version-diff.ts";
@@ -28,18 +28,31 @@ import { formatServerName } from "../../../client/report/notices/server-descript
 import { renderSyncPreview } from "../../output/terminal/sync-preview.ts";
 import { formatBytes, quoted } from "../../../client/report/text-formatting.ts";
 import { type Reporter, printWarning } from "../../../client/report/reporter.ts";
-import { markIndex, planUploadExecutables } from "../../../client/upload/plan-executables.ts";
+import {
+  markIndex,
+  planUploadExecutables,
+  type ExecutableOptions,
+} from "../../../client/upload/plan-executables.ts";
 import { examineCluster } from "../doctor/examine-cluster.ts";
 import { formatReadError } from "../../../client/read/read-errors.ts";
 import { entryChangeToJson, formatChangeTotals, formatEntryChange } from "../../output/entry-changes.ts";
 import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
 import { describeDenial } from "../../../client/connection/diagnostics.ts";
-import type { SyncCommand } from "../../commands/sync.ts";
 import type { ClusterFacts } from "../doctor/cluster-facts.ts";
 import { planCanaryRollout } from "../../../client/upload/canary.ts";
 import { predictDeployment } from "../doctor/predict-deployment.ts";
+import type { CanaryStep } from "../../../client/input/canary-steps.ts";
+import type { ClusterOptions } from "../../args/options.ts";
 
 const READ_TIMEOUT_MS = 30_000;
+
+type SyncCommand = ClusterOptions &
+  ExclusionOptions &
+  ExecutableOptions & {
+    readonly uploads: readonly UploadJob[];
+    readonly allowEmpty: boolean;
+    readonly canary: readonly CanaryStep[] | null;
+  };
 
 /** `keys` is empty unless every key could be loaded without a passphrase. */
 type UserKeys = { readonly keys: readonly SigningKey[]; readonly isUnusable: boolean };

@@ -11,6 +11,7 @@ import { clientCacheDirectory } from "../../local/scan-cache.ts";
 import { createCacheSegments, type CachedBlockCallback } from "./segments.ts";
 import { HASH_BYTES } from "./block-location-table.ts";
 import { createCacheWriter } from "./segment-writer.ts";
+import { tryOr } from "../../../process/io/os-error.ts";
 
 export type BlockCache = {
   /**
@@ -64,14 +65,9 @@ export async function openBlockCache(
 ): Promise<BlockCache | null> {
   if (parent === null) return null;
   const directory = join(parent, "blocks");
-  for (const each of [dirname(parent), parent, directory]) {
-    try {
-      mkdirSync(each, { mode: 0o700 }); // Not recursive, so that a missing home directory is not created.
-    } catch {
-      // Ignore the error. Either the directory already exists, or the check below finds it unusable and disables the
-      // cache.
-    }
-  }
+  // Not recursive, so that a missing home directory is not created. The check below detects a failure.
+  for (const each of [dirname(parent), parent, directory])
+    tryOr(null, () => mkdirSync(each, { mode: 0o700 }));
   if (!existsSync(directory)) return null;
   const segments = createCacheSegments(directory, await createBlake2b());
   const segmentBytes = Math.min(SEGMENT_BYTES, Math.ceil(bytesMax / 8));

@@ -67,13 +67,7 @@ export function createCacheTable(): CacheTable {
     const live: number[] = [];
     for (let record = 0; record < count; record++) if (lengths[record] !== REMOVED) live.push(record);
     const size = Math.max(INITIAL_CAPACITY, 2 ** Math.ceil(Math.log2(live.length * 2 + 1)));
-    const [oldHashes, oldSegments, oldOffsets, oldLengths, oldVerifiedFlags] = [
-      hashes,
-      segments,
-      offsets,
-      lengths,
-      verifiedFlags,
-    ];
+    const before = { hashes, segments, offsets, lengths, verifiedFlags };
     hashes = new Uint8Array(size * HASH_BYTES);
     segments = new Uint32Array(size);
     offsets = new Uint32Array(size);
@@ -82,11 +76,11 @@ export function createCacheTable(): CacheTable {
     slots = new Int32Array(size * 2);
     count = 0;
     for (const old of live) {
-      hashes.set(oldHashes.subarray(old * HASH_BYTES, (old + 1) * HASH_BYTES), count * HASH_BYTES);
-      segments[count] = oldSegments[old] ?? 0;
-      offsets[count] = oldOffsets[old] ?? 0;
-      lengths[count] = oldLengths[old] ?? 0;
-      verifiedFlags[count] = oldVerifiedFlags[old] ?? 0;
+      hashes.set(before.hashes.subarray(old * HASH_BYTES, (old + 1) * HASH_BYTES), count * HASH_BYTES);
+      segments[count] = before.segments[old] ?? 0;
+      offsets[count] = before.offsets[old] ?? 0;
+      lengths[count] = before.lengths[old] ?? 0;
+      verifiedFlags[count] = before.verifiedFlags[old] ?? 0;
       insertRecord(count++);
     }
   }

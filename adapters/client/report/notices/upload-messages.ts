@@ -5,7 +5,7 @@ import { formatClock, printable, quoted } from "../text-formatting.ts";
 import { clusterLabelOf } from "../../input/hosts.ts";
 import { ConnectionDiagnostics } from "../../connection/diagnostics.ts";
 import { formatServerName } from "./server-descriptions.ts";
-import type { ReportOf } from "../reporter.ts";
+import type { ReportOf } from "../report-types.ts";
 
 const NAMES_MAX = 3;
 /** The end of the error for a closed cluster when the user has no key. */

@@ -5,8 +5,9 @@ import type { UploaderReport } from "../../../../kernel/boundary/upload-events.t
 import { formatClockSkewWarning, formatSlowClockWarning } from "./upload-messages.ts";
 import { formatVoterWarning, voterWarningCodeOf } from "./voter-messages.ts";
 import { type OutputState, shouldPrintOnce } from "../upload-state.ts";
-import type { ReportOf, Warning } from "../reporter.ts";
+import type { Warning } from "../reporter.ts";
 import { quoted } from "../text-formatting.ts";
+import type { ReportOf } from "../report-types.ts";
 
 const WARNING_TYPES = ["rescan", "slow_clock", "clocks", "unguarded", "voters"] as const;
 

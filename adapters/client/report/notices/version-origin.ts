@@ -1,11 +1,10 @@
 /** Formats the origin of a version, as text and as JSON: which server sent its index, and which key signed it. */
 import { quoteShellArgument } from "../../../../kernel/core/base/shell-quote.ts";
-import type { IndexOrigin } from "../../../../kernel/client/read/reader.ts";
+import type { IndexOrigin, ReadResult } from "../../../../kernel/client/read/reader.ts";
 import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { printFingerprint, printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
 import { joinNames, keyName } from "../format.ts";
 import { printable } from "../text-formatting.ts";
-import type { ReadResult } from "../../../../kernel/client/read/state.ts";
 
 export type NamedKey = {
   readonly key: PublicKey;

@@ -7,7 +7,7 @@ import {
 } from "../../../../kernel/core/model/votes.ts";
 import { isConflict } from "../../../../kernel/client/upload/replace-outcome.ts";
 import { printable, shellQuote } from "../text-formatting.ts";
-import type { ReportOf } from "../reporter.ts";
+import type { ReportOf } from "../report-types.ts";
 
 export type VoterReport = ReportOf<"unguarded" | "voters">;
 
@@ -91,28 +91,28 @@ function isUnlisted({ address, cause }: MissingVoter): boolean {
 function remediesFor({ epoch, missing }: MissingMajority): readonly string[] {
   const unlisted = epoch === 0 ? [] : missing.filter(isUnlisted);
   const isDown = missing.some((voter) => voter.cause !== "abstains" && !unlisted.includes(voter));
-  const remedies =
-    epoch === 0
-      ? [
-          isDown
-            ? "start the missing servers, or correct peers.txt"
-            : "run `ciruela doctor` to see whether the servers list each other and belong to one cluster",
-          "to choose the voters yourself, run `ciruela voters init` with the running servers",
-        ]
-      : [
-          ...(isDown ? ["start the missing servers"] : []),
-          ...(unlisted.length > 0
-            ? [
-                "the server's peers.txt omits the unlisted voters, or other machines have their addresses, so correct it unless this is a test copy",
-              ]
-            : []),
-          ...(isDown || unlisted.length > 0
-            ? []
-            : [
-                "run `ciruela doctor` to see whether the voters accept your key, and check the voters' configuration and logs",
-              ]),
-          "if most voters are permanently lost, or this is a restored copy, run `ciruela voters reset`",
-        ];
+  const remedies: string[] = [];
+  if (epoch === 0)
+    remedies.push(
+      isDown
+        ? "start the missing servers, or correct peers.txt"
+        : "run `ciruela doctor` to see whether the servers list each other and belong to one cluster",
+      "to choose the voters yourself, run `ciruela voters init` with the running servers",
+    );
+  else {
+    if (isDown) remedies.push("start the missing servers");
+    if (unlisted.length > 0)
+      remedies.push(
+        "the server's peers.txt omits the unlisted voters, or other machines have their addresses, so correct it unless this is a test copy",
+      );
+    if (remedies.length === 0)
+      remedies.push(
+        "run `ciruela doctor` to see whether the voters accept your key, and check the voters' configuration and logs",
+      );
+    remedies.push(
+      "if most voters are permanently lost, or this is a restored copy, run `ciruela voters reset`",
+    );
+  }
   return [...remedies, "--without-majority proceeds at the risk of losing a change"];
 }
 

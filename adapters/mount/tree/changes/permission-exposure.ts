@@ -1,7 +1,7 @@
 /** Finds changed entries that other users cannot read locally, but could read on the servers after an upload. */
 import type { ByteString } from "../../../../kernel/core/base/text.ts";
 import { matchesVersion } from "../lookup-counts.ts";
-import { isPrivateMode } from "../file-modes.ts";
+import { isPrivateMode } from "../../../client/local/permission-exposure.ts";
 import type { DirectoryNode, TreeNode, NodeTable, NodeLink } from "../nodes.ts";
 import { pathIn } from "./node-links.ts";
 

@@ -9,7 +9,7 @@ import * as fs from "node:fs";
 import { join } from "node:path";
 import { syncFileSystem } from "../../../disk/linux/sync-file-system.ts";
 import { ErrnoError } from "../../../process/libc.ts";
-import { closeQuietly, osErrorName, tryOr } from "../../../process/io/os-error.ts";
+import { closeQuietly, tryOr, ignoreOsError } from "../../../process/io/os-error.ts";
 import { fsyncDirectory } from "./journal.ts";
 import { syscall, writeAll } from "./fs-errors.ts";
 
@@ -162,11 +162,10 @@ export function openDataFiles(changes: string): DataFiles {
       return hadFiles;
     },
     keepOnly(needed) {
-      try {
+      // After an I/O error, the next start removes the files.
+      ignoreOsError(() => {
         for (const data of numbersIn(directory)) if (!needed.has(data)) remove(data);
-      } catch (error) {
-        if (osErrorName(error) === null) throw error; // After an I/O error, the next start removes the files.
-      }
+      });
       [dropped, droppedBytes] = [new Set(), 0];
     },
     close() {
