@@ -25,12 +25,7 @@ import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
-import {
-  DEFAULT_STATUSES,
-  SYSEXIT,
-  replaceExitStatusOf,
-  EXIT_BY_READ_ERROR,
-} from "../session/exit-status.ts";
+import { DEFAULT_STATUSES, SYSEXIT, EXIT_BY_READ_ERROR } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
 import { pluralise } from "../../plural.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
@@ -93,7 +88,7 @@ import { findFile } from "../../../kernel/core/index/accessors.ts";
 import { formatDeployedThenReplaced, formatSuperseded } from "../../client/report/notices/upload-messages.ts";
 import { parseDestination } from "../../client/input/paths.ts";
 import { printDifferences } from "../output/entry-changes.ts";
-import { failRead } from "../output/failures.ts";
+import { failRead, replaceExitStatusOf } from "../output/failures.ts";
 
 const PRIVATE_NAMES_MAX = 100; // Maximum number of private file names in a warning, the same limit as for a directory upload.
 

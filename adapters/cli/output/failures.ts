@@ -9,6 +9,8 @@ import type { HistoryErrorCode } from "../../client/read/version-history.ts";
 import type { ReadSettings } from "../../client/settings.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { formatReadError } from "../../client/read/read-errors.ts";
+import type { ReplaceResult } from "../../../kernel/client/update/replace.ts";
+import { isConflict } from "../../../kernel/client/upload/replace-outcome.ts";
 
 const EXIT_BY_HISTORY_ERROR: Readonly<Record<HistoryErrorCode | ReadErrorCode, number>> = {
   ...EXIT_BY_READ_ERROR,
@@ -46,6 +48,14 @@ export function failRelease(
   { code, detail }: ErrorResult<ClientErrorCode>,
 ): number {
   return reporter.fail(code, detail, planExitStatusOf(code), { path });
+}
+
+/** Returns the exit status of `ciruela patch` or `ciruela mount commit` after an upload. */
+export function replaceExitStatusOf({ outcome, sourceFailed, finished, refusals }: ReplaceResult): number {
+  if (outcome.kind === "made") return SYSEXIT.ok;
+  if (sourceFailed) return SYSEXIT.local;
+  if (!refusals.every(isConflict) || finished?.why === "may_not_read") return SYSEXIT.refused;
+  return finished?.why === "unreachable" ? SYSEXIT.unreachable : SYSEXIT.again;
 }
 
 /** Exit status descriptions for `ciruela history` and `ciruela diff`. */

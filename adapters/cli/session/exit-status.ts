@@ -1,7 +1,5 @@
 /** Exit statuses of the client. Scripts rely on them, so they must not change. */
 import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
-import type { ReplaceResult } from "../../../kernel/client/update/replace.ts";
-import { isConflict } from "../../../kernel/client/upload/replace-outcome.ts";
 import type { ClientErrorCode } from "../../client/report/reason-codes.ts";
 import type { UploadRunResult } from "../../client/upload/run-upload.ts";
 
@@ -127,14 +125,6 @@ export function statusRows(
 export function uploadExitStatusOf({ succeeded, sourceFailed }: UploadRunResult): number {
   if (sourceFailed) return EXIT.destination;
   return succeeded ? EXIT.ok : EXIT.upload;
-}
-
-/** Returns the exit status of `ciruela patch` or `ciruela mount commit` after an upload. */
-export function replaceExitStatusOf({ outcome, sourceFailed, finished, refusals }: ReplaceResult): number {
-  if (outcome.kind === "made") return SYSEXIT.ok;
-  if (sourceFailed) return SYSEXIT.local;
-  if (!refusals.every(isConflict) || finished?.why === "may_not_read") return SYSEXIT.refused;
-  return finished?.why === "unreachable" ? SYSEXIT.unreachable : SYSEXIT.again;
 }
 
 /** Returns the exit status of a deployment or rollback that failed before it sent anything. */

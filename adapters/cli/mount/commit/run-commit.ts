@@ -9,7 +9,7 @@ import { type SerialisedIndex, serialiseTree } from "../../../client/local/local
 import { describeRefusedBase } from "../../../client/trust/check-base-signer.ts";
 import { entryPointsOf } from "../../../client/update/cluster-tasks.ts";
 import { locally, runUpdateRoutine } from "../../../client/update/run-routine.ts";
-import { SYSEXIT, replaceExitStatusOf } from "../../session/exit-status.ts";
+import { SYSEXIT } from "../../session/exit-status.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
 import { READ_REASONS, formatReasonText } from "../../../client/report/reason-codes.ts";
 import { printable, quoted, textOfPath, truncatedList } from "../../../client/report/text-formatting.ts";
@@ -21,6 +21,7 @@ import type { UploadLog } from "../../../mount/commit/upload-log.ts";
 import type { CommitError, CommitOptions, CommitServers, Replacement } from "./cluster-operations.ts";
 import type { VersionReader } from "../../../client/blocks/version-reader.ts";
 import { formatSuperseded } from "../../../client/report/notices/upload-messages.ts";
+import { replaceExitStatusOf } from "../../output/failures.ts";
 
 const PATHS_MAX = 10; // Maximum number of conflicting paths to list.
 
