@@ -147,10 +147,17 @@ export function checkRecovery(
   disk.kill();
   const secondRecovery = runRecovery(disk, "t2");
   const expectedSecond = { ...first, wasClean: false, problems: [] };
-  if (JSON.stringify(secondRecovery) !== JSON.stringify(expectedSecond))
+  if (canonicalJson(secondRecovery) !== canonicalJson(expectedSecond))
     return "a second recovery reports a different result";
   if (dumpDisk(disk) !== diskBefore) return "a second recovery modifies the disk";
   return completePendingUpload(disk, target);
+}
+
+/** Serialises a value with sorted field names, because a decoded record and a newly built one order their fields differently. */
+function canonicalJson(value: unknown): string {
+  return JSON.stringify(value, (_, each: unknown) =>
+    typeof each === "object" && each !== null && !Array.isArray(each) ? Object.fromEntries(Object.entries(each).toSorted(([a], [b]) => (a < b ? -1 : 1))) : each,
+  );
 }
 
 /** Completes the pending upload that recovery found, if there is one. Returns an error message if that fails. */
