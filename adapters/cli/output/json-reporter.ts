@@ -27,7 +27,7 @@ import { type ErrorDetails, type Reporter, withFail } from "../../client/report/
 import { formatSourceError, formatConnectionFailure } from "../../client/report/notices/upload-messages.ts";
 import { ConnectionDiagnostics } from "../../client/connection/diagnostics.ts";
 import { warningOf, isWarningReport, isNewWarning } from "../../client/report/notices/upload-warnings.ts";
-import { formatMembershipChange, formatWaitingLines } from "./notices/waiting-messages.ts";
+import { formatMembershipChange, formatWaitingLines } from "../../client/report/notices/waiting-messages.ts";
 
 export type JsonReporterOptions = {
   readonly version: string;
@@ -116,9 +116,10 @@ function reportToJson(
       const sizes = { closed_count: closedCount, bytes, bytes_total: bytes };
       return jsonObject("scan", { done: true, ...rest, ...sizes });
     }
-    case "progress":
+    case "progress": {
+      const { cluster, path, image, ...progress } = report; // Scripts that search the text expect these fields first.
       return jsonObject("progress", {
-        ...report,
+        cluster, path, image, ...progress,
         bytes_total: report.bytesTotal,
         changed_bytes: report.changedBytes ?? 0,
         sent_bytes: report.sentBytes ?? 0,
@@ -127,6 +128,7 @@ function reportToJson(
         remaining_ms: report.remainingMs,
         waiting_for: report.waitingFor,
       });
+    }
     case "waiting": {
       const message = formatWaitingLines(report, report.servers, diagnostics).join("\n");
       return jsonObject("waiting", { ...report, servers: report.servers.map(missingServerToJson), message });

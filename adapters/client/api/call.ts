@@ -40,6 +40,7 @@ import { serverNamesOf } from "../report/server-names.ts";
 import { surveyFailedUploads } from "../upload/post-upload-queries.ts";
 import { unlessAborted } from "../../runtime/unless-aborted.ts";
 import { quoted } from "../report/text-formatting.ts";
+import { formatWaitingLines } from "../report/notices/waiting-messages.ts";
 import { CiruelaError, unwrap } from "./error.ts";
 import type { Configuration } from "./configuration.ts";
 import { usageError } from "./arguments.ts";
@@ -238,6 +239,10 @@ export class Call {
     if (report.type === "error") this.#errors.push({ code: report.code, message: formatSourceError(report) });
     if (report.type === "scanned" && this.stagedDirectory === null)
       for (const line of formatSourceWarnings(report)) this.#warn(null, line);
+    if (report.type === "waiting") {
+      const stuck = report.changed.filter(({ cause }) => cause === "unreachable" || cause === "no_source");
+      for (const line of formatWaitingLines(report, stuck, this.#state.diagnostics)) this.#warn(null, line);
+    }
     if (isWarningReport(report)) {
       const { reason, message } = warningOf(report);
       this.#warn(reason, message);

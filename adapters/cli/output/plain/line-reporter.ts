@@ -29,7 +29,7 @@ import {
   createOutageFilter,
   formatMembershipChange,
   formatWaitingLines,
-} from "../notices/waiting-messages.ts";
+} from "../../../client/report/notices/waiting-messages.ts";
 import {
   formatUploadName,
   formatSourceError,

@@ -13,7 +13,7 @@ import {
   printable,
   displayWidthOf,
 } from "../../../client/report/text-formatting.ts";
-import { WAIT_CAUSE_LABELS } from "../notices/waiting-messages.ts";
+import { WAIT_CAUSE_LABELS } from "../../../client/report/notices/waiting-messages.ts";
 import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
 import { serverAt } from "../../../client/report/server-names.ts";
 import type { ReportOf } from "../../../client/report/report-types.ts";

@@ -7,7 +7,7 @@ import { pluralise } from "../../../plural.ts";
 import { holderCount, outstandingServersOf, type UploadStatus } from "../../../client/report/upload-state.ts";
 import { describeUncheckedServers, describeTraffic } from "../plain/messages.ts";
 import { formatBytes, printable, shellQuote, shortId } from "../../../client/report/text-formatting.ts";
-import { formatMajorityNotice } from "../notices/waiting-messages.ts";
+import { formatMajorityNotice } from "../../../client/report/notices/waiting-messages.ts";
 import {
   describeFailureCauses,
   hookFailuresOf,

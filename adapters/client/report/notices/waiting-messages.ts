@@ -12,12 +12,12 @@ import {
 import {
   explainMissingServer,
   formatServerName,
-} from "../../../client/report/notices/server-descriptions.ts";
-import { printable, truncatedList } from "../../../client/report/text-formatting.ts";
-import { clusterLabelOf } from "../../../client/input/hosts.ts";
-import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
-import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
-import type { ReportOf } from "../../../client/report/report-types.ts";
+} from "./server-descriptions.ts";
+import { printable, truncatedList } from "../text-formatting.ts";
+import { clusterLabelOf } from "../../input/hosts.ts";
+import { formatUploadName } from "./upload-messages.ts";
+import { ConnectionDiagnostics } from "../../connection/diagnostics.ts";
+import type { ReportOf } from "../report-types.ts";
 
 type WaitingReport = ReportOf<"waiting">;
 
