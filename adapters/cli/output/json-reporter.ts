@@ -119,7 +119,10 @@ function reportToJson(
     case "progress": {
       const { cluster, path, image, ...progress } = report; // Scripts that search the text expect these fields first.
       return jsonObject("progress", {
-        cluster, path, image, ...progress,
+        cluster,
+        path,
+        image,
+        ...progress,
         bytes_total: report.bytesTotal,
         changed_bytes: report.changedBytes ?? 0,
         sent_bytes: report.sentBytes ?? 0,

@@ -25,7 +25,10 @@ import { isOutcomeUnknown, UNKNOWN_OUTCOME_TEXT } from "../../../client/report/n
 import { NO_KEY_WARNING } from "../plain/messages.ts";
 import { formatBytes, printable, shellQuote, shortId } from "../../../client/report/text-formatting.ts";
 import { type Reporter, withFail } from "../../../client/report/reporter.ts";
-import { formatMembershipChange, formatServerShortfall } from "../../../client/report/notices/waiting-messages.ts";
+import {
+  formatMembershipChange,
+  formatServerShortfall,
+} from "../../../client/report/notices/waiting-messages.ts";
 import { capitalise, joinNames, keyName } from "../../../client/report/format.ts";
 import { describeStart, type ReleaseOperation } from "../../../client/report/operation-messages.ts";
 import { drawProgress } from "./progress.ts";

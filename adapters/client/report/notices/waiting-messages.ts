@@ -9,10 +9,7 @@ import {
   WAIT_CAUSES,
   type WaitCause,
 } from "../../../../kernel/boundary/upload-events.ts";
-import {
-  explainMissingServer,
-  formatServerName,
-} from "./server-descriptions.ts";
+import { explainMissingServer, formatServerName } from "./server-descriptions.ts";
 import { printable, truncatedList } from "../text-formatting.ts";
 import { clusterLabelOf } from "../../input/hosts.ts";
 import { formatUploadName } from "./upload-messages.ts";
