@@ -125,6 +125,7 @@ const KERNEL_INTERFACE = [
   "client/upload/replace-outcome.ts",
   "client/upload/uploader.ts",
   "client/voters/voters-client.ts",
+  "client/watch/",
   "core/base/assert.ts",
   "core/base/bounded-map.ts",
   "core/base/brand.ts",

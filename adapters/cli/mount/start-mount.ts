@@ -25,7 +25,9 @@ import { checkMountedSigner, mountSignatureOf } from "./verify-signer.ts";
 import { readUncommittedChanges, failDamagedChanges } from "./upload-changes.ts";
 import { createMountVersionSource } from "./open-and-rebase.ts";
 import { loadTrustPolicy } from "../../client/trust/trusted-keys.ts";
-import { findFallbackServers } from "../../client/connection/fallback-servers.ts";
+import { findFallbackServers } from "../../../kernel/client/watch/fallback-servers.ts";
+import { statusPerformers } from "../../client/update/cluster-tasks.ts";
+import { runUpdateRoutine } from "../../client/update/run-routine.ts";
 import { failRead } from "../output/failures.ts";
 
 /**
@@ -100,7 +102,8 @@ async function openAndServe(
     return reporter.fail("not_signed", refusal, SYSEXIT.data);
   }
   const others =
-    localChanges?.record.others ?? (await findFallbackServers(first.value.origin, command.access));
+    localChanges?.record.others ??
+    (await runUpdateRoutine(findFallbackServers(first.value.origin), statusPerformers(command.access)));
   const withFallbacks = withFallbackServers(command, others);
   const clusterAccess = {
     versions: createMountVersionSource(withFallbacks, wanted.path, trust.value, wanted),

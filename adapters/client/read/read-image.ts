@@ -12,6 +12,7 @@ import {
   type ReadTarget,
   wakeAt,
 } from "../../../kernel/client/read/reader.ts";
+import { PAGE_TIMEOUT_MS } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { type SurveyConfig, surveyResults } from "../../../kernel/client/survey/survey.ts";
 import type { FailedRead } from "../../../kernel/client/update/read-base.ts";
@@ -22,7 +23,7 @@ import {
   annotateAccessDenials,
   isReadAccessDenied,
 } from "../connection/access-denials.ts";
-import { PAGE_TIMEOUT_MS, type PageClientOptions } from "../../net/http/page-client.ts";
+import type { PageClientOptions } from "../../net/http/page-client.ts";
 import { describeCurrentSigner } from "../trust/identify-signer.ts";
 import { trustScopeOf, type TrustPolicy, withTrustedKeysWarning } from "../trust/trusted-keys.ts";
 import type { UploadSettings, ReadSettings } from "../settings.ts";

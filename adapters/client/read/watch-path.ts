@@ -1,20 +1,23 @@
-/** Follows the versions that a cluster serves at a path. */
-import { setTimeout } from "node:timers/promises";
-import type { VPath, ImageId } from "../../../kernel/core/model/ids.ts";
-import { READ_RESPONSE_TIMEOUT_MS, type ReadErrorCode } from "../../../kernel/client/read/reader.ts";
+/** Runs the kernel's watcher (`kernel/client/watch/watcher.ts`), and reports its versions and outages. */
+import { existsSync } from "node:fs";
+import { isIPv4 } from "node:net";
+import { networkInterfaces } from "node:os";
+import { join } from "node:path";
+import { stringFieldOf } from "../../../kernel/boundary/status/status-page-parser.ts";
+import { type Address, type ImageId, keyOf, suffixOf, type VPath } from "../../../kernel/core/model/ids.ts";
+import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
+import { runTask, type UpdateRoutine } from "../../../kernel/client/update/routine.ts";
+import type { ServedVersion } from "../../../kernel/client/watch/served-version.ts";
+import { createPoller, type VersionPollResult } from "../../../kernel/client/watch/version-poller.ts";
+import { continueWatch, startWatch } from "../../../kernel/client/watch/watcher.ts";
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
+import { normaliseHost, splitAddress } from "../../net/address.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 import type { Reporter } from "../report/reporter.ts";
-import type { ReadSettings } from "../settings.ts";
-import { unlessAborted } from "../../runtime/unless-aborted.ts";
-import { type VersionPollResult, createVersionPoller } from "./poll-version.ts";
-import { type ServedVersion, isNewerServedVersion } from "./served-version.ts";
+import { createPollRunner, type VersionPollOptions } from "./poll-version.ts";
 import { formatReadError } from "./read-errors.ts";
 
-/** Minimum interval between polls. The interval grows in proportion to the server's response time. */
-const POLL_INTERVAL_MS = 1_000;
-const POLL_BACKOFF_FACTOR = 20;
-
-export type WatchSettings = Pick<ReadSettings, "access" | "entryPoints"> & {
+export type WatchSettings = VersionPollOptions & {
   readonly path: VPath;
   /** If true, the version that is served at the start is skipped. */
   readonly onlyNew: boolean;
@@ -24,13 +27,6 @@ export type WatchedVersion = ServedVersion & {
   readonly old: ImageId | null;
   /** The local directory of the path, if the server runs on this machine. */
   readonly directory: string | null;
-};
-
-/** A failure of the first poll, which is more likely a mistake of the user than a temporary outage. */
-const START_ERRORS: Partial<Record<VersionPollResult["kind"], ReadErrorCode>> = {
-  silent: "unreachable",
-  refused: "may_not_read",
-  not_configured: "nothing_there",
 };
 
 /**
@@ -43,46 +39,50 @@ export async function* watchPath(
   stop: AbortSignal,
 ): AsyncGenerator<Result<WatchedVersion, ReadErrorCode>> {
   const { path, access, entryPoints, onlyNew } = settings;
-  const startupDeadline = performance.now() + READ_RESPONSE_TIMEOUT_MS;
-  const { poll, lastResponseMs, didTimeOut, directoryOf } = createVersionPoller(path, {
-    access,
-    entryPoints,
-    allowsFallback: true,
-  });
-  let lastReported: ServedVersion | null = null;
-  let previousKind: VersionPollResult["kind"] | null = null;
-  while (!stop.aborted) {
-    const response = await unlessAborted(poll(), stop);
-    if (response === undefined) return;
-    if (
-      previousKind === null &&
-      response.kind === "silent" &&
-      didTimeOut() &&
-      performance.now() < startupDeadline
-    )
-      continue;
-    const delayMs = Math.max(POLL_INTERVAL_MS, lastResponseMs() * POLL_BACKOFF_FACTOR);
-    const code = previousKind === null ? START_ERRORS[response.kind] : undefined;
-    if (code !== undefined) {
-      const message = formatReadError(path, errorResult(code, entryPoints.join(" ")), access.diagnostics);
-      yield errorResult(
-        code,
-        code === "nothing_there" ? `${path}: the server is not configured for this path` : message,
+  const run = createPollRunner(settings, stop);
+  const poller = createPoller({ path, entryPoints, fallback: { isLocal: isLocalAddress } });
+  try {
+    const first = await run(startWatch(poller, onlyNew));
+    if (first === "nothing_there")
+      return yield errorResult(first, `${path}: the server is not configured for this path`);
+    if (typeof first === "string")
+      return yield errorResult(
+        first,
+        formatReadError(path, errorResult(first, entryPoints.join(" ")), access.diagnostics),
       );
-      return;
+    let previousKind: VersionPollResult["kind"] | null = null;
+    for (let round = first; ; round = await run(continueWatch(poller, round))) {
+      const { result, change } = round;
+      if (result.kind !== previousKind) noteStateChange(result.kind, previousKind, settings, reporter);
+      previousKind = result.kind;
+      if (result.kind === "version" && change !== undefined)
+        yield okResult({
+          ...result.version,
+          ...change,
+          directory: await run(findDirectory(path, result.address)),
+        });
     }
-    if (response.kind !== previousKind) noteStateChange(response.kind, previousKind, settings, reporter);
-    if (response.kind === "version") {
-      const { version, address } = response;
-      const old: ServedVersion | null = lastReported;
-      const isNew = old === null || isNewerServedVersion(version, old);
-      if (isNew || version.image === old.image) lastReported = version;
-      if (isNew && !(previousKind === null && onlyNew))
-        yield okResult({ ...version, old: old?.image ?? null, directory: await directoryOf(address) });
-    }
-    previousKind = response.kind;
-    await setTimeout(delayMs, undefined, { signal: stop }).catch(() => {}); // The sleep is aborted when the watch stops.
+  } catch (error) {
+    if (!stop.aborted) throw error;
   }
+}
+
+/** Returns the local directory of the path, if the server runs on this machine and reports its directory. */
+function* findDirectory(path: VPath, address: Address): UpdateRoutine<string | null> {
+  if (!isLocalAddress(address)) return null;
+  const { page } = yield* runTask("probe", { address, target: "/configs/" });
+  const root = stringFieldOf(page?.[keyOf(path)], "directory");
+  const directory = root === null ? null : join(root, ...suffixOf(path));
+  // Check that the directory also exists for this process, because a server in a container sees a different file system.
+  return directory !== null && existsSync(directory) ? directory : null;
+}
+
+function isLocalAddress(address: Address): boolean {
+  const { host } = splitAddress(address);
+  if (isIPv4(host) && host.startsWith("127.")) return true; // Loopback range (RFC 1122, section 3.2.1.3).
+  // A sandbox may forbid the netlink sockets that this needs.
+  const interfaces = tryOr([], () => Object.values(networkInterfaces()).flat());
+  return interfaces.some((each) => each !== undefined && normaliseHost(each.address) === host);
 }
 
 export function noteNoVersionYet(where: string, reporter: Reporter): void {

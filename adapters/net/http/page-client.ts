@@ -5,7 +5,7 @@
 import { Agent, type ClientRequestArgs, request as ask } from "node:http";
 import { isIP } from "node:net";
 import type { Duplex } from "node:stream";
-import { BASES_PAGE_BYTES_MAX } from "../../../kernel/boundary/status/status-page-parser.ts";
+import { BASES_PAGE_BYTES_MAX, PAGE_TIMEOUT_MS } from "../../../kernel/boundary/status/status-page-parser.ts";
 import { type Address, parseMachineId, type UnixMs } from "../../../kernel/core/model/ids.ts";
 import { MACHINE_HEADER, type ResponseInfo } from "../../../kernel/boundary/status/relay.ts";
 import { isUsablePort, splitAddress, normaliseAddress } from "../address.ts";
@@ -17,7 +17,6 @@ import { type Dialler, learnClusterKeys, shouldRetryRequest } from "../tls/diall
 import { PROOF_HEADER } from "../../crypto/auth/proof-header.ts";
 import { destroyOnAbort } from "../abort.ts";
 
-export const PAGE_TIMEOUT_MS = 2_000;
 /** Extended timeout for a large page, if at least `SHORT_PAGE_BYTES` have arrived within the normal timeout. */
 const LONG_PAGE_TIMEOUT_MS = 20_000;
 /**

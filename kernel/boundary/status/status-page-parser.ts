@@ -41,6 +41,7 @@ export const BASES_PAGE_BYTES_MAX = BASES_MAX * 400;
  * in JSON as in CBOR.
  */
 export const LIST_PAGE_BYTES_MAX = 2 * LISTING_BYTES_MAX;
+export const PAGE_TIMEOUT_MS = 2_000;
 
 export function parseJsonPage(body: Uint8Array | null): JsonPage | null {
   const text = body === null ? null : utf8Decode(body);

@@ -1,9 +1,8 @@
 /** Tests how `ciruela watch` determines which version a server is currently serving. */
 import { expect, test } from "vitest";
-import { isNewerServedVersion, servedVersionOf } from "../../../../../adapters/client/read/served-version.ts";
-import type { ImageId, VPath } from "../../../../../kernel/core/model/ids.ts";
+import { isNewerServedVersion, servedVersionOf } from "../../../../../kernel/client/watch/served-version.ts";
+import type { ImageId } from "../../../../../kernel/core/model/ids.ts";
 
-const PATH = "/site/current" as VPath;
 const [OLD, NEW] = ["a", "b"].map((digit) => digit.repeat(64) as ImageId) as [ImageId, ImageId];
 const signed = (image: ImageId, ...seconds: readonly number[]) => ({
   image,
@@ -25,8 +24,7 @@ test.each([
   ["timestamp 0 for an unsigned version", { image: NEW }, null, { image: NEW, signed: 0 }],
   ["null for a malformed entry", { image: "x" }, null, null],
 ])("servedVersionOf, given a server's listing and downloads, returns %s", (_, listed, download, version) => {
-  const listing = listed === undefined ? {} : { current: listed };
-  expect(servedVersionOf(PATH, listing, download === null ? {} : { [PATH]: download })).toEqual(version);
+  expect(servedVersionOf(listed, download)).toEqual(version);
 });
 
 test("isNewerServedVersion compares signing times, so `watch` does not report a lagging server's old version as new", () => {

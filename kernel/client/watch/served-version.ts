@@ -1,0 +1,36 @@
+/**
+ * Determines which version a server currently serves at a path, from two endpoints that 0.6.12 servers also have:
+ *
+ *   `/list-dir/BASE`   the newest version, which may still be downloading
+ *   `/downloading/`    requested second: the version that is served during that download
+ */
+import { at, isJsonObject, listOf, object, orNull, transform } from "../../boundary/status/json-values.ts";
+import { imageId, time } from "../../boundary/status/status-page-parser.ts";
+import type { ImageId } from "../../core/model/ids.ts";
+
+export type ServedVersion = {
+  readonly image: ImageId;
+  /** The signature time in milliseconds since the Unix epoch, or 0 if the server lists no signature. */
+  readonly signed: number;
+};
+
+const latestTime = transform(listOf(object({ timestamp: time })), (signatures) =>
+  signatures.reduce((latest, { timestamp }) => Math.max(latest, timestamp), 0),
+);
+const parseVersionEntry = orNull(object({ image: imageId, signed: at("signatures", latestTime) }));
+
+/**
+ * Returns the served version, given the path's entries in the two pages, or null if there is none. Returns undefined if
+ * the server does not report it, as with 0.6.12 during a download.
+ */
+export function servedVersionOf(listed: unknown, download: unknown): ServedVersion | null | undefined {
+  if (!isJsonObject(download)) return parseVersionEntry(listed);
+  const { committed } = download;
+  return committed === undefined ? undefined : parseVersionEntry(committed);
+}
+
+/** Returns true if `version` supersedes `before` under the servers' ordering: by signature time, then by image ID. */
+export function isNewerServedVersion(version: ServedVersion, before: ServedVersion): boolean {
+  if (version.image === before.image) return false;
+  return version.signed === before.signed ? version.image > before.image : version.signed > before.signed;
+}
