@@ -1,13 +1,5 @@
 /** Parses the value of `--canary`, such as `1,10%,all`, which selects the servers that get a new version first. */
-
-export type CanaryStep =
-  /**
-   * The total number of servers that have the version after this canary step, including the servers of earlier steps.
-   */
-  | { readonly kind: "count"; readonly servers: number }
-  | { readonly kind: "share"; readonly percent: number }
-  /** A canary step that names a single server by host name or address. */
-  | { readonly kind: "name"; readonly name: string };
+import type { CanaryStep } from "../../../kernel/client/survey/canary-groups.ts";
 
 const STEPS_MAX = 16;
 export const CANARY_SYNTAX = "steps such as 1,10%,all, or server names such as web1,all";

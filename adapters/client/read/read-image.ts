@@ -2,7 +2,6 @@
 import { randomBytes } from "node:crypto";
 import type { Address, ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import {
-  READ_RESPONSE_TIMEOUT_MS,
   createReader,
   type ReaderConfig,
   type ReadResult,
@@ -14,6 +13,7 @@ import {
 } from "../../../kernel/client/read/reader.ts";
 import { PAGE_TIMEOUT_MS } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import { nextPageTimeoutMs } from "../../../kernel/client/survey/retry-rules.ts";
 import { type SurveyConfig, surveyResults } from "../../../kernel/client/survey/survey.ts";
 import type { FailedRead } from "../../../kernel/client/update/read-base.ts";
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
@@ -124,26 +124,25 @@ export function withEntryPoints<Command extends Pick<UploadSettings, "clusters">
 type SurveyOptions = Pick<ReadSettings, "access" | "entryPoints" | "deadlineMs"> &
   Pick<SurveyConfig, "prefersDirect">;
 
-/**
- * Surveys the cluster. If no server responded and at least one request timed out, repeats the survey with twice the
- * request timeout.
- */
+/** Surveys the cluster, and repeats the survey with a longer request timeout if the servers may just be slow. */
 export async function surveyWithRetry(
   path: VPath | null,
   options: SurveyOptions,
 ): Promise<readonly SurveyedServerAccess[]> {
   const startedAt = performance.now();
-  const waitMs = Math.min(READ_RESPONSE_TIMEOUT_MS, options.deadlineMs);
-  for (let pageMs = PAGE_TIMEOUT_MS, spentMs = 0; ; pageMs = Math.min(2 * pageMs, waitMs - spentMs)) {
+  for (let pageMs = PAGE_TIMEOUT_MS, spentMs = 0; ; ) {
     let hasTimedOut = false;
-    const remainingOptions = { ...options, deadlineMs: options.deadlineMs - spentMs };
-    const servers = await surveyCluster(path, remainingOptions, {
-      pageMs,
-      onTimeout: () => (hasTimedOut = true),
-    });
+    const pages = { pageMs, onTimeout: () => (hasTimedOut = true) };
+    const servers = await surveyCluster(
+      path,
+      { ...options, deadlineMs: options.deadlineMs - spentMs },
+      pages,
+    );
     spentMs = Math.ceil(performance.now() - startedAt);
     const hasResponse = servers.some(({ answered, denial }) => answered || denial !== null);
-    if (hasResponse || !hasTimedOut || spentMs >= waitMs) return servers;
+    const nextMs = nextPageTimeoutMs({ pageMs, hasResponse, hasTimedOut }, spentMs, options.deadlineMs);
+    if (nextMs === null) return servers;
+    pageMs = nextMs;
   }
 }
 

@@ -8,6 +8,7 @@ import {
   type ClusterVersion,
   mergeReleaseHistories,
 } from "../../../kernel/client/survey/release-history.ts";
+import { classifyFailedRead } from "../../../kernel/client/survey/retry-rules.ts";
 import type { ReadTarget } from "../../../kernel/client/read/reader.ts";
 import { printFingerprint, printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { COMMAND_REASONS, formatReasonText } from "../report/reason-codes.ts";
@@ -181,29 +182,18 @@ export function formatSignedBy(version: SignatureInfo): string {
   return `signed ${formatSignature(version)}`;
 }
 
-/**
- * Maximum number of reads through a relay. If the relay is a load balancer, a later connection may reach a server that
- * has the version.
- */
-const RELAY_READS_MAX = 4;
-
 export async function readVersionIndex(
-  {
-    path,
-    access,
-    features,
-    deadlineMs,
-  }: Pick<ReadSettings, "access" | "features" | "deadlineMs"> & { readonly path: VPath },
+  { path, access, features, deadlineMs }: HistorySource & Pick<ReadSettings, "features" | "deadlineMs">,
   { image, holders, sources }: Pick<HistoryVersion, "image" | "holders" | "sources">,
   wanted: ReadTarget = { kind: "index" },
 ): ReturnType<typeof readImage> {
   const from = { access, features, deadlineMs, entryPoints: sources, asksOthers: false, version: image };
-  const isDirect = sources.some((address) => holders.includes(address));
   for (let reads = 1; ; reads++) {
     // Do not check the signature again, because it was verified when the version history was fetched.
     const result = await readImage(path, wanted, from, NO_TRUST);
-    if (result.ok || isDirect || (result.code !== "gone" && result.code !== "nothing_there")) return result;
-    if (reads < RELAY_READS_MAX) continue;
+    const verdict = result.ok ? "final" : classifyFailedRead(result.code, reads, { holders, sources });
+    if (verdict === "final") return result;
+    if (verdict === "retry") continue;
     const detail = `this version is kept only on ${holders.join(", ")}, and indexes cannot be relayed through ${sources.join(", ")}`;
     return { ok: false, code: "unreachable", detail };
   }

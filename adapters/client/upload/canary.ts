@@ -1,7 +1,10 @@
-/**
- * Plans `ciruela sync --canary`: assigns servers to rollout steps, and checks that all responding servers support
- * canary rollouts.
- */
+/** Plans `ciruela sync --canary`, and checks that all responding servers support canary rollouts. */
+import {
+  assignCanaryGroups,
+  type CanaryStep,
+  cumulativeSizeOf,
+  matchesName,
+} from "../../../kernel/client/survey/canary-groups.ts";
 import { mergeReleaseHistories } from "../../../kernel/client/survey/release-history.ts";
 import {
   chooseRolloutFallback,
@@ -14,8 +17,7 @@ import { parseMachineId, type MachineId } from "../../../kernel/core/model/ids.t
 import { type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { pluralise } from "../../plural.ts";
-import type { CanaryStep } from "../input/canary-steps.ts";
-import { formatServerName, formatServerNames } from "../report/notices/server-descriptions.ts";
+import { formatServerNames } from "../report/notices/server-descriptions.ts";
 import { createServerNames } from "../report/server-names.ts";
 import { quoted } from "../report/text-formatting.ts";
 import { displayId, type Reporter } from "../report/reporter.ts";
@@ -85,8 +87,9 @@ export async function planCanaryRollout(
       reporter.note(
         `note: ${uploadName}: ${formatServerNames(affected)} ${cause}, so it is left for the last step`,
       );
-    const groups = assignCanaryGroups(responding, silent, steps);
-    if (!groups.ok) return groups;
+    const groups = assignCanaryGroups(responding, steps);
+    if (!groups.ok)
+      return errorResult("usage", `--canary: ${explainUnmatchedName(groups.detail, responding, silent)}`);
     for (const warning of describeReducedSteps(responding, silent, steps)) reporter.note(warning);
     const before = chooseRolloutFallback(responding);
     const { versions } = mergeReleaseHistories(responding);
@@ -132,41 +135,6 @@ export async function planCanaryRollout(
 }
 
 /**
- * Assigns each server to the first step that selects it. Servers are sorted by name, so that every rollout uses the
- * same canaries.
- *
- * @param silent the servers that did not respond, which are never assigned
- */
-export function assignCanaryGroups(
-  servers: readonly SurveyedServer[],
-  silent: readonly SurveyedServer[],
-  steps: readonly CanaryStep[],
-): Result<readonly (readonly SurveyedServer[])[], "usage"> {
-  const sorted = servers.toSorted((a, b) => (formatServerName(a) < formatServerName(b) ? -1 : 1));
-  const assigned = new Set<SurveyedServer>();
-  const groups: (readonly SurveyedServer[])[] = [];
-  for (const step of steps) {
-    const group: SurveyedServer[] = [];
-    if (step.kind === "name") {
-      const named = sorted.filter((server) => matchesName(server, step.name));
-      if (named.length === 0)
-        return errorResult("usage", `--canary: ${explainUnmatchedName(step.name, servers, silent)}`);
-      group.push(...named.filter((server) => !assigned.has(server)));
-    } else {
-      const targetCount = cumulativeSizeOf(step, servers.length);
-      group.push(
-        ...sorted
-          .filter((server) => !assigned.has(server))
-          .slice(0, Math.max(0, targetCount - assigned.size)),
-      );
-    }
-    for (const server of group) assigned.add(server);
-    if (group.length > 0) groups.push(group);
-  }
-  return okResult(groups);
-}
-
-/**
  * Returns the value of `--canary` that repeats the steps of an earlier rollout. A step is a count, unless that would
  * select another server than the single one that it had.
  *
@@ -182,7 +150,7 @@ export function formatCanarySteps(
   for (const group of groups) {
     count += group.length;
     const byCount = { kind: "count", servers: count } as const;
-    const assigned = assignCanaryGroups(servers, [], [...steps, byCount]);
+    const assigned = assignCanaryGroups(servers, [...steps, byCount]);
     const only = group.length === 1 ? servers.find(({ machine }) => machine === group[0]) : undefined;
     const isSelected = only === undefined || (assigned.ok && assigned.value.at(-1)?.includes(only) === true);
     const name = isSelected ? null : stepNameOf(only, servers);
@@ -196,11 +164,6 @@ export function formatCanarySteps(
 function stepNameOf({ hostname, address }: SurveyedServer, servers: readonly SurveyedServer[]): string {
   const isValid = hostname !== null && hostname !== "all" && /^[a-z][\w.-]*$/i.test(hostname);
   return isValid && servers.filter((each) => matchesName(each, hostname)).length === 1 ? hostname : address;
-}
-
-/** Returns how many of `total` servers have the version once a step has finished. */
-function cumulativeSizeOf(step: Exclude<CanaryStep, { kind: "name" }>, total: number): number {
-  return step.kind === "count" ? Math.min(step.servers, total) : Math.ceil((total * step.percent) / 100);
 }
 
 /** Returns a warning for each step that would cover more servers if all of them had responded. */
@@ -221,7 +184,7 @@ export function describeReducedSteps(
 }
 
 /** Explains why a name selects no canary. A server reports its own host name, so a silent one may have any name. */
-function explainUnmatchedName(
+export function explainUnmatchedName(
   name: string,
   responding: readonly SurveyedServer[],
   silent: readonly SurveyedServer[],
@@ -231,10 +194,6 @@ function explainUnmatchedName(
   if (silent.length === 0)
     return `the cluster has no server named ${quoted(name)}, only ${names.list(responding)}: ${advice}`;
   return `no reachable server is named ${quoted(name)}, but the name may belong to an unreachable one (unreachable: ${names.list(silent)}; reachable: ${names.list(responding)}): choose a reachable server, or ${advice}`;
-}
-
-function matchesName({ hostname, addresses }: SurveyedServer, name: string): boolean {
-  return hostname === name || addresses.some((address) => address === name || address.startsWith(`${name}:`));
 }
 
 function machinesOf(servers: readonly SurveyedServer[]): readonly MachineId[] {

@@ -7,7 +7,7 @@ import type { Reporter } from "../report/reporter.ts";
 import { excludingStorage, type ExclusionOptions } from "../local/source-exclusions.ts";
 import { withExecutableBits } from "../local/executable-bits.ts";
 import type { UploadSettings, Prompt } from "../settings.ts";
-import type { CanaryStep } from "../input/canary-steps.ts";
+import type { CanaryStep } from "../../../kernel/client/survey/canary-groups.ts";
 import type { ClientErrorCode } from "../report/reason-codes.ts";
 import { type ExecutableOptions, planUploadExecutables } from "./plan-executables.ts";
 import { type UploadRunResult, runUpload } from "./run-upload.ts";

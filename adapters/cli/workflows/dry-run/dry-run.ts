@@ -41,7 +41,7 @@ import { describeDenial } from "../../../client/connection/diagnostics.ts";
 import type { ClusterFacts } from "../doctor/cluster-facts.ts";
 import { planCanaryRollout } from "../../../client/upload/canary.ts";
 import { predictDeployment } from "../doctor/predict-deployment.ts";
-import type { CanaryStep } from "../../../client/input/canary-steps.ts";
+import type { CanaryStep } from "../../../../kernel/client/survey/canary-groups.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 
 const READ_TIMEOUT_MS = 30_000;

@@ -20,7 +20,10 @@ import {
 } from "../../../../../../adapters/cli/output/terminal/terminal-reporter.ts";
 import { shortId, displayWidthOf } from "../../../../../../adapters/client/report/text-formatting.ts";
 import { formatTlsNotice } from "../../../../../../adapters/client/report/notices/tls-notices.ts";
-import { assignCanaryGroups, describeReducedSteps } from "../../../../../../adapters/client/upload/canary.ts";
+import {
+  describeReducedSteps,
+  explainUnmatchedName,
+} from "../../../../../../adapters/client/upload/canary.ts";
 import type { Reporter } from "../../../../../../adapters/client/report/reporter.ts";
 import type { ListedVersion, ServerHolding } from "../../../../../../kernel/client/survey/survey.ts";
 import { EMPTY_HOOK_REPORT } from "../../../../../../kernel/core/model/hook-report.ts";
@@ -443,16 +446,10 @@ test("accounts for every server when a check hook rejects a version", async () =
 test("explains how unreachable servers affect the canary steps", () => {
   const up = [surveyedServer(1, [])];
   const down = [2, 3].map((number) => surveyedServer(number, [], { answered: false, hostname: null }));
-  expect(assignCanaryGroups(up, down, parseCanarySteps("web3,all"))).toMatchObject({
-    code: "usage",
-    detail: expect.stringContaining(
-      'no reachable server is named "web3", but the name may belong to an unreachable one (unreachable: 10.0.0.2 and 10.0.0.3; reachable: web1)',
-    ),
-  });
-  expect(assignCanaryGroups(up, [], parseCanarySteps("web3,all"))).toMatchObject({
-    detail: expect.stringContaining('the cluster has no server named "web3", only web1'),
-  });
-  expect(assignCanaryGroups(up, down, parseCanarySteps("2,all"))).toEqual({ ok: true, value: [up] });
+  expect(explainUnmatchedName("web3", up, down)).toContain(
+    'no reachable server is named "web3", but the name may belong to an unreachable one (unreachable: 10.0.0.2 and 10.0.0.3; reachable: web1)',
+  );
+  expect(explainUnmatchedName("web3", up, [])).toContain('the cluster has no server named "web3", only web1');
   expect(describeReducedSteps(up, down, parseCanarySteps("1,2,100%,all"))).toEqual([
     'warning: the canary step "2" covers 1 server instead of 2, because the client cannot reach 10.0.0.2 and 10.0.0.3',
     'warning: the canary step "100%" covers 1 server instead of 3, because the client cannot reach 10.0.0.2 and 10.0.0.3',
