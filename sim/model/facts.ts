@@ -120,6 +120,8 @@ type FactFields = {
   voters_confirmed: AtHost & { machines: readonly string[]; epoch: number; startedAt: number };
   /** `kept` lists the versions that servers have reported to the client. */
   rollback_planned: AtPath & { from: Version; target: Version; kept: readonly Version[] };
+  watch_started: AtPath & { from: readonly string[] };
+  watch_reported: AtPath & { version: Version };
 
   // What servers do.
   started: AtHost;

@@ -238,6 +238,8 @@ export class Model {
       case "rejected":
       case "hook_started":
       case "rollback_planned":
+      case "watch_started":
+      case "watch_reported":
         return;
       default:
         return unreachable(fact);

@@ -12,6 +12,7 @@ import { minimalTransfers } from "./transfers.ts";
 import { consistentReports } from "./upload-reports.ts";
 import { durableVotes } from "./votes.ts";
 import { truthfulOutput } from "./truthful-output.ts";
+import { faithfulWatchers } from "./watch-reports.ts";
 
 export const PROTOCOL_INVARIANTS: readonly InvariantFactory[] = [
   watchModifiedFiles,
@@ -25,5 +26,6 @@ export const PROTOCOL_INVARIANTS: readonly InvariantFactory[] = [
   consistentReports,
   truthfulOutput,
   durableVotes,
+  faithfulWatchers,
   balancedBooks,
 ];

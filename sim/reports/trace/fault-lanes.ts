@@ -18,7 +18,7 @@ type OpenSpan = { readonly lane: string; readonly from: number; readonly text: s
 /** The timeline's lanes in display order, each with its script verbs. Any other verb has its own lane after these. */
 const VERBS_BY_LANE: Readonly<Record<string, readonly string[]>> = {
   uploads: ["upload"],
-  readers: ["read"],
+  readers: ["read", "watch"],
   partitions: ["cut", "flap", "split"],
   down: ["crash"],
   paused: ["pause"],

@@ -182,6 +182,8 @@ function simplerActions(verb: ScriptAction): readonly ScriptAction[] {
       const plain = { isSigned: false, key: undefined, asksOthers: true, deadline: DEFAULT_DEADLINE_MICROS };
       return [...withEachItem(verb, "from"), ...withEachField(verb, plain)];
     }
+    case "watch":
+      return withEachItem(verb, "from");
     case "fail":
       return withEachField(verb, { count: 1 });
     case "clock":

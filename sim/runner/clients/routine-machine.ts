@@ -37,10 +37,10 @@ const IDLE_MS = 3_600_000;
 /** Returns a machine that runs the routine, and then emits the effects of `onResult` and stops. */
 export function createRoutineMachine<Result>(
   routine: UpdateRoutine<Result>,
-  machines: TaskMachineFactories,
+  machines: Partial<TaskMachineFactories>,
   onResult: (result: Result) => readonly Effect[],
 ): Machine & { inspect(): object } {
-  const factories: { readonly [Kind in TaskKind]: MachineFactory<Kind> } = {
+  const factories: { readonly [Kind in TaskKind]?: MachineFactory<Kind> } = {
     ...machines,
     resolve: ({ name }) =>
       singleRequest(
@@ -77,7 +77,9 @@ export function createRoutineMachine<Result>(
   let hasEnded = false;
 
   function start<Kind extends TaskKind>(task: TaskOf<Kind>, now: Now, out: Effect[]): void {
-    const machine = factories[task.kind](task.request, now);
+    const create: MachineFactory<Kind> | undefined = factories[task.kind];
+    assert(create !== undefined, "the caller supplies a machine for every task of its routine");
+    const machine = create(task.request, now);
     running.set(task, { machine, finish: () => void (task.result = machine.result()), conns: new Map() });
     feed(task, { kind: "wake" }, now, out);
   }

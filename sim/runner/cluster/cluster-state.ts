@@ -81,6 +81,8 @@ export type SimulatedCluster = Omit<CheckedRun, "clients"> & {
   readonly signed: Map<string, Version>;
   readonly readers: ReadingClients;
   readonly changes: ChangingClients;
+  /** The hosts of the `watch` lines. */
+  readonly watchers: string[];
   readonly faults: Map<string, InjectedDiskError[]>;
   /** Disk snapshots taken by the `save` verb, by server. */
   readonly diskSnapshots: Map<string, DiskImage>;

@@ -166,6 +166,7 @@ export function createCluster(
 
     readers,
     changes: createChangingClients(),
+    watchers: [],
     deliveries: createDeliveryTracker(),
     faults: new Map(),
     diskSnapshots: new Map(),

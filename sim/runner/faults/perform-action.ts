@@ -11,6 +11,7 @@ import { addNode, machineOf, peerFileOf } from "../cluster/create-server.ts";
 import { setKeepList, setPeers } from "../cluster/config-changes.ts";
 import { changeSecurity } from "./security-changes.ts";
 import { startUpload } from "../clients/uploading-clients.ts";
+import { startWatcher } from "../clients/watching-client.ts";
 import { startVotersCommand } from "../clients/voters-command.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { HostPairs } from "../../world/network/network.ts";
@@ -48,6 +49,9 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
     }
     case "read":
       return cluster.readers.start(cluster, verb);
+    case "watch":
+      if (protocol.speaks) startWatcher(cluster, verb);
+      return protocol.speaks;
     case "link": {
       const { kind: _, from, to, delay, ...rule } = verb;
       network.addRule(from, to, { ...rule, ...(delay && { delayMin: delay.min, delayMax: delay.max }) });

@@ -129,6 +129,17 @@ function writeScript(seed: number, plan: WorldPlan): Script {
   }
   const lastsMs = Math.max(...features.map((each) => each.lastsMs ?? 0));
   if (lastsMs > 0) lines.push(...linesOf(lastsMs, ["run"]));
+  if (plan.isWatched === true) {
+    // The watcher starts before the last line, so that the faults last as long as without it.
+    const random = randomFor("watch");
+    const lastMs = Math.max(...lines.map(({ at }) => at / MILLISECOND), FIRST_UPLOAD_MS);
+    const path = random.pick(pathOf("a"), ...history.versions.map((each) => each.path));
+    const startMs = random.pick(FIRST_UPLOAD_MS - 1, random.below(lastMs));
+    const from = random.pick(1, 1, 2);
+    lines.push(
+      ...linesOf(startMs, [`watch c99 ${path} from ${random.shuffled(servers).slice(0, from).join(" ")}`]),
+    );
+  }
   return {
     seed,
     cluster: {

@@ -33,6 +33,7 @@ export type WorldPlan = {
   readonly faults: readonly string[];
   /** True if CPU time is scarce from the first upload until the faults end. */
   readonly isStarved?: boolean;
+  readonly isWatched?: boolean;
   /** Options of the `cluster` line. */
   readonly settings: string;
   readonly trees: (random: Random) => TreeFamily;
@@ -60,6 +61,8 @@ export const WORLD_FEATURES: FeatureTable = {
 const LARGE_WORLD_INTERVAL = 19;
 /** One in this many seeds has servers with scarce CPU time. The number is prime for the same reason. */
 const STARVED_WORLD_INTERVAL = 23;
+/** One in this many seeds has a watching client. The number is prime too. */
+const WATCHED_WORLD_INTERVAL = 7;
 const LARGE_WORLD_MIN = { nodes: 5, lines: 30 };
 /** More servers than one server tracks or considers as block sources. */
 const CROWDED_NODES = 18;
@@ -118,6 +121,7 @@ export function planWorld(seed: number): WorldPlan {
     nodes,
     features,
     faults,
+    isWatched: seed % WATCHED_WORLD_INTERVAL === WATCHED_WORLD_INTERVAL - 1,
     isStarved: seed % STARVED_WORLD_INTERVAL === STARVED_WORLD_INTERVAL - 1,
     settings: mergeOptions(
       ...randomSettings(seed),

@@ -363,6 +363,12 @@ export const ACTIONS = {
     defaultedOption("deadline", TIME, DEFAULT_DEADLINE_MICROS),
     serversAfter("from", "read"),
   ),
+  watch: defineGrammar(
+    "a client runs `ciruela watch` until the end of the run",
+    client,
+    path,
+    serversAfter("from", "watch"),
+  ),
   link: defineGrammar(
     "injects datagram faults on a link; connections retransmit lost data",
     directedPair,
