@@ -51,5 +51,6 @@ function roundOf(result: VersionPollResult, latest: ServedVersion | null): Watch
   const { version } = result;
   if (latest === null || isNewerServedVersion(version, latest))
     return { result, latest: version, change: { old: latest?.image ?? null } };
-  return { result, latest: version.image === latest.image ? version : latest };
+  // Only the same image can have a later signature here. A server that is behind must not lower the time.
+  return { result, latest: version.signed > latest.signed ? version : latest };
 }
