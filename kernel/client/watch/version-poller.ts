@@ -1,8 +1,8 @@
 /**
  * Polls a cluster for the version that it serves at a path.
  *
- * The poller keeps using one server for as long as that server responds. If none of the hosts that the user specified
- * responds, it can fall back to peers that it discovered earlier.
+ * The poller keeps using one server for as long as it serves the path. If none of the hosts that the user specified
+ * does, it can fall back to peers that it discovered earlier.
  */
 import * as pages from "../../boundary/status/status-page-parser.ts";
 import { type Address, keyOf, nameOf, parentOf, type VPath } from "../../core/model/ids.ts";
@@ -64,7 +64,7 @@ export function* pollVersion(poller: Poller): UpdateRoutine<VersionPollResult> {
 function* queryAnyServer(poller: Poller, preferred: Poller["current"]): UpdateRoutine<VersionPollResult> {
   let last: VersionPollResult = { kind: "silent" };
   if (preferred !== null) last = yield* queryAndMeasure(poller, preferred.address);
-  if (last.kind !== "silent" && last.kind !== "refused") return last;
+  if (servesPath(last)) return last;
   poller.current = null;
   for (const name of poller.entryPoints) {
     for (const address of yield* runTask("resolve", { name })) {
