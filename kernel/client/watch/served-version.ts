@@ -1,10 +1,18 @@
 /**
  * Determines which version a server currently serves at a path, from two endpoints that 0.6.12 servers also have:
  *
- *   `/list-dir/BASE`   the newest version, which may still be downloading
+ *   `/list-dir/BASE`   the newest version, which may be pending; if so, only 0.6.12 omits the `committed` one
  *   `/downloading/`    requested second: the version that is served during that download
  */
-import { at, isJsonObject, listOf, object, orNull, transform } from "../../boundary/status/json-values.ts";
+import {
+  asObject,
+  at,
+  isJsonObject,
+  listOf,
+  object,
+  orNull,
+  transform,
+} from "../../boundary/status/json-values.ts";
 import { imageId, time } from "../../boundary/status/status-page-parser.ts";
 import type { ImageId } from "../../core/model/ids.ts";
 
@@ -24,9 +32,9 @@ const parseVersionEntry = orNull(object({ image: imageId, signed: at("signatures
  * the server does not report it, as with 0.6.12 during a download.
  */
 export function servedVersionOf(listed: unknown, download: unknown): ServedVersion | null | undefined {
-  if (!isJsonObject(download)) return parseVersionEntry(listed);
-  const { committed } = download;
-  return committed === undefined ? undefined : parseVersionEntry(committed);
+  const { committed } = asObject(isJsonObject(download) ? download : listed);
+  if (committed !== undefined) return parseVersionEntry(committed);
+  return isJsonObject(download) ? undefined : parseVersionEntry(listed);
 }
 
 /** Returns true if `version` supersedes `before` under the servers' ordering: by signature time, then by image ID. */

@@ -6,8 +6,14 @@
  * `docs/reference/compatibility.md` lists the differences.
  */
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
-import { entriesOf, getEntry, headOf, advertisedHeadAt } from "../../../reconciliation/catalog.ts";
-import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
+import {
+  type Catalog,
+  entriesOf,
+  getEntry,
+  headOf,
+  heldVersionAt,
+  advertisedHeadAt,
+} from "../../../reconciliation/catalog.ts";
 import { awaitedServers, canaryOf, canaryStepOf } from "../../releases/canary/commit-gate.ts";
 import { countSlots } from "../../../block-scheduling/blocks/block-states.ts";
 import { DIAGNOSTICS_ROUTE } from "../../../boundary/status/diagnostics-page.ts";
@@ -216,24 +222,14 @@ export function progressOf(node: NodeState, download: Download): { readonly [key
   return { image_id: pending.image, mask: progressMask(download), stalled, source, ...blocks };
 }
 
-/**
- * Lists the running downloads. Each includes the committed version at its path, because listings only show the pending
- * one.
- */
+/** Lists the running downloads, each with the committed version at its path. */
 function downloadingPage(node: NodeState): Json {
   const all = [...node.downloads.running.values()].toSorted((a, b) => compareVPath(a.path, b.path));
   return Object.fromEntries(
     all.map((each) => {
-      const committed = sparseMetadataAt(node.catalog.sparse, each.path).isMissing
-        ? null
-        : committedAt(node, each.path);
-      const progress = progressOf(node, each);
-      const committedJson = committed === null ? null : versionToJson(committed);
-      const has_source = each.sourceLostSince === null;
-      return [
-        each.path,
-        { ...progress, committed: committedJson, has_source, ...commitDelayFieldsOf(node, each) },
-      ];
+      const committed = heldVersionToJson(node.catalog, each.path);
+      const fields = { ...progressOf(node, each), committed, has_source: each.sourceLostSince === null };
+      return [each.path, { ...fields, ...commitDelayFieldsOf(node, each) }];
     }),
   );
 }
@@ -262,6 +258,17 @@ function versionToJson({ image, timestamp, signatures }: Version): { readonly [n
     image,
     signatures: signatures.map((bytes) => ({ timestamp: at, signature: `ssh-ed25519 ${toBase64(bytes)}` })),
   };
+}
+
+function heldVersionToJson(catalog: Catalog, path: VPath): Json {
+  const held = heldVersionAt(catalog, path);
+  return held === null ? null : versionToJson(held);
+}
+
+/** A pending version may never be served, so its listing entry also has the version that is. */
+function headToJson(catalog: Catalog, path: VPath, head: Version): { readonly [name: string]: Json } {
+  const isPending = getEntry(catalog, path).pending !== null;
+  return { ...versionToJson(head), ...(isPending ? { committed: heldVersionToJson(catalog, path) } : {}) };
 }
 
 function baseDirsPage(node: NodeState): Json {
@@ -300,14 +307,10 @@ function watchingPage(node: NodeState): Json {
 function watchedPage(node: NodeState): Json {
   const paths = new Set(peersOf(node.gossip.view).flatMap((peer) => [...peer.watching]));
   return Object.fromEntries(
-    [...paths].toSorted(compareVPath).map((path) => [path, committedAt(node, path)?.image ?? "absent"]),
+    [...paths]
+      .toSorted(compareVPath)
+      .map((path) => [path, getEntry(node.catalog, path).committed?.image ?? "absent"]),
   );
-}
-
-function committedAt(node: NodeState, path: VPath): Version | null {
-  const end = path.lastIndexOf("/");
-  const base = node.catalog.bases.get(path.slice(0, end) as VPath);
-  return base?.entries.get(path.slice(end + 1))?.committed ?? null;
 }
 
 function peersPage(node: NodeState): Json {
@@ -336,8 +339,9 @@ function listDirPage(node: NodeState, text: string): Json | null {
   if (path === undefined || path === null) return null;
   const page: [string, Json][] = [];
   for (const [name] of entriesOf(node.catalog, path)) {
-    const head = advertisedHeadAt(node.catalog, `${path}/${name}` as VPath);
-    if (head !== null) page.push([name, versionToJson(head)]);
+    const child = `${path}/${name}` as VPath;
+    const head = advertisedHeadAt(node.catalog, child);
+    if (head !== null) page.push([name, headToJson(node.catalog, child, head)]);
   }
   return Object.fromEntries(page);
 }
@@ -349,12 +353,8 @@ function newestPage({ catalog, votes }: NodeState, paths: readonly VPath[]): Jso
       const head = headOf(getEntry(catalog, path));
       if (head === null) return [];
       const reserved = votes.directories.get(keyOf(path))?.records.get(path)?.reserved ?? 0;
-      return [
-        [
-          path,
-          { ...versionToJson(head), ...(reserved > head.timestamp ? { reserved: rfc3339(reserved) } : {}) },
-        ],
-      ];
+      const reservation = reserved > head.timestamp ? { reserved: rfc3339(reserved) } : {};
+      return [[path, { ...headToJson(catalog, path, head), ...reservation }]];
     }),
   );
 }

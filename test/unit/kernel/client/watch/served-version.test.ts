@@ -18,6 +18,12 @@ test.each([
     { image_id: NEW, committed: signed(OLD, 1) },
     { image: OLD, signed: at(1) },
   ],
+  [
+    "the previous version when the listed one is pending without a download",
+    { ...signed(NEW, 2), committed: signed(OLD, 1) },
+    null,
+    { image: OLD, signed: at(1) },
+  ],
   ["null while the first version is downloading", signed(NEW, 2), { image_id: NEW, committed: null }, null],
   ["undefined while a 0.6.12 server is downloading", signed(NEW, 2), { image_id: NEW }, undefined],
   ["null when the path is not listed", undefined, null, null],
