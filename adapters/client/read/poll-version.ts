@@ -34,11 +34,8 @@ export function createPollRunner({ access }: VersionPollOptions, stop?: AbortSig
       async probe({ address, target }) {
         flags = { isForbidden: false, hasTimedOut: false };
         const page = await get(address, target);
-        return {
-          page,
-          ...flags,
-          isKeyRefused: access.diagnostics.authFailureAt(address) === "key_not_allowed",
-        };
+        const isKeyRefused = access.diagnostics.authFailureAt(address) === "key_not_allowed";
+        return { page, ...flags, isKeyRefused };
       },
     });
 }

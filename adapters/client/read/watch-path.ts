@@ -43,24 +43,20 @@ export async function* watchPath(
   const poller = createPoller({ path, entryPoints, fallback: { isLocal: isLocalAddress } });
   try {
     const first = await run(startWatch(poller, onlyNew));
-    if (first === "nothing_there")
-      return yield errorResult(first, `${path}: the server is not configured for this path`);
-    if (typeof first === "string")
-      return yield errorResult(
-        first,
-        formatReadError(path, errorResult(first, entryPoints.join(" ")), access.diagnostics),
-      );
+    if (typeof first === "string") {
+      const message = formatReadError(path, errorResult(first, entryPoints.join(" ")), access.diagnostics);
+      const notConfigured = `${path}: the server is not configured for this path`;
+      yield errorResult(first, first === "nothing_there" ? notConfigured : message);
+      return;
+    }
     let previousKind: VersionPollResult["kind"] | null = null;
     for (let round = first; ; round = await run(continueWatch(poller, round))) {
       const { result, change } = round;
       if (result.kind !== previousKind) noteStateChange(result.kind, previousKind, settings, reporter);
       previousKind = result.kind;
-      if (result.kind === "version" && change !== undefined)
-        yield okResult({
-          ...result.version,
-          ...change,
-          directory: await run(findDirectory(path, result.address)),
-        });
+      if (result.kind !== "version" || change === undefined) continue;
+      const directory = await run(findDirectory(path, result.address));
+      yield okResult({ ...result.version, ...change, directory });
     }
   } catch (error) {
     if (!stop.aborted) throw error;

@@ -50,25 +50,12 @@ export function queryPerformers(
 
 export function uploadPerformer(
   options: UploadSettings,
-  { keys, progressMs, connections, storage }: UploadTaskOptions,
+  { keys, progressMs, ...overrides }: UploadTaskOptions,
 ): TaskPerformer<"upload"> {
-  const overrides = {
-    ...(connections === undefined ? {} : { connections }),
-    ...(storage === undefined ? {} : { storage }),
-  };
   return async ({ job, entryPoints, onReport }, stop) => {
     const target = withEntryPoints(options, entryPoints);
-    const { succeeded, sourceFailed, transfers } = await runUpload(
-      [job],
-      target,
-      progressMs,
-      keys,
-      onReport,
-      {
-        ...overrides,
-        stop,
-      },
-    );
+    const run = await runUpload([job], target, progressMs, keys, onReport, { ...overrides, stop });
+    const { succeeded, sourceFailed, transfers } = run;
     return { succeeded, sourceFailed, index: transfers?.[0]?.source.index ?? null };
   };
 }

@@ -59,17 +59,10 @@ export function withNonUtf8NameGuard(
         const index = result.ok && result.value.kind === "sealed" ? result.value.index : null;
         const file = index === null ? null : findNonUtf8File(index);
         if (file === null) return done(result);
-        void checkNonUtf8Support(paths, options).then((obstacle) =>
-          done(
-            obstacle === null
-              ? result
-              : {
-                  ok: false,
-                  code: NON_UTF8_NAME_CODE,
-                  detail: `${escapeBytes(file)}; ${obstacle}; nothing was sent`,
-                },
-          ),
-        );
+        void checkNonUtf8Support(paths, options).then((obstacle) => {
+          const detail = `${escapeBytes(file)}; ${obstacle}; nothing was sent`;
+          return done(obstacle === null ? result : { ok: false, code: NON_UTF8_NAME_CODE, detail });
+        });
       });
     },
   };

@@ -316,11 +316,8 @@ function recheckPeerLists(state: SurveyState, out: Effect[]): void {
   const sightings = silent
     .flatMap(({ names }) => [...names].flatMap((name) => state.sightings.get(name) ?? []))
     .filter(({ witnessCount: count, by: reporter }) => count > 0 && reporter.phase === "done");
-  for (const server of [...new Set(sightings.map(({ by: reporter }) => reporter))].slice(
-    0,
-    PEER_RECHECKS_MAX,
-  ))
-    refetchPage(state, server, PEERS_PAGE, out);
+  const reporters = [...new Set(sightings.map(({ by: reporter }) => reporter))];
+  for (const server of reporters.slice(0, PEER_RECHECKS_MAX)) refetchPage(state, server, PEERS_PAGE, out);
 }
 
 type SightingDetails = Omit<PeerSighting, "witnessCount" | "by" | "isSpeaking">;
@@ -339,12 +336,8 @@ function recordSighting(
     (parseRfc3339(details.lastHeard ?? "") ?? 0) - (parseRfc3339(before?.lastHeard ?? "") ?? 0);
   const isSeenAgain = laterByMs > LAST_SEEN_JITTER_MS && state.hasRecheckedPeers && before?.by === reporter;
   const isGossiping = before?.isSpeaking === true || isSeenAgain;
-  state.sightings.set(
-    addr,
-    isNewer
-      ? { ...details, witnessCount, by: reporter, isSpeaking: isGossiping }
-      : { ...before, witnessCount, isSpeaking: isGossiping },
-  );
+  const latest = isNewer ? { ...details, by: reporter } : before;
+  state.sightings.set(addr, { ...latest, witnessCount, isSpeaking: isGossiping });
 }
 
 function recordSilentPeer(

@@ -30,9 +30,9 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
   const hostAt = (address: string | null): string => world.network.endpointAt(address as Address)?.name ?? "";
 
   function responds(server: Host, { station }: Host): boolean {
-    const { reaches } = world.network;
+    const { network } = world;
     if (server.state() !== "running" || !model.config(server.name).isServing) return false;
-    return reaches(station, server.station) && reaches(server.station, station);
+    return network.reaches(station, server.station) && network.reaches(server.station, station);
   }
 
   function admitsWatcher(server: string): boolean {
