@@ -134,7 +134,7 @@ function writeScript(seed: number, plan: WorldPlan): Script {
     const random = randomFor("watch");
     const lastMs = Math.max(...lines.map(({ at }) => at / MILLISECOND), FIRST_UPLOAD_MS);
     const path = random.pick(pathOf("a"), ...history.versions.map((each) => each.path));
-    const startMs = random.pick(FIRST_UPLOAD_MS - 1, random.below(lastMs));
+    const startMs = random.pick(FIRST_UPLOAD_MS - 1, 1_000 + random.below(lastMs - 1_000));
     const from = random.pick(1, 1, 2);
     lines.push(
       ...linesOf(startMs, [`watch c99 ${path} from ${random.shuffled(servers).slice(0, from).join(" ")}`]),

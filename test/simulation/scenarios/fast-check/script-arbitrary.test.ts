@@ -10,7 +10,7 @@ import type { Syntax } from "../../../../sim/scenarios/script/syntax.ts";
 import { CLUSTER_GRAMMAR } from "../../../../sim/scenarios/script/cluster-grammar.ts";
 
 const GRAMMARS = Object.entries({ ...VERBS, cluster: CLUSTER_GRAMMAR });
-const scripts = fc.sample(arbitraryScript(), { seed: 1, numRuns: 1_000, unbiased: true });
+const scripts = fc.sample(arbitraryScript(), { seed: 1, numRuns: 2_000, unbiased: true });
 
 function fieldsOf(syntax: Syntax): readonly string[] {
   if (typeof syntax === "string") return [];
