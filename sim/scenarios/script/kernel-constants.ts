@@ -23,12 +23,11 @@ const LOWER_BOUNDS: Readonly<Record<string, Readonly<Record<string, number>>>> =
   batches: { REQUEUE_DELAY_MS: 100 },
   "block-announcements": { BATCH_BLOCKS: 4, SLOW_BATCH_BLOCKS: 4, PARTIAL_ANNOUNCEMENT_MS_MAX: 20 },
   "block-cache": { CACHE_BYTES_MAX: 40_000, CACHE_ENTRIES_MAX: 1 },
-  "block-fetcher": { BUSY_BACKOFF_MS: 100 },
+  "block-fetcher": { BUSY_BACKOFF_MS: 100, MOUNT_BATCH_BYTES_MAX: 32_768 },
   "block-io": { BATCH_PARTS_MIN: 1 },
   "block-plan": { ALIGNMENTS_MAX: 1, WINDOWS_MAX: 1 },
   "block-sources": {
     REQUESTS_PER_SERVER_MAX: 4,
-    BATCH_BYTES_MAX: 32_768,
     UNRESPONSIVE_MS: 200,
     REFUSAL_BACKOFF_MS: 200,
     RESOLVE_INTERVAL_MS: 1_000,
