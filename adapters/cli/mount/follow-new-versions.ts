@@ -6,6 +6,7 @@ import { setTimeout } from "node:timers/promises";
 import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { Result } from "../../../kernel/core/base/result.ts";
+import { pollDelayMs } from "../../../kernel/client/watch/watcher.ts";
 import type { VersionReader } from "../../client/blocks/version-reader.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { createVersionPoller, type VersionPollOptions } from "../../client/read/poll-version.ts";
@@ -19,9 +20,6 @@ export type FollowOptions = {
   readonly switchTo: (version: VersionReader) => Promise<void>;
   readonly unmounted: AbortSignal;
 };
-
-const POLL_INTERVAL_MS = 1_000;
-const POLL_BACKOFF_FACTOR = 20; // The delay between polls is at least this multiple of the time that the last poll took.
 
 /**
  * Starts polling, and returns a function that polls immediately. That function resolves once the mount has switched to a
@@ -60,7 +58,7 @@ export function followVersions(
     while (!unmounted.aborted) {
       const startedAt = performance.now();
       await catchUp();
-      const delayMs = Math.max(POLL_INTERVAL_MS, (performance.now() - startedAt) * POLL_BACKOFF_FACTOR);
+      const delayMs = pollDelayMs(performance.now() - startedAt);
       await setTimeout(delayMs, undefined, { signal: unmounted }).catch(() => {}); // The sleep is aborted on unmount.
     }
   }

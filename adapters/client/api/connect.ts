@@ -16,10 +16,13 @@ export const connect: typeof api.connect = async (connectOptions) => {
   setMaxListeners(0, closing.signal); // Each running call adds a listener.
   /** For each path, a promise that resolves when its updates have ended. They take turns, because all but one would lose and repeat. */
   const updates = new Map<VPath, Promise<unknown>>();
+  /** The server to which each `watch` loop has failed over. Other calls use it too, so that the loop can read the versions that it yields. */
+  const fallbacks = new Map<Call, string>();
 
   function begin(method: Parameters<typeof checkOptions>[0], options: api.WriteOptions): Call {
     checkOptions(method, options);
-    return new Call(configuration, closing.signal, options);
+    const entryPoints = [...configuration.entryPoints, ...new Set(fallbacks.values())];
+    return new Call({ ...configuration, entryPoints }, closing.signal, options);
   }
 
   async function update(
@@ -66,7 +69,14 @@ export const connect: typeof api.connect = async (connectOptions) => {
       begin("list", options).run((call) => listEntries(call, pathArgument(path), options)),
     async *watch(pathText, options = {}) {
       const path = pathArgument(pathText);
-      yield* watchVersions(begin("watch", options), path, options);
+      const call = begin("watch", options);
+      try {
+        yield* watchVersions(call, path, options, (address) =>
+          address === null ? fallbacks.delete(call) : fallbacks.set(call, address),
+        );
+      } finally {
+        fallbacks.delete(call);
+      }
     },
     status: async (path, options = {}) => begin("status", options).run((call) => readStatus(call, path)),
     history: async (path, options = {}) =>

@@ -77,11 +77,13 @@ export async function* watchVersions(
   call: Call,
   path: VPath,
   { onlyNew = false }: api.WatchOptions,
+  onFallback: (address: string | null) => void,
 ): AsyncGenerator<api.Version, void, undefined> {
   const { settings, reporter } = call;
   try {
     for await (const found of watchPath({ ...settings, path, onlyNew }, reporter, settings.access.signal)) {
-      const { image, old, signed } = unwrap(found);
+      const { image, old, signed, fallback } = unwrap(found);
+      onFallback(fallback);
       if (!settings.access.signal.aborted)
         yield { path, image, oldImage: old, signed: signed === 0 ? null : new Date(signed) };
     }

@@ -27,6 +27,8 @@ export type WatchedVersion = ServedVersion & {
   readonly old: ImageId | null;
   /** The local directory of the path, if the server runs on this machine. */
   readonly directory: string | null;
+  /** The server that has the version, if none of the given hosts responded. */
+  readonly fallback: Address | null;
 };
 
 /**
@@ -56,7 +58,12 @@ export async function* watchPath(
       previousKind = result.kind;
       if (result.kind !== "version" || change === undefined) continue;
       const directory = await run(findDirectory(path, result.address));
-      yield okResult({ ...result.version, ...change, directory });
+      yield okResult({
+        ...result.version,
+        ...change,
+        directory,
+        fallback: poller.current?.isFallback === true ? result.address : null,
+      });
     }
   } catch (error) {
     if (!stop.aborted) throw error;

@@ -40,9 +40,13 @@ export function* startWatch(
   return onlyNew ? { result, latest: round.latest } : round;
 }
 
+export function pollDelayMs(responseMs: number): number {
+  return Math.max(POLL_INTERVAL_MS, responseMs * POLL_BACKOFF_FACTOR);
+}
+
 /** Waits for the poll interval, and then polls again. */
 export function* continueWatch(poller: Poller, { latest }: WatchRound): UpdateRoutine<WatchRound> {
-  yield* sleep(Math.max(POLL_INTERVAL_MS, poller.responseMs * POLL_BACKOFF_FACTOR));
+  yield* sleep(pollDelayMs(poller.responseMs));
   return roundOf(yield* pollVersion(poller), latest);
 }
 

@@ -315,11 +315,16 @@ test("refuses invalid arguments with a code, and never quotes a damaged key", as
   expect((await failureOf(connect({ key: body }))).message).not.toContain(body.slice(-40));
 });
 
-test("a server that missed a change neither confirms its own content nor returns it to a read", async () => {
+test("a watch loop can read while its host is down, and that host later passes off no outdated content as current", async () => {
   await cluster.deploy("/site/switch", { files: { state: "off" } });
+  const versions = cluster.watch("/site/switch");
+  await versions.next();
   await rig.stop(1);
   const others = await connect({ hosts: [rig.addressOf(2)] });
   await others.update("/site/switch", "state", () => "on", { confirm: 2 });
+  // The only host of `cluster` is down, so this read needs the server that its watch has found.
+  expect(await versions.next().then(() => cluster.read("/site/switch", "state"))).toBe("on");
+  await versions.return();
   await Promise.all([rig.stop(2), rig.stop(3)]);
   await rig.start(1);
   expect(
