@@ -64,10 +64,9 @@ const syncFileRangeC = libc.func(
   "int sync_file_range(int fd, int64_t offset, int64_t length, unsigned int flags)",
 );
 const setsockoptC = libc.func("int setsockopt(int fd, int level, int name, int *value, uint32_t length)");
-koffi.struct("FilterProgram", { length: "uint16_t", instructions: "uint8_t *" });
-const attachFilterC = libc.func(
-  "int setsockopt(int fd, int level, int name, FilterProgram *value, uint32_t length)",
-);
+// The type has no name, because names are global to koffi, and a program can load two copies of the library.
+const filterProgram = koffi.pointer(koffi.struct({ length: "uint16_t", instructions: "uint8_t *" }));
+const attachFilterC = libc.func("setsockopt", "int", ["int", "int", "int", filterProgram, "uint32_t"]);
 const futimensC = libc.func("int futimens(int fd, int64_t *times)");
 const utimensatC = libc.func("int utimensat(int dir, uint8_t *name, int64_t *times, int flags)");
 const flockC = libc.func("int flock(int fd, int operation)");
