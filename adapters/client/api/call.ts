@@ -2,6 +2,7 @@
  * One call of the library. Like a command, it has its own connections and its own reporter, so that concurrent calls cannot affect each
  * other's errors, and ending it closes every socket that it opened.
  */
+import { setMaxListeners } from "node:events";
 import type { ServerName, UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { UPLOADER_DEFAULTS } from "../../../kernel/client/upload/uploader.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
@@ -96,7 +97,10 @@ export class Call {
       diskThreads: 1,
     };
     this.reporter = this.#createReporter();
-    for (const signal of [closed, options.signal]) signal?.addEventListener("abort", this.end);
+    for (const signal of options.signal === undefined ? [closed] : [closed, options.signal]) {
+      setMaxListeners(0, signal); // Node.js would print a warning for the eleventh call that shares a signal.
+      signal.addEventListener("abort", this.end);
+    }
     if (options.signal?.aborted === true) this.end();
   }
 

@@ -1,5 +1,4 @@
 /** Builds the object that `connect` returns. Each method checks its arguments and runs as one `Call`. */
-import { setMaxListeners } from "node:events";
 import { setImmediate } from "node:timers/promises";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { parseDestination } from "../input/paths.ts";
@@ -13,7 +12,6 @@ import type * as api from "./declarations.d.ts";
 export const connect: typeof api.connect = async (connectOptions) => {
   const configuration = await loadConfiguration(connectOptions);
   const closing = new AbortController();
-  setMaxListeners(0, closing.signal); // Each running call adds a listener.
   /** For each path, a promise that resolves when its updates have ended. They take turns, because all but one would lose and repeat. */
   const updates = new Map<VPath, Promise<unknown>>();
   /** The server to which each `watch` loop has failed over. Other calls use it too, so that the loop can read the versions that it yields. */

@@ -73,8 +73,17 @@ export async function runClientMachine(
       access.onFailure = reject;
       abort = () => reject(signal.reason);
       signal.addEventListener("abort", abort);
-      // Ports still complete their work after the run has ended. Its results must not start any more.
-      const step: Machine["step"] = (event, at) => (driver === null ? [] : machine.step(event, at));
+      const step: Machine["step"] = (event, at) => {
+        if (driver === null) return []; // Ports still complete their work after the run has ended.
+        try {
+          return machine.step(event, at);
+        } catch (bug) {
+          // In a socket's callback, this would be uncaught, and would end the program that uses the library.
+          driver = null;
+          reject(bug);
+          return [];
+        }
+      };
       driver = createDriver(
         { ...machine, step },
         {

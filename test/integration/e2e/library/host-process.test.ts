@@ -55,9 +55,9 @@ test("leaves no socket, timer or signal handler after close, even with calls in 
     `import fs from "node:fs";
     import { connect } from "ciruela";
     const resources = ${RESOURCES};
-    const before = resources();
+    const [before, { signal }] = [resources(), new AbortController()];
     const cluster = await connect(options);
-    await Promise.all(Array.from({ length: 12 }, (_, at) => cluster.deploy("/site/p" + at, { files: { a: "1" } })));
+    await Promise.all(Array.from({ length: 12 }, (_, at) => cluster.deploy("/site/p" + at, { files: { a: "1" } }, { signal })));
     await cluster.watch("/site/p1").next();
     const stuck = await connect({ ...options, hosts: ["${rig.addressOf(9)}"], cluster: "SHA256:${"A".repeat(43)}" });
     const calls = [stuck.status(), stuck.update("/site/p1", "a", () => ""), cluster.deploy("/site/p1", { files: { a: "2" } }, { confirm: 4 })];
