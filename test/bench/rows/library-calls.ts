@@ -20,6 +20,8 @@ const SERVERS = 3;
 const WARM_UP_DEPLOYMENTS = 30;
 const TURNS_PER_ROUND = 10;
 const SOAK_DEPLOYMENTS = 5_000;
+/** After a burst of 60 versions, a server accepts only one per second for each path. */
+const PATHS = 100;
 const IDLE_MS = 300;
 const MIB = 2 ** 20;
 const LIBRARY = "library";
@@ -29,7 +31,7 @@ const ROWS = {
   "library-soak": "library: 5,000 deployments",
 } as const;
 type RowId = keyof typeof ROWS;
-type Deploy = () => Promise<RunCost>;
+type Deploy = (name?: string) => Promise<RunCost>;
 
 export const libraryBenchmarks: BenchmarkGroup = {
   rows: ROWS,
@@ -55,12 +57,12 @@ async function measureRow(id: RowId, context: BenchmarkContext): Promise<Benchma
       key: servers.key.file,
     });
     let version = 0;
-    const deploy: Deploy = async () => {
+    const deploy: Deploy = async (name = `p${version % PATHS}`) => {
       const [text, start, usage] = [`version ${++version}`, performance.now(), process.cpuUsage()];
-      await cluster.deploy("/site/small", { files: { "data.json": text } });
+      await cluster.deploy(`/site/${name}`, { files: { "data.json": text } });
       const [seconds, { user, system }] = [(performance.now() - start) / 1_000, process.cpuUsage(usage)];
       for (let server = 1; server <= SERVERS; server++)
-        if (readFileSync(join(servers.imageOf(server, "small"), "data.json"), "utf8") !== text)
+        if (readFileSync(join(servers.imageOf(server, name), "data.json"), "utf8") !== text)
           throw new Error(`server ${server} has another version`);
       return costFromUsage({
         seconds,
@@ -90,7 +92,7 @@ async function compare(
       writeFileSync(join(source, "data.json"), `round ${round}, turn ${turn}`);
       await pause(IDLE_MS);
       costs.add(CIRUELA_TOOL, await servers.replace(source, "small")); // This waits until the servers are idle again.
-      costs.add(LIBRARY, await deploy());
+      costs.add(LIBRARY, await deploy("library"));
     }
   const values = costs.compareByRound(LIBRARY, CIRUELA_TOOL, (ours, theirs) => ours.seconds / theirs.seconds);
   const time = (tool: string) =>
@@ -103,7 +105,7 @@ async function compare(
   return {
     costs,
     checks: [
-      { what: `time against ${CIRUELA_TOOL}`, unit: "x", most: 1 / 3, values },
+      { what: `time against ${CIRUELA_TOOL}`, unit: "x", most: 0.333, values },
       time(LIBRARY),
       time(CIRUELA_TOOL),
     ],
