@@ -7,7 +7,6 @@
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { BLOCK_BYTES, type PackedIndex } from "../../../kernel/core/index/packed.ts";
 import type { ParsedIndexText } from "../../../kernel/core/index/format/incremental-parse.ts";
-import type { FileSystem } from "../../../kernel/storage/io/syscall-types.ts";
 import { runRoutine } from "../../../kernel/storage/io/interpreter.ts";
 import {
   readScanCache,
@@ -17,6 +16,7 @@ import {
 import { byteString } from "../../../kernel/core/base/text.ts";
 import { selectFileSystem } from "../../disk/select-file-system.ts";
 import type { Storage } from "../../runtime/ports.ts";
+import type { RealFileSystem } from "../../disk/port/file-system.ts";
 import { createCacheDirectory, touchCacheFile, indexCacheFileOf } from "./scan-cache.ts";
 import { createSourceStorage } from "./source-storage.ts";
 
@@ -36,6 +36,7 @@ export async function openIndexCache(path: VPath, isEnabled: boolean): Promise<P
   if (cacheFile === null) return { last: {}, storage: disk };
   const fs = await selectFileSystem();
   const cached = runRoutine(fs, readScanCache(cacheFile));
+  fs.closeRoots();
   let previous: ParsedIndexText | null =
     cached === null || cached.text.length === 0 ? null : { text: cached.text, index: cached.tree };
   const storage: Storage = {
@@ -70,7 +71,7 @@ export async function cacheUploadedIndex(path: VPath, uploaded: ParsedIndexText)
 
 /** Writes an index to the cache. Returns false if the index is too small or has an unsupported format. */
 function writeToCache(
-  fs: FileSystem,
+  fs: RealFileSystem,
   cacheFile: ScanCacheLocation,
   { text, index: tree }: ParsedIndexText,
 ): boolean {
@@ -78,6 +79,7 @@ function writeToCache(
     return false;
   createCacheDirectory(cacheFile);
   runRoutine(fs, writeScanCache(cacheFile, { tree, stamps: new Uint32Array(), text }));
+  fs.closeRoots();
   return true;
 }
 

@@ -24,6 +24,9 @@ const REQUESTS_PER_WORKER = 2; // Requests in flight per worker thread, so that 
 const CONTEXT = { db: "" as RootName }; // A client has no database directory.
 const MAIN_THREAD_CONTEXT = { ...CONTEXT, precompose }; // A function cannot be sent to a worker.
 
+/** `close` releases the open source directories, as soon as the running requests have ended. */
+export type SourceStorage = Storage & { close(): void };
+
 type QueuedRequest = { readonly request: DiskRequest; readonly done: (result: DiskResult) => void };
 type RunningRoutine = {
   readonly routine: FlattenedRoutine<DiskResult>;
@@ -36,11 +39,12 @@ type RunningRoutine = {
  * @param threads the number of hashing threads including the main one; 0 and 1 both mean no workers
  * @param usesCache if true, block hashes are cached for the next upload of the same directory
  */
-export async function createSourceStorage(threads: number, usesCache = false): Promise<Storage> {
+export async function createSourceStorage(threads: number, usesCache = false): Promise<SourceStorage> {
   const fs = await selectFileSystem();
   const workerCount = Math.max(0, threads - 1);
   let running: RunningRoutine[] = [];
   let isScheduled = false;
+  let isClosed = false;
   const hashQueue: QueuedRequest[] = [];
   let isHashingOnMainThread = false;
   let workerRequestCount = 0;
@@ -61,6 +65,7 @@ export async function createSourceStorage(threads: number, usesCache = false): P
     }
     running = [...paused, ...running];
     if (running.length > 0) scheduleResume();
+    else if (isClosed) fs.closeRoots();
   }
 
   /** Schedules the next round of storage work with `setImmediate`, so that network I/O can run in between. */
@@ -148,6 +153,10 @@ export async function createSourceStorage(threads: number, usesCache = false): P
   }
 
   return {
+    close() {
+      isClosed = true;
+      scheduleResume();
+    },
     run(request, done) {
       // A removed working directory would be scanned as an empty tree and then deployed, so fail instead.
       if (request.kind === "walk" && isInRemovedWorkingDirectory(request.root)) {

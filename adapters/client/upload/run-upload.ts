@@ -86,7 +86,7 @@ export async function runUpload(
         report(event.type === "scanned" ? omitTemporaryRoot(event) : event);
       },
     },
-  );
+  ).finally(() => disk.close());
   await cacheChangedIndexes(state);
   return { succeeded: didUploadsSucceed(state), sourceFailed, transfers: state.transfers };
 }

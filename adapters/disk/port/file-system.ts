@@ -51,6 +51,8 @@ export type RealFileSystem = FileSystem & {
    * systems can be unmounted.
    */
   onIdle(): void;
+  /** Call when no storage routine is running. Closes every handle. A later routine opens its root directory again. */
+  closeRoots(): void;
 };
 
 type OpenRoot = { readonly handle: Handle; readonly dev: bigint; readonly ino: bigint };
@@ -120,6 +122,13 @@ export async function createFileSystem(
     unpinnedRoots.set(name, opened);
     files.addRoot(opened.handle, name, true);
     return opened.handle;
+  }
+
+  function closeStaleHandles(): void {
+    for (const handle of staleHandles.splice(0)) {
+      files.forget(handle);
+      closeQuietly(handle);
+    }
   }
 
   function perform(call: FsCall): FsValue {
@@ -228,11 +237,16 @@ export async function createFileSystem(
         throw new FsFailure(codeOfErrno(errno), call.call, errno, files.locationOf(call));
       }
     },
-    onIdle() {
-      for (const handle of staleHandles.splice(0)) {
-        files.forget(handle);
-        closeQuietly(handle);
-      }
+    onIdle: closeStaleHandles,
+    closeRoots() {
+      staleHandles.push(
+        ...pinnedRoots.values(),
+        ...Array.from(unpinnedRoots.values(), ({ handle }) => handle),
+      );
+      pinnedRoots.clear();
+      unpinnedRoots.clear();
+      syncWatches.closeAll();
+      closeStaleHandles();
     },
   };
 }

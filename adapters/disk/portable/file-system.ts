@@ -207,6 +207,8 @@ export async function createPortableFileSystem(
         throw new FsFailure(codeOfErrno(errno), call.call, errno, locationOf(call));
       }
     },
-    onIdle() {}, // Directories hold no descriptors.
+    // Directories hold no descriptors.
+    onIdle() {},
+    closeRoots() {},
   };
 }

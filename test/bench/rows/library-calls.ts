@@ -1,9 +1,10 @@
 /** Benchmarks the library in a long-lived process: its latency beside `ciruela sync`, and its resources after many deployments. */
-import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { execFile } from "node:child_process";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import type * as api from "../../../adapters/client/api/declarations.d.ts";
-import { collectGarbage } from "../../../adapters/process/buffer-release.ts";
 import { pause } from "../../support/rig/child-processes.ts";
 import { BenchCluster } from "../harness/cluster.ts";
 import {
@@ -51,11 +52,13 @@ async function measureRow(id: RowId, context: BenchmarkContext): Promise<Benchma
   try {
     process.env["XDG_CONFIG_HOME"] = servers.path("home"); // The library saves the cluster key there.
     const { connect } = createRequire(import.meta.url)("ciruela") as typeof api;
-    const cluster = await connect({
+    const options = {
       hosts: [servers.addressOf(1)],
       port: servers.port,
       key: servers.key.file,
-    });
+    };
+    if (id === "library-soak") return { id, title: ROWS[id], ...(await soak(options, context)) };
+    const cluster = await connect(options);
     let version = 0;
     const deploy: Deploy = async (name = `p${version % PATHS}`) => {
       const [text, start, usage] = [`version ${++version}`, performance.now(), process.cpuUsage()];
@@ -71,10 +74,7 @@ async function measureRow(id: RowId, context: BenchmarkContext): Promise<Benchma
       });
     };
     for (let at = 0; at < WARM_UP_DEPLOYMENTS; at++) await deploy();
-    const measured = await (id === "library-soak"
-      ? soak(deploy, context)
-      : compare(deploy, servers, context));
-    return { id, title: ROWS[id], ...measured };
+    return { id, title: ROWS[id], ...(await compare(deploy, servers, context)) };
   } finally {
     await servers.close();
   }
@@ -112,34 +112,39 @@ async function compare(
   };
 }
 
-/** Compares the process after the first fifth of the deployments, when all code is compiled, with the process at the end. */
+/**
+ * Compares a process after the first fifth of the deployments, when all code is compiled, with that process at the end. It is a process of
+ * its own, because this one collects the servers' logs.
+ */
 async function soak(
-  deploy: Deploy,
+  options: api.ConnectOptions,
   { scale }: BenchmarkContext,
 ): Promise<Pick<BenchmarkResult, "costs" | "checks">> {
-  const sampleAfter = async (deployments: number) => {
-    for (let at = 0; at < deployments; at++) await deploy();
-    await pause(IDLE_MS);
-    collectGarbage();
-    const { heapUsed, external, rss } = process.memoryUsage();
-    return {
-      heap: (heapUsed + external) / MIB,
-      rss: rss / MIB,
-      descriptors: readdirSync("/proc/self/fd").length,
+  const program = `require("ciruela").connect(${JSON.stringify(options)}).then(async (cluster) => {
+    let version = 0;
+    const deployUntil = async (end) => {
+      while (version < end) await cluster.deploy("/site/p" + (++version % ${PATHS}), { files: { "data.json": "version " + version } });
     };
-  };
-  const before = await sampleAfter((0.2 * SOAK_DEPLOYMENTS) / scale);
-  const after = await sampleAfter((0.8 * SOAK_DEPLOYMENTS) / scale);
+    for (const share of [0.2, 1]) {
+      await Promise.all([1, 2, 3, 4].map(() => deployUntil(share * ${SOAK_DEPLOYMENTS / scale})));
+      for (const _ of [1, 2]) await new Promise((done) => setTimeout(done, ${IDLE_MS})).then(() => gc());
+      const { heapUsed, external, rss } = process.memoryUsage();
+      console.log((heapUsed + external) / ${MIB}, rss / ${MIB}, require("node:fs").readdirSync("/proc/self/fd").length);
+    }
+  });`;
+  const { stdout } = await promisify(execFile)(process.execPath, ["--expose-gc", "-e", program]);
+  const [heap = 0, rss = 0, descriptors = 0, heapAfter = Number.NaN, rssAfter = 0, descriptorsAfter = 0] =
+    stdout.split(/\s/).map(Number);
   return {
     costs: new CostsByTool(),
     checks: [
-      { what: "growth of the heap and buffers", unit: "MiB", most: 2, values: [after.heap - before.heap] },
-      { what: "growth of resident memory", unit: "MiB", most: null, values: [after.rss - before.rss] },
+      { what: "growth of the heap and buffers", unit: "MiB", most: 2, values: [heapAfter - heap] },
+      { what: "growth of resident memory", unit: "MiB", most: null, values: [rssAfter - rss] },
       {
         what: "growth of open descriptors",
         unit: "%",
         most: 0,
-        values: [100 * (after.descriptors / before.descriptors - 1)],
+        values: [100 * (descriptorsAfter / descriptors - 1)],
       },
     ],
   };

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { collectOutput } from "../../../support/rig/child-processes.ts";
 import { configureClosedMode } from "../../../support/rig/closed-mode.ts";
-import { ClusterRig } from "../../../support/rig/cluster-rig.ts";
+import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";
 
 const SERVERS = [1, 2, 3];
 let rig: ClusterRig;
@@ -39,14 +39,22 @@ async function run(extension: "mjs" | "cjs", text: string, flags: readonly strin
   return JSON.parse(result.stdout);
 }
 
-/** Returns the sockets, timers and signal handlers of the process. The standard streams are sockets too. */
+/** Returns the sockets, open directories, timers and signal handlers of the process. The standard streams are sockets too. */
 const RESOURCES = `() => ({
-  sockets: fs.readdirSync("/proc/self/fd").filter((fd) => fs.statSync("/proc/self/fd/" + fd, { throwIfNoEntry: false })?.isSocket()).length,
+  descriptors: fs.readdirSync("/proc/self/fd").filter((fd) => {
+    const stats = fs.statSync("/proc/self/fd/" + fd, { throwIfNoEntry: false });
+    return stats?.isSocket() || stats?.isDirectory();
+  }).length,
   timers: process.getActiveResourcesInfo().filter((kind) => kind === "Timeout").length,
   signals: process.eventNames().filter((name) => String(name).startsWith("SIG")),
 })`;
 
-test("leaves no socket, timer or signal handler after close, even with calls in progress", async () => {
+test("leaves no descriptor, timer or signal handler after close, even with calls in progress", async () => {
+  // The client caches the hashes and the index of a directory with this many files.
+  const large = writeFileTree(
+    rig.path("large"),
+    Object.fromEntries(Array.from({ length: 1_000 }, (_, at) => [at, "x"])),
+  );
   const sockets: Socket[] = [];
   const silent = createServer((socket) => sockets.push(socket.on("error", () => {})));
   await new Promise<void>((done) => silent.listen(rig.port, rig.addressOf(9), done));
@@ -58,6 +66,8 @@ test("leaves no socket, timer or signal handler after close, even with calls in 
     const [before, { signal }] = [resources(), new AbortController()];
     const cluster = await connect(options);
     await Promise.all(Array.from({ length: 12 }, (_, at) => cluster.deploy("/site/p" + at, { files: { a: "1" } }, { signal })));
+    await cluster.deploy("/site/large", { directory: "${large}" });
+    await cluster.update("/site/large", "0", () => "changed");
     await cluster.watch("/site/p1").next();
     const stuck = await connect({ ...options, hosts: ["${rig.addressOf(9)}"], cluster: "SHA256:${"A".repeat(43)}" });
     const calls = [stuck.status(), stuck.update("/site/p1", "a", () => ""), cluster.deploy("/site/p1", { files: { a: "2" } }, { confirm: 4 })];
