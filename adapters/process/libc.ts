@@ -66,7 +66,7 @@ const syncFileRangeC = libc.func(
 const setsockoptC = libc.func("int setsockopt(int fd, int level, int name, int *value, uint32_t length)");
 // The type has no name, because names are global to koffi, and a program can load two copies of the library.
 const filterProgram = koffi.pointer(koffi.struct({ length: "uint16_t", instructions: "uint8_t *" }));
-const attachFilterC = libc.func("setsockopt", "int", ["int", "int", "int", filterProgram, "uint32_t"]);
+const attachFilterC = libc.func("int setsockopt(int fd, int level, int name, void *value, uint32_t length)");
 const futimensC = libc.func("int futimens(int fd, int64_t *times)");
 const utimensatC = libc.func("int utimensat(int dir, uint8_t *name, int64_t *times, int flags)");
 const flockC = libc.func("int flock(int fd, int operation)");
@@ -237,7 +237,9 @@ const INSTRUCTION_BYTES = 8;
 /** Attaches a BPF program to a socket, which then receives only the packets that the program accepts. */
 export function attachFilter(fd: number, instructions: Uint8Array): void {
   const program = { length: instructions.length / INSTRUCTION_BYTES, instructions };
-  checkResult(attachFilterC(fd, SOL_SOCKET, SO_ATTACH_FILTER, program, FILTER_PROGRAM_BYTES));
+  checkResult(
+    attachFilterC(fd, SOL_SOCKET, SO_ATTACH_FILTER, koffi.as(program, filterProgram), FILTER_PROGRAM_BYTES),
+  );
 }
 export function detachFilter(fd: number): void {
   checkResult(setsockoptC(fd, SOL_SOCKET, SO_DETACH_FILTER, [0], INT_BYTES));
