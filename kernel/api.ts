@@ -36,5 +36,6 @@ export type { Config } from "./boundary/config.ts";
 export type { Effect } from "./boundary/effect.ts";
 export type { Event } from "./boundary/event.ts";
 export type { Now } from "./core/model/ids.ts";
-export type { DiskRequest, DiskResult } from "./storage/disk-requests.ts";
+export type { DiskRequest } from "./storage/disk-requests.ts";
+export type { DiskResult } from "./storage/disk-results.ts";
 export type { FileSystem } from "./storage/io/syscall-types.ts";

@@ -9,7 +9,8 @@ import type { ImageId } from "../../kernel/core/model/ids.ts";
 import type { PackedIndex } from "../../kernel/core/index/packed.ts";
 import type { CachedIndex } from "../../kernel/storage/database/parsed-index-cache.ts";
 import { requestSpecOf } from "../../kernel/storage/request-table.ts";
-import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../kernel/storage/disk-requests.ts";
+import type { DiskResult } from "../../kernel/storage/disk-results.ts";
 import { freeBuffer } from "../process/frame-transfer.ts";
 
 /**

@@ -9,7 +9,8 @@ import type { OpId } from "../../kernel/core/model/ids.ts";
 import { consumedBytesOf } from "../../kernel/storage/buffer-ownership.ts";
 import type { StorageRoutine } from "../../kernel/storage/io/syscall-types.ts";
 import type { CachedIndex } from "../../kernel/storage/database/parsed-index-cache.ts";
-import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../kernel/storage/disk-requests.ts";
+import type { DiskResult } from "../../kernel/storage/disk-results.ts";
 import { exclusiveBufferOf } from "../process/frame-transfer.ts";
 import type { PoolAllocation } from "./buffer-pool.ts";
 

@@ -19,8 +19,9 @@ import {
   setIndexSharer,
 } from "../../kernel/storage/database/parsed-index-cache.ts";
 import { routineFor, type StorageContext } from "../../kernel/storage/request-table.ts";
-import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../kernel/storage/disk-requests.ts";
 import { flattenRoutine, resumeRoutine } from "../../kernel/storage/io/interpreter.ts";
+import type { DiskResult } from "../../kernel/storage/disk-results.ts";
 import { createBufferReleaser, type TrackedBuffer } from "../process/buffer-release.ts";
 import { selectFileSystem } from "./select-file-system.ts";
 import { indexSizeBytes, resultIndexBytes, shareIndex } from "./shared-index-cache.ts";

@@ -25,7 +25,7 @@ import {
 } from "../../kernel/storage/lock-scheduler.ts";
 import { requestSpecOf } from "../../kernel/storage/request-table.ts";
 import { VERIFIED_TABLE_BYTES } from "../../kernel/storage/io/verified-file-table.ts";
-import type { DiskResult } from "../../kernel/storage/disk-requests.ts";
+import type { DiskResult } from "../../kernel/storage/disk-results.ts";
 import { compiledUrl } from "../process/worker-url.ts";
 import { limitYoungGeneration } from "../process/v8-flags.ts";
 import { createBufferReleaser } from "../process/buffer-release.ts";

@@ -8,7 +8,7 @@ import type { Effect } from "../../kernel/boundary/effect.ts";
 import type { Event } from "../../kernel/boundary/event.ts";
 import { assert, unreachable } from "../../kernel/core/base/assert.ts";
 import type { Address, ConnId, Digest, OpId } from "../../kernel/core/model/ids.ts";
-import type { DiskResult } from "../../kernel/storage/disk-requests.ts";
+import type { DiskResult } from "../../kernel/storage/disk-results.ts";
 import type { Machine, Ports } from "./ports.ts";
 
 export type Driver = { feed(event: Event): void };

@@ -13,7 +13,8 @@ import type { Address, ConnId, Digest, MonoMs, Now, OpId, UnixMs } from "../../k
 import type { ResponseInfo } from "../../kernel/boundary/status/relay.ts";
 import type { UploaderReport } from "../../kernel/boundary/upload-events.ts";
 import type { KeyedMode } from "../../kernel/boundary/security-mode.ts";
-import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../kernel/storage/disk-requests.ts";
+import type { DiskResult } from "../../kernel/storage/disk-results.ts";
 
 export type Clock = {
   now(): Now;

@@ -1,13 +1,7 @@
 /** The state of one download, the outputs that it produces, and queries that depend only on that state. */
 import type { PendingUpload } from "../reconciliation/catalog.ts";
 import type { DirectoryConfig, Limits } from "../boundary/config.ts";
-import type {
-  DataAmount,
-  DiskRequest,
-  DeltaCandidate,
-  ImageLocation,
-  TransferCounters,
-} from "../storage/disk-requests.ts";
+import type { DataAmount, DiskRequest, ImageLocation, TransferCounters } from "../storage/disk-requests.ts";
 import type { MonoMs, OpId, UnixMs, VPath } from "../core/model/ids.ts";
 import type { RecipeTable } from "../core/delta/recipes.ts";
 import type { PackedIndex } from "../core/index/packed.ts";
@@ -30,6 +24,7 @@ import type { SourceCandidate, DownloadSource, DownloadSources } from "./sources
 import type { CrossZoneState } from "./sources/zones.ts";
 import { hasBit } from "./blocks/bitmap.ts";
 import type { Feature, Features } from "../core/features/feature.ts";
+import type { DeltaCandidate } from "../storage/disk-results.ts";
 
 /**
  * After at least this long without a new block, a download also tries servers that have announced nothing or are in other zones.

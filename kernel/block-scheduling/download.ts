@@ -20,7 +20,6 @@
  */
 import type { PendingUpload } from "../reconciliation/catalog.ts";
 import type { DirectoryConfig } from "../boundary/config.ts";
-import type { DiskResult } from "../storage/disk-requests.ts";
 import type { MonoMs, VPath } from "../core/model/ids.ts";
 import { logLine } from "../boundary/log-events.ts";
 import type { CompressedData } from "../core/wire/compression.ts";
@@ -76,6 +75,7 @@ import {
 } from "./index-fetch.ts";
 import { scheduleRequests } from "./scheduler.ts";
 import { assert, unreachable } from "../core/base/assert.ts";
+import type { DiskResult } from "../storage/disk-results.ts";
 
 /**
  * For this long after an early start, a download requests the index only from servers that have announced that they

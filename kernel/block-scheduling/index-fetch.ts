@@ -28,7 +28,8 @@ import type { PackedIndex } from "../core/index/packed.ts";
 import type { MonoMs } from "../core/model/ids.ts";
 import type { Request } from "../core/wire/messages/message-types.ts";
 import { MASK_INDEX, MASK_WHOLE } from "../core/wire/packets/packet-codec.ts";
-import type { DiskRequest, DiskResult } from "../storage/disk-requests.ts";
+import type { DiskRequest } from "../storage/disk-requests.ts";
+import type { DiskResult } from "../storage/disk-results.ts";
 
 /**
  * Maximum size of an index text that a download keeps in memory to serve peers. Larger indexes are served from the

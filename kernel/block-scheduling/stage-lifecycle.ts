@@ -23,7 +23,8 @@ import { restartShare } from "./sources/source-selection.ts";
 import { assert } from "../core/base/assert.ts";
 import { duplicateBlockRings } from "../core/index/blocks/duplicate-blocks.ts";
 import type { PackedIndex } from "../core/index/packed.ts";
-import type { DiskRequest, DiskResult, DiskValue } from "../storage/disk-requests.ts";
+import type { DiskRequest } from "../storage/disk-requests.ts";
+import type { DiskResult, DiskValue } from "../storage/disk-results.ts";
 
 /**
  * Largest image (256 MB) whose blocks are requested before its stage exists. For a larger image, finding duplicate

@@ -8,9 +8,9 @@ import type { KeepFile, KeepListDirectory } from "../core/model/keep-list.ts";
 import type { HookOutcome } from "../core/model/hook-report.ts";
 import type { ResponseInfo } from "./status/relay.ts";
 import type { FsCode, RootName } from "../storage/io/syscall-types.ts";
-import type { DiskResult } from "../storage/disk-requests.ts";
 import type { AuthProof, DatagramSeal, Security } from "./security-mode.ts";
 import type { ByteString } from "../core/base/text.ts";
+import type { DiskResult } from "../storage/disk-results.ts";
 
 export type Event =
   /** A UDP datagram arrived. If `seal` is set, it was encrypted with a cluster key and `bytes` is the plaintext. */

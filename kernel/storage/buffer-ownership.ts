@@ -12,7 +12,8 @@
  * as a cache, must call `markShared`. The simulator applies the same rules, and detaches buffers of any size.
  */
 import { forEachBuffer, isShared, markBufferShared } from "../core/base/shared-buffers.ts";
-import type { DiskRequest, DiskResult } from "./disk-requests.ts";
+import type { DiskRequest } from "./disk-requests.ts";
+import type { DiskResult } from "./disk-results.ts";
 
 /** Returns the bytes whose buffer the port may take from the caller, or null if the request only lends its bytes. */
 export function consumedBytesOf(request: DiskRequest): Uint8Array | null {

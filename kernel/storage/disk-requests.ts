@@ -1,6 +1,6 @@
 /**
- * The requests that the kernel sends to storage, and their results. Requests name images and stages, never file
- * descriptors. Each request runs as one storage routine and produces one `DiskResult`.
+ * The requests that the kernel sends to storage. Requests name images and stages, never file
+ * descriptors. Each request runs as one storage routine and produces one result (`disk-results.ts`).
  *
  * Request kinds and field names are frozen, so some use older terms:
  *
@@ -13,7 +13,6 @@
 import type { OldCopy } from "../core/delta/recipes.ts";
 import type { UploadMode } from "../reconciliation/version.ts";
 import type { BlockHash, ImageId, UnixMs, VPath } from "../core/model/ids.ts";
-import type { Basis } from "../core/delta/basis.ts";
 import type { SummaryFormat } from "../core/delta/summaries.ts";
 import type { IndexBody } from "../core/index/builder.ts";
 import type { HashName, PackedIndex } from "../core/index/packed.ts";
@@ -21,14 +20,13 @@ import type { ParsedIndexText } from "../core/index/format/incremental-parse.ts"
 import type { FileRange, HashedFileRanges } from "../core/index/blocks/file-ranges.ts";
 import type { ReusableIndexText } from "../core/index/format/print.ts";
 import type { ByteString } from "../core/base/text.ts";
-import type { VersionRef, Tombstone } from "../core/wire/files/floor-file.ts";
+import type { VersionRef } from "../core/wire/files/floor-file.ts";
 import type { CanaryPlan } from "../core/model/canary-plan.ts";
 import type { VoteRecord, VoterState } from "../core/model/votes.ts";
-import type { PersistedHookState, PathHookState } from "../core/wire/files/hook-file.ts";
+import type { PersistedHookState } from "../core/wire/files/hook-file.ts";
 import type { SignedState } from "../core/wire/signed-state.ts";
-import type { FsCode, RootName } from "./io/syscall-types.ts";
+import type { RootName } from "./io/syscall-types.ts";
 import type {
-  FileGenerations,
   RecyclingInput,
   InheritedEntries,
   CurrentVersionAges,
@@ -38,7 +36,7 @@ import type { VerifiedCacheMode } from "./reuse/verified-files.ts";
 import type { DigestCacheLookup, ScanCacheLocation } from "./source/digest-cache.ts";
 import type { AppliedExclusions, ExclusionRules } from "./source/exclusions.ts";
 import type { Observations } from "./source/stat-fingerprints.ts";
-import type { CheckedProblem, StartCheck } from "./recovery/startup-checks.ts";
+import type { StartCheck } from "./recovery/startup-checks.ts";
 
 /** The location of an image: its virtual path, and the configured directory that contains it. */
 export type ImageLocation = {
@@ -386,7 +384,7 @@ type DiskRequestFields = {
   /** Persists the transfer counters, so that they survive a restart. */
   save_transfer: { transfer: TransferCounters };
   /** Persists a trusted wall-clock reading, so that the next startup can detect a clock change. */
-  save_time: { time: UnixMs; listed: PreviousRunState["listed"] };
+  save_time: { time: UnixMs; listed: readonly string[] };
   /** Saves the paths that keep lists protect. */
   save_protected: { paths: readonly VPath[] };
   /** Saves the verified-file cache and writes the clean-shutdown marker. Sent at shutdown, once no other write is in progress. */
@@ -500,137 +498,8 @@ export type LocalCopyTarget = { readonly root: RootName; readonly name: string; 
 export type TransferCounters = Readonly<Record<"fetched" | "reused" | "linked" | "served", DataAmount>>;
 export type DataAmount = { readonly bytes: number; readonly blocks: number };
 
-/** The fields of one kind of result, as a routine returns them. */
-export type DiskValueFields<Kind extends DiskValue["kind"]> = Omit<
-  Extract<DiskValue, { kind: Kind }>,
-  "kind"
->;
-
-export type DiskValue =
-  | ({ readonly kind: "recovered" } & PreviousRunState)
-  | ({ readonly kind: "adopted" } & DirectoryInventory)
-  /** The names of the index subdirectories, sorted. */
-  | { readonly kind: "folders"; readonly folders: readonly string[] }
-  | { readonly kind: "images"; readonly images: readonly ImageId[] }
-  | {
-      readonly kind: "tree";
-      readonly tree: IndexBody;
-      readonly skipped: readonly ByteString[];
-      /** Entries that are not world-readable. If a directory is in this list, its contents are not added too. */
-      readonly closed: readonly ByteString[];
-      /** Executables with the setuid or setgid bit in the source, which an index cannot represent. */
-      readonly privileged?: readonly ByteString[];
-      readonly exclusions?: AppliedExclusions;
-      readonly observed: Observations;
-      readonly known?: DigestCacheLookup;
-    }
-  | { readonly kind: "digests"; readonly hashes: Uint8Array }
-  | { readonly kind: "sealed"; readonly index: PackedIndex; readonly text: Uint8Array }
-  /** `foreign` is the name under which a commit or removal has preserved the tree that was at the path. */
-  | { readonly kind: "done"; readonly foreign?: ByteString }
-  /**
-   * The result of finalising a stage. `isThere` is true if an earlier attempt already made the image visible. Otherwise
-   * `at` is the file system time, in milliseconds, at which the tree was complete.
-   */
-  | {
-      readonly kind: "ready";
-      readonly isThere: boolean;
-      readonly at?: number;
-      readonly descent?: FileGenerations;
-    }
-  | { readonly kind: "committed"; readonly descent: FileGenerations }
-  | { readonly kind: "reclaimable"; readonly bytes: number; readonly inodes: number }
-  | { readonly kind: "trimmed"; readonly stamps: Float64Array }
-  | ({ readonly kind: "written" } & ModifiedPaths)
-  | { readonly kind: "votes"; readonly state: VoterState; readonly records: readonly VoteRecord[] }
-  | { readonly kind: "marks"; readonly marks: readonly PathHookState[] }
-  | { readonly kind: "index"; readonly index: PackedIndex }
-  | { readonly kind: "bytes"; readonly bytes: Uint8Array }
-  | { readonly kind: "difference"; readonly bytes: Uint8Array }
-  /** The result of a scrub step. `wrong` describes the first mismatch with the index, or is null if there is none. */
-  | { readonly kind: "shape"; readonly wrong: string | null; readonly index: PackedIndex }
-  | { readonly kind: "scrubbed"; readonly wrong: string | null }
-  | { readonly kind: "deleted"; readonly paths: readonly VPath[] }
-  /** Weak checksums (`SUM_BYTES` per block), or the section checksums of an index. */
-  | { readonly kind: "sums"; readonly sums: Uint8Array }
-  | ({ readonly kind: "basis" } & Basis)
-  | ({ readonly kind: "matches" } & PieceMatches)
-  /** Bitmap of the blocks that a search found, or that were rebuilt, and that are now in the stage. */
-  | { readonly kind: "found"; readonly found: Uint8Array }
-  /**
-   * A prepared stage. `stored` is a bitmap, least significant bit first, of the blocks that are present and verified.
-   */
-  | {
-      readonly kind: "stage";
-      readonly stored: Uint8Array;
-      /**
-       * Groups the image's identical blocks into circular linked lists (see `duplicateBlockRings`). If absent, all
-       * blocks are treated as distinct.
-       */
-      readonly rings?: Uint32Array;
-      /** The files worth searching for shifted blocks, if the request set `movedBytesMin`. */
-      readonly movable?: readonly DeltaCandidate[];
-      readonly linkedBlocks: number;
-      readonly linkedBytes: number;
-      readonly reusedBlocks: number;
-      readonly reusedBytes: number;
-      /**
-       * The size in bytes of the image that this stage will replace. Only set if that image was among the request's
-       * `sources`.
-       */
-      readonly replacedBytes?: number;
-      /**
-       * The ages and recycled entries to pass to the commit. Set only for a new stage that was prepared with a
-       * `heritage`.
-       */
-      readonly inherited?: InheritedEntries;
-      /**
-       * Hard links that the commit will replace with copies. They are counted in neither `linkedBytes` nor
-       * `reusedBytes`.
-       */
-      readonly pendingCopies?: DataAmount & { readonly diskBytes: number };
-      /** The number of files in `pendingCopies`. */
-      readonly pendingInodes?: number;
-      /** The entries that the stage did not have before this preparation, split by whether they are hard links. */
-      readonly newInodes?: number;
-      readonly newLinks?: number;
-      /** Disk space needed for the directories that the stage did not have before this preparation. */
-      readonly directoryBytes?: number;
-      /**
-       * Set if other local images may have some of the stage's missing blocks, but the request's `copyBytesMax` did not
-       * allow copying them.
-       */
-      readonly hasDeferredCopies?: true;
-    };
-
-/**
- * Examples of what a hook modified: `files` that no longer match the index, and `others` that are not in the index at
- * all.
- */
-export type ModifiedPaths = { readonly files: readonly ByteString[]; readonly others: readonly ByteString[] };
-
-/** A file to search for shifted blocks, identified by its first block, and the location of its older version. */
-export type DeltaCandidate = { readonly block: number; readonly older: OlderFile };
 /** The location of a file in a committed image of the same base directory. */
 export type OlderFile = { readonly path: VPath; readonly image: ImageId; readonly file: ByteString };
-
-/** The state that the previous server process left in the database. */
-export type PreviousRunState = {
-  readonly transfer: TransferCounters;
-  /** True if the previous process shut down cleanly. */
-  readonly wasClean: boolean;
-  /**
-   * The previous process's last saved clock reading. Null if no server has run here, and "unknown" if the file is
-   * unreadable.
-   */
-  readonly ranUntil: UnixMs | "unknown" | null;
-  /** The directories whose keep list has ever been non-empty. */
-  readonly listed: readonly string[];
-  /** The paths that keep lists protected. Absent if there were none. */
-  readonly protectedPaths?: readonly VPath[];
-  /** The directories that have voter state. Absent if there are none. */
-  readonly voting?: readonly string[];
-} & Pick<DirectoryInventory, "problems" | "complete" | "checks">;
 
 /** A retained version. Its tree is stored under the temporary name derived from `stage`. */
 export type RetainedTree = {
@@ -651,86 +520,3 @@ export type LiveTree = {
   readonly stage?: string;
   readonly isMissing?: boolean;
 };
-
-export type LeftoverTree = { readonly path: VPath; readonly stage: string };
-
-/** The images, retained versions and problems that recovery found in one configured directory. */
-export type DirectoryInventory = {
-  readonly found: readonly FoundImage[];
-  readonly kept: readonly RetainedTree[];
-  /** Large leftover trees that still have to be deleted. */
-  readonly left?: readonly LeftoverTree[];
-  readonly problems: readonly string[];
-  /**
-   * Descriptions of the parts that a possibly transient error made unreadable. If there are any, the directory's
-   * inventory is incomplete.
-   */
-  readonly unread: readonly { readonly key: string; readonly what: string }[];
-  /** Checks that the server repeats to detect when a problem listed in `problems` or `unread` has been resolved. */
-  readonly checks?: readonly CheckedProblem[];
-  /**
-   * True if recovery has accounted for every state file, apart from `unread`, so that unreferenced indexes are safe to
-   * delete.
-   */
-  readonly complete: boolean;
-};
-
-export type FoundImage = {
-  readonly path: VPath;
-  readonly committed: SignedState | null;
-  /** True if the state file names a committed image but its tree is missing, so that it must be fetched again. */
-  readonly missing: boolean;
-  /**
-   * True if the tree is not the one last committed, for example after a backup was restored, so that it may hold
-   * another image.
-   */
-  readonly isOther: boolean;
-  readonly promised: Omit<DiskRequest<"put_promise">, "kind" | "place"> | null;
-  /** The canary plan of the committed version, if its release had not finished. */
-  readonly canary?: CanaryPlan;
-  /**
-   * The tombstone of the last version removed here. If `removing` is set, recovery could not finish removing the
-   * committed image.
-   */
-  readonly floor: Tombstone | null;
-  /** The high-water mark: the newest version ever committed here, or null if no floor file records one. */
-  readonly published: VersionRef | null;
-};
-
-/**
- * The result of a disk request. On failure, `code` is an operating system error (`FsCode`) or a storage error
- * (`StorageCode`).
- */
-export type DiskResult =
-  | { readonly ok: true; readonly value: DiskValue }
-  | {
-      readonly ok: false;
-      readonly code: FsCode | StorageCode;
-      readonly detail: string;
-      /** Set if a commit failed without having tried its atomic switch. */
-      readonly isBeforeSwitch?: true;
-    };
-
-export type StorageCode =
-  | "already_exists" // A foreign tree occupies the destination of an append.
-  | "block_hash_mismatch"
-  | "clock_behind" // The previous version's files are dated ahead of the clock, so the commit must wait.
-  | "copy_unreserved" // A hard link must be replaced with a copy, but no space is reserved for it.
-  | "ignore_file" // A `.ciruelaignore` file of the source cannot be used; the detail has the cause and the remedy.
-  | "images_of_other_levels" // The request would modify or delete images stored under another `num-levels`.
-  | "index_conflict" // The destination file system would merge two names of the image, or cannot store one.
-  | "index_invalid" // The index failed to parse or verify; the detail has the parser's error code.
-  | "index_missing"
-  | "index_too_large" // The uploader's tree has more blocks than an index can list.
-  | "index_not_text" // The image has a non-UTF-8 path, which not every server supports.
-  | "index_name_too_long" // A name in the image is too long for the destination file system.
-  | "older_than_present" // The disk has a newer version, whose state file startup could not read.
-  | "state_changed" // The image to be removed has been signed again, or is about to be replaced.
-  | "removal_begun" // The removal hid the tree, but a later step failed.
-  | "stage_incomplete" // Verification before the atomic switch found a mismatch with the index.
-  | "stage_linked" // Another process has created a hard link to an incomplete file.
-  | "stage_unsynced" // The stage could be neither synced nor deleted; a second sync would falsely report success.
-  | "source_changed" // A source file has changed since it was listed or hashed.
-  | "exchange_unsupported" // The file system of a configured directory cannot swap two names atomically.
-  | "queue_full"
-  | "locked"; // Another server process holds the lock on this database.

@@ -47,14 +47,7 @@ import { FailureBeforeSwitch, StorageRefusal } from "./io/storage-error.ts";
 import { removeImage } from "./commit/remove-image.ts";
 import { revertRecords } from "./database/revert-failed-writes.ts";
 import { copyDuplicateBlocks } from "./staging/copy-duplicate-blocks.ts";
-import type {
-  LocalCopyTarget,
-  DiskRequest,
-  DiskResult,
-  DiskValue,
-  ImageLocation,
-  DiskRequestKind,
-} from "./disk-requests.ts";
+import type { LocalCopyTarget, DiskRequest, ImageLocation, DiskRequestKind } from "./disk-requests.ts";
 import { runStartCheck } from "./recovery/run-startup-check.ts";
 import { scrubBlocks, scrubMetadata } from "./recovery/scrub.ts";
 import type { Precompose } from "./source/exclusions.ts";
@@ -69,6 +62,7 @@ import { verifySource } from "./source/verify-source.ts";
 import { findDeletedTrees } from "./recovery/find-deleted-trees.ts";
 import { findModifiedPaths } from "./recovery/detect-hook-writes.ts";
 import { checkDownloadNames } from "./source/check-download-names.ts";
+import type { DiskResult, DiskValue } from "./disk-results.ts";
 
 /** Configuration shared by all storage routines. A client has no database, and does not use `db`. */
 export type StorageContext = {

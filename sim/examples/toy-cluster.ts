@@ -13,8 +13,9 @@ import type { ConnId, ImageId, MonoMs, Now, OpId } from "../../kernel/core/model
 import type { FileName, Handle, RootName, StorageRoutine } from "../../kernel/storage/io/syscall-types.ts";
 import * as calls from "../../kernel/storage/io/syscalls.ts";
 import { removeTree } from "../../kernel/storage/io/remove-tree.ts";
-import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../kernel/storage/disk-requests.ts";
 import { utf8Decode, utf8Encode } from "../../kernel/core/base/text.ts";
+import type { DiskResult } from "../../kernel/storage/disk-results.ts";
 import { contentOf, plantEntry } from "../world/disk/content/generated-trees.ts";
 import { actionOfVerb, type Line, type Script } from "../scenarios/script/script.ts";
 import type { ProtocolUnderTest, ClientSpec, NodeSpec } from "../runner/protocols/protocol-interface.ts";

@@ -3,10 +3,11 @@
  * order of the invariants determines which violation a seed reports.
  */
 import type { ConnId } from "../../kernel/core/model/ids.ts";
-import type { DiskRequest, DiskResult } from "../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../kernel/storage/disk-requests.ts";
 import type { Effect } from "../../kernel/boundary/effect.ts";
 import type { Event } from "../../kernel/boundary/event.ts";
 import type { TraceFields } from "../../kernel/boundary/log-events.ts";
+import type { DiskResult } from "../../kernel/storage/disk-results.ts";
 import { type DecodedFrame, readFrame } from "./frame-decoder.ts";
 
 /** Returns a function that calls the named handler of every invariant that has one, in order and without `this`. */

@@ -6,7 +6,7 @@ import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
-import type { DiskRequest, DiskResult } from "../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import {
   createScan,
   finishScanStep,
@@ -14,6 +14,7 @@ import {
   scanResumesAt,
   type ScanRequest,
 } from "../../../kernel/storage/source/source-scan.ts";
+import type { DiskResult } from "../../../kernel/storage/disk-results.ts";
 import { openReadStream } from "../../process/io/open-read-stream.ts";
 import { now } from "../../runtime/clock.ts";
 import type { Storage } from "../../runtime/ports.ts";

@@ -9,7 +9,6 @@ import { join, resolve } from "node:path";
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { type ByteString, byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { fileCount } from "../../../kernel/core/index/accessors.ts";
-import type { DiskResult } from "../../../kernel/storage/disk-requests.ts";
 import {
   type AppliedExclusions,
   type ExclusionRules,
@@ -17,6 +16,7 @@ import {
   parseIgnoreFile,
   type PatternList,
 } from "../../../kernel/storage/source/exclusions.ts";
+import type { DiskResult } from "../../../kernel/storage/disk-results.ts";
 import { readTextFile } from "../../config/text-file.ts";
 import { pathWithin } from "../../process/io/path-within.ts";
 import type { Storage } from "../../runtime/ports.ts";

@@ -6,8 +6,9 @@
  */
 import type { RootName, FlattenedRoutine } from "../../../kernel/storage/io/syscall-types.ts";
 import { routineFor } from "../../../kernel/storage/request-table.ts";
-import type { DiskRequest, DiskResult } from "../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import { flattenRoutine, resumeRoutine } from "../../../kernel/storage/io/interpreter.ts";
+import type { DiskResult } from "../../../kernel/storage/disk-results.ts";
 import { selectFileSystem } from "../../disk/select-file-system.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import { precompose } from "./precompose.ts";

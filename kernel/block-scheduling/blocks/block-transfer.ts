@@ -5,7 +5,7 @@
  * more than their bytes. Other sources, such as 0.6.12, need one request per block.
  */
 import { assert } from "../../core/base/assert.ts";
-import type { DiskRequest, DiskResult } from "../../storage/disk-requests.ts";
+import type { DiskRequest } from "../../storage/disk-requests.ts";
 import type { OpId } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { hashesOfBlocks, blockLocationArrays } from "../../core/index/blocks/block-batch.ts";
@@ -50,6 +50,7 @@ import {
 import { rewindCrossZoneScan } from "../sources/zones.ts";
 import { hasBit, setBit } from "./bitmap.ts";
 import { concatChunks } from "../../core/base/text.ts";
+import type { DiskResult } from "../../storage/disk-results.ts";
 
 /**
  * Lower limit for a measured response time. The kernel's clock counts whole milliseconds, but a block can arrive in

@@ -6,7 +6,6 @@
  * If the stage already has one block of a set, because it was resumed or reused an older image, the others are copied
  * from that block.
  */
-import type { DiskResult } from "../../storage/disk-requests.ts";
 import type { OpId } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { hashesOfBlocks, blockLocationArrays } from "../../core/index/blocks/block-batch.ts";
@@ -25,6 +24,7 @@ import {
   downloadLocationOf,
   isFetching,
 } from "../download-state.ts";
+import type { DiskResult } from "../../storage/disk-results.ts";
 import { hasBit, setBit } from "./bitmap.ts";
 
 /**

@@ -9,7 +9,6 @@
  * ranges that it does not need itself.
  */
 import type { Request, Response } from "../../core/wire/messages/message-types.ts";
-import type { DiskResult } from "../../storage/disk-requests.ts";
 import type { MonoMs, OpId } from "../../core/model/ids.ts";
 import { type PackedIndex, WEAK_CHECKSUM_BYTES } from "../../core/index/packed.ts";
 import { firstBlockOf, locateBlock } from "../../core/index/accessors.ts";
@@ -32,6 +31,7 @@ import {
   hasSlots,
   isFetching,
 } from "../download-state.ts";
+import type { DiskResult } from "../../storage/disk-results.ts";
 import { hasBit, setBit } from "./bitmap.ts";
 
 /**

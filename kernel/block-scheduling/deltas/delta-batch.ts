@@ -23,7 +23,7 @@ import { BLOCK_BYTES, type PackedIndex } from "../../core/index/packed.ts";
 import type { OpId } from "../../core/model/ids.ts";
 import { BLOCKS_RESPONSE_BYTES_MAX } from "../../core/wire/limits.ts";
 import type { Request } from "../../core/wire/messages/message-types.ts";
-import type { DiskRequest, DiskResult } from "../../storage/disk-requests.ts";
+import type { DiskRequest } from "../../storage/disk-requests.ts";
 import {
   type BlockSlots,
   isWanted,
@@ -71,6 +71,7 @@ import type { ActiveDeltas, DeltaBatch } from "./delta-state.ts";
 import { declineDeltas, requestBasis } from "./prepare-basis.ts";
 import { type IndexedBasis, recordAnchors, type RoundName, ROUNDS, selectRelatedBlocks } from "./rounds.ts";
 import { hasBit } from "../blocks/bitmap.ts";
+import type { DiskResult } from "../../storage/disk-results.ts";
 
 /** Maximum number of blocks in a batch. Its total size is limited by `SUMMARISED_BYTES_MAX`. */
 const BATCH_BLOCKS_MAX = 512;

@@ -4,7 +4,6 @@ import { createRecipeTable } from "../../core/delta/recipes.ts";
 import { locateBlock } from "../../core/index/accessors.ts";
 import { BLOCK_BYTES, type PackedIndex } from "../../core/index/packed.ts";
 import type { OpId } from "../../core/model/ids.ts";
-import type { DiskResult } from "../../storage/disk-requests.ts";
 import { countSlots } from "../blocks/block-states.ts";
 import {
   type Download,
@@ -15,6 +14,7 @@ import {
   type FetchingDownload,
 } from "../download-state.ts";
 import { restartShare } from "../sources/source-selection.ts";
+import type { DiskResult } from "../../storage/disk-results.ts";
 import type { ActiveDeltas } from "./delta-state.ts";
 
 /**

@@ -28,7 +28,6 @@ import {
 import { receivedRatioOf } from "../../rpc/compression.ts";
 import { MAY_NOT_READ } from "../../boundary/security-mode.ts";
 import { okResult } from "../../core/base/result.ts";
-import type { DiskResult } from "../../storage/disk-requests.ts";
 import { copyOfBytes, textOfByteString } from "../../core/base/text.ts";
 import { CREDIT_UNIT_BYTES } from "../../core/wire/limits.ts";
 import {
@@ -75,6 +74,7 @@ import {
 } from "./state.ts";
 import { needsMtimes, beginMtimeFetch, cancelMtimeRequest } from "./fetch-mtimes.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
+import type { DiskResult } from "../../storage/disk-results.ts";
 import { hasCheckedNames } from "./check-names.ts";
 
 export const READER_TICK_MS = 250;

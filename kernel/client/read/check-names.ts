@@ -1,8 +1,8 @@
 /** Holds back the download of a tree until the local file system has shown that it can store the tree's names. */
-import type { DiskResult } from "../../storage/disk-requests.ts";
 import type { ReaderFetchState } from "./block-queue.ts";
 import { type ReaderState, failRead, startDiskRequest } from "./state.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
+import type { DiskResult } from "../../storage/disk-results.ts";
 
 /** Returns true if blocks may be requested. Otherwise starts the check, unless it is already running. */
 export function hasCheckedNames(state: ReaderState, index: PackedIndex, fetching: ReaderFetchState): boolean {

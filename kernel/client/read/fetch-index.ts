@@ -4,7 +4,6 @@
  *   checksum the previous index -> request -> apply the delta, if any -> check -> `verify-signatures.ts`
  */
 import { type ConnId, parentOf } from "../../core/model/ids.ts";
-import type { DiskResult } from "../../storage/disk-requests.ts";
 import { MAY_NOT_READ } from "../../boundary/security-mode.ts";
 import {
   type OperationOf,
@@ -16,6 +15,7 @@ import {
   startDiskRequest,
 } from "./state.ts";
 import type { Request, Response } from "../../core/wire/messages/message-types.ts";
+import type { DiskResult } from "../../storage/disk-results.ts";
 import { UNLISTED, acceptIndex, requestListing } from "./verify-signatures.ts";
 import { beginBlockFetch } from "./block-fetcher.ts";
 import { queueReportedPeers } from "./discovery.ts";

@@ -67,10 +67,10 @@ import {
 } from "../../rpc/connections.ts";
 import { handleDecompressed, receiveResponse, type ResponseOutcome } from "../../rpc/compression.ts";
 import { bytesOfGivenBlocks } from "../../core/index/blocks/block-batch.ts";
-import type { DiskResult } from "../../storage/disk-requests.ts";
 import { decodeFrame } from "../../core/wire/messages/frame-codec.ts";
 import { isTransientError, type RequestId, type Response } from "../../core/wire/messages/message-types.ts";
 import { takeOperation } from "../../boundary/pending-operations.ts";
+import type { DiskResult } from "../../storage/disk-results.ts";
 
 export type { VersionRank } from "../../reconciliation/version.ts";
 export type { SignerMatches, TrustedSigners } from "../../signatures/signers.ts";

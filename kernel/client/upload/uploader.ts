@@ -28,7 +28,6 @@ import {
   handleConnOpened,
 } from "../../rpc/connections.ts";
 import type { RootName } from "../../storage/io/syscall-types.ts";
-import type { DiskResult } from "../../storage/disk-requests.ts";
 import { createScan } from "../../storage/source/source-scan.ts";
 import { changeOf, handleOutcomeResponse } from "./conditional/attempt.ts";
 import { createConditionState } from "./conditional/state.ts";
@@ -99,6 +98,7 @@ import { finishIfDecided, transferProgressOf, reportOutcome } from "./progress/c
 import { createWaitLog, reportWait } from "./progress/wait-reasons.ts";
 import { type FrameRequestRef, decodeFrame } from "../../core/wire/messages/frame-codec.ts";
 import { takeOperation } from "../../boundary/pending-operations.ts";
+import type { DiskResult } from "../../storage/disk-results.ts";
 import { emitReport, emitTransferReport, sendPlainResponse } from "./effects.ts";
 
 export { unmetCounts } from "./progress/completion-rules.ts";

@@ -112,7 +112,6 @@ import {
 } from "../monitoring/stalls/connectivity-probes.ts";
 import { handleDiskProgress, recordFrozenDisks } from "../monitoring/stalls/stall-detector.ts";
 import { createStallsState } from "../state/monitoring/stalls.ts";
-import type { DiskResult } from "../../storage/disk-requests.ts";
 import { closeRevokedConnections, isConnectionAuthorised } from "../cluster/auth/revocation.ts";
 import { applySecurityChange } from "../cluster/auth/reload.ts";
 import { endQuietPeriod, handleModeResponse } from "../cluster/auth/mode-discovery.ts";
@@ -133,6 +132,7 @@ import { createVotesState } from "../state/replication/votes.ts";
 import { handleWake } from "./timers.ts";
 import { handleConnectionClosed, handleFrame, routeResponse } from "./connections.ts";
 import { announceHookResults } from "../releases/hooks/report-results.ts";
+import type { DiskResult } from "../../storage/disk-results.ts";
 
 export type { NodeState } from "../state/node-state.ts";
 export { requiresTls } from "../cluster/auth/authenticated-peers.ts";

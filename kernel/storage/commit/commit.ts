@@ -59,9 +59,10 @@ import {
 } from "../io/on-disk-names.ts";
 import { finaliseStage } from "./finalise-stage.ts";
 import { FailureBeforeSwitch, StorageRefusal, refuse } from "../io/storage-error.ts";
-import type { DiskRequest, DiskValue, DiskValueFields } from "../disk-requests.ts";
+import type { DiskRequest } from "../disk-requests.ts";
 import { isDurableImage, isWriteLoss } from "./sync-tree.ts";
 import { firstDifference } from "../recovery/verify-tree.ts";
+import type { DiskValue, DiskValueFields } from "../disk-results.ts";
 import { committedImageOf, foreignNameFor, unusedForeignName } from "./foreign-content.ts";
 
 export type CommitRequest = DiskRequest<"commit">;

@@ -21,7 +21,8 @@ import { STATE_BYTES_MAX, readUploadRecord } from "../database/state-files.ts";
 import { imageName, stageName, stateFile, statePathOf } from "../io/on-disk-names.ts";
 import { rejectIfContainsImages } from "../database/num-levels-conflicts.ts";
 import { refuse } from "../io/storage-error.ts";
-import type { DiskRequest, DiskValue } from "../disk-requests.ts";
+import type { DiskRequest } from "../disk-requests.ts";
+import type { DiskValue } from "../disk-results.ts";
 import { foreignNameFor } from "./foreign-content.ts";
 
 /**

@@ -6,7 +6,8 @@ import { applyIndexDelta, computeIndexDelta, sectionChecksumsOf } from "../../co
 import type { RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { loadIndex, readUnverifiedIndex } from "./index-file.ts";
 import { refuse, StorageRefusal } from "../io/storage-error.ts";
-import type { DiskRequest, DiskValue } from "../disk-requests.ts";
+import type { DiskRequest } from "../disk-requests.ts";
+import type { DiskValue } from "../disk-results.ts";
 
 /**
  * Loads an index or, if it is missing, returns the section checksums of an older one. The older text is not verified,

@@ -13,7 +13,8 @@ import { checksum, checksumOfCbor, text, unsigned } from "../../core/wire/cbor/v
 import { type BackupReporter, moveToBackup, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { root } from "../io/syscalls.ts";
-import type { DiskRequest, PreviousRunState } from "../disk-requests.ts";
+import type { DiskRequest } from "../disk-requests.ts";
+import type { PreviousRunState } from "../disk-results.ts";
 
 export const TIME_FILE = "time" as FileName;
 const BYTES_MAX = 256 * 1024; // The time and checksum take under 50 bytes, and each directory name at most 255.

@@ -1,6 +1,6 @@
 /** Storage-level errors. A routine throws one, and the request's top-level routine converts it into a failed result. */
+import type { StorageCode } from "../disk-results.ts";
 import type { FsCode, StorageRoutine } from "./syscall-types.ts";
-import type { StorageCode } from "../disk-requests.ts";
 
 /**
  * A storage failure with a stable code. Like `FsFailure`, it does not extend `Error`, because most failures are

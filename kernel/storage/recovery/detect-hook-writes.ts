@@ -22,7 +22,8 @@ import {
   rootDirectoryOf,
 } from "../io/index-directories.ts";
 import { isMounted, leadsToMount, type MountPoints } from "../io/mount-points.ts";
-import type { DiskRequest, ModifiedPaths } from "../disk-requests.ts";
+import type { DiskRequest } from "../disk-requests.ts";
+import type { ModifiedPaths } from "../disk-results.ts";
 import { entryDiffersFromIndex } from "./verify-tree.ts";
 
 const FILES_PER_CHECKPOINT = 64;

@@ -19,7 +19,7 @@ import {
 } from "../io/on-disk-names.ts";
 import { childPathOf } from "../database/num-levels-conflicts.ts";
 import { removeTree } from "../io/remove-tree.ts";
-import type { LeftoverTree } from "../disk-requests.ts";
+import type { LeftoverTree } from "../disk-results.ts";
 
 /**
  * Options for deferring deletion in a base directory. Large trees, such as spare trees, are added to `left` and deleted

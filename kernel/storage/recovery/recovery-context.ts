@@ -14,7 +14,7 @@ import {
 } from "../io/syscall-types.ts";
 import { type DeferredDeletion, deleteLeftovers, type UndeletedEntry } from "./leftover-cleanup.ts";
 import { StorageRefusal } from "../io/storage-error.ts";
-import type { FoundImage, DirectoryInventory, RetainedTree, LeftoverTree } from "../disk-requests.ts";
+import type { RetainedTree } from "../disk-requests.ts";
 import {
   type CheckedProblem,
   describeLeftover,
@@ -22,6 +22,7 @@ import {
   type StartCheck,
 } from "./startup-checks.ts";
 import { describeDiskError } from "../io/error-messages.ts";
+import type { FoundImage, DirectoryInventory, LeftoverTree } from "../disk-results.ts";
 
 export type RecoveryContext = {
   readonly db: RootName;

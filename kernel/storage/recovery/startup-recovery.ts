@@ -52,7 +52,7 @@ import {
 } from "../io/on-disk-names.ts";
 import { childPathOf, recordedImageOf } from "../database/num-levels-conflicts.ts";
 import { refuse } from "../io/storage-error.ts";
-import type { DiskRequest, DirectoryInventory, PreviousRunState } from "../disk-requests.ts";
+import type { DiskRequest } from "../disk-requests.ts";
 import { canExchange } from "./run-startup-check.ts";
 import type { StartCheck } from "./startup-checks.ts";
 import { listVotingDirectories } from "../database/vote-files.ts";
@@ -70,6 +70,7 @@ import {
   attemptSweep,
 } from "./recovery-context.ts";
 import { loadVerifiedFiles } from "../database/saved-verified-files.ts";
+import type { DirectoryInventory, PreviousRunState } from "../disk-results.ts";
 import { lockDatabase } from "./database-lock.ts";
 import { recoverBase } from "./recover-images.ts";
 

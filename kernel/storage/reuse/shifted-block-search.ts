@@ -30,7 +30,8 @@ import { sameHash } from "../io/hash-blocks.ts";
 import { loadIndex } from "../database/index-file.ts";
 import { partsOfPath, stageName } from "../io/on-disk-names.ts";
 import { isStored, setStored } from "../staging/block-bitmap.ts";
-import type { DiskRequest, DeltaCandidate, OlderFile } from "../disk-requests.ts";
+import type { DiskRequest, OlderFile } from "../disk-requests.ts";
+import type { DeltaCandidate } from "../disk-results.ts";
 import { loadSources, openCandidate, type ReusedImage, type SourceImage } from "./reuse-local-files.ts";
 
 /** Maximum number of files per image that are searched for shifted blocks. The first ones in index order are chosen. */

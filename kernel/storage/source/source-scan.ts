@@ -18,7 +18,8 @@ import { firstBlockOf, sizeOf } from "../../core/index/accessors.ts";
 import { type ByteString, textOfByteString } from "../../core/base/text.ts";
 import { type RootName, FINGERPRINT_WORDS } from "../io/syscall-types.ts";
 import { FILE_AS_BYTES, reuseDigests, type FingerprintedTree } from "./digest-cache.ts";
-import type { DiskRequest, DiskResult, DiskValue } from "../disk-requests.ts";
+import type { DiskRequest } from "../disk-requests.ts";
+import type { DiskResult, DiskValue } from "../disk-results.ts";
 import { clearFingerprint, RACY, fingerprintsWithout } from "./stat-fingerprints.ts";
 
 /** Maximum number of times that we scan a source that keeps changing before we give up. */

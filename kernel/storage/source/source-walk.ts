@@ -81,7 +81,8 @@ import {
 import { partsOfPath } from "../io/on-disk-names.ts";
 import { matchesBlockHash, usingFileAt } from "../staging/block-io.ts";
 import { refuse } from "../io/storage-error.ts";
-import type { DiskRequest, DiskValueFields } from "../disk-requests.ts";
+import type { DiskRequest } from "../disk-requests.ts";
+import type { DiskValueFields } from "../disk-results.ts";
 import { readScanCache, type ScanCacheLocation } from "./scan-cache-file.ts";
 import { isSameExceptCtime, type Observations, UNCACHEABLE } from "./stat-fingerprints.ts";
 

@@ -1,7 +1,7 @@
 /** The result of preparing a stage: a bitmap of the blocks that it contains, and counters for where they came from. */
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { firstBlockOf, sizeOf } from "../../core/index/accessors.ts";
-import type { DiskValueFields } from "../disk-requests.ts";
+import type { DiskValueFields } from "../disk-results.ts";
 
 export type PreparedStage = { -readonly [Field in keyof StageFields]: StageFields[Field] } & {
   pendingCopies?: { bytes: number; blocks: number; diskBytes: number };

@@ -10,15 +10,11 @@ import {
   NOTHING_INHERITED,
 } from "../../../kernel/storage/reuse/file-generations.ts";
 import { routineFor, type StorageContext } from "../../../kernel/storage/request-table.ts";
-import type {
-  DiskRequest,
-  DiskResult,
-  DiskValue,
-  ImageLocation,
-} from "../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest, ImageLocation } from "../../../kernel/storage/disk-requests.ts";
 import { runRoutine } from "../../../kernel/storage/io/interpreter.ts";
 import { isStored } from "../../../kernel/storage/staging/block-bitmap.ts";
 import { type ByteString, bytesOf } from "../../../kernel/core/base/text.ts";
+import type { DiskResult, DiskValue } from "../../../kernel/storage/disk-results.ts";
 import {
   type Content,
   type ContentEntry,

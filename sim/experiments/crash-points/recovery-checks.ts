@@ -3,12 +3,12 @@
  * results that were acknowledged before the cut. Each check returns a description of the violation, or null.
  */
 import { INDEX_SUFFIX } from "../../../kernel/storage/io/on-disk-names.ts";
+import { byteString, equalBytes } from "../../../kernel/core/base/text.ts";
 import type {
   FoundImage,
   DirectoryInventory,
   PreviousRunState,
-} from "../../../kernel/storage/disk-requests.ts";
-import { byteString, equalBytes } from "../../../kernel/core/base/text.ts";
+} from "../../../kernel/storage/disk-results.ts";
 import type { SimDisk } from "../../world/disk/disk.ts";
 import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
 import { type SweepExpectations, dumpStateFiles } from "./scenarios.ts";

@@ -6,7 +6,8 @@
  * power cut.
  */
 import type { FileSystem, FsCall, FsValue } from "../../../kernel/storage/io/syscall-types.ts";
-import type { DiskRequest, FoundImage } from "../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
+import type { FoundImage } from "../../../kernel/storage/disk-results.ts";
 import type { CrashModel, DiskImage, SimDisk } from "../../world/disk/disk.ts";
 import { enumerateCrashStates, EXHAUSTIVE_CHANGES_MAX, hashDiskImage } from "./crash-states.ts";
 import {

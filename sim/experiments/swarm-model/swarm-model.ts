@@ -5,7 +5,6 @@
  * It simulates a thousand servers in the time that the full kernel needs for a hundred. Start-up times and disk
  * latencies are calibrated with the full kernel.
  */
-import type { DiskValue } from "../../../kernel/storage/disk-requests.ts";
 import type { PendingUpload } from "../../../kernel/reconciliation/catalog.ts";
 import { DEFAULT_LIMITS, directoryConfig } from "../../../kernel/boundary/config.ts";
 import {
@@ -43,6 +42,7 @@ import {
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { BlockAvailability, UploadShare } from "../../../kernel/core/wire/messages/message-types.ts";
 import { MASK_INDEX, MASK_WHOLE } from "../../../kernel/core/wire/packets/packet-codec.ts";
+import type { DiskValue } from "../../../kernel/storage/disk-results.ts";
 import {
   type BandwidthQueue,
   createBandwidthQueue,

@@ -3,8 +3,9 @@
  * never reaches the simulated disk.
  */
 import { type FsCall, FsFailure, type StorageRoutine } from "../../../kernel/storage/io/syscall-types.ts";
-import type { DiskRequest, DiskResult } from "../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import { flattenRoutine } from "../../../kernel/storage/io/interpreter.ts";
+import type { DiskResult } from "../../../kernel/storage/disk-results.ts";
 import type { RoutineFactory } from "../../world/disk/storage-threads.ts";
 import { callUserCode, withErrorLocation, throwApiError, describeUserValue } from "./custom-invariants.ts";
 

@@ -23,8 +23,9 @@ import {
   startNextRequest,
 } from "../../../kernel/storage/lock-scheduler.ts";
 import { flattenRoutine } from "../../../kernel/storage/io/interpreter.ts";
-import type { DiskRequest, DiskResult } from "../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import { markShared } from "../../../kernel/core/base/shared-buffers.ts";
+import type { DiskResult } from "../../../kernel/storage/disk-results.ts";
 import type { SimDisk } from "./disk.ts";
 import { SAME_THREAD, THREAD_BOUNDARY } from "./thread-boundary.ts";
 import type { RandomStreams, StreamSource } from "../hosts/random-streams.ts";

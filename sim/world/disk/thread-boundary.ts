@@ -10,7 +10,8 @@ import {
   detachResult,
   markSharedArguments,
 } from "../../../kernel/storage/buffer-ownership.ts";
-import type { DiskRequest, DiskResult } from "../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
+import type { DiskResult } from "../../../kernel/storage/disk-results.ts";
 
 declare function structuredClone<Value>(value: Value, options?: { transfer: ArrayBufferLike[] }): Value;
 

@@ -5,14 +5,10 @@
 import type { ImageId } from "../../../kernel/core/model/ids.ts";
 import { addDirectory, build, createBuilder } from "../../../kernel/core/index/builder.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
-import type {
-  DiskRequest,
-  DiskResult,
-  DiskValue,
-  StorageCode,
-} from "../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import type { SignedState } from "../../../kernel/core/wire/signed-state.ts";
+import type { DiskResult, DiskValue, StorageCode } from "../../../kernel/storage/disk-results.ts";
 
 const ZERO = { bytes: 0, blocks: 0 };
 const NO_TRANSFER = { fetched: ZERO, reused: ZERO, linked: ZERO, served: ZERO };

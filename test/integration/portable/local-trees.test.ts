@@ -29,10 +29,11 @@ import {
   type IndexBody,
 } from "../../../kernel/core/index/builder.ts";
 import { BLOCK_BYTES, KIND_EXECUTABLE, type PackedIndex } from "../../../kernel/core/index/packed.ts";
-import type { DiskRequest, DiskResult } from "../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import { runRoutine } from "../../../kernel/storage/io/interpreter.ts";
 import type { FileSystem, RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { finishCopy } from "../../../kernel/storage/source/write-download.ts";
+import type { DiskResult } from "../../../kernel/storage/disk-results.ts";
 
 const FILES: Readonly<Record<string, string>> = {
   "Zebra.txt": "",

@@ -9,7 +9,6 @@ import type { Address, ConnId, MachineId, VPath } from "../../../kernel/core/mod
 import { overviewOf } from "../../../kernel/server/monitoring/status/dashboard-data.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import { statusPage } from "../../../kernel/server/monitoring/status/status.ts";
-import type { FoundImage } from "../../../kernel/storage/disk-requests.ts";
 import type { Notification, Request } from "../../../kernel/core/wire/messages/message-types.ts";
 import { encodePacket, type GossipMessage } from "../../../kernel/core/wire/packets/packet-codec.ts";
 import {
@@ -25,6 +24,7 @@ import {
   stateOf,
   START_WALL_MS,
 } from "../../unit/kernel/node-rig.ts";
+import type { FoundImage } from "../../../kernel/storage/disk-results.ts";
 import { digestOf, failureEvent, statusPageEvent, successEvent, type Version } from "./responses.ts";
 import { type Arguments, type Fields, applyOptions, requireKnownName, parseArguments } from "./notation.ts";
 import { StoryHarness } from "./server-harness.ts";

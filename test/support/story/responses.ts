@@ -6,7 +6,6 @@ import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import type { Digest, UnixMs } from "../../../kernel/core/model/ids.ts";
 import { BLOCK_BYTES } from "../../../kernel/core/index/packed.ts";
-import type { DiskResult, DiskValue, FoundImage } from "../../../kernel/storage/disk-requests.ts";
 import { DISK_ERROR_EXPLANATIONS } from "../../../kernel/storage/io/error-messages.ts";
 import { encodeFrame } from "../../../kernel/core/wire/messages/frame-codec.ts";
 import { EMPTY_HOOK_STATE } from "../../../kernel/core/wire/files/hook-file.ts";
@@ -23,6 +22,7 @@ import {
   stateOf,
   START_WALL_MS,
 } from "../../unit/kernel/node-rig.ts";
+import type { DiskResult, DiskValue, FoundImage } from "../../../kernel/storage/disk-results.ts";
 import { type Fields, applyOptions, requireKnownName } from "./notation.ts";
 import type { StoryHarness } from "./server-harness.ts";
 import type { DecodedEffect } from "./topics.ts";

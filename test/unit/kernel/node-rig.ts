@@ -11,13 +11,7 @@ import {
   type ServerSettings,
   directoryConfig,
 } from "../../../kernel/boundary/config.ts";
-import type {
-  DiskRequest,
-  DiskResult,
-  DiskValue,
-  FoundImage,
-  PreviousRunState,
-} from "../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import { FEATURES } from "../../../kernel/core/features/feature.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
@@ -49,6 +43,12 @@ import {
   type Packet,
 } from "../../../kernel/core/wire/packets/packet-codec.ts";
 import { OPEN_SECURITY, type Security } from "../../../kernel/boundary/security-mode.ts";
+import type {
+  DiskResult,
+  DiskValue,
+  FoundImage,
+  PreviousRunState,
+} from "../../../kernel/storage/disk-results.ts";
 
 export const SELF = "00".repeat(16) as MachineId;
 export const machineOf = (number: number): MachineId => number.toString(16).padStart(32, "0") as MachineId;

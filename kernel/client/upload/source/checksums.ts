@@ -3,12 +3,12 @@
  * computed on the first request and then cached.
  */
 import { firstBlockOf, locateBlock, sizeOf } from "../../../core/index/accessors.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { CHECKSUMS_PER_RESPONSE } from "../../../core/wire/limits.ts";
 import type { Request } from "../../../core/wire/messages/message-types.ts";
 import { locateInSource } from "./block-lookup.ts";
 import type { UploaderState, OperationOf, Requester } from "../state.ts";
 import { sendPlainResponse, startDiskRequest } from "../effects.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /** Maximum number of cached responses, each of up to 64 KiB. */
 const CACHED_RESPONSES_MAX = 256;

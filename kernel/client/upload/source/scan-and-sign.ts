@@ -16,7 +16,6 @@ import { composeRanges } from "../../../core/index/trees/common-ranges.ts";
 import { fileCount } from "../../../core/index/accessors.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";
 import { ROLLBACK_OFFSET_MS } from "../../../reconciliation/version.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
 import {
   finishScanStep,
   planScan,
@@ -30,6 +29,7 @@ import type { UploadSource, UploadTransfer, UploaderState, OperationOf } from ".
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { emitReport, startDiskRequest } from "../effects.ts";
 import { INDEX_FRAME_BYTES_MAX } from "../../../core/wire/limits.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 const NAMES_MAX = 100;
 /** Error code for a source that contains no file or symlink, if the upload requires at least one. */

@@ -4,7 +4,7 @@
  * The bytes are not verified here. If the source has changed, the server's rebuilt block has the wrong hash, and the
  * server requests the whole block, which reveals the change.
  */
-import type { BlockRanges, DiskRequest, DiskResult } from "../../../storage/disk-requests.ts";
+import type { BlockRanges, DiskRequest } from "../../../storage/disk-requests.ts";
 import { locateRanges } from "../../../core/delta/ranges.ts";
 import { rangeBytesMaxOf, responseBytesOf, summaryFormatOf } from "../../../core/delta/requests.ts";
 import type { PackedIndex } from "../../../core/index/packed.ts";
@@ -14,6 +14,7 @@ import type { UploaderState, UploadSource, OperationOf, Requester } from "../sta
 import { locateInSource } from "./block-lookup.ts";
 import { sendUploaderResponse, CANT_READ_BLOCK, refuseRequest } from "./send-response.ts";
 import { startDiskRequest } from "../effects.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 export function serveDeltaRequest(state: UploaderState, requester: Requester, message: DeltaRequest): void {
   const source = [...state.sources.values()].find(({ index }) => index?.image === message.image);

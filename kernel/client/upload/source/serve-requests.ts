@@ -12,7 +12,7 @@ import {
 import type { PackedIndex } from "../../../core/index/packed.ts";
 import { locateBlock } from "../../../core/index/accessors.ts";
 import { connSupports } from "../../../rpc/connections.ts";
-import type { DiskResult, BlockRanges } from "../../../storage/disk-requests.ts";
+import type { BlockRanges } from "../../../storage/disk-requests.ts";
 import {
   type BlockHint,
   INDEX_NOT_FOUND,
@@ -28,6 +28,7 @@ import { serveDeltaRequest } from "./serve-deltas.ts";
 import { sendUploaderResponse, CANT_READ_BLOCK, refuseRequest } from "./send-response.ts";
 import { type ByteString, textOfByteString } from "../../../core/base/text.ts";
 import { emitReport, startDiskRequest } from "../effects.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 export function serveUploaderRequest(state: UploaderState, requester: Requester, message: Request): void {
   if (message.type === "GetIndex") return serveIndex(state, requester, message);

@@ -12,8 +12,8 @@ import { requestDisk, type NodeState } from "../../state/node-state.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
 import type { StartFinding } from "../../state/monitoring/problems.ts";
 import { setStartFindings } from "../../monitoring/problems/image-problems.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { describeLeftover, type StartCheck } from "../../../storage/recovery/startup-checks.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /**
  * Starts checking whether the cause of a startup problem has been fixed, if such a check is due. Called once per gossip

@@ -31,12 +31,7 @@ import {
 import { forgetKeepList, resetRetentionDecisions } from "../../state/maintenance/retention.ts";
 import { rescheduleScrub, scrubBases } from "../../state/maintenance/scrub.ts";
 import { setUserKeys } from "../../state/cluster/auth.ts";
-import type {
-  DiskResult,
-  FoundImage,
-  DirectoryInventory,
-  RetainedTree,
-} from "../../../storage/disk-requests.ts";
+import type { RetainedTree } from "../../../storage/disk-requests.ts";
 import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import { digestOfConfigList } from "../../../core/wire/files/state-file.ts";
 import { cancelUnservedCleanups } from "../gc/delete-queue.ts";
@@ -56,6 +51,7 @@ import {
   logEvent,
 } from "../../state/node-state.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
+import type { DiskResult, FoundImage, DirectoryInventory } from "../../../storage/disk-results.ts";
 
 export function reloadDirectories(node: NodeState, wanted: readonly DirectoryConfig[]): void {
   if (node.runtime.phase === "stopping" || node.runtime.phase === "failed") return;

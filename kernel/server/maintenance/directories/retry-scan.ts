@@ -8,11 +8,11 @@
  * The directory is not served between attempts, so each scan finds everything that the previous one left there.
  */
 import type { MonoMs } from "../../../core/model/ids.ts";
-import type { DirectoryInventory } from "../../../storage/disk-requests.ts";
 import { disableIndexGc } from "../../state/maintenance/gc.ts";
 import { rootLabelOf, reportStartupFinding } from "../../monitoring/problems/image-problems.ts";
 import { SCAN_FINISHED } from "../../state/maintenance/directories.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
+import type { DirectoryInventory } from "../../../storage/disk-results.ts";
 
 /** Maximum number of scan retries. They follow after 0.5, 1, 2 and 4 s, so a brief disk failure needs no restart. */
 export const SCAN_RETRIES_MAX = 4;

@@ -21,7 +21,6 @@ import { isDowngrade, isTombstoned } from "../../../reconciliation/conflict-reso
 import { updateSparseMetadata, sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { startScrubNow, scrubUnidentified } from "../../state/maintenance/scrub.ts";
 import { basePathOf, imageName } from "../../../storage/io/on-disk-names.ts";
-import type { DiskResult, FoundImage } from "../../../storage/disk-requests.ts";
 import { compareVersions, type VersionRank, versionOf, rankOf } from "../../../reconciliation/version.ts";
 import { requestCleanup } from "../gc/delete-queue.ts";
 import { restoreTransferCounters } from "../gc/transfer-counters.ts";
@@ -42,6 +41,7 @@ import { openDirectoryVotes } from "../../state/replication/votes.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { markMissing, reportIfMissing, markDeleted } from "../scrub/missing-paths.ts";
 import { deferRepair, repair } from "../scrub/repairs.ts";
+import type { DiskResult, FoundImage } from "../../../storage/disk-results.ts";
 
 export function handleRecoveryResult(node: NodeState, result: DiskResult): void {
   if (node.runtime.phase !== "starting") return; // the server is shutting down

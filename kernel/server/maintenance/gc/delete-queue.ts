@@ -4,7 +4,6 @@
  */
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import type { MonoMs, Now, VPath } from "../../../core/model/ids.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import type { CleanupRequest } from "../../state/maintenance/gc.ts";
 import {
@@ -16,6 +15,7 @@ import {
 import { refreshMounts } from "../../monitoring/problems/mount-points.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { directoryAt } from "../../../boundary/config.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 const RETRY_INITIAL_MS = 1_000;
 const RETRY_MAX_MS = 60_000; // so a repaired disk is used again within a minute

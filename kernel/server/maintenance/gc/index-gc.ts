@@ -16,8 +16,8 @@ import {
   type PendingOperation,
   logDiskFailure,
 } from "../../state/node-state.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
 import type { IndexGcState } from "../../state/maintenance/gc.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 const CONCURRENT_DELETES_MAX = 16;
 /**

@@ -20,7 +20,7 @@ import type { MonoMs } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { clearExpiringProblem, reportExpiringProblem } from "../../monitoring/problems/expiring-problems.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
-import type { DiskRequest, DiskResult, DiskValue } from "../../../storage/disk-requests.ts";
+import type { DiskRequest } from "../../../storage/disk-requests.ts";
 import {
   fitsIn,
   missingBytes,
@@ -35,6 +35,7 @@ import {
 import { usageOf } from "./free-space-monitor.ts";
 import type { SpaceReservation } from "../../state/maintenance/gc.ts";
 import { heldVersionAt } from "../../../reconciliation/catalog.ts";
+import type { DiskResult, DiskValue } from "../../../storage/disk-results.ts";
 
 type PreparedStage = Extract<DiskValue, { kind: "stage" }>;
 

@@ -19,10 +19,11 @@ import {
   type CurrentVersionAges,
   type SpareTree,
 } from "../../../storage/reuse/file-generations.ts";
-import type { DiskRequest, DiskResult } from "../../../storage/disk-requests.ts";
+import type { DiskRequest } from "../../../storage/disk-requests.ts";
 import type { GcOperation, TreeLineage, OldTree } from "../../state/maintenance/gc.ts";
 import { mayBeDamaged, markUnidentified } from "../../state/maintenance/scrub.ts";
 import { reportForeignTree } from "../../monitoring/problems/image-problems.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /**
  * Maximum number of paths tracked for tree recycling, evicted in LRU order. Each costs a spare tree and one byte of

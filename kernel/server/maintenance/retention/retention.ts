@@ -40,7 +40,6 @@ import { setProblem } from "../../state/monitoring/problems.ts";
 import { clearObsoleteRemovalProblems, reportForeignTree } from "../../monitoring/problems/image-problems.ts";
 import { evaluateNextUpload } from "../../replication/admission/admission.ts";
 import { invalidateReconciledDirectory } from "../../state/replication/anti-entropy.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import { checkClock } from "../../state/maintenance/retention-clock.ts";
 import {
@@ -64,6 +63,7 @@ import {
 import { isOnUnmountedVolume } from "../scrub/unmounted-volumes.ts";
 import { checkPresenceSoon } from "../../state/maintenance/presence.ts";
 import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /**
  * Maximum number of images evaluated per retention pass. A base directory is always evaluated whole, even if it is

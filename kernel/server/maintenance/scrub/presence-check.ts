@@ -12,7 +12,7 @@ import { type MonoMs, type VPath, parentOf } from "../../../core/model/ids.ts";
 import { basesOf, getEntry, isMissingAt, pathsIn } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions, type Version, type VersionRank } from "../../../reconciliation/version.ts";
-import type { DiskResult, LiveTree } from "../../../storage/disk-requests.ts";
+import type { LiveTree } from "../../../storage/disk-requests.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
 import { PRESENCE_INTERVAL_MS, type PresenceOperation } from "../../state/maintenance/presence.ts";
 import { type NodeState, requestDisk } from "../../state/node-state.ts";
@@ -25,6 +25,7 @@ import { dropRetainedVersions } from "../../releases/history/retained-versions.t
 import { invalidateReconciledBase } from "../../state/replication/anti-entropy.ts";
 import { markDeleted, markReturned } from "./missing-paths.ts";
 import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /** Limits the cost on a large server. A pass over more than 60,000 paths takes longer than its interval. */
 const PATHS_PER_ROUND_MAX = 2_000;

@@ -32,7 +32,7 @@ import {
   type Recheck,
   finishRecheck,
 } from "../../state/maintenance/scrub-rechecks.ts";
-import type { DiskRequest, DiskResult } from "../../../storage/disk-requests.ts";
+import type { DiskRequest } from "../../../storage/disk-requests.ts";
 import { formatFileList, describeDiskError } from "../../../storage/io/error-messages.ts";
 import type { ByteString } from "../../../core/base/text.ts";
 import { stateOf } from "../../../reconciliation/version.ts";
@@ -41,6 +41,7 @@ import { type NodeState, requestDisk, logEvent, logDiskFailure } from "../../sta
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { isKnownDamaged, rescheduleScrub } from "../../state/maintenance/scrub.ts";
 import { isDownloadIdle } from "../../../block-scheduling/download-state.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /** Maximum number of concurrent repairs, so that a failing disk leaves download slots for new versions. */
 const REPAIRS_MAX = 5;

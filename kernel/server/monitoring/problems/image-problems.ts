@@ -27,7 +27,8 @@ import { clearExpiringProblem, reportExpiringProblem } from "./expiring-problems
 import type { NodeState } from "../../state/node-state.ts";
 import { setProblem, type StartFinding } from "../../state/monitoring/problems.ts";
 import { FOREIGN_PREFIX } from "../../../storage/io/on-disk-names.ts";
-import type { DiskResult, ImageLocation } from "../../../storage/disk-requests.ts";
+import type { ImageLocation } from "../../../storage/disk-requests.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 export function missingImagesSubject(key: string): ProblemSubject {
   return `images of ${key}`;

@@ -9,10 +9,10 @@
  */
 import { requestDisk, type NodeState, logDiskFailure } from "../../state/node-state.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { fitsIn, type Space, spaceOf } from "../../../storage/staging/stage-size.ts";
 import { evictableVersions, evictOlderHalf, freeUnretained } from "./retained-versions.ts";
 import type { HistoryOperation } from "../../state/releases/history.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /**
  * Takes the next step towards freeing `shortfall` for a stage. Returns false if nothing more can be freed.

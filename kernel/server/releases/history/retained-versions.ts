@@ -31,13 +31,14 @@ import { compareVPath, keyOf, levelOf, parentOf, type VPath } from "../../../cor
 import { type NodeState, requestDisk, logEvent, logDiskFailure } from "../../state/node-state.ts";
 import { scrubFirst } from "../../state/maintenance/scrub.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
-import type { DiskResult, RetainedTree } from "../../../storage/disk-requests.ts";
+import type { RetainedTree } from "../../../storage/disk-requests.ts";
 import {
   type HistoryOperation,
   type RetainedVersion,
   retainedAt,
   setRetainedVersions,
 } from "../../state/releases/history.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /** Retains the version that a commit has just replaced. Must be called while the catalog still holds that version. */
 export function retainReplaced(node: NodeState, { path, directory, pending }: Download): void {

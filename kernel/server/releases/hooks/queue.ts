@@ -20,7 +20,6 @@ import {
 } from "../../state/node-state.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { AFTER_HOOK_HANDLER, reportHooksIfLive } from "./after-hook.ts";
 import { CHECK_HOOK_HANDLER, downloadAwaitingCheck, abortCheckedDownload } from "./check-hook.ts";
 import type { HookHandler } from "./handler-interface.ts";
@@ -35,6 +34,7 @@ import {
   cacheHookState,
 } from "./persistent-state.ts";
 import type { HookJob } from "../../state/releases/hooks.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 import { announceHookResults } from "./report-results.ts";
 import { updateHookProblem } from "./report-failures.ts";
 

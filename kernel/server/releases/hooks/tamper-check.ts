@@ -14,9 +14,9 @@ import {
 } from "../../state/node-state.ts";
 import { reportHookDamage } from "../../maintenance/scrub/repairs.ts";
 import { scrubFirst } from "../../state/maintenance/scrub.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { formatFileList } from "../../../storage/io/error-messages.ts";
 import type { ByteString } from "../../../core/base/text.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 import { finishCheckHook, downloadAwaitingCheck } from "./check-hook.ts";
 
 export function handleStageScan(

@@ -37,7 +37,7 @@ import { requestDisk, type NodeState, logDiskFailure } from "../../state/node-st
 import { recordUploader } from "../../state/replication/receipts.ts";
 import { FOLLOW_LISTING_KEY } from "../../state/replication/anti-entropy.ts";
 import { connSupports, isConnOpen } from "../../../rpc/connections.ts";
-import type { DiskRequest, DiskResult } from "../../../storage/disk-requests.ts";
+import type { DiskRequest } from "../../../storage/disk-requests.ts";
 import { authorisedKeysFor } from "./authorised-keys.ts";
 import { refusalFor, requestReservation, reservationBaseOf, reservationStatusOf } from "./reservation.ts";
 import { retryReverts, scheduleRevert } from "./revert-failed-writes.ts";
@@ -62,6 +62,7 @@ import {
 } from "./upload-outcome.ts";
 import { orderKeys, recordSignatureChecks, tryKeys, withValidSignatures } from "./verify-signatures.ts";
 import { randomHex } from "../../../gossip/address-aliases.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /**
  * Fraction of `pendingUploadsMax` that may be queued for one path, so that one unresponsive disk cannot use up the

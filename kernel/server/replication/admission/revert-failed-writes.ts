@@ -18,8 +18,9 @@ import { nextRetryAt } from "../../maintenance/gc/delete-queue.ts";
 import { directoryFor } from "../../../boundary/config.ts";
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
 import { requestDisk, type NodeState, logDiskFailure } from "../../state/node-state.ts";
-import type { DiskRequest, DiskResult, ImageLocation } from "../../../storage/disk-requests.ts";
+import type { DiskRequest, ImageLocation } from "../../../storage/disk-requests.ts";
 import type { DiskFailure, PendingRevert } from "../../state/replication/admission.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /**
  * Maximum number of paths whose database files await a revert after a failed write. Any further paths are corrected at

@@ -53,7 +53,6 @@ import { cacheCompressed } from "../../../rpc/compressed-cache.ts";
 import type { ResponseOutcome } from "../../../rpc/compression.ts";
 import { blockTimeoutMsOf } from "../../../rpc/request-timeout.ts";
 import { reserveTransfer, finishTransfer } from "../../../rpc/rate-limiter.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
 import {
   BUSY,
   INDEX_OVER_LIMIT,
@@ -99,6 +98,7 @@ import {
 import { storeChecksums } from "../../../block-scheduling/blocks/delta-transfer.ts";
 import { startAwaitingSharedIndex } from "../../../block-scheduling/sources/index-sharing.ts";
 import { broadcastGossip } from "../../state/network-effects.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 export const SWEEP_INTERVAL_MS = 250;
 

@@ -15,7 +15,6 @@ import { watchersOf } from "../../../gossip/peer-activity.ts";
 import { heldVersionAt } from "../../../reconciliation/catalog.ts";
 import type { VersionRank } from "../../../reconciliation/version.ts";
 import type { Download, DownloadDiskPurpose } from "../../../block-scheduling/download-state.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
 import type { FsCode } from "../../../storage/io/syscall-types.ts";
 import { handleFailedWrite } from "../../maintenance/gc/space-reservations.ts";
 import { failCanaryOnAbort } from "../../releases/canary/commit-gate.ts";
@@ -23,6 +22,7 @@ import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { notifyAborted } from "../receipts/receipts.ts";
 import { sendGossip } from "../../state/network-effects.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /** Errors in writing an upload record that are reported at once, as they are to a client that uploads directly. */
 const UNWRITABLE_CODES: readonly string[] = ["read_only", "not_permitted"] satisfies FsCode[];

@@ -19,7 +19,7 @@ import { isLegacyPeerStuckOn } from "../../cluster/membership/legacy-downloads.t
 import { findCompressed } from "../../../rpc/compressed-cache.ts";
 import { NO_BYTES, sendLevelOf } from "../../../rpc/compression.ts";
 import { responseBytesMaxOf } from "../../../rpc/connections.ts";
-import type { DiskResult, DiskRequest } from "../../../storage/disk-requests.ts";
+import type { DiskRequest } from "../../../storage/disk-requests.ts";
 import {
   BLOCK_NOT_FOUND,
   type DeltaRequest,
@@ -31,6 +31,7 @@ import { readDeltaRanges } from "./serve-deltas.ts";
 import { countTransfer } from "../../maintenance/gc/transfer-counters.ts";
 import type { Requester, BlockQuery, ImageBlocks, IndexWaiter } from "../../state/replication/serving.ts";
 import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 type BlockRequest = DeltaRequest | Extract<Request, { type: "GetBlock" | "GetBlocks" }>;
 

@@ -6,13 +6,13 @@ import { getEntry } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import { serveChecksums } from "../../../block-scheduling/blocks/delta-transfer.ts";
 import { connSupports } from "../../../rpc/connections.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
 import type { Request } from "../../../core/wire/messages/message-types.ts";
 import { sendResponse, sendErrorResponse } from "./send-response.ts";
 import { schedulerView } from "../downloads/scheduler-view.ts";
 import type { Requester } from "../../state/replication/serving.ts";
 import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
 import { peerAddressOf } from "../../state/network-effects.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /**
  * Responds to a `GetSums` request. Only servers may send it, because one response can require reading 256 MiB from the

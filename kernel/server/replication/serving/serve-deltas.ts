@@ -15,10 +15,11 @@ import {
   type DeltaRequest,
   type Request,
 } from "../../../core/wire/messages/message-types.ts";
-import type { DiskRequest, DiskResult, ImageLocation } from "../../../storage/disk-requests.ts";
+import type { DiskRequest, ImageLocation } from "../../../storage/disk-requests.ts";
 import { countTransfer } from "../../maintenance/gc/transfer-counters.ts";
 import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
 import type { Requester } from "../../state/replication/serving.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 import { sendErrorResponse, sendResponse } from "./send-response.ts";
 
 /** A tree of the requested image. `download` is set if the tree is incomplete, and `stage` is null for the live tree. */

@@ -9,7 +9,6 @@ import { hostListFor } from "./host-list.ts";
 import { BLOCKS_PER_REQUEST_MAX } from "../../../core/wire/limits.ts";
 import { connSupports } from "../../../rpc/connections.ts";
 import { RESPONSES_PER_CONN_MAX } from "../../../rpc/flow-control.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { sendResponse, sendErrorResponse } from "./send-response.ts";
 import type {
   Requester,
@@ -20,6 +19,7 @@ import type {
 import { mayConfirm } from "./confirmation.ts";
 import { peerSupportsNonUtf8 } from "../../cluster/membership/version-detection.ts";
 import { scrubbableImageAt, scrubSoon } from "../../maintenance/scrub/scrub-scheduler.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 const FOOTER_BYTES = 65;
 

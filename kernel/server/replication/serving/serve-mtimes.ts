@@ -2,12 +2,12 @@
 import { getEntry, readableImageOf } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import { levelOf } from "../../../core/model/ids.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
 import type { Request } from "../../../core/wire/messages/message-types.ts";
 import { sendResponse } from "./send-response.ts";
 import { isReadFromImage } from "./serve-blocks.ts";
 import type { Requester } from "../../state/replication/serving.ts";
 import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 export function serveTimes(
   node: NodeState,

@@ -7,7 +7,6 @@
 import type { MonoMs, VPath } from "../../../core/model/ids.ts";
 import type { VoteRecord, VoterState } from "../../../core/model/votes.ts";
 import type { VoteResponse } from "../../../core/wire/messages/vote-types.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { type NodeState, requestDisk, logDiskFailure } from "../../state/node-state.ts";
 import {
   type DirectoryVotes,
@@ -17,6 +16,7 @@ import {
   type VoterRequest,
 } from "../../state/replication/votes.ts";
 import { sendErrorResponse, sendResponse } from "../serving/send-response.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 import { randomVoteId, recordReply } from "./rounds.ts";
 import { holdsSeat, seatsOf } from "./lineage.ts";
 

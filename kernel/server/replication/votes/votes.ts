@@ -12,7 +12,6 @@ import type { EpochAnnouncement } from "../../../core/wire/messages/membership-t
 import type { VoteResponse } from "../../../core/wire/messages/vote-types.ts";
 import type { Response } from "../../../core/wire/messages/message-types.ts";
 import { forgetPeer, type Peer, peerAt } from "../../../gossip/peer-table.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import {
@@ -41,6 +40,7 @@ import { advanceConsultation, fail } from "./proposer.ts";
 import { ABSTENTIONS, endRound, NOT_SERVED, recordReply, sendDialledRequests } from "./rounds.ts";
 import { answerVoteRequest, learnEpoch } from "./voter.ts";
 import { peerAddressOf } from "../../state/network-effects.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /** Minimum delay of a poll that a peer's packet or response triggers. */
 const TRIGGERED_POLL_DELAY_MS = 1_000;

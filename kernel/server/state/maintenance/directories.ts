@@ -1,9 +1,9 @@
 /** State of the directories that the server serves or is scanning in order to serve. */
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import type { Digest, MonoMs, VPath } from "../../../core/model/ids.ts";
-import type { DirectoryInventory } from "../../../storage/disk-requests.ts";
 import type { StartCheck } from "../../../storage/recovery/startup-checks.ts";
 import { digestOfConfigList } from "../../../core/wire/files/state-file.ts";
+import type { DirectoryInventory } from "../../../storage/disk-results.ts";
 
 export type DirectoriesState = {
   /** Virtual paths (`/key`) of the configured directories. `digest` is their hash, which peers compare in gossip. */

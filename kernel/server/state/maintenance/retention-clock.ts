@@ -11,7 +11,7 @@
  * ran.
  */
 import type { MonoMs, Now, UnixMs } from "../../../core/model/ids.ts";
-import type { PreviousRunState } from "../../../storage/disk-requests.ts";
+import type { PreviousRunState } from "../../../storage/disk-results.ts";
 
 export type RetentionClock = {
   /** The wall and monotonic clocks at the last check. They must advance at the same rate. */

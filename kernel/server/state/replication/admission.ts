@@ -6,7 +6,7 @@ import type { DirectoryConfig } from "../../../boundary/config.ts";
 import type { Address, ConnId, ImageId, MonoMs, VPath } from "../../../core/model/ids.ts";
 import type { ChangeOptions, ReservationStatus } from "../../../core/wire/messages/vote-types.ts";
 import type { PublicKey } from "../../../signatures/public-key.ts";
-import type { DiskResult } from "../../../storage/disk-requests.ts";
+import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /** The origin of an upload: a client's request, which needs a response, or an entry in a peer's listing. */
 export type UploadOrigin =

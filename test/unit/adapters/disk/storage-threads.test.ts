@@ -13,8 +13,9 @@ import { openStorageThreadPool, type StorageThreadPool } from "../../../../adapt
 import type { BlockHash, ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
 import { STORAGE_QUEUE_MAX } from "../../../../kernel/storage/lock-scheduler.ts";
-import type { DiskRequest, DiskResult, ImageLocation } from "../../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest, ImageLocation } from "../../../../kernel/storage/disk-requests.ts";
 import { type ByteString, toHex } from "../../../../kernel/core/base/text.ts";
+import type { DiskResult } from "../../../../kernel/storage/disk-results.ts";
 import { digestBytes } from "../../../support/reference-hashes.ts";
 import { writeFileTree } from "../../../support/rig/cluster-rig.ts";
 import { build } from "../../../support/ensure-built.ts";

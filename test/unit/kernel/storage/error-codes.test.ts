@@ -6,7 +6,8 @@ import { expect, test } from "vitest";
 import { codeOfErrno } from "../../../../adapters/disk/linux/errno.ts";
 import { errnoName } from "../../../../adapters/process/io/os-error.ts";
 import { type FsCall, type FsCode, FsFailure } from "../../../../kernel/storage/io/syscall-types.ts";
-import type { DiskRequest, DiskResult } from "../../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../../../kernel/storage/disk-requests.ts";
+import type { DiskResult } from "../../../../kernel/storage/disk-results.ts";
 import {
   adoptRequest,
   locationAt,

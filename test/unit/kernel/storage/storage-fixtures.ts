@@ -26,19 +26,18 @@ import {
 import * as calls from "../../../../kernel/storage/io/syscalls.ts";
 import type { CommitRequest } from "../../../../kernel/storage/commit/commit.ts";
 import { type StorageContext, routineFor } from "../../../../kernel/storage/request-table.ts";
-import type {
-  DiskRequest,
-  DiskResult,
-  DiskValue,
-  DirectoryInventory,
-  PreviousRunState,
-  ImageLocation,
-} from "../../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest, ImageLocation } from "../../../../kernel/storage/disk-requests.ts";
 import { runRoutine } from "../../../../kernel/storage/io/interpreter.ts";
 import { isStored } from "../../../../kernel/storage/staging/block-bitmap.ts";
 import { removeTree } from "../../../../kernel/storage/io/remove-tree.ts";
 import { type ByteString, byteString } from "../../../../kernel/core/base/text.ts";
 import type { SignedState } from "../../../../kernel/core/wire/signed-state.ts";
+import type {
+  DiskResult,
+  DiskValue,
+  DirectoryInventory,
+  PreviousRunState,
+} from "../../../../kernel/storage/disk-results.ts";
 import {
   type RandomBelow,
   type CrashModel,

@@ -7,8 +7,9 @@ import { scanCacheFileOf } from "../../../../../adapters/client/local/scan-cache
 import { createSourceStorage } from "../../../../../adapters/client/local/source-storage.ts";
 import type { BlockHash } from "../../../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../../../kernel/storage/io/syscall-types.ts";
-import type { DiskRequest, DiskResult } from "../../../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../../../../kernel/storage/disk-requests.ts";
 import type { ByteString } from "../../../../../kernel/core/base/text.ts";
+import type { DiskResult } from "../../../../../kernel/storage/disk-results.ts";
 
 let directory: string;
 let source: RootName;

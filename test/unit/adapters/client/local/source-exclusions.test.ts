@@ -23,8 +23,9 @@ import type { Storage } from "../../../../../adapters/runtime/ports.ts";
 import { type ByteString, byteStringOfText, textOfByteString } from "../../../../../kernel/core/base/text.ts";
 import { pathOf } from "../../../../../kernel/core/index/accessors.ts";
 import type { IndexBody } from "../../../../../kernel/core/index/builder.ts";
-import type { DiskRequest, DiskResult } from "../../../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../../../../kernel/storage/disk-requests.ts";
 import type { RootName } from "../../../../../kernel/storage/io/syscall-types.ts";
+import type { DiskResult } from "../../../../../kernel/storage/disk-results.ts";
 import { writeFileTree } from "../../../../support/rig/cluster-rig.ts";
 
 let base: string;

@@ -34,8 +34,9 @@ import {
   locateBlock,
 } from "../../../../../kernel/core/index/accessors.ts";
 import type { RootName } from "../../../../../kernel/storage/io/syscall-types.ts";
-import type { DiskRequest, DiskResult } from "../../../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../../../../kernel/storage/disk-requests.ts";
 import { type ByteString, toHex } from "../../../../../kernel/core/base/text.ts";
+import type { DiskResult } from "../../../../../kernel/storage/disk-results.ts";
 
 const BLOCK_BYTES = 16;
 const top = mkdtempSync(join(tmpdir(), "ciruela-changed-"));

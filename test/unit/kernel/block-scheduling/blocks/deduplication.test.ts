@@ -5,9 +5,9 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Effect } from "../../../../../kernel/boundary/effect.ts";
-import type { DiskValue } from "../../../../../kernel/storage/disk-requests.ts";
 import { duplicateBlockRings } from "../../../../../kernel/core/index/blocks/duplicate-blocks.ts";
 import { BLOCK_BYTES } from "../../../../../kernel/core/index/packed.ts";
+import type { DiskValue } from "../../../../../kernel/storage/disk-results.ts";
 import { imageOf, indexOf, startPendingUpload, sentFrames, stageWithMissingBlocks } from "../../node-rig.ts";
 
 const IMAGE = imageOf(7);

@@ -5,11 +5,11 @@
 import { describe, expect, test } from "vitest";
 import type { Effect } from "../../../../../kernel/boundary/effect.ts";
 import { WEAK_CHECKSUM_BYTES } from "../../../../../kernel/core/index/packed.ts";
-import type { DiskValue } from "../../../../../kernel/storage/disk-requests.ts";
 import type { ByteString } from "../../../../../kernel/core/base/text.ts";
 import { decodeFrame, encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
 import { CHECKSUMS_PER_RESPONSE } from "../../../../../kernel/core/wire/limits.ts";
 import type { Request, Response } from "../../../../../kernel/core/wire/messages/message-types.ts";
+import type { DiskValue } from "../../../../../kernel/storage/disk-results.ts";
 import { SWARM_IMAGE, acceptConnection } from "../../swarm-fixtures.ts";
 import {
   addressOf,

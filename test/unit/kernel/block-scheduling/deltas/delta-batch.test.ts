@@ -2,8 +2,8 @@
 import { expect, test } from "vitest";
 import type { Effect } from "../../../../../kernel/boundary/effect.ts";
 import type { ByteString } from "../../../../../kernel/core/base/text.ts";
-import type { DiskValue } from "../../../../../kernel/storage/disk-requests.ts";
 import type { Request, Response } from "../../../../../kernel/core/wire/messages/message-types.ts";
+import type { DiskValue } from "../../../../../kernel/storage/disk-results.ts";
 import {
   addressOf,
   createRig,

@@ -31,7 +31,7 @@ import type { RootName } from "../../../../../kernel/storage/io/syscall-types.ts
 import { type ByteString, toHex, utf8Encode } from "../../../../../kernel/core/base/text.ts";
 import { decodeFrame, encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
 import type { Request, Response } from "../../../../../kernel/core/wire/messages/message-types.ts";
-import type { DiskResult } from "../../../../../kernel/storage/disk-requests.ts";
+import type { DiskResult } from "../../../../../kernel/storage/disk-results.ts";
 
 const CONTENT = new Uint8Array(70_000).map((_, at) => (at * at) >> 7);
 const BLOCKS = [0, 32_768, 65_536].map((start) => CONTENT.subarray(start, start + 32_768));

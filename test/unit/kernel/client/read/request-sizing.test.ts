@@ -10,9 +10,9 @@ import type { Address, MonoMs, UnixMs } from "../../../../../kernel/core/model/i
 import { BLOCK_BYTES } from "../../../../../kernel/core/index/packed.ts";
 import { prefixBitmap } from "../../../../../kernel/core/index/blocks/block-batch.ts";
 import type { RootName } from "../../../../../kernel/storage/io/syscall-types.ts";
-import type { DiskValue } from "../../../../../kernel/storage/disk-requests.ts";
 import { decodeFrame, encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
 import { BUSY, type Request, type Response } from "../../../../../kernel/core/wire/messages/message-types.ts";
+import type { DiskValue } from "../../../../../kernel/storage/disk-results.ts";
 import { fullBlocksResponse, imageOf, indexOf, pathOf } from "../../node-rig.ts";
 
 const BLOCK_COUNT = 400;

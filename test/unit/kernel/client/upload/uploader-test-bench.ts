@@ -18,7 +18,6 @@ import { addDirectory, build, createBuilder } from "../../../../../kernel/core/i
 import type { UploaderReport } from "../../../../../kernel/boundary/upload-events.ts";
 import type { PublicKey } from "../../../../../kernel/signatures/public-key.ts";
 import { type RootName, FINGERPRINT_WORDS } from "../../../../../kernel/storage/io/syscall-types.ts";
-import type { DiskValue } from "../../../../../kernel/storage/disk-requests.ts";
 import type { ByteString } from "../../../../../kernel/core/base/text.ts";
 import {
   type ConfirmRequirement,
@@ -31,6 +30,7 @@ import {
 } from "../../../../../kernel/client/upload/uploader.ts";
 import { decodeFrame, encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
 import type { Message, Receipt, Request } from "../../../../../kernel/core/wire/messages/message-types.ts";
+import type { DiskValue } from "../../../../../kernel/storage/disk-results.ts";
 
 export const IMAGE = "ab".repeat(32) as ImageId;
 export const PATH = "/site/current" as VPath;

@@ -2,7 +2,6 @@
 import { expect, test } from "vitest";
 import { EMPTY_HOOK_REPORT } from "../../../../../kernel/core/model/hook-report.ts";
 import type { Address, ConnId, ImageId, MachineId } from "../../../../../kernel/core/model/ids.ts";
-import type { DiskValue } from "../../../../../kernel/storage/disk-requests.ts";
 import {
   type ConfirmRequirement,
   didUploadsSucceed,
@@ -10,6 +9,7 @@ import {
 } from "../../../../../kernel/client/upload/uploader.ts";
 import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
 import type { Response } from "../../../../../kernel/core/wire/messages/message-types.ts";
+import type { DiskValue } from "../../../../../kernel/storage/disk-results.ts";
 import { ADDRESSES, UploaderTestBench, EMPTY_INDEX_BODY, IMAGE, PATH } from "./uploader-test-bench.ts";
 
 test("reports a server's hook results even if its receipt has already arrived", () => {

@@ -10,7 +10,7 @@ import { getEntry, type PathActivity } from "../../../../../kernel/reconciliatio
 import { commitStatusOf } from "../../../../../kernel/block-scheduling/download-state.ts";
 import type { NodeState } from "../../../../../kernel/server/dispatch/step.ts";
 import { DEFAULT_LIMITS, type DirectoryConfig } from "../../../../../kernel/boundary/config.ts";
-import type { DiskRequest, DiskResult, FoundImage } from "../../../../../kernel/storage/disk-requests.ts";
+import type { DiskRequest } from "../../../../../kernel/storage/disk-requests.ts";
 import type { Effect } from "../../../../../kernel/boundary/effect.ts";
 import type { ConnId, Digest, ImageId, MachineId, VPath } from "../../../../../kernel/core/model/ids.ts";
 import { randomBelow, chance, keyedPrng, type Prng } from "../../../../../kernel/core/base/prng.ts";
@@ -25,6 +25,7 @@ import type {
 } from "../../../../../kernel/core/wire/messages/message-types.ts";
 import { encodePacket, type GossipMessage } from "../../../../../kernel/core/wire/packets/packet-codec.ts";
 import type { Listing } from "../../../../../kernel/core/wire/signed-state.ts";
+import type { DiskResult, FoundImage } from "../../../../../kernel/storage/disk-results.ts";
 import {
   addressOf,
   createRig,

@@ -4,9 +4,9 @@
 import { describe, expect, test } from "vitest";
 import type { ImageId } from "../../../../../kernel/core/model/ids.ts";
 import * as calls from "../../../../../kernel/storage/io/syscalls.ts";
-import type { FoundImage } from "../../../../../kernel/storage/disk-requests.ts";
 import { bytesOf, type ByteString } from "../../../../../kernel/core/base/text.ts";
 import { decodeFloor, encodeFloor } from "../../../../../kernel/core/wire/files/floor-file.ts";
+import type { FoundImage } from "../../../../../kernel/storage/disk-results.ts";
 import {
   resultCodeOf,
   withFailingCalls,

@@ -5,8 +5,8 @@
 import { describe, expect, test } from "vitest";
 import { joinVPath } from "../../../../../kernel/core/model/ids.ts";
 import { routineFor } from "../../../../../kernel/storage/request-table.ts";
-import type { DiskResult } from "../../../../../kernel/storage/disk-requests.ts";
 import { flattenRoutine, resumeRoutine } from "../../../../../kernel/storage/io/interpreter.ts";
+import type { DiskResult } from "../../../../../kernel/storage/disk-results.ts";
 import type { FileNameRule } from "../../../../../sim/world/disk/disk.ts";
 import {
   entriesBelow,

@@ -1,6 +1,6 @@
 /** Tests how the uploader serves `GetBlocks`, which requests several blocks at once. */
 import { expect, test } from "vitest";
-import type { DiskValue } from "../../../../../../kernel/storage/disk-requests.ts";
+import type { DiskValue } from "../../../../../../kernel/storage/disk-results.ts";
 import { hashOfNumber, indexOf } from "../../../node-rig.ts";
 import { UploaderTestBench, IMAGE, scanValueOf } from "../uploader-test-bench.ts";
 

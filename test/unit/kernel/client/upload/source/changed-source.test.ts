@@ -4,8 +4,8 @@
  */
 import { expect, test } from "vitest";
 import type { ConnId } from "../../../../../../kernel/core/model/ids.ts";
-import type { DiskResult, DiskValue } from "../../../../../../kernel/storage/disk-requests.ts";
 import { didUploadsSucceed } from "../../../../../../kernel/client/upload/uploader.ts";
+import type { DiskResult, DiskValue } from "../../../../../../kernel/storage/disk-results.ts";
 import { hashOfNumber, imageOf, indexOf } from "../../../node-rig.ts";
 import { UploaderTestBench, IMAGE, scanValueOf } from "../uploader-test-bench.ts";
 

@@ -1,12 +1,12 @@
 /** Tests when the `/caught-up` probe of one server begins to succeed. */
 import { describe, expect, test } from "vitest";
-import type { FoundImage } from "../../../../../../kernel/storage/disk-requests.ts";
 import { utf8Encode } from "../../../../../../kernel/core/base/text.ts";
 import type { Digest, VPath } from "../../../../../../kernel/core/model/ids.ts";
 import { digestOfListing } from "../../../../../../kernel/core/wire/files/state-file.ts";
 import type { Listing } from "../../../../../../kernel/core/wire/signed-state.ts";
 import { caughtUp, formatHealth } from "../../../../../../kernel/server/monitoring/status/health.ts";
 import { healthOf } from "../../../../../../kernel/server/monitoring/status/status.ts";
+import type { FoundImage } from "../../../../../../kernel/storage/disk-results.ts";
 import {
   addressOf,
   createRig,
