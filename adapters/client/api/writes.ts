@@ -10,7 +10,6 @@ import { createPathStager } from "../local/staged-paths.ts";
 import { createTemporaryDirectory, runWithCleanup } from "../local/temporary-directory.ts";
 import { deploy } from "../upload/deploy.ts";
 import { parseDestination } from "../input/paths.ts";
-import { pluralise } from "../../daemon/dashboard/browser/components/format.ts";
 import { prepareRollback } from "../upload/plan-rollback.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 import { resignVersion } from "../upload/re-sign-version.ts";
@@ -107,7 +106,6 @@ export async function updateFile(
 ): Promise<api.Update> {
   const { uploadSettings, reporter } = call;
   const { withoutMajority = false, oldImage = null } = options;
-  const deadline = performance.now() + uploadSettings.deadlineMs;
   let [attempts, image] = [0, ""];
   // Each conflict means that another change has succeeded, so only the deadline limits the attempts.
   const settings = {
@@ -117,17 +115,13 @@ export async function updateFile(
     withoutMajority,
     oldImage: oldImage?.toLowerCase() ?? null,
     redo: Infinity,
+    redoMs: uploadSettings.deadlineMs,
   };
   const result = await changeFile(settings, reporter, call.signingKeys(), {
     mustExist: false,
     needsContent: true,
-    async prepare({ staged }, before, base) {
+    async prepare({ staged }, _, base) {
       call.mayHaveSent = false; // Every earlier attempt is known to have lost.
-      if (before !== null && performance.now() > deadline)
-        throw new CiruelaError(
-          "superseded",
-          `${path}: other changes were deployed first, until the deadline passed after ${pluralise(attempts, "attempt")}`,
-        );
       const old = base.file === null ? undefined : decodeContent(base.file.bytes, file, options);
       [attempts, image] = [attempts + 1, base.index.image];
       const { signal } = uploadSettings.access;

@@ -60,6 +60,7 @@ export type FileCommand = UploadSettings & {
   readonly path: VPath;
   readonly file: ByteString;
   readonly redo: number;
+  readonly redoMs?: number;
   readonly oldImage?: string | null;
   readonly json?: boolean;
 };
@@ -182,6 +183,7 @@ async function applyAndUpload(context: FileChangeContext): Promise<FileChangeRes
     wanted: { kind: "file", file: command.file, mustExist, needsContent },
     readMs: READ_TIMEOUT_MS,
     redo: command.redo,
+    redoMs: command.redoMs,
     oldImage: command.oldImage ?? null,
     dependsOnBase: mustExist || needsContent,
   };
@@ -218,7 +220,7 @@ async function applyAndUpload(context: FileChangeContext): Promise<FileChangeRes
       reporter.error("superseded", formatOldImageMismatch(command, change.current), {
         winner: change.current,
       });
-      return { kind: "uploaded", ended: { succeeded: false, sourceFailed: false } };
+      return { kind: "uploaded", ended: { succeeded: false, sourceFailed: false }, isApplied: false };
     case "revoked":
       return { kind: "failed", ...(await describeRefusedBase(command.path, change.base)) };
     case "uploaded":

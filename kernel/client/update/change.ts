@@ -16,12 +16,14 @@ import {
   replaceVersion,
 } from "./replace.ts";
 import { findRefusedBase } from "./revoked-base.ts";
-import type { UpdateRoutine } from "./routine.ts";
+import { currentTime, type UpdateRoutine } from "./routine.ts";
 
 export type ChangeSettings = ReplaceSettings &
   BaseReadOptions & {
     /** How many times the change may be reapplied on top of a competing version. */
     readonly redo: number;
+    /** If set, no redo starts after this time, counted from the first read. */
+    readonly redoMs?: number | undefined;
     /** The ID of the only image that may be changed (`--old-image`), or a prefix of it. Null allows any image. */
     readonly oldImage: string | null;
     /**
@@ -73,6 +75,7 @@ export function* applyChange<Exit>(
   const isExclusive = settings.oldImage !== null || settings.dependsOnBase === true;
   let previous = null as SupersededAttempt | null;
   let redosLeft = settings.redo;
+  const redoDeadline = (yield* currentTime()) + (settings.redoMs ?? Infinity);
   for (;;) {
     const base: BaseVersion | FailedRead = yield* readNextBase(settings, previous?.base ?? null);
     if (!base.ok) return { kind: "unreadable", error: base };
@@ -88,10 +91,15 @@ export function* applyChange<Exit>(
     const result: ReplaceResult = yield* replaceVersion(settings, prepared.source, replaced, options);
     const { outcome } = result;
     const isIncluded: boolean = previous?.isIncluded === true || ("by" in outcome && outcome.isIn === true);
+    const isLate = (yield* currentTime()) >= redoDeadline;
     // Once the change is in effect, a failure must not suggest that it should be repeated.
-    if (isIncluded && outcome.kind !== "made" && (outcome.kind !== "redo" || settings.oldImage !== null))
+    if (
+      isIncluded &&
+      outcome.kind !== "made" &&
+      (outcome.kind !== "redo" || isLate || settings.oldImage !== null)
+    )
       return { kind: "uploaded", base: image, result: { ...result, outcome: { kind: "failed" } } };
-    if (!("by" in outcome)) return { kind: "uploaded", base: image, result };
+    if (!("by" in outcome) || isLate) return { kind: "uploaded", base: image, result };
     previous = { base, result, winner: outcome.by, isIncluded };
     if (outcome.kind === "redo") strategy.beforeRedo(previous);
     else if (strategy.confirmRedo === undefined || !(yield* strategy.confirmRedo(previous)))

@@ -4,7 +4,7 @@ import { createRequire } from "node:module";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import type * as api from "../../../../adapters/client/api/declarations.d.ts";
 import { build } from "../../../support/ensure-built.ts";
-import { until } from "../../../support/rig/child-processes.ts";
+import { pause, until } from "../../../support/rig/child-processes.ts";
 import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";
 
 const SERVERS = [1, 2, 3];
@@ -262,6 +262,26 @@ test("a deployment with oldImage fails if a rival has deployed the same content"
   expect(
     await failureOf(cluster.deploy("/site/swap", { files: { count: "1" } }, { oldImage })),
   ).toMatchObject({ code: "superseded", outcome: "not_applied" });
+});
+
+test("an update that loses a race and may not repeat has a known outcome", async () => {
+  const rival = await connect({ hosts: [rig.addressOf(2)] });
+  for (const limit of ["oldImage", "timeoutMs"]) {
+    const { image } = await cluster.deploy("/site/race", { files: { a: limit } });
+    const overtaken = vi.fn(async () => {
+      await Promise.all([
+        rival.update("/site/race", "a", () => "rival"),
+        pause(limit === "timeoutMs" ? 3_000 : 0),
+      ]);
+      return "ours";
+    });
+    const options = limit === "oldImage" ? { oldImage: image } : { timeoutMs: 3_000 };
+    expect(await failureOf(cluster.update("/site/race", "a", overtaken, options))).toMatchObject({
+      code: "superseded",
+      outcome: "not_applied",
+    });
+    expect([overtaken.mock.calls.length, ...served("race/a")]).toEqual([1, "rival", "rival", "rival"]);
+  }
 });
 
 test("hides a byte order mark from text, and keeps it in the file", async () => {
