@@ -36,11 +36,12 @@ async function history(
   trust: TrustPolicy,
 ): Promise<number> {
   const { path } = command;
-  const found = await listVersions(command, trust, reporter);
+  const found = await listVersions(command, trust, reporter, (entry) => {
+    if (reporter.terminal === undefined) printVersion(path, entry, reporter);
+  });
   if (!found.ok) return failVersionLookup(reporter, found);
   const { entries, silent, arriving } = found.value;
   if (reporter.terminal === undefined) {
-    for (const entry of entries) printVersion(path, entry, reporter);
     for (const [cause, affected] of groupByFailureCause(silent))
       reporter.note(`note: ${formatServerNames(affected)} ${cause}, and may have other versions`);
   } else {

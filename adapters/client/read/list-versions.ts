@@ -31,10 +31,12 @@ export type VersionList = Pick<VersionHistory, "silent" | "arriving"> & {
   readonly entries: readonly VersionEntry[];
 };
 
+/** @param onEntry receives each entry as soon as it is complete, because each needs the download of an index */
 export async function listVersions(
   command: ReadSettings & { readonly path: VPath },
   trust: TrustPolicy,
   reporter: Reporter,
+  onEntry: (entry: VersionEntry) => void = () => {},
 ): Promise<Result<VersionList, HistoryErrorCode>> {
   const { path } = command;
   const found = await fetchVersionHistory(path, command, trust, reporter);
@@ -58,12 +60,14 @@ export async function listVersions(
     const [newer, older] =
       before === null ? [null, null] : [await loadIndex(version), await loadIndex(before)];
     const changes = newer === null || older === null ? null : changeTotalsOf(changesBetween(older, newer));
-    entries.push({
+    const entry = {
       ...version,
       original: originalDeploymentOf(version),
       servers: countServers(version, found.value),
       changes,
-    });
+    };
+    entries.push(entry);
+    onEntry(entry);
   }
   for (const untrusted of found.value.versions.filter((each) => !versions.includes(each))) {
     const message = `--trusted-keys excludes ${untrusted.isPresent ? "the current" : "a kept"} version: ${explainUntrustedVersion(untrusted, trust)}`;
