@@ -7,7 +7,7 @@ import { DIR_OPTION, optional, readOptions, parseImageIdPrefix } from "../args/o
 import { formatSignedBy } from "../../client/read/version-history.ts";
 import { printEntryChanges } from "../output/entry-changes.ts";
 import { failVersionLookup, VERSION_STATUSES } from "../output/failures.ts";
-import { compareVersions } from "../../client/read/version-diff.ts";
+import { diffVersions } from "../../client/read/version-diff.ts";
 
 export default defineCommand({
   options: {
@@ -35,7 +35,7 @@ export default defineCommand({
   statuses: VERSION_STATUSES,
   parse: parseReadArguments,
   run: withTrustedKeys(async (command, reporter, trust) => {
-    const compared = await compareVersions(command, trust, reporter);
+    const compared = await diffVersions(command, trust, reporter);
     if (!compared.ok) return failVersionLookup(reporter, compared);
     const { older, newer, changes } = compared.value;
     printEntryChanges(changes, reporter);

@@ -23,7 +23,7 @@ import type * as api from "./declarations.d.ts";
 type Rule = readonly [isValid: (value: unknown) => boolean, expected: string];
 
 const isText = (value: unknown): value is string => typeof value === "string";
-const isContent = (value: unknown): value is api.Content => isText(value) || isUint8Array(value);
+const isTextOrBytes = (value: unknown): value is api.Content => isText(value) || isUint8Array(value);
 const parsedBy = (parse: (text: string) => unknown, expected: string): Rule => [
   (value) => isText(value) && parse(value) !== null,
   expected,
@@ -64,7 +64,7 @@ const RULES = {
     target: NAME,
     key: [
       (value) =>
-        [value].flat().length > 0 && [value].flat().every((each) => isContent(each) && each.length > 0),
+        [value].flat().length > 0 && [value].flat().every((each) => isTextOrBytes(each) && each.length > 0),
       "a file name or the content of a private key, or an array of them",
     ],
     passphrase: TEXT,
@@ -142,7 +142,7 @@ export function patternsArgument(patterns: readonly string[] = []): readonly str
 
 /** Copies the content, so that the caller may reuse its buffer. */
 export function contentArgument(content: unknown, what: string): Buffer {
-  if (isContent(content)) return Buffer.from(content);
+  if (isTextOrBytes(content)) return Buffer.from(content);
   throw usageError(
     `${what} must be a string or a Uint8Array, but is of type ${typeof content}; serialise an object with JSON.stringify`,
   );

@@ -179,11 +179,10 @@ export class Call {
       : error;
   }
 
-  /** Returns the result of the call's upload. `image` is the result if it made none. */
-  deployment(path: VPath, image = ""): api.Deployment {
+  /** Returns the result of the call's successful upload. */
+  deployment(path: VPath): api.Deployment {
     const [upload] = this.#state.uploads.values();
-    if (upload === undefined || image !== "")
-      return { path, image, deployed: false, servers: [], missing: [], sentBytes: 0 };
+    assert(upload !== undefined, "an upload that succeeds has reported its image");
     const deployed = deriveOutcome(upload).state === "deployed";
     const [servers, missing] = [upload.holders.map(serverOf), deployed ? upload.missing.map(serverOf) : []];
     return { path, image: upload.image, deployed, servers, missing, sentBytes: upload.sentBytes };

@@ -5,7 +5,7 @@ import { type Result, errorResult, okResult } from "../../../kernel/core/base/re
 import { type VPath, parseVPath } from "../../../kernel/core/model/ids.ts";
 import { entryOf } from "../../../kernel/core/index/accessors.ts";
 import { readBaseVersion } from "../../../kernel/client/update/read-base.ts";
-import { CHANGE_LABELS, compareVersions } from "../read/version-diff.ts";
+import { CHANGE_LABELS, diffVersions } from "../read/version-diff.ts";
 import {
   explainUntrustedVersion,
   fetchVersionHistory,
@@ -147,7 +147,7 @@ export async function readDiff(call: Call, path: VPath, { from, to }: api.DiffOp
     to: to?.toLowerCase() ?? null,
   };
   const { older, newer, changes } = unwrap(
-    await compareVersions(settings, await call.trustPolicy(path), call.reporter),
+    await diffVersions(settings, await call.trustPolicy(path), call.reporter),
   );
   return {
     from: older.image,

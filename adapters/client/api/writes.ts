@@ -138,7 +138,7 @@ export async function updateFile(
   const known = result.isApplied === undefined ? undefined : result.isApplied ? "applied" : "not_applied";
   if (result.kind === "failed")
     throw new CiruelaError(result.cause ?? result.code, result.message, { outcome: known ?? "not_applied" });
-  if (result.kind === "unchanged") return { ...call.deployment(path, image), attempts };
+  if (result.kind === "unchanged") return { ...unchanged(path, image), attempts };
   if (!result.ended.succeeded) throw await call.uploadError(known);
   return { ...call.deployment(path), attempts };
 }
@@ -151,9 +151,14 @@ export async function rollBack(
   const keys = call.signingKeys();
   const settings = { ...call.uploadSettings, path, to: to?.toLowerCase() ?? null, dryRun: false };
   const { target, job } = unwrap(await prepareRollback(settings, keys, call.reporter));
-  if (job === null) return call.deployment(path, target.image);
+  if (job === null) return unchanged(path, target.image);
   call.mayHaveSent = true;
   if (!(await resignVersion(settings, target.image, job, call.reporter, keys)))
     throw await call.uploadError();
   return call.deployment(path);
+}
+
+/** Returns the result of a call that had nothing to deploy, because `image` is already current. */
+function unchanged(path: VPath, image: string): api.Deployment {
+  return { path, image, deployed: false, servers: [], missing: [], sentBytes: 0 };
 }

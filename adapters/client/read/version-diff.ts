@@ -73,7 +73,7 @@ export type VersionComparison = {
 };
 
 /** Compares the versions with the ID prefixes `from` and `to`. They default to the current version and the one before `to`. */
-export async function compareVersions(
+export async function diffVersions(
   command: ReadSettings & { readonly path: VPath; readonly from: string | null; readonly to: string | null },
   trust: TrustPolicy,
   reporter: Reporter,

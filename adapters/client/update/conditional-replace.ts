@@ -1,6 +1,6 @@
 /**
  * Connects the kernel's conditional replace (`kernel/client/update/replace.ts`) to a command: it supplies the settings
- * and tasks, prints the reports, and chooses the exit status.
+ * and tasks, and passes on the reports.
  */
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import type {

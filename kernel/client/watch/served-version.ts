@@ -15,6 +15,7 @@ import {
 } from "../../boundary/status/json-values.ts";
 import { imageId, time } from "../../boundary/status/status-page-parser.ts";
 import type { ImageId } from "../../core/model/ids.ts";
+import { compareVersions } from "../../reconciliation/version.ts";
 
 export type ServedVersion = {
   readonly image: ImageId;
@@ -40,5 +41,7 @@ export function servedVersionOf(listed: unknown, download: unknown): ServedVersi
 /** Returns true if `version` supersedes `before` under the servers' ordering: by signature time, then by image ID. */
 export function isNewerServedVersion(version: ServedVersion, before: ServedVersion): boolean {
   if (version.image === before.image) return false;
-  return version.signed === before.signed ? version.image > before.image : version.signed > before.signed;
+  return (
+    compareVersions({ ...version, timestamp: version.signed }, { ...before, timestamp: before.signed }) > 0
+  );
 }

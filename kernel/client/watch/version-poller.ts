@@ -16,7 +16,7 @@ const REDISCOVERY_INTERVAL_MS = 10_000;
 export type VersionPollResult =
   | { readonly kind: "version"; readonly version: ServedVersion; readonly address: Address }
   /** The server is downloading a newer version, and does not report which version it currently serves. */
-  | { readonly kind: "unsaid" }
+  | { readonly kind: "unreported" }
   /** None of the user's keys is allowed to read the path on this server. */
   | { readonly kind: "refused" }
   | { readonly kind: "nothing" | "not_configured" | "silent" };
@@ -111,7 +111,7 @@ function* queryServer(poller: Poller, address: Address): UpdateRoutine<VersionPo
   const { page, isForbidden, isKeyRefused } = yield* probe(poller, address, "/downloading/");
   if (page === null) return { kind: isForbidden || isKeyRefused ? "refused" : "silent" };
   const version = servedVersionOf(listing.page[path] ?? listing.page[nameOf(path)], page[path]);
-  if (version === undefined) return { kind: "unsaid" };
+  if (version === undefined) return { kind: "unreported" };
   return version === null ? { kind: "nothing" } : { kind: "version", version, address };
 }
 
