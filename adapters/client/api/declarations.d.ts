@@ -199,7 +199,7 @@ export interface Update extends Deployment {
 export interface Version {
   readonly path: string;
   readonly image: string;
-  /** The image that the loop yielded last, or null. */
+  /** The image that the loop yielded last, or null. It equals `image` if that was deployed again, as by a quick rollback. */
   readonly oldImage: string | null;
   readonly signed: Date | null;
 }

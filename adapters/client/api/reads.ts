@@ -81,7 +81,11 @@ export async function* watchVersions(
 ): AsyncGenerator<api.Version, void, undefined> {
   const { settings, reporter } = call;
   try {
-    for await (const found of watchPath({ ...settings, path, onlyNew }, reporter, settings.access.signal)) {
+    for await (const found of watchPath(
+      { ...settings, path, onlyNew, reportsResigning: true },
+      reporter,
+      settings.access.signal,
+    )) {
       const { image, old, signed, fallback } = unwrap(found);
       onFallback(fallback);
       if (!settings.access.signal.aborted)

@@ -21,6 +21,8 @@ export type WatchSettings = VersionPollOptions & {
   readonly path: VPath;
   /** If true, the version that is served at the start is skipped. */
   readonly onlyNew: boolean;
+  /** If true, an image is yielded again when it is signed again. */
+  readonly reportsResigning?: boolean;
 };
 
 export type WatchedVersion = ServedVersion & {
@@ -52,7 +54,7 @@ export async function* watchPath(
       return;
     }
     let previousKind: VersionPollResult["kind"] | null = null;
-    for (let round = first; ; round = await run(continueWatch(poller, round))) {
+    for (let round = first; ; round = await run(continueWatch(poller, round, settings.reportsResigning))) {
       const { result, change } = round;
       if (result.kind !== previousKind) noteStateChange(result.kind, previousKind, settings, reporter);
       previousKind = result.kind;

@@ -44,10 +44,21 @@ export function pollDelayMs(responseMs: number): number {
   return Math.max(POLL_INTERVAL_MS, responseMs * POLL_BACKOFF_FACTOR);
 }
 
-/** Waits for the poll interval, and then polls again. */
-export function* continueWatch(poller: Poller, { latest }: WatchRound): UpdateRoutine<WatchRound> {
+/**
+ * Waits for the poll interval, and then polls again.
+ *
+ * @param reportsResigning if true, a later signature of the same image is a change. Another version may have come and gone between two polls.
+ */
+export function* continueWatch(
+  poller: Poller,
+  { latest }: WatchRound,
+  reportsResigning = false,
+): UpdateRoutine<WatchRound> {
   yield* sleep(pollDelayMs(poller.responseMs));
-  return roundOf(yield* pollVersion(poller), latest);
+  const round = roundOf(yield* pollVersion(poller), latest);
+  return reportsResigning && round.latest !== latest
+    ? { ...round, change: { old: latest?.image ?? null } }
+    : round;
 }
 
 function roundOf(result: VersionPollResult, latest: ServedVersion | null): WatchRound {
