@@ -172,8 +172,7 @@ export function sourceArgument(source: unknown): string | ReadonlyMap<ByteString
 
 /** Encodes the result of a change. Text keeps the byte order mark of the `original` file, which the change did not see. */
 export function encodeContent(content: unknown, original: Uint8Array = new Uint8Array()): Buffer {
-  const hasMark =
-    isText(content) && !content.startsWith(BOM) && Buffer.from(BOM).equals(original.subarray(0, 3));
+  const hasMark = isText(content) && Buffer.from(BOM).equals(original.subarray(0, 3));
   return contentArgument(hasMark ? BOM + content : content, "the result of the change");
 }
 

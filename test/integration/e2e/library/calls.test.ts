@@ -289,12 +289,14 @@ test("an update that loses a race and may not repeat has a known outcome", async
 });
 
 test("hides a byte order mark from text, and keeps it in the file", async () => {
-  await cluster.deploy("/site/bom", { files: { "a.json": "\ufeff[1]" } });
+  await cluster.deploy("/site/bom", { files: { "a.json": "\ufeff[1]", twice: "\ufeff\ufeffx" } });
   await cluster.update("/site/bom", "a.json", (old) => JSON.stringify([...JSON.parse(old!), 2]));
   expect([await cluster.read("/site/bom", "a.json"), served("bom/a.json")[0]]).toEqual([
     "[1,2]",
     "\ufeff[1,2]",
   ]);
+  await cluster.update("/site/bom", "twice", (old) => old!);
+  expect(served("bom/twice")[0]).toBe("\ufeff\ufeffx");
 });
 
 test("a project file supplies the hosts, key, source, destination and exclusions", async () => {
